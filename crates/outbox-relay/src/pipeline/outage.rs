@@ -16,6 +16,9 @@ const CONFLICT_PAUSE: Duration = Duration::from_millis(10);
 /// Conflicts are part of the trade: of all that a loop meets in this time one line tells.
 const CONFLICTS_SAID_EVERY: Duration = Duration::from_secs(10);
 
+/// Conflicts that last this long without a success are no longer ordinary contention, and fail readiness.
+const CONFLICT_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// Store errors in a row after which a drain is given up,
 const DRAIN_TRIES: u32 = 5;
 
@@ -30,6 +33,8 @@ pub(super) struct Outage {
     /// What the database refuses, and when that was last said.
     refused: Option<(String, Instant)>,
     conflict_said: Option<Instant>,
+    /// The start of the current run of conflicts.
+    conflicts_began: Option<Instant>,
 }
 
 impl Outage {
@@ -43,7 +48,16 @@ impl Outage {
     ) -> Duration {
         self.failures = self.failures.saturating_add(1);
         self.began.get_or_insert_with(Instant::now);
+        self.conflicts_began = matches!(error, StoreError::Conflict(_))
+            .then(|| self.conflicts_began.unwrap_or_else(Instant::now));
         match error {
+            StoreError::Conflict(_)
+                if self.conflicts_began.is_some_and(|began| began.elapsed() >= CONFLICT_TIMEOUT) =>
+            {
+                self.refuse(health, queue, doing, error);
+                // No backoff: delivery should resume as soon as a lock is released.
+                return RETRY.pause(1, rand::random());
+            }
             StoreError::Conflict(_) => {
                 self.say_conflict(queue, doing, error);
                 return CONFLICT_PAUSE.mul_f64(rand::random_range(0.5..1.0));
@@ -78,7 +92,11 @@ impl Outage {
                 self.refused = Some((what, said));
             }
             _ => {
-                error!(queue, doing, %error, "the database refuses; trying again with growing pauses");
+                if matches!(error, StoreError::Conflict(_)) {
+                    warn!(queue, doing, tries = self.failures, %error, "database conflict persists; the relay is not ready and keeps retrying");
+                } else {
+                    error!(queue, doing, %error, "the database refuses; trying again with growing pauses");
+                }
                 self.refused = Some((what, now));
             }
         }
@@ -98,6 +116,7 @@ impl Outage {
     pub(super) fn over(&mut self, health: &Health) {
         self.failures = 0;
         self.began = None;
+        self.conflicts_began = None;
         if let Some((what, _)) = self.refused.take() {
             health.store_accepts(&what);
         }
@@ -143,6 +162,22 @@ mod tests {
             .map(|fields| fields["tries"].as_u64().unwrap())
             .collect();
         assert_eq!(tries, [1, 101]);
+        assert_eq!(lines.lines().map(|line| line.contains("WARN")).collect::<Vec<_>>(), [false, true]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_persistent_conflict_fails_readiness() {
+        let (health, mut outage) = (Health::default(), Outage::default());
+        let conflict = StoreError::Conflict("short claim".into());
+        for _ in 0..2 {
+            outage.over(&health);
+            outage.failed(&health, "orders", "claiming", &conflict);
+            assert!(health.snapshot().is_ready());
+            tokio::time::advance(CONFLICT_TIMEOUT).await;
+            outage.failed(&health, "orders", "claiming", &conflict);
+            Outage::default().over(&health);
+            assert!(!health.snapshot().is_ready(), "another loop's success must not hide it");
+        }
     }
 
     #[tokio::test(start_paused = true)]
