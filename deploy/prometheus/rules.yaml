@@ -1,4 +1,5 @@
 # Alerts on a relay's metrics. `severity` is page for what stops events, ticket for what can wait until morning.
+# Applications choose queue names, so commands percent-encode any name that is not safe to paste into a shell.
 groups:
   - name: outbox
     rules:
@@ -7,8 +8,10 @@ groups:
         for: 2m
         labels: { severity: page }
         annotations:
-          summary: 'Events of {{ $labels.queue }} have waited for {{ $value | humanizeDuration }}'
-          description: 'outbox why {{ $labels.queue }}'
+          summary: 'Events of {{ reReplaceAll "\\pC" "?" $labels.queue }} have waited for {{ $value | humanizeDuration }}'
+          description: >-
+            outbox why {{ if match "^\\w[\\w.-]*$" $labels.queue }}{{ $labels.queue }}{{ else -}}
+            --percent-encoded -- '{{ urlquery $labels.queue | reReplaceAll "[+]" "%20" }}'{{ end }}
 
       - alert: OutboxStoreDown
         expr: outbox_store_up == 0
@@ -41,15 +44,17 @@ groups:
         for: 5m
         labels: { severity: page }
         annotations:
-          summary: 'No relay reads the queue {{ $labels.queue }}. Events in it: {{ $value }}'
-          description: 'outbox why {{ $labels.queue }}'
+          summary: 'No relay reads the queue {{ reReplaceAll "\\pC" "?" $labels.queue }}. Events in it: {{ $value }}'
+          description: >-
+            outbox why {{ if match "^\\w[\\w.-]*$" $labels.queue }}{{ $labels.queue }}{{ else -}}
+            --percent-encoded -- '{{ urlquery $labels.queue | reReplaceAll "[+]" "%20" }}'{{ end }}
 
       - alert: OutboxFailed
         expr: max by (queue) (outbox_failed) > 0
         for: 1m
         labels: { severity: ticket }
         annotations:
-          summary: 'Failed events of {{ $labels.queue }}: {{ $value }}'
+          summary: 'Failed events of {{ reReplaceAll "\\pC" "?" $labels.queue }}: {{ $value }}'
           description: 'outbox failed groups'
 
       - alert: OutboxDestinationDown
@@ -57,21 +62,23 @@ groups:
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: 'A destination of {{ $labels.queue }} takes no events'
-          description: 'outbox why {{ $labels.queue }}'
+          summary: 'A destination of {{ reReplaceAll "\\pC" "?" $labels.queue }} takes no events'
+          description: >-
+            outbox why {{ if match "^\\w[\\w.-]*$" $labels.queue }}{{ $labels.queue }}{{ else -}}
+            --percent-encoded -- '{{ urlquery $labels.queue | reReplaceAll "[+]" "%20" }}'{{ end }}
 
       - alert: OutboxClaimsExpired
         expr: sum by (queue) (increase(outbox_claims_expired_total[15m])) > 0
         labels: { severity: ticket }
         annotations:
-          summary: 'Relays of {{ $labels.queue }} die, or their leases are too short'
+          summary: 'Relays of {{ reReplaceAll "\\pC" "?" $labels.queue }} die, or their leases are too short'
           description: 'outbox relays'
 
       - alert: OutboxLeaseLost
         expr: sum by (queue) (increase(outbox_lease_lost_total[15m])) > 0
         labels: { severity: ticket }
         annotations:
-          summary: 'Relays of {{ $labels.queue }} stall for longer than their lease'
+          summary: 'Relays of {{ reReplaceAll "\\pC" "?" $labels.queue }} stall for longer than their lease'
           description: 'outbox relays'
 
       - alert: OutboxKeysBlocked
@@ -79,20 +86,24 @@ groups:
         for: 15m
         labels: { severity: ticket }
         annotations:
-          summary: '{{ $value }} keys of {{ $labels.queue }} wait behind an event that is not taken'
-          description: 'outbox why {{ $labels.queue }}'
+          summary: '{{ $value }} keys of {{ reReplaceAll "\\pC" "?" $labels.queue }} wait behind an event that is not taken'
+          description: >-
+            outbox why {{ if match "^\\w[\\w.-]*$" $labels.queue }}{{ $labels.queue }}{{ else -}}
+            --percent-encoded -- '{{ urlquery $labels.queue | reReplaceAll "[+]" "%20" }}'{{ end }}
 
       - alert: OutboxPaused
         expr: max by (queue) (outbox_queue_paused) == 1
         for: 1h
         labels: { severity: ticket }
         annotations:
-          summary: '{{ $labels.queue }} has been paused for an hour'
-          description: 'outbox resume {{ $labels.queue }}'
+          summary: '{{ reReplaceAll "\\pC" "?" $labels.queue }} has been paused for an hour'
+          description: >-
+            outbox resume {{ if match "^\\w[\\w.-]*$" $labels.queue }}{{ $labels.queue }}{{ else -}}
+            --percent-encoded -- '{{ urlquery $labels.queue | reReplaceAll "[+]" "%20" }}'{{ end }}
 
       - alert: OutboxScanMissed
         expr: sum by (queue) (increase(outbox_scan_misses_total[1h])) > 0
         labels: { severity: ticket }
         annotations:
-          summary: 'An event of {{ $labels.queue }} was found late: please report it'
+          summary: 'An event of {{ reReplaceAll "\\pC" "?" $labels.queue }} was found late: please report it'
           description: 'The relay has logged the event.'

@@ -91,3 +91,22 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page }
             exp_annotations: { summary: 'No relay runs: events wait in the database', description: 'outbox relays' }
+
+  # A queue name cannot inject shell syntax or a line of its own.
+  - interval: 1m
+    input_series:
+      - { series: 'outbox_unserved{queue="-a''$(b c)+\n"}', values: '7x90' }
+      - { series: 'outbox_queue_paused{queue="a;b"}', values: '1x90' }
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: OutboxQueueUnserved
+        exp_alerts:
+          - exp_labels: { queue: "-a'$(b c)+\n", severity: page }
+            exp_annotations:
+              summary: "No relay reads the queue -a'$(b c)+?. Events in it: 7"
+              description: "outbox why --percent-encoded -- '-a%27%24%28b%20c%29%2B%0A'"
+      - eval_time: 80m
+        alertname: OutboxPaused
+        exp_alerts:
+          - exp_labels: { queue: 'a;b', severity: ticket }
+            exp_annotations: { summary: 'a;b has been paused for an hour', description: "outbox resume --percent-encoded -- 'a%3Bb'" }

@@ -1,6 +1,7 @@
 //! The relay as a library: per queue claim → route → encode → publish → settle. The binary `outbox` wires it.
 
 pub mod cli;
+mod command;
 pub mod config;
 mod console;
 pub mod health;
@@ -14,6 +15,7 @@ pub mod route;
 pub mod settings;
 mod signs;
 mod stores;
+mod terminal;
 mod text;
 
 pub use pipeline::{Drained, Relay, RelayParts, SinkBinding};

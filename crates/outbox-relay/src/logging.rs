@@ -1,11 +1,16 @@
 //! Logs go to standard error: for people, or one JSON object a line.
 
-use std::io::IsTerminal;
+use std::fmt;
+use std::io::{self, IsTerminal, Write};
 
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
+
+use crate::terminal;
 
 /// How log lines look.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -23,8 +28,11 @@ pub fn init(format: LogFormat, level: LevelFilter) {
     // Fails only where a subscriber is set already, as in a test that runs several commands in one process.
     let _ = match format {
         LogFormat::Human => {
-            let colours = std::io::stderr().is_terminal();
-            let layer = tracing_subscriber::fmt::layer().with_ansi(colours).with_writer(std::io::stderr);
+            let colours = io::stderr().is_terminal();
+            let layer = tracing_subscriber::fmt::layer()
+                .fmt_fields(EscapedFields)
+                .with_ansi(colours)
+                .with_writer(io::stderr);
             registry.with(layer).try_init()
         }
         LogFormat::Json => {
@@ -33,10 +41,35 @@ pub fn init(format: LogFormat, level: LevelFilter) {
                 .flatten_event(true)
                 .with_current_span(true)
                 .with_span_list(false)
-                .with_writer(std::io::stderr);
+                .with_writer(|| EscapedJson);
             registry.with(layer).try_init()
         }
     };
+}
+
+/// Formats a log message and its fields with control characters escaped.
+struct EscapedFields;
+
+impl<'w> FormatFields<'w> for EscapedFields {
+    fn format_fields<R: RecordFields>(&self, mut writer: Writer<'w>, fields: R) -> fmt::Result {
+        let mut text = String::new();
+        DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
+        writer.write_str(&terminal::escape(&text))
+    }
+}
+
+/// Writes JSON log lines to standard error with control characters escaped. Each write is a whole line.
+struct EscapedJson;
+
+impl Write for EscapedJson {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        io::stderr().write_all(terminal::escape_json(&String::from_utf8_lossy(line)).as_bytes())?;
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        io::stderr().flush()
+    }
 }
 
 /// Brokers' clients whose log lines repeat, as errors, what the relay says itself; `RUST_LOG` can turn them on.

@@ -9,6 +9,7 @@ use uuid::Uuid;
 
 use super::out::Format;
 use super::selection::{self, ChangeArgs, FilterArgs};
+use crate::command::decode_arguments;
 use crate::logging::LogFormat;
 use crate::operate::filter;
 
@@ -54,6 +55,11 @@ pub(super) struct Cli {
     )]
     pub(super) log: LogFormat,
 
+    /// Decode %XX in all arguments, for values with control characters: --queue a%0Ab
+    // Declared for the help only: `decode_arguments` applies it before parsing.
+    #[arg(long = "percent-encoded", global = true)]
+    _percent_encoded: bool,
+
     #[command(subcommand)]
     pub(super) command: Command,
 }
@@ -68,7 +74,8 @@ impl Cli {
         let command = ignored.fold(Self::command(), |command, (flag, _)| {
             command.mut_arg(flag, |flag| flag.env(None::<&'static str>))
         });
-        Self::from_arg_matches(&command.get_matches()).unwrap_or_else(|error| error.exit())
+        Self::from_arg_matches(&command.get_matches_from(decode_arguments(std::env::args_os())))
+            .unwrap_or_else(|error| error.exit())
     }
 }
 

@@ -13,12 +13,12 @@ use tokio::time::timeout;
 use super::out::{self, Format};
 use super::selection::ChangeArgs;
 use super::{Failure, database};
+use crate::command::CommandLine;
 use crate::config::Settings;
 use crate::operate::by_hand::{self, Manner};
-use crate::operate::filter::arguments;
 use crate::operate::reasons::table_lock;
 use crate::operate::view::{Configured, View};
-use crate::operate::words::{are, events, moment, number, quoted};
+use crate::operate::words::{are, events, moment, number};
 
 /// More are asked about on a terminal.
 const MOST_UNASKED: usize = 100;
@@ -33,6 +33,7 @@ pub(super) async fn change(
     let store = database::migrated(settings).await?;
     let operate = operate(&*store)?;
     let filter = args.events.filter(Vec::new());
+    let group = args.events.group.as_deref();
     if filter.since.zip(filter.until).is_some_and(|(since, until)| since >= until) {
         return Err(anyhow!("--since is not before --until: nothing can fit").into());
     }
@@ -42,7 +43,7 @@ pub(super) async fn change(
             let view = View::of(&*store, Configured::of(settings)).await?;
             by_hand::may_move(operate, &view, &filter, to).await?;
         }
-        Ok(by_hand::meant(operate, &kind, &filter).await?)
+        Ok(by_hand::meant(operate, &kind, &filter, group).await?)
     })
     .await?;
     if args.dry_run {
@@ -59,15 +60,15 @@ pub(super) async fn change(
             out::progress(done, ids.len() as u64);
         }
     };
-    let mut text = if args.all { "--all".to_owned() } else { arguments(&filter, false) };
-    if let Some(to) = kind.to() {
-        text = format!("{text} --to {}", quoted(to));
-    }
+    let command = CommandLine::for_action(kind.name()).flag("all", args.all);
+    let text = command.filter(&filter, group).options("to", kind.to()).recorded();
     let manner = Manner { who: &by_hand::who(), filter: &text, rate, progress: &progress };
     let done = by_hand::change(operate, &kind, &ids, &manner).await?;
     removed(settings, &kind, &filter);
     let in_flight = match kind {
-        Change::Cancel | Change::Move { .. } => by_hand::in_flight(operate, &filter).await?,
+        Change::Cancel | Change::Move { .. } if group.is_none() => {
+            by_hand::in_flight(operate, &filter).await?
+        }
         _ => 0,
     };
     store.close().await;
@@ -191,7 +192,8 @@ fn missing(kind: &Change, filter: &EventFilter, count: u64) -> Option<String> {
     };
     let left = named - count;
     Some(format!(
-        "{left} of {named} events are not {state}, or do not fit the other flags: `outbox show ID` says how each stands"
+        "{left} of {named} events are not {state}, or do not fit the other flags: `{}` says how each stands",
+        CommandLine::new("show ID")
     ))
 }
 

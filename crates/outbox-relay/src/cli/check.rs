@@ -7,6 +7,7 @@ use tokio::time::Instant;
 
 use super::out::{self, Format};
 use super::{Failure, database, why};
+use crate::command::{CommandLine, context};
 use crate::config::Settings;
 use crate::operate::reasons::{Reason, Severity};
 
@@ -36,13 +37,15 @@ impl Finding {
     }
 
     fn bad(what: impl Into<String>, detail: impl Into<String>) -> Self {
+        let detail = context::add_to_message(&detail.into());
         Self { ok: false, severity: Some(Severity::Stopped), ..Self::good(what, detail) }
     }
 
     fn of(reason: &Reason) -> Self {
         let what =
             reason.queue.as_ref().map_or_else(|| "database".to_owned(), |queue| format!("queue {queue}"));
-        let command = reason.command.clone().filter(|command| command != "outbox check");
+        let command =
+            reason.command.clone().filter(|command| *command != CommandLine::new("check").to_string());
         let then = command.as_ref().map(|command| format!(" `{command}`")).unwrap_or_default();
         let detail = format!("{}. {}{then}", reason.title, reason.text);
         Self { severity: Some(reason.severity), command, ..Self::bad(what, detail) }

@@ -8,8 +8,10 @@ use super::args::{ListArgs, ShowArgs};
 use super::change::{note_cut, operate, unless_locked};
 use super::out::{self, Format};
 use super::{Failure, database};
+use crate::command::CommandLine;
 use crate::config::Settings;
 use crate::operate::filter::state_name;
+use crate::operate::groups;
 use crate::operate::story::Story;
 use crate::operate::view::{Configured, View, WINDOW};
 use crate::operate::words::{moment, number};
@@ -19,8 +21,10 @@ pub(super) async fn list(settings: &Settings, args: ListArgs) -> Result<(), Fail
     let store = database::migrated(settings).await?;
     let filter = args.events.filter(args.states);
     let operate = operate(&*store)?;
-    let found =
-        unless_locked(operate, async { Ok(operate.find(&filter, WINDOW, args.limit).await?) }).await?;
+    let found = unless_locked(operate, async {
+        Ok(groups::find(operate, &filter, args.events.group.as_deref(), args.limit).await?)
+    })
+    .await?;
     store.close().await;
     match args.format {
         Format::Json => out::json(&found.events)?,
@@ -103,8 +107,8 @@ fn as_json(found: &Story, view: &View, with_payload: bool) -> serde_json::Value 
 
 fn print(found: &Story, view: &View, with_payload: bool) -> Result<(), Failure> {
     let (story, event, why) = (&found.story, &found.story.event, found.why(view));
-    out::line(&why.title)?;
-    out::line(&why.text)?;
+    out::single_line(&why.title)?;
+    out::single_line(&why.text)?;
     if let Some(command) = &why.command {
         out::line(format_args!("  {command}"))?;
     }
@@ -127,7 +131,7 @@ fn print(found: &Story, view: &View, with_payload: bool) -> Result<(), Failure> 
         fact("refused", Some(&format!("{}  {}", moment(one.at), one.error)));
     }
     for action in &story.actions {
-        fact("by hand", Some(&format!("action {action}, see `outbox actions`")));
+        fact("by hand", Some(&format!("action {action}, see `{}`", CommandLine::new("actions"))));
     }
     out::table(["FACT", ""], &facts)?;
     if found.key.len() > 1 {
@@ -146,7 +150,12 @@ fn print(found: &Story, view: &View, with_payload: bool) -> Result<(), Failure> 
     if with_payload {
         out::line("")?;
         let payload = story.payload.bytes().map_or(&[][..], |bytes| &bytes[..]);
-        out::line(String::from_utf8_lossy(payload))?;
+        let text = String::from_utf8_lossy(payload);
+        match story.payload {
+            // In JSON a line break is only white space. In other text it could start a forged line of output.
+            Payload::Json(_) => text.lines().try_for_each(out::line)?,
+            _ => out::single_line(text)?,
+        }
     } else if !story.payload.is_empty() {
         let bytes = number(story.payload.len() as u64);
         out::note(format_args!("its payload has {bytes} bytes: --payload shows it"));

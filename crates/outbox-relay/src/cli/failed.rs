@@ -5,8 +5,8 @@ use super::change::{change, note_cut, operate, unless_locked};
 use super::out::{self, Format};
 use super::selection::FilterArgs;
 use super::{Failure, database};
+use crate::command::CommandLine;
 use crate::config::Settings;
-use crate::operate::filter::arguments;
 use crate::operate::groups::{self, Group};
 use crate::operate::words::{moment, number};
 
@@ -65,8 +65,10 @@ async fn groups(settings: &Settings, events: &FilterArgs, format: Format) -> Res
     let store = database::migrated(settings).await?;
     let filter = events.filter(Vec::new());
     let operate = operate(&*store)?;
-    let (groups, is_complete) =
-        unless_locked(operate, async { Ok(groups::groups(operate, &filter).await?) }).await?;
+    let (groups, is_complete) = unless_locked(operate, async {
+        Ok(groups::groups(operate, &filter, events.group.as_deref()).await?)
+    })
+    .await?;
     store.close().await;
     if !is_complete {
         out::note("there are more failed events than were looked at: --queue or --since look at fewer");
@@ -88,6 +90,6 @@ fn group_row(group: &Group, within: &EventFilter) -> [String; 7] {
         group.error.clone(),
         moment(group.first),
         moment(group.last),
-        format!("outbox failed retry {}", arguments(&group.filter(within), false)),
+        CommandLine::new("failed retry").filter(&group.filter(within), Some(&group.mark)).to_string(),
     ]
 }

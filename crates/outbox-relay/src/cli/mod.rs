@@ -28,6 +28,7 @@ use std::process::ExitCode;
 use outbox_store::{Change, StoreError};
 use tracing_subscriber::filter::LevelFilter;
 
+use crate::command::context;
 use crate::config::{self, ConfigError, Loaded, Settings};
 use crate::logging::{self, LogFormat};
 use args::{ActionsCommand, Cli, Command};
@@ -155,7 +156,7 @@ fn one_line(error: &anyhow::Error) -> String {
             line = format!("{line}: {text}");
         }
     }
-    line
+    context::add_to_message(&line)
 }
 
 async fn execute(cli: Cli) -> Result<(), Failure> {
@@ -168,6 +169,7 @@ async fn execute(cli: Cli) -> Result<(), Failure> {
         Command::Man => return shell::man(),
         _ => {}
     }
+    context::init(cli.config.as_deref(), &cli.set);
     let mut loaded = config::load(cli.config.as_deref(), environment(), &cli.set)?;
     if let Command::Config(args::ConfigCommand::Show { format }) = cli.command {
         return show::config(&loaded, format);
@@ -175,6 +177,7 @@ async fn execute(cli: Cli) -> Result<(), Failure> {
     let settings = validate(&mut loaded, cli.log)?;
     match cli.command {
         Command::Run(args) => {
+            context::reject_masked(&cli.set)?;
             let console = loaded.console.settings().map_err(ConfigError::from)?;
             run::run(settings, console, args).await
         }

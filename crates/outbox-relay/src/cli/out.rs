@@ -1,9 +1,11 @@
 //! The one writer of what a command prints. Data goes to standard output, everything said about it to standard error.
+//! Control characters are always escaped.
 
 use std::fmt::Display;
 use std::io::{self, Write};
 
 use super::Failure;
+use crate::terminal::{escape, escape_json, escape_multiline};
 
 /// How a list is printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -14,32 +16,46 @@ pub(super) enum Format {
     Json,
 }
 
-/// One line of data, flushed.
+/// Prints text that may span several lines. Use [`single_line`] for text that contains event data.
 pub(super) fn line(text: impl Display) -> Result<(), Failure> {
+    write(format_args!("{}\n", escape_multiline(&text.to_string())))
+}
+
+/// Prints exactly one line: line breaks are escaped too.
+pub(super) fn single_line(text: impl Display) -> Result<(), Failure> {
+    line(escape(&text.to_string()))
+}
+
+/// Moves to the first line and clears the screen.
+pub(super) fn clear_screen() -> Result<(), Failure> {
+    write("\x1b[H\x1b[2J")
+}
+
+fn write(text: impl Display) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
-    writeln!(out, "{text}").and_then(|()| out.flush()).map_err(Failure::from_write)
+    write!(out, "{text}").and_then(|()| out.flush()).map_err(Failure::from_write)
 }
 
 /// One line about what is going on. Nobody can be told when this fails.
 pub(super) fn note(text: impl Display) {
-    let _ = writeln!(io::stderr().lock(), "{text}");
+    let _ = writeln!(io::stderr().lock(), "{}", escape(&text.to_string()));
 }
 
 /// A question, to be answered in its line.
 pub(super) fn ask(text: impl Display) {
     let mut err = io::stderr().lock();
-    let _ = write!(err, "{text}").and_then(|()| err.flush());
+    let _ = write!(err, "{}", escape(&text.to_string())).and_then(|()| err.flush());
 }
 
 /// How far it has come, in a line that the next one overwrites.
 pub(super) fn progress(done: u64, all: u64) {
     let end = if done >= all { "\n" } else { "" };
-    ask(format_args!("\r{done} of {all}{end}"));
+    let _ = write!(io::stderr().lock(), "\r{done} of {all}{end}");
 }
 
 /// A JSON document, one line.
 pub(super) fn json(value: &impl serde::Serialize) -> Result<(), Failure> {
-    line(serde_json::to_string(value).map_err(anyhow::Error::from)?)
+    line(escape_json(&serde_json::to_string(value).map_err(anyhow::Error::from)?))
 }
 
 /// Rows under their headings, each column as wide as its longest cell.
@@ -47,7 +63,7 @@ pub(super) fn table<const N: usize>(headings: [&str; N], rows: &[[String; N]]) -
     let mut widths = headings.map(|heading| heading.chars().count());
     for row in rows {
         for (width, cell) in widths.iter_mut().zip(row) {
-            *width = (*width).max(cell.chars().count());
+            *width = (*width).max(escape(cell).chars().count());
         }
     }
     line(render(&widths, &headings))?;
@@ -55,11 +71,6 @@ pub(super) fn table<const N: usize>(headings: [&str; N], rows: &[[String; N]]) -
 }
 
 fn render<S: AsRef<str>>(widths: &[usize], cells: &[S]) -> String {
-    let padded = widths.iter().zip(cells).map(|(&width, cell)| format!("{:width$}", one_line(cell.as_ref())));
+    let padded = widths.iter().zip(cells).map(|(&width, cell)| format!("{:width$}", escape(cell.as_ref())));
     padded.collect::<Vec<_>>().join("  ").trim_end().to_owned()
-}
-
-/// An error text of a broker may have line breaks and control characters; a table's cell must not.
-fn one_line(cell: &str) -> String {
-    cell.chars().map(|c| if c.is_control() { ' ' } else { c }).collect()
 }

@@ -16,9 +16,6 @@ use crate::operate::words::{number, span};
 /// Time between two looks of `--watch`.
 const WATCH: Duration = Duration::from_secs(2);
 
-/// Moves to the first line and clears the screen.
-const CLEAR: &str = "\x1b[H\x1b[2J";
-
 /// `outbox status`
 pub(super) async fn status(settings: &Settings, format: Format, watch: bool) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
@@ -36,7 +33,8 @@ async fn show(settings: &Settings, store: &dyn Store, format: Format, watch: boo
     let view = View::of(store, Configured::of(settings)).await?;
     view.require_answer()?;
     if watch && io::stdout().is_terminal() {
-        out::line(format_args!("{CLEAR}{}", crate::operate::words::moment(view.now)))?;
+        out::clear_screen()?;
+        out::line(crate::operate::words::moment(view.now))?;
     }
     match format {
         Format::Json => out::json(&view.queues.iter().map(|stats| as_json(&view, stats)).collect::<Vec<_>>()),
@@ -124,7 +122,7 @@ pub(super) async fn set_paused(settings: &Settings, queue: &str, paused: bool) -
     let what = if paused { "pause" } else { "resume" };
     operate(&*store)?.begin_action(&by_hand::who(), what, queue).await?;
     store.close().await;
-    out::line(format_args!("{queue} {what}d"))
+    out::single_line(format_args!("{queue} {what}d"))
 }
 
 /// `outbox forget`
@@ -134,7 +132,7 @@ pub(super) async fn forget(settings: &Settings, queue: &str) -> Result<(), Failu
     let is_forgotten = operate(&*store)?.forget_queue(queue).await?;
     store.close().await;
     if is_forgotten {
-        return out::line(format_args!("{queue} forgotten"));
+        return out::single_line(format_args!("{queue} forgotten"));
     }
     Err(anyhow::anyhow!("{queue} has events, waiting or FAILED: deliver, move or discard them first").into())
 }

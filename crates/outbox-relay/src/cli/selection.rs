@@ -7,7 +7,7 @@ use time::OffsetDateTime;
 use uuid::Uuid;
 
 use super::out::Format;
-use crate::operate::filter;
+use crate::operate::{filter, groups};
 
 /// As it is pasted.
 pub(super) fn id(text: &str) -> Result<Uuid, uuid::Error> {
@@ -37,6 +37,10 @@ pub(super) struct FilterArgs {
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     error: Option<String>,
 
+    /// Dead letters of exactly this error group, as shown by `outbox failed groups`
+    #[arg(long, value_name = "GROUP", value_parser = groups::parse_mark)]
+    pub(super) group: Option<String>,
+
     /// Delivered, failed or, while they wait, written since then: 2h, 14:00, yesterday, "2026-12-24 14:00" (UTC)
     #[arg(long, value_name = "TIME", value_parser = filter::time)]
     since: Option<OffsetDateTime>,
@@ -61,7 +65,7 @@ impl FilterArgs {
 }
 
 /// Nothing is done to events that nobody has named.
-const WHICH: [&str; 8] = ["ids", "queue", "event_type", "key", "error", "since", "until", "all"];
+const WHICH: [&str; 9] = ["ids", "queue", "event_type", "key", "error", "group", "since", "until", "all"];
 
 /// Which events, and how something is done to them.
 #[derive(Clone, Debug, Args)]
@@ -71,7 +75,7 @@ pub(super) struct ChangeArgs {
     pub(super) events: FilterArgs,
 
     /// All there are
-    #[arg(long, conflicts_with_all = &WHICH[..7])]
+    #[arg(long, conflicts_with_all = &WHICH[..8])]
     pub(super) all: bool,
 
     /// Only count them

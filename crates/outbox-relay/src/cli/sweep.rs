@@ -2,6 +2,7 @@ use outbox_sweeper::{Sweeper, SweeperSettings};
 
 use super::out::{self, Format};
 use super::{Failure, database};
+use crate::command::CommandLine;
 use crate::config::Settings;
 
 /// `outbox sweep`
@@ -9,7 +10,10 @@ pub(super) async fn sweep(settings: &Settings, format: Format) -> Result<(), Fai
     let store = database::migrated(settings).await?;
     let queues: Vec<_> = settings.queues.iter().map(|queue| queue.policy.clone()).collect();
     if queues.is_empty() {
-        out::note("warning: no queue is configured, so there is nothing to sweep: see outbox config show");
+        out::note(format_args!(
+            "warning: no queue is configured, so there is nothing to sweep: see {}",
+            CommandLine::new("config show")
+        ));
     }
     let names: Vec<&str> = queues.iter().map(|queue| queue.name.as_str()).collect();
     store.register_queues(&names).await?;

@@ -52,9 +52,9 @@ fn print_reason(reason: &Reason) -> Result<(), Failure> {
 }
 
 fn print(title: &str, text: &str, command: Option<&str>) -> Result<(), Failure> {
-    out::line(title)?;
-    out::line(format_args!("  {text}"))?;
-    command.map_or(Ok(()), |command| out::line(format_args!("  $ {command}")))
+    out::single_line(title)?;
+    out::single_line(format_args!("  {text}"))?;
+    command.map_or(Ok(()), |command| out::single_line(format_args!("  $ {command}")))
 }
 
 /// What `outbox check` tells of the database's rows.

@@ -10,6 +10,7 @@ use outbox_store::Action;
 use super::Console;
 use super::draw::{Answer, Drawn};
 use super::home::failed_count;
+use crate::command::CommandLine;
 use crate::operate::words::events;
 
 /// Actions among which one is looked for that was just done.
@@ -28,10 +29,10 @@ pub(super) async fn page(State(console): State<Arc<Console>>, Path(no): Path<i64
     let question = undo_fields(&action).filter(|_| console.settings.actions && action.undone_at.is_none());
     let question =
         question.map(|fields| context! { fields, button => "Take it back", back => "/", leave => "Go on" });
-    let command = question.as_ref().map(|_| format!("outbox actions undo {no}"));
+    let command = question.as_ref().map(|_| CommandLine::new("actions undo").operand(no));
     let failed = failed_count(&console).await?;
     let values = context! { question, command };
-    Ok(console.page("message.html", "", "outbox actions", &answer, failed, values))
+    Ok(console.page("message.html", "", &CommandLine::new("actions"), &answer, failed, values))
 }
 
 /// The page of all that was done.
@@ -46,11 +47,11 @@ pub(super) fn undo_fields(action: &Action) -> Option<Vec<(&'static str, String)>
 }
 
 /// The command that did it.
-pub(super) fn past_command(action: &Action) -> String {
-    match action.what.as_str() {
-        _ if action.filter.starts_with("undo ") => format!("outbox actions {}", action.filter),
-        "retry" | "discard" | "restore" => format!("outbox failed {} {}", action.what, action.filter),
-        "copy" => format!("outbox replay --new-ids {}", action.filter),
-        what => format!("outbox {what} {}", action.filter),
+pub(super) fn past_command(action: &Action) -> CommandLine {
+    let command = CommandLine::for_action(&action.what);
+    match (action.what.as_str(), action.filter.strip_prefix("undo ")) {
+        ("pause" | "resume", _) => command.operand(&action.filter),
+        (_, Some(no)) => CommandLine::new("actions undo").operand(no),
+        (_, None) => command.with_recorded(&action.filter),
     }
 }

@@ -11,6 +11,8 @@ use time::format_description::BorrowedFormatItem;
 use time::macros::format_description;
 
 use super::Console;
+use crate::command::CommandLine;
+use crate::command::context::add_to_message;
 use crate::operate::words::{number, since, span};
 
 const CLOCK: &[BorrowedFormatItem<'_>] = format_description!("[hour]:[minute]:[second]");
@@ -137,7 +139,7 @@ impl Console {
         &self,
         template: &str,
         page: &str,
-        same: &str,
+        same: &CommandLine,
         answer: &Answer,
         failed: u64,
         values: Value,
@@ -157,7 +159,7 @@ impl Console {
     }
 
     /// A page that only says something.
-    pub(super) fn message(&self, status: StatusCode, same: &str, answer: &Answer) -> Response {
+    pub(super) fn message(&self, status: StatusCode, same: &CommandLine, answer: &Answer) -> Response {
         (status, self.page("message.html", "", same, answer, 0, context! {})).into_response()
     }
 
@@ -171,11 +173,11 @@ impl Console {
                     _ => "The database refuses that.",
                 };
                 let text = "What was committed waits there, and goes out when it can.";
-                let mut answer = Answer::new("bad", title, error.to_string());
+                let mut answer = Answer::new("bad", title, add_to_message(&error.to_string()));
                 answer.lines.push(text.to_owned());
-                self.message(StatusCode::SERVICE_UNAVAILABLE, "outbox check", &answer)
+                self.message(StatusCode::SERVICE_UNAVAILABLE, &CommandLine::new("check"), &answer)
             }
-            Trouble::Reader(status, answer) => self.message(status, "outbox why", &answer),
+            Trouble::Reader(status, answer) => self.message(status, &CommandLine::new("why"), &answer),
             Trouble::Template(error) => html(Err(error)),
         }
     }

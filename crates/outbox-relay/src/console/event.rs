@@ -13,6 +13,7 @@ use super::Console;
 use super::draw::{Answer, Drawn, Trouble};
 use super::json::{MOST, escaped, marked};
 use super::search::{icon, text, type_name};
+use crate::command::CommandLine;
 use crate::operate::story::Story;
 use crate::operate::words::{moment, number};
 
@@ -44,39 +45,36 @@ pub(super) async fn page(State(console): State<Arc<Console>>, Path(id): Path<Str
         facts => facts(&found),
         headers => headers(found.story.headers.as_deref()),
     };
-    let same = format!("outbox show {id}{}", if console.settings.payloads { " --payload" } else { "" });
+    let same = CommandLine::new("show").operand(id).flag("payload", console.settings.payloads);
     Ok(console.page("event.html", "", &same, &answer, failed, values))
 }
 
 #[derive(Serialize)]
 struct Button {
     label: &'static str,
-    command: String,
+    command: CommandLine,
     fields: Vec<(&'static str, String)>,
     /// Asks first.
     ask: Option<String>,
 }
 
 fn buttons(state: EventState, id: Uuid) -> Vec<Button> {
-    let button = |label, what: &str, command: &str| Button {
+    let button = |label, what: &str| Button {
         label,
-        command: format!("outbox {command} --id {id}"),
+        command: CommandLine::for_action(what).option("id", id),
         fields: vec![("what", what.to_owned()), ("id", id.to_string())],
         ask: None,
     };
     match state {
         EventState::Failed => {
-            vec![
-                button("Try it again", "retry", "failed retry"),
-                button("Discard it", "discard", "failed discard"),
-            ]
+            vec![button("Try it again", "retry"), button("Discard it", "discard")]
         }
         EventState::Waiting => {
             let ask = Some(format!("/ask?what=cancel&id={id}"));
-            vec![Button { ask, ..button("Do not send it", "cancel", "cancel") }]
+            vec![Button { ask, ..button("Do not send it", "cancel") }]
         }
-        EventState::Discarded => vec![button("Restore it", "restore", "failed restore")],
-        EventState::Delivered => vec![button("Send it again", "replay", "replay")],
+        EventState::Discarded => vec![button("Restore it", "restore")],
+        EventState::Delivered => vec![button("Send it again", "replay")],
         _ => Vec::new(),
     }
 }

@@ -13,7 +13,7 @@ use super::Console;
 use super::charts::spark;
 use super::draw::{Answer, Drawn};
 use super::fields::Fields;
-use crate::operate::filter::arguments;
+use crate::command::CommandLine;
 use crate::operate::groups::{self, Group};
 use crate::operate::words::{events, number, wait};
 
@@ -32,8 +32,9 @@ pub(super) async fn page(
     let filter = fields.filter().map_err(in_trouble)?;
     let view = console.answering().await?;
     let operate = console.operate().map_err(|error| console.trouble(error.into()))?;
-    let (mut groups, is_complete) =
-        groups::groups(operate, &filter).await.map_err(|error| console.trouble(error.into()))?;
+    let (mut groups, is_complete) = groups::groups(operate, &filter, fields.group())
+        .await
+        .map_err(|error| console.trouble(error.into()))?;
     let behind: HashMap<uuid::Uuid, u64> =
         view.blocked.iter().filter_map(|key| Some((key.head.as_ref()?.0, key.waiting))).collect();
     let holds = |group: &Group| group.events.iter().filter_map(|event| behind.get(&event.id)).sum::<u64>();
@@ -50,10 +51,10 @@ pub(super) async fn page(
         .map(|(place, group)| Shown::of(group, &filter, holds(group), now, place == 0))
         .collect();
     let names: Vec<&str> = view.queues.iter().map(|queue| queue.queue.as_str()).collect();
-    let same = format!("outbox failed groups {}", arguments(&filter, false));
+    let same = CommandLine::new("failed groups").filter(&filter, fields.group());
     let failed = view.queues.iter().map(|queue| queue.failed).sum();
     let values = context! { groups => shown, fields, names, here => "/failures" };
-    Ok(console.page("failures.html", "failures", same.trim_end(), &answer, failed, values))
+    Ok(console.page("failures.html", "failures", &same, &answer, failed, values))
 }
 
 fn answer(count: u64, holding: usize, is_complete: bool, is_all: bool) -> Answer {
@@ -75,7 +76,7 @@ struct Ask {
     question: String,
     text: &'static str,
     button: String,
-    command: String,
+    command: CommandLine,
     fields: Vec<(&'static str, String)>,
 }
 
@@ -99,7 +100,7 @@ struct Shown {
     hours: Value,
     first: i64,
     last: i64,
-    command: String,
+    command: CommandLine,
     all: String,
     asks: Vec<Ask>,
     events: Vec<Row>,
@@ -110,12 +111,13 @@ impl Shown {
         // What fails from now on is nobody's choice.
         let mut search = search.clone();
         search.until.get_or_insert(now.replace_nanosecond(0).unwrap_or(now) + time::Duration::SECOND);
-        let (these, flags) = (these(group.count), arguments(&group.filter(&search), false));
+        let (these, filter) = (these(group.count), group.filter(&search));
+        let selection = Fields::from_filter(&filter, Some(&group.mark));
+        let command = |what: &str| CommandLine::for_action(what).filter(&filter, Some(&group.mark));
         let event_type = group.event_type.clone().unwrap_or_else(|| "without a type".to_owned());
         let fields = |what: &str| {
-            let mut fields = Fields::from_filter(&search).set();
-            let own =
-                [("what", what.to_owned()), ("group", group.mark()), ("expect", group.count.to_string())];
+            let mut fields = selection.set();
+            let own = [("what", what.to_owned()), ("expect", group.count.to_string())];
             fields.extend(own);
             fields
         };
@@ -124,7 +126,7 @@ impl Shown {
             question: format!("{verb} {}, {event_type}?", events(group.count)),
             text,
             button: format!("{verb} {}", events(group.count)),
-            command: format!("outbox failed {what} {flags}"),
+            command: command(what),
             fields: fields(what),
         };
         let hours = (0..24).map(|hour| {
@@ -141,7 +143,7 @@ impl Shown {
             open,
             count: group.count,
             error: if group.error.is_empty() { "no reason is known".to_owned() } else { group.error.clone() },
-            mark: group.mark(),
+            mark: group.mark.clone(),
             event_type: event_type.clone(),
             queue: group.queue.clone(),
             holds: (holds > 0).then(|| wait(holds)),
@@ -153,8 +155,8 @@ impl Shown {
             )),
             first: group.first.unix_timestamp(),
             last: group.last.unix_timestamp(),
-            command: format!("outbox failed retry {flags}"),
-            all: Fields::from_filter(&group.filter(&search)).address("/events", &[]),
+            command: command("retry"),
+            all: selection.address("/events", &[]),
             asks: vec![
                 ask("retry", "Retry", "Delivered again, oldest first, with the same ids."),
                 ask(

@@ -19,6 +19,7 @@ pub(super) struct Fields {
     pub(super) event_type: String,
     pub(super) key: String,
     pub(super) error: String,
+    group: String,
     pub(super) status: String,
     pub(super) since: String,
     pub(super) until: String,
@@ -44,6 +45,7 @@ impl Fields {
             event_type: take("type"),
             key: take("key"),
             error: take("error"),
+            group: take("group"),
             status: take("status"),
             since: take("since"),
             until: take("until"),
@@ -51,7 +53,7 @@ impl Fields {
     }
 
     /// Of a filter, as the form would send it.
-    pub(super) fn from_filter(filter: &EventFilter) -> Self {
+    pub(super) fn from_filter(filter: &EventFilter, group: Option<&str>) -> Self {
         let text = |value: &Option<String>| value.clone().unwrap_or_default();
         Self {
             id: filter.ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(","),
@@ -59,6 +61,7 @@ impl Fields {
             event_type: text(&filter.event_type),
             key: filter.key.as_ref().map(|(kind, id)| format!("{kind}/{id}")).unwrap_or_default(),
             error: text(&filter.error),
+            group: group.unwrap_or_default().to_owned(),
             status: filter
                 .states
                 .first()
@@ -67,6 +70,11 @@ impl Fields {
             since: filter.since.map(moment).unwrap_or_default(),
             until: filter.until.map(moment).unwrap_or_default(),
         }
+    }
+
+    /// The error group that the search is limited to.
+    pub(super) fn group(&self) -> Option<&str> {
+        Some(self.group.as_str()).filter(|group| !group.is_empty())
     }
 
     /// The events that are meant.
@@ -108,6 +116,7 @@ impl Fields {
             ("type", &self.event_type),
             ("key", &self.key),
             ("error", &self.error),
+            ("group", &self.group),
             ("status", &self.status),
             ("since", &self.since),
             ("until", &self.until),

@@ -17,10 +17,9 @@ use super::done;
 use super::draw::{Answer, Drawn, Trouble};
 use super::fields::Fields;
 use super::home::failed_count;
+use crate::command::CommandLine;
 use crate::operate::by_hand::{self, Done, Manner};
-use crate::operate::filter::arguments;
-use crate::operate::groups;
-use crate::operate::words::{events, quoted};
+use crate::operate::words::events;
 
 /// A page is not kept waiting for longer: the rest is done meanwhile.
 const LONGEST_ANSWER: Duration = Duration::from_secs(3);
@@ -36,10 +35,6 @@ struct Wish {
     change: Change,
     fields: Fields,
     filter: EventFilter,
-    /// The group of failures that is meant, of those that fit.
-    group: Option<String>,
-    /// What finds the same ones on the command line.
-    written: EventFilter,
     /// How many the page said.
     expected: Option<usize>,
 }
@@ -63,31 +58,21 @@ impl Wish {
         let mut filter = fields.filter()?;
         // What comes while a question stands is not meant.
         if filter.until.is_none() && filter.ids.is_empty() {
-            filter.until = Some(time::OffsetDateTime::now_utc() + time::Duration::SECOND);
+            let now = time::OffsetDateTime::now_utc();
+            filter.until = Some(now.replace_nanosecond(0).unwrap_or(now) + time::Duration::SECOND);
         }
         let expected = given.get("expect").and_then(|expected| expected.parse().ok());
-        let (group, written) = (given.get("group").cloned(), filter.clone());
-        Ok(Self { change, fields, filter, group, written, expected })
+        Ok(Self { change, fields, filter, expected })
     }
 
     /// The events that are meant, in their order.
-    async fn events(&mut self, console: &Console) -> Result<Vec<Uuid>, Trouble> {
+    async fn events(&self, console: &Console) -> Result<Vec<Uuid>, Trouble> {
         if let Change::Move { to } = &self.change {
             let view = console.view().await?;
             let may_move = by_hand::may_move(console.operate()?, &view, &self.filter, to).await;
             may_move.map_err(|error| refused("These cannot move now.", &format!("{error:#}")))?;
         }
-        let Some(mark) = &self.group else {
-            return Ok(by_hand::meant(console.operate()?, &self.change, &self.filter).await?);
-        };
-        let (groups, _) = groups::groups(console.operate()?, &self.filter).await?;
-        let Some(group) = groups.into_iter().find(|group| group.mark() == *mark) else {
-            return Ok(Vec::new());
-        };
-        self.written = group.filter(&self.filter);
-        let mut events = group.events;
-        events.sort_by_key(|event| event.seq);
-        Ok(events.into_iter().map(|event| event.id).collect())
+        Ok(by_hand::meant(console.operate()?, &self.change, &self.filter, self.fields.group()).await?)
     }
 
     /// Whether so many may be changed without a question.
@@ -98,21 +83,10 @@ impl Wish {
         }
     }
 
-    fn flags(&self) -> String {
-        let mut flags = arguments(&self.written, false);
-        flags.extend(self.change.to().map(|to| format!(" --to {}", quoted(to))));
-        flags
-    }
-
-    fn command(&self) -> String {
-        let flags = self.flags();
-        match &self.change {
-            change @ (Change::Retry | Change::Discard | Change::Restore) => {
-                format!("outbox failed {} {flags}", change.name())
-            }
-            Change::Copy => format!("outbox replay --new-ids {flags}"),
-            change => format!("outbox {} {flags}", change.name()),
-        }
+    fn command(&self) -> CommandLine {
+        CommandLine::for_action(self.change.name())
+            .filter(&self.filter, self.fields.group())
+            .options("to", self.change.to())
     }
 }
 
@@ -120,7 +94,7 @@ impl Wish {
 pub(super) async fn ask(State(console): State<Arc<Console>>, Query(given): Query<Given>) -> Drawn {
     console.answering().await?;
     let in_trouble = |trouble| console.trouble(trouble);
-    let mut wish = Wish::of(&given).map_err(in_trouble)?;
+    let wish = Wish::of(&given).map_err(in_trouble)?;
     let count = wish.events(&console).await.map_err(in_trouble)?.len();
     question(&console, &Wish { expected: None, ..wish }, count).await
 }
@@ -134,16 +108,15 @@ async fn question(console: &Console, wish: &Wish, count: usize) -> Drawn {
         }
         None => Answer::new("warn", format!("{verb}: {these}?"), effect(&wish.change)),
     };
-    let mut hidden = Fields::from_filter(&wish.filter).set();
+    let mut hidden = Fields::from_filter(&wish.filter, wish.fields.group()).set();
     hidden.retain(|(name, _)| *name != "status");
     hidden.extend([("what", wish.change.name().to_owned()), ("expect", count.to_string())]);
     hidden.extend(wish.change.to().map(|to| ("to", to.to_owned())));
-    hidden.extend(wish.group.clone().map(|group| ("group", group)));
     let back = wish.fields.address("/events", &[]);
     let question = (count > 0 && console.settings.actions)
         .then(|| context! { fields => hidden, button => format!("{verb}: {these}"), back });
     let (command, failed) = (wish.command(), failed_count(console).await?);
-    let same = format!("{command} --dry-run");
+    let same = command.clone().flag("dry-run", true);
     Ok(console.page("message.html", "", &same, &answer, failed, context! { question, command }))
 }
 
@@ -177,7 +150,7 @@ pub(super) async fn act(State(console): State<Arc<Console>>, Form(given): Form<G
     if !console.settings.actions {
         let text = "console.actions = true brings the buttons back.";
         let answer = Answer::new("hand", "You may look, not change.", text);
-        return Ok(console.message(StatusCode::FORBIDDEN, "outbox why", &answer));
+        return Ok(console.message(StatusCode::FORBIDDEN, &CommandLine::new("why"), &answer));
     }
     if !given.get("page_token").is_some_and(|token| console.guard.is_page_token(token)) {
         let text = "Nothing has been done. Go back, reload it, and try again.";
@@ -222,14 +195,14 @@ async fn undo(console: &Arc<Console>, given: &Given) -> Result<Response, Trouble
 }
 
 async fn change(console: &Arc<Console>, given: &Given) -> Result<Response, Trouble> {
-    let mut wish = Wish::of(given)?;
+    let wish = Wish::of(given)?;
     let ids = wish.events(console).await?;
     if ids.is_empty() || !wish.is_agreed(ids.len()) {
         return question(console, &wish, ids.len()).await.or_else(Ok);
     }
     let own = Arc::clone(console);
     in_background(async move {
-        let flags = wish.flags();
+        let flags = wish.command().recorded();
         let manner = Manner { who: &who(), filter: &flags, rate: None, progress: &|_| {} };
         by_hand::change(own.operate()?, &wish.change, &ids, &manner).await
     })

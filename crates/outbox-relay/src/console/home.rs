@@ -13,6 +13,7 @@ use time::OffsetDateTime;
 use super::Console;
 use super::charts::{spark, tide};
 use super::draw::{Answer, Drawn};
+use crate::command::CommandLine;
 use crate::operate::reasons::{Reason, Remedy, Severity, reasons};
 use crate::operate::view::View;
 use crate::operate::words::{events, number, span};
@@ -32,7 +33,7 @@ pub(super) async fn page(State(console): State<Arc<Console>>) -> Drawn {
     let answer = answer(&view, &now, &queues);
     let reasons: Vec<Shown<'_>> = now.iter().map(Shown::of).collect();
     let values = context! { reasons, rest, queues };
-    Ok(console.page("home.html", "now", "outbox why", &answer, failed, values))
+    Ok(console.page("home.html", "now", &CommandLine::new("why"), &answer, failed, values))
 }
 
 /// A queue that is there from the start and that nobody has used says nothing.
@@ -47,7 +48,7 @@ fn answer(view: &View, now: &[Reason], queues: &[QueueRow]) -> Answer {
         return Answer::new(
             "new",
             "Nothing has been written yet.",
-            "Write a first event, and start a relay: outbox run",
+            format!("Write a first event, and start a relay: {}", CommandLine::new("run")),
         );
     }
     let out: u64 = queues.iter().map(|queue| queue.out).sum();

@@ -12,6 +12,7 @@ use time::OffsetDateTime;
 use super::Console;
 use super::done::{past_command, undo_fields};
 use super::draw::{Answer, Drawn};
+use crate::command::CommandLine;
 use crate::operate::view::{RelayView, View};
 use crate::operate::words::{events, short, span};
 
@@ -27,7 +28,7 @@ pub(super) async fn page(State(console): State<Arc<Console>>) -> Drawn {
     let done: Vec<ActionRow> = actions.iter().map(ActionRow::of).collect();
     let failed = view.queues.iter().map(|queue| queue.failed).sum();
     let values = context! { relays, sinks, done };
-    Ok(console.page("relays.html", "relays", "outbox relays", &answer(&view), failed, values))
+    Ok(console.page("relays.html", "relays", &CommandLine::new("relays"), &answer(&view), failed, values))
 }
 
 fn answer(view: &View) -> Answer {
@@ -41,9 +42,9 @@ fn answer(view: &View) -> Answer {
     };
     let Some(gone) = silent.iter().min_by_key(|relay| relay.sign.silent_for) else {
         let text = if alive == 0 {
-            "Start one on any machine that reaches the database: outbox run"
+            format!("Start one on any machine that reaches the database: {}", CommandLine::new("run"))
         } else {
-            "Each says every 10 seconds how it is."
+            "Each says every 10 seconds how it is.".to_owned()
         };
         return Answer::new(if alive == 0 { "bad" } else { "ok" }, deliver, text);
     };
@@ -138,7 +139,7 @@ fn sinks(relay: &RelayView) -> impl Iterator<Item = SinkRow> + '_ {
 struct ActionRow {
     at: i64,
     what: String,
-    command: String,
+    command: CommandLine,
     who: String,
     undone: bool,
     undo: Option<Vec<(&'static str, String)>>,

@@ -13,9 +13,11 @@ use uuid::Uuid;
 use super::Console;
 use super::draw::{Answer, Drawn};
 use super::fields::Fields;
-use crate::operate::filter::{arguments, state_name};
+use crate::command::CommandLine;
+use crate::operate::filter::state_name;
+use crate::operate::groups;
 use crate::operate::view::WINDOW;
-use crate::operate::words::{events, moment, number, quoted};
+use crate::operate::words::{events, moment, number};
 
 /// Events on a page.
 const LIMIT: u32 = 200;
@@ -38,7 +40,9 @@ pub(super) async fn page(
     let filter = fields.filter().map_err(|trouble| console.trouble(trouble))?;
     let view = console.answering().await?;
     let operate = console.operate().map_err(|error| console.trouble(error.into()))?;
-    let found = operate.find(&filter, WINDOW, LIMIT).await.map_err(|error| console.trouble(error.into()))?;
+    let found = groups::find(operate, &filter, fields.group(), LIMIT)
+        .await
+        .map_err(|error| console.trouble(error.into()))?;
     let count = found.events.len() as u64;
     let window = number(WINDOW.into());
     let answer = match (count, found.is_complete) {
@@ -66,18 +70,20 @@ pub(super) async fn page(
         let name = &queue.queue;
         context! {
             label => format!("{label} {name}"),
-            command => format!("outbox {what} {}", quoted(name)),
+            command => CommandLine::new(what).operand(name),
             fields => [("what", what), ("queue", name.as_str())],
         }
     });
     let rows: Vec<Row> = found.events.iter().map(Row::of).collect();
     let names: Vec<&str> = view.queues.iter().map(|queue| queue.queue.as_str()).collect();
     let states = EventState::ALL.map(state_name);
-    let same = format!("outbox list {}", arguments(&filter, true));
+    let same = CommandLine::new("list")
+        .filter(&filter, fields.group())
+        .options("status", filter.states.iter().copied().map(state_name));
     let failed = view.queues.iter().map(|queue| queue.failed).sum();
     let values =
         context! { events => rows, asks, of_queue, fields, names, states, here => "/events", q => words };
-    Ok(console.page("events.html", "", same.trim_end(), &answer, failed, values))
+    Ok(console.page("events.html", "", &same, &answer, failed, values))
 }
 
 /// What can be done to all that fit. Each leads to a question with their number.

@@ -8,7 +8,9 @@ use outbox_store::{Change, EventFilter, EventState, Operate, QueueStats, StoreEr
 use tokio::time::sleep;
 use uuid::Uuid;
 
+use super::groups;
 use super::view::{View, WINDOW};
+use crate::command::CommandLine;
 
 /// Events that are changed in one transaction: claims of their queues wait for it.
 const PART: usize = 500;
@@ -33,6 +35,7 @@ pub(crate) async fn meant(
     operate: &dyn Operate,
     change: &Change,
     filter: &EventFilter,
+    group: Option<&str>,
 ) -> Result<Vec<Uuid>, StoreError> {
     let mut filter = filter.clone();
     let fitting = states(change);
@@ -43,7 +46,10 @@ pub(crate) async fn meant(
     if filter.states.is_empty() {
         return Ok(Vec::new());
     }
-    operate.ids(&filter).await
+    match group {
+        Some(mark) => groups::members(operate, &filter, mark).await,
+        None => operate.ids(&filter).await,
+    }
 }
 
 /// Whether events may move: to a queue that somebody knows, and from one where nothing is on its way that could be overtaken.
@@ -72,7 +78,8 @@ pub(crate) async fn may_move(
         }
         if !queue.paused && view.serving(name).next().is_some() {
             return Err(anyhow!(
-                "{name} is being delivered, and what moves could overtake it: run `outbox pause {name}` first"
+                "{name} is being delivered, and what moves could overtake it: run `{}` first",
+                CommandLine::new("pause").operand(name)
             ));
         }
         if queue.processing > 0 {
@@ -171,7 +178,7 @@ async fn change_part(
 pub(crate) async fn undo(operate: &dyn Operate, action: i64, manner: &Manner<'_>) -> anyhow::Result<Done> {
     let actions = operate.actions(u32::MAX).await?;
     let Some(found) = actions.iter().find(|one| one.no == action) else {
-        return Err(anyhow!("there is no action {action}: see `outbox actions`"));
+        return Err(anyhow!("there is no action {action}: see `{}`", CommandLine::new("actions")));
     };
     if found.undone_at.is_some() {
         return Err(anyhow!("action {action} has been taken back already"));

@@ -6,7 +6,7 @@ use time::format_description::well_known::Rfc3339;
 use time::macros::format_description;
 use time::{Date, OffsetDateTime, PrimitiveDateTime, Time};
 
-use super::words::{moment, quoted};
+use crate::command::CommandLine;
 
 /// Dates without a zone are UTC.
 const DATE: &[BorrowedFormatItem<'_>] = format_description!("[year]-[month]-[day]");
@@ -77,23 +77,19 @@ pub(crate) fn state(text: &str) -> Result<EventState, String> {
     found.ok_or_else(|| "it must be waiting, in-flight, delivered, failed or discarded".to_owned())
 }
 
-/// A filter as arguments of a command line.
-pub(crate) fn arguments(filter: &EventFilter, with_states: bool) -> String {
-    let mut words = Vec::new();
-    words.extend(filter.ids.iter().map(|id| format!("--id {id}")));
-    let mut add = |flag: &str, value: Option<String>| {
-        words.extend(value.map(|value| format!("--{flag} {}", quoted(&value))));
-    };
-    add("queue", filter.queue.clone());
-    add("type", filter.event_type.clone());
-    add("key", filter.key.as_ref().map(|(kind, id)| format!("{kind}/{id}")));
-    add("error", filter.error.clone());
-    for state in filter.states.iter().filter(|_| with_states) {
-        add("status", Some(state_name(*state).to_owned()));
+impl CommandLine {
+    /// Adds the options that select a filter's events. Its states are left out, because most commands imply them.
+    pub(crate) fn filter(self, filter: &EventFilter, group: Option<&str>) -> Self {
+        let exact = |time: OffsetDateTime| time.format(&Rfc3339).unwrap_or_else(|_| time.to_string());
+        self.options("id", filter.ids.iter().map(ToString::to_string))
+            .options("queue", &filter.queue)
+            .options("type", &filter.event_type)
+            .options("key", filter.key.as_ref().map(|(kind, id)| format!("{kind}/{id}")))
+            .options("error", &filter.error)
+            .options("group", group)
+            .options("since", filter.since.map(exact))
+            .options("until", filter.until.map(exact))
     }
-    add("since", filter.since.map(moment));
-    add("until", filter.until.map(moment));
-    words.join(" ")
 }
 
 #[cfg(test)]
@@ -138,11 +134,13 @@ mod tests {
     #[test]
     fn a_filter_is_written_as_one_would() {
         let mut filter = EventFilter::default();
-        assert_eq!(arguments(&filter, true), "");
+        assert_eq!(CommandLine::new("list").filter(&filter, None).recorded(), "");
         filter.queue = Some("my queue".to_owned());
         filter.key = Some(("Order".to_owned(), "1/2".to_owned()));
         filter.states = vec![EventState::Failed];
-        assert_eq!(arguments(&filter, true), "--queue 'my queue' --key Order/1/2 --status failed");
-        assert_eq!(arguments(&filter, false), "--queue 'my queue' --key Order/1/2");
+        assert_eq!(
+            CommandLine::new("list").filter(&filter, None).recorded(),
+            "--queue 'my queue' --key Order/1/2"
+        );
     }
 }

@@ -2,17 +2,33 @@
 
 use std::collections::HashMap;
 
-use outbox_store::{EventFilter, EventState, Operate, StoreError, StoredEvent};
+use outbox_store::{EventFilter, EventState, FoundEvents, Operate, StoreError, StoredEvent};
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 use time::OffsetDateTime;
+use uuid::Uuid;
+
+use super::view::WINDOW;
+use crate::command::is_copyable;
 
 /// Events that are looked at.
 const MOST: u32 = 10_000;
 
+/// Events that are read at once to find the members of a group.
+const PAGE_SIZE: u32 = 1000;
+
+/// Longer values are left out of the command for a group.
+const MAX_HINT_BYTES: usize = 80;
+
+/// Bytes of the hash that identifies a group.
+const MARK_BYTES: usize = 6;
+
 /// Events of one type that failed in the same way.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Group {
+    /// Identifies the group: the value for `--group`.
+    #[serde(rename = "group")]
+    pub(crate) mark: String,
     pub(crate) queue: String,
     pub(crate) event_type: Option<String>,
     /// The latest one's. Numbers in it may differ from event to event.
@@ -25,37 +41,93 @@ pub(crate) struct Group {
     #[serde(with = "time::serde::rfc3339")]
     pub(crate) last: OffsetDateTime,
     /// The latest one.
-    pub(crate) example: uuid::Uuid,
+    pub(crate) example: Uuid,
     #[serde(skip)]
     pub(crate) events: Vec<StoredEvent>,
 }
 
 impl Group {
-    /// Tells it from others, also later.
-    pub(crate) fn mark(&self) -> String {
-        let name = format!("{:?}", (&self.queue, &self.event_type, without_numbers(&self.error)));
-        Sha256::digest(name).iter().take(6).map(|byte| format!("{byte:02x}")).collect()
-    }
-
-    /// Finds its events among those that fit a search, and those that fail later; perhaps some whose error says more.
+    /// Narrows a search towards this group, which makes its command readable and fast. Only the mark selects it exactly.
     pub(crate) fn filter(&self, within: &EventFilter) -> EventFilter {
+        let hint = |text: &str| {
+            let is_readable =
+                (1..=MAX_HINT_BYTES).contains(&text.len()) && text.trim() == text && is_copyable(text);
+            is_readable.then(|| text.to_owned())
+        };
         let mut filter = within.clone();
         filter.states = vec![EventState::Failed];
-        filter.queue = Some(self.queue.clone());
-        filter.event_type = Some(self.event_type.clone().unwrap_or_default());
-        filter.error = (!self.common.is_empty()).then(|| self.common.clone());
+        filter.queue = filter.queue.or_else(|| hint(&self.queue));
+        filter.event_type = filter.event_type.or_else(|| hint(self.event_type.as_deref()?));
+        filter.error = filter.error.or_else(|| hint(&self.common));
         filter
     }
+}
+
+fn mark_of(event: &StoredEvent) -> String {
+    let error = without_numbers(event.last_error.as_deref().unwrap_or_default());
+    let name = format!("{:?}", (&event.queue, &event.event_type, error));
+    Sha256::digest(name).iter().take(MARK_BYTES).map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// Parses the value of `--group`.
+pub(crate) fn parse_mark(text: &str) -> Result<String, &'static str> {
+    let is_mark = text.len() == 2 * MARK_BYTES && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    is_mark.then(|| text.to_ascii_lowercase()).ok_or("copy the group's id from `outbox failed groups`")
+}
+
+/// The ids of a group's dead letters that match the filter, in `seq` order. Discarded ones count only if the filter names that state.
+pub(crate) async fn members(
+    operate: &dyn Operate,
+    filter: &EventFilter,
+    mark: &str,
+) -> Result<Vec<Uuid>, StoreError> {
+    let mut filter = filter.clone();
+    if filter.states.is_empty() {
+        filter.states.push(EventState::Failed);
+    }
+    filter.states.retain(|state| matches!(state, EventState::Failed | EventState::Discarded));
+    if filter.states.is_empty() {
+        return Ok(Vec::new());
+    }
+    let mut members = Vec::new();
+    for ids in operate.ids(&filter).await?.chunks(PAGE_SIZE as usize) {
+        let mut events = operate.find(&EventFilter::ids(ids.to_vec()), PAGE_SIZE, PAGE_SIZE).await?.events;
+        events.sort_by_key(|event| event.seq);
+        members.extend(events.iter().filter(|event| mark_of(event) == mark).map(|event| event.id));
+    }
+    Ok(members)
+}
+
+/// The latest events that match the filter and, if one is given, belong to the group.
+pub(crate) async fn find(
+    operate: &dyn Operate,
+    filter: &EventFilter,
+    group: Option<&str>,
+    limit: u32,
+) -> Result<FoundEvents, StoreError> {
+    let Some(mark) = group else { return operate.find(filter, WINDOW, limit).await };
+    let mut found = FoundEvents::of(Vec::new(), limit, true);
+    for ids in members(operate, filter, mark).await?.chunks(PAGE_SIZE as usize) {
+        found
+            .events
+            .extend(operate.find(&EventFilter::ids(ids.to_vec()), PAGE_SIZE, PAGE_SIZE).await?.events);
+        found = FoundEvents::of(found.events, limit, found.is_complete);
+    }
+    Ok(found)
 }
 
 /// The failed events that fit, the largest group first, and whether these are all.
 pub(crate) async fn groups(
     operate: &dyn Operate,
     filter: &EventFilter,
+    only: Option<&str>,
 ) -> Result<(Vec<Group>, bool), StoreError> {
     let mut failed = filter.clone();
     failed.states = vec![EventState::Failed];
-    let found = operate.find(&failed, MOST, MOST).await?;
+    let found = match only {
+        Some(_) => find(operate, &failed, only, MOST).await?,
+        None => operate.find(&failed, MOST, MOST).await?,
+    };
     Ok((group(found.events), found.is_complete))
 }
 
@@ -68,6 +140,7 @@ fn group(events: Vec<StoredEvent>) -> Vec<Group> {
         let key = (event.queue.clone(), event.event_type.clone(), without_numbers(&error));
         let place = *places.entry(key).or_insert_with(|| {
             groups.push(Group {
+                mark: mark_of(&event),
                 queue: event.queue.clone(),
                 event_type: event.event_type.clone(),
                 common: common(&error),
@@ -123,8 +196,6 @@ fn common(error: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use uuid::Uuid;
-
     use super::*;
 
     fn failed(seq: i64, event_type: &str, error: &str) -> StoredEvent {

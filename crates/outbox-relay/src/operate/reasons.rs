@@ -6,7 +6,8 @@ use outbox_store::{BlockedKey, EventState, QueueStats, Session};
 use serde::Serialize;
 
 use super::view::{RelayView, View};
-use super::words::{are, events, number, quoted, sentence, since, span, wait};
+use super::words::{are, events, number, sentence, since, span, wait};
+use crate::command::CommandLine;
 
 /// An event that waits for less is on its way.
 const SOON: Duration = Duration::from_secs(30);
@@ -72,19 +73,19 @@ impl Reason {
         Self { queue: Some(queue.queue.clone()), waiting: queue.pending + queue.processing, ..self }
     }
 
-    fn command(self, command: impl Into<String>) -> Self {
-        Self { command: Some(command.into()), ..self }
+    fn command(self, command: &CommandLine) -> Self {
+        Self { command: Some(command.to_string()), ..self }
     }
 
     fn remedy(self, remedy: Remedy) -> Self {
         let command = match &remedy {
-            Remedy::Resume { queue } => format!("outbox resume {}", quoted(queue)),
+            Remedy::Resume { queue } => CommandLine::new("resume").operand(queue),
             Remedy::Move { queue, to, .. } => {
-                format!("outbox move --queue {} --to {}", quoted(queue), quoted(to))
+                CommandLine::new("move").option("queue", queue).option("to", to)
             }
-            Remedy::Retry { id } => format!("outbox failed retry --id {id}"),
+            Remedy::Retry { id } => CommandLine::new("failed retry").option("id", id),
         };
-        Self { command: Some(command), remedy: Some(remedy), ..self }
+        Self { remedy: Some(remedy), ..self.command(&command) }
     }
 }
 
@@ -112,10 +113,26 @@ pub(crate) fn reasons(view: &View) -> Vec<Reason> {
             None => {}
         }
     }
+    advise_move_before_resume(&mut reasons);
     reasons.extend(stalled(view));
     reasons.extend(failed(view));
     reasons.sort_by_key(|reason| (reason.severity, std::cmp::Reverse(reason.waiting)));
     reasons
+}
+
+/// Resuming the target of a pending move would let its newer events overtake the moved ones.
+fn advise_move_before_resume(reasons: &mut [Reason]) {
+    let remedies: Vec<Remedy> = reasons.iter().filter_map(|reason| reason.remedy.clone()).collect();
+    for remedy in remedies {
+        if let Remedy::Move { queue, to, .. } = remedy
+            && let Some(paused) = reasons
+                .iter_mut()
+                .find(|reason| reason.code == "paused" && reason.queue.as_ref() == Some(&to))
+        {
+            paused.text =
+                format!("{} If the events in {queue} belong here, move them before you resume.", paused.text);
+        }
+    }
 }
 
 /// Whether a relay older than those that say what they serve may serve it.
@@ -173,7 +190,10 @@ fn unserved(view: &View, queue: &QueueStats) -> Option<Reason> {
         if let Some(meant) = meant(name, &served) {
             let title = format!("{name}: no relay reads this queue. Is it \"{meant}\"?");
             let text = format!(
-                "It holds {held}. Correct the name in the application, then move what has come already."
+                "It holds {held}. To keep each key's events in order: (1) pause the target queue with `{}`, (2) correct the name in \
+                 the application, (3) move the events with the command shown, (4) resume the target queue with `{}`.",
+                CommandLine::new("pause").operand(meant),
+                CommandLine::new("resume").operand(meant)
             );
             let moved = Remedy::Move { queue: name.to_owned(), to: meant.to_owned(), events: queue.pending };
             return Some(
@@ -185,7 +205,9 @@ fn unserved(view: &View, queue: &QueueStats) -> Option<Reason> {
         );
         let reason =
             Reason::new("unserved", Severity::Stopped, format!("{name}: no relay reads this queue"), text);
-        return Some(reason.of(queue).command(format!("outbox move --queue {} --to QUEUE", quoted(name))));
+        return Some(
+            reason.of(queue).command(&CommandLine::new("move").option("queue", name).option("to", "QUEUE")),
+        );
     }
     let age = queue.oldest_pending_age.unwrap_or_default();
     if age < SOON {
@@ -220,7 +242,7 @@ fn unserved(view: &View, queue: &QueueStats) -> Option<Reason> {
             (format!("{name}: no relay runs"), format!("{waiting}, the oldest for {}. Start one.", span(age)))
         }
     };
-    Some(Reason::new("no-relay", Severity::Stopped, title, text).of(queue).command("outbox run"))
+    Some(Reason::new("no-relay", Severity::Stopped, title, text).of(queue).command(&CommandLine::new("run")))
 }
 
 /// What receivers and brokers say to a login that they refuse.
@@ -251,7 +273,7 @@ fn sink_down(view: &View, queue: &QueueStats, relays: &[&RelayView]) -> Option<R
         let title = format!("{name}: {} of {} relays cannot use {sink}", down.len(), relays.len());
         let text = format!("For {for_time}: {} The others deliver.", sentence(error));
         let reason = Reason::new("sink-partly-down", Severity::NeedsYou, title, text);
-        return Some(Reason { waiting: 0, ..reason.of(queue).command("outbox relays") });
+        return Some(Reason { waiting: 0, ..reason.of(queue).command(&CommandLine::new("relays")) });
     }
     let said = error.to_lowercase();
     let refuses_login = REFUSED_LOGINS.iter().any(|words| said.contains(words));
@@ -270,7 +292,11 @@ fn sink_down(view: &View, queue: &QueueStats, relays: &[&RelayView]) -> Option<R
         sentence(error),
         wait(queue.pending + queue.processing)
     );
-    Some(Reason::new("sink-down", Severity::Stopped, title, text).of(queue).command("outbox check"))
+    Some(
+        Reason::new("sink-down", Severity::Stopped, title, text)
+            .of(queue)
+            .command(&CommandLine::new("check")),
+    )
 }
 
 /// Events whose destination takes none, and claims that nobody sweeps.
@@ -287,8 +313,8 @@ fn held(view: &View, queue: &QueueStats) -> Vec<Reason> {
         );
         let title = format!("{name}: a destination takes nothing");
         let reason = Reason::new("destination", Severity::NeedsYou, title, text);
-        let command = format!("outbox list --queue {} --status waiting", quoted(name));
-        reasons.push(Reason { waiting: alarm.snoozed, ..reason.of(queue).command(command) });
+        let command = CommandLine::new("list").option("queue", name).option("status", "waiting");
+        reasons.push(Reason { waiting: alarm.snoozed, ..reason.of(queue).command(&command) });
     }
     if alarm.expired_claims > 0 {
         let text = format!(
@@ -297,7 +323,10 @@ fn held(view: &View, queue: &QueueStats) -> Vec<Reason> {
         );
         let title = format!("{name}: events are in the hands of a relay that is gone");
         let reason = Reason::new("expired-claims", Severity::NeedsYou, title, text);
-        reasons.push(Reason { waiting: queue.processing, ..reason.of(queue).command("outbox sweep") });
+        reasons.push(Reason {
+            waiting: queue.processing,
+            ..reason.of(queue).command(&CommandLine::new("sweep"))
+        });
     }
     reasons
 }
@@ -325,8 +354,8 @@ fn keys(view: &View) -> Vec<Reason> {
                 "Each waits for an event that is not taken.".to_owned(),
             ),
         };
-        let reason =
-            Reason::new("blocked-key", Severity::NeedsYou, title, text).command("outbox failed groups");
+        let reason = Reason::new("blocked-key", Severity::NeedsYou, title, text)
+            .command(&CommandLine::new("failed groups"));
         reasons.push(Reason { waiting: keys[KEYS..].iter().map(|key| key.waiting).sum(), ..reason });
     }
     reasons
@@ -359,8 +388,8 @@ fn blocked(key: &BlockedKey) -> Reason {
                         key.queue,
                         span(key.held_for)
                     );
-                    let command = format!("outbox show {id}");
-                    Reason::new("retried-key", Severity::NeedsYou, title, text).command(command)
+                    let command = CommandLine::new("show").operand(id);
+                    Reason::new("retried-key", Severity::NeedsYou, title, text).command(&command)
                 }
             }
         }
@@ -370,7 +399,7 @@ fn blocked(key: &BlockedKey) -> Reason {
                 "Somebody has deleted the event that the key in {} waits for. It goes on within a minute, or by a sweep.",
                 key.queue
             );
-            Reason::new("headless-key", Severity::NeedsYou, title, text).command("outbox sweep")
+            Reason::new("headless-key", Severity::NeedsYou, title, text).command(&CommandLine::new("sweep"))
         }
     };
     Reason { queue: Some(key.queue.clone()), waiting: key.waiting, ..reason }
@@ -427,7 +456,7 @@ fn behind(queue: &QueueStats) -> Reason {
         span(queue.oldest_pending_age.unwrap_or_default())
     );
     let reason = Reason::new("behind", Severity::NeedsYou, format!("{} is behind", queue.queue), text);
-    reason.of(queue).command("outbox status --watch")
+    reason.of(queue).command(&CommandLine::new("status --watch"))
 }
 
 /// Relays that run and stand still.
@@ -455,7 +484,7 @@ fn failed(view: &View) -> Option<Reason> {
         let title = format!("{} FAILED event{}", number(count), if count == 1 { "" } else { "s" });
         let text =
             format!("{}. What failed is kept until somebody retries or discards it.", names.join(", "));
-        Reason::new("failed", Severity::CanWait, title, text).command("outbox failed groups")
+        Reason::new("failed", Severity::CanWait, title, text).command(&CommandLine::new("failed groups"))
     })
 }
 

@@ -6,6 +6,7 @@ use serde::Serialize;
 use super::reasons::{Severity, reasons};
 use super::view::View;
 use super::words::{moment, sentence, since, span, wait};
+use crate::command::CommandLine;
 
 /// Events of the same key that are looked for where no index leads to them, and those that are shown.
 const LOOKED_AT: u32 = 5_000;
@@ -64,17 +65,17 @@ impl Story {
                     .receipt
                     .as_deref()
                     .map_or_else(String::new, |receipt| format!("The sink's receipt: {receipt}. "));
-                let again = format!("outbox replay --id {}", event.id);
+                let again = CommandLine::new("replay").option("id", event.id).to_string();
                 answer(format!("{name} was delivered {ago}"), text + "To send it again:", Some(again))
             }
             EventState::Failed => {
                 let text = format!("{} Retry it once the cause is mended, or discard it.", sentence(error));
-                let retry = format!("outbox failed retry --id {}", event.id);
+                let retry = CommandLine::new("failed retry").option("id", event.id).to_string();
                 answer(format!("{name} failed {ago}, {}", self.tries()), text, Some(retry))
             }
             EventState::Discarded => {
                 let word = event.receipt.as_deref().unwrap_or("given up");
-                let restore = format!("outbox failed restore --id {}", event.id);
+                let restore = CommandLine::new("failed restore").option("id", event.id).to_string();
                 answer(
                     format!("{name} was {word} {ago}"),
                     "Somebody gave it up. To take that back:".to_owned(),
@@ -155,7 +156,7 @@ impl Story {
             wait(waiting),
             event.queue
         );
-        let earlier = self.head().map(|head| format!("outbox why {}", head.id));
+        let earlier = self.head().map(|head| CommandLine::new("why").operand(head.id).to_string());
         if earlier.is_some() {
             text += " An earlier event of its key has not gone out either:";
         }
@@ -187,6 +188,6 @@ impl Story {
         );
         let other = event_type.as_deref().unwrap_or("an event");
         let title = format!("{name} waits behind {other}, {id}");
-        Answer { title, text, command: Some(format!("outbox why {id}")) }
+        Answer { title, text, command: Some(CommandLine::new("why").operand(id).to_string()) }
     }
 }

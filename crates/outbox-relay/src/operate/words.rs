@@ -73,15 +73,6 @@ pub(crate) fn sentence(text: &str) -> String {
     format!("{text}{}", if is_ended || text.is_empty() { "" } else { "." })
 }
 
-/// Text as one argument of a shell's command line.
-pub(crate) fn quoted(text: &str) -> String {
-    let is_plain = |c: char| c.is_alphanumeric() || "-_./:@%+,=".contains(c);
-    match !text.is_empty() && text.chars().all(is_plain) {
-        true => text.to_owned(),
-        false => format!("'{}'", text.replace('\'', r"'\''")),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -93,13 +84,5 @@ mod tests {
         let spans =
             [0, 59, 60, 3599, 3600, 3700, 7300, 90_000].map(|seconds| span(Duration::from_secs(seconds)));
         assert_eq!(spans, ["0 ms", "59 s", "1 min", "59 min", "1 h", "1 h 1 min", "2 h", "1 d"]);
-    }
-
-    #[test]
-    fn what_a_shell_reads_otherwise_is_quoted() {
-        assert_eq!(
-            ["Order/1", "", "a b", "it's", "$x"].map(quoted),
-            ["Order/1", "''", "'a b'", r"'it'\''s'", "'$x'"]
-        );
     }
 }

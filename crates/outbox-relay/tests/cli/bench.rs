@@ -104,6 +104,14 @@ impl Bench {
         answer(&child.wait_with_output().unwrap())
     }
 
+    /// Runs a suggested command in a shell, as an operator would paste it.
+    pub(crate) fn paste(&self, line: &str) -> Answer {
+        let directory = std::path::Path::new(env!("CARGO_BIN_EXE_outbox")).parent().unwrap();
+        let mut shell = Command::new("/bin/sh");
+        shell.env_clear().env("PATH", directory).current_dir(self.directory.path());
+        answer(&shell.args(["-c", line]).stdin(Stdio::null()).output().unwrap())
+    }
+
     /// Starts a command that goes on.
     pub(crate) fn start(&self, arguments: &[&str]) -> Running {
         let mut command = self.command(arguments);

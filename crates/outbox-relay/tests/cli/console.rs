@@ -4,6 +4,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use crate::bench::{Bench, Running};
+use crate::suggestions::OVERLAPPING_ERRORS;
 
 const FAILED_ID: &str = "0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90";
 
@@ -185,4 +186,41 @@ fn others_reach_it_only_with_a_token() {
     bench.run(&["console", "--set", "console.lisen=off"]).says(78, &["lisen", "listen"]);
     let shown = bench.run(&["config", "show"]).good();
     assert!(shown.lines().any(|line| line.starts_with("console.listen") && line.contains("off")), "{shown}");
+}
+
+/// The unescaped text between each `start` and the next `end` in a page.
+fn between(page: &str, start: &str, end: &str) -> Vec<String> {
+    let entities =
+        [("&#x27;", "'"), ("&#x2f;", "/"), ("&quot;", "\""), ("&lt;", "<"), ("&gt;", ">"), ("&amp;", "&")];
+    let unescape =
+        |html: &str| entities.iter().fold(html.to_owned(), |text, (from, to)| text.replace(from, to));
+    page.split(start).skip(1).map(|rest| unescape(rest.split_once(end).unwrap().0)).collect()
+}
+
+#[test]
+fn commands_in_the_audit_log_can_be_pasted() {
+    let console = Console::serve(&["--config", "outbox.toml"]);
+    console.bench.sql("INSERT INTO outbox_queues (queue) VALUES ('undo $(echo 1)')");
+    console.bench.run(&["pause", "undo $(echo 1)"]).good();
+    let commands = between(&console.gets("/relays"), "<code>", "</code>");
+    assert!(commands[0].contains(" --config "), "{commands:?}");
+    assert_eq!(console.bench.paste(&commands[0]).good(), "undo $(echo 1) paused\n");
+}
+
+#[test]
+fn the_command_link_and_button_of_a_group_select_only_that_group() {
+    let console = Console::serve(&["--actions"]);
+    console.bench.sql(OVERLAPPING_ERRORS);
+    let page = console.gets("/failures");
+    let (_, group) = page.split_once("<strong>timed out</strong>").unwrap();
+    let command = &between(group, "<code>", "</code>")[0];
+    assert_eq!(console.bench.paste(&format!("{command} --dry-run")).good(), "2 would be put back\n");
+    let list = console.gets(&between(group, ". <a href=\"", "\"")[0]);
+    assert!(list.contains("2 events found"), "{list}");
+    let ask = between(&list, "href=\"", "\"").into_iter().find(|link| link.ends_with("what=retry")).unwrap();
+    assert!(console.gets(&ask).contains("Retry: 2 events?"));
+    let fields = between(group.split_once("</form>").unwrap().0, "name=\"", "\">");
+    let body = fields.join("&").replace("\" value=\"", "=");
+    assert_eq!(console.asks("POST /do", &[&format!("Origin: http://{}", console.address)], &body).0, 303);
+    assert_eq!(console.bench.json(&["actions"])[0]["events"], 2);
 }

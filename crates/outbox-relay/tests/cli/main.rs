@@ -8,3 +8,4 @@ mod files;
 mod operate;
 mod running;
 mod store_settings;
+mod suggestions;

@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::args::DevArgs;
 use super::{Failure, database, out, signals};
+use crate::command::shell::quote;
 use crate::settings::{Backoff, Envelope, QueueSettings};
 use crate::{Relay, RelayParts, SinkBinding, config, text};
 use orders::Orders;
@@ -120,8 +121,8 @@ fn parts(store: Arc<dyn Store>, sink: DevSink) -> RelayParts {
 /// What to try next, ready to paste. The program's own path: on a fresh clone there is no `outbox` in the PATH.
 fn explain(place: &Place) -> Result<(), Failure> {
     let program = std::env::current_exe().unwrap_or_else(|_| PathBuf::from("outbox"));
-    let program = quoted(&program.to_string_lossy());
-    let url = quoted(&url_of_file(&place.file));
+    let program = quote(&program.to_string_lossy());
+    let url = quote(&url_of_file(&place.file));
     out::line(format_args!(
         "\
 An order is written every second, its event in the same transaction; the relay delivers it here. One is refused, and repaired.
@@ -137,12 +138,6 @@ Try in a second terminal:
 Ctrl-C ends it.
 "
     ))
-}
-
-/// A word as a shell reads it.
-fn quoted(word: &str) -> String {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "/:._-+@%=".contains(c);
-    if word.chars().all(plain) { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
 
 /// Writes an order a second until `shutdown`; a failure stops everything.

@@ -69,9 +69,7 @@ impl DevSink {
             None => (OffsetDateTime::now_utc() - event.created_at).try_into().unwrap_or_default(),
         };
         let milliseconds = latency.as_secs_f64() * 1e3;
-        let mut out = io::stdout().lock();
-        writeln!(
-            out,
+        let line = format!(
             "delivered {event_type} {key_type}/{key_id} {payload}  {milliseconds:.1} ms after commit  seq {seq} id {id}",
             event_type = event.event_type.as_deref().unwrap_or("(no type)"),
             key_type = event.aggregate_type,
@@ -79,7 +77,9 @@ impl DevSink {
             payload = payload(message),
             seq = event.seq,
             id = event.id,
-        )?;
+        );
+        let mut out = io::stdout().lock();
+        writeln!(out, "{}", crate::terminal::escape(&line))?;
         out.flush()
     }
 
@@ -112,8 +112,7 @@ fn payload(message: &Message<'_>) -> String {
         return "(tombstone)".to_owned();
     };
     let text = String::from_utf8_lossy(body);
-    let mut shown: String =
-        text.chars().map(|c| if c.is_control() { ' ' } else { c }).take(PAYLOAD_CHARS).collect();
+    let mut shown: String = text.chars().take(PAYLOAD_CHARS).collect();
     if text.chars().nth(PAYLOAD_CHARS).is_some() {
         shown.push('…');
     }

@@ -1,0 +1,49 @@
+//! Shell quoting that means the same in sh, bash, zsh and fish.
+
+/// Quotes text as one argument.
+pub(crate) fn quote(text: &str) -> String {
+    if text.is_empty() {
+        return "''".to_owned();
+    }
+    // zsh expands a leading `=`, and fish expands `%self`.
+    if text.chars().all(is_plain) && !text.starts_with(['=', '%']) {
+        return text.to_owned();
+    }
+    let (mut quoted, mut is_open) = (String::new(), false);
+    for c in text.chars() {
+        // Only fish treats a backslash in single quotes as an escape. Outside quotes, all shells do.
+        let needs_backslash = matches!(c, '\'' | '\\');
+        if needs_backslash == is_open {
+            quoted.push('\'');
+            is_open = !is_open;
+        }
+        if needs_backslash {
+            quoted.push('\\');
+        }
+        quoted.push(c);
+    }
+    if is_open {
+        quoted.push('\'');
+    }
+    quoted
+}
+
+fn is_plain(c: char) -> bool {
+    c.is_ascii_alphanumeric() || "-_./:@%+,=".contains(c)
+}
+
+/// Splits a line at spaces, honouring single quotes and backslashes as sh does. Expands nothing.
+pub(super) fn split(line: &str) -> Vec<String> {
+    let (mut words, mut word) = (Vec::new(), None::<String>);
+    let mut chars = line.chars();
+    while let Some(c) = chars.next() {
+        match c {
+            ' ' => words.extend(word.take()),
+            '\'' => word.get_or_insert_default().extend(chars.by_ref().take_while(|c| *c != '\'')),
+            '\\' => word.get_or_insert_default().extend(chars.next()),
+            _ => word.get_or_insert_default().push(c),
+        }
+    }
+    words.extend(word);
+    words
+}
