@@ -12,6 +12,7 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use crate::connections::Taken;
+use crate::encoding::reject_escaped;
 use crate::event::read_event;
 use crate::rest::Resting;
 use crate::shared::Inner;
@@ -151,9 +152,13 @@ impl PostgresClaimer {
         // Drawn at random: a counter can repeat after a failover.
         let token = i64::try_from(rand::random::<u64>() >> 1).unwrap_or(1);
         let sent_at = Instant::now();
-        let query = self.query(token, full);
+        let query = inner.for_encoding(self.query(token, full))?;
         let answer = timeout(taken.deadline(), read_answer(query, taken.connection(), token, sent_at)).await;
-        taken.answered(answer)
+        let mut answer = taken.answered(answer)?;
+        if let Some(claim) = answer.claim.as_mut().filter(|_| !inner.quick.is_utf8()) {
+            claim.events.iter_mut().for_each(reject_escaped);
+        }
+        Ok(answer)
     }
 
     /// A connection under which the memory holds. A server that has crashed since may have undone settles that were not

@@ -48,6 +48,11 @@ impl Connections {
         self.deadline + Duration::from_secs(5)
     }
 
+    /// Whether the database's encoding is UTF8. Known once a connection has been taken.
+    pub(crate) fn is_utf8(&self) -> bool {
+        self.server.is_utf8()
+    }
+
     /// How often connections were lost. After each time the server may have crashed, and undone what it had not flushed.
     pub(crate) fn losses(&self) -> u64 {
         self.losses.load(Ordering::Acquire)

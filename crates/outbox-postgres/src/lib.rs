@@ -8,6 +8,7 @@ mod claimer;
 mod config;
 mod connections;
 mod copied;
+mod encoding;
 mod error;
 mod event;
 mod flaws;

@@ -14,6 +14,7 @@ use sqlx::{Postgres, Row, SqlStr};
 use time::OffsetDateTime;
 use uuid::Uuid;
 
+use crate::encoding::{ESCAPED_PREFIX, to_ascii};
 use crate::error::store_error;
 use crate::shared::Inner;
 use crate::store::PostgresStore;
@@ -119,7 +120,8 @@ impl Operate for PostgresStore {
             .bind(relay.host.clone())
             .bind(micros(Some(relay.started_at)))
             .bind(relay.has_stopped)
-            .bind(relay.report.clone());
+            // The report is JSON, and may quote errors with characters that the database's encoding lacks.
+            .bind(if inner.quick.is_utf8() { relay.report.clone() } else { to_ascii(&relay.report) });
         inner.rows(&inner.quick, query).await.map(|_| ())
     }
 
@@ -238,6 +240,7 @@ fn read_stored(row: &PgRow) -> Result<StoredEvent, sqlx::Error> {
 fn read_story(row: &PgRow) -> Result<EventStory, sqlx::Error> {
     let bytes = |column| Ok::<_, sqlx::Error>(bytes_at(row, column)?.map(Bytes::copy_from_slice));
     let payload = match (bytes("payload")?, bytes("payload_bytes")?) {
+        (Some(text), _) if text.starts_with(ESCAPED_PREFIX) => Payload::Text(text),
         (Some(json), _) => Payload::Json(json),
         (None, Some(binary)) => Payload::Binary(binary),
         (None, None) => Payload::Tombstone,

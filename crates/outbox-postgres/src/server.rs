@@ -1,6 +1,7 @@
 //! How connections to the server are made, the store's own and those of others beside it.
 
 use std::io::ErrorKind;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use outbox_store::{ReadAgain, StoreError};
@@ -23,11 +24,17 @@ pub(crate) struct Server {
     options: Mutex<PostgresOptions>,
     /// Asked after a refused login: a password may have been rotated.
     url: Option<ReadAgain>,
+    is_utf8: AtomicBool,
 }
 
 impl Server {
     pub(crate) fn new(options: PostgresOptions, url: Option<ReadAgain>) -> Self {
-        Self { options: Mutex::new(options), url }
+        Self { options: Mutex::new(options), url, is_utf8: AtomicBool::new(true) }
+    }
+
+    /// Whether the database's encoding is UTF8, according to the latest connection.
+    pub(crate) fn is_utf8(&self) -> bool {
+        self.is_utf8.load(Ordering::Relaxed)
     }
 
     fn options(&self) -> MutexGuard<'_, PostgresOptions> {
@@ -38,7 +45,8 @@ impl Server {
     pub(crate) async fn connect(&self, statement_timeout: Duration) -> Result<PgConnection, StoreError> {
         let opened = async {
             let mut connection = self.log_in(statement_timeout).await?;
-            check(&mut connection).await?;
+            let found = check(&mut connection).await?;
+            self.is_utf8.store(found.is_utf8, Ordering::Relaxed);
             let has_session = !self.options().behind_pooler;
             if has_session {
                 outlast(&mut connection).await.map_err(connect_error)?;
@@ -142,9 +150,10 @@ struct Found {
     standby: bool,
     /// Where `default_transaction_read_only = on` comes from, if it is on.
     read_only: Option<String>,
+    is_utf8: bool,
 }
 
-async fn check(connection: &mut PgConnection) -> Result<(), StoreError> {
+async fn check(connection: &mut PgConnection) -> Result<Found, StoreError> {
     // Not prepared: one round trip, and a pooler without prepared statements is told from a server that is unfit.
     let row = match raw_sql(include_str!("sql/check_server.sql")).fetch_one(&mut *connection).await {
         Ok(row) => row,
@@ -163,9 +172,11 @@ async fn check(connection: &mut PgConnection) -> Result<(), StoreError> {
             isolation: row.try_get(2)?,
             standby: row.try_get(3)?,
             read_only: row.try_get(4)?,
+            is_utf8: row.try_get(5)?,
         })
     };
-    read(row).map_err(connect_error)?.judge()
+    let found = read(row).map_err(connect_error)?;
+    found.judge().map(|()| found)
 }
 
 impl Found {
@@ -226,6 +237,7 @@ mod tests {
             isolation: "read committed".to_owned(),
             standby: false,
             read_only: None,
+            is_utf8: true,
         }
     }
 

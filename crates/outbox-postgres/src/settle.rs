@@ -8,6 +8,7 @@ use sqlx::postgres::PgRow;
 use tokio::time::timeout;
 use uuid::Uuid;
 
+use crate::encoding::to_ascii;
 use crate::error::store_error;
 use crate::shared::Inner;
 use crate::wire::{Tid, millis};
@@ -85,6 +86,11 @@ impl<'a> Sorted<'a> {
         sorted
     }
 
+    /// The errors and receipts.
+    fn texts(&mut self) -> impl Iterator<Item = &mut String> {
+        self.errors.iter_mut().chain(self.receipts.iter_mut().flatten())
+    }
+
     fn bad(&mut self, row: Tid, event: &Event, kind: &'static str, delay_ms: i64, error: &str) {
         self.bad.push(row, event);
         self.kinds.push(kind);
@@ -114,6 +120,12 @@ impl Inner {
                     let places = self.relocate(claim).await?;
                     sorted = Sorted::new(policy, claim, verdicts, |event| places.get(&event.id).copied());
                 }
+                // A sink's error or receipt may have characters that the database's encoding lacks.
+                Err(StoreError::Failed(_))
+                    if !self.quick.is_utf8() && sorted.texts().any(|text| !text.is_ascii()) =>
+                {
+                    sorted.texts().for_each(|stored| *stored = text(&to_ascii(stored)));
+                }
                 settled => return settled,
             }
         }
@@ -129,7 +141,7 @@ impl Inner {
         let keep = policy.published == Published::Keep;
         let (no_ids, no_receipts) = (Vec::new(), Vec::new());
         let mut taken = self.quick.take().await?;
-        let query = sqlx::query_scalar(self.statements.settle.clone())
+        let query = sqlx::query(self.statements.settle.clone())
             .bind(&policy.name)
             .bind(claim.token)
             .bind(policy.ordering == Ordering::Key)
@@ -150,8 +162,9 @@ impl Inner {
             .bind(&sorted.kinds)
             .bind(&sorted.delays_ms)
             .bind(&sorted.errors);
+        let query = self.for_encoding(query)?;
         let answer = timeout(taken.deadline(), query.fetch_one(taken.connection())).await;
-        let settled: i32 = taken.answered(answer)?;
+        let settled: i32 = taken.answered(answer)?.try_get(0).map_err(store_error)?;
         Ok(if settled < 0 { Settled::LeaseLost } else { Settled::Done })
     }
 

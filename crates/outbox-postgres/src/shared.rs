@@ -82,6 +82,7 @@ impl Inner {
         query: Query<'_, Postgres, PgArguments>,
     ) -> Result<Vec<PgRow>, StoreError> {
         let mut taken = connections.take().await?;
+        let query = self.for_encoding(query)?;
         let answer = timeout(taken.deadline(), query.fetch_all(taken.connection())).await;
         taken.answered(answer)
     }

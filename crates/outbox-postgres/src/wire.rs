@@ -179,7 +179,10 @@ pub(crate) fn bytes_at<I: ColumnIndex<PgRow>>(row: &PgRow, column: I) -> Result<
 
 fn from_micros(since_2000: i64) -> OffsetDateTime {
     const Y2000: OffsetDateTime = time::macros::datetime!(2000-01-01 00:00 UTC);
-    Y2000.saturating_add(Duration::microseconds(since_2000))
+    // RFC 3339 has no negative years.
+    Y2000
+        .saturating_add(Duration::microseconds(since_2000))
+        .max(time::macros::datetime!(0000-01-01 00:00 UTC))
 }
 
 #[cfg(test)]
@@ -207,7 +210,7 @@ mod tests {
         assert_eq!(from_micros(0), datetime!(2000-01-01 00:00 UTC));
         assert_eq!(from_micros(-1_000_000), datetime!(1999-12-31 23:59:59 UTC));
         assert_eq!(from_micros(i64::MAX).year(), 9999);
-        assert_eq!(from_micros(i64::MIN).year(), -9999);
+        assert_eq!(from_micros(i64::MIN).year(), 0);
     }
 
     #[test]

@@ -101,7 +101,25 @@ pub fn weight(lost_count: u32) -> u64 {
     WEIGHT_OF_A_LOSS.pow(lost_count.min(7))
 }
 
+/// Starts the `headers` of an unreadable event. No JSON text starts like this.
+const UNREADABLE_PREFIX: &str = "\0unreadable ";
+
 impl Event {
+    /// Records that a column cannot be converted to UTF-8, so the event must become a dead letter.
+    ///
+    /// The mark replaces `headers` with malformed ones, so code that does not check for it also rejects the event.
+    #[doc(hidden)]
+    pub fn mark_unreadable(&mut self, column: &str) {
+        self.headers = Some(format!("{UNREADABLE_PREFIX}{column}"));
+    }
+
+    /// The column that was passed to [`Self::mark_unreadable`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unreadable_column(&self) -> Option<&str> {
+        self.headers.as_deref()?.strip_prefix(UNREADABLE_PREFIX)
+    }
+
     /// What its order is kept by: aggregate type and id.
     #[must_use]
     pub fn key(&self) -> (&str, &str) {

@@ -20,6 +20,7 @@ mod sinks;
 mod stage;
 mod tls;
 mod triggers;
+mod unreadable_rows;
 mod way;
 mod why;
 mod writers;

@@ -1,6 +1,6 @@
 -- Per queue: snoozed events, with one reason, and claims whose lease ran out longer ago
 -- than a sweep should take. Who stepped aside because the sink is down ($2) is none of them: that has an alarm of its own.
-select queue, sum(held)::bigint as snoozed, min(reason) as reason, sum(expired)::bigint as expired
+select /*escape*/(queue) as queue, sum(held)::bigint as snoozed, /*escape*/(min(reason)) as reason, sum(expired)::bigint as expired
 from (
   select queue, 1 as held, last_error as reason, 0 as expired from {schema}.outbox_tasks
   where settled_at is null and held_since is not null and not starts_with(last_error, $2)
@@ -8,4 +8,4 @@ from (
   select queue, 0, null, 1 from {schema}.outbox_claims
   where lease_until < clock_timestamp() - $1::bigint * interval '1 ms'
 ) found
-group by queue order by queue
+group by found.queue order by found.queue

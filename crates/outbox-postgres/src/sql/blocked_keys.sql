@@ -16,8 +16,9 @@ with blocked as materialized (
       where t.queue = b.queue and seq = b.hold_after and settled_at is null and available_at is null)
     limit 1) head on true
   order by coalesce(head.is_failed, true) desc, b.since limit $1)
-select b.queue, b.aggregate_type, b.aggregate_id, extract(epoch from clock_timestamp() - b.since)::float8 as held_for, b.reason,
-  b.id, b.event_type, b.status, b.is_failed, (
+select /*escape*/(b.queue) as queue, /*escape*/(b.aggregate_type) as aggregate_type, /*escape*/(b.aggregate_id) as aggregate_id,
+  extract(epoch from clock_timestamp() - b.since)::float8 as held_for, /*escape*/(b.reason) as reason,
+  b.id, /*escape*/(b.event_type) as event_type, b.status, b.is_failed, (
     select count(*) from (
       select from {schema}.outbox_tasks t
       where t.queue = b.queue and t.aggregate_type = b.aggregate_type and t.aggregate_id = b.aggregate_id

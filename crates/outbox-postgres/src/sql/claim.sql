@@ -4,8 +4,10 @@
 -- $17 is the number of the table's file then: TRUNCATE, which may have restarted the seqs, makes a new one.
 select outcome, next_from, next_due_from, pg_catalog.array_send(next_watch) as next_watch, next_watch_from,
   next_watch_due_from, next_block_from, next_due_us, made_at, missed,
-  event_seq, pg_catalog.tidsend(event_ctid), event_id, event_aggregate_type, event_aggregate_id, event_event_type,
-  event_payload, event_payload_bytes, event_content_type, event_headers, event_destination, event_created_at,
+  event_seq, pg_catalog.tidsend(event_ctid), event_id, /*escape*/(event_aggregate_type), /*escape*/(event_aggregate_id),
+  /*escape*/(event_event_type),
+  /*escape*/(event_payload), event_payload_bytes, /*escape*/(event_content_type), /*escape*/(event_headers),
+  /*escape*/(event_destination), event_created_at,
   event_retry_count, event_max_retries, event_lost_count, event_priority, event_is_hold, held_rows, more,
   pg_catalog.pg_postmaster_start_time() as server_started, file as table_file
 from (select coalesce(pg_catalog.pg_relation_filenode(

@@ -1,6 +1,10 @@
 -- One event with its body and who has it: a relay's claim, or another session that has locked the row.
-select id, seq, t.queue, aggregate_type, aggregate_id, event_type, status::text, created_at, available_at, settled_at, failed_at,
-  retry_count, max_retries, lost_count, last_error, receipt, payload, payload_bytes, content_type, headers, destination,
+select id, seq, /*escape*/(t.queue) as queue, /*escape*/(aggregate_type) as aggregate_type,
+  /*escape*/(aggregate_id) as aggregate_id, /*escape*/(event_type) as event_type, status::text, created_at, available_at,
+  settled_at, failed_at,
+  retry_count, max_retries, lost_count, /*escape*/(last_error) as last_error, /*escape*/(receipt) as receipt,
+  /*escape*/(payload) as payload, payload_bytes, /*escape*/(content_type) as content_type, /*escape*/(headers) as headers,
+  /*escape*/(destination) as destination,
   c.relay, c.lease_until,
   (select l.pid from pg_catalog.pg_locks l where l.locktype = 'transactionid' and l.granted and l.transactionid = t.xmax
     limit 1) as locked_by

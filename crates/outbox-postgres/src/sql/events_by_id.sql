@@ -1,4 +1,5 @@
-select id, seq, queue, aggregate_type, aggregate_id, event_type, status::text, created_at, available_at, settled_at, failed_at,
-  retry_count, max_retries, lost_count, last_error, receipt
+select id, seq, /*escape*/(queue) as queue, /*escape*/(aggregate_type) as aggregate_type, /*escape*/(aggregate_id) as aggregate_id,
+  /*escape*/(event_type) as event_type, status::text, created_at, available_at, settled_at, failed_at,
+  retry_count, max_retries, lost_count, /*escape*/(last_error) as last_error, /*escape*/(receipt) as receipt
 from {schema}.outbox_tasks where id = any($1)
 order by seq

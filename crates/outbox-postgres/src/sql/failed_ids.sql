@@ -1,1 +1,1 @@
-select failed_id, failed_seq from {schema}.outbox_failed_v1($1, $2, $3, $4)
+select failed_id, failed_seq from {schema}.outbox_failed_v1($1, /*unescape*/($2), $3, $4)

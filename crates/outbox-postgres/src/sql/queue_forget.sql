@@ -1,6 +1,6 @@
 -- Only one that has no event left to deliver, to retry or to discard.
 delete from {schema}.outbox_queues q
-where queue = $1
+where queue = /*unescape*/($1)
   and not exists (select from {schema}.outbox_tasks t where t.queue = q.queue and settled_at is null and available_at is null)
   and not exists (select from {schema}.outbox_tasks t where t.queue = q.queue and settled_at is null and available_at is not null)
   and not exists (select from {schema}.outbox_tasks t where t.queue = q.queue and failed_at is not null)

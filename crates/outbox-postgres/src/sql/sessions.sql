@@ -13,8 +13,8 @@ found as (
   select pid, strong from held where granted
   union all
   select unnest(pg_catalog.pg_blocking_pids(pid)), true from held where strong and not granted)
-select a.pid::bigint as pid, coalesce(a.application_name, '') as application, coalesce(a.usename::text, '') as role,
-  extract(epoch from clock_timestamp() - a.xact_start)::float8 as open_for, coalesce(a.query, '') as query,
+select a.pid::bigint as pid, coalesce(a.application_name, '') as application, coalesce(/*escape*/(a.usename::text), '') as role,
+  extract(epoch from clock_timestamp() - a.xact_start)::float8 as open_for, coalesce(/*escape*/(a.query), '') as query,
   bool_or(f.strong) as locks_table
 from found f join pg_catalog.pg_stat_activity a on a.pid = f.pid
 where a.pid <> pg_backend_pid() and a.xact_start < clock_timestamp() - interval '5 seconds'

@@ -6,7 +6,7 @@ with names as (
   select queue, coalesce(start, 0) start
   from (select queue from {schema}.outbox_queues union select {schema}.outbox_strange_queues_v1()) q(queue)
   left join unnest($2::text[], $3::bigint[]) known(queue, start) using (queue))
-select n.queue,
+select /*escape*/(n.queue) as queue,
   r.pending + p.pending + case when r.counted < $1 then 0
     else ((s.last_seq - r.newest)::numeric * r.counted / (r.newest - r.oldest + 1))::bigint end as pending,
   r.processing + p.processing as processing,
@@ -16,7 +16,8 @@ select n.queue,
     select from {schema}.outbox_blocked_keys b where b.queue = n.queue limit $1) b) as blocked_keys,
   -- The oldest that waits: ready, due, held, or the first of a key that something holds up. What was delayed ages from when
   -- it was due, or at the latest from when its key was held up.
-  (select extract(epoch from clock_timestamp() - min(since))::float8 from (
+  -- Subtracts numbers, because subtracting an infinite timestamp is an error.
+  (select (extract(epoch from clock_timestamp()) - extract(epoch from min(since)))::float8 from (
     (select created_at since from {schema}.outbox_tasks t
       where t.queue = n.queue and seq >= n.start and settled_at is null and available_at is null
         and status = 'PENDING'

@@ -58,7 +58,8 @@ impl Group {
         filter.states = vec![EventState::Failed];
         filter.queue = filter.queue.or_else(|| hint(&self.queue));
         filter.event_type = filter.event_type.or_else(|| hint(self.event_type.as_deref()?));
-        filter.error = filter.error.or_else(|| hint(&self.common));
+        // A store shows unconvertible bytes as backslash escapes, which a substring search would not find.
+        filter.error = filter.error.or_else(|| hint(&self.common).filter(|_| !self.error.contains('\\')));
         filter
     }
 }

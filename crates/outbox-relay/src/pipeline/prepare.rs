@@ -146,6 +146,12 @@ pub(super) fn destination_of<'m>(message: &'m Message<'_>) -> &'m str {
 }
 
 fn message<'a>(queue: &'a Queue, claim: &Claim, event: &'a Event) -> Result<Message<'a>, Unsendable> {
+    if let Some(column) = event.unreadable_column() {
+        return Err(Unsendable(format!(
+            "{column}: contains bytes that cannot be converted from the database's encoding to UTF-8; correct the column with \
+             an UPDATE and retry the event, or discard it"
+        )));
+    }
     let destination = queue.destination(event)?;
     let encoded = encode(queue.sink.envelope, queue.name(), event)?;
     Ok(Message {
