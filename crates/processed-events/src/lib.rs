@@ -45,6 +45,8 @@ mod error;
 #[cfg(any(feature = "postgres", feature = "_sqlite", feature = "tokio-postgres", feature = "_rusqlite"))]
 mod given;
 mod guard;
+#[cfg(any(feature = "postgres", feature = "tokio-postgres"))]
+mod id_column;
 mod mark;
 mod meta;
 #[cfg(feature = "postgres")]

@@ -4,6 +4,8 @@ use std::collections::HashSet;
 
 use sqlx::{AssertSqlSafe, PgConnection};
 
+use crate::ProcessedError;
+use crate::id_column::explain;
 use crate::statements::postgres as sql;
 use crate::table::Table;
 
@@ -19,9 +21,9 @@ pub(crate) async fn once(
     connection: &mut PgConnection,
     table: &Table,
     id: &str,
-) -> Result<bool, sqlx::Error> {
+) -> Result<bool, ProcessedError> {
     let query = sqlx::query(AssertSqlSafe(table.fill(sql::ONCE))).bind(id);
-    Ok(query.execute(connection).await?.rows_affected() == 1)
+    Ok(query.execute(connection).await.map_err(|error| explain(error, table))?.rows_affected() == 1)
 }
 
 /// Which ones were inserted.
@@ -30,9 +32,9 @@ pub(crate) async fn first_of(
     table: &Table,
     ids: &[String],
     inserted: &mut HashSet<String>,
-) -> Result<(), sqlx::Error> {
+) -> Result<(), ProcessedError> {
     let query = sqlx::query_scalar(AssertSqlSafe(table.fill(sql::FIRST_OF))).bind(ids);
-    inserted.extend(query.fetch_all(connection).await?);
+    inserted.extend(query.fetch_all(connection).await.map_err(|error| explain(error, table))?);
     Ok(())
 }
 

@@ -21,6 +21,7 @@ use tokio_postgres::GenericClient;
 use tokio_postgres::types::Type;
 
 use crate::given::{Batch, checked, checked_key, checked_purge};
+use crate::id_column::explain;
 use crate::statements::postgres as sql;
 use crate::table::{Table, named_table};
 use crate::{Arrival, Engine, EventId, Outcome, ProcessedError};
@@ -52,7 +53,10 @@ impl ProcessedEvents {
         event_id: impl EventId,
     ) -> Result<Outcome, ProcessedError> {
         let id = checked(&event_id)?;
-        let inserted = tx.execute_typed(&self.table.fill(sql::ONCE), &[(&id, Type::TEXT)]).await?;
+        let inserted = tx
+            .execute_typed(&self.table.fill(sql::ONCE), &[(&id, Type::TEXT)])
+            .await
+            .map_err(|error| explain(error, &self.table))?;
         Ok(if inserted == 1 { Outcome::First } else { Outcome::Duplicate })
     }
 
@@ -69,7 +73,8 @@ impl ProcessedEvents {
         let statement = self.table.fill(sql::FIRST_OF);
         let mut inserted = HashSet::new();
         for ids in batch.chunks() {
-            for row in tx.query_typed(&statement, &[(&ids, Type::TEXT_ARRAY)]).await? {
+            let rows = tx.query_typed(&statement, &[(&ids, Type::TEXT_ARRAY)]).await;
+            for row in rows.map_err(|error| explain(error, &self.table))? {
                 inserted.insert(row.try_get(0)?);
             }
         }

@@ -292,3 +292,28 @@ async fn the_printed_migration_makes_the_same_table() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_uuid_column_is_reported_with_the_statement_that_converts_it() {
+    const ID: &str = "0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90";
+    let existing = format!(
+        "DROP TABLE processed_events;
+         CREATE TABLE processed_events (event_id uuid PRIMARY KEY, processed_at timestamptz DEFAULT now());
+         INSERT INTO processed_events VALUES ('{ID}')"
+    );
+    for base in Base::all().await.into_iter().filter(Base::is_postgres) {
+        for library in LIBRARIES {
+            let mut client = base.connect(library).await;
+            client.execute(&existing).await.unwrap();
+            let error = client.once(ID).await.unwrap_err().to_string();
+            assert_eq!(client.first_of(&[ID.to_owned()]).await.unwrap_err().to_string(), error);
+            let (_, fix) = error.rsplit_once(": ").unwrap();
+            assert_eq!(fix.replace('"', ""), from_the_guide("ALTER event_id").trim());
+
+            client.execute(fix).await.unwrap();
+            assert_eq!(client.once(ID).await.unwrap(), Outcome::Duplicate);
+            assert_eq!(client.once("e1").await.unwrap(), Outcome::First);
+            client.execute("INSERT INTO processed_events VALUES (gen_random_uuid())").await.unwrap();
+        }
+    }
+}
