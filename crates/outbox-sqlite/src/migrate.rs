@@ -102,8 +102,21 @@ pub(crate) fn check_wal(mode: &str) -> Result<(), Error> {
     )))
 }
 
+/// Fails if `outbox_tasks` is an application's own table.
+pub(crate) fn reject_foreign_table(conn: &Connection) -> Result<(), Error> {
+    if conn.query_row(include_str!("sql/foreign_table.sql"), [], |row| row.get(0))? {
+        return Err(Error::unfit(
+            "the table outbox_tasks was not created by outbox (its columns differ) and was left unchanged. SQLite has no \
+             equivalent of store.postgres.schema, so rename the table, here and in your application, before you migrate: \
+             ALTER TABLE outbox_tasks RENAME TO app_outbox_tasks",
+        ));
+    }
+    Ok(())
+}
+
 /// Applies what is missing, in the caller's transaction.
 pub(crate) fn migrate(conn: &Connection) -> Result<Vec<i64>, Error> {
+    reject_foreign_table(conn)?;
     conn.execute_batch(TABLE)?;
     let mut applied = Vec::new();
     for migration in MIGRATIONS {
@@ -126,6 +139,7 @@ pub(crate) fn migrate(conn: &Connection) -> Result<Vec<i64>, Error> {
 }
 
 pub(crate) fn state(conn: &Connection) -> Result<SchemaState, Error> {
+    reject_foreign_table(conn)?;
     let exists: bool = conn.query_row(
         "SELECT EXISTS (SELECT 1 FROM sqlite_master WHERE type = 'table' AND name = '_outbox_migrations')",
         [],
