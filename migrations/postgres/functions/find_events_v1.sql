@@ -14,7 +14,7 @@ as $outbox$
 begin
   return query
     with seen as materialized (
-      (select ctid cc, seq, created_at at, status, event_type, aggregate_type, aggregate_id, last_error
+      (select ctid cc, seq, created_at as at, status, event_type, aggregate_type, aggregate_id, last_error
         from {schema}.outbox_tasks
         where p_kind = 'ready' and queue = p_queue and settled_at is null and available_at is null
         order by seq desc limit p_window)

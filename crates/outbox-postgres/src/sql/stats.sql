@@ -3,7 +3,7 @@
 -- queues and the seqs below which they have no ready rows: while somebody holds an old snapshot, the entries of all rows
 -- that were delivered since lie there.
 with names as (
-  select queue, coalesce(start, 0) start
+  select queue, coalesce(start, 0) as start
   from (select queue from {schema}.outbox_queues union select {schema}.outbox_strange_queues_v1()) q(queue)
   left join unnest($2::text[], $3::bigint[]) known(queue, start) using (queue))
 select /*escape*/(n.queue) as queue,
