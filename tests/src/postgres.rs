@@ -60,12 +60,54 @@ pub fn shared() -> &'static [Postgres] {
     static SERVERS: LazyLock<Vec<Postgres>> = LazyLock::new(|| {
         let mut bins = vec![installed_bin().expect("PostgreSQL")];
         bins.extend(std::env::var_os("OUTBOX_TEST_POSTGRES18_BIN").map(PathBuf::from));
-        let start = |bin| {
-            Postgres::start(Options { bin, fsync: false, settings: Vec::new() }).expect("private server")
-        };
-        bins.into_iter().map(start).collect()
+        bins.into_iter().map(start_shared).collect()
     });
     &SERVERS
+}
+
+/// A server of the oldest supported version, started once per test binary. Without `OUTBOX_TEST_POSTGRES13_BIN` the calling test
+/// is recorded as skipped.
+///
+/// # Panics
+/// When it cannot be started.
+pub fn oldest() -> Option<&'static Postgres> {
+    static SERVER: LazyLock<Option<Postgres>> =
+        LazyLock::new(|| std::env::var_os("OUTBOX_TEST_POSTGRES13_BIN").map(|bin| start_shared(bin.into())));
+    if SERVER.is_none() {
+        crate::skip("OUTBOX_TEST_POSTGRES13_BIN is not set");
+    }
+    SERVER.as_ref()
+}
+
+fn start_shared(bin: PathBuf) -> Postgres {
+    Postgres::start(Options { bin, fsync: false, settings: Vec::new() }).expect("private server")
+}
+
+/// Waits until an SQL expression or a one-value query is true.
+///
+/// # Errors
+/// When the query fails, or is still false after a minute.
+pub async fn until_true(connection: &mut PgConnection, condition: &str) -> anyhow::Result<()> {
+    let deadline = tokio::time::Instant::now() + Duration::from_secs(60);
+    let query = || sqlx::query_scalar::<_, bool>(AssertSqlSafe(format!("select ({condition}) is true")));
+    while !query().fetch_one(&mut *connection).await? {
+        ensure!(tokio::time::Instant::now() < deadline, "still false: {condition}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    Ok(())
+}
+
+/// Runs a script with `psql`, which sends one statement at a time.
+///
+/// # Errors
+/// When a statement fails.
+pub fn psql(url: &str, script: &str) -> anyhow::Result<()> {
+    let mut file = tempfile::NamedTempFile::new()?;
+    file.write_all(script.as_bytes())?;
+    let mut psql = Command::new(installed_bin()?.join("psql"));
+    let output = psql.args(["-qX", "-v", "ON_ERROR_STOP=1", "-d", url, "-f"]).arg(file.path()).output()?;
+    ensure!(output.status.success(), "psql: {}", String::from_utf8_lossy(&output.stderr));
+    Ok(())
 }
 
 /// Starts the server whenever a line arrives and tidies up when the pipe closes, which it does however this process

@@ -6,7 +6,7 @@ use sqlx::PgConnection;
 use crate::sql::Schema;
 
 /// What shows that a migration has been applied: something that it made and no other.
-pub(crate) const TRACES: [(i64, &str); 11] = [
+pub(crate) const TRACES: &[(i64, &str)] = &[
     (1, "outbox_past_is_ready"),
     (2, "outbox_claim_v1"),
     (3, "outbox_claim_unordered_v1"),
@@ -18,6 +18,7 @@ pub(crate) const TRACES: [(i64, &str); 11] = [
     (9, "outbox_guard"),
     (13, "table outbox_relays"),
     (15, "trigger outbox_on_insert"),
+    (17, "column outbox_actions.session_role"),
 ];
 
 /// The first release had so many migrations: less is no copy of any.
@@ -43,7 +44,8 @@ pub(crate) async fn versions(
     {
         let text = format!(
             "the outbox tables are there without {missing}, as in a copy by Rails' schema.rb: copy the schema with its functions and \
-             triggers (pg_dump --schema-only; Rails: schema_format = :sql), or drop the outbox tables and run `outbox migrate up`"
+             triggers (pg_dump --schema-only; Rails: schema_format = :sql), or set store.postgres.schema to install the outbox in \
+             a separate schema"
         );
         return Err(sqlx::Error::Configuration(text.into()));
     }

@@ -77,7 +77,6 @@ statements!(
     hidden,
     idle_queues,
     look_back,
-    migrations_applied,
     purge,
     queue_forget,
     recover_orphans,

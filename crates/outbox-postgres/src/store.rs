@@ -15,7 +15,7 @@ use uuid::Uuid;
 use crate::claimer::PostgresClaimer;
 use crate::connections::Connections;
 use crate::flaws;
-use crate::migrations;
+use crate::migrations::{self, Migrator};
 use crate::operator::selected;
 use crate::options::PostgresOptions;
 use crate::rest::Watch;
@@ -42,6 +42,7 @@ const ORPHANS_PART: i32 = 10_000;
 /// Counts in [`Store::stats`] stop at 10,000 of each kind; the ready rows beyond them are estimated from the seqs.
 pub struct PostgresStore {
     pub(crate) inner: Arc<Inner>,
+    migrator: Migrator,
 }
 
 impl PostgresStore {
@@ -86,6 +87,7 @@ impl PostgresStore {
             let (lock, unlock) = (statements.wake_up_lock.clone(), statements.wake_up_unlock.clone());
             Arc::new(Waker::new(Arc::clone(&server), lock, unlock))
         });
+        let migrator = Migrator::new(Arc::clone(&server), schema.clone(), long);
         let inner = Inner {
             statements,
             wake_up,
@@ -97,7 +99,7 @@ impl PostgresStore {
             starts: Starts::default(),
             schema,
         };
-        Ok(Self { inner: Arc::new(inner) })
+        Ok(Self { inner: Arc::new(inner), migrator })
     }
 }
 
@@ -106,17 +108,14 @@ impl Store for PostgresStore {
     async fn schema_state(&self) -> Result<SchemaState, StoreError> {
         let inner = &self.inner;
         let mut taken = inner.quick.take().await?;
-        let state = migrations::state(taken.connection(), &inner.schema, &inner.statements);
+        let state = migrations::state(taken.connection(), &inner.schema);
         let answer = timeout(inner.quick.deadline(), state).await;
         taken.answered(answer)
     }
 
+    /// Dropping the future cancels the running statement, and [`Store::close`] waits for that.
     async fn migrate(&self) -> Result<Vec<i64>, StoreError> {
-        let inner = &self.inner;
-        let mut taken = inner.slow.take().await?;
-        let migrate = migrations::migrate(taken.connection(), &inner.schema, &inner.statements);
-        let answer = timeout(inner.slow.deadline(), migrate).await;
-        taken.answered(answer)
+        self.migrator.migrate().await
     }
 
     async fn register_queues(&self, queues: &[&str]) -> Result<(), StoreError> {
@@ -256,6 +255,7 @@ impl Store for PostgresStore {
     }
 
     async fn close(&self) {
+        self.migrator.close().await;
         self.inner.quick.close().await;
         self.inner.slow.close().await;
     }

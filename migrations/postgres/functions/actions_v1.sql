@@ -4,6 +4,7 @@ create or replace function {schema}.outbox_actions_v1(p_limit bigint)
   language sql stable security definer
   set search_path = pg_catalog, pg_temp
 as $outbox$
+  select {schema}.outbox_require_privilege('SELECT');
   select a.no, a.at, a.who, a.what, a.filter, a.events, a.undone_at from {schema}.outbox_actions a
   order by a.no desc limit p_limit;
 $outbox$;

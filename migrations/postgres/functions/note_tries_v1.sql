@@ -4,5 +4,6 @@ create or replace function {schema}.outbox_note_tries_v1(p_seqs bigint[], p_erro
   language sql security definer
   set search_path = pg_catalog, pg_temp set lock_timeout = '100ms'
 as $outbox$
+  select {schema}.outbox_require_privilege('UPDATE');
   insert into {schema}.outbox_tries (seq, error) select * from unnest(p_seqs, p_errors);
 $outbox$;

@@ -5,6 +5,7 @@ create or replace function {schema}.outbox_relays_v1()
   language sql stable security definer
   set search_path = pg_catalog, pg_temp
 as $outbox$
+  select {schema}.outbox_require_privilege('SELECT');
   select r.relay, r.version, r.host, r.started_at, extract(epoch from clock_timestamp() - r.seen_at)::float8,
     r.stopped_at is not null, r.report
   from {schema}.outbox_relays r

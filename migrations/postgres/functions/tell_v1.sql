@@ -4,6 +4,7 @@ create or replace function {schema}.outbox_tell_v1(
   returns void language sql security definer
   set search_path = pg_catalog, pg_temp
 as $outbox$
+  select {schema}.outbox_require_privilege('UPDATE');
   insert into {schema}.outbox_relays as r (relay, version, host, started_at, stopped_at, report)
   values (p_relay, p_version, p_host, p_started, case when p_stops then clock_timestamp() end, p_report)
   on conflict (relay) do update set version = excluded.version, host = excluded.host, started_at = excluded.started_at,

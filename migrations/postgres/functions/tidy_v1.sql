@@ -4,6 +4,7 @@ create or replace function {schema}.outbox_tidy_v1() returns boolean language pl
 as $outbox$
 declare v_tries int; v_events int;
 begin
+  perform {schema}.outbox_require_privilege('UPDATE');
   delete from {schema}.outbox_relays where seen_at < now() - interval '1 day';
   delete from {schema}.outbox_tries where ctid = any(array(
     select ctid from {schema}.outbox_tries where at < now() - interval '30 days' order by at limit 10000));

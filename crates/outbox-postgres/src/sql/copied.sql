@@ -1,4 +1,4 @@
--- Which of these functions, triggers and tables the schema has.
+-- Which of these functions, triggers, tables and columns the schema has.
 select p.proname::text from pg_catalog.pg_proc p join pg_catalog.pg_namespace n on n.oid = p.pronamespace
 where n.nspname = $1 and p.proname = any($2)
 union
@@ -8,3 +8,7 @@ where n.nspname = $1 and c.relname = 'outbox_tasks' and 'trigger ' || t.tgname =
 union
 select 'table ' || c.relname from pg_catalog.pg_class c join pg_catalog.pg_namespace n on n.oid = c.relnamespace
 where n.nspname = $1 and c.relkind = 'r' and 'table ' || c.relname = any($2)
+union
+select format('column %s.%s', c.relname, a.attname) from pg_catalog.pg_attribute a join pg_catalog.pg_class c on c.oid = a.attrelid
+  join pg_catalog.pg_namespace n on n.oid = c.relnamespace
+where n.nspname = $1 and format('column %s.%s', c.relname, a.attname) = any($2)

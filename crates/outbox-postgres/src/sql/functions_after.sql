@@ -1,24 +1,43 @@
--- New functions of the relay belong to whom the others belong, and whoever may claim may call them: a relay that was given
--- its rights one by one goes on after an upgrade by another role, whatever that role's default privileges are.
+-- Gives all outbox functions one owner, whichever role migrates, so that SECURITY DEFINER functions do not run as an
+-- administrator. Roles that may claim may also call new versioned functions, so existing grants survive an upgrade.
 do $outbox$
-declare v_new regprocedure; v_owner regrole; v_role text;
+declare
+  v_schema oid := (select oid from pg_catalog.pg_namespace where nspname = {schema_literal});
+  v_before jsonb := coalesce(nullif(current_setting('outbox.functions', true), ''), '{}');
+  v_owner regrole; v_callers text; v_function record;
 begin
-  for v_new, v_owner in
-    select p.oid, nullif(claim.proowner, p.proowner)
-    from pg_catalog.pg_proc p join pg_catalog.pg_namespace n on n.oid = p.pronamespace
-      join pg_catalog.pg_proc claim on claim.pronamespace = n.oid and claim.proname = 'outbox_claim_v1'
-    where n.nspname = {schema_literal} and p.proname ~ '^outbox_.*_v[0-9]+$'
-      and p.oid::text <> all(string_to_array(current_setting('outbox.functions'), ' '))
+  select proowner into v_owner from pg_catalog.pg_proc where pronamespace = v_schema and proname = 'outbox_claim_v1';
+  -- If a superuser installed the outbox and gave the tables to another role, the functions follow the tables.
+  if (select rolsuper from pg_catalog.pg_roles where oid = v_owner) then
+    v_owner := coalesce((
+      select min(relowner) from pg_catalog.pg_class
+      where relnamespace = v_schema and relname = any(string_to_array('{tables}', ' ')::name[])
+      having min(relowner) = max(relowner) and has_schema_privilege(min(relowner), v_schema, 'USAGE')), v_owner::oid);
+  end if;
+
+  select string_agg(distinct case when a.grantee = 0 then 'public' else a.grantee::regrole::text end, ', ') into v_callers
+  from pg_catalog.pg_proc p, pg_catalog.aclexplode(coalesce(p.proacl, pg_catalog.acldefault('f', p.proowner))) a
+  where p.pronamespace = v_schema and p.proname in ('outbox_claim_v1', 'outbox_claim_unordered_v1');
+
+  for v_function in
+    -- Installed just now. An application's overload has the same name, but is unchanged.
+    select oid::regprocedure as signature, proname, proowner, v_before ->> oid::text is null as is_new
+    from pg_catalog.pg_proc
+    where pronamespace = v_schema and proname = any(string_to_array('{functions}', ' ')::name[])
+      and v_before ->> oid::text is distinct from ctid::text
+    union all
+    -- Released, but no longer used by any trigger.
+    select oid::regprocedure, proname, proowner, false from pg_catalog.pg_proc
+    where pronamespace = v_schema and proname in ('outbox_guard', 'outbox_past_is_ready', 'outbox_wake_up')
+      and prorettype = 'trigger'::regtype and pg_has_role(proowner, 'USAGE')
   loop
-    if v_owner is not null then execute format('alter function %s owner to %s', v_new, v_owner); end if;
-    execute format('revoke all on function %s from public', v_new);
-    for v_role in
-      select distinct case when a.grantee = 0 then 'public' else a.grantee::regrole::text end
-      from pg_catalog.pg_proc p join pg_catalog.pg_namespace n on n.oid = p.pronamespace, pg_catalog.aclexplode(p.proacl) a
-      where n.nspname = {schema_literal} and p.proname in ('outbox_claim_v1', 'outbox_claim_unordered_v1')
-        and a.privilege_type = 'EXECUTE'
-    loop
-      execute format('grant execute on function %s to %s', v_new, v_role);
-    end loop;
+    if v_function.proowner <> v_owner then
+      execute format('alter function %s owner to %s', v_function.signature, v_owner);
+    end if;
+    continue when not v_function.is_new or v_function.proname = 'outbox_enqueue';
+    execute format('revoke all on function %s from public', v_function.signature);
+    if v_function.proname ~ '_v[0-9]+$' and v_callers is not null then
+      execute format('grant execute on function %s to %s', v_function.signature, v_callers);
+    end if;
   end loop;
 end $outbox$;

@@ -1,4 +1,7 @@
--- Whether the schema has the list of migrations, and the tables.
-select count(*) filter (where c.relname = 'outbox_migrations') > 0, count(*) filter (where c.relname = 'outbox_tasks') > 0
+-- Whether the schema has the list of migrations and an outbox_tasks, and whether that table lacks columns that ours always had.
+select count(*) filter (where c.relname = 'outbox_migrations') > 0, count(*) filter (where c.relname = 'outbox_tasks') > 0,
+  count(*) filter (where c.relname = 'outbox_tasks' and 3 > (
+    select count(*) from pg_catalog.pg_attribute a
+    where a.attrelid = c.oid and a.attname in ('claim_token', 'lost_count', 'settled_at'))) > 0
 from pg_catalog.pg_class c join pg_catalog.pg_namespace n on n.oid = c.relnamespace
 where n.nspname = $1

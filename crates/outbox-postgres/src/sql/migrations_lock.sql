@@ -1,1 +1,2 @@
-select pg_advisory_xact_lock(hashtextextended('outbox migrations ' || $1, 0))
+-- Does not wait: a waiting statement holds a snapshot, and would deadlock with another process's CREATE INDEX CONCURRENTLY.
+select pg_try_advisory_xact_lock(hashtextextended('outbox migrations ' || {schema_literal}, 0))

@@ -9,7 +9,9 @@ tables as (
     join (values
       ('outbox_tasks', 'SELECT,INSERT,UPDATE,DELETE'), ('outbox_queues', 'SELECT,INSERT,UPDATE'),
       ('outbox_claims', 'SELECT,INSERT,UPDATE,DELETE'), ('outbox_blocked_keys', 'SELECT,INSERT,UPDATE,DELETE'),
-      ('outbox_migrations', 'SELECT')) needed(relname, rights) using (relname)),
+      ('outbox_migrations', 'SELECT')) needed(relname, rights) using (relname)
+  -- An outbox_tasks without the other tables is the application's own.
+  where exists (select from pg_catalog.pg_class where relnamespace = n.oid and relname = 'outbox_claims')),
 functions as (
   select format('%I.%I', nspname, proname) as name
   from outbox n join pg_catalog.pg_proc p on p.pronamespace = n.oid

@@ -57,6 +57,9 @@ pub(super) fn require_current(state: &SchemaState) -> anyhow::Result<()> {
             "the outbox tables are there, but no migration is on their list, as in a copy of the schema without its rows: \
              run `outbox migrate up`"
         )),
+        SchemaState::Behind { applied, needed } if applied >= needed => Err(anyhow!(
+            "a migration before {applied} is missing, for example an interrupted index build: run `outbox migrate up`"
+        )),
         SchemaState::Behind { applied, needed } => Err(anyhow!(
             "the database is at migration {applied} and this binary needs {needed}: run `outbox migrate up`, or what \
              `outbox migrate sql --after {applied}` prints"

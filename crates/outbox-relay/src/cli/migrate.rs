@@ -1,8 +1,9 @@
+use anyhow::anyhow;
 use outbox_store::SchemaState;
 
 use super::args::MigrateCommand;
 use super::out::{self, Format};
-use super::{Failure, database};
+use super::{Failure, database, signals};
 use crate::config::Settings;
 
 /// `outbox migrate …`
@@ -22,8 +23,11 @@ async fn up(settings: &Settings) -> Result<(), Failure> {
     if let SchemaState::Newer { applied, known } = store.schema_state().await? {
         return Err(database::newer(applied, known).into());
     }
-    let applied = store.migrate().await?;
+    let outcome = signals::shutdown()?.run_until_cancelled(store.migrate()).await;
+    // After a signal, this waits until the running statement has been cancelled.
     store.close().await;
+    let applied =
+        outcome.ok_or_else(|| anyhow!("the migration was interrupted: run `outbox migrate up` again"))??;
     if applied.is_empty() {
         return out::line("nothing to do");
     }

@@ -1,0 +1,169 @@
+//! Applies pending migrations: one transaction, then the concurrent index builds.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use outbox_store::StoreError;
+use sqlx::{AssertSqlSafe, Connection, PgConnection, Postgres, Row, raw_sql};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::cancel::Cancellations;
+use super::{Index, MIGRATIONS, Migration, script, state};
+use crate::copied;
+use crate::error::{store_error, timed_out};
+use crate::server::Server;
+use crate::sql::Schema;
+
+/// Time between attempts to take the migration lock while another process holds it.
+const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Time between log lines about a wait.
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
+
+/// How much longer than the server's `statement_timeout` the client waits for a response.
+const RESPONSE_GRACE: Duration = Duration::from_secs(5);
+
+/// Migrates on dedicated connections. Dropping one after an error rolls its transaction back.
+pub(crate) struct Migrator {
+    server: Arc<Server>,
+    schema: Schema,
+    statement_timeout: Duration,
+    cancellations: Cancellations,
+}
+
+impl Migrator {
+    pub(crate) fn new(server: Arc<Server>, schema: Schema, statement_timeout: Duration) -> Self {
+        Self { server, schema, statement_timeout, cancellations: Cancellations::default() }
+    }
+
+    /// Applies what is missing and returns the versions applied. Dropping the future cancels the running statement.
+    pub(crate) async fn migrate(&self) -> Result<Vec<i64>, StoreError> {
+        self.apply(MIGRATIONS).await
+    }
+
+    /// Waits until the statements of dropped migrations have been cancelled.
+    pub(crate) async fn close(&self) {
+        self.cancellations.wait().await;
+    }
+
+    pub(super) async fn apply(&self, migrations: &[Migration]) -> Result<Vec<i64>, StoreError> {
+        let mut connection = self.server.connect(self.statement_timeout).await?;
+        self.begin(&mut connection).await?;
+        let (copied, pending) = self.bounded(self.unrecorded(&mut connection, migrations)).await?;
+        let (transactional, indexes) = script::split(&pending);
+        let mut versions: Vec<i64> = copied.iter().chain(&transactional).map(|m| m.version).collect();
+        let records: String = copied.into_iter().map(script::record).collect();
+
+        // One message, including the commit: the tables are never locked while the server waits for this client.
+        let guard = self.cancellations.guard(&self.server);
+        let sql = format!("{}\n{records}{}\ncommit", guard.tag, script::transaction_body(&transactional));
+        let outcome = self.bounded(async { Ok(self.execute(&mut connection, &sql).await) }).await?;
+        guard.disarm();
+        outcome.map_err(store_error)?;
+
+        for (migration, index) in indexes {
+            if self.apply_index(&mut connection, migration, index).await? {
+                versions.push(migration.version);
+            }
+        }
+        // Everything is committed, so a failure to close changes nothing.
+        let _ = self.bounded(connection.close()).await;
+        versions.sort_unstable();
+        Ok(versions)
+    }
+
+    /// Begins a transaction that excludes other migrating processes.
+    async fn begin(&self, connection: &mut PgConnection) -> Result<(), StoreError> {
+        self.bounded(self.execute(connection, "begin")).await?;
+        let mut reported = Instant::now();
+        while !self.value::<bool>(connection, include_str!("../sql/migrations_lock.sql")).await? {
+            if reported.elapsed() > REPORT_INTERVAL {
+                tracing::warn!("waiting for another process to finish migrating");
+                reported = Instant::now();
+            }
+            sleep(LOCK_POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    /// Returns the migrations that are not on the list: those that a copied schema already has, and those to apply.
+    async fn unrecorded<'a>(
+        &self,
+        connection: &mut PgConnection,
+        migrations: &'a [Migration],
+    ) -> Result<(Vec<&'a Migration>, Vec<&'a Migration>), sqlx::Error> {
+        let exists = state::exists(connection, &self.schema).await?;
+        if !exists.list {
+            self.execute(connection, script::CREATE_LIST).await?;
+        }
+        let applied = state::applied(connection, &self.schema).await?;
+        let copied = if applied.is_empty() && exists.tables {
+            copied::versions(connection, &self.schema).await?
+        } else {
+            Vec::new()
+        };
+        let missing = migrations.iter().filter(|m| applied.iter().all(|(version, _)| *version != m.version));
+        Ok(missing.partition(|m| copied.contains(&m.version)))
+    }
+
+    /// Builds and records an index. Returns false if another process has done so meanwhile.
+    async fn apply_index(
+        &self,
+        connection: &mut PgConnection,
+        migration: &Migration,
+        index: &Index,
+    ) -> Result<bool, StoreError> {
+        self.begin(connection).await?;
+        let applied = self.bounded(state::applied(connection, &self.schema)).await?;
+        let is_pending = applied.iter().all(|(version, _)| *version != migration.version);
+        if is_pending {
+            if !self.value::<bool>(connection, &index.is_valid_sql()).await? {
+                self.build_index(connection, index).await?;
+            }
+            self.bounded(self.execute(connection, &script::record(migration))).await?;
+        }
+        self.bounded(self.execute(connection, "commit")).await?;
+        Ok(is_pending)
+    }
+
+    /// Builds on a second connection without a timeout, while `monitor` holds the migration lock and reports progress.
+    async fn build_index(&self, monitor: &mut PgConnection, index: &Index) -> Result<(), StoreError> {
+        self.bounded(self.execute(monitor, "set local idle_in_transaction_session_timeout = 0")).await?;
+        let mut builder = self.server.connect(Duration::ZERO).await?;
+        let guard = self.cancellations.guard(&self.server);
+        let find_blockers = include_str!("../sql/index_blockers.sql").replace("{tag}", &guard.tag);
+        for sql in [index.drop_sql(), index.sql.to_owned()] {
+            let sql = format!("{}\n{sql}", guard.tag);
+            let mut statement = pin!(self.execute(&mut builder, &sql));
+            loop {
+                if let Ok(outcome) = timeout(REPORT_INTERVAL, &mut statement).await {
+                    outcome.map_err(store_error)?;
+                    break;
+                }
+                let waiting_for: Option<String> = self.value(monitor, &find_blockers).await?;
+                tracing::warn!(index = index.name, waiting_for, "the migration is still building an index");
+            }
+        }
+        guard.disarm();
+        Ok(())
+    }
+
+    async fn execute(&self, connection: &mut PgConnection, sql: &str) -> Result<(), sqlx::Error> {
+        raw_sql(AssertSqlSafe(self.schema.render(sql))).execute(connection).await.map(drop)
+    }
+
+    /// Returns the first value of a query. It is not prepared, because an open portal's snapshot would stall an index build.
+    async fn value<T>(&self, connection: &mut PgConnection, sql: &str) -> Result<T, StoreError>
+    where
+        T: for<'r> sqlx::Decode<'r, Postgres> + sqlx::Type<Postgres>,
+    {
+        let row = self.bounded(raw_sql(AssertSqlSafe(self.schema.render(sql))).fetch_one(connection)).await?;
+        row.try_get(0).map_err(store_error)
+    }
+
+    async fn bounded<T>(&self, work: impl Future<Output = Result<T, sqlx::Error>>) -> Result<T, StoreError> {
+        let answer = timeout(self.statement_timeout + RESPONSE_GRACE, work).await;
+        answer.map_err(|_| timed_out("the migration"))?.map_err(store_error)
+    }
+}

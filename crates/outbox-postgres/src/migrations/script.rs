@@ -1,0 +1,145 @@
+//! Assembles the SQL that `migrate up` runs and `migrate sql` prints. The schema placeholders are filled in last.
+
+use std::fmt::Write as _;
+
+use outbox_store::StoreError;
+
+use super::{Change, FUNCTIONS, Index, MIGRATIONS, Migration, TABLES, newest};
+use crate::sql::Schema;
+
+/// Creates the schema and the list of migrations, unless they exist.
+pub(super) const CREATE_LIST: &str = include_str!("../sql/migrations_table.sql");
+
+/// All migrations as one SQL script for other migration tools. It records their versions, so that afterwards the relay
+/// finds the schema current. Run it once, on a database without outbox tables.
+///
+/// # Errors
+/// [`StoreError::Unfit`] for a schema name that cannot be used.
+pub fn migrations_sql(schema: &str) -> Result<String, StoreError> {
+    migrations_sql_after(schema, 0)
+}
+
+/// The same for a database that has the migrations up to this version: what came after it, if anything did.
+///
+/// # Errors
+/// [`StoreError::Unfit`] for a schema name that cannot be used.
+pub fn migrations_sql_after(schema: &str, version: i64) -> Result<String, StoreError> {
+    print(schema, version, standalone)
+}
+
+/// As [`migrations_sql_after`], without its own `begin` and `commit`: for a tool that runs it in a transaction.
+///
+/// # Errors
+/// [`StoreError::Unfit`] for a schema name that cannot be used.
+pub fn migrations_sql_in_transaction(schema: &str, version: i64) -> Result<String, StoreError> {
+    print(schema, version, transaction_body)
+}
+
+fn print(schema: &str, after: i64, assemble: fn(&[&Migration]) -> String) -> Result<String, StoreError> {
+    let schema = Schema::new(schema)?;
+    let pending: Vec<_> = MIGRATIONS.iter().filter(|migration| migration.version > after).collect();
+    if pending.is_empty() {
+        return Ok(format!("-- Nothing to do: the newest migration is {}.\n", newest()));
+    }
+    Ok(schema.render(&assemble(&pending)))
+}
+
+/// Returns the transaction, followed by the concurrent index builds.
+pub(super) fn standalone(pending: &[&Migration]) -> String {
+    let (transactional, indexes) = split(pending);
+    let mut script = format!("begin;\n{}\ncommit;\n", transaction_body(&transactional));
+    for (migration, index) in indexes {
+        let record =
+            index.fill(include_str!("../sql/index_record.sql")).replace("{record}", &record(migration));
+        let _ = write!(script, "\n-- {}\n{}{}\n{record}", migration.name, index.drop_sql(), index.sql);
+    }
+    script
+}
+
+/// Separates the migrations that share one transaction from the indexes that are built after it.
+pub(super) fn split<'a>(pending: &[&'a Migration]) -> (Vec<&'a Migration>, Vec<(&'a Migration, &'a Index)>) {
+    let (mut transactional, mut indexes) = (Vec::new(), Vec::new());
+    for &migration in pending {
+        match &migration.change {
+            Change::ConcurrentIndex(index) if !is_installation(pending) => indexes.push((migration, index)),
+            _ => transactional.push(migration),
+        }
+    }
+    (transactional, indexes)
+}
+
+/// No other session can see the tables of a first installation, so it needs neither locks nor concurrent builds.
+fn is_installation(pending: &[&Migration]) -> bool {
+    pending.iter().any(|migration| migration.version == 1)
+}
+
+/// Returns the SQL that locks the tables, applies these migrations and records them.
+pub(super) fn transaction_body(pending: &[&Migration]) -> String {
+    let has_functions = pending.iter().any(|migration| matches!(migration.change, Change::Functions));
+    let mut script = String::new();
+    if has_functions {
+        script += &with_names(include_str!("../sql/functions_before.sql"));
+    }
+    if is_installation(pending) {
+        script += CREATE_LIST;
+    } else {
+        script += &lock_tables(pending);
+    }
+    for migration in pending {
+        let _ = writeln!(script, "\n-- {}", migration.name);
+        match &migration.change {
+            Change::Sql { sql, .. } => script += sql,
+            Change::ConcurrentIndex(index) => script += &index.in_transaction_sql(),
+            Change::Functions => {}
+        }
+        script += &record(migration);
+    }
+    if has_functions {
+        let after = with_names(include_str!("../sql/functions_after.sql"));
+        let _ = write!(script, "\n{}\n{after}", FUNCTIONS.join("\n"));
+    }
+    script
+}
+
+fn lock_tables(pending: &[&Migration]) -> String {
+    let is_needed = |table: &&str| pending.iter().any(|migration| migration.change.locks().contains(table));
+    let tables: Vec<&str> = TABLES.iter().copied().filter(is_needed).collect();
+    if tables.is_empty() {
+        return String::new();
+    }
+    include_str!("../sql/migrations_lock_tables.sql").replace("{tables}", &tables.join(" "))
+}
+
+/// Fills in the names of the outbox's tables and functions. A name pattern would also match an application's functions.
+fn with_names(sql: &str) -> String {
+    let definitions = FUNCTIONS.iter().flat_map(|file| file.split("create or replace function ").skip(1));
+    let names: Vec<&str> = definitions.filter_map(|text| text.split(['.', '(']).nth(1)).collect();
+    sql.replace("{functions}", &names.join(" ")).replace("{tables}", &TABLES.join(" "))
+}
+
+/// The SQL that puts a migration on the list.
+pub(super) fn record(migration: &Migration) -> String {
+    let Migration { version, name, breaking, .. } = migration;
+    format!(
+        "insert into {{schema}}.outbox_migrations (version, name, breaking) values ({version}, '{name}', {breaking});\n"
+    )
+}
+
+impl Index {
+    pub(super) fn is_valid_sql(&self) -> String {
+        include_str!("../sql/index_is_valid.sql").replace("{index}", self.name)
+    }
+
+    pub(super) fn drop_sql(&self) -> String {
+        self.fill(include_str!("../sql/index_drop.sql"))
+    }
+
+    fn in_transaction_sql(&self) -> String {
+        let create = self.sql.replace("index concurrently", "index");
+        self.fill(include_str!("../sql/index_in_transaction.sql")).replace("{create}", &create)
+    }
+
+    fn fill(&self, sql: &str) -> String {
+        sql.replace("{is_valid}", &self.is_valid_sql()).replace("{index}", self.name)
+    }
+}

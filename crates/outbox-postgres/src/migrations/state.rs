@@ -1,0 +1,53 @@
+//! Reads which migrations a schema has.
+
+use outbox_store::SchemaState;
+use sqlx::{AssertSqlSafe, PgConnection};
+
+use super::{MIGRATIONS, newest};
+use crate::sql::Schema;
+
+/// How the schema stands to this binary.
+pub(crate) async fn state(
+    connection: &mut PgConnection,
+    schema: &Schema,
+) -> Result<SchemaState, sqlx::Error> {
+    let exists = exists(connection, schema).await?;
+    if !exists.list {
+        return Ok(SchemaState::Missing);
+    }
+    let applied = applied(connection, schema).await?;
+    if applied.is_empty() && exists.tables {
+        return Ok(SchemaState::Behind { applied: 0, needed: newest() });
+    }
+    let known: Vec<i64> = MIGRATIONS.iter().map(|migration| migration.version).collect();
+    Ok(SchemaState::of(&applied, &known))
+}
+
+/// What a schema has, whatever its list says.
+pub(super) struct Exists {
+    pub(super) list: bool,
+    pub(super) tables: bool,
+}
+
+/// Fails if `outbox_tasks` is an application's own table.
+pub(super) async fn exists(connection: &mut PgConnection, schema: &Schema) -> Result<Exists, sqlx::Error> {
+    let query = sqlx::query_as(include_str!("../sql/migrations_exist.sql")).bind(schema.name());
+    let (list, tables, is_foreign) = query.fetch_one(connection).await?;
+    if is_foreign {
+        let text = schema.render(
+            "the table {schema}.outbox_tasks was not created by outbox (its columns differ) and was left unchanged: set \
+             store.postgres.schema to a separate schema for the outbox tables, which `outbox migrate up` then creates",
+        );
+        return Err(sqlx::Error::Configuration(text.into()));
+    }
+    Ok(Exists { list, tables })
+}
+
+/// Returns each recorded version, and whether it is breaking.
+pub(super) async fn applied(
+    connection: &mut PgConnection,
+    schema: &Schema,
+) -> Result<Vec<(i64, bool)>, sqlx::Error> {
+    let sql = schema.render(include_str!("../sql/migrations_applied.sql"));
+    sqlx::query_as(AssertSqlSafe(sql)).fetch_all(connection).await
+}

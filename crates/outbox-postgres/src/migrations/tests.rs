@@ -1,0 +1,224 @@
+use std::sync::Arc;
+use std::time::Duration;
+
+use outbox_store::StoreError;
+use outbox_tests::postgres::{Options, Postgres, shared, until_true};
+use sqlx::{AssertSqlSafe, Connection, PgConnection, raw_sql};
+
+use super::*;
+use crate::server::Server;
+use crate::sql::Schema;
+use crate::{PostgresOptions, copied};
+
+#[test]
+fn versions_are_consecutive() {
+    assert!(MIGRATIONS.iter().zip(1..).all(|(m, version)| m.version == version));
+    assert!(MIGRATIONS.iter().all(|m| m.name.starts_with(&format!("{:04}_", m.version))));
+}
+
+#[test]
+fn each_text_leaves_a_trace_in_a_copy() {
+    let texts = MIGRATIONS.iter().filter(|m| matches!(m.change, Change::Sql { .. })).map(|m| m.version);
+    assert!(texts.eq(copied::TRACES.iter().map(|(version, _)| *version)));
+}
+
+const WITH_INDEX: &[Migration] = &[
+    migration!(1, "0001_outbox", breaking: true),
+    Migration {
+        version: 2,
+        name: "0002_index",
+        breaking: false,
+        change: Change::ConcurrentIndex(Index {
+            name: "outbox_by_type",
+            sql: "create index concurrently outbox_by_type on {schema}.outbox_tasks (event_type);",
+        }),
+    },
+];
+const INSERT: &str = "insert into outbox_tasks (aggregate_type, aggregate_id) select 'Order', '1'";
+const INDEX_IS_DONE: &str = "select indisvalid and exists (select from outbox_migrations where version = 2) \
+                             from pg_index where indexrelid = 'outbox_by_type'::regclass";
+const IS_WAITING: &str =
+    "exists (select from pg_stat_activity where datname = current_database() and wait_event_type = 'Lock')";
+
+struct Database {
+    url: String,
+    connection: PgConnection,
+}
+
+impl Database {
+    async fn with(server: &Postgres, migrations: &[Migration]) -> Self {
+        let url = server.create_database(None).await.unwrap();
+        let database = Self { connection: PgConnection::connect(&url).await.unwrap(), url };
+        database.migrator(60).apply(migrations).await.unwrap();
+        database
+    }
+
+    fn migrator(&self, timeout_seconds: u64) -> Migrator {
+        let server = Server::new(PostgresOptions::from_url(&self.url).unwrap(), None);
+        Migrator::new(Arc::new(server), Schema::new("public").unwrap(), Duration::from_secs(timeout_seconds))
+    }
+
+    async fn run(&mut self, sql: &str) -> Result<(), sqlx::Error> {
+        let sql = Schema::new("public").unwrap().render(sql);
+        raw_sql(AssertSqlSafe(sql)).execute(&mut self.connection).await.map(drop)
+    }
+
+    async fn until(&mut self, condition: &str) {
+        until_true(&mut self.connection, condition).await.unwrap();
+    }
+
+    async fn open_producer_transaction(&self) -> PgConnection {
+        let mut producer = PgConnection::connect(&self.url).await.unwrap();
+        raw_sql(AssertSqlSafe(format!("begin; {INSERT}"))).execute(&mut producer).await.unwrap();
+        producer
+    }
+
+    /// Applies a text, and returns what it did that would stall an application.
+    async fn violations(&mut self, sql: &str, locks: &[&str]) -> Vec<String> {
+        const BEFORE: &str =
+            "begin; create temp table before on commit drop as select oid, relfilenode from pg_class";
+        const VIOLATIONS: &str = "
+            select 'builds ' || relname || ': use Change::ConcurrentIndex, and do not rewrite outbox_tasks'
+            from pg_index join pg_class c on c.oid = indexrelid
+            where indrelid = 'outbox_tasks'::regclass and relfilenode not in (select relfilenode from before)
+            union select 'locks ' || relname || ': declare it in `locks` and TABLES'
+            from pg_locks join pg_class c on c.oid = relation join before using (oid)
+            where pid = pg_backend_pid() and relnamespace = 'public'::regnamespace and relkind = 'r'
+              and mode !~ '^(AccessShare|Row)' and relname <> all($1)
+            order by 1";
+        self.run(&format!("{BEFORE}; {sql}")).await.unwrap();
+        let declared: Vec<&str> = locks.iter().copied().filter(|table| TABLES.contains(table)).collect();
+        let found =
+            sqlx::query_scalar(VIOLATIONS).bind(declared).fetch_all(&mut self.connection).await.unwrap();
+        self.run("commit").await.unwrap();
+        found
+    }
+}
+
+#[tokio::test]
+async fn migrations_declare_their_locks_and_build_no_index_under_them() {
+    let mut database = Database::with(&shared()[0], &MIGRATIONS[..1]).await;
+    for Migration { name, change, .. } in &MIGRATIONS[1..] {
+        match change {
+            Change::Sql { sql, locks } => {
+                assert_eq!(database.violations(sql, locks).await, [""; 0], "{name}")
+            }
+            Change::ConcurrentIndex(index) => {
+                assert!(index.sql.contains(&format!("index concurrently {} on", index.name)), "{name}");
+            }
+            Change::Functions => {}
+        }
+    }
+    assert_eq!(database.violations(&FUNCTIONS.concat(), &[]).await, [""; 0]);
+
+    for (sql, expected) in [
+        ("create index plain on outbox_tasks (event_type)", "builds plain"),
+        ("alter table outbox_tasks add constraint implied unique (seq)", "builds implied"),
+        ("alter table outbox_queues add note text", "locks outbox_queues"),
+    ] {
+        let found = database.violations(sql, &["outbox_tasks"]).await;
+        assert!(found.concat().starts_with(expected), "{sql}: {found:?}");
+    }
+}
+
+#[tokio::test]
+async fn only_the_tables_that_a_migration_needs_are_locked() {
+    const NARROW: &[Migration] = &[
+        Migration {
+            version: 901,
+            name: "narrow",
+            breaking: false,
+            change: Change::Sql { sql: "alter table outbox_tries add note text;", locks: &["outbox_tries"] },
+        },
+        Migration { version: 902, name: "functions", breaking: false, change: Change::Functions },
+    ];
+    let database = Database::with(&shared()[0], MIGRATIONS).await;
+    let _producer = database.open_producer_transaction().await;
+    assert_eq!(database.migrator(60).migrate().await.unwrap(), [0; 0]);
+    assert_eq!(database.migrator(60).apply(NARROW).await.unwrap(), [901, 902]);
+}
+
+#[tokio::test]
+async fn a_migration_that_cannot_lock_gives_up_and_names_the_connection() {
+    let mut database = Database::with(&shared()[0], &MIGRATIONS[..8]).await;
+    let mut producer = database.open_producer_transaction().await;
+    let pid: i32 = sqlx::query_scalar("select pg_backend_pid()").fetch_one(&mut producer).await.unwrap();
+    let error = database.migrator(10).migrate().await.unwrap_err();
+    assert!(matches!(error, StoreError::Conflict(_)), "{error}");
+    assert!(error.to_string().contains(&format!("pid {pid} ")), "{error}");
+    database.until("select max(version) = 8 from outbox_migrations").await;
+}
+
+#[tokio::test]
+async fn autovacuum_yields_to_a_migration() {
+    let settings = vec!["autovacuum_naptime=1".to_owned()];
+    let server =
+        Postgres::start(Options { fsync: false, settings, ..Options::installed().unwrap() }).unwrap();
+    let mut database = Database::with(&server, &MIGRATIONS[..8]).await;
+    let slow =
+        "alter table outbox_tasks set (autovacuum_vacuum_cost_delay = 100, autovacuum_vacuum_cost_limit = 1)";
+    database.run(&format!("{slow}; {INSERT} from generate_series(1, 30000)")).await.unwrap();
+    database
+        .until("exists (select from pg_stat_progress_vacuum where relid = 'outbox_tasks'::regclass)")
+        .await;
+    database.migrator(60).migrate().await.unwrap();
+}
+
+#[tokio::test]
+async fn an_index_build_lets_producers_write_and_resumes_after_an_interruption() {
+    for server in shared() {
+        let mut database = Database::with(server, &WITH_INDEX[..1]).await;
+        let producer = database.open_producer_transaction().await;
+        let migrator = database.migrator(60);
+        let write_during_the_build = async {
+            database.until(IS_WAITING).await;
+            database.run(&format!("set lock_timeout = '30s'; {INSERT}")).await.unwrap();
+        };
+        tokio::select! {
+            outcome = migrator.apply(WITH_INDEX) => panic!("it did not wait for the producer: {outcome:?}"),
+            () = write_during_the_build => {}
+        }
+        migrator.close().await;
+        database.until(&format!("not {IS_WAITING} and not ({INDEX_IS_DONE})")).await;
+        producer.close().await.unwrap();
+
+        let (first, second) = tokio::join!(migrator.apply(WITH_INDEX), migrator.apply(WITH_INDEX));
+        assert_eq!([first.unwrap(), second.unwrap()].concat(), [2]);
+        database.until(INDEX_IS_DONE).await;
+    }
+}
+
+#[tokio::test]
+async fn a_slow_index_build_outlasts_the_statement_timeout() {
+    let mut database = Database::with(&shared()[0], &WITH_INDEX[..1]).await;
+    let producer = database.open_producer_transaction().await;
+    let migrator = database.migrator(5);
+    let (applied, ()) = tokio::join!(migrator.apply(WITH_INDEX), async {
+        database.until(IS_WAITING).await;
+        tokio::time::sleep(Duration::from_secs(6)).await;
+        drop(producer);
+    });
+    assert_eq!(applied.unwrap(), [2]);
+}
+
+#[tokio::test]
+async fn printed_scripts_build_an_index_in_a_transaction_only_on_a_tiny_table() {
+    Database::with(&shared()[0], WITH_INDEX).await.until(INDEX_IS_DONE).await;
+
+    let mut database = Database::with(&shared()[0], &WITH_INDEX[..1]).await;
+    database.run(&format!("{INSERT} from generate_series(1, 10000)")).await.unwrap();
+    let in_transaction = script::transaction_body(&[&WITH_INDEX[1]]);
+    let error = database.run(&in_transaction).await.unwrap_err();
+    assert!(error.to_string().contains("CONCURRENTLY"), "{error}");
+
+    let standalone = Schema::new("public").unwrap().render(&script::standalone(&[&WITH_INDEX[1]]));
+    outbox_tests::postgres::psql(&database.url, &standalone).unwrap();
+    database.until(INDEX_IS_DONE).await;
+
+    // An index that was built beforehand is accepted.
+    database
+        .run(&format!("delete from outbox_migrations where version = 2; {in_transaction}"))
+        .await
+        .unwrap();
+    database.until(INDEX_IS_DONE).await;
+}
