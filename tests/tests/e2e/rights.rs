@@ -11,14 +11,14 @@ use crate::way::{Way, connect, delivers, sql};
 const GUIDE: &str = include_str!("../../../docs/operations.md");
 
 /// The statements that the guide shows for a role `relay`.
-fn documented_grants(role: &str) -> Result<String> {
+pub(crate) fn documented_grants(role: &str) -> Result<String> {
     let (_, grants) = GUIDE.split_once("```sql\nGRANT USAGE ON SCHEMA").context("no grants in the guide")?;
     let (grants, _) = grants.split_once("```").context("no end")?;
     Ok(format!("GRANT USAGE ON SCHEMA{grants}").replace(" TO relay", &format!(" TO {role}")))
 }
 
 /// A migrated database, a connection of its owner, and a way to it for a role that may do nothing yet.
-async fn stranger() -> Result<(PgConnection, String, Way)> {
+pub(crate) async fn stranger() -> Result<(PgConnection, String, Way)> {
     let url = shared()[0].create_database(None).await?;
     Way::new(&format!("url = \"{url}\""))?.succeeds(&["migrate", "up"])?;
     let mut db = connect(&url).await?;

@@ -62,6 +62,7 @@ async fn tables_that_were_copied_alone_are_refused() {
     run(&url, "drop function outbox_wake_up").await;
     let refused = store(&url).await.migrate().await.expect_err("a function is missing");
     assert!(matches!(&refused, StoreError::Unfit(text) if text.contains("outbox_wake_up")), "{refused}");
+    assert!(!refused.to_string().contains("drop"), "{refused}");
 }
 
 #[tokio::test]

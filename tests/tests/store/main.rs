@@ -11,6 +11,7 @@ mod enqueue_tokio_postgres;
 mod guide;
 mod look_back;
 mod model;
+mod oldest_postgres;
 mod orphans;
 mod pages;
 mod pinned;

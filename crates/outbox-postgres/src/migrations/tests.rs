@@ -23,7 +23,13 @@ fn each_text_leaves_a_trace_in_a_copy() {
 }
 
 const WITH_INDEX: &[Migration] = &[
-    migration!(1, "0001_outbox", breaking: true),
+    Migration {
+        change: Change::Sql {
+            sql: include_str!("../../../../migrations/postgres/0001_outbox.sql"),
+            locks: TABLES,
+        },
+        ..MIGRATIONS[0]
+    },
     Migration {
         version: 2,
         name: "0002_index",
@@ -101,7 +107,7 @@ async fn migrations_declare_their_locks_and_build_no_index_under_them() {
     for Migration { name, change, .. } in &MIGRATIONS[1..] {
         match change {
             Change::Sql { sql, locks } => {
-                assert_eq!(database.violations(sql, locks).await, [""; 0], "{name}")
+                assert_eq!(database.violations(sql, locks).await, [""; 0], "{name}");
             }
             Change::ConcurrentIndex(index) => {
                 assert!(index.sql.contains(&format!("index concurrently {} on", index.name)), "{name}");

@@ -1,0 +1,157 @@
+//! SECURITY DEFINER functions give no role more than is documented, and upgrades preserve ownership and grants.
+
+use anyhow::{Context, Result, ensure};
+use sqlx::PgConnection;
+
+use crate::released::{RELEASES, restore};
+use crate::rights::{documented_grants, stranger};
+use crate::stage::Engine;
+use crate::way::{Way, connect, delivers, sql};
+
+const INSERT: &str =
+    "insert into outbox_tasks (aggregate_type, aggregate_id, available_at) values ('Order', 'new', now())";
+
+async fn texts(db: &mut PgConnection, query: &'static str) -> Result<Vec<String>> {
+    Ok(sqlx::query_scalar(query).fetch_all(db).await?)
+}
+
+/// Calls every SECURITY DEFINER function as a role, and returns the names of those that did not deny permission.
+async fn permitted(db: &mut PgConnection, become_role: &str) -> Result<Vec<String>> {
+    let calls = "select format('%s(%s)', proname, array_to_string(array_fill('null'::text, array[pronargs::int]), ',')) \
+                 from pg_proc where prosecdef and proname like 'outbox%' and prorettype <> 'trigger'::regtype order by proname";
+    let mut names = Vec::new();
+    for call in texts(db, calls).await? {
+        let outcome = sql(db, &format!("begin; {become_role}; select {call}")).await;
+        sql(db, "rollback").await?;
+        if !outcome.is_err_and(|error| format!("{error:#}").contains("permission denied")) {
+            names.extend(call.split('(').next().map(str::to_owned));
+        }
+    }
+    Ok(names)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn execute_alone_permits_nothing_and_select_only_reading() -> Result<()> {
+    for switch in ["set local role", "set local session authorization"] {
+        let (mut db, role, _) = stranger().await?;
+        let become_role = format!("{switch} {role}");
+        sql(&mut db, &format!("grant execute on all functions in schema public to {role}")).await?;
+        sql(&mut db, &format!("grant insert, select (id) on outbox_tasks to {role}")).await?;
+        assert_eq!(permitted(&mut db, &become_role).await?, [""; 0]);
+        sql(&mut db, &format!("grant select on outbox_tasks to {role}")).await?;
+        assert_eq!(
+            permitted(&mut db, &become_role).await?,
+            ["outbox_action_events_v1", "outbox_actions_v1", "outbox_relays_v1", "outbox_tries_v1"]
+        );
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_insert_trigger_function_rejects_other_tables() -> Result<()> {
+    let (mut db, ..) = stranger().await?;
+    let attach = "create temp table outbox_tasks (like public.outbox_tasks including all); \
+                  create trigger copy before insert on outbox_tasks for each row execute function outbox_on_insert()";
+    sql(&mut db, attach).await?;
+    let error = sql(&mut db, INSERT).await.err().context("it was accepted")?;
+    ensure!(format!("{error:#}").contains("only for outbox_tasks"), "{error:#}");
+    Ok(())
+}
+
+/// A released database whose tables and functions belong to an ordinary role.
+struct Installation {
+    url: String,
+    admin: PgConnection,
+    owner: String,
+}
+
+impl Installation {
+    async fn of(release: &str) -> Result<Self> {
+        let url = restore(release, Engine::Postgres, &std::env::temp_dir()).await?;
+        let mut this = Self { admin: connect(&url).await?, url, owner: String::new() };
+        this.owner = this.role("grant all on schema public to ROLE_NAME").await?;
+        let objects = "select 'table ' || tablename from pg_tables where schemaname = 'public' union all \
+                       select 'function ' || oid::regprocedure from pg_proc where proname like 'outbox%'";
+        for object in texts(&mut this.admin, objects).await? {
+            sql(&mut this.admin, &format!("alter {object} owner to {}", this.owner)).await?;
+        }
+        // The dumps contain no privileges.
+        let as_released = "revoke all on all functions in schema public from public; \
+                           grant execute on function outbox_enqueue to public";
+        sql(&mut this.admin, as_released).await?;
+        Ok(this)
+    }
+
+    async fn role(&mut self, grants: &str) -> Result<String> {
+        let role = format!("role_{}", rand::random::<u32>());
+        sql(&mut self.admin, &format!("create role {role} login; {}", grants.replace("ROLE_NAME", &role)))
+            .await?;
+        Ok(role)
+    }
+
+    fn as_role(&self, role: &str) -> Result<Way> {
+        Way::new(&format!("url = \"{}\"", self.url.replace("postgres@", &format!("{role}@"))))
+    }
+
+    async fn superuser_functions(&mut self) -> Result<Vec<String>> {
+        let query = "select oid::regprocedure || coalesce(proacl::text, '') from pg_proc \
+                     where proname like 'outbox%' and proowner = 'postgres'::regrole order by 1";
+        texts(&mut self.admin, query).await
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn documented_roles_keep_working_after_an_upgrade_by_a_superuser() -> Result<()> {
+    for release in RELEASES {
+        let mut db = Installation::of(release).await?;
+        let grants = documented_grants("ROLE_NAME")?;
+        let relay = db.role(&grants).await?;
+        let reader = db.role(&grants.replace("SELECT, INSERT, UPDATE, DELETE", "SELECT")).await?;
+        let producer = db.role("grant insert on outbox_tasks to ROLE_NAME").await?;
+        let applications = ["outbox_enqueue(integer)", "outbox_on_order()", "outbox_report_v1()"];
+        for function in applications {
+            sql(&mut db.admin, &format!("create function {function} returns int language sql as 'select 1'"))
+                .await?;
+        }
+        db.as_role("postgres")?.succeeds(&["migrate", "up"])?;
+        assert_eq!(db.superuser_functions().await?, applications, "{release}");
+
+        sql(
+            &mut db.admin,
+            &format!("set role {producer}; {INSERT}; select outbox_enqueue('Order', 'new'); reset role"),
+        )
+        .await?;
+        let (relays_way, readers_way) = (db.as_role(&relay)?, db.as_role(&reader)?);
+        relays_way.succeeds(&["cancel", "--key", "Order/new"])?;
+        readers_way.fails(&["failed", "restore", "--all"], &["permission denied"])?;
+        let recorded = "select session_role from outbox_actions where session_role is not null";
+        assert_eq!(texts(&mut db.admin, recorded).await?, [relay]);
+        let running = relays_way.relay()?;
+        delivers(&mut db.admin, &running).await?;
+        let heartbeat = "exists (select from outbox_relays where host <> 'example')";
+        outbox_tests::postgres::until_true(&mut db.admin, heartbeat).await?;
+        for command in ["status", "why", "relays", "list", "actions"] {
+            readers_way.succeeds(&[command])?;
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn functions_left_with_a_superuser_are_repaired() -> Result<()> {
+    const DAMAGE: &str = "alter function outbox_on_insert owner to postgres; alter function outbox_on_update owner to postgres";
+    for more in ["outbox_guard", "outbox_claim_v1"] {
+        let mut db = Installation::of("43ef3df").await?;
+        sql(&mut db.admin, &format!("{DAMAGE}; alter function {more} owner to postgres")).await?;
+        db.as_role("postgres")?.succeeds(&["migrate", "up"])?;
+        assert_eq!(db.superuser_functions().await?, [""; 0]);
+    }
+
+    // The owner cannot take them back, and is told what an administrator has to run.
+    let mut db = Installation::of("43ef3df").await?;
+    sql(&mut db.admin, DAMAGE).await?;
+    let owner = db.as_role(&db.owner)?;
+    let output = owner.fails(&["migrate", "up"], &["administrator"])?;
+    sql(&mut db.admin, output.rsplit(": ").next().context("advice")?).await?;
+    owner.succeeds(&["migrate", "up"]).map(drop)
+}

@@ -1,0 +1,63 @@
+//! The store contract and every SQL file on the oldest supported PostgreSQL.
+
+use std::fs;
+use std::path::Path;
+
+use outbox_store::{contract, for_each_case};
+use outbox_tests::harness::PostgresHarness;
+use outbox_tests::postgres::{Postgres, oldest, shared};
+use processed_events::{ProcessedEvents, SeqGuard};
+use sqlx::{AssertSqlSafe, Connection, Executor, PgConnection, SqlSafeStr};
+
+macro_rules! case {
+    ($module:ident, $case:ident) => {
+        #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+        async fn $case() {
+            let Some(server) = oldest() else { return };
+            contract::$module::$case(&PostgresHarness::new(server).await).await;
+        }
+    };
+}
+
+for_each_case!(case);
+
+/// Covers statements that the contract does not reach, and those whose errors are only logged. Templates and scripts cannot be
+/// prepared on any version, so the results are compared with those of a newer server.
+#[tokio::test]
+async fn every_statement_can_be_prepared() {
+    let Some(server) = oldest() else { return };
+    let (on_oldest, mut missing) = (preparable(server).await, preparable(&shared()[0]).await);
+    for example in ["stats.sql", "postgres_insert_one.sql", "postgres_once.sql", "postgres_advance.sql"] {
+        assert!(missing.iter().any(|file| file == example), "{example} is not checked");
+    }
+    missing.retain(|file| !on_oldest.contains(file));
+    assert_eq!(missing, [""; 0]);
+}
+
+/// Returns the names of the SQL files that the server can prepare.
+async fn preparable(server: &'static Postgres) -> Vec<String> {
+    let harness = PostgresHarness::new(server).await;
+    let mut db = PgConnection::connect(harness.url()).await.unwrap();
+    ProcessedEvents::default().migrate(&mut db).await.unwrap();
+    SeqGuard::default().migrate(&mut db).await.unwrap();
+    let mut names = Vec::new();
+    for (package, table) in [
+        ("outbox-postgres", "outbox_tasks"),
+        ("outbox-schema", "outbox_tasks"),
+        ("processed-events", "processed_events"),
+        ("processed-events", "processed_seqs"),
+    ] {
+        let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../crates/{package}/src/sql"));
+        for file in fs::read_dir(directory).unwrap().map(Result::unwrap) {
+            let sql = fs::read_to_string(file.path()).unwrap();
+            let sql = sql
+                .replace("{schema}", "public")
+                .replace("{schema_literal}", "'public'")
+                .replace("{table}", table);
+            if db.prepare(AssertSqlSafe(sql).into_sql_str()).await.is_ok() {
+                names.push(file.file_name().to_string_lossy().into_owned());
+            }
+        }
+    }
+    names
+}
