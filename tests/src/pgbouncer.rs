@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::os::unix::fs::chown;
 use std::process::{Child, Command, Stdio};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use tempfile::TempDir;
 
 use crate::brokers::free_port;
@@ -48,9 +48,11 @@ impl Pgbouncer {
         command.args(&arguments[1..]).arg(file("pgbouncer.ini")).current_dir("/");
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         let child = spawn(command).context("cannot start pgbouncer")?;
-        let pooler = Self { child, port, directory };
+        let mut pooler = Self { child, port, directory };
         let listens = || TcpStream::connect(("127.0.0.1", port)).is_ok();
-        wait_until("pgbouncer's port", START, listens).with_context(|| pooler.log())?;
+        wait_until("pgbouncer's port", START, || listens() || !matches!(pooler.child.try_wait(), Ok(None)))
+            .with_context(|| pooler.log())?;
+        ensure!(listens(), "pgbouncer exited: {}", pooler.log());
         Ok(pooler)
     }
 
