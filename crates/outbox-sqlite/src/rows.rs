@@ -76,38 +76,23 @@ pub(crate) fn payload(row: &Row<'_>, column: usize) -> Result<Payload, Error> {
 
 /// A row of `event.sql`. Whether text is JSON is left to [`classify`], which need not be in the transaction.
 pub(crate) fn event(row: &Row<'_>, seq: i64, is_hold: bool) -> Result<Event, Error> {
-    let mut unreadable = None;
-    let mut checked = |column, name: &'static str| {
-        let text = optional_text(row, column)?;
-        if let Some(text) = &text
-            && !text.is_ascii()
-            && text.as_bytes() != bytes(row, column)?
-        {
-            unreadable.get_or_insert(name);
-        }
-        Ok::<_, Error>(text)
-    };
-    let mut event = Event {
+    Ok(Event {
         id: id(row, 0)?,
         seq,
         row: RowRef(seq.cast_unsigned()),
-        aggregate_type: checked(1, "aggregate_type")?.unwrap_or_default(),
-        aggregate_id: checked(2, "aggregate_id")?.unwrap_or_default(),
-        event_type: checked(3, "event_type")?,
+        aggregate_type: text(row, 1)?,
+        aggregate_id: text(row, 2)?,
+        event_type: optional_text(row, 3)?,
         payload: payload(row, 4)?,
-        content_type: checked(5, "content_type")?,
-        headers: checked(6, "headers")?,
-        destination: checked(7, "destination")?,
+        content_type: optional_text(row, 5)?,
+        headers: optional_text(row, 6)?,
+        destination: optional_text(row, 7)?,
         created_at: date(row.get(8)?),
         retry_count: count(row.get(9)?),
         max_retries: row.get::<_, Option<i64>>(10)?.map(count),
         lost_count: count(row.get(11)?),
         is_hold,
-    };
-    if let Some(column) = unreadable {
-        event.mark_unreadable(column);
-    }
-    Ok(event)
+    })
 }
 
 /// Tells JSON from other text.

@@ -64,18 +64,12 @@ async fn commands_work(stage: &mut Stage) -> Result<()> {
 }
 
 /// `bad` is an SQL expression for an unconvertible JSON string.
-async fn becomes_a_dead_letter(mut stage: Stage, engine: Engine, bad: &str) -> Result<()> {
-    let json = if engine == Engine::Postgres {
-        format!("{bad}::json")
-    } else {
-        format!("'{{\"a\":' || {bad} || '}}'")
-    };
+async fn becomes_a_dead_letter(mut stage: Stage, bad: &str) -> Result<()> {
+    let json = format!("{bad}::json");
     let mut columns = ["aggregate_type", "aggregate_id", "event_type", "content_type", "destination"]
         .map(|name| (name, bad))
         .to_vec();
-    columns.push(("headers", &json));
-    // SQLite delivers any payload byte for byte.
-    columns.extend((engine == Engine::Postgres).then_some(("payload", &*json)));
+    columns.extend([("headers", &*json), ("payload", &*json)]);
     for queue in QUEUES {
         for (column, value) in &columns {
             insert(&mut stage, queue, column, column, value).await?;
@@ -112,19 +106,21 @@ async fn becomes_a_dead_letter(mut stage: Stage, engine: Engine, bad: &str) -> R
 async fn unconvertible_text_becomes_a_dead_letter_on_postgres() -> Result<()> {
     for (encoding, bytes) in [("SQL_ASCII", "e9"), ("WIN1252", "81"), ("EUC_JP", "a9a1")] {
         let bad = format!(r"convert_from('\x22{bytes}22', '{encoding}')");
-        becomes_a_dead_letter(postgres(encoding).await?, Engine::Postgres, &bad).await.context(encoding)?;
+        becomes_a_dead_letter(postgres(encoding).await?, &bad).await.context(encoding)?;
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn invalid_utf8_becomes_a_dead_letter_on_sqlite() -> Result<()> {
-    becomes_a_dead_letter(
-        Stage::set(Engine::Sqlite, CONFIG.to_owned()).await?,
-        Engine::Sqlite,
-        "CAST(x'22e922' AS TEXT)",
-    )
-    .await
+async fn invalid_utf8_is_delivered_on_sqlite() -> Result<()> {
+    let mut stage = Stage::set(Engine::Sqlite, CONFIG.to_owned()).await?;
+    for column in ["aggregate_type", "aggregate_id", "event_type", "payload", "last_error"] {
+        insert(&mut stage, "block", column, column, "CAST(x'22e922' AS TEXT)").await?;
+    }
+    commands_work(&mut stage).await?;
+    run_until_left(&mut stage, 0).await?;
+    ensure!(stage.count("PUBLISHED").await? == 5);
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
