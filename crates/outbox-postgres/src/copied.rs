@@ -19,6 +19,7 @@ pub(crate) const TRACES: &[(i64, &str)] = &[
     (13, "table outbox_relays"),
     (15, "trigger outbox_on_insert"),
     (17, "column outbox_actions.session_role"),
+    (18, "table outbox_changed_keys"),
 ];
 
 /// The first release had so many migrations: less is no copy of any.
@@ -49,5 +50,12 @@ pub(crate) async fn versions(
         );
         return Err(sqlx::Error::Configuration(text.into()));
     }
-    Ok(TRACES.iter().filter(|(_, trace)| is_there(trace)).map(|(version, _)| *version).collect())
+    // Migration 18 replaces triggers that 15 creates, so it must run again whenever 15 does.
+    let is_applied =
+        |version, trace| is_there(trace) && (version != 18 || is_there("trigger outbox_on_insert"));
+    Ok(TRACES
+        .iter()
+        .filter(|(version, trace)| is_applied(*version, trace))
+        .map(|(version, _)| *version)
+        .collect())
 }

@@ -63,15 +63,17 @@ impl<'a> Sorted<'a> {
     ) -> Self {
         let mut sorted = Self::default();
         for (event, verdict) in claim.events.iter().zip(verdicts) {
-            let Some(row) = place(event).map(Tid) else {
-                sorted.gone += 1;
-                continue;
-            };
-            if event.is_hold && verdict.unblocks_key(policy) {
+            let row = place(event).map(Tid);
+            // A row that plain SQL has deleted or taken out of the claim no longer blocks its key either.
+            if event.is_hold && (row.is_none() || verdict.unblocks_key(policy)) {
                 sorted.done_types.push(&event.aggregate_type);
                 sorted.done_ids.push(&event.aggregate_id);
                 sorted.done_seqs.push(event.seq);
             }
+            let Some(row) = row else {
+                sorted.gone += 1;
+                continue;
+            };
             match verdict {
                 Verdict::Published { receipt } => {
                     sorted.published.push(row, event);

@@ -6,6 +6,7 @@ use async_trait::async_trait;
 use outbox_store::{Claim, Claimed, Claimer, Event, OnFailed, Ordering, QueuePolicy, StoreError};
 use rand::Rng;
 use rusqlite::{Connection, OptionalExtension, Row, params};
+use serde_json::Value;
 
 use crate::blocks;
 use crate::error::Error;
@@ -13,7 +14,6 @@ use crate::judge::{
     Candidate, KeyState, Kind, Limits, Loose, Parked, Seen, Walk, Walked, Windows, judge, pick_loose, walk,
 };
 use crate::keys::{Key, Keys};
-use crate::operate::put_back;
 use crate::options::Synchronous;
 use crate::rows;
 use crate::shared::Shared;
@@ -140,15 +140,18 @@ impl Claimer for SqliteClaimer {
 }
 
 fn claim(conn: &Connection, policy: &QueuePolicy, relay: &str, sent_at: Instant) -> Result<Claimed, Error> {
-    let paused = conn
-        .prepare_cached(include_str!("sql/queue_is_paused.sql"))?
-        .query_row([&policy.name], |row| row.get(0))
-        .optional()?;
-    if paused == Some(true) {
+    let (paused, was_ordered): (bool, Option<bool>) = conn
+        .prepare_cached(include_str!("sql/queue_state.sql"))?
+        .query_row([&policy.name], |row| row.try_into())
+        .optional()?
+        .unwrap_or_default();
+    record_ordering(conn, policy, was_ordered)?;
+    if paused {
         return Ok(Claimed::Paused);
     }
+    conn.prepare_cached(include_str!("sql/requeue_inserted.sql"))?
+        .execute(params![policy.name, policy.batch])?;
     let now = rows::now(conn)?;
-    see_put_back(conn, policy, now)?;
     let found = match policy.ordering {
         Ordering::Key => ordered(conn, policy, now)?,
         Ordering::None => unordered(conn, policy, now)?,
@@ -172,13 +175,16 @@ fn claim(conn: &Connection, policy: &QueuePolicy, relay: &str, sent_at: Instant)
     Ok(Claimed::Rows(Claim { token, events, claimed_at, sent_at, more: found.more, block_from: 0 }))
 }
 
-/// Rows that somebody has set to PENDING in SQL, and nothing else of them, are due now.
-fn see_put_back(conn: &Connection, policy: &QueuePolicy, now: i64) -> Result<(), Error> {
-    let seqs: Vec<i64> = conn
-        .prepare_cached(include_str!("sql/put_back.sql"))?
-        .query_map(params![policy.name, policy.batch], |row| row.get(0))?
-        .collect::<Result<_, _>>()?;
-    seqs.into_iter().try_for_each(|seq| put_back(conn, seq, now, None, false))
+/// Records how the queue is claimed, which tells the trigger `outbox_changed` whether to park rows.
+fn record_ordering(conn: &Connection, policy: &QueuePolicy, was_ordered: Option<bool>) -> Result<(), Error> {
+    let is_ordered = policy.ordering == Ordering::Key;
+    if was_ordered != Some(is_ordered) {
+        conn.execute(include_str!("sql/queue_set_ordered.sql"), params![policy.name, is_ordered])?;
+        if is_ordered {
+            conn.execute(include_str!("sql/block_retried.sql"), [&policy.name])?;
+        }
+    }
+    Ok(())
 }
 
 /// What a claim has decided on.
@@ -215,16 +221,20 @@ fn next_due(conn: &Connection, policy: &QueuePolicy, now: i64) -> Result<Option<
 
 fn take(conn: &Connection, token: i64, now: i64, picked: &[(i64, bool)]) -> Result<Vec<Event>, Error> {
     let mut read = conn.prepare_cached(include_str!("sql/event.sql"))?;
-    let mut mark = conn.prepare_cached(include_str!("sql/claim_row.sql"))?;
     let mut events = Vec::with_capacity(picked.len());
     for &(seq, is_hold) in picked {
         let mut found = read.query([seq])?;
         let row = found.next()?.ok_or_else(|| Error::conflict(format!("row {seq} is gone")))?;
         events.push(rows::event(row, seq, is_hold)?);
-        drop(found);
-        if mark.execute([seq, token, now])? != 1 {
-            return Err(Error::conflict(format!("row {seq} is not PENDING any more")));
-        }
+    }
+    let seqs: Value = picked.iter().map(|&(seq, _)| seq).collect();
+    let marked = conn.prepare_cached(include_str!("sql/claim_rows.sql"))?.execute(params![
+        seqs.to_string(),
+        token,
+        now
+    ])?;
+    if marked != picked.len() {
+        return Err(Error::conflict(format!("only {marked} of {} rows are still PENDING", picked.len())));
     }
     Ok(events)
 }
@@ -444,7 +454,8 @@ impl<'c> Pass<'c> {
 
     fn released_keys(&mut self) -> Result<Vec<(usize, i64)>, Error> {
         let mut statement = self.conn.prepare_cached(include_str!("sql/released_keys.sql"))?;
-        let mut found = statement.query(params![self.policy.name, self.policy.batch.max(1)])?;
+        let mut found =
+            statement.query(params![self.policy.name, self.policy.batch.max(1), self.windows.rows])?;
         let mut keys = Vec::new();
         while let Some(row) = found.next()? {
             keys.push((self.keys.index(rows::bytes(row, 0)?, rows::bytes(row, 1)?), row.get(2)?));
@@ -515,10 +526,10 @@ impl<'c> Pass<'c> {
         let mut lowered = HashSet::new();
         for row in park.iter().map(|&index| &self.candidates[index]) {
             statement.execute([row.seq, self.now])?;
-            // A delayed row may lie below the place where the walk over its key has arrived. In seq order the first
-            // of a key is the lowest.
+            // A row lies below the start of its key's walk if it was delayed, or if a manual change parked a later row
+            // first. In seq order the first of a key is the lowest.
             let follow_from = self.states[row.key].block.map_or(i64::MIN, |block| block.follow_from);
-            if row.seq < follow_from && lowered.insert(row.key) {
+            if row.seq <= follow_from && lowered.insert(row.key) {
                 self.block_at(include_str!("sql/block_lower.sql"), row.key, row.seq)?;
             }
         }

@@ -139,7 +139,7 @@ impl Windows {
 }
 
 /// Judges the candidates, which are in seq order, those that yield last. `ready_end` is the last seq of a ready window that
-/// was cut off, `i64::MAX` of one that was not: a due row beyond it would overtake ready rows of its key that nobody has seen.
+/// was cut off, `i64::MAX` of one that was not: a due row or a follower beyond it could overtake unseen ready rows of its key.
 pub(crate) fn judge(
     candidates: &[Candidate],
     keys: &[KeyState],
@@ -153,10 +153,16 @@ pub(crate) fn judge(
     }
     let mut judged = Judged { in_flight: candidates.iter().any(|row| row.in_flight), ..Judged::default() };
     let (mut taken, mut bytes) = (0, 0);
+    let mut key_has_unparked = vec![false; keys.len()];
     for (index, row) in candidates.iter().enumerate() {
         let key = &keys[row.key];
         // Parked, it would overtake them too, once its key is released.
-        if row.kind == Kind::Due && row.seq > ready_end {
+        if row.kind != Kind::Ready && row.seq > ready_end {
+            continue;
+        }
+        // A manual change parks a row even if earlier rows of its key are still ready. It waits until those are parked too.
+        key_has_unparked[row.key] |= row.kind != Kind::Follower;
+        if row.kind == Kind::Follower && key_has_unparked[row.key] {
             continue;
         }
         if waits_behind_head(row, key) && (judged.park.len() as u64) < most_parked {
@@ -186,14 +192,16 @@ fn waits_behind_head(row: &Candidate, key: &KeyState) -> bool {
     let followers_wait = key.walked.is_none_or(|walked| walked.waits);
     !row.in_flight
         && row.kind != Kind::Follower
-        && row.seq > block.hold_after
-        && (!block.released || followers_wait)
+        && if block.released { followers_wait } else { row.seq > block.hold_after }
 }
 
 fn passes_block(row: &Candidate, key: &KeyState) -> bool {
     let Some(block) = key.block else { return true };
-    let busy = block.released && key.walked.is_none_or(|walked| walked.busy);
-    !busy && (row.kind == Kind::Follower || row.seq <= block.hold_after)
+    if block.released {
+        row.kind == Kind::Follower && key.walked.is_some_and(|walked| !walked.busy)
+    } else {
+        row.seq <= block.hold_after
+    }
 }
 
 /// A parked row of a released key: a follower, or one that is itself being retried.

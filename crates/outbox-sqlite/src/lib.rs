@@ -8,6 +8,7 @@
 //! protocol. `writer` is the only place where transactions begin and end.
 
 mod blocks;
+mod change;
 mod claim;
 mod config;
 mod connection;

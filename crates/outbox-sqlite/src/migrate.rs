@@ -37,6 +37,12 @@ const MIGRATIONS: &[Migration] = &[
         breaking: false,
         sql: include_str!("../../../migrations/sqlite/0004_by_hand.sql"),
     },
+    Migration {
+        version: 5,
+        name: "manual_changes",
+        breaking: false,
+        sql: include_str!("../../../migrations/sqlite/0005_manual_changes.sql"),
+    },
 ];
 
 const TABLE: &str = include_str!("sql/migrations_table.sql");
@@ -116,7 +122,6 @@ pub(crate) fn reject_foreign_table(conn: &Connection) -> Result<(), Error> {
 
 /// Applies what is missing, in the caller's transaction.
 pub(crate) fn migrate(conn: &Connection) -> Result<Vec<i64>, Error> {
-    reject_foreign_table(conn)?;
     conn.execute_batch(TABLE)?;
     let mut applied = Vec::new();
     for migration in MIGRATIONS {

@@ -4,20 +4,20 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outbox_store::{
-    Action, BlockedKey, CANCELLED, Change, DISCARDED, EventFilter, EventState, EventStory, EventTry,
-    FoundEvents, Operate, Payload, RelaySign, Session, StoreError, StoredEvent,
+    Action, BlockedKey, Change, EventFilter, EventState, EventStory, EventTry, FoundEvents, Operate, Payload,
+    RelaySign, Session, StoreError, StoredEvent,
 };
 use rusqlite::types::ValueRef;
-use rusqlite::{Connection, OptionalExtension, Row, params};
+use rusqlite::{Connection, Row, params};
 use time::OffsetDateTime;
 use tokio::time::timeout;
 use uuid::Uuid;
 
+use crate::change::change_events;
 use crate::error::Error;
 use crate::keys::RawText;
 use crate::operator::queues;
 use crate::rows::{self, INFINITY};
-use crate::settle::release_key;
 use crate::store::SqliteStore;
 
 /// A write lock that is held for longer is what others wait for.
@@ -286,101 +286,6 @@ fn story(conn: &Connection, id: Uuid) -> Result<Option<EventStory>, Error> {
     story.actions =
         all(conn, include_str!("sql/event_actions.sql"), [id.to_string()], |row| Ok(row.get(0)?))?;
     Ok(Some(story))
-}
-
-/// What becomes of a row.
-enum Next<'c> {
-    /// It waits, in this queue if it moves.
-    Waits(Option<&'c str>),
-    /// It has failed, in this queue if it moves.
-    Failed(Option<&'c str>),
-    GivenUp(&'static str),
-    Copied,
-}
-
-fn next<'c>(change: &'c Change, state: EventState, queue: &str, receipt: Option<&str>) -> Option<Next<'c>> {
-    Some(match (change, state) {
-        (Change::Retry, EventState::Failed) | (Change::Replay, EventState::Delivered) => Next::Waits(None),
-        (Change::Discard, EventState::Failed) => Next::GivenUp(DISCARDED),
-        (Change::Cancel, EventState::Waiting) => Next::GivenUp(CANCELLED),
-        (Change::Restore, EventState::Discarded) if receipt == Some(CANCELLED) => Next::Waits(None),
-        (Change::Restore, EventState::Discarded) => Next::Failed(None),
-        (Change::Copy, EventState::Delivered) => Next::Copied,
-        (Change::Move { to }, EventState::Waiting) if to != queue => Next::Waits(Some(to)),
-        (Change::Move { to }, EventState::Failed) if to != queue => Next::Failed(Some(to)),
-        _ => return None,
-    })
-}
-
-/// Changes those that the change fits, in their order.
-pub(crate) fn change_events(
-    conn: &Connection,
-    change: &Change,
-    ids: &[Uuid],
-    action: Option<i64>,
-) -> Result<u64, Error> {
-    let now = rows::now(conn)?;
-    if let Some(to) = change.to() {
-        conn.prepare_cached(include_str!("sql/queue_register.sql"))?.execute([to])?;
-    }
-    let mut look = conn.prepare_cached(include_str!("sql/change_row.sql"))?;
-    let mut changed = 0;
-    for id in ids {
-        let found = look
-            .query_row([id.to_string()], |row| {
-                let state = EventState::of(&row.get::<_, String>(2)?, row.get(3)?);
-                Ok((row.get::<_, i64>(0)?, state, rows::text(row, 1), rows::optional_text(row, 4)))
-            })
-            .optional()?;
-        let Some((seq, state, queue, receipt)) = found else { continue };
-        let (queue, receipt) = (queue?, receipt?);
-        let Some(next) = next(change, state, &queue, receipt.as_deref()) else { continue };
-        if let Some(action) = action {
-            conn.prepare_cached(include_str!("sql/action_note.sql"))?.execute([action, seq])?;
-        }
-        // Searches go by queues, and only one that is known shows when all its events are done with.
-        if matches!(next, Next::GivenUp(_)) {
-            conn.prepare_cached(include_str!("sql/queue_register.sql"))?.execute([&queue])?;
-        }
-        // What waits for a row that goes for good need not any more.
-        if matches!(change, Change::Discard | Change::Cancel | Change::Move { .. }) {
-            release_key(conn, seq)?;
-        }
-        match next {
-            Next::Waits(to) => {
-                let stays = matches!(change, Change::Move { .. } | Change::Restore);
-                put_back(conn, seq, now, to, stays)?;
-            }
-            Next::Failed(to) => {
-                conn.prepare_cached(include_str!("sql/change_failed.sql"))?.execute(params![seq, now, to])?;
-            }
-            Next::GivenUp(word) => {
-                conn.prepare_cached(include_str!("sql/change_give_up.sql"))?
-                    .execute(params![seq, now, word])?;
-            }
-            Next::Copied => {
-                conn.prepare_cached(include_str!("sql/change_copy.sql"))?.execute([seq])?;
-            }
-        }
-        changed += 1;
-    }
-    if let Some(action) = action {
-        conn.prepare_cached(include_str!("sql/action_count.sql"))?.execute(params![action, changed])?;
-    }
-    Ok(changed)
-}
-
-/// Makes a row PENDING and due, in this queue if one is given. `stays`: its counts and its delay do.
-pub(crate) fn put_back(
-    conn: &Connection,
-    seq: i64,
-    now: i64,
-    to: Option<&str>,
-    stays: bool,
-) -> Result<(), Error> {
-    conn.prepare_cached(include_str!("sql/change_back.sql"))?.execute(params![seq, now, to, stays])?;
-    conn.prepare_cached(include_str!("sql/change_lower.sql"))?.execute([seq])?;
-    Ok(())
 }
 
 fn all<T>(

@@ -1,5 +1,6 @@
 use outbox_store::{Ordering, Published, QueuePolicy, Settled, Verdict};
 use rusqlite::{Connection, OptionalExtension, params};
+use serde_json::{Map, Value};
 
 use crate::blocks;
 use crate::error::Error;
@@ -37,7 +38,7 @@ pub(crate) fn settle(
         return Err(Error::failed(format!("a claim of {claimed} rows was given {} verdicts", decided.len())));
     }
     let released = match policy.ordering {
-        Ordering::Key => settle_blocks(conn, policy, decided)?,
+        Ordering::Key => settle_blocks(conn, policy, token, decided)?,
         Ordering::None => false,
     };
     settle_rows(conn, policy, token, decided)?;
@@ -69,7 +70,7 @@ pub(crate) fn split(
     let mut give = conn.prepare_cached(include_str!("sql/row_to_claim.sql"))?;
     for seq in seqs {
         if policy.ordering == Ordering::Key {
-            hold_key(conn, *seq, NO_ANSWER)?;
+            hold_key(conn, *seq, token, NO_ANSWER)?;
         }
         give.execute(params![seq, token, apart, now, NO_ANSWER])?;
     }
@@ -80,7 +81,12 @@ pub(crate) fn split(
 /// released.
 ///
 /// It looks at the blocks that there are now, not at those that the claim saw: one that came meanwhile is not missed.
-fn settle_blocks(conn: &Connection, policy: &QueuePolicy, decided: &[Decided]) -> Result<bool, Error> {
+fn settle_blocks(
+    conn: &Connection,
+    policy: &QueuePolicy,
+    token: i64,
+    decided: &[Decided],
+) -> Result<bool, Error> {
     let few = blocks::few(conn, &policy.name)?;
     let may_be_hold =
         |seq| few.as_ref().is_none_or(|blocks| blocks.iter().any(|(_, block)| block.hold_after == seq));
@@ -91,7 +97,7 @@ fn settle_blocks(conn: &Connection, policy: &QueuePolicy, decided: &[Decided]) -
     // After the releases: a head that is done makes its key a released one, which a hold above it leaves alone.
     for row in decided {
         if let Some(reason) = holds_key(policy, &row.verdict) {
-            hold_key(conn, row.seq, reason)?;
+            hold_key(conn, row.seq, token, reason)?;
         }
     }
     Ok(released)
@@ -111,9 +117,9 @@ pub(crate) fn release_key(conn: &Connection, seq: i64) -> Result<bool, Error> {
     Ok(conn.prepare_cached(include_str!("sql/block_release.sql"))?.execute([seq])? > 0)
 }
 
-/// Makes the rows of the row's key behind it wait for it.
-pub(crate) fn hold_key(conn: &Connection, seq: i64, reason: &str) -> Result<(), Error> {
-    conn.prepare_cached(include_str!("sql/block_hold.sql"))?.execute(params![seq, reason])?;
+/// Makes the rows of the row's key behind it wait for it, unless plain SQL has taken it out of the claim.
+pub(crate) fn hold_key(conn: &Connection, seq: i64, token: i64, reason: &str) -> Result<(), Error> {
+    conn.prepare_cached(include_str!("sql/block_hold.sql"))?.execute(params![seq, reason, token])?;
     Ok(())
 }
 
@@ -124,7 +130,7 @@ fn settle_rows(
     decided: &[Decided],
 ) -> Result<(), Error> {
     let now = rows::now(conn)?;
-    let mut keep = conn.prepare_cached(include_str!("sql/settle_keep.sql"))?;
+    let mut receipts = Map::new();
     let mut delete = conn.prepare_cached(include_str!("sql/settle_delete.sql"))?;
     let mut retry = conn.prepare_cached(include_str!("sql/settle_retry.sql"))?;
     let mut fail = conn.prepare_cached(include_str!("sql/settle_fail.sql"))?;
@@ -133,7 +139,10 @@ fn settle_rows(
     for Decided { seq, verdict } in decided {
         match verdict {
             Verdict::Published { receipt } => match policy.published {
-                Published::Keep => keep.execute(params![seq, token, now, receipt])?,
+                Published::Keep => {
+                    receipts.insert(seq.to_string(), receipt.as_deref().into());
+                    continue;
+                }
                 Published::Delete => delete.execute([seq, &token])?,
             },
             Verdict::Retry { after, error } => {
@@ -149,6 +158,10 @@ fn settle_rows(
             }
             Verdict::Release => release.execute(params![seq, token, now, 0])?,
         };
+    }
+    if !receipts.is_empty() {
+        let mut keep = conn.prepare_cached(include_str!("sql/settle_keep.sql"))?;
+        keep.execute(params![Value::Object(receipts).to_string(), token, now])?;
     }
     Ok(())
 }

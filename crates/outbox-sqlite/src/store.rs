@@ -118,6 +118,7 @@ impl Store for SqliteStore {
             .writer
             .run(move |slot| {
                 let conn = slot.conn()?;
+                migrate::reject_foreign_table(conn)?;
                 migrate::check_wal(&retried(busy_timeout, || migrate::set_wal(conn))?)?;
                 place.has_wal();
                 Ok(())
@@ -290,7 +291,8 @@ impl Store for SqliteStore {
     async fn flaws(&self) -> Result<Vec<String>, StoreError> {
         match self.schema_state().await? {
             SchemaState::Current { .. } => {
-                Ok(self.read(operator::sequence_set_back).await?.into_iter().collect())
+                let sequence = self.read(operator::sequence_set_back).await?;
+                Ok(sequence.into_iter().chain(self.read(crate::change::missing_triggers).await?).collect())
             }
             _ => Ok(Vec::new()),
         }

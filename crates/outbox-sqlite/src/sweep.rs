@@ -1,4 +1,5 @@
 use outbox_store::{MAX_RETRIES_EXCEEDED, Ordering, OrphansFrom, QueuePolicy, Swept, SweptRow};
+use rusqlite::types::Value;
 use rusqlite::{Connection, OptionalExtension, params};
 use uuid::Uuid;
 
@@ -127,7 +128,7 @@ fn lost_row(conn: &Connection, seq: i64) -> Result<Lost, Error> {
 
 fn give_up(conn: &Connection, policy: &QueuePolicy, row: &Lost, token: i64, now: i64) -> Result<(), Error> {
     if policy.failed_blocks_key() {
-        hold_key(conn, row.seq, MAX_RETRIES_EXCEEDED)?;
+        hold_key(conn, row.seq, token, MAX_RETRIES_EXCEEDED)?;
     } else if policy.ordering == Ordering::Key {
         release_key(conn, row.seq)?;
     }
@@ -142,11 +143,12 @@ fn give_up(conn: &Connection, policy: &QueuePolicy, row: &Lost, token: i64, now:
     Ok(())
 }
 
-/// A PROCESSING row without a claim, as a reader saw it.
-#[derive(Clone, Copy)]
+/// A PROCESSING row without a claim, or a PUBLISHED or FAILED one without `settled_at`, as a reader saw it.
+#[derive(Clone)]
 pub(crate) struct Orphan {
     seq: i64,
-    token: Option<i64>,
+    /// Of any type, if plain SQL has set it.
+    token: Value,
 }
 
 /// Reads a part of the queue's unsettled rows, and says where the next one begins.
@@ -198,6 +200,7 @@ pub(crate) fn recover_orphans(
     let mut statement = conn.prepare_cached(include_str!("sql/orphan_recover.sql"))?;
     let mut recovered = 0;
     for Orphan { seq, token } in orphans {
+        conn.prepare_cached(include_str!("sql/orphan_settle.sql"))?.execute([seq])?;
         recovered += statement.execute(params![seq, token, now, untouched_since])? as u64;
     }
     Ok(recovered)

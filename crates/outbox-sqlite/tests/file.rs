@@ -137,7 +137,7 @@ async fn a_newer_breaking_migration_makes_this_binary_refuse() {
     database.application().execute(add, (98, false)).expect("insert");
     assert_eq!(store.schema_state().await.expect("state"), SchemaState::Current { applied: 98 });
     database.application().execute(add, (99, true)).expect("insert");
-    assert_eq!(store.schema_state().await.expect("state"), SchemaState::Newer { applied: 99, known: 4 });
+    assert_eq!(store.schema_state().await.expect("state"), SchemaState::Newer { applied: 99, known: 5 });
 }
 
 #[tokio::test]
@@ -222,8 +222,8 @@ async fn older_tables_are_migrated_with_their_rows() {
     let old = "INSERT INTO outbox_tasks (id, aggregate_type, aggregate_id) VALUES (?1, 'T', '1')";
     conn.execute(old, [uuid::Uuid::nil().to_string()]).expect("was accepted");
     let store = SqliteStore::open(database.options()).await.expect("open");
-    assert_eq!(store.schema_state().await.expect("state"), SchemaState::Behind { applied: 1, needed: 4 });
-    assert_eq!(store.migrate().await.expect("migrate"), [2, 3, 4]);
+    assert_eq!(store.schema_state().await.expect("state"), SchemaState::Behind { applied: 1, needed: 5 });
+    assert_eq!(store.migrate().await.expect("migrate"), [2, 3, 4, 5]);
     conn.execute(old, [uuid::Uuid::nil().to_string()]).expect_err("is refused");
     let Claimed::Rows(claim) = store.claimer(policy()).claim().await.expect("claim") else {
         panic!("no rows")

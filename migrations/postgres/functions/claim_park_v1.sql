@@ -6,12 +6,12 @@ create or replace function {schema}.outbox_claim_park_v1(p_queue text, p_park ti
 as $outbox$
 declare v_wanted int := cardinality(p_park); v_n int;
 begin
-  -- They committed late.
+  -- They committed late, or a manual change parked a later row first. No parked row may lie at or below hold_after.
   if p_below is not null then
-    update {schema}.outbox_blocked_keys b set follow_from = x.seq
+    update {schema}.outbox_blocked_keys b set follow_from = x.seq, hold_after = least(hold_after, x.seq - 1)
     from (select aggregate_type a, aggregate_id i, min(seq) seq from {schema}.outbox_tasks
       where ctid = any(p_below) group by 1, 2) x
-    where b.queue = p_queue and b.aggregate_type = x.a and b.aggregate_id = x.i and x.seq < b.follow_from;
+    where b.queue = p_queue and b.aggregate_type = x.a and b.aggregate_id = x.i and x.seq <= b.follow_from;
   end if;
   if p_touched then p_park := {schema}.outbox_claim_unlocked_v1(p_queue, p_park); end if;
   update {schema}.outbox_tasks set available_at = 'infinity', updated_at = now()

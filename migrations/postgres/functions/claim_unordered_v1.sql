@@ -19,25 +19,21 @@ create or replace function {schema}.outbox_claim_unordered_v1(
   set work_mem = '32MB'
 as $outbox$
 declare
-  v_paused boolean; v_drawn bigint; v_pick tid[]; v_missed bigint; v_n int;
+  v_paused boolean; v_ordered boolean; v_drawn bigint; v_pick tid[]; v_missed bigint; v_n int;
   v_start bigint; v_first_ready bigint; v_first_due timestamptz; v_lo bigint; v_hi bigint;
 begin
   perform set_config('synchronous_commit', 'off', true);
   select case when is_called then last_value else 0 end into v_drawn from {schema}.outbox_tasks_seq_seq;
-  select paused into v_paused from {schema}.outbox_queues where queue = p_queue;
+  select paused, ordered into v_paused, v_ordered from {schema}.outbox_queues where queue = p_queue;
   if not found then outcome := 'Unknown'; return next; return; end if;
+  if v_ordered is not false then perform {schema}.outbox_set_ordering_v1(p_queue, false); end if;
   if v_paused then outcome := 'Paused'; return next; return; end if;
   -- Somebody has emptied the table and restarted its seqs.
   if p_from > v_drawn + 1 then p_from := 0; p_due_from := '-infinity'; end if;
   perform pg_current_xact_id(); -- after v_drawn, before the scan's snapshot
 
   -- What an ordered past of the queue has parked would otherwise wait for ever.
-  if p_full then
-    update {schema}.outbox_tasks set available_at = clock_timestamp(), updated_at = now()
-    where queue = p_queue and settled_at is null and available_at is not null and available_at = 'infinity'
-      and status = 'PENDING';
-    delete from {schema}.outbox_blocked_keys where queue = p_queue;
-  end if;
+  if p_full then perform {schema}.outbox_set_ordering_v1(p_queue, false); end if;
 
   with snap as materialized (select pg_current_snapshot() s, pg_current_xact_id()::text::bigint own),
   running as materialized (
@@ -95,7 +91,7 @@ begin
     for update skip locked),
   seen as materialized (select * from urgent union all select * from due union all select * from ready),
   summed as (
-    select *, row_number() over o n, sum(8 ^ least(lost_count, 7)) over o weight,
+    select *, row_number() over o n, sum(8 ^ least(greatest(lost_count, 0), 7)) over o weight,
       sum(size) over o bytes
     from seen window o as (order by priority desc, seq rows unbounded preceding)),
   chosen as (select *, n = 1 or weight <= p_limit and bytes <= p_bytes pick from summed)

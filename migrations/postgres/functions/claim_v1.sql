@@ -45,6 +45,9 @@ declare
   v_few int := least(p_limit + 1, 64); v_seen_all boolean := false; v_missed bigint;
   v_start bigint; v_due_start timestamptz; v_end bigint; v_left bigint; v_due_end timestamptz; v_due_left timestamptz;
   v_lo bigint; v_hi bigint; v_n int; v_wanted int;
+  v_ordered boolean; v_changed_since timestamptz; v_changes {schema}.outbox_changed_keys[];
+  v_horizon bigint; v_followers_seen int;
+  c_max_changes constant int := 2000;
 begin
   -- The last seq, read before the lock below gives this transaction its own id: every one up to here was drawn by a
   -- transaction with a lower id. No wait for the commit's flush; as an attribute of the function the setting would do
@@ -53,11 +56,12 @@ begin
   select case when is_called then last_value else 0 end,
     set_config('synchronous_commit', 'off', true) || set_config('lock_timeout', '200ms', true)
   into v_drawn, v_settings from {schema}.outbox_tasks_seq_seq;
-  select paused into v_paused from {schema}.outbox_queues where queue = p_queue for update skip locked;
+  select paused, ordered into v_paused, v_ordered from {schema}.outbox_queues where queue = p_queue for update skip locked;
   if not found then
     outcome := case when exists (select from {schema}.outbox_queues where queue = p_queue) then 'Busy' else 'Unknown' end;
     return next; return;
   end if;
+  if v_ordered is not true then perform {schema}.outbox_set_ordering_v1(p_queue, true); end if;
   if v_paused then outcome := 'Paused'; return next; return; end if;
   -- Somebody has emptied the table and restarted its seqs.
   if p_from > v_drawn + 1 then p_from := 0; p_due_from := '-infinity'; p_block_from := 0; end if;
@@ -113,9 +117,17 @@ begin
       end if;
     end if;
     if v_released > 0 then
+      -- Followers beyond the ready window cannot be claimed yet, and must not use up the share of those that can.
+      v_horizon := null;
+      if v_nearest > p_from then
+        select seq into v_horizon from {schema}.outbox_tasks
+        where queue = p_queue and seq >= p_from and settled_at is null and available_at is null
+        order by seq offset v_window - 1 limit 1;
+      end if;
       select * into v_follow, v_key_at, v_key_id, v_key_busy, v_key_waits, v_more, v_cleared, v_changed
-      from {schema}.outbox_claim_followers_v1(p_queue, p_block_from, p_failed_blocks, p_limit, v_followers, v_share);
-      if v_cleared or v_changed then
+      from {schema}.outbox_claim_followers_v2(p_queue, p_block_from, p_failed_blocks, p_limit, v_followers, v_share,
+        coalesce(v_horizon, 9223372036854775807));
+      if (v_cleared or v_changed) and not v_many_blocks then
         v_blocks := array(select b from {schema}.outbox_blocked_keys b
           where queue = p_queue and no > 0 and no >= p_block_from order by no limit 2001);
       end if;
@@ -158,10 +170,18 @@ begin
           count(*) filter (where kind = 'D' and status = 'PROCESSING')) flight_n,
         min(seq) filter (where kind = 'R' and status = 'PROCESSING') flight_left,
         min(av) filter (where status = 'PROCESSING') due_flight_left,
-        -- Beyond the end of a ready window that was cut off an earlier row of a due row's key may be ready, or in flight.
+        -- Beyond the end of a ready window that was cut off an earlier row of a due row's or a follower's key may be ready,
+        -- or in flight.
         case when count(*) filter (where kind = 'R') < v_window then 9223372036854775807
-          else max(seq) filter (where kind = 'R') end due_reach
+          else max(seq) filter (where kind = 'R') end reach,
+        max(seq) filter (where kind = 'F') follower_end, count(*) filter (where kind = 'F') follower_n
       from seen),
+    -- A manual change parks a row even if earlier rows of its key are still ready. It waits until those are parked too.
+    overtaking as materialized (
+      select seq from (
+        select seq, kind, min(seq) filter (where kind <> 'F') over (partition by a collate "C", i collate "C") unparked
+        from seen where seq <= (select follower_end from edge)) x
+      where kind = 'F' and seq > unparked),
     walked as materialized (select * from unnest(v_key_at, v_key_id, v_key_busy, v_key_waits) u(a, i, busy, waits)),
     -- Looked up by hash, but for many by index: a probe for each row costs a tenth of a claim, and more while a pinned
     -- snapshot keeps all former blocks of its key.
@@ -173,13 +193,13 @@ begin
         -- all of a key or none, so that its order stays
         late or (seen.a, seen.i) in (select a, i from seen where late) yields,
         -- waits for the head, or behind followers that wait; a row behind the last followers in flight is left as it is
-        coalesce(kind <> 'F' and seq > b.hold_after and (not b.released or coalesce(waits, true)), false)
-          and (kind <> 'D' or seq <= (select due_reach from edge)) blocked,
+        coalesce(kind <> 'F' and case when b.released then coalesce(waits, true) else seq > b.hold_after end, false)
+          and (kind <> 'D' or seq <= (select reach from edge)) blocked,
         -- in a list, so that it is looked up by hash: a join to it is planned for few rows, as a nested loop
         (seen.a, seen.i) not in (select a, i from seen where status = 'PROCESSING')
-          and (b.hold_after is null or kind = 'F' or seq <= b.hold_after)
-          and not coalesce(b.released and coalesce(busy, true), false)
-          and (kind <> 'D' or seq <= (select due_reach from edge)) free
+          and case when b.released then kind = 'F' and not coalesce(busy, true) and seq not in (select seq from overtaking)
+            else b.hold_after is null or seq <= b.hold_after end
+          and (kind = 'R' or seq <= (select reach from edge)) free
       from seen
       left join few_blocks few on few.aggregate_type = seen.a and few.aggregate_id = seen.i
       left join lateral (
@@ -192,7 +212,7 @@ begin
       where seen.status = 'PENDING'),
     summed as (
       select *, count(*) filter (where blocked) over o blocked_n, count(*) filter (where free) over o free_n,
-        sum(8 ^ least(lost_count, 7)) filter (where free) over o weight,
+        sum(8 ^ least(greatest(lost_count, 0), 7)) filter (where free) over o weight,
         sum(size) filter (where free) over o bytes
       from judged window o as (order by yields, seq rows unbounded preceding)),
     chosen as (
@@ -202,7 +222,7 @@ begin
     sums as (
       select array_agg(cc) filter (where pick) pick, bool_or(touched) filter (where pick or park) touched,
         array_agg(seq) filter (where pick and seq = hold_after) holds,
-        array_agg(cc) filter (where park) park, array_agg(cc) filter (where park and seq < follow_from) below,
+        array_agg(cc) filter (where park) park, array_agg(cc) filter (where park and (seq < follow_from or seq = hold_after)) below,
         count(*) filter (where free) free, min(seq) filter (where kind = 'R' and not park) ready_left,
         -- Those picked too: until a row is settled the next scan is to see that its key is in flight.
         min(av) filter (where not park) due_left,
@@ -211,10 +231,12 @@ begin
           or kind = 'D' and av < (select d from start))) missed_n
       from chosen)
     select pick, touched, holds, park, below, free, ready_n, due_n, held, ready_end, least(ready_left, flight_left),
-      due_end, least(due_left, due_flight_left), lo, hi, f, d, missed_n, flight_n, pg_current_snapshot()
+      due_end, least(due_left, due_flight_left), lo, hi, f, d, missed_n, flight_n, pg_current_snapshot(), follower_n
     into v_pick, v_touched, v_hold_seqs, v_park, v_below, v_free, v_ready, v_due, v_held, v_end, v_left,
-      v_due_end, v_due_left, v_lo, v_hi, v_start, v_due_start, v_missed, held_rows, v_snap
+      v_due_end, v_due_left, v_lo, v_hi, v_start, v_due_start, v_missed, held_rows, v_snap, v_followers_seen
     from sums, edge, start;
+    -- A follower was updated since the walk, so the scan missed it. The followers behind it must not pass it.
+    if v_followers_seen < cardinality(v_follow) then outcome := 'Busy'; return next; return; end if;
     -- A quarter, not half: one key with every second row would be met at the brink of a growth at each claim, and rows
     -- that may not be parked yet pile up in the grown window.
     exit when v_free * 4 >= p_limit or v_window >= 64 * p_limit
@@ -258,6 +280,20 @@ begin
     if v_n = 0 then v_park := null; end if;
     -- another transaction has the rest: look again
     if v_n < v_wanted then next_from := v_start; next_due_from := v_due_start; end if;
+  end if;
+
+  -- Plain SQL changes rows without the queue's lock. Checking after the scan finds every change that the scan could see. The
+  -- keys concerned were judged by outdated blocks, and are left to the next claim.
+  v_changed_since := case when p_full then '-infinity' else v_due_start end;
+  if {schema}.outbox_has_changed_keys_v1(p_queue, v_changed_since) then
+    v_changes := {schema}.outbox_take_changed_keys_v1(p_queue, v_changed_since, c_max_changes);
+    perform {schema}.outbox_rebuild_blocks_v1(v_changes);
+    select array_agg(ctid) into v_pick from {schema}.outbox_tasks
+    where ctid = any(v_pick) and cardinality(v_changes) < c_max_changes -- otherwise any key may have changed
+      and (aggregate_type, aggregate_id) not in (select c.aggregate_type, c.aggregate_id from unnest(v_changes) c)
+      -- A row that was updated since the scan is not in its place any more, and later rows of its key must not pass it.
+      and (select count(*) from {schema}.outbox_tasks where ctid = any(v_pick)) = cardinality(v_pick);
+    v_cleared := true; v_more := true;
   end if;
 
   -- xmax is set where somebody has locked a row or is changing it: then all are locked first, without his. A lock that comes

@@ -33,5 +33,6 @@ begin
           and available_at <= now() + p_ahead and status = 'PENDING'
         order by available_at, seq limit 1) is not null
       or exists (select from {schema}.outbox_blocked_keys where queue = name and released)
+      or {schema}.outbox_has_changed_keys_v1(name, due_start)
       or not exists (select from {schema}.outbox_queues where queue = name and not paused);
 end $outbox$;

@@ -15,5 +15,5 @@ begin
   where queue = p_queue and settled_at is null and available_at < 'infinity' and available_at < p_due_from
     and status = 'PENDING'
   order by available_at, seq limit 1;
-  return found;
+  return found or {schema}.outbox_has_changed_keys_v1(p_queue, '-infinity');
 end $outbox$;

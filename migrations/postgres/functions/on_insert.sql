@@ -4,11 +4,8 @@ create or replace function {schema}.outbox_on_insert() returns trigger language 
 as $outbox$
 declare v_key bigint;
 begin
-  -- A role with EXECUTE could otherwise attach this function to its own table, and use the owner's privileges there.
   if tg_table_schema <> {schema_literal} or tg_table_name <> 'outbox_tasks' then
-    if pg_partition_root(tg_relid) is distinct from (quote_ident({schema_literal}) || '.outbox_tasks')::regclass then
-      raise exception 'permission denied: this trigger function is only for outbox_tasks' using errcode = 'insufficient_privilege';
-    end if;
+    perform {schema}.outbox_require_own_table(tg_relid);
   end if;
 
   if new.queue = '' then new.queue := 'default'; end if; -- what some libraries write for a field that was not set

@@ -1,23 +1,33 @@
--- Somebody has put an event back, or given it another queue, in SQL: it is due now. Relays have looked through the ready rows
--- beyond it, and would find it with their rare look at all rows.
+-- Completes a plain SQL update of a row's status, queue or key, and records the keys that the row left and entered for the next
+-- claim. It runs twice for an update that fires both triggers.
 create or replace function {schema}.outbox_on_update() returns trigger language plpgsql security definer
   set search_path = pg_catalog, pg_temp
+  set plan_cache_mode = force_generic_plan set enable_seqscan = off set enable_bitmapscan = off set jit = off
 as $outbox$
-declare v_us text := current_setting('outbox.put_back_us', true); v_now timestamptz;
 begin
-  -- One time for all rows of a transaction: those that are due at the same time go by seq. The clock, not now(): relays watch a
-  -- transaction from when it has its id, which is after it began.
-  if coalesce(v_us, '') = '' then
-    v_us := set_config('outbox.put_back_us', floor(extract(epoch from clock_timestamp()) * 1000000)::bigint::text, true);
+  if tg_table_schema <> {schema_literal} or tg_table_name <> 'outbox_tasks' then
+    perform {schema}.outbox_require_own_table(tg_relid);
   end if;
-  v_now := timestamptz 'epoch' + v_us::bigint * interval '1 microsecond';
-  update {schema}.outbox_tasks set
-    available_at = case when last_error is null and isfinite(available_at) and available_at > v_now then available_at else v_now end,
-    retry_count = case when settled_at is null then retry_count else 0 end,
-    lost_count = case when settled_at is null then lost_count else 0 end,
-    settled_at = null, failed_at = null, claim_token = null, held_since = null, receipt = null, updated_at = now(),
-    last_error = coalesce(last_error, 'put back by hand')
-  where id = new.id and status = 'PENDING';
-  perform pg_notify('outbox_wake_up', hashtextextended(new.queue, tg_relid::bigint)::text);
+
+  if new.status <> old.status or new.settled_at is null or new.status in ('PENDING', 'PROCESSING') then
+    perform {schema}.outbox_transition_v1(array[ctid], new.status, null, new.receipt,
+      p_reset_counts => new.settled_at is not null, p_settled_at => case when old.settled_at is not null then now() end,
+      p_keep_backoff => new.available_at is distinct from old.available_at)
+    from {schema}.outbox_tasks where id = new.id;
+  end if;
+
+  insert into {schema}.outbox_changed_keys (queue, aggregate_type, aggregate_id, seq)
+  select * from (
+    select old.queue, old.aggregate_type, old.aggregate_id, old.seq
+    where {schema}.outbox_affects_block_v1(old.failed_at, old.settled_at, old.available_at, old.last_error)
+    union all
+    select queue, aggregate_type, aggregate_id, seq from {schema}.outbox_tasks
+    where id = new.id and {schema}.outbox_affects_block_v1(failed_at, settled_at, available_at, last_error) is true) k
+  where (select ordered from {schema}.outbox_queues q where q.queue = k.queue) is not false;
+
+  if found or new.status in ('PENDING', 'PROCESSING') then
+    perform pg_notify('outbox_wake_up', hashtextextended(old.queue, tg_relid::bigint)::text),
+      pg_notify('outbox_wake_up', hashtextextended(new.queue, tg_relid::bigint)::text);
+  end if;
   return null;
 end $outbox$;

@@ -5,24 +5,31 @@ create or replace function {schema}.outbox_purge_v1(p_queue text, p_keep_ms bigi
   set plan_cache_mode = force_generic_plan set enable_seqscan = off set enable_bitmapscan = off
   set enable_mergejoin = off set enable_hashjoin = off set jit = off
 as $outbox$
-declare v_n bigint; v_done bigint := 0;
+declare v_rows tid[]; v_n bigint; v_done bigint := 0;
 begin
   perform set_config('synchronous_commit', 'off', true);
-  delete from {schema}.outbox_tasks where ctid = any(array(
+  v_rows := array(
     select ctid from {schema}.outbox_tasks
     where queue = p_queue and settled_at < now() - p_keep_ms * interval '1 ms' and failed_at is null
-    order by settled_at limit p_limit for update skip locked));
+    order by settled_at limit p_limit for update skip locked);
+  delete from {schema}.outbox_tasks where ctid = any(v_rows) and status in ('PUBLISHED', 'FAILED');
   get diagnostics v_done = row_count;
+  if v_done < cardinality(v_rows) then
+    -- Undelivered rows with a settled_at, written without the trigger. This update fires it, and it requeues them.
+    update {schema}.outbox_tasks set status = status where ctid = any(v_rows);
+  end if;
 
   if v_done < p_limit and p_failed_keep_ms is not null and exists (
       select from {schema}.outbox_tasks
-      where queue = p_queue and failed_at is not null and failed_at < now() - p_failed_keep_ms * interval '1 ms') then
+      where queue = p_queue and failed_at is not null and failed_at < now() - p_failed_keep_ms * interval '1 ms'
+        and status in ('PUBLISHED', 'FAILED')) then
     -- Where a FAILED row holds its key, its going releases the key.
     perform from {schema}.outbox_queues where queue = p_queue for update;
     with gone as (
       delete from {schema}.outbox_tasks where ctid = any(array(
         select ctid from {schema}.outbox_tasks
         where queue = p_queue and failed_at is not null and failed_at < now() - p_failed_keep_ms * interval '1 ms'
+          and status in ('PUBLISHED', 'FAILED')
         limit p_limit - v_done for update skip locked))
       returning aggregate_type a, aggregate_id i, seq),
     released as (

@@ -1,6 +1,7 @@
 -- Part of a look for what nobody would ever deliver: PROCESSING rows whose claim does not exist (a restore, hand-written SQL)
 -- go back to PENDING once they have not been touched for a lease, and keys go on that are held by a head which is gone or,
 -- unless p_failed_blocks, FAILED. Nothing is charged: no relay is known to have died with them.
+-- Also settles rows that were made PUBLISHED or FAILED without the trigger, and so have no settled_at.
 -- Reads at most p_limit rows after a place, (0, '', '', 0) at first, and returns the next one; none when all is done.
 create or replace function {schema}.outbox_recover_orphans_v2(
     p_queue text, p_lease_ms bigint, p_failed_blocks boolean, p_step int, p_type text, p_id text, p_seq bigint, p_limit int)
@@ -15,23 +16,27 @@ begin
   -- Parked rows first, and each kind by seq: no row is let out before an earlier one of its key.
   if p_step = 0 then
     with part as materialized (
-      select ctid cc, aggregate_type a, aggregate_id i, seq, claim_token, status = 'PROCESSING' and updated_at < v_before stale
+      select ctid cc, aggregate_type a, aggregate_id i, seq, claim_token, status,
+        status = 'PROCESSING' and updated_at < v_before stale
       from {schema}.outbox_tasks
       where queue = p_queue and settled_at is null and available_at is not null
         and (aggregate_type, aggregate_id, seq) > (p_type, p_id, p_seq)
       order by aggregate_type, aggregate_id, seq limit p_limit)
     select a, i, seq, array(
-      select cc from part where stale and not exists (select from {schema}.outbox_claims where token = claim_token))
+      select cc from part where status in ('PUBLISHED', 'FAILED')
+        or stale and not exists (select from {schema}.outbox_claims where token = claim_token))
     into next_type, next_id, next_seq, v_rows
     from (select) x left join (select * from part offset p_limit - 1) last on true;
   elsif p_step = 1 then
     with part as materialized (
-      select ctid cc, seq, claim_token, status = 'PROCESSING' and updated_at < v_before stale
+      select ctid cc, seq, claim_token, status,
+        status = 'PROCESSING' and updated_at < v_before stale
       from {schema}.outbox_tasks
       where queue = p_queue and settled_at is null and available_at is null and seq > p_seq
       order by seq limit p_limit)
     select '', '', seq, array(
-      select cc from part where stale and not exists (select from {schema}.outbox_claims where token = claim_token))
+      select cc from part where status in ('PUBLISHED', 'FAILED')
+        or stale and not exists (select from {schema}.outbox_claims where token = claim_token))
     into next_type, next_id, next_seq, v_rows
     from (select) x left join (select * from part offset p_limit - 1) last on true;
   else
@@ -62,11 +67,13 @@ begin
   perform pg_current_xact_id(); -- before a row is stamped with the clock
   -- A row that was claimed meanwhile has a young updated_at; one that a stranger has locked is left for the next time.
   v_rows := array(select ctid from {schema}.outbox_tasks
-    where ctid = any(v_rows) and queue = p_queue and status = 'PROCESSING' and updated_at < v_before for update skip locked);
+    where ctid = any(v_rows) and queue = p_queue
+      and (status in ('PUBLISHED', 'FAILED') or status = 'PROCESSING' and updated_at < v_before) for update skip locked);
   begin
+    update {schema}.outbox_tasks set status = status where ctid = any(v_rows) and status <> 'PROCESSING'; -- fires the trigger
     update {schema}.outbox_tasks set status = 'PENDING', claim_token = null, updated_at = now(),
       available_at = case when isfinite(available_at) then clock_timestamp() else available_at end
-    where ctid = any(v_rows);
+    where ctid = any(v_rows) and status = 'PROCESSING';
     get diagnostics recovered = row_count;
   exception
     when lock_not_available or deadlock_detected or serialization_failure then raise;

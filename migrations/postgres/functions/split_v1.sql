@@ -26,4 +26,9 @@ begin
   return query
     update {schema}.outbox_tasks set claim_token = p_apart, last_error = coalesce(last_error, 'no answer yet'), available_at = clock_timestamp()
     where id = any(p_ids) and claim_token = p_token returning id, ctid;
+  if not found then
+    -- Plain SQL has taken all these rows out of the claim. The caller reads "no rows" as "not split".
+    delete from {schema}.outbox_claims where token = p_apart;
+    update {schema}.outbox_claims set task_count = task_count + cardinality(p_ids) where token = p_token;
+  end if;
 end $outbox$;

@@ -2,7 +2,7 @@
 create or replace function {schema}.outbox_tidy_v1() returns boolean language plpgsql security definer
   set search_path = pg_catalog, pg_temp
 as $outbox$
-declare v_tries int; v_events int;
+declare v_tries int; v_events int; v_queue text;
 begin
   perform {schema}.outbox_require_privilege('UPDATE');
   delete from {schema}.outbox_relays where seen_at < now() - interval '1 day';
@@ -13,5 +13,13 @@ begin
     select e.ctid from {schema}.outbox_action_events e
     where e.action in (select no from {schema}.outbox_actions where at < now() - interval '90 days') limit 10000));
   get diagnostics v_events = row_count;
+  -- No claim processes the plain SQL changes of a paused or unserved queue.
+  for v_queue in
+    select queue from {schema}.outbox_queues
+    where queue in (select queue from {schema}.outbox_changed_keys where changed_at < now() - interval '1 minute')
+    for update skip locked
+  loop
+    perform {schema}.outbox_rebuild_blocks_v1({schema}.outbox_take_changed_keys_v1(v_queue, '-infinity', 10000));
+  end loop;
   return greatest(v_tries, v_events) = 10000;
 end $outbox$;

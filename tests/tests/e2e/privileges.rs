@@ -37,11 +37,18 @@ async fn execute_alone_permits_nothing_and_select_only_reading() -> Result<()> {
         let become_role = format!("{switch} {role}");
         sql(&mut db, &format!("grant execute on all functions in schema public to {role}")).await?;
         sql(&mut db, &format!("grant insert, select (id) on outbox_tasks to {role}")).await?;
-        assert_eq!(permitted(&mut db, &become_role).await?, [""; 0]);
+        // Every claim calls this one, so it has no check. It returns only a boolean.
+        assert_eq!(permitted(&mut db, &become_role).await?, ["outbox_has_changed_keys_v1"]);
         sql(&mut db, &format!("grant select on outbox_tasks to {role}")).await?;
         assert_eq!(
             permitted(&mut db, &become_role).await?,
-            ["outbox_action_events_v1", "outbox_actions_v1", "outbox_relays_v1", "outbox_tries_v1"]
+            [
+                "outbox_action_events_v1",
+                "outbox_actions_v1",
+                "outbox_has_changed_keys_v1",
+                "outbox_relays_v1",
+                "outbox_tries_v1"
+            ]
         );
     }
     Ok(())

@@ -12,8 +12,10 @@ select /*escape*/(n.queue) as queue,
   r.processing + p.processing as processing,
   (select count(*) from (
     select from {schema}.outbox_tasks t where t.queue = n.queue and failed_at is not null limit $1) f) as failed,
+  -- A released block without a reason only keeps requeued events in order.
   (select count(*) from (
-    select from {schema}.outbox_blocked_keys b where b.queue = n.queue limit $1) b) as blocked_keys,
+    select from {schema}.outbox_blocked_keys b
+    where b.queue = n.queue and (not released or reason is not null) limit $1) b) as blocked_keys,
   -- The oldest that waits: ready, due, held, or the first of a key that something holds up. What was delayed ages from when
   -- it was due, or at the latest from when its key was held up.
   -- Subtracts numbers, because subtracting an infinite timestamp is an error.

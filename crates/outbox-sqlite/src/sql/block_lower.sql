@@ -1,2 +1,3 @@
-UPDATE outbox_blocked_keys SET follow_from = ?4
-WHERE queue = ?1 AND aggregate_type = ?2 AND aggregate_id = ?3 AND follow_from > ?4
+-- No parked row may lie below follow_from, or at or below hold_after.
+UPDATE outbox_blocked_keys SET follow_from = ?4, hold_after = min(hold_after, ?4 - 1)
+WHERE queue = ?1 AND aggregate_type = ?2 AND aggregate_id = ?3 AND follow_from >= ?4

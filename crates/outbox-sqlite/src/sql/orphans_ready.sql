@@ -1,6 +1,7 @@
 -- As orphans_parked.sql, of the ready rows after ?4.
 SELECT seq, claim_token,
-    status = 'PROCESSING' AND updated_at <= ?2 AND NOT EXISTS (SELECT 1 FROM outbox_claims WHERE token = claim_token),
+    status IN ('PUBLISHED', 'FAILED')
+        OR status = 'PROCESSING' AND updated_at <= ?2 AND NOT EXISTS (SELECT 1 FROM outbox_claims WHERE token = claim_token),
     '', ''
 FROM outbox_tasks INDEXED BY outbox_ready
 WHERE queue = ?1 AND settled_at IS NULL AND available_at IS NULL AND seq > ?4

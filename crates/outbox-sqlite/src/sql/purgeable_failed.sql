@@ -1,4 +1,4 @@
 SELECT seq
 FROM outbox_tasks INDEXED BY outbox_failed
-WHERE queue = ?1 AND failed_at IS NOT NULL AND failed_at < ?2
+WHERE queue = ?1 AND failed_at IS NOT NULL AND failed_at < ?2 AND status IN ('PUBLISHED', 'FAILED')
 LIMIT ?3

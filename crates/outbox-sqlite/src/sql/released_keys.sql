@@ -1,5 +1,9 @@
+-- Followers beyond the ready window of ?3 rows cannot be claimed yet, and must not use up the share of those that can.
 SELECT aggregate_type, aggregate_id, follow_from
 FROM outbox_blocked_keys INDEXED BY outbox_released
-WHERE queue = ?1 AND released = 1
+WHERE queue = ?1 AND released = 1 AND follow_from <= coalesce((
+    SELECT seq FROM outbox_tasks INDEXED BY outbox_ready
+    WHERE queue = ?1 AND settled_at IS NULL AND available_at IS NULL AND status IN ('PENDING', 'PROCESSING')
+    ORDER BY seq LIMIT 1 OFFSET ?3 - 1), 9223372036854775807)
 ORDER BY since
 LIMIT ?2

@@ -11,7 +11,8 @@ SELECT
     (SELECT coalesce(sum(task_count), 0) FROM outbox_claims WHERE queue = ?1),
     (SELECT count(*) FROM (
         SELECT 1 FROM outbox_tasks INDEXED BY outbox_failed WHERE queue = ?1 AND failed_at IS NOT NULL LIMIT ?2)),
-    (SELECT count(*) FROM (SELECT 1 FROM outbox_blocked_keys WHERE queue = ?1 LIMIT ?2)),
+    -- A released block without a reason only keeps requeued events in order.
+    (SELECT count(*) FROM (SELECT 1 FROM outbox_blocked_keys WHERE queue = ?1 AND (released = 0 OR reason IS NOT NULL) LIMIT ?2)),
     (SELECT min(since) FROM (
         SELECT * FROM (
             SELECT created_at AS since FROM outbox_tasks INDEXED BY outbox_ready

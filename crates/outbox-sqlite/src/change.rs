@@ -1,0 +1,94 @@
+//! Operator changes to events. Each statement only states the change, as a plain SQL update would. The trigger
+//! `outbox_changed` completes it.
+
+use outbox_store::{CANCELLED, Change, DISCARDED, EventState};
+use rusqlite::{Connection, ToSql, params};
+use uuid::Uuid;
+
+use crate::error::Error;
+use crate::rows;
+
+/// The columns of a row that decide whether a change applies to it.
+struct Target {
+    seq: i64,
+    queue: String,
+    state: EventState,
+    is_cancelled: bool,
+}
+
+/// Changes the events that the change applies to, and returns their number.
+pub(crate) fn change_events(
+    conn: &Connection,
+    change: &Change,
+    ids: &[Uuid],
+    action: Option<i64>,
+) -> Result<u64, Error> {
+    if let Some(problem) = missing_triggers(conn)? {
+        return Err(Error::unfit(problem));
+    }
+    let now = rows::now(conn)?;
+    let mut register = conn.prepare_cached(include_str!("sql/queue_register.sql"))?;
+    if let Some(to) = change.to() {
+        register.execute([to])?;
+    }
+    let mut changed = 0;
+    for id in ids {
+        let Some(Target { seq, queue, state, is_cancelled }) = target(conn, id)? else { continue };
+        let (sql, arguments): (&str, &[&dyn ToSql]) = match (change, state) {
+            (Change::Retry, EventState::Failed) | (Change::Replay, EventState::Delivered) => {
+                (include_str!("sql/change_requeue.sql"), params![seq])
+            }
+            (Change::Discard, EventState::Failed) => {
+                (include_str!("sql/change_give_up.sql"), params![seq, now, DISCARDED])
+            }
+            (Change::Cancel, EventState::Waiting) => {
+                (include_str!("sql/change_give_up.sql"), params![seq, now, CANCELLED])
+            }
+            (Change::Restore, EventState::Discarded) if is_cancelled => {
+                (include_str!("sql/change_restore_cancelled.sql"), params![seq])
+            }
+            (Change::Restore, EventState::Discarded) => {
+                (include_str!("sql/change_restore_discarded.sql"), params![seq, now])
+            }
+            (Change::Copy, EventState::Delivered) => (include_str!("sql/change_copy.sql"), params![seq]),
+            (Change::Move { to }, EventState::Waiting | EventState::Failed) if *to != queue => {
+                (include_str!("sql/change_move.sql"), params![seq, now, *to])
+            }
+            _ => continue,
+        };
+        if let Some(action) = action {
+            conn.prepare_cached(include_str!("sql/action_note.sql"))?.execute([action, seq])?;
+        }
+        // Searches find cancelled and discarded events only in registered queues.
+        if matches!(change, Change::Cancel | Change::Discard) {
+            register.execute([&queue])?;
+        }
+        conn.prepare_cached(sql)?.execute(arguments)?;
+        changed += 1;
+    }
+    if let Some(action) = action {
+        conn.prepare_cached(include_str!("sql/action_count.sql"))?.execute(params![action, changed])?;
+    }
+    Ok(changed)
+}
+
+/// Reports triggers that a table rebuild or a schema copy has dropped. Without them, a change would strand its events.
+pub(crate) fn missing_triggers(conn: &Connection) -> Result<Option<String>, Error> {
+    let names: Option<String> =
+        conn.prepare_cached(include_str!("sql/missing_triggers.sql"))?.query_row([], |row| row.get(0))?;
+    Ok(names.map(|names| {
+        format!("cannot change events, because triggers are missing ({names}): create them as `outbox migrate sql` prints them")
+    }))
+}
+
+fn target(conn: &Connection, id: &Uuid) -> Result<Option<Target>, Error> {
+    let mut statement = conn.prepare_cached(include_str!("sql/change_row.sql"))?;
+    let mut found = statement.query([id.to_string()])?;
+    let Some(row) = found.next()? else { return Ok(None) };
+    Ok(Some(Target {
+        seq: row.get(0)?,
+        queue: rows::text(row, 1)?,
+        state: EventState::of(&rows::text(row, 2)?, row.get(3)?),
+        is_cancelled: rows::optional_text(row, 4)?.as_deref() == Some(CANCELLED),
+    }))
+}

@@ -1,0 +1,1 @@
+UPDATE outbox_tasks SET status = 'PENDING' WHERE seq = ?1

@@ -1,1 +1,0 @@
-SELECT paused FROM outbox_queues WHERE queue = ?1

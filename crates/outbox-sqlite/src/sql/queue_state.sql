@@ -1,0 +1,1 @@
+SELECT paused, ordered FROM outbox_queues WHERE queue = ?1

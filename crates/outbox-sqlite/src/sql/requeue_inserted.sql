@@ -1,0 +1,9 @@
+-- Rows that were inserted as PENDING with a settled_at, such as copies of delivered rows. This fires the trigger outbox_changed.
+-- The + 0 keeps SQLite from compiling the statement again each time that the limit is bound.
+UPDATE outbox_tasks SET status = status
+WHERE seq IN (
+    SELECT seq
+    FROM outbox_tasks INDEXED BY outbox_put_back
+    WHERE queue = ?1 AND status = 'PENDING' AND settled_at IS NOT NULL
+    ORDER BY seq
+    LIMIT ?2 + 0)

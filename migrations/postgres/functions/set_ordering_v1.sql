@@ -1,0 +1,24 @@
+-- Internal. Records how a queue is claimed, which tells outbox_on_update whether to park rows, and adapts the rows that wait.
+create or replace function {schema}.outbox_set_ordering_v1(p_queue text, p_ordered boolean) returns void
+  language plpgsql security definer
+  set search_path = pg_catalog, pg_temp
+as $outbox$
+begin
+  perform {schema}.outbox_require_privilege('UPDATE');
+  update {schema}.outbox_queues set ordered = p_ordered where queue = p_queue and ordered is distinct from p_ordered;
+  if p_ordered then
+    -- Rows have no block if they were retried while the queue was unordered, or requeued by an older release.
+    insert into {schema}.outbox_changed_keys (queue, aggregate_type, aggregate_id, seq)
+    select p_queue, aggregate_type, aggregate_id, min(seq) from {schema}.outbox_tasks t
+    where queue = p_queue and settled_at is null and available_at < 'infinity' and last_error is not null
+      and (select follow_from <= t.seq from {schema}.outbox_blocked_keys b
+        where b.queue = p_queue and b.aggregate_type = t.aggregate_type and b.aggregate_id = t.aggregate_id limit 1) is not true
+    group by 2, 3 order by 4;
+  else
+    delete from {schema}.outbox_changed_keys where queue = p_queue;
+    delete from {schema}.outbox_blocked_keys where queue = p_queue;
+    update {schema}.outbox_tasks set available_at = clock_timestamp(), updated_at = now()
+    where queue = p_queue and settled_at is null and available_at is not null and available_at = 'infinity'
+      and status = 'PENDING';
+  end if;
+end $outbox$;
