@@ -4,8 +4,9 @@ use super::change::operate;
 use super::out::{self, Format};
 use super::{Failure, database};
 use crate::config::Settings;
-use crate::operate::by_hand::{self, Manner};
+use crate::operate::view::{Configured, View};
 use crate::operate::words::{moment, number};
+use crate::operate::{by_hand, undo};
 
 /// `outbox actions`
 pub(super) async fn list(settings: &Settings, limit: u32, format: Format) -> Result<(), Failure> {
@@ -34,14 +35,13 @@ pub(super) async fn list(settings: &Settings, limit: u32, format: Format) -> Res
 /// `outbox actions undo`
 pub(super) async fn undo(settings: &Settings, no: i64) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
-    let filter = format!("undo {no}");
-    let manner = Manner { who: &by_hand::who(), filter: &filter, rate: None, progress: &|_| {} };
-    let done = by_hand::undo(operate(&*store)?, no, &manner).await?;
+    let view = View::of(&*store, Configured::of(settings)).await?;
+    let done = undo::undo(operate(&*store)?, &view, no, &by_hand::who(), out::note).await?;
     store.close().await;
     out::line(format_args!("{} as they were before", number(done.events)))?;
     if done.left > 0 {
         out::note(format_args!(
-            "{} could not be taken back: they have gone out, or were changed since",
+            "{} could not be undone: they have since been delivered, deleted or changed by a later action",
             number(done.left)
         ));
     }

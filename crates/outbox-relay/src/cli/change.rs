@@ -16,6 +16,7 @@ use super::{Failure, database};
 use crate::command::CommandLine;
 use crate::config::Settings;
 use crate::operate::by_hand::{self, Manner};
+use crate::operate::moves;
 use crate::operate::reasons::table_lock;
 use crate::operate::view::{Configured, View};
 use crate::operate::words::{are, events, moment, number};
@@ -39,11 +40,15 @@ pub(super) async fn change(
     }
     let ids = unless_locked(operate, async {
         known_queue(&*store, settings, args.events.queue.as_deref()).await?;
+        let ids = by_hand::meant(operate, &kind, &filter, group).await?;
         if let Some(to) = kind.to() {
             let view = View::of(&*store, Configured::of(settings)).await?;
-            by_hand::may_move(operate, &view, &filter, to).await?;
+            moves::require_known_target(&view, to)?;
+            if let Some(warning) = moves::check_order(operate, &view, &ids, to).await? {
+                out::note(warning);
+            }
         }
-        Ok(by_hand::meant(operate, &kind, &filter, group).await?)
+        Ok(ids)
     })
     .await?;
     if args.dry_run {

@@ -4,6 +4,7 @@ use outbox_store::SchemaState;
 use super::args::MigrateCommand;
 use super::out::{self, Format};
 use super::{Failure, database, signals};
+use crate::command::CommandLine;
 use crate::config::Settings;
 
 /// `outbox migrate …`
@@ -38,11 +39,10 @@ async fn status(settings: &Settings, format: Format) -> Result<(), Failure> {
     let store = database::open(settings).await?;
     let state = store.schema_state().await?;
     store.close().await;
+    let run_up = format!("run: {}", CommandLine::new("migrate up"));
     let (word, applied, known, hint) = match state {
-        SchemaState::Missing => ("missing", None, None, "run: outbox migrate up"),
-        SchemaState::Behind { applied, needed } => {
-            ("behind", Some(applied), Some(needed), "run: outbox migrate up")
-        }
+        SchemaState::Missing => ("missing", None, None, run_up.as_str()),
+        SchemaState::Behind { applied, needed } => ("behind", Some(applied), Some(needed), run_up.as_str()),
         SchemaState::Current { applied } => ("current", Some(applied), Some(applied), ""),
         SchemaState::Newer { applied, known } => ("newer", Some(applied), Some(known), "use a newer outbox"),
     };

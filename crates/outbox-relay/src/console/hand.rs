@@ -20,6 +20,7 @@ use super::home::failed_count;
 use crate::command::CommandLine;
 use crate::operate::by_hand::{self, Done, Manner};
 use crate::operate::words::events;
+use crate::operate::{moves, undo};
 
 /// A page is not kept waiting for longer: the rest is done meanwhile.
 const LONGEST_ANSWER: Duration = Duration::from_secs(3);
@@ -65,14 +66,16 @@ impl Wish {
         Ok(Self { change, fields, filter, expected })
     }
 
-    /// The events that are meant, in their order.
-    async fn events(&self, console: &Console) -> Result<Vec<Uuid>, Trouble> {
-        if let Change::Move { to } = &self.change {
-            let view = console.view().await?;
-            let may_move = by_hand::may_move(console.operate()?, &view, &self.filter, to).await;
-            may_move.map_err(|error| refused("These cannot move now.", &format!("{error:#}")))?;
-        }
-        Ok(by_hand::meant(console.operate()?, &self.change, &self.filter, self.fields.group()).await?)
+    /// The selected events in their order, and a warning if they would arrive out of order.
+    async fn events(&self, console: &Console) -> Result<(Vec<Uuid>, Option<String>), Trouble> {
+        let operate = console.operate()?;
+        let ids = by_hand::meant(operate, &self.change, &self.filter, self.fields.group()).await?;
+        let Some(to) = self.change.to() else { return Ok((ids, None)) };
+        let view = console.fresh_view().await?;
+        let rejected = |error| refused("These cannot move now.", &format!("{error:#}"));
+        moves::require_known_target(&view, to).map_err(rejected)?;
+        let warning = moves::check_order(operate, &view, &ids, to).await.map_err(rejected)?;
+        Ok((ids, warning))
     }
 
     /// Whether so many may be changed without a question.
@@ -95,18 +98,18 @@ pub(super) async fn ask(State(console): State<Arc<Console>>, Query(given): Query
     console.answering().await?;
     let in_trouble = |trouble| console.trouble(trouble);
     let wish = Wish::of(&given).map_err(in_trouble)?;
-    let count = wish.events(&console).await.map_err(in_trouble)?.len();
-    question(&console, &Wish { expected: None, ..wish }, count).await
+    let (ids, warning) = wish.events(&console).await.map_err(in_trouble)?;
+    question(&console, &Wish { expected: None, ..wish }, ids.len(), warning.as_deref()).await
 }
 
-async fn question(console: &Console, wish: &Wish, count: usize) -> Drawn {
+async fn question(console: &Console, wish: &Wish, count: usize, warning: Option<&str>) -> Drawn {
     let (these, verb) = (events(count as u64), verb(&wish.change));
     let answer = match wish.expected {
         _ if count == 0 => Answer::new("look", "No event fits that any more.", "Nothing has been done."),
         Some(expected) => {
             Answer::new("warn", format!("Now {these}, not {expected}."), "Nothing has been done yet.")
         }
-        None => Answer::new("warn", format!("{verb}: {these}?"), effect(&wish.change)),
+        None => Answer::new("warn", format!("{verb}: {these}?"), warning.unwrap_or(effect(&wish.change))),
     };
     let mut hidden = Fields::from_filter(&wish.filter, wish.fields.group()).set();
     hidden.retain(|(name, _)| *name != "status");
@@ -187,18 +190,17 @@ async fn undo(console: &Arc<Console>, given: &Given) -> Result<Response, Trouble
     };
     let own = Arc::clone(console);
     in_background(async move {
-        let filter = format!("undo {action}");
-        let manner = Manner { who: &who(), filter: &filter, rate: None, progress: &|_| {} };
-        by_hand::undo(own.operate()?, action, &manner).await
+        let warn = |warning| tracing::warn!(action, warning, "undoing a move changes the delivery order");
+        undo::undo(own.operate()?, &*own.fresh_view().await?, action, &who(), warn).await
     })
     .await
 }
 
 async fn change(console: &Arc<Console>, given: &Given) -> Result<Response, Trouble> {
     let wish = Wish::of(given)?;
-    let ids = wish.events(console).await?;
+    let (ids, warning) = wish.events(console).await?;
     if ids.is_empty() || !wish.is_agreed(ids.len()) {
-        return question(console, &wish, ids.len()).await.or_else(Ok);
+        return question(console, &wish, ids.len(), warning.as_deref()).await.or_else(Ok);
     }
     let own = Arc::clone(console);
     in_background(async move {

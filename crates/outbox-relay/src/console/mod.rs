@@ -82,6 +82,12 @@ impl Console {
     async fn forget_view(&self) {
         *self.view.lock().await = None;
     }
+
+    /// Bypasses the cache, for safety checks.
+    async fn fresh_view(&self) -> Result<Arc<View>, StoreError> {
+        self.forget_view().await;
+        self.view().await
+    }
 }
 
 /// Answers until `shutdown`.

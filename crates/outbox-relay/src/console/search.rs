@@ -161,7 +161,7 @@ pub(super) fn text(event: &StoredEvent) -> String {
         EventState::Discarded => format!("{receipt} by hand"),
         EventState::InFlight => "being delivered".to_owned(),
         EventState::Failed => event.last_error.clone().unwrap_or_default(),
-        _ if event.is_behind => "waits behind another event of its key".to_owned(),
+        _ if event.is_behind => "waiting for its turn in its key".to_owned(),
         _ => match (event.due_at, &event.last_error) {
             (Some(due), Some(error)) => format!("tried again at {}: {error}", moment(due)),
             (Some(due), None) => format!("delayed until {}", moment(due)),

@@ -1,16 +1,13 @@
 //! Does by hand what is asked for: in parts, so that relays go on, and written down.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, anyhow};
-use outbox_store::{Change, EventFilter, EventState, Operate, QueueStats, StoreError, turn_of_claims};
+use anyhow::Context;
+use outbox_store::{Change, EventFilter, EventState, Operate, StoreError, turn_of_claims};
 use tokio::time::sleep;
 use uuid::Uuid;
 
 use super::groups;
-use super::view::{View, WINDOW};
-use crate::command::CommandLine;
 
 /// Events that are changed in one transaction: claims of their queues wait for it.
 const PART: usize = 500;
@@ -50,46 +47,6 @@ pub(crate) async fn meant(
         Some(mark) => groups::members(operate, &filter, mark).await,
         None => operate.ids(&filter).await,
     }
-}
-
-/// Whether events may move: to a queue that somebody knows, and from one where nothing is on its way that could be overtaken.
-///
-/// # Errors
-/// What is in the way, and what to do.
-pub(crate) async fn may_move(
-    operate: &dyn Operate,
-    view: &View,
-    filter: &EventFilter,
-    to: &str,
-) -> anyhow::Result<()> {
-    let known: Vec<&str> = view.queues.iter().map(|queue| queue.queue.as_str()).collect();
-    if !known.contains(&to) && !view.configured.queues.iter().any(|queue| queue == to) {
-        return Err(anyhow!("no relay knows the queue {to:?}; known: {}", known.join(", ")));
-    }
-    let from = |queue: &&QueueStats| {
-        queue.queue != to && filter.queue.as_ref().is_none_or(|from| *from == queue.queue)
-    };
-    for queue in view.queues.iter().filter(from) {
-        let name = &queue.queue;
-        let mut here = filter.clone();
-        (here.queue, here.states) = (Some(name.clone()), vec![EventState::Waiting, EventState::Failed]);
-        if operate.find(&here, WINDOW, 1).await?.events.is_empty() {
-            continue;
-        }
-        if !queue.paused && view.serving(name).next().is_some() {
-            return Err(anyhow!(
-                "{name} is being delivered, and what moves could overtake it: run `{}` first",
-                CommandLine::new("pause").operand(name)
-            ));
-        }
-        if queue.processing > 0 {
-            let count = queue.processing;
-            return Err(anyhow!(
-                "{name} has {count} events in flight, which could be overtaken: try again once they are done"
-            ));
-        }
-    }
-    Ok(())
 }
 
 /// How many that fit are being delivered, and cannot be changed.
@@ -172,39 +129,6 @@ async fn change_part(
             changed => return changed,
         }
     }
-}
-
-/// Takes an action back, where that can be.
-pub(crate) async fn undo(operate: &dyn Operate, action: i64, manner: &Manner<'_>) -> anyhow::Result<Done> {
-    let actions = operate.actions(u32::MAX).await?;
-    let Some(found) = actions.iter().find(|one| one.no == action) else {
-        return Err(anyhow!("there is no action {action}: see `{}`", CommandLine::new("actions")));
-    };
-    if found.undone_at.is_some() {
-        return Err(anyhow!("action {action} has been taken back already"));
-    }
-    let events = operate.events_of(action).await?;
-    let mut parts: BTreeMap<Option<String>, Vec<Uuid>> = BTreeMap::new();
-    match found.what.as_str() {
-        "discard" | "cancel" => {
-            parts.insert(None, events.into_iter().map(|(id, _)| id).collect());
-        }
-        "move" => {
-            for (id, queue) in events {
-                parts.entry(Some(queue)).or_default().push(id);
-            }
-        }
-        what => return Err(anyhow!("{what} cannot be taken back: only discard, cancel and move can")),
-    }
-    let mut done = Done { events: 0, left: 0, action };
-    for (queue, ids) in parts {
-        let back = queue.map_or(Change::Restore, |to| Change::Move { to });
-        let part = change(operate, &back, &ids, manner).await?;
-        done = Done { events: done.events + part.events, left: done.left + part.left, action: part.action };
-    }
-    // At the end: what is taken back halfway can be taken back again.
-    operate.undone(action).await?;
-    Ok(done)
 }
 
 /// The user and the machine.

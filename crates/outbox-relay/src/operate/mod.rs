@@ -3,7 +3,9 @@
 pub(crate) mod by_hand;
 pub(crate) mod filter;
 pub(crate) mod groups;
+pub(crate) mod moves;
 pub(crate) mod reasons;
 pub(crate) mod story;
+pub(crate) mod undo;
 pub(crate) mod view;
 pub(crate) mod words;

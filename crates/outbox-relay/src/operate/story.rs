@@ -172,10 +172,10 @@ impl Story {
         let known = known.or_else(|| self.head().map(|head| (head.id, head.event_type.clone(), head.state)));
         let Some((id, event_type, state)) = known else {
             let text = format!(
-                "Events of {} go out in order, and an earlier one has not gone out yet.",
+                "Events of {} are delivered in order. This one is next, unless an earlier one is still waiting.",
                 event.key()
             );
-            return Answer { title: format!("{name} waits behind another event"), text, command: None };
+            return Answer { title: format!("{name} is waiting for its turn"), text, command: None };
         };
         let text = format!(
             "Events of {} go out in order, and that one {}.",

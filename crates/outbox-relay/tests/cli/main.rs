@@ -9,3 +9,4 @@ mod operate;
 mod running;
 mod store_settings;
 mod suggestions;
+mod undo;

@@ -1,0 +1,80 @@
+//! Checks that moving events to another queue keeps the order of their keys.
+
+use std::collections::{BTreeSet, HashMap};
+
+use anyhow::ensure;
+use outbox_store::{EventFilter, EventState, Operate};
+use uuid::Uuid;
+
+use super::view::View;
+use super::words::{are, number};
+use crate::command::CommandLine;
+
+/// Events read in one query.
+const PAGE_SIZE: u32 = 5_000;
+
+/// Rejects a target queue that is neither configured nor in the database, which is most likely a typing error.
+pub(crate) fn require_known_target(view: &View, to: &str) -> anyhow::Result<()> {
+    let known: Vec<&str> = view.queues.iter().map(|queue| queue.queue.as_str()).collect();
+    ensure!(
+        known.contains(&to) || view.configured.queues.iter().any(|queue| queue == to),
+        "no relay knows the queue {to:?}; known: {}",
+        known.join(", ")
+    );
+    Ok(())
+}
+
+/// Returns a warning if the target queue has recently sent later events of the same keys.
+///
+/// # Errors
+/// If a queue that the events leave is still delivering, because they could overtake its events in flight.
+pub(crate) async fn check_order(
+    operate: &dyn Operate,
+    view: &View,
+    ids: &[Uuid],
+    to: &str,
+) -> anyhow::Result<Option<String>> {
+    view.require_answer()?;
+    let mut sent = EventFilter::default();
+    (sent.queue, sent.states) = (Some(to.to_owned()), vec![EventState::InFlight, EventState::Delivered]);
+    let mut last_sent = HashMap::new();
+    for event in operate.find(&sent, PAGE_SIZE, PAGE_SIZE).await?.events {
+        let seq = last_sent.entry((event.aggregate_type, event.aggregate_id)).or_default();
+        *seq = event.seq.max(*seq);
+    }
+    let (mut sources, mut late) = (BTreeSet::new(), 0);
+    for page in ids.chunks(PAGE_SIZE as usize) {
+        let mut moving = EventFilter::default();
+        moving.ids = page.to_vec();
+        moving.states = vec![EventState::Waiting, EventState::InFlight, EventState::Failed];
+        let events = operate.find(&moving, PAGE_SIZE, PAGE_SIZE).await?.events;
+        for event in events.into_iter().filter(|event| event.queue != to) {
+            late += u64::from(last_sent.get(&(event.aggregate_type, event.aggregate_id)) > Some(&event.seq));
+            if sources.insert(event.queue.clone()) {
+                require_idle(view, &event.queue)?;
+            }
+        }
+    }
+    Ok((late > 0).then(|| {
+        format!(
+            "At least {} of these events will arrive out of order: queue {to:?} has already sent later events with the same key.",
+            number(late)
+        )
+    }))
+}
+
+fn require_idle(view: &View, name: &str) -> anyhow::Result<()> {
+    let Some(queue) = view.queue(name) else { return Ok(()) };
+    ensure!(
+        queue.paused || view.serving(name).next().is_none(),
+        "cannot move events out of queue {name:?} while it is being delivered, because they could arrive out of order: \
+         run `{}` first",
+        CommandLine::new("pause").operand(name)
+    );
+    ensure!(
+        queue.processing == 0,
+        "cannot move events out of queue {name:?}: {} in flight and could be overtaken. Try again when none is left",
+        are(queue.processing, "event")
+    );
+    Ok(())
+}
