@@ -4,6 +4,7 @@ pub mod brokers;
 pub mod browser;
 pub mod certificates;
 pub mod harness;
+pub mod invariants;
 pub mod kerberos;
 pub mod pgbouncer;
 pub mod postgres;

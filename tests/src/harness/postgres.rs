@@ -9,7 +9,7 @@ use outbox_store::{Payload, Store};
 use sqlx::{AssertSqlSafe, Connection, PgConnection, PgExecutor, Row as _};
 use tokio::sync::Mutex;
 
-use super::{available, delay_ms};
+use super::{SqlHarness, available, delay_ms};
 use crate::postgres::Postgres;
 
 /// Connections of writers that are done.
@@ -58,17 +58,6 @@ impl PostgresHarness {
         &self.url
     }
 
-    /// Empties every table. Cheap in most cases; now and then the dead rows go as well.
-    pub async fn clear(&self) {
-        if self.clears.fetch_add(1, Ordering::Relaxed) % 64 == 63 {
-            self.edit("TRUNCATE outbox_tasks, outbox_claims, outbox_blocked_keys").await;
-        }
-        self.edit("DELETE FROM outbox_tasks").await;
-        self.edit("DELETE FROM outbox_claims").await;
-        self.edit("DELETE FROM outbox_blocked_keys").await;
-        self.edit("UPDATE outbox_queues SET paused = false WHERE paused").await;
-    }
-
     /// Runs a statement on the harness's own connection.
     pub async fn edit(&self, sql: &str) {
         run(&mut *self.editor.lock().await, sql.to_owned()).await;
@@ -79,6 +68,29 @@ async fn migrate(url: String) {
     let store = open(&url, "migrate").await;
     store.migrate().await.expect("migrate");
     store.close().await;
+}
+
+#[async_trait]
+impl SqlHarness for PostgresHarness {
+    async fn sql(&self, sql: &str) {
+        self.edit(sql).await;
+    }
+
+    /// Cheap in most cases; now and then the dead rows go as well.
+    async fn clear(&self) {
+        if self.clears.fetch_add(1, Ordering::Relaxed) % 64 == 63 {
+            self.edit("TRUNCATE outbox_tasks, outbox_claims, outbox_blocked_keys, outbox_changed_keys").await;
+        }
+        self.edit("DELETE FROM outbox_tasks").await;
+        self.edit("DELETE FROM outbox_claims").await;
+        self.edit("DELETE FROM outbox_blocked_keys").await;
+        self.edit("UPDATE outbox_queues SET paused = false WHERE paused").await;
+    }
+
+    async fn violations(&self) -> Vec<String> {
+        let query = sqlx::query_scalar(AssertSqlSafe(crate::invariants::postgres()));
+        query.fetch_all(&mut *self.editor.lock().await).await.expect("invariants")
+    }
 }
 
 #[async_trait]

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use tokio::sync::Mutex;
 use uuid::Uuid;
 
-use super::{available, delay_ms};
+use super::{SqlHarness, available, delay_ms};
 
 const INFINITY: i64 = i64::MAX;
 const NOW: &str = "CAST((julianday('now') - 2440587.5) * 86400000 AS INTEGER)";
@@ -64,17 +64,28 @@ impl SqliteHarness {
         self.dir.path().join("outbox.db")
     }
 
-    /// Empties every table.
-    pub async fn clear(&self) {
+    /// Runs a statement on the harness's own connection.
+    pub async fn edit(&self, sql: &str) {
+        run(&mut *self.editor.lock().await, sql.to_owned()).await;
+    }
+}
+
+#[async_trait]
+impl SqlHarness for SqliteHarness {
+    async fn sql(&self, sql: &str) {
+        self.edit(sql).await;
+    }
+
+    async fn clear(&self) {
         self.edit("DELETE FROM outbox_tasks").await;
         self.edit("DELETE FROM outbox_claims").await;
         self.edit("DELETE FROM outbox_blocked_keys").await;
         self.edit("UPDATE outbox_queues SET paused = 0").await;
     }
 
-    /// Runs a statement on the harness's own connection.
-    pub async fn edit(&self, sql: &str) {
-        run(&mut *self.editor.lock().await, sql.to_owned()).await;
+    async fn violations(&self) -> Vec<String> {
+        let query = sqlx::query_scalar(sqlx::AssertSqlSafe(crate::invariants::sqlite()));
+        query.fetch_all(&mut *self.editor.lock().await).await.expect("invariants")
     }
 }
 

@@ -32,7 +32,7 @@ struct Storm {
     kills: usize,
 }
 
-fn seed() -> u64 {
+pub(crate) fn seed() -> u64 {
     std::env::var("OUTBOX_TEST_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(rand::random)
 }
 
@@ -103,7 +103,9 @@ impl Storm {
         sweep_is_in_time(&mut stage).await?;
         stop.cancel();
         let attempts = writers.await?;
+        stage.check_invariants().await?;
         drain(&mut stage).await?;
+        stage.check_invariants().await?;
 
         let deliveries: Vec<Uuid> = sink.delivered().into_iter().map(|delivery| delivery.id).collect();
         let report = checker::check(&attempts, &deliveries);

@@ -14,6 +14,7 @@ mod orders;
 mod poolers;
 mod privileges;
 mod released;
+mod repairs;
 mod restored;
 mod rights;
 mod rollbacks;

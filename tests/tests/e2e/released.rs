@@ -309,7 +309,7 @@ fn json_output(stage: &Stage, command: &str, id: &str) -> Result<Value> {
         ["error"] => arguments = vec!["why", "no-such-queue"],
         ["move", ..] => arguments.extend(["--type", "none", "--to", "default"]),
         ["cancel" | "replay", ..] | ["failed", "retry" | "discard" | "restore", ..] => {
-            arguments.extend(["--type", "none"])
+            arguments.extend(["--type", "none"]);
         }
         _ => {}
     }

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use outbox_schema::NewEvent;
-use outbox_tests::postgres;
 use outbox_tests::process::Relay;
+use outbox_tests::{invariants, postgres};
 use sqlx::{AssertSqlSafe, Connection, PgConnection, SqliteConnection};
 use tempfile::TempDir;
 use uuid::Uuid;
@@ -229,6 +229,17 @@ impl Stage {
             Database::Postgres(connection) => sqlx::query_scalar(sql).fetch_all(connection).await?,
             Database::Sqlite(connection) => sqlx::query_scalar(sql).fetch_all(connection).await?,
         })
+    }
+
+    /// Fails unless all table invariants hold.
+    pub(crate) async fn check_invariants(&mut self) -> Result<()> {
+        let query = match self.database {
+            Database::Postgres(_) => invariants::postgres(),
+            Database::Sqlite(_) => invariants::sqlite(),
+        };
+        let violations = self.texts(&query).await?;
+        ensure!(violations.is_empty(), "table invariants: {violations:?}");
+        Ok(())
     }
 
     /// How many rows have this status.

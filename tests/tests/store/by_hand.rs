@@ -1,45 +1,15 @@
 //! What people do to events in SQL, with no more words than they need: it works as if they had used the commands.
 
-use async_trait::async_trait;
-use outbox_store::contract::{Harness, Relay, insert, row};
+use outbox_store::contract::{Relay, insert, row};
 use outbox_store::{OnFailed, Published, QueuePolicy, Verdict};
-use outbox_tests::harness::{PostgresHarness, SqliteHarness};
-use outbox_tests::postgres::shared;
-
-/// A database that takes SQL from people.
-#[async_trait]
-trait Shell: Harness {
-    async fn sql(&self, sql: &str);
-}
-
-#[async_trait]
-impl Shell for PostgresHarness {
-    async fn sql(&self, sql: &str) {
-        self.edit(sql).await;
-    }
-}
-
-#[async_trait]
-impl Shell for SqliteHarness {
-    async fn sql(&self, sql: &str) {
-        self.edit(sql).await;
-    }
-}
-
-async fn shells() -> Vec<Box<dyn Shell>> {
-    let mut shells: Vec<Box<dyn Shell>> = vec![Box::new(SqliteHarness::new().await)];
-    for server in shared() {
-        shells.push(Box::new(PostgresHarness::new(server).await));
-    }
-    shells
-}
+use outbox_tests::harness::{SqlHarness, each_engine};
 
 /// A relay that has seen all there is, and a newer event that was delivered: it looks beyond the older ones.
-async fn relay(h: &dyn Shell, on_failed: OnFailed) -> Relay {
+async fn relay(h: &dyn SqlHarness, on_failed: OnFailed) -> Relay {
     Relay::with(h, |policy| (policy.on_failed, policy.published) = (on_failed, Published::Keep)).await
 }
 
-async fn deliver_one_more(h: &dyn Shell, relay: &mut Relay) {
+async fn deliver_one_more(h: &dyn SqlHarness, relay: &mut Relay) {
     insert(h, &[row("Z", "Z")]).await;
     assert_eq!(relay.drain().await, ["Z"]);
     relay.expect_nothing().await;
@@ -51,7 +21,7 @@ fn failed() -> Verdict {
 
 #[tokio::test]
 async fn what_is_set_to_pending_goes_out_again() {
-    for h in shells().await {
+    for h in each_engine().await {
         let h = h.as_ref();
         for on_failed in [OnFailed::Block, OnFailed::Skip] {
             let mut relay = relay(h, on_failed).await;
@@ -81,7 +51,7 @@ async fn what_is_set_to_pending_goes_out_again() {
 async fn a_state_that_was_cleared_by_hand_does_no_harm() {
     const CLEARED: &str = "UPDATE outbox_tasks SET status = 'PENDING', settled_at = NULL, failed_at = NULL,
         claim_token = NULL, retry_count = 0 WHERE event_type <> 'Z'";
-    for h in shells().await {
+    for h in each_engine().await {
         let h = h.as_ref();
         let mut relay = relay(h, OnFailed::Skip).await;
         insert(h, &[row("A", "A1"), row("B", "B1")]).await;
@@ -96,7 +66,7 @@ async fn a_state_that_was_cleared_by_hand_does_no_harm() {
 /// As when a queue's name was misspelt: the events wait there, some behind others of their key.
 #[tokio::test]
 async fn what_is_moved_to_another_queue_goes_out_there() {
-    for h in shells().await {
+    for h in each_engine().await {
         let h = h.as_ref();
         let mut relay = relay(h, OnFailed::Skip).await;
         let elsewhere = Relay::with(h, |policy| "ordres".clone_into(&mut policy.name));
@@ -116,7 +86,7 @@ async fn what_is_moved_to_another_queue_goes_out_there() {
 #[tokio::test]
 async fn more_than_one_claim_takes_keep_their_order() {
     const LABELS: [&str; 5] = ["A1", "A2", "A3", "A4", "A5"];
-    for h in shells().await {
+    for h in each_engine().await {
         let h = h.as_ref();
         let small = |policy: &mut QueuePolicy| (policy.batch, policy.published) = (2, Published::Keep);
         let mut relay = Relay::with(h, small).await;

@@ -2,6 +2,7 @@
 
 use outbox_store::contract;
 use outbox_store::for_each_case;
+use outbox_tests::harness::SqlHarness;
 
 mod sqlite {
     use super::*;
@@ -13,6 +14,7 @@ mod sqlite {
             async fn $case() {
                 let harness = SqliteHarness::new().await;
                 contract::$module::$case(&harness).await;
+                harness.assert_invariants().await;
             }
         };
     }
@@ -31,6 +33,7 @@ mod postgres {
                 for server in outbox_tests::postgres::shared() {
                     let harness = PostgresHarness::new(server).await;
                     contract::$module::$case(&harness).await;
+                    harness.assert_invariants().await;
                 }
             }
         };

@@ -20,5 +20,6 @@ mod postgres;
 mod processed;
 mod protocol;
 mod released;
+mod repairs;
 mod rough;
 mod wake_up;

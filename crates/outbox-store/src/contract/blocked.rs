@@ -311,6 +311,8 @@ pub async fn many_blocked_keys_hold_their_rows(h: &dyn Harness) {
     // Blocks without a head are never let out: what is parked stays.
     assert!(h.rows().await.iter().all(|row| row.label.len() == 2 || row.status == "PENDING"));
     assert_eq!(h.blocks().await.len(), keys.len());
+    // Leave the tables consistent.
+    relay.store.recover_orphans(&relay.policy).await.expect("recover");
 }
 
 /// The walk over a released key's followers stops at a row that is itself being retried and makes it the hold.

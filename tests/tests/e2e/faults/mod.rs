@@ -113,9 +113,11 @@ async fn soak_through(engine: Engine, seed: u64) -> Result<()> {
         attempts.extend(writer.await?);
     }
     world.stage.reconnect().await?;
+    world.stage.check_invariants().await?;
     let quiet = Instant::now();
     drain(&mut world).await.with_context(|| world.logs())?;
     let quiet = quiet.elapsed();
+    world.stage.check_invariants().await?;
 
     let deliveries: Vec<Uuid> = world.delivered().await?;
     let report = checker::check(&attempts, &deliveries);

@@ -30,6 +30,8 @@ pub(crate) enum Fault {
     LongReader,
     /// The disk of the database's file is full.
     FullDisk,
+    /// One long transaction takes all waiting events out of their queue with plain SQL, and puts them back.
+    PlainSql,
 }
 
 /// One fault of a run.

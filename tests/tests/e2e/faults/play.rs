@@ -96,6 +96,7 @@ async fn harm_servers(servers: &Servers, mut plan: Plan, end: Instant) -> Result
                 store(servers)?.server.launch()?;
             }
             Fault::LongReader => read_for(&servers.url, lasts).await?,
+            Fault::PlainSql => requeue_in_sql(servers, lasts).await?,
             Fault::FullDisk => fill_disk_for(servers, lasts).await?,
             other => unreachable!("{other:?} is a relay's"),
         }
@@ -121,6 +122,20 @@ async fn read_for(url: &str, lasts: Duration) -> Result<()> {
     reader.number("SELECT count(*) FROM outbox_tasks").await?;
     sleep(lasts * 3).await;
     reader.execute("COMMIT").await
+}
+
+async fn requeue_in_sql(servers: &Servers, lasts: Duration) -> Result<()> {
+    let engine = if servers.store.is_some() { Engine::Postgres } else { Engine::Sqlite };
+    let mut shell = Database::connect(engine, &servers.url).await?;
+    shell.execute("BEGIN").await?;
+    shell
+        .execute("UPDATE outbox_tasks SET queue = 'aside', status = 'FAILED' WHERE status = 'PENDING'")
+        .await?;
+    sleep(lasts).await;
+    shell
+        .execute("UPDATE outbox_tasks SET queue = 'default', status = 'PENDING' WHERE queue = 'aside'")
+        .await?;
+    shell.execute("COMMIT").await
 }
 
 /// The WAL is emptied first: it would go on in the room that it has. A sweep comes meanwhile, which has rows to delete.

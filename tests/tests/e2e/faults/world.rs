@@ -103,7 +103,7 @@ impl World {
         let weathers =
             [Weather::Slow(Duration::from_millis(50)), Weather::Deaf, Weather::Silent, Weather::Reset];
         let mut servers: Vec<_> = weathers.map(Fault::BrokerLink).to_vec();
-        servers.push(Fault::KillBroker);
+        servers.extend([Fault::KillBroker, Fault::PlainSql]);
         if self.servers.store.is_some() {
             servers.extend(weathers.map(Fault::StoreLink));
             servers.extend([Fault::StopStore, Fault::KillStore]);

@@ -2,15 +2,21 @@ use std::collections::HashSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use outbox_store::contract::{Harness, NewRow, Relay, When, Writer, labels, row};
-use outbox_store::{Claim, Claimed, OnFailed, Published, QueuePolicy, Selection, Settled, Store, Verdict};
+use outbox_store::contract::{NewRow, Relay, When, Writer, insert, labels, row};
+use outbox_store::{
+    Change, Claim, Claimed, OnFailed, Published, QueuePolicy, Selection, Settled, Store, Verdict,
+};
+use outbox_tests::harness::SqlHarness;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::reference::{Place, Reference};
+use super::manual::Manual;
+use super::reference::{Place, QUEUES, Reference};
 
 const HOUR: Duration = Duration::from_secs(3600);
 const KEYS: [&str; 3] = ["A", "B", "C"];
+/// A claim looks at up to this many batches of rows.
+const MAX_WINDOW: u32 = 64;
 
 /// A claim in a relay's hand, dead or alive.
 struct Hand {
@@ -26,9 +32,10 @@ struct Open {
 }
 
 struct Case<'a> {
-    h: Arc<dyn Harness>,
+    h: Arc<dyn SqlHarness>,
     rng: StdRng,
     policy: Arc<QueuePolicy>,
+    /// The last one serves the second queue.
     relays: Vec<Relay>,
     model: Reference,
     hands: Vec<Hand>,
@@ -38,7 +45,12 @@ struct Case<'a> {
 }
 
 /// One case: random steps, then everything is brought to its end and compared.
-pub(super) async fn run(h: Arc<dyn Harness>, stores: &[Arc<dyn Store>], seed: u64, log: &Mutex<Vec<String>>) {
+pub(super) async fn run(
+    h: Arc<dyn SqlHarness>,
+    stores: &[Arc<dyn Store>],
+    seed: u64,
+    log: &Mutex<Vec<String>>,
+) {
     let mut rng = StdRng::seed_from_u64(seed);
     let mut policy = QueuePolicy::named("default");
     policy.batch = [1, 2, 3, 8, 64][rng.random_range(0..5)];
@@ -46,13 +58,25 @@ pub(super) async fn run(h: Arc<dyn Harness>, stores: &[Arc<dyn Store>], seed: u6
     policy.published = if rng.random_bool(0.5) { Published::Keep } else { Published::Delete };
     policy.max_retries = rng.random_range(0..3);
     let policy = Arc::new(policy);
-    stores[0].register_queues(&["default"]).await.expect("register");
-    let relays = stores.iter().map(|store| Relay::on(Arc::clone(store), Arc::clone(&policy))).collect();
+    stores[0].register_queues(&QUEUES).await.expect("register");
+    let mut relays: Vec<_> =
+        stores.iter().map(|store| Relay::on(Arc::clone(store), Arc::clone(&policy))).collect();
+    let mut other = QueuePolicy::clone(&policy);
+    QUEUES[1].clone_into(&mut other.name);
+    relays.push(Relay::on(Arc::clone(&stores[0]), Arc::new(other)));
     let model = Reference::new(&policy);
     let mut case =
         Case { h, rng, policy, relays, model, hands: Vec::new(), open: Vec::new(), paused: false, log };
     case.note(format!("{:?}", case.policy));
+    let large = case.policy.batch <= 2 && case.rng.random_bool(0.05);
+    if large {
+        case.insert_backlog().await;
+    }
+    let manual_share = if large || case.rng.random_bool(0.6) { 0.25 } else { 0.0 };
     for _ in 0..case.rng.random_range(10..50) {
+        if case.rng.random_bool(manual_share) {
+            case.change_manually().await;
+        }
         case.step().await;
     }
     case.finish().await;
@@ -69,7 +93,8 @@ impl Case<'_> {
             25..32 => self.begin().await,
             32..40 => self.end_transaction().await,
             40..60 => self.claim_any().await,
-            60..80 => self.settle_any().await,
+            60..77 => self.settle_any().await,
+            77..80 => self.split_any().await,
             80..83 => self.crash(),
             83..87 => self.expire().await,
             87..94 => self.make_due().await,
@@ -110,8 +135,53 @@ impl Case<'_> {
         } else {
             self.note(format!("{key} commits {rows:?}"));
             writer.commit().await;
-            self.model.commit(rows);
+            self.model.commit(QUEUES[0], rows);
         }
+    }
+
+    /// More rows, and sometimes more keys, than the largest window of a claim.
+    async fn insert_backlog(&mut self) {
+        let window = MAX_WINDOW * self.policy.batch;
+        let keys = [1, 5, 2 * window][self.rng.random_range(0..3)];
+        let rows: Vec<_> =
+            (0..2 * window).map(|_| row(&self.rng.random_range(0..keys).to_string(), "x")).collect();
+        let seqs = insert(&*self.h, &rows).await;
+        let rows = seqs.into_iter().zip(rows).map(|(seq, row)| (seq, row.aggregate_id, false)).collect();
+        self.note(format!("backlog {rows:?}"));
+        self.model.commit(QUEUES[0], rows);
+    }
+
+    /// Applies a command or a plain SQL update to a random selection of rows in any state.
+    async fn change_manually(&mut self) {
+        let manual = Manual::random(&mut self.rng);
+        let copies = matches!(manual, Manual::Command(Change::Copy));
+        let share = [0.2, 0.5, 1.0][self.rng.random_range(0..3)];
+        let mut rows = self.h.rows().await;
+        rows.retain(|_| self.rng.random_bool(share));
+        // A copy is an insert, and the writers of a key are serialised.
+        if rows.is_empty() || copies && !self.open.is_empty() {
+            return;
+        }
+        let seqs = rows.iter().map(|row| row.seq.to_string()).collect::<Vec<_>>().join(", ");
+        self.note(format!("{manual:?} of {seqs}"));
+        let ids: Vec<_> = rows.iter().map(|row| row.id).collect();
+        rows.retain(|row| manual.apply(self.model.rows.get_mut(&row.seq).expect("a known row")));
+        let update =
+            |column, value| format!("UPDATE outbox_tasks SET {column} = '{value}' WHERE seq IN ({seqs})");
+        match &manual {
+            Manual::SetStatus(status) => self.h.sql(&update("status", status)).await,
+            Manual::SetQueue(queue) => self.h.sql(&update("queue", queue)).await,
+            Manual::Command(change) => {
+                let operate = self.relays[0].store.operate().expect("operate");
+                assert_eq!(operate.change(change, &ids, None).await.expect("change"), rows.len() as u64);
+            }
+        }
+        if copies {
+            for (original, copy) in rows.into_iter().rev().zip(self.h.rows().await.into_iter().rev()) {
+                self.model.commit(&original.queue, vec![(copy.seq, original.key, false)]);
+            }
+        }
+        self.compare().await;
     }
 
     async fn begin(&mut self) {
@@ -136,7 +206,7 @@ impl Case<'_> {
         } else {
             self.note(format!("{} commits late {:?}", open.key, open.rows));
             open.writer.commit().await;
-            self.model.commit(open.rows);
+            self.model.commit(QUEUES[0], open.rows);
         }
     }
 
@@ -148,13 +218,14 @@ impl Case<'_> {
     /// Claims, and checks the answer against the model; says whether there were rows.
     async fn claim(&mut self, relay: usize) -> bool {
         let claimed = self.relays[relay].claim().await;
+        let queue = &self.relays[relay].policy.name;
         match claimed {
             Claimed::Rows(claim) => {
                 let seqs: Vec<i64> = claim.events.iter().map(|event| event.seq).collect();
                 self.note(format!("relay {relay} claims {seqs:?} as {}", claim.token));
                 assert!(!self.paused, "rows of a paused queue");
                 assert!(labels(&claim.events).len() <= self.policy.batch as usize);
-                self.model.claimed(&claim);
+                self.model.claimed(queue, &claim);
                 self.hands.push(Hand { relay, claim });
                 return true;
             }
@@ -162,7 +233,7 @@ impl Case<'_> {
             other => {
                 self.note(format!("relay {relay} claims: {other:?}"));
                 assert!(!self.paused, "{other:?} of a paused queue");
-                let free = self.model.free_keys();
+                let free = self.model.free_keys(queue);
                 // Held is a promise to look again after a settle: it needs something in flight.
                 let waits = matches!(other, Claimed::Held) && !self.model.live.is_empty();
                 if !free.is_empty() && !waits {
@@ -214,6 +285,23 @@ impl Case<'_> {
         self.settle(&hand, &verdicts).await;
     }
 
+    /// The sink is slow to answer for the last key of a claim, whose rows get a claim of their own.
+    async fn split_any(&mut self) {
+        let Some(Hand { relay, claim }) = self.hands.last() else { return };
+        let slow_key = &claim.events[claim.events.len() - 1].aggregate_id;
+        let apart: Vec<_> = claim.events.iter().map(|event| event.aggregate_id == *slow_key).collect();
+        if !apart.contains(&false) {
+            return;
+        }
+        let (relay, Relay { store, policy, .. }) = (*relay, &self.relays[*relay]);
+        self.note(format!("relay {relay} splits {}: {apart:?}", claim.token));
+        if let Some((rest, apart)) = store.split(policy, claim, &apart).await.expect("split") {
+            self.model.split(&rest, &apart);
+            self.hands.pop();
+            self.hands.extend([rest, apart].map(|claim| Hand { relay, claim }));
+        }
+    }
+
     async fn settle(&mut self, hand: &Hand, verdicts: &[Verdict]) {
         let token = hand.claim.token;
         self.note(format!("relay {} settles {token}: {verdicts:?}", hand.relay));
@@ -238,11 +326,17 @@ impl Case<'_> {
         self.relays[relay].crash();
     }
 
+    /// One relay of each queue.
+    fn relay_per_queue(&mut self) -> [usize; 2] {
+        let last = self.relays.len() - 1;
+        [self.rng.random_range(0..last), last]
+    }
+
     async fn expire(&mut self) {
-        let relay = self.rng.random_range(0..self.relays.len());
+        let [relay, other] = self.relay_per_queue();
         self.note(format!("leases run out, relay {relay} sweeps"));
         self.h.expire_claims().await;
-        for swept in self.relays[relay].sweep().await {
+        for swept in self.relays[relay].sweep().await.into_iter().chain(self.relays[other].sweep().await) {
             self.note(format!("swept {swept:?}"));
             self.model.swept(swept.token, swept.recovered, swept.failed.is_some());
         }
@@ -267,7 +361,9 @@ impl Case<'_> {
 
     async fn pause(&mut self, paused: bool) {
         self.note(format!("paused: {paused}"));
-        self.relays[0].store.set_paused("default", paused).await.expect("pause");
+        for queue in QUEUES {
+            self.relays[0].store.set_paused(queue, paused).await.expect("pause");
+        }
         self.paused = paused;
     }
 
@@ -288,7 +384,8 @@ impl Case<'_> {
     }
 
     async fn compare(&mut self) {
-        self.model.assert_same(&self.h.rows().await, self.policy.published == Published::Delete);
+        self.model.assert_same(&self.h.rows().await);
+        self.h.assert_invariants().await;
     }
 
     /// Everything comes to its end: a relay as it is, memory and all, must find whatever is left.
@@ -300,24 +397,21 @@ impl Case<'_> {
         self.pause(false).await;
         self.expire().await;
         self.compare().await;
-        let last = self.rng.random_range(0..self.relays.len());
+        let last = self.relay_per_queue();
         for round in 0.. {
             assert!(round < 20, "rows are left: {:?}", self.model.rows);
             self.make_these_due(&[]).await;
-            while self.claim(last).await {
-                let hand = self.hands.pop().expect("the claim");
-                hand.claim.events.iter().for_each(|event| self.model.deliver(event.seq));
-                let verdicts = vec![Verdict::Published { receipt: None }; hand.claim.events.len()];
-                self.settle(&hand, &verdicts).await;
+            for relay in last {
+                while self.claim(relay).await {
+                    let hand = self.hands.pop().expect("the claim");
+                    hand.claim.events.iter().for_each(|event| self.model.deliver(event.seq));
+                    let verdicts = vec![Verdict::Published { receipt: None }; hand.claim.events.len()];
+                    self.settle(&hand, &verdicts).await;
+                }
             }
             if self.model.failed() > 0 {
                 self.operator(round % 2 == 0).await;
-            } else if self
-                .model
-                .rows
-                .values()
-                .all(|entry| matches!(entry.place, Place::Published | Place::Discarded))
-            {
+            } else if self.model.rows.values().all(|entry| entry.place.is_done()) {
                 break;
             }
         }

@@ -4,40 +4,20 @@
 //! seed that repeats it.
 
 mod case;
+mod manual;
 mod reference;
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use async_trait::async_trait;
 use outbox_store::Store;
-use outbox_store::contract::Harness;
-use outbox_tests::harness::{PostgresHarness, SqliteHarness};
+use outbox_tests::harness::{PostgresHarness, SqlHarness, SqliteHarness};
 use outbox_tests::postgres::shared;
 
 /// Relays of a case.
 const RELAYS: usize = 3;
 /// Databases that cases run on at once, per engine.
 const WORKERS: u64 = 2;
-
-#[async_trait]
-trait Database: Harness {
-    async fn clear(&self);
-}
-
-#[async_trait]
-impl Database for PostgresHarness {
-    async fn clear(&self) {
-        PostgresHarness::clear(self).await;
-    }
-}
-
-#[async_trait]
-impl Database for SqliteHarness {
-    async fn clear(&self) {
-        SqliteHarness::clear(self).await;
-    }
-}
 
 fn variable(name: &str) -> Option<u64> {
     std::env::var(name)
@@ -46,7 +26,7 @@ fn variable(name: &str) -> Option<u64> {
 }
 
 /// Runs cases one after the other on one database.
-async fn work(db: Arc<dyn Database>, seeds: impl Iterator<Item = u64>) {
+async fn work(db: Arc<dyn SqlHarness>, seeds: impl Iterator<Item = u64>) {
     let mut stores: Vec<Arc<dyn Store>> = Vec::new();
     for _ in 0..RELAYS {
         stores.push(db.store().await);
@@ -54,7 +34,7 @@ async fn work(db: Arc<dyn Database>, seeds: impl Iterator<Item = u64>) {
     for seed in seeds {
         db.clear().await;
         let log = Arc::new(Mutex::new(Vec::new()));
-        let harness: Arc<dyn Harness> = Arc::clone(&db) as _;
+        let harness = Arc::clone(&db);
         let (stores, steps) = (stores.clone(), Arc::clone(&log));
         let case = tokio::spawn(async move { case::run(harness, &stores, seed, &steps).await });
         if let Err(error) = case.await {
@@ -65,7 +45,7 @@ async fn work(db: Arc<dyn Database>, seeds: impl Iterator<Item = u64>) {
 }
 
 /// Splits the cases among the databases; returns how many ran and for how long.
-async fn run(databases: Vec<Arc<dyn Database>>, default_cases: u64) -> (u64, Duration) {
+async fn run(databases: Vec<Arc<dyn SqlHarness>>, default_cases: u64) -> (u64, Duration) {
     let cases = variable("OUTBOX_TEST_CASES").unwrap_or(default_cases);
     let first = variable("OUTBOX_TEST_SEED").unwrap_or_else(|| u64::from(rand::random::<u32>()));
     let begin = Instant::now();
@@ -84,7 +64,7 @@ async fn run(databases: Vec<Arc<dyn Database>>, default_cases: u64) -> (u64, Dur
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sqlite_behaves_as_the_model() {
-    let mut databases: Vec<Arc<dyn Database>> = Vec::new();
+    let mut databases: Vec<Arc<dyn SqlHarness>> = Vec::new();
     for _ in 0..WORKERS {
         databases.push(Arc::new(SqliteHarness::in_memory_if_possible().await));
     }
@@ -95,7 +75,7 @@ async fn sqlite_behaves_as_the_model() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn postgres_behaves_as_the_model() {
     for server in shared() {
-        let mut databases: Vec<Arc<dyn Database>> = Vec::new();
+        let mut databases: Vec<Arc<dyn SqlHarness>> = Vec::new();
         for _ in 0..WORKERS {
             databases.push(Arc::new(PostgresHarness::new(server).await));
         }

@@ -1,0 +1,26 @@
+-- One line for each violated table invariant. Runs on both engines; see invariants.rs for the placeholders.
+WITH changed AS ({changed_keys}),
+-- A key is exempt from the rules about blocks while its change waits for the next claim, and so is an unordered queue.
+tasks AS (
+    SELECT t.seq, t.available_at, b.hold_after, b.follow_from
+    FROM outbox_tasks t LEFT JOIN outbox_blocked_keys b USING (queue, aggregate_type, aggregate_id)
+    WHERE t.settled_at IS NULL AND (t.queue, t.aggregate_type, t.aggregate_id) NOT IN (SELECT * FROM changed)
+      AND t.queue NOT IN (SELECT queue FROM outbox_queues WHERE NOT ordered))
+SELECT 'row ' || seq || ': status disagrees with settled_at' FROM outbox_tasks
+WHERE (status IN ('PENDING', 'PROCESSING')) <> (settled_at IS NULL)
+UNION ALL
+SELECT 'row ' || seq || ': failed_at is set, but it is not FAILED' FROM outbox_tasks
+WHERE failed_at IS NOT NULL AND status <> 'FAILED'
+UNION ALL
+SELECT 'row ' || seq || ': PENDING with a claim token' FROM outbox_tasks WHERE status = 'PENDING' AND claim_token IS NOT NULL
+UNION ALL
+SELECT 'row ' || seq || ': parked without a block that covers it' FROM tasks
+WHERE available_at = {infinity} AND (hold_after IS NULL OR seq <= hold_after OR seq < follow_from)
+UNION ALL
+SELECT 'key ' || aggregate_id || ': block without a live head' FROM outbox_blocked_keys b
+WHERE NOT released AND (queue, aggregate_type, aggregate_id) NOT IN (SELECT * FROM changed)
+  AND (queue, aggregate_type, aggregate_id, hold_after) NOT IN (
+      SELECT queue, aggregate_type, aggregate_id, seq FROM outbox_tasks WHERE settled_at IS NULL OR failed_at IS NOT NULL)
+UNION ALL
+SELECT 'key ' || aggregate_id || ': more than one block' FROM outbox_blocked_keys
+GROUP BY queue, aggregate_type, aggregate_id HAVING count(*) > 1

@@ -1,0 +1,149 @@
+//! Random operator commands and plain SQL updates, while the sink fails at random and relays are killed. Every change that
+//! withholds events is reverted before the queue resumes, so the sink must receive all events, in order.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use outbox_sinks::scripted::{Controller, Reply};
+use rand::rngs::StdRng;
+use rand::seq::SliceRandom;
+use rand::{Rng, SeedableRng};
+use tokio::time::{Instant, sleep};
+use uuid::Uuid;
+
+use crate::chaos::seed;
+use crate::checker::{self, Attempt, Fate};
+use crate::stage::{Engine, Stage};
+
+const TIMEOUT: Duration = Duration::from_secs(120);
+/// With this batch size, a claim looks at up to 256 rows.
+const BATCH: u32 = 4;
+const KEYS: u32 = 300;
+const EVENTS_PER_ROUND: u32 = 300;
+
+/// A step is a command, the SET and WHERE clauses of an update, or `undo` for the latest action that is not undone.
+const REPAIRS: [&[&str]; 9] = [
+    &["cancel --type a", "cancel --type b", "undo", "undo"],
+    &["cancel --all", "failed restore --type b", "failed restore --all"],
+    &["move --queue default --type a --to aside", "undo"],
+    &[
+        "move --queue default --to aside",
+        "move --queue aside --type b --to default",
+        "move --queue aside --to default",
+    ],
+    &["SET status = 'FAILED' WHERE status = 'PENDING' AND event_type = 'a'", "failed discard --all", "undo"],
+    &[
+        "SET status = 'PUBLISHED', receipt = 'skipped' WHERE status = 'PENDING' AND event_type = 'b'",
+        "SET status = 'PENDING' WHERE receipt = 'skipped'",
+    ],
+    &["SET queue = 'aside' WHERE event_type = 'b'", "SET queue = 'default' WHERE queue = 'aside'"],
+    &["replay --type a"],
+    &["replay --type b --new-ids"],
+];
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_loss_and_order_on_postgres_during_repairs() -> Result<()> {
+    let seed = seed();
+    run(Engine::Postgres, seed).await.with_context(|| format!("OUTBOX_TEST_SEED={seed}"))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_loss_and_order_on_sqlite_during_repairs() -> Result<()> {
+    let seed = seed();
+    run(Engine::Sqlite, seed).await.with_context(|| format!("OUTBOX_TEST_SEED={seed}"))
+}
+
+async fn run(engine: Engine, seed: u64) -> Result<()> {
+    let (mut rng, mut replies) = (StdRng::seed_from_u64(seed), StdRng::seed_from_u64(!seed));
+    let sink = Controller::bind(move |_| match replies.random_range(0..100) {
+        0 => Reply::Reject("scripted".to_owned()),
+        1 | 2 => Reply::Nack("scripted".to_owned()),
+        _ => Reply::Ack,
+    })
+    .await?;
+    let mut stage = Stage::set(engine, config(&sink)).await?;
+    let mut relays = [stage.relay("relay-0")?, stage.relay("relay-1")?];
+    stage.outbox(&["pause", "aside"])?;
+    let (mut repairs, mut attempts) = (REPAIRS, Vec::new());
+    repairs.shuffle(&mut rng);
+    for steps in repairs {
+        stage.outbox(&["pause", "default"])?;
+        write(&mut stage, &mut rng, &mut attempts).await?;
+        stage.until("SELECT count(*) FROM outbox_claims", 0, TIMEOUT).await?;
+        for step in steps {
+            perform(&mut stage, step).await?;
+            stage.check_invariants().await.context(*step)?;
+        }
+        stage.outbox(&["resume", "default"])?;
+        stage.outbox(&["failed", "retry", "--all"])?;
+        sleep(Duration::from_millis(rng.random_range(50..400))).await;
+        if let Some((n, relay)) = relays.iter_mut().enumerate().nth(rng.random_range(0..4)) {
+            relay.kill();
+            *relay = stage.relay(&format!("relay-{n}"))?;
+        }
+    }
+    sink.set_script(|_| Reply::Ack);
+    let deadline = Instant::now() + TIMEOUT;
+    while stage.number("SELECT count(*) FROM outbox_tasks WHERE status <> 'PUBLISHED'").await? > 0 {
+        ensure!(Instant::now() < deadline, "events are stuck: {}", relays[0].log());
+        perform(&mut stage, "SET status = 'PENDING' WHERE status = 'FAILED'").await?;
+        sleep(Duration::from_millis(200)).await;
+    }
+    stage.check_invariants().await?;
+
+    let deliveries: Vec<Uuid> = sink.delivered().into_iter().map(|delivery| delivery.id).collect();
+    let mut report = checker::check(&attempts, &deliveries);
+    // The only events that the test did not write are the copies made by `replay --new-ids`.
+    report.unexpected.sort_unstable();
+    report.unexpected.dedup();
+    let copies = stage.number("SELECT events FROM outbox_actions WHERE what = 'copy'").await?;
+    assert_eq!(std::mem::take(&mut report.unexpected).len(), usize::try_from(copies)?);
+    ensure!(
+        report.lost.is_empty() && report.inversions.is_empty(),
+        "{} events lost, {} out of order",
+        report.lost.len(),
+        report.inversions.len()
+    );
+    Ok(())
+}
+
+fn config(sink: &Controller) -> String {
+    let queue = format!(
+        "sink = \"scripted\"\nbatch = {BATCH}\non_failed = \"block\"\nlease = \"2s\"\npublish_timeout = \"1s\"\n\
+         retry = {{ initial = \"100ms\", factor = 2.0, max = \"1s\", jitter = 0.2 }}"
+    );
+    format!(
+        "[queues.default]\n{queue}\n[queues.aside]\n{queue}\n[sweeper]\ninterval = \"200ms\"\n\
+         [sinks.scripted]\ntype = \"scripted\"\naddress = \"{}\"\nrelay = \"RELAY\"\n",
+        sink.address()
+    )
+}
+
+/// Writes one round of events. A few keys get a quarter of them.
+async fn write(stage: &mut Stage, rng: &mut StdRng, attempts: &mut Vec<Attempt>) -> Result<()> {
+    let mut rows = Vec::new();
+    for _ in 0..EVENTS_PER_ROUND {
+        let keys = if rng.random_bool(0.25) { 3 } else { KEYS };
+        let (id, key) = (Uuid::now_v7(), rng.random_range(0..keys).to_string());
+        rows.push(format!("('{id}', 'Order', '{key}', '{}')", ["a", "b", "c"][rng.random_range(0..3)]));
+        attempts.push(Attempt { id, key, position: attempts.len() as u64, fate: Fate::Committed });
+    }
+    let rows = rows.join(", ");
+    stage
+        .execute(&format!(
+            "INSERT INTO outbox_tasks (id, aggregate_type, aggregate_id, event_type) VALUES {rows}"
+        ))
+        .await
+}
+
+async fn perform(stage: &mut Stage, step: &str) -> Result<()> {
+    if step.starts_with("SET") {
+        return stage.execute(&format!("UPDATE outbox_tasks {step}")).await;
+    }
+    let mut command = step.to_owned();
+    if step == "undo" {
+        let latest = "SELECT max(no) FROM outbox_actions WHERE undone_at IS NULL AND what <> 'restore'";
+        command = format!("actions undo {}", stage.number(latest).await?);
+    }
+    stage.outbox(&command.split(' ').collect::<Vec<_>>()).map(drop)
+}
