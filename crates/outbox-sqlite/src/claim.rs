@@ -30,6 +30,9 @@ const WATCHED_POLL: Duration = Duration::from_millis(10);
 const ALERT: Duration = Duration::from_millis(10);
 const ALERT_POLL: Duration = Duration::from_millis(1);
 
+/// The database's time is truncated from a floating-point Julian day, so it can read this much too low.
+const MAX_CLOCK_LAG: Duration = Duration::from_millis(1);
+
 /// Claims rows of one queue.
 pub(crate) struct SqliteClaimer {
     shared: Arc<Shared>,
@@ -123,7 +126,8 @@ impl Claimer for SqliteClaimer {
             Ok((version, claimed, due))
         };
         let (data_version, claimed, due) = self.shared.writer.run(work).await?;
-        let (held, due) = (matches!(claimed, Claimed::Held), due.map(|due| Instant::now() + due));
+        let held = matches!(claimed, Claimed::Held);
+        let due = due.map(|due| Instant::now() + due + MAX_CLOCK_LAG);
         self.seen = Some(LastSeen { data_version, claimable, settles, held, due });
         Ok(claimed)
     }
