@@ -5,8 +5,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use outbox_store::{
-    Action, BlockedKey, Change, EventFilter, EventState, EventStory, EventTry, FoundEvents, Operate, Payload,
-    RelaySign, Session, StoreError, StoredEvent,
+    Action, AdminStore, BlockedKey, Change, EventFilter, EventHistory, EventState, EventTry, FoundEvents,
+    Payload, RelayHeartbeat, Session, StoreError, StoredEvent,
 };
 use sqlx::postgres::{PgArguments, PgRow};
 use sqlx::query::Query;
@@ -24,7 +24,7 @@ use crate::wire::{big_count, bytes_at, count, read, time_at};
 const ALL: i64 = i64::MAX;
 
 #[async_trait]
-impl Operate for PostgresStore {
+impl AdminStore for PostgresStore {
     async fn find(&self, filter: &EventFilter, window: u32, limit: u32) -> Result<FoundEvents, StoreError> {
         let inner = &self.inner;
         if !filter.ids.is_empty() {
@@ -58,7 +58,7 @@ impl Operate for PostgresStore {
         read(&inner.rows(&inner.slow, query).await?, |row| row.try_get(0))
     }
 
-    async fn story(&self, id: Uuid) -> Result<Option<EventStory>, StoreError> {
+    async fn story(&self, id: Uuid) -> Result<Option<EventHistory>, StoreError> {
         let inner = &self.inner;
         let rows = inner.rows(&inner.slow, inner.query(&inner.statements.event_story).bind(id)).await?;
         let Some(mut story) = read(&rows, read_story)?.pop() else { return Ok(None) };
@@ -111,7 +111,7 @@ impl Operate for PostgresStore {
         Ok(!inner.rows(&inner.slow, query).await?.is_empty())
     }
 
-    async fn tell(&self, relay: &RelaySign) -> Result<(), StoreError> {
+    async fn tell(&self, relay: &RelayHeartbeat) -> Result<(), StoreError> {
         let inner = &self.inner;
         let query = inner
             .query(&inner.statements.relay_tell)
@@ -125,11 +125,11 @@ impl Operate for PostgresStore {
         inner.rows(&inner.quick, query).await.map(|_| ())
     }
 
-    async fn relays(&self) -> Result<Vec<RelaySign>, StoreError> {
+    async fn relays(&self) -> Result<Vec<RelayHeartbeat>, StoreError> {
         let inner = &self.inner;
         read(&inner.rows(&inner.slow, inner.query(&inner.statements.relays)).await?, |row| {
             let mut sign =
-                RelaySign::new(row.try_get("relay")?, row.try_get("host")?, time_at(row, "started_at")?);
+                RelayHeartbeat::new(row.try_get("relay")?, row.try_get("host")?, time_at(row, "started_at")?);
             sign.version = row.try_get("version")?;
             sign.silent_for = seconds(row, "silent")?;
             sign.has_stopped = row.try_get("stopped")?;
@@ -237,7 +237,7 @@ fn read_stored(row: &PgRow) -> Result<StoredEvent, sqlx::Error> {
     Ok(event)
 }
 
-fn read_story(row: &PgRow) -> Result<EventStory, sqlx::Error> {
+fn read_story(row: &PgRow) -> Result<EventHistory, sqlx::Error> {
     let bytes = |column| Ok::<_, sqlx::Error>(bytes_at(row, column)?.map(Bytes::copy_from_slice));
     let payload = match (bytes("payload")?, bytes("payload_bytes")?) {
         (Some(text), _) if text.starts_with(ESCAPED_PREFIX) => Payload::Text(text),
@@ -245,7 +245,7 @@ fn read_story(row: &PgRow) -> Result<EventStory, sqlx::Error> {
         (None, Some(binary)) => Payload::Binary(binary),
         (None, None) => Payload::Tombstone,
     };
-    let mut story = EventStory::new(read_stored(row)?, payload);
+    let mut story = EventHistory::new(read_stored(row)?, payload);
     story.content_type = row.try_get("content_type")?;
     story.headers = bytes_at(row, "headers")?.map(|text| String::from_utf8_lossy(text).into_owned());
     story.destination = row.try_get("destination")?;

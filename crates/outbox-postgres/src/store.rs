@@ -3,9 +3,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outbox_store::{
-    Change, Claim, Claimer, FailedEvent, MAX_RETRIES_EXCEEDED, Operate, OrphansFrom, QueueAlarm, QueuePolicy,
-    QueueStats, ReadAgain, SINK_IS_DOWN, SchemaState, Selection, Settled, Store, StoreError, Swept, SweptRow,
-    Verdict, WalCheckpoint,
+    AdminStore, Change, Claim, Claimer, FailedEvent, MAX_RETRIES_EXCEEDED, OrphansFrom, QueueAlarm,
+    QueuePolicy, QueueStats, ReadAgain, SINK_IS_DOWN, SchemaState, Selection, Settled, Store, StoreError,
+    Swept, SweptRow, Verdict, WalCheckpoint,
 };
 use sqlx::postgres::PgRow;
 use sqlx::{Connection, Row};
@@ -240,7 +240,7 @@ impl Store for PostgresStore {
         read(&inner.rows(&inner.slow, query).await?, read_alarm)
     }
 
-    fn operate(&self) -> Option<&dyn Operate> {
+    fn operate(&self) -> Option<&dyn AdminStore> {
         Some(self)
     }
 

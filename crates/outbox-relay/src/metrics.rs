@@ -5,7 +5,7 @@ use std::time::Duration;
 use metrics::{
     Counter, Histogram, Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram,
 };
-use outbox_sinks::blame::Fault;
+use outbox_sinks::classify::FailureClass;
 use outbox_store::QueueStats;
 
 /// Tells the recorder what each metric means. Called when a relay starts; harmless when repeated.
@@ -111,7 +111,13 @@ impl QueueMetrics {
             queue,
             sink,
         };
-        for fault in [Fault::Message, Fault::Attempt, Fault::Place, Fault::Sink, Fault::Nobody] {
+        for fault in [
+            FailureClass::Message,
+            FailureClass::Attempt,
+            FailureClass::Place,
+            FailureClass::Sink,
+            FailureClass::Nobody,
+        ] {
             metrics.publish_errors(fault).increment(0);
         }
         metrics
@@ -135,7 +141,7 @@ impl QueueMetrics {
     }
 
     /// Errors are rare enough to look the counter up.
-    pub(crate) fn publish_errors(&self, fault: Fault) -> Counter {
+    pub(crate) fn publish_errors(&self, fault: FailureClass) -> Counter {
         let (queue, sink) = (self.queue.clone(), self.sink.clone());
         counter!("outbox_publish_errors_total", "queue" => queue, "sink" => sink, "cause" => fault.as_str())
     }

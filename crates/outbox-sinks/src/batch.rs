@@ -9,7 +9,7 @@ use futures_util::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
 
-use crate::{Answer, Cause, Message, Progress, Refusal, Report, Seen};
+use crate::{Answer, Cause, Message, Progress, Refusal, Report, SendResult};
 
 /// Sends a batch with at most one message of a key in flight and at most `concurrency` in all.
 ///
@@ -67,7 +67,7 @@ impl Published {
     /// What was seen, for the judge who knows the batches before, too.
     pub(crate) fn reports(self) -> Vec<Report> {
         let report = |((answer, sent), cut_off)| match answer {
-            Answer::Refused(Refusal { silent: true, .. }) if cut_off => Report::new(Seen::Unsent, sent),
+            Answer::Refused(Refusal { silent: true, .. }) if cut_off => Report::new(SendResult::Unsent, sent),
             answer => Report::translated(answer, sent),
         };
         self.answers.into_iter().zip(self.sent).zip(self.cut_off).map(report).collect()
@@ -143,10 +143,10 @@ where
     let sent = send_keyed(batch, &places, progress, concurrency, |report: &Report, _| report.clone(), send);
     let sent = sent.await;
     let report = |sent| match sent {
-        None => Report::new(Seen::Unsent, progress.deadline()),
+        None => Report::new(SendResult::Unsent, progress.deadline()),
         Some(Sent { came: Some(report), .. }) => report,
         Some(Sent { at, came: None, .. }) => {
-            Report::new(Seen::Silent { error: "no answer before the deadline".to_owned() }, at)
+            Report::new(SendResult::Silent { error: "no answer before the deadline".to_owned() }, at)
         }
     };
     sent.into_iter().map(report).collect()
@@ -428,10 +428,10 @@ mod tests {
         };
         let reports = publish_telling(&batch, &progress, 3, send).await.reports();
         let letter = |report: Report| match report.seen {
-            Seen::Accepted { .. } => '+',
-            Seen::Silent { .. } => '.',
-            Seen::Unsent => '-',
-            Seen::Refused(_) => '?',
+            SendResult::Accepted { .. } => '+',
+            SendResult::Silent { .. } => '.',
+            SendResult::Unsent => '-',
+            SendResult::Refused(_) => '?',
         };
         reports.into_iter().map(letter).collect()
     }

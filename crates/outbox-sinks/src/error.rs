@@ -3,7 +3,7 @@
 use std::fmt;
 use std::ops::Deref;
 
-use crate::{About, Answer, Cause, Complaint};
+use crate::{Answer, Cause, ErrorKind, SendError};
 
 macro_rules! line {
     ($(#[$doc:meta] $name:ident;)*) => {$(
@@ -67,14 +67,14 @@ impl From<Unreachable> for Answer {
     }
 }
 
-impl From<Unsendable> for Complaint {
+impl From<Unsendable> for SendError {
     fn from(error: Unsendable) -> Self {
-        Self::new(About::Message, error)
+        Self::new(ErrorKind::Message, error)
     }
 }
 
-impl From<Unreachable> for Complaint {
+impl From<Unreachable> for SendError {
     fn from(error: Unreachable) -> Self {
-        Self::new(About::Sink, error)
+        Self::new(ErrorKind::Sink, error)
     }
 }

@@ -3,7 +3,8 @@
 #[allow(dead_code, reason = "a build may have no sink that sends message by message")]
 pub mod batch;
 #[allow(dead_code, reason = "a build may have no sink that is judged by itself")]
-pub mod blame;
+pub mod classify;
+mod compat;
 mod error;
 mod headers;
 #[cfg(any(feature = "stdout", feature = "file"))]
@@ -21,7 +22,7 @@ mod progress;
 mod reconnect;
 mod registry;
 #[cfg(any(feature = "http", feature = "kafka", feature = "nats", feature = "rabbitmq", feature = "redis"))]
-mod renewal;
+mod reload;
 mod report;
 pub mod secret;
 mod sink;
@@ -45,10 +46,11 @@ pub mod scripted;
 #[cfg(feature = "stdout")]
 pub mod stdout;
 
+pub use compat::{About, Complaint, Place, Seen, blame};
 pub use headers::Header;
 pub use progress::Progress;
 pub use registry::{NotInThisBuild, SinkConfig, build};
-pub use report::{About, Complaint, Place, Report, Seen};
+pub use report::{ErrorKind, Report, Scope, SendError, SendResult};
 pub use sink::{Answer, Cause, Message, Refusal, Sink};
 
 /// Makes *ring* the process's provider of cryptography, for all sinks that speak TLS. Comes before the first sink is

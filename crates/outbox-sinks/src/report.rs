@@ -11,9 +11,9 @@ use crate::{Answer, Cause, Refusal};
 #[non_exhaustive]
 pub struct Report {
     /// What came back.
-    pub seen: Seen,
+    pub seen: SendResult,
     /// With whom the message shares the way.
-    pub place: Place,
+    pub place: Scope,
     /// When it was sent: what others got for messages that were sent later tells more than what they got before.
     pub sent: Instant,
 }
@@ -21,7 +21,7 @@ pub struct Report {
 /// The part of a sink that a message goes to. Messages to one place share its fate.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
-pub enum Place {
+pub enum Scope {
     /// All messages of the sink go the same way.
     Sink,
     /// The message's destination: a topic, a queue, a subject.
@@ -34,14 +34,14 @@ pub enum Place {
 /// What came back for a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Seen {
+pub enum SendResult {
     /// It was durably accepted.
     Accepted {
         /// Where it went, in the sink's own terms.
         receipt: Option<String>,
     },
     /// An answer that is no acceptance: the message was not taken.
-    Refused(Complaint),
+    Refused(SendError),
     /// No answer: the message may have been taken all the same.
     Silent {
         /// One line: how long was waited, or how the connection ended.
@@ -54,9 +54,9 @@ pub enum Seen {
 /// A refusal, as it was said.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Complaint {
+pub struct SendError {
     /// What it is about.
-    pub about: About,
+    pub about: ErrorKind,
     /// One line for `last_error` and the log; no payload, no secret.
     pub error: String,
     /// When to come back, where that was said.
@@ -66,7 +66,7 @@ pub struct Complaint {
 /// What a refusal is about, in the words of whoever refuses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
-pub enum About {
+pub enum ErrorKind {
     /// This message, whatever becomes of others: it is too large, or cannot be written down.
     Message,
     /// What the message holds. While nobody's is taken it is about how all of them are made: signature, format, schema.
@@ -86,13 +86,13 @@ pub enum About {
 impl Report {
     /// Of a message that was sent at this time, to its destination.
     #[must_use]
-    pub fn new(seen: Seen, sent: Instant) -> Self {
-        Self { seen, place: Place::default(), sent }
+    pub fn new(seen: SendResult, sent: Instant) -> Self {
+        Self { seen, place: Scope::default(), sent }
     }
 
     /// The same, of a message that went to this part of the sink.
     #[must_use]
-    pub fn at(self, place: Place) -> Self {
+    pub fn at(self, place: Scope) -> Self {
         Self { place, ..self }
     }
 
@@ -100,20 +100,20 @@ impl Report {
     #[must_use]
     pub fn translated(answer: Answer, sent: Instant) -> Self {
         let seen = match answer {
-            Answer::Acked { receipt } => Seen::Accepted { receipt },
-            Answer::Unsent => Seen::Unsent,
+            Answer::Acked { receipt } => SendResult::Accepted { receipt },
+            Answer::Unsent => SendResult::Unsent,
             // Judged by one batch alone, an answer that is only late would use up an attempt.
             Answer::Refused(Refusal { cause: Cause::Sink | Cause::Unclear, error, silent: true, .. }) => {
-                Seen::Silent { error }
+                SendResult::Silent { error }
             }
             Answer::Refused(Refusal { cause, error, retry_after, .. }) => {
                 let about = match cause {
-                    Cause::Message => About::Message,
-                    Cause::Unclear => About::Unclear,
-                    Cause::Destination => About::Place,
-                    Cause::Sink => About::Sink,
+                    Cause::Message => ErrorKind::Message,
+                    Cause::Unclear => ErrorKind::Unclear,
+                    Cause::Destination => ErrorKind::Place,
+                    Cause::Sink => ErrorKind::Sink,
                 };
-                Seen::Refused(Complaint { about, error, retry_after })
+                SendResult::Refused(SendError { about, error, retry_after })
             }
         };
         Self::new(seen, sent)
@@ -126,11 +126,11 @@ impl Report {
     }
 }
 
-impl Seen {
+impl SendResult {
     /// A refusal without a wish for when to come back.
     #[must_use]
-    pub fn refused(about: About, error: impl Into<String>) -> Self {
-        Self::Refused(Complaint::new(about, error))
+    pub fn refused(about: ErrorKind, error: impl Into<String>) -> Self {
+        Self::Refused(SendError::new(about, error))
     }
 
     /// Whether anything came back, good or bad.
@@ -146,10 +146,10 @@ impl Seen {
     }
 }
 
-impl Complaint {
+impl SendError {
     /// A refusal without a wish for when to come back.
     #[must_use]
-    pub fn new(about: About, error: impl Into<String>) -> Self {
+    pub fn new(about: ErrorKind, error: impl Into<String>) -> Self {
         Self { about, error: error.into(), retry_after: None }
     }
 

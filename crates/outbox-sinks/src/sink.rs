@@ -7,7 +7,7 @@ use outbox_store::Event;
 use time::OffsetDateTime;
 use tokio::time::Instant;
 
-use crate::{Place, Progress, Report};
+use crate::{Progress, Report, Scope};
 
 /// One event, routed and encoded.
 #[derive(Clone, Debug)]
@@ -137,8 +137,8 @@ pub trait Sink: Send + Sync {
     }
 
     /// The part of the sink that a message would go to, as far as that can be told before it is sent.
-    fn place(&self, _message: &Message<'_>) -> Place {
-        Place::Destination
+    fn place(&self, _message: &Message<'_>) -> Scope {
+        Scope::Destination
     }
 
     /// Is the sink there? One line saying what was found, or what is wrong. Used by `/readyz`, `outbox check`.

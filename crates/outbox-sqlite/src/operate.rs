@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outbox_store::{
-    Action, BlockedKey, Change, EventFilter, EventState, EventStory, EventTry, FoundEvents, Operate, Payload,
-    RelaySign, Session, StoreError, StoredEvent,
+    Action, AdminStore, BlockedKey, Change, EventFilter, EventHistory, EventState, EventTry, FoundEvents,
+    Payload, RelayHeartbeat, Session, StoreError, StoredEvent,
 };
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, Row, params};
@@ -27,7 +27,7 @@ const LONGEST_WRITE: Duration = Duration::from_secs(2);
 const ALL: i64 = i64::MAX;
 
 #[async_trait]
-impl Operate for SqliteStore {
+impl AdminStore for SqliteStore {
     async fn find(&self, filter: &EventFilter, window: u32, limit: u32) -> Result<FoundEvents, StoreError> {
         let filter = filter.clone();
         // One more shows that there are more.
@@ -50,7 +50,7 @@ impl Operate for SqliteStore {
         .await
     }
 
-    async fn story(&self, id: Uuid) -> Result<Option<EventStory>, StoreError> {
+    async fn story(&self, id: Uuid) -> Result<Option<EventHistory>, StoreError> {
         self.read(move |conn| story(conn, id)).await
     }
 
@@ -100,7 +100,7 @@ impl Operate for SqliteStore {
         .await
     }
 
-    async fn tell(&self, relay: &RelaySign) -> Result<(), StoreError> {
+    async fn tell(&self, relay: &RelayHeartbeat) -> Result<(), StoreError> {
         let relay = relay.clone();
         self.write(move |conn| {
             let (now, started_at) = (rows::now(conn)?, milliseconds(relay.started_at));
@@ -118,11 +118,11 @@ impl Operate for SqliteStore {
         .await
     }
 
-    async fn relays(&self) -> Result<Vec<RelaySign>, StoreError> {
+    async fn relays(&self) -> Result<Vec<RelayHeartbeat>, StoreError> {
         self.read(|conn| {
             all(conn, include_str!("sql/relays.sql"), [rows::now(conn)?], |row| {
                 let started_at = rows::date(row.get(3)?);
-                let mut sign = RelaySign::new(rows::text(row, 0)?, rows::text(row, 2)?, started_at);
+                let mut sign = RelayHeartbeat::new(rows::text(row, 0)?, rows::text(row, 2)?, started_at);
                 sign.version = rows::optional_text(row, 1)?;
                 sign.silent_for = Duration::from_millis(row.get::<_, i64>(4)?.max(0).cast_unsigned());
                 sign.has_stopped = row.get(5)?;
@@ -266,11 +266,11 @@ fn stored(row: &Row<'_>) -> Result<StoredEvent, Error> {
     Ok(event)
 }
 
-fn story(conn: &Connection, id: Uuid) -> Result<Option<EventStory>, Error> {
+fn story(conn: &Connection, id: Uuid) -> Result<Option<EventHistory>, Error> {
     let mut statement = conn.prepare_cached(include_str!("sql/event_story.sql"))?;
     let mut found = statement.query([id.to_string()])?;
     let Some(row) = found.next()? else { return Ok(None) };
-    let mut story = EventStory::new(stored(row)?, rows::payload(row, 17)?);
+    let mut story = EventHistory::new(stored(row)?, rows::payload(row, 17)?);
     if let Payload::Text(text) = &story.payload
         && rows::is_json(text)
     {

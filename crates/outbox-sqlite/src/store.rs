@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outbox_store::{
-    Change, Claim, Claimer, FailedEvent, HEADLESS_KEYS, Operate, OrphansFrom, QueueAlarm, QueuePolicy,
+    AdminStore, Change, Claim, Claimer, FailedEvent, HEADLESS_KEYS, OrphansFrom, QueueAlarm, QueuePolicy,
     QueueStats, SchemaState, Selection, Settled, Store, StoreError, Swept, Verdict, WalCheckpoint,
 };
 use rusqlite::{Connection, Transaction};
@@ -298,7 +298,7 @@ impl Store for SqliteStore {
         }
     }
 
-    fn operate(&self) -> Option<&dyn Operate> {
+    fn operate(&self) -> Option<&dyn AdminStore> {
         Some(self)
     }
 

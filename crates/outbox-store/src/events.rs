@@ -266,7 +266,7 @@ impl FoundEvents {
 /// All that the database knows of one event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct EventStory {
+pub struct EventHistory {
     /// The row.
     pub event: StoredEvent,
     /// The body.
@@ -287,7 +287,7 @@ pub struct EventStory {
     pub actions: Vec<i64>,
 }
 
-impl EventStory {
+impl EventHistory {
     /// A row and its body, with nothing else known. For stores to fill in.
     #[must_use]
     pub fn new(event: StoredEvent, payload: Payload) -> Self {

@@ -5,6 +5,7 @@
 
 mod backoff;
 mod claim;
+mod compat;
 #[cfg(feature = "contract")]
 pub mod contract;
 mod database;
@@ -19,10 +20,11 @@ mod text;
 
 pub use backoff::ExponentialBackoff;
 pub use claim::{Claim, Claimed, Settled, Verdict};
+pub use compat::{EventStory, Operate, RelaySign};
 pub use database::{Address, Database, ReadAgain};
 pub use event::{Event, Payload, RowRef, weight};
-pub use events::{EventFilter, EventState, EventStory, EventTry, FoundEvents, RowKind, StoredEvent};
-pub use operate::{Action, BlockedKey, Change, Operate, RelaySign, Session, turn_of_claims};
+pub use events::{EventFilter, EventHistory, EventState, EventTry, FoundEvents, RowKind, StoredEvent};
+pub use operate::{Action, AdminStore, BlockedKey, Change, RelayHeartbeat, Session, turn_of_claims};
 pub use operator::{
     FailedEvent, QueueAlarm, QueueStats, SchemaState, Selection, Swept, SweptRow, WalCheckpoint,
 };

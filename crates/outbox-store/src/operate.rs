@@ -7,7 +7,7 @@ use serde::Serialize;
 use time::OffsetDateTime;
 use uuid::Uuid;
 
-use crate::{EventFilter, EventState, EventStory, FoundEvents, StoreError};
+use crate::{EventFilter, EventHistory, EventState, FoundEvents, StoreError};
 
 /// What is done to events by hand. Each only fits events in some states: others are left alone.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -90,7 +90,7 @@ impl Action {
 /// What a relay says of itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct RelaySign {
+pub struct RelayHeartbeat {
     /// Its name.
     pub relay: String,
     /// Its version; `None` of one that says nothing and is only known by its claims: a version before this was said.
@@ -110,7 +110,7 @@ pub struct RelaySign {
 /// A relay says every 10 seconds how it is: one that has said nothing for so long is gone, or stands still.
 const SILENT: Duration = Duration::from_secs(30);
 
-impl RelaySign {
+impl RelayHeartbeat {
     /// It runs, as far as anybody can tell.
     #[must_use]
     pub fn is_alive(&self) -> bool {
@@ -180,7 +180,7 @@ impl Session {
 
 /// The work of operators. Nothing here is needed to deliver events.
 #[async_trait]
-pub trait Operate: Send + Sync {
+pub trait AdminStore: Send + Sync {
     /// The latest events that fit, at most `limit`. Where no index leads to them, only the latest `window` events of each queue and
     /// kind are looked at.
     async fn find(&self, filter: &EventFilter, window: u32, limit: u32) -> Result<FoundEvents, StoreError>;
@@ -189,7 +189,7 @@ pub trait Operate: Send + Sync {
     async fn ids(&self, filter: &EventFilter) -> Result<Vec<Uuid>, StoreError>;
 
     /// All that is known of one event.
-    async fn story(&self, id: Uuid) -> Result<Option<EventStory>, StoreError>;
+    async fn story(&self, id: Uuid) -> Result<Option<EventHistory>, StoreError>;
 
     /// Changes those of the events that it fits, in one transaction: give it a few hundred at a time, in their order. Claims of their
     /// queues wait meanwhile. Says how many it has changed, and notes them with the action, if there is one.
@@ -208,10 +208,10 @@ pub trait Operate: Send + Sync {
     async fn undone(&self, action: i64) -> Result<bool, StoreError>;
 
     /// Writes down how a relay is.
-    async fn tell(&self, relay: &RelaySign) -> Result<(), StoreError>;
+    async fn tell(&self, relay: &RelayHeartbeat) -> Result<(), StoreError>;
 
     /// The relays of the last day, by name.
-    async fn relays(&self) -> Result<Vec<RelaySign>, StoreError>;
+    async fn relays(&self) -> Result<Vec<RelayHeartbeat>, StoreError>;
 
     /// Forgets a queue without events. False when it has some.
     async fn forget_queue(&self, queue: &str) -> Result<bool, StoreError>;

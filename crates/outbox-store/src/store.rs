@@ -4,7 +4,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use crate::{
-    Claim, Claimed, FailedEvent, Operate, QueueAlarm, QueuePolicy, QueueStats, SchemaState, Selection,
+    AdminStore, Claim, Claimed, FailedEvent, QueueAlarm, QueuePolicy, QueueStats, SchemaState, Selection,
     Settled, Swept, Verdict, WalCheckpoint,
 };
 
@@ -177,7 +177,7 @@ pub trait Store: Send + Sync {
     }
 
     /// The work of operators, where the store has it.
-    fn operate(&self) -> Option<&dyn Operate> {
+    fn operate(&self) -> Option<&dyn AdminStore> {
         None
     }
 

@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::anyhow;
-use outbox_store::{Change, EventFilter, Operate, Published, Store};
+use outbox_store::{AdminStore, Change, EventFilter, Published, Store};
 use serde::Serialize;
 use time::OffsetDateTime;
 use tokio::time::timeout;
@@ -110,7 +110,7 @@ const LOOK: Duration = Duration::from_secs(5);
 
 /// Waits for an answer, but not for somebody who has locked the table.
 pub(super) async fn unless_locked<T>(
-    operate: &dyn Operate,
+    operate: &dyn AdminStore,
     answer: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, Failure> {
     let mut answer = pin!(answer);
@@ -125,7 +125,7 @@ pub(super) async fn unless_locked<T>(
 }
 
 /// The store's work for operators.
-pub(super) fn operate(store: &dyn Store) -> Result<&dyn Operate, Failure> {
+pub(super) fn operate(store: &dyn Store) -> Result<&dyn AdminStore, Failure> {
     store.operate().ok_or_else(|| anyhow!("this database has no commands for events").into())
 }
 

@@ -23,7 +23,7 @@ use axum::http::header;
 use axum::middleware;
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
-use outbox_store::{Operate, Store, StoreError};
+use outbox_store::{AdminStore, Store, StoreError};
 use tokio::net::TcpListener;
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -53,7 +53,7 @@ impl Console {
         Arc::new(Self { store, settings, configured, pages, guard, view: Mutex::new(None) })
     }
 
-    fn operate(&self) -> Result<&dyn Operate, StoreError> {
+    fn operate(&self) -> Result<&dyn AdminStore, StoreError> {
         self.store
             .operate()
             .ok_or_else(|| StoreError::Unfit("this database has no commands for events".to_owned()))

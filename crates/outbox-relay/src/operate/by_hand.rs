@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use outbox_store::{Change, EventFilter, EventState, Operate, StoreError, turn_of_claims};
+use outbox_store::{AdminStore, Change, EventFilter, EventState, StoreError, turn_of_claims};
 use tokio::time::sleep;
 use uuid::Uuid;
 
@@ -29,7 +29,7 @@ fn states(change: &Change) -> &'static [EventState] {
 
 /// The events that fit the filter and the change, in their order. What comes later is left alone.
 pub(crate) async fn meant(
-    operate: &dyn Operate,
+    operate: &dyn AdminStore,
     change: &Change,
     filter: &EventFilter,
     group: Option<&str>,
@@ -50,7 +50,7 @@ pub(crate) async fn meant(
 }
 
 /// How many that fit are being delivered, and cannot be changed.
-pub(crate) async fn in_flight(operate: &dyn Operate, filter: &EventFilter) -> Result<u64, StoreError> {
+pub(crate) async fn in_flight(operate: &dyn AdminStore, filter: &EventFilter) -> Result<u64, StoreError> {
     let mut filter = filter.clone();
     filter.states = vec![EventState::InFlight];
     Ok(operate.ids(&filter).await?.len() as u64)
@@ -79,7 +79,7 @@ pub(crate) struct Done {
 
 /// Changes these events. What was done stays done when a later part fails, or when nobody waits for it any more.
 pub(crate) async fn change(
-    operate: &dyn Operate,
+    operate: &dyn AdminStore,
     change: &Change,
     ids: &[Uuid],
     manner: &Manner<'_>,
@@ -117,7 +117,7 @@ fn as_count(rate: f64) -> usize {
 
 /// Tries again while somebody else has a lock.
 async fn change_part(
-    operate: &dyn Operate,
+    operate: &dyn AdminStore,
     change: &Change,
     ids: &[Uuid],
     action: i64,

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use outbox_store::{EventFilter, EventState, FoundEvents, Operate, StoreError, StoredEvent};
+use outbox_store::{AdminStore, EventFilter, EventState, FoundEvents, StoreError, StoredEvent};
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 use time::OffsetDateTime;
@@ -78,7 +78,7 @@ pub(crate) fn parse_mark(text: &str) -> Result<String, &'static str> {
 
 /// The ids of a group's dead letters that match the filter, in `seq` order. Discarded ones count only if the filter names that state.
 pub(crate) async fn members(
-    operate: &dyn Operate,
+    operate: &dyn AdminStore,
     filter: &EventFilter,
     mark: &str,
 ) -> Result<Vec<Uuid>, StoreError> {
@@ -101,7 +101,7 @@ pub(crate) async fn members(
 
 /// The latest events that match the filter and, if one is given, belong to the group.
 pub(crate) async fn find(
-    operate: &dyn Operate,
+    operate: &dyn AdminStore,
     filter: &EventFilter,
     group: Option<&str>,
     limit: u32,
@@ -119,7 +119,7 @@ pub(crate) async fn find(
 
 /// The failed events that fit, the largest group first, and whether these are all.
 pub(crate) async fn groups(
-    operate: &dyn Operate,
+    operate: &dyn AdminStore,
     filter: &EventFilter,
     only: Option<&str>,
 ) -> Result<(Vec<Group>, bool), StoreError> {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use anyhow::ensure;
-use outbox_store::{EventFilter, EventState, Operate};
+use outbox_store::{AdminStore, EventFilter, EventState};
 use uuid::Uuid;
 
 use super::view::View;
@@ -29,7 +29,7 @@ pub(crate) fn require_known_target(view: &View, to: &str) -> anyhow::Result<()> 
 /// # Errors
 /// If a queue that the events leave is still delivering, because they could overtake its events in flight.
 pub(crate) async fn check_order(
-    operate: &dyn Operate,
+    operate: &dyn AdminStore,
     view: &View,
     ids: &[Uuid],
     to: &str,

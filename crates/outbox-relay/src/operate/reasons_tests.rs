@@ -1,6 +1,6 @@
 use std::collections::BTreeMap;
 
-use outbox_store::{QueueAlarm, RelaySign};
+use outbox_store::{QueueAlarm, RelayHeartbeat};
 use time::OffsetDateTime;
 use uuid::Uuid;
 
@@ -16,7 +16,7 @@ fn queue(name: &str, pending: u64, age: u64) -> QueueStats {
 /// A relay that serves `orders` to `kafka`.
 fn relay(silent_for: u64, error: Option<&str>) -> RelayView {
     let now = OffsetDateTime::now_utc();
-    let mut sign = RelaySign::new("relay-1".to_owned(), "host".to_owned(), now);
+    let mut sign = RelayHeartbeat::new("relay-1".to_owned(), "host".to_owned(), now);
     (sign.version, sign.silent_for) = (Some("1".to_owned()), Duration::from_secs(silent_for));
     let mut report = RelayReport::default();
     report

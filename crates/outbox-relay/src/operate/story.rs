@@ -1,6 +1,6 @@
 //! Why one event is where it is.
 
-use outbox_store::{EventFilter, EventState, EventStory, Operate, StoreError, StoredEvent};
+use outbox_store::{AdminStore, EventFilter, EventHistory, EventState, StoreError, StoredEvent};
 use serde::Serialize;
 
 use super::reasons::{Severity, reasons};
@@ -15,7 +15,7 @@ const NEIGHBOURS: u32 = 200;
 /// One event with its place in its key.
 #[derive(Debug)]
 pub(crate) struct Story {
-    pub(crate) story: EventStory,
+    pub(crate) story: EventHistory,
     /// Events of its key in their order, itself included: the latest.
     pub(crate) key: Vec<StoredEvent>,
 }
@@ -30,7 +30,7 @@ pub(crate) struct Answer {
 
 impl Story {
     /// Looks an event up.
-    pub(crate) async fn of(operate: &dyn Operate, id: uuid::Uuid) -> Result<Option<Self>, StoreError> {
+    pub(crate) async fn of(operate: &dyn AdminStore, id: uuid::Uuid) -> Result<Option<Self>, StoreError> {
         let Some(story) = operate.story(id).await? else { return Ok(None) };
         let mut filter = EventFilter::default();
         filter.queue = Some(story.event.queue.clone());

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use anyhow::{Context, ensure};
-use outbox_store::{Action, Change, Operate};
+use outbox_store::{Action, AdminStore, Change};
 use uuid::Uuid;
 
 use super::by_hand::{self, Done, Manner};
@@ -13,7 +13,7 @@ use crate::command::CommandLine;
 
 /// Undoes the action `no` for the events that no later action has changed. `warn` receives warnings about their order.
 pub(crate) async fn undo(
-    operate: &dyn Operate,
+    operate: &dyn AdminStore,
     view: &View,
     no: i64,
     who: &str,
@@ -70,7 +70,7 @@ fn recorded_filter(no: i64) -> String {
 
 /// For each event of `first`, the actions from `first` on that have not been undone. `all` has the latest action first.
 async fn actions_in_effect(
-    operate: &dyn Operate,
+    operate: &dyn AdminStore,
     first: &Action,
     events: &[(Uuid, String)],
     all: &[Action],

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::anyhow;
-use outbox_store::{BlockedKey, Operate, QueueAlarm, QueueStats, RelaySign, Session, Store, StoreError};
+use outbox_store::{
+    AdminStore, BlockedKey, QueueAlarm, QueueStats, RelayHeartbeat, Session, Store, StoreError,
+};
 use time::OffsetDateTime;
 use tokio::time::timeout;
 
@@ -62,7 +64,7 @@ pub(crate) struct View {
 /// A relay and its report.
 #[derive(Clone, Debug)]
 pub(crate) struct RelayView {
-    pub(crate) sign: RelaySign,
+    pub(crate) sign: RelayHeartbeat,
     pub(crate) report: RelayReport,
 }
 
@@ -149,8 +151,8 @@ impl View {
     }
 
     /// The relays of the last day.
-    pub(crate) async fn relays(operate: &dyn Operate) -> Result<Vec<RelayView>, StoreError> {
-        let read = |sign: RelaySign| {
+    pub(crate) async fn relays(operate: &dyn AdminStore) -> Result<Vec<RelayView>, StoreError> {
+        let read = |sign: RelayHeartbeat| {
             let report = serde_json::from_str(&sign.report).unwrap_or_default();
             RelayView { sign, report }
         };
@@ -173,7 +175,7 @@ impl View {
 }
 
 /// The last pause of each queue, by hand.
-async fn pauses(operate: &dyn Operate) -> Result<BTreeMap<String, (String, OffsetDateTime)>, StoreError> {
+async fn pauses(operate: &dyn AdminStore) -> Result<BTreeMap<String, (String, OffsetDateTime)>, StoreError> {
     let mut pauses = BTreeMap::new();
     for action in operate.actions(ACTIONS).await?.into_iter().filter(|action| action.what == "pause") {
         pauses.entry(action.filter).or_insert((action.who, action.at));

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use outbox_sinks::Place;
+use outbox_sinks::Scope;
 use tokio::time::Instant;
 
 use crate::settings::Backoff;
@@ -19,7 +19,7 @@ const MOST: usize = 10_000;
 
 /// The places of one sink that are closed.
 #[derive(Debug, Default)]
-pub(crate) struct Closures(HashMap<(Place, String), Closure>);
+pub(crate) struct Closures(HashMap<(Scope, String), Closure>);
 
 #[derive(Debug)]
 struct Closure {
@@ -50,9 +50,9 @@ impl Closures {
         self.0.is_empty()
     }
 
-    pub(crate) fn access(&self, place: Place, destination: &str) -> Access {
+    pub(crate) fn access(&self, place: Scope, destination: &str) -> Access {
         let closed = |place| self.0.get(&(place, destination.to_owned()));
-        let Some(closure) = closed(place).or_else(|| closed(Place::Destination)) else { return Access::Open };
+        let Some(closure) = closed(place).or_else(|| closed(Scope::Destination)) else { return Access::Open };
         let now = Instant::now();
         let after = match closure.asked {
             Some((since, until)) if until > now => (now - since).max(ASK_AGAIN).min(until - now),
@@ -65,7 +65,7 @@ impl Closures {
     }
 
     /// Somebody asks, and has an answer by `until`: no one else need ask before. An open place is closed by that.
-    pub(crate) fn ask(&mut self, place: Place, destination: &str, until: Instant) {
+    pub(crate) fn ask(&mut self, place: Scope, destination: &str, until: Instant) {
         if self.0.len() < MOST {
             let now = Instant::now();
             let closure = self.0.entry((place, destination.to_owned())).or_insert_with(|| Closure {
@@ -80,8 +80,8 @@ impl Closures {
     }
 
     /// Whoever asked is back; what that means is told besides.
-    pub(crate) fn answered(&mut self, place: Place, destination: &str) {
-        for place in [place, Place::Destination] {
+    pub(crate) fn answered(&mut self, place: Scope, destination: &str) {
+        for place in [place, Scope::Destination] {
             if let Some(closure) = self.0.get_mut(&(place, destination.to_owned())) {
                 closure.asked = None;
             }
@@ -91,7 +91,7 @@ impl Closures {
     /// It took nothing. The time to the next look begins as `backoff` does and doubles; says how long it is.
     pub(crate) fn close(
         &mut self,
-        place: Place,
+        place: Scope,
         destination: &str,
         backoff: &Backoff,
         error: &str,
@@ -121,12 +121,12 @@ impl Closures {
     }
 
     /// It took something. True when it had taken nothing before.
-    pub(crate) fn open(&mut self, place: Place, destination: &str) -> bool {
+    pub(crate) fn open(&mut self, place: Scope, destination: &str) -> bool {
         let was_closed = |place| {
             let closure = self.0.remove(&(place, destination.to_owned()));
             closure.is_some_and(|closure| !closure.wait.is_zero())
         };
-        [place, Place::Destination].map(was_closed).contains(&true)
+        [place, Scope::Destination].map(was_closed).contains(&true)
     }
 }
 
@@ -137,7 +137,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_place_is_asked_ever_more_rarely_until_it_takes_something() {
         let mut closures = Closures::default();
-        let place = Place::Destination;
+        let place = Scope::Destination;
         assert_eq!(closures.access(place, "a"), Access::Open);
         let seconds = Duration::from_secs;
         for (max, expected) in [(seconds(3600), [10, 20, 40, 60, 60]), (seconds(15), [10, 15, 15, 15, 15])] {
@@ -162,7 +162,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn one_asks_at_a_time() {
         let mut closures = Closures::default();
-        let place = Place::Destination;
+        let place = Scope::Destination;
         closures.ask(place, "a", Instant::now() + Duration::from_secs(20));
         let mut looks = Vec::new();
         while let Access::Closed { after, .. } = closures.access(place, "a") {

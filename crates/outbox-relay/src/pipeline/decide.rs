@@ -1,5 +1,5 @@
 //! What an answer costs an event: the one place where that is decided, for all sinks and all queues. Whose fault it is has been
-//! judged before, in `outbox_sinks::blame`.
+//! judged before, in `outbox_sinks::classify`.
 //!
 //! A plain retry counter would not do: an hour's outage would make a dead letter of every event in the table. So only what is the
 //! event's own counts as an attempt.
@@ -7,7 +7,7 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use outbox_sinks::blame::{Blame, Fault};
+use outbox_sinks::classify::{Failure, FailureClass};
 use outbox_store::{Event, ExponentialBackoff, Ordering, QueuePolicy, SINK_IS_DOWN, Verdict, storable};
 
 use super::breaker::SinkHealth;
@@ -35,12 +35,12 @@ pub(crate) enum Outcome {
     /// The sink took it.
     Accepted { receipt: Option<String> },
     /// The sink did not take it, or not that anybody knows.
-    Refused(Blame),
+    Refused(Failure),
 }
 
 impl Outcome {
     /// Whose fault it is that the sink did not take it.
-    pub(crate) fn fault(&self) -> Option<Fault> {
+    pub(crate) fn fault(&self) -> Option<FailureClass> {
         match self {
             Self::Refused(blame) => Some(blame.fault),
             _ => None,
@@ -105,22 +105,22 @@ fn stops_its_key(outcome: &Outcome, policy: &QueuePolicy) -> bool {
     }
 }
 
-fn refused(event: &Event, blame: &Blame, circumstances: &Circumstances<'_>, random: f64) -> Verdict {
+fn refused(event: &Event, blame: &Failure, circumstances: &Circumstances<'_>, random: f64) -> Verdict {
     let error = clean(&blame.error);
     let backoff = circumstances.retry;
     // A receiver's wish is a guess, and some are absurd.
     let wish = blame.retry_after.unwrap_or_default().min(backoff.max);
     match blame.fault {
-        Fault::Message => Verdict::Failed { error },
-        Fault::Attempt => {
+        FailureClass::Message => Verdict::Failed { error },
+        FailureClass::Attempt => {
             let allowed = event.max_retries.unwrap_or(circumstances.policy.max_retries);
             if event.retry_count >= allowed {
                 return Verdict::Failed { error };
             }
             Verdict::Retry { after: delay(backoff, event.retry_count, random, wish), error }
         }
-        Fault::Place => Verdict::Hold { after: aside(delay(backoff, 0, random, wish)), error },
-        Fault::Sink => match circumstances.next_try {
+        FailureClass::Place => Verdict::Hold { after: aside(delay(backoff, 0, random, wish)), error },
+        FailureClass::Sink => match circumstances.next_try {
             Some(next) => {
                 Verdict::Hold { after: aside(next), error: clean(&format!("{SINK_IS_DOWN}: {error}")) }
             }
@@ -156,14 +156,17 @@ pub(crate) fn sink_health(outcomes: &[Outcome]) -> SinkHealth {
     let mut health = SinkHealth::Unknown;
     for outcome in outcomes {
         match (outcome, &mut health) {
-            (Outcome::Refused(Blame { fault: Fault::Sink, error, retry_after, .. }), health) => {
+            (Outcome::Refused(Failure { fault: FailureClass::Sink, error, retry_after, .. }), health) => {
                 match health {
                     SinkHealth::Down { retry_after: longest, .. } => *longest = (*longest).max(*retry_after),
                     _ => *health = SinkHealth::Down { error: clean(error), retry_after: *retry_after },
                 }
             }
             // Nobody's fault may still be the sink's, and silence is no answer.
-            (Outcome::Refused(Blame { fault: Fault::Nobody, .. } | Blame { silent: true, .. }), _) => {}
+            (
+                Outcome::Refused(Failure { fault: FailureClass::Nobody, .. } | Failure { silent: true, .. }),
+                _,
+            ) => {}
             (Outcome::Accepted { .. } | Outcome::Refused(_), SinkHealth::Unknown) => health = SinkHealth::Up,
             _ => {}
         }

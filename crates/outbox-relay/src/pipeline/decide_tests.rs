@@ -14,12 +14,12 @@ fn acked() -> Outcome {
     Outcome::Accepted { receipt: Some("here".into()) }
 }
 
-fn refused(fault: Fault) -> Outcome {
+fn refused(fault: FailureClass) -> Outcome {
     blamed(fault, 1, None)
 }
 
-fn blamed(fault: Fault, doubts: u32, retry_after: Option<u64>) -> Outcome {
-    let mut blame = Blame::new(fault, "why");
+fn blamed(fault: FailureClass, doubts: u32, retry_after: Option<u64>) -> Outcome {
+    let mut blame = Failure::new(fault, "why");
     blame.doubts = doubts;
     blame.retry_after = retry_after.map(Duration::from_secs);
     Outcome::Refused(blame)
@@ -77,11 +77,11 @@ fn health(outcomes: &[Outcome]) -> &'static str {
 fn each_fault_has_its_price() {
     let table = [
         (acked(), "P", "up"),
-        (refused(Fault::Message), "F", "up"),
-        (refused(Fault::Attempt), "R", "up"),
-        (refused(Fault::Place), "H", "up"),
-        (refused(Fault::Nobody), "H", "unknown"),
-        (refused(Fault::Sink), "-", "down"),
+        (refused(FailureClass::Message), "F", "up"),
+        (refused(FailureClass::Attempt), "R", "up"),
+        (refused(FailureClass::Place), "H", "up"),
+        (refused(FailureClass::Nobody), "H", "unknown"),
+        (refused(FailureClass::Sink), "-", "down"),
         (Outcome::NotSent, "-", "unknown"),
         (Outcome::Waits { after: Duration::from_secs(1), error: "missing".into() }, "H", "unknown"),
         (Outcome::Invalid("bad headers".into()), "F", "unknown"),
@@ -98,7 +98,7 @@ fn each_fault_has_its_price() {
 
 #[test]
 fn while_the_sink_is_down_each_try_is_made_with_others() {
-    let rows = [(event("a"), refused(Fault::Sink)), (event("b"), Outcome::NotSent)];
+    let rows = [(event("a"), refused(FailureClass::Sink)), (event("b"), Outcome::NotSent)];
     assert_eq!(letters(&Case::down(false).decide(&rows)), "H-", "the first to notice");
     assert_eq!(letters(&Case::down(true).decide(&rows)), "HH");
     for verdict in Case::down(true).decide(&rows) {
@@ -111,16 +111,40 @@ fn while_the_sink_is_down_each_try_is_made_with_others() {
 fn after_a_row_that_was_not_accepted_the_rest_of_its_key_waits() {
     let table = [
         // key, outcome … → verdicts with order, verdicts without
-        (vec![("a", refused(Fault::Attempt)), ("a", Outcome::NotSent), ("b", acked())], "R-P", "R-P"),
-        (vec![("a", refused(Fault::Attempt)), ("a", refused(Fault::Attempt))], "R-", "RR"),
-        (vec![("a", refused(Fault::Attempt)), ("a", acked()), ("a", refused(Fault::Message))], "RP-", "RPF"),
-        (vec![("a", acked()), ("a", refused(Fault::Message)), ("a", refused(Fault::Message))], "PF-", "PFF"),
+        (vec![("a", refused(FailureClass::Attempt)), ("a", Outcome::NotSent), ("b", acked())], "R-P", "R-P"),
+        (vec![("a", refused(FailureClass::Attempt)), ("a", refused(FailureClass::Attempt))], "R-", "RR"),
         (
-            vec![("a", Outcome::NotSent), ("a", refused(Fault::Place)), ("b", refused(Fault::Place))],
+            vec![
+                ("a", refused(FailureClass::Attempt)),
+                ("a", acked()),
+                ("a", refused(FailureClass::Message)),
+            ],
+            "RP-",
+            "RPF",
+        ),
+        (
+            vec![
+                ("a", acked()),
+                ("a", refused(FailureClass::Message)),
+                ("a", refused(FailureClass::Message)),
+            ],
+            "PF-",
+            "PFF",
+        ),
+        (
+            vec![
+                ("a", Outcome::NotSent),
+                ("a", refused(FailureClass::Place)),
+                ("b", refused(FailureClass::Place)),
+            ],
             "--H",
             "-HH",
         ),
-        (vec![("a", refused(Fault::Sink)), ("a", refused(Fault::Attempt)), ("b", acked())], "--P", "-RP"),
+        (
+            vec![("a", refused(FailureClass::Sink)), ("a", refused(FailureClass::Attempt)), ("b", acked())],
+            "--P",
+            "-RP",
+        ),
     ];
     for (rows, ordered, unordered) in table {
         let rows: Vec<_> = rows.into_iter().map(|(key, outcome)| (event(key), outcome)).collect();
@@ -154,7 +178,7 @@ fn a_row_is_tried_once_and_retried_max_retries_times() {
     ];
     for (retry_count, max_retries, verdict) in table {
         let row = Event { retry_count, max_retries, ..event("a") };
-        let decision = Case::new().decide(&[(row, refused(Fault::Attempt))]);
+        let decision = Case::new().decide(&[(row, refused(FailureClass::Attempt))]);
         assert_eq!(letters(&decision), verdict, "{retry_count} of {max_retries:?}");
     }
 }
@@ -190,14 +214,14 @@ fn jitter_spreads_both_ways_and_a_wish_of_the_sink_is_a_floor() {
 #[test]
 fn a_hold_waits_for_the_first_delay_however_often_the_row_was_retried() {
     let row = Event { retry_count: 4, ..event("a") };
-    let decision = Case::new().decide(&[(row, refused(Fault::Place))]);
+    let decision = Case::new().decide(&[(row, refused(FailureClass::Place))]);
     assert_eq!(decision, [Verdict::Hold { after: Duration::from_millis(12_550), error: "why".into() }]);
 }
 
 #[test]
 fn whom_nobody_blames_waits_a_moment_that_grows() {
     let millis = |doubts| {
-        let verdicts = Case::new().decide(&[(event("a"), blamed(Fault::Nobody, doubts, None))]);
+        let verdicts = Case::new().decide(&[(event("a"), blamed(FailureClass::Nobody, doubts, None))]);
         let Verdict::Hold { after, .. } = verdicts[0] else { panic!("{verdicts:?}") };
         after.as_millis()
     };
@@ -206,7 +230,7 @@ fn whom_nobody_blames_waits_a_moment_that_grows() {
 
 #[test]
 fn a_wish_is_a_floor_but_no_longer_than_the_longest_delay() {
-    for fault in [Fault::Attempt, Fault::Nobody] {
+    for fault in [FailureClass::Attempt, FailureClass::Nobody] {
         for (wish, expected) in [(600, 600), (31_536_000, 14_400)] {
             let verdicts = Case::new().decide(&[(event("a"), blamed(fault, 1, Some(wish)))]);
             let (Verdict::Hold { after, .. } | Verdict::Retry { after, .. }) = verdicts[0] else {
@@ -219,7 +243,7 @@ fn a_wish_is_a_floor_but_no_longer_than_the_longest_delay() {
 
 #[test]
 fn one_message_that_blames_the_sink_is_enough() {
-    let wish = |seconds| blamed(Fault::Sink, 1, Some(seconds));
+    let wish = |seconds| blamed(FailureClass::Sink, 1, Some(seconds));
     let expected = SinkHealth::Down { error: "why".into(), retry_after: Some(Duration::from_secs(7)) };
     assert_eq!(sink_health(&[acked(), wish(3), wish(7), acked()]), expected);
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use outbox_sinks::blame::Fault;
+use outbox_sinks::classify::FailureClass;
 use outbox_store::Claim;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -84,7 +84,7 @@ impl Delivery {
             match outcome {
                 Outcome::Accepted { .. } => self.metrics.acked(now - event.created_at),
                 Outcome::Refused(blame) => self.metrics.publish_errors(blame.fault).increment(1),
-                Outcome::Invalid(_) => self.metrics.publish_errors(Fault::Message).increment(1),
+                Outcome::Invalid(_) => self.metrics.publish_errors(FailureClass::Message).increment(1),
                 Outcome::NotSent | Outcome::Waits { .. } => {}
             }
         }

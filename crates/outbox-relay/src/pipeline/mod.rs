@@ -26,7 +26,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_sinks::Sink;
-use outbox_sinks::blame::Judge;
+use outbox_sinks::classify::Classifier;
 use outbox_store::{QueueStats, Store};
 use outbox_sweeper::SweeperSettings;
 use parking_lot::Mutex;
@@ -119,7 +119,7 @@ struct BoundSink {
 /// Who was refused, and which places take nothing.
 #[derive(Debug, Default)]
 struct Learned {
-    judge: Judge,
+    judge: Classifier,
     closures: Closures,
 }
 

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 
-use outbox_sinks::{Message, Place};
+use outbox_sinks::{Message, Scope};
 use outbox_store::{Claim, Event, Ordering};
 use tokio::time::Instant;
 
@@ -26,7 +26,7 @@ pub(super) struct Prepared<'a> {
 /// An event that is not sent because its place takes nothing.
 pub(super) struct Waiting {
     pub(super) position: usize,
-    pub(super) place: Place,
+    pub(super) place: Scope,
     pub(super) destination: String,
 }
 
@@ -78,12 +78,12 @@ impl Prepared<'_> {
         let ordering = queue.settings.policy.ordering;
         let places =
             self.messages.iter().map(|message| (queue.sink.sink.place(message), destination_of(message)));
-        let places: Vec<(Place, &str)> = places.collect();
-        let mut heads: HashMap<(Place, &str), Vec<usize>> = HashMap::new();
+        let places: Vec<(Scope, &str)> = places.collect();
+        let mut heads: HashMap<(Scope, &str), Vec<usize>> = HashMap::new();
         self.heads(ordering)
             .into_iter()
             .for_each(|index| heads.entry(places[index]).or_default().push(index));
-        let asked: HashMap<(Place, &str), [usize; FEW]> =
+        let asked: HashMap<(Scope, &str), [usize; FEW]> =
             heads.into_iter().map(|(place, heads)| (place, few(&heads))).collect();
         let mut behind: HashSet<(&str, &str)> = HashSet::new();
         let mut waiting = Vec::new();

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use outbox_sinks::blame::{Fault, Finding};
-use outbox_sinks::{Message, Place, Progress, Report, Seen};
+use outbox_sinks::classify::{FailureClass, Finding};
+use outbox_sinks::{Message, Progress, Report, Scope, SendResult};
 use outbox_store::Claim;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -87,12 +87,12 @@ async fn send(shared: &Shared, queue: &Queue, messages: &[Message<'_>], progress
     let slack = (queue.settings.settle_margin() / 4).min(LONGEST_SLACK);
     let began = Instant::now();
     // What is known when nobody waits any longer.
-    let all = |seen: Seen| {
+    let all = |seen: SendResult| {
         let mut reports = vec![Report::new(seen, began); messages.len()];
         progress.so_far(messages).into_iter().for_each(|(index, report)| reports[index] = report);
         reports
     };
-    let silence = || Seen::Silent { error: "no answer before the deadline".to_owned() };
+    let silence = || SendResult::Silent { error: "no answer before the deadline".to_owned() };
     let mut delivering = sink.sink.deliver(messages, progress);
     let mut reports = loop {
         tokio::select! {
@@ -100,7 +100,7 @@ async fn send(shared: &Shared, queue: &Queue, messages: &[Message<'_>], progress
             reports = &mut delivering => break reports,
             // What is under way is waited for; nothing is sent after the signal.
             () = shared.stop.cancelled(), if !progress.is_over() => progress.stop(),
-            () = shared.cut.cancelled() => break all(Seen::Unsent),
+            () = shared.cut.cancelled() => break all(SendResult::Unsent),
             () = sleep_until(progress.deadline() + slack) => break all(silence()),
         }
     };
@@ -120,7 +120,7 @@ async fn send(shared: &Shared, queue: &Queue, messages: &[Message<'_>], progress
 impl Learned {
     /// Whose fault it was, and which places are open or closed by that.
     fn judge(&mut self, queue: &Queue, messages: &[Message<'_>], reports: Vec<Report>) -> Vec<Outcome> {
-        let places: Vec<Place> = reports.iter().map(|report| report.place).collect();
+        let places: Vec<Scope> = reports.iter().map(|report| report.place).collect();
         let findings = self.judge.judge(messages, reports);
         let backoff = &queue.settings.retry;
         messages
@@ -135,7 +135,7 @@ impl Learned {
 fn outcome(
     closures: &mut Closures,
     message: &Message<'_>,
-    place: Place,
+    place: Scope,
     finding: Finding,
     backoff: &Backoff,
 ) -> Outcome {
@@ -150,7 +150,7 @@ fn outcome(
             Outcome::Accepted { receipt }
         }
         Finding::Refused(mut blame) => {
-            if blame.fault == Fault::Place {
+            if blame.fault == FailureClass::Place {
                 let wait = closures.close(place, destination_of(message), backoff, &blame.error);
                 blame.retry_after = blame.retry_after.max(Some(wait));
             }

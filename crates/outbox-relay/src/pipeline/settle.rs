@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use outbox_sinks::blame::Fault;
+use outbox_sinks::classify::FailureClass;
 use outbox_store::{Event, ExponentialBackoff, Settled, StoreError, Verdict};
 use tokio::time::{Instant, sleep};
 use tracing::{debug, error, info, warn};
@@ -114,7 +114,7 @@ impl Delivery {
                 Verdict::Published { .. } => published += 1,
                 Verdict::Retry { error, .. } => retried.push((event, error)),
                 // Who waits because of others has nothing to tell.
-                Verdict::Hold { error, .. } if outcome.fault() == Some(Fault::Place) => {
+                Verdict::Hold { error, .. } if outcome.fault() == Some(FailureClass::Place) => {
                     held.push((event, error));
                 }
                 Verdict::Hold { .. } => {}
@@ -163,7 +163,7 @@ impl Snoozed {
 fn log_failed(queue: &str, event: &Event, outcome: &Outcome, error: &str) {
     let cause = match outcome {
         Outcome::Refused(blame) => blame.fault,
-        _ => Fault::Message,
+        _ => FailureClass::Message,
     };
     let cause = cause.as_str();
     let event_type = event.event_type.as_deref().unwrap_or_default();

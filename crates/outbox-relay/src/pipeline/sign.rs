@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use outbox_store::{QueueStats, RelaySign, StoreError};
+use outbox_store::{QueueStats, RelayHeartbeat, StoreError};
 use time::OffsetDateTime;
 use tokio::time::timeout;
 use tracing::{debug, info, warn};
@@ -50,7 +50,7 @@ impl Tally {
 pub(super) struct Signs {
     shared: Arc<Shared>,
     queues: Vec<Arc<Queue>>,
-    sign: RelaySign,
+    sign: RelayHeartbeat,
     reports: BTreeMap<String, QueueReport>,
     /// Delivered in the minute that goes on, to be told in the log.
     delivered: (i64, u64),
@@ -60,7 +60,7 @@ pub(super) struct Signs {
 impl Signs {
     pub(super) fn new(shared: Arc<Shared>, queues: Vec<Arc<Queue>>) -> Self {
         let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
-        let mut sign = RelaySign::new(shared.name.clone(), host, OffsetDateTime::now_utc());
+        let mut sign = RelayHeartbeat::new(shared.name.clone(), host, OffsetDateTime::now_utc());
         sign.version = Some(env!("CARGO_PKG_VERSION").to_owned());
         let report = |queue: &Arc<Queue>| {
             (queue.name().to_owned(), QueueReport { sink: queue.sink.name.clone(), ..QueueReport::default() })

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use outbox_sinks::{Message, Place, Progress, Report, Seen};
+use outbox_sinks::{Message, Progress, Report, Scope, SendResult};
 use outbox_store::Claim;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -77,7 +77,7 @@ pub(super) async fn split_when_stuck(
         "a batch is split"
     );
     let outcome = |(_, report): (usize, Report)| match report.seen {
-        Seen::Accepted { receipt } => Outcome::Accepted { receipt },
+        SendResult::Accepted { receipt } => Outcome::Accepted { receipt },
         _ => Outcome::NotSent,
     };
     delivery.of(first).conclude(accepted.into_iter().map(outcome).collect(), turn.take()).await;
@@ -109,9 +109,9 @@ fn leave_silent_places(
     accepted: &[(usize, Report)],
     deadline: Instant,
 ) {
-    let took: HashSet<(Place, &str)> = accepted
+    let took: HashSet<(Scope, &str)> = accepted
         .iter()
-        .flat_map(|(index, report)| [report.place, Place::Destination].map(|place| (place, *index)))
+        .flat_map(|(index, report)| [report.place, Scope::Destination].map(|place| (place, *index)))
         .map(|(place, index)| (place, destination_of(&messages[index])))
         .collect();
     let answered: HashSet<usize> = accepted.iter().map(|(index, _)| *index).collect();
@@ -123,7 +123,7 @@ fn leave_silent_places(
         .enumerate()
         .filter(|(index, message)| !answered.contains(index) && behind.insert(message.event.key()));
     let places = heads.map(|(_, message)| (sink.sink.place(message), destination_of(message)));
-    let silent: HashSet<(Place, &str)> = places.filter(|place| !took.contains(place)).collect();
+    let silent: HashSet<(Scope, &str)> = places.filter(|place| !took.contains(place)).collect();
     for (place, destination) in silent {
         debug!(sink = sink.name, destination, ?place, "no answer for long, while others get theirs");
         learned.closures.ask(place, destination, deadline);

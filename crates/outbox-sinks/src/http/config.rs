@@ -14,7 +14,7 @@ use super::resolver::{self, PrivateAddress};
 use crate::Sink;
 use crate::error::OptionError;
 use crate::options::{self, TlsFiles};
-use crate::renewal::{Renewable, Renewed};
+use crate::reload::{Renewable, Renewed};
 use crate::secret::{Secret, SecretUrl};
 
 /// Most requests on their way at once: as many connections.

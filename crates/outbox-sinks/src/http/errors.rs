@@ -10,21 +10,21 @@ use time::format_description::well_known::Rfc2822;
 
 use super::resolver::PrivateAddress;
 use crate::options::tls_hint;
-use crate::{About, Complaint, Seen};
+use crate::{ErrorKind, SendError, SendResult};
 
 /// What a status that is not 2xx says.
-fn about(status: StatusCode) -> Option<About> {
+fn about(status: StatusCode) -> Option<ErrorKind> {
     match status.as_u16() {
-        413 | 431 => Some(About::Message),
+        413 | 431 => Some(ErrorKind::Message),
         // What receivers answer to a signature that they cannot verify, too.
-        400 | 415 | 422 => Some(About::Content),
+        400 | 415 | 422 => Some(ErrorKind::Content),
         // One event that a filter in front of the receiver takes offence at must not stand for all.
-        401 | 403 | 407 => Some(About::Access),
-        300..=399 | 404 | 405 => Some(About::Place),
-        408 | 425 | 429 | 503 => Some(About::Load),
+        401 | 403 | 407 => Some(ErrorKind::Access),
+        300..=399 | 404 | 405 => Some(ErrorKind::Place),
+        408 | 425 | 429 | 503 => Some(ErrorKind::Load),
         // The endpoint is retired: nothing more is to be sent there.
-        410 => Some(About::Sink),
-        400..=499 => Some(About::Unclear),
+        410 => Some(ErrorKind::Sink),
+        400..=499 => Some(ErrorKind::Unclear),
         // As good as silence: the event may have been taken in.
         _ => None,
     }
@@ -36,25 +36,31 @@ pub(super) fn to_response(
     headers: &HeaderMap,
     destination: Option<&str>,
     now: OffsetDateTime,
-) -> Seen {
+) -> SendResult {
     if status.is_success() {
-        return Seen::Accepted { receipt: Some(status.as_str().to_owned()) };
+        return SendResult::Accepted { receipt: Some(status.as_str().to_owned()) };
     }
     let error = format!("{}{}", named(status), hint(status));
     match (about(status), destination) {
-        (None, _) => Seen::Silent { error },
-        (Some(About::Place), Some(destination)) => {
-            Seen::refused(About::Place, format!("{error}; the destination is {destination:?}"))
+        (None, _) => SendResult::Silent { error },
+        (Some(ErrorKind::Place), Some(destination)) => {
+            SendResult::refused(ErrorKind::Place, format!("{error}; the destination is {destination:?}"))
         }
-        (Some(about), _) => Seen::Refused(Complaint::new(about, error).until(retry_after(headers, now))),
+        (Some(about), _) => {
+            SendResult::Refused(SendError::new(about, error).until(retry_after(headers, now)))
+        }
     }
 }
 
 /// What a request without a response says. After a connection was made, the event may have arrived, and it may be what the
 /// receiver cannot stand.
-pub(super) fn without_response(origin: &str, error: &reqwest::Error) -> Seen {
+pub(super) fn without_response(origin: &str, error: &reqwest::Error) -> SendResult {
     let text = describe(origin, error);
-    if is_lost(error) { Seen::Silent { error: text } } else { Seen::refused(About::Sink, text) }
+    if is_lost(error) {
+        SendResult::Silent { error: text }
+    } else {
+        SendResult::refused(ErrorKind::Sink, text)
+    }
 }
 
 /// Whether a connection was made and ended before the answer.
@@ -158,7 +164,7 @@ fn retry_after(headers: &HeaderMap, now: OffsetDateTime) -> Option<Duration> {
 mod tests {
     use super::*;
 
-    fn answered(status: u16, headers: &[(&'static str, &'static str)]) -> Seen {
+    fn answered(status: u16, headers: &[(&'static str, &'static str)]) -> SendResult {
         let headers = headers
             .iter()
             .map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()))
@@ -169,29 +175,29 @@ mod tests {
     #[test]
     fn each_status_says_what_it_is_about() {
         for (about, statuses) in [
-            (Some(About::Message), &[413, 431][..]),
-            (Some(About::Content), &[400, 415, 422]),
-            (Some(About::Access), &[401, 403, 407]),
-            (Some(About::Place), &[300, 301, 302, 304, 307, 308, 404, 405]),
-            (Some(About::Load), &[408, 425, 429, 503]),
-            (Some(About::Sink), &[410]),
-            (Some(About::Unclear), &[402, 406, 409, 412, 417, 418, 423, 424, 451, 499]),
+            (Some(ErrorKind::Message), &[413, 431][..]),
+            (Some(ErrorKind::Content), &[400, 415, 422]),
+            (Some(ErrorKind::Access), &[401, 403, 407]),
+            (Some(ErrorKind::Place), &[300, 301, 302, 304, 307, 308, 404, 405]),
+            (Some(ErrorKind::Load), &[408, 425, 429, 503]),
+            (Some(ErrorKind::Sink), &[410]),
+            (Some(ErrorKind::Unclear), &[402, 406, 409, 412, 417, 418, 423, 424, 451, 499]),
             (None, &[500, 501, 502, 504, 505, 507, 599]),
         ] {
             for status in statuses {
                 let (found, error) = match answered(*status, &[]) {
-                    Seen::Refused(Complaint { about, error, .. }) => (Some(about), error),
-                    Seen::Silent { error } => (None, error),
+                    SendResult::Refused(SendError { about, error, .. }) => (Some(about), error),
+                    SendResult::Silent { error } => (None, error),
                     other => panic!("{status}: {other:?}"),
                 };
                 assert_eq!(found, about, "{status}");
                 assert!(error.starts_with(&format!("HTTP {status}")), "{error}");
                 let names_it = error.ends_with("the destination is \"o\\\"x\"");
-                assert_eq!(names_it, about == Some(About::Place), "{error}");
+                assert_eq!(names_it, about == Some(ErrorKind::Place), "{error}");
             }
         }
         for status in [200, 201, 202, 204, 299] {
-            assert_eq!(answered(status, &[]), Seen::Accepted { receipt: Some(status.to_string()) });
+            assert_eq!(answered(status, &[]), SendResult::Accepted { receipt: Some(status.to_string()) });
         }
     }
 
@@ -207,7 +213,7 @@ mod tests {
     #[test]
     fn a_wish_to_be_left_alone_is_seconds_or_a_date() {
         let seconds = |headers: &[_]| match answered(503, headers) {
-            Seen::Refused(complaint) => complaint.retry_after.map(|wish| wish.as_secs()),
+            SendResult::Refused(complaint) => complaint.retry_after.map(|wish| wish.as_secs()),
             other => panic!("{other:?}"),
         };
         assert_eq!(seconds(&[]), None);

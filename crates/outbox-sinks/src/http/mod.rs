@@ -21,8 +21,8 @@ use tokio::time::Instant;
 
 pub use config::Config;
 
-use crate::renewal::Renewed;
-use crate::{Answer, Message, Place, Progress, Report, Sink, blame};
+use crate::reload::Renewed;
+use crate::{Answer, Message, Progress, Report, Scope, Sink, classify};
 use connection::Endpoint;
 use pace::Pace;
 
@@ -45,7 +45,7 @@ impl Sink for Http {
     }
 
     async fn publish(&self, batch: &[Message<'_>], deadline: Instant) -> Vec<Answer> {
-        blame::answers(batch, self.deliver(batch, &Progress::new(deadline)).await)
+        classify::answers(batch, self.deliver(batch, &Progress::new(deadline)).await)
     }
 
     async fn deliver(&self, batch: &[Message<'_>], progress: &Progress) -> Vec<Report> {
@@ -53,8 +53,8 @@ impl Sink for Http {
     }
 
     /// Wherever the receiver sends an event on to, the place that answers is the URL.
-    fn place(&self, message: &Message<'_>) -> Place {
-        if message.destination.is_some() { Place::Destination } else { Place::Sink }
+    fn place(&self, message: &Message<'_>) -> Scope {
+        if message.destination.is_some() { Scope::Destination } else { Scope::Sink }
     }
 
     async fn check(&self, deadline: Instant) -> Result<String, String> {

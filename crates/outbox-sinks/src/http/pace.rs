@@ -6,7 +6,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 
-use crate::blame::MANY;
+use crate::classify::MANY;
 
 /// So many accepted requests for each place before one more is tried where the last one too many was refused.
 const PATIENCE: usize = 4;

@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout_at};
 use super::connection::Endpoint;
 use super::{Http, errors};
 use crate::batch::deliver_keyed;
-use crate::{About, Complaint, Message, Place, Progress, Report, Seen, Sink};
+use crate::{ErrorKind, Message, Progress, Report, Scope, SendError, SendResult, Sink};
 
 /// A response's body says nothing that counts, but a connection can only be used again once it is read: as far as
 /// this many bytes …
@@ -80,38 +80,38 @@ impl Http {
             let slot = timeout_at(batch.progress.deadline(), self.pace.slot()).await;
             let sent = Instant::now();
             if slot.is_err() || batch.is_over() || self.pace.is_in_trouble(batch.refusals) {
-                return Report::new(Seen::Unsent, sent);
+                return Report::new(SendResult::Unsent, sent);
             }
             let mut seen = self.post(message, batch).await;
             self.note(&seen);
             drop(slot);
             tries += 1;
             let is_in_trouble = self.pace.is_in_trouble(batch.refusals);
-            if let Seen::Refused(complaint @ Complaint { about: About::Load, .. }) = &mut seen {
+            if let SendResult::Refused(complaint @ SendError { about: ErrorKind::Load, .. }) = &mut seen {
                 if is_in_trouble {
-                    complaint.about = About::Sink;
+                    complaint.about = ErrorKind::Sink;
                 } else if tries < TRIES && complaint.retry_after.is_none() && self.pace.takes_some() {
                     continue;
                 }
             }
             let place = match &seen {
                 // Behind a receiver that sends events on, one of those who get them may be away.
-                Seen::Accepted { .. }
-                | Seen::Silent { .. }
-                | Seen::Refused(Complaint { about: About::Place, .. }) => self.place(message),
-                _ => Place::Sink,
+                SendResult::Accepted { .. }
+                | SendResult::Silent { .. }
+                | SendResult::Refused(SendError { about: ErrorKind::Place, .. }) => self.place(message),
+                _ => Scope::Sink,
             };
             return Report::new(seen, sent).at(place);
         }
     }
 
-    async fn post(&self, message: &Message<'_>, batch: &Sending<'_>) -> Seen {
+    async fn post(&self, message: &Message<'_>, batch: &Sending<'_>) -> SendResult {
         let Endpoint { client, anew, template, .. } = &*batch.endpoint;
         let request = || template.request(message, message.claimed_at + batch.began.elapsed());
         let sent = Instant::now();
         let mut response = match request() {
             Ok(request) => self.execute(client, request, batch).await,
-            Err(error) => return Seen::Refused(error.into()),
+            Err(error) => return SendResult::Refused(error.into()),
         };
         // The receiver may just have closed an idle connection, or be starting anew: the event is not to pay for that. The next idle
         // one may be closed as well.
@@ -123,13 +123,13 @@ impl Http {
         }
         match response {
             // Sent late, cut off by the batch's end, and the receiver busy with others: that is no silence.
-            Err(_) if batch.is_late(sent) && self.pace.has_accepted_since(sent) => Seen::Unsent,
+            Err(_) if batch.is_late(sent) && self.pace.has_accepted_since(sent) => SendResult::Unsent,
             Err(_) if batch.is_at_its_end() => {
-                Seen::Silent { error: "no answer before the deadline".to_owned() }
+                SendResult::Silent { error: "no answer before the deadline".to_owned() }
             }
             Err(_) => {
                 let time = self.request_timeout;
-                Seen::Silent { error: format!("no response within the `request_timeout` of {time:?}") }
+                SendResult::Silent { error: format!("no response within the `request_timeout` of {time:?}") }
             }
             Ok(Err(error)) => self.hung_up(&error, batch).await,
             Ok(Ok(response)) => {
@@ -143,23 +143,23 @@ impl Http {
     }
 
     /// What an answer says of the receiver's pace.
-    fn note(&self, seen: &Seen) {
+    fn note(&self, seen: &SendResult) {
         match seen {
-            Seen::Accepted { .. } => self.pace.accepted(),
-            Seen::Refused(Complaint { about: About::Load, .. }) => self.pace.one_too_many(),
-            Seen::Refused(Complaint { about: About::Sink, .. }) => self.pace.gone(),
-            Seen::Silent { .. } => self.pace.failed(),
+            SendResult::Accepted { .. } => self.pace.accepted(),
+            SendResult::Refused(SendError { about: ErrorKind::Load, .. }) => self.pace.one_too_many(),
+            SendResult::Refused(SendError { about: ErrorKind::Sink, .. }) => self.pace.gone(),
+            SendResult::Silent { .. } => self.pace.failed(),
             _ => {}
         }
     }
 
     /// What to make of an event on which the receiver hung up twice. Where nobody else can say whether it lives, it is asked itself.
-    async fn hung_up(&self, error: &reqwest::Error, batch: &Sending<'_>) -> Seen {
+    async fn hung_up(&self, error: &reqwest::Error, batch: &Sending<'_>) -> SendResult {
         let seen = errors::without_response(&batch.endpoint.origin, error);
         match (&seen, batch.is_alone) {
-            (Seen::Silent { error }, true) => {
+            (SendResult::Silent { error }, true) => {
                 match self.execute(&batch.endpoint.anew, batch.endpoint.template.probe(), batch).await {
-                    Ok(Ok(_)) => Seen::refused(About::Unclear, error.as_str()),
+                    Ok(Ok(_)) => SendResult::refused(ErrorKind::Unclear, error.as_str()),
                     _ => seen,
                 }
             }

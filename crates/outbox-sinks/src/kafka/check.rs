@@ -24,7 +24,7 @@ use super::Creation;
 use super::connection::{Event, Lent, Pool};
 use super::errors::{about, bad_name};
 use crate::error::Unreachable;
-use crate::{About, Complaint};
+use crate::{ErrorKind, SendError};
 
 /// How long a broker may take to create a topic.
 const CREATE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -48,9 +48,9 @@ pub(super) async fn find(
     topic: &str,
     believe: Instant,
     end: Instant,
-) -> Result<usize, Complaint> {
+) -> Result<usize, SendError> {
     if let Some(error) = bad_name(topic) {
-        return Err(Complaint::new(About::Message, error));
+        return Err(SendError::new(ErrorKind::Message, error));
     }
     let mut created = false;
     loop {
@@ -80,7 +80,7 @@ pub(super) async fn find(
     }
 }
 
-fn not_there(topic: &str, code: Code) -> Complaint {
+fn not_there(topic: &str, code: Code) -> SendError {
     let error = match code {
         Code::UnknownTopicOrPartition | Code::UnknownTopic => {
             format!(
@@ -92,7 +92,7 @@ fn not_there(topic: &str, code: Code) -> Complaint {
         }
         code => format!("topic {topic}: {code}"),
     };
-    Complaint::new(about(code), error)
+    SendError::new(about(code), error)
 }
 
 /// Metadata of one topic, or of all.
@@ -165,9 +165,10 @@ async fn create(
     creation: Creation,
     topic: &str,
     end: Instant,
-) -> Result<(), Complaint> {
-    let sink_is_down =
-        |error: Unreachable| Complaint::new(About::Sink, format!("topic {topic} cannot be created: {error}"));
+) -> Result<(), SendError> {
+    let sink_is_down = |error: Unreachable| {
+        SendError::new(ErrorKind::Sink, format!("topic {topic} cannot be created: {error}"))
+    };
     let admin = Admin::new(config).map_err(sink_is_down)?;
     let left = end.saturating_duration_since(Instant::now());
     let options =
@@ -186,12 +187,12 @@ async fn create(
             Err((_, code)) => {
                 let about = match about(code) {
                     // Whatever it is, waiting for it is all that helps.
-                    About::Sink if code != Code::ClusterAuthorizationFailed => About::Sink,
-                    _ => About::Place,
+                    ErrorKind::Sink if code != Code::ClusterAuthorizationFailed => ErrorKind::Sink,
+                    _ => ErrorKind::Place,
                 };
                 let error =
                     format!("the topic {topic} does not exist and cannot be created: {code}; create it");
-                return Err(Complaint::new(about, error));
+                return Err(SendError::new(about, error));
             }
         }
     }

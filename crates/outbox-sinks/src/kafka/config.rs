@@ -13,7 +13,7 @@ use super::{Creation, Kafka, Records, kerberos};
 use crate::Sink;
 use crate::error::OptionError;
 use crate::options::{TlsFiles, TlsPem, lenient, lenient_option};
-use crate::renewal::{Renewable, Renewed};
+use crate::reload::{Renewable, Renewed};
 use crate::secret::Secret;
 
 /// What a queue may hold locally, in KiB: several times a claim's default of bytes.

@@ -26,7 +26,7 @@ use super::message::{headers, millis};
 use crate::Message;
 use crate::error::Unreachable;
 use crate::options::tls_hint;
-use crate::renewal::Renewed;
+use crate::reload::Renewed;
 
 /// Idle producers that a queue keeps; it has two batches in flight.
 const MAX_IDLE: usize = 2;

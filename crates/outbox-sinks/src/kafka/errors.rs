@@ -2,16 +2,16 @@
 
 use rdkafka::types::RDKafkaErrorCode as Code;
 
-use crate::About;
+use crate::ErrorKind;
 
 /// What an error code is about.
-pub(super) fn about(code: Code) -> About {
+pub(super) fn about(code: Code) -> ErrorKind {
     match code {
         Code::MessageSizeTooLarge
         | Code::MessageBatchTooLarge
         | Code::InvalidMessageSize
-        | Code::InvalidTopic => About::Message,
-        Code::InvalidRecord => About::Content,
+        | Code::InvalidTopic => ErrorKind::Message,
+        Code::InvalidRecord => ErrorKind::Content,
         Code::UnknownTopic
         | Code::UnknownTopicOrPartition
         | Code::UnknownTopicId
@@ -20,7 +20,7 @@ pub(super) fn about(code: Code) -> About {
         | Code::InvalidTimestamp
         | Code::PolicyViolation
         | Code::UnsupportedForMessageFormat
-        | Code::UnsupportedCompressionType => About::Place,
+        | Code::UnsupportedCompressionType => ErrorKind::Place,
         Code::Authentication
         | Code::SaslAuthenticationFailed
         | Code::UnsupportedSASLMechanism
@@ -52,8 +52,8 @@ pub(super) fn about(code: Code) -> About {
         | Code::OutOfOrderSequenceNumber
         | Code::UnknownProducerId
         | Code::UnsupportedVersion
-        | Code::UnsupportedFeature => About::Sink,
-        _ => About::Unclear,
+        | Code::UnsupportedFeature => ErrorKind::Sink,
+        _ => ErrorKind::Unclear,
     }
 }
 
@@ -103,19 +103,19 @@ mod tests {
     #[test]
     fn failures_are_put_where_they_belong() {
         for (code, expected) in [
-            (Code::MessageSizeTooLarge, About::Message),
-            (Code::InvalidRecord, About::Content),
-            (Code::UnsupportedCompressionType, About::Place),
-            (Code::TopicAuthorizationFailed, About::Place),
-            (Code::UnknownTopicOrPartition, About::Place),
-            (Code::UnknownTopic, About::Place),
-            (Code::ClusterAuthorizationFailed, About::Sink),
-            (Code::SaslAuthenticationFailed, About::Sink),
-            (Code::AllBrokersDown, About::Sink),
-            (Code::Fatal, About::Sink),
-            (Code::InvalidTimestamp, About::Place),
-            (Code::InvalidMessage, About::Unclear),
-            (Code::Unknown, About::Unclear),
+            (Code::MessageSizeTooLarge, ErrorKind::Message),
+            (Code::InvalidRecord, ErrorKind::Content),
+            (Code::UnsupportedCompressionType, ErrorKind::Place),
+            (Code::TopicAuthorizationFailed, ErrorKind::Place),
+            (Code::UnknownTopicOrPartition, ErrorKind::Place),
+            (Code::UnknownTopic, ErrorKind::Place),
+            (Code::ClusterAuthorizationFailed, ErrorKind::Sink),
+            (Code::SaslAuthenticationFailed, ErrorKind::Sink),
+            (Code::AllBrokersDown, ErrorKind::Sink),
+            (Code::Fatal, ErrorKind::Sink),
+            (Code::InvalidTimestamp, ErrorKind::Place),
+            (Code::InvalidMessage, ErrorKind::Unclear),
+            (Code::Unknown, ErrorKind::Unclear),
         ] {
             assert_eq!(about(code), expected, "{code:?}");
         }

@@ -25,9 +25,9 @@ use tokio::time::Instant;
 pub use self::config::{Compression, Config, Partitioner, SaslMechanism};
 use self::connection::Pool;
 pub use self::properties::Properties;
-use crate::blame::answers;
-use crate::renewal::Renewed;
-use crate::{Answer, Message, Place, Progress, Report, Sink};
+use crate::classify::answers;
+use crate::reload::Renewed;
+use crate::{Answer, Message, Progress, Report, Scope, Sink};
 
 /// How topics that do not exist are made; -1 leaves a number to the brokers.
 #[derive(Clone, Copy, Debug)]
@@ -96,13 +96,13 @@ impl Sink for Kafka {
         self.send_all(batch, progress).await
     }
 
-    fn place(&self, message: &Message<'_>) -> Place {
+    fn place(&self, message: &Message<'_>) -> Scope {
         let topic = message.destination.as_deref().unwrap_or_default();
         let Some(Topic { partitions, .. }) = self.topics().get(topic).copied() else {
-            return Place::Destination;
+            return Scope::Destination;
         };
         partition::of(self.records.partitioner, &message.event.aggregate_id, partitions)
-            .map_or(Place::Destination, Place::Partition)
+            .map_or(Scope::Destination, Scope::Partition)
     }
 
     async fn check(&self, deadline: Instant) -> Result<String, String> {

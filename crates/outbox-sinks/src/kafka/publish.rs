@@ -8,7 +8,7 @@ use tokio::time::{Instant, timeout_at};
 use super::connection::{Event, Lent};
 use super::schedule::{Ending, Run, fatal_complaint};
 use super::{Kafka, Topic, check};
-use crate::{About, Message, Progress, Report};
+use crate::{ErrorKind, Message, Progress, Report};
 
 /// How long the reports of purged messages may take.
 const PURGE_TIMEOUT: Duration = Duration::from_millis(250);
@@ -57,7 +57,7 @@ impl Kafka {
                     self.topics().insert(topic.to_owned(), found);
                 }
                 Err(complaint) => {
-                    if complaint.about == About::Place {
+                    if complaint.about == ErrorKind::Place {
                         self.topics().remove(topic);
                     }
                     run.refuse_topic(topic, &complaint);

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::Records;
 use super::connection::Delivery;
 use super::errors::{about, is_about_a_batch, is_silence};
-use crate::{About, Complaint, Message, Place, Report, Seen};
+use crate::{ErrorKind, Message, Report, Scope, SendError, SendResult};
 
 /// What a message weighs on the wire beyond its bytes, at most: its own fields, and those of a header.
 const MESSAGE_OVERHEAD: usize = 128;
@@ -63,7 +63,7 @@ enum Fate {
     Sent,
     Accepted { offset: i64 },
     Silent,
-    Refused(Complaint),
+    Refused(SendError),
 }
 
 /// How a publish ended, as far as silent messages are concerned.
@@ -124,7 +124,7 @@ impl<'m> Run<'m> {
     }
 
     /// The same complaint about every message of a topic, none of which is sent.
-    pub(super) fn refuse_topic(&mut self, topic: &str, complaint: &Complaint) {
+    pub(super) fn refuse_topic(&mut self, topic: &str, complaint: &SendError) {
         for index in 0..self.batch.len() {
             if self.batch[index].destination.as_deref() == Some(topic) {
                 self.refuse(index, complaint.clone());
@@ -133,7 +133,7 @@ impl<'m> Run<'m> {
     }
 
     /// The same complaint about every message of the batch.
-    pub(super) fn refuse_all(&mut self, complaint: &Complaint) {
+    pub(super) fn refuse_all(&mut self, complaint: &SendError) {
         for index in 0..self.batch.len() {
             self.refuse(index, complaint.clone());
         }
@@ -146,7 +146,7 @@ impl<'m> Run<'m> {
         match message.destination.as_deref() {
             Some(topic) => Some((index, topic, message)),
             None => {
-                self.refuse(index, Complaint::new(About::Message, "no destination: it names the topic"));
+                self.refuse(index, SendError::new(ErrorKind::Message, "no destination: it names the topic"));
                 self.next()
             }
         }
@@ -207,7 +207,7 @@ impl<'m> Run<'m> {
                     self.weight(index),
                     self.records.max_message_bytes
                 );
-                Complaint::new(About::Message, error)
+                SendError::new(ErrorKind::Message, error)
             }
             code => self.refused(index, code),
         };
@@ -215,7 +215,7 @@ impl<'m> Run<'m> {
     }
 
     /// The message was not sent, for this reason.
-    pub(super) fn reject(&mut self, index: usize, complaint: Complaint) {
+    pub(super) fn reject(&mut self, index: usize, complaint: SendError) {
         if self.alone == Some(index) {
             self.alone = None;
         }
@@ -240,8 +240,8 @@ impl<'m> Run<'m> {
                 self.release(index);
                 if offset >= 0 && !self.keys[self.key_of[index]].is_mixed_up {
                     let topic = self.batch[index].destination.as_deref().unwrap_or_default();
-                    let seen = Seen::Accepted { receipt: Some(receipt(topic, partition, offset)) };
-                    return Some((index, Report::new(seen, sent).at(Place::Partition(partition))));
+                    let seen = SendResult::Accepted { receipt: Some(receipt(topic, partition, offset)) };
+                    return Some((index, Report::new(seen, sent).at(Scope::Partition(partition))));
                 }
             }
             Err(code) if is_silence(code) => {
@@ -260,8 +260,8 @@ impl<'m> Run<'m> {
                 let complaint = self.refused(index, code);
                 // Suspects that would meet with the same are not sent.
                 match complaint.about {
-                    About::Sink => self.suspects.clear(),
-                    About::Place => self.refuse_suspects(index, &complaint),
+                    ErrorKind::Sink => self.suspects.clear(),
+                    ErrorKind::Place => self.refuse_suspects(index, &complaint),
                     _ => {}
                 }
                 self.refuse(index, complaint);
@@ -271,7 +271,7 @@ impl<'m> Run<'m> {
     }
 
     /// The same complaint about the suspects of this message's topic.
-    fn refuse_suspects(&mut self, index: usize, complaint: &Complaint) {
+    fn refuse_suspects(&mut self, index: usize, complaint: &SendError) {
         let batch = self.batch;
         for suspect in std::mem::take(&mut self.suspects) {
             if batch[suspect].destination == batch[index].destination {
@@ -296,7 +296,7 @@ impl<'m> Run<'m> {
     pub(super) fn doubtful_topics(&self) -> impl Iterator<Item = &'m str> {
         let doubtful = |course: &Course| match &course.fate {
             Fate::Silent => true,
-            Fate::Refused(complaint) => complaint.about == About::Place,
+            Fate::Refused(complaint) => complaint.about == ErrorKind::Place,
             _ => false,
         };
         let batch = self.batch;
@@ -316,26 +316,26 @@ impl<'m> Run<'m> {
             let Course { fate, sent, partition } = course;
             let seen = match fate {
                 // It overtook one of its key that may be sent again: so will it, in its place.
-                Fate::Accepted { .. } if *gap => Seen::Unsent,
+                Fate::Accepted { .. } if *gap => SendResult::Unsent,
                 Fate::Accepted { offset } if offset < 0 && taken.is_doubtful(topic, partition, sent) => {
-                    Seen::Unsent
+                    SendResult::Unsent
                 }
                 Fate::Accepted { offset } => {
-                    Seen::Accepted { receipt: Some(receipt(topic, partition, offset)) }
+                    SendResult::Accepted { receipt: Some(receipt(topic, partition, offset)) }
                 }
-                Fate::Unsent | Fate::Sent => Seen::Unsent,
-                Fate::Refused(complaint) => Seen::Refused(taken.judge(topic, complaint)),
+                Fate::Unsent | Fate::Sent => SendResult::Unsent,
+                Fate::Refused(complaint) => SendResult::Refused(taken.judge(topic, complaint)),
                 Fate::Silent => silence(ending),
             };
             // One before it was refused in company and sent again alone: it is behind this one now.
             let is_overtaken = seen.is_accepted() && latest[self.key_of[index]] > Some(sent);
-            let seen = if is_overtaken { Seen::Unsent } else { seen };
+            let seen = if is_overtaken { SendResult::Unsent } else { seen };
             latest[self.key_of[index]] = latest[self.key_of[index]].max(Some(sent));
             *gap |= !seen.is_accepted();
             let place = match &seen {
-                Seen::Refused(complaint) if complaint.about == About::Place => Place::Destination,
-                _ if partition < 0 => Place::Destination,
-                _ => Place::Partition(partition),
+                SendResult::Refused(complaint) if complaint.about == ErrorKind::Place => Scope::Destination,
+                _ if partition < 0 => Scope::Destination,
+                _ => Scope::Partition(partition),
             };
             reports.push(Report::new(seen, sent).at(place));
         }
@@ -347,7 +347,7 @@ impl<'m> Run<'m> {
         self.keys[self.key_of[index]].stopped = true;
     }
 
-    fn refuse(&mut self, index: usize, complaint: Complaint) {
+    fn refuse(&mut self, index: usize, complaint: SendError) {
         self.courses[index].fate = Fate::Refused(complaint);
         self.stop(index);
     }
@@ -371,7 +371,7 @@ impl<'m> Run<'m> {
         }
     }
 
-    fn refused(&self, index: usize, code: Code) -> Complaint {
+    fn refused(&self, index: usize, code: Code) -> SendError {
         let topic = self.batch[index].destination.as_deref().unwrap_or_default();
         let error = match code {
             Code::MessageSizeTooLarge | Code::MessageBatchTooLarge => format!(
@@ -388,7 +388,7 @@ impl<'m> Run<'m> {
             }
             code => format!("topic {topic}: {code}"),
         };
-        Complaint::new(about(code), error)
+        SendError::new(about(code), error)
     }
 
     /// Bytes of key, headers and body.
@@ -439,12 +439,12 @@ impl<'m> Taken<'m> {
     }
 
     /// A topic that takes no contents at all is not the fault of any.
-    fn judge(&self, topic: &str, refused: Complaint) -> Complaint {
-        if refused.about != About::Content || self.contents.contains(topic) {
+    fn judge(&self, topic: &str, refused: SendError) -> SendError {
+        if refused.about != ErrorKind::Content || self.contents.contains(topic) {
             return refused;
         }
         let error = format!("{}, as all others here; does the topic want registered schemas?", refused.error);
-        Complaint::new(About::Place, error)
+        SendError::new(ErrorKind::Place, error)
     }
 }
 
@@ -454,19 +454,19 @@ fn receipt(topic: &str, partition: i32, offset: i64) -> String {
 }
 
 /// The producer failed: whatever it had is the sink's to answer for.
-pub(super) fn fatal_complaint(error: &str) -> Complaint {
-    Complaint::new(About::Sink, format!("{error}; the next batch gets a new producer"))
+pub(super) fn fatal_complaint(error: &str) -> SendError {
+    SendError::new(ErrorKind::Sink, format!("{error}; the next batch gets a new producer"))
 }
 
-fn silence(ending: &Ending) -> Seen {
+fn silence(ending: &Ending) -> SendResult {
     if let Some(fatal) = &ending.fatal {
-        return Seen::Refused(fatal_complaint(fatal));
+        return SendResult::Refused(fatal_complaint(fatal));
     }
     let error = match &ending.trouble {
         Some(trouble) => format!("no answer before the deadline; last error: {trouble}"),
         None => "no answer before the deadline".to_owned(),
     };
-    Seen::Silent { error }
+    SendResult::Silent { error }
 }
 
 #[cfg(test)]

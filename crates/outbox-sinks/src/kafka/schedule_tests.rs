@@ -51,19 +51,19 @@ fn report(run: &mut Run<'_>, index: usize, partition: i32, outcome: Result<i64, 
     run.report(Delivery { index, partition, outcome });
 }
 
-fn about(report: &Report) -> Option<About> {
+fn about(report: &Report) -> Option<ErrorKind> {
     match &report.seen {
-        Seen::Refused(complaint) => Some(complaint.about),
+        SendResult::Refused(complaint) => Some(complaint.about),
         _ => None,
     }
 }
 
-fn seen(run: Run<'_>) -> Vec<Seen> {
+fn seen(run: Run<'_>) -> Vec<SendResult> {
     run.reports(&Ending::default()).into_iter().map(|report| report.seen).collect()
 }
 
-fn accepted(receipt: &str) -> Seen {
-    Seen::Accepted { receipt: Some(receipt.to_owned()) }
+fn accepted(receipt: &str) -> SendResult {
+    SendResult::Accepted { receipt: Some(receipt.to_owned()) }
 }
 
 #[test]
@@ -78,7 +78,7 @@ fn whole_runs_are_sent_at_once_and_answered_one_by_one() {
     assert!(run.next().is_none());
     let reports = run.reports(&Ending::default());
     assert_eq!(reports[2].seen, accepted("orders/0@9"));
-    assert!(reports.iter().all(|report| report.place == Place::Partition(0)));
+    assert!(reports.iter().all(|report| report.place == Scope::Partition(0)));
     assert!(reports.is_sorted_by_key(|report| report.sent));
     assert!(reports.iter().all(|report| report.seen.is_accepted()));
 }
@@ -103,7 +103,7 @@ fn what_overtook_one_of_its_key_is_not_reported() {
     report(&mut run, 1, 0, Ok(1));
     report(&mut run, 2, 0, Ok(2));
     let reports = run.reports(&Ending::default());
-    assert_eq!(reports[1].seen, Seen::Unsent, "it is sent again behind the one it overtook");
+    assert_eq!(reports[1].seen, SendResult::Unsent, "it is sent again behind the one it overtook");
     assert!(reports[2].seen.is_accepted(), "another key");
 }
 
@@ -117,8 +117,8 @@ fn what_overtook_a_refused_message_is_not_reported_either() {
     report(&mut run, 0, 0, Err(Code::InvalidTopic));
     report(&mut run, 1, 0, Ok(1));
     let reports = run.reports(&Ending::default());
-    assert_eq!(about(&reports[0]), Some(About::Message));
-    assert_eq!(reports[1].seen, Seen::Unsent);
+    assert_eq!(about(&reports[0]), Some(ErrorKind::Message));
+    assert_eq!(reports[1].seen, SendResult::Unsent);
 }
 
 #[test]
@@ -131,7 +131,10 @@ fn an_acknowledgement_without_an_offset_before_one_with_it_is_not_believed() {
         report(&mut run, index, partition, Ok(offset));
     }
     // The second of the key comes again behind the first; the other partition has nothing that speaks against it.
-    assert_eq!(seen(run), [Seen::Unsent, Seen::Unsent, accepted("orders/0@6"), accepted("orders/1")]);
+    assert_eq!(
+        seen(run),
+        [SendResult::Unsent, SendResult::Unsent, accepted("orders/0@6"), accepted("orders/1")]
+    );
 }
 
 #[test]
@@ -145,15 +148,20 @@ fn silence_is_reported_with_its_partition_and_blames_nobody() {
     run.give_up();
     let reports = run.reports(&Ending { fatal: None, trouble: Some("refused".to_owned()) });
     let places: Vec<_> = reports.iter().map(|report| report.place).collect();
-    assert_eq!(places, [Place::Partition(3), Place::Destination, Place::Destination]);
+    assert_eq!(places, [Scope::Partition(3), Scope::Destination, Scope::Destination]);
     for report in &reports {
-        assert!(matches!(&report.seen, Seen::Silent { error } if error.ends_with("refused")), "{report:?}");
+        assert!(
+            matches!(&report.seen, SendResult::Silent { error } if error.ends_with("refused")),
+            "{report:?}"
+        );
     }
 }
 
 #[test]
 fn a_topic_that_takes_tombstones_alone_is_to_blame_for_what_it_refuses() {
-    for (body, expected) in [(None, About::Place), (Some(Bytes::from_static(b"taken")), About::Content)] {
+    for (body, expected) in
+        [(None, ErrorKind::Place), (Some(Bytes::from_static(b"taken")), ErrorKind::Content)]
+    {
         let events = events(&["a", "b"], 10);
         let mut batch = messages(&events);
         batch[0].body = body;
@@ -177,7 +185,7 @@ fn after_a_fatal_error_the_sink_is_to_blame() {
     run.give_up();
     for report in run.reports(&Ending { fatal: Some("Fatal error: broken".to_owned()), trouble: None }) {
         assert!(
-            matches!(report.seen, Seen::Refused(c) if c.about == About::Sink && c.error.contains("broken"))
+            matches!(report.seen, SendResult::Refused(c) if c.about == ErrorKind::Sink && c.error.contains("broken"))
         );
     }
 }
@@ -198,8 +206,8 @@ fn a_message_that_travels_alone_is_answered_before_the_next_of_its_key() {
     assert_eq!(send_all(&mut run), [0; 0], "the rest of the key waits for a verdict");
     report(&mut run, 1, 0, Ok(0));
     let reports = run.reports(&Ending::default());
-    assert_eq!(about(&reports[0]), Some(About::Message));
-    assert!(reports[2..].iter().all(|report| report.seen == Seen::Unsent));
+    assert_eq!(about(&reports[0]), Some(ErrorKind::Message));
+    assert!(reports[2..].iter().all(|report| report.seen == SendResult::Unsent));
 }
 
 #[test]
@@ -218,7 +226,7 @@ fn a_message_refused_for_its_size_in_company_is_tried_alone() {
     assert_eq!(send_all(&mut run), [2]);
     report(&mut run, 2, 0, Ok(5));
     let reports = run.reports(&Ending::default());
-    assert_eq!(about(&reports[0]), Some(About::Message));
+    assert_eq!(about(&reports[0]), Some(ErrorKind::Message));
     assert!(reports[1].seen.is_accepted() && reports[2].seen.is_accepted());
 }
 
@@ -237,7 +245,7 @@ fn of_a_batch_with_an_invalid_record_the_others_are_delivered() {
     }
     let reports = run.reports(&Ending::default());
     assert!(reports[0].seen.is_accepted() && reports[2].seen.is_accepted());
-    assert_eq!(about(&reports[1]), Some(About::Content));
+    assert_eq!(about(&reports[1]), Some(ErrorKind::Content));
 }
 
 #[test]
@@ -257,7 +265,7 @@ fn a_topic_that_does_not_take_the_records_time_is_not_asked_again_and_others_are
     report(&mut run, 3, 0, Ok(7));
     let reports = run.reports(&Ending::default());
     for report in &reports[..3] {
-        assert_eq!((about(report), report.place), (Some(About::Place), Place::Destination));
+        assert_eq!((about(report), report.place), (Some(ErrorKind::Place), Scope::Destination));
     }
     assert!(reports[3].seen.is_accepted(), "{reports:?}");
 }
@@ -282,7 +290,7 @@ fn a_topic_that_is_refused_costs_only_its_own_messages() {
     batch[1].destination = Some(Cow::Borrowed("nowhere"));
     let mut run = start(&batch);
     assert_eq!(run.topics(), ["orders", "nowhere"]);
-    run.refuse_topic("nowhere", &Complaint::new(About::Place, "missing"));
+    run.refuse_topic("nowhere", &SendError::new(ErrorKind::Place, "missing"));
     assert_eq!(send_all(&mut run), [0, 2]);
     assert_eq!(run.doubtful_topics().collect::<Vec<_>>(), ["nowhere"]);
 }

@@ -15,7 +15,7 @@ use super::publish::NewStream;
 use crate::error::OptionError;
 use crate::options::{self, TlsFiles, TlsPem, cannot_be_read, decoded};
 use crate::pool::Pool;
-use crate::renewal::{Renewable, Renewed};
+use crate::reload::{Renewable, Renewed};
 use crate::secret::{self, Secret, SecretUrl};
 use crate::{Sink, install_crypto_provider};
 

@@ -18,7 +18,7 @@ use tokio::sync::watch;
 
 use crate::error::Unreachable;
 use crate::pool::Connector;
-use crate::renewal::Renewed;
+use crate::reload::Renewed;
 
 /// How often an idle or silent server is asked whether it is there. The client gives up after the third silence.
 const PING_INTERVAL: Duration = Duration::from_secs(5);

@@ -15,7 +15,7 @@ use crate::Sink;
 use crate::error::OptionError;
 use crate::options::{TlsFiles, lenient};
 use crate::pool::Pool;
-use crate::renewal::{Renewable, Renewed};
+use crate::reload::{Renewable, Renewed};
 use crate::secret::{Secret, SecretUrl};
 
 /// Options of the RabbitMQ sink.

@@ -23,7 +23,7 @@ use super::message::Outgoing;
 use super::shared_channel::{Outcome, Volley};
 use crate::error::Unreachable;
 use crate::pool::{Connector, OtherScheme};
-use crate::renewal::Renewed;
+use crate::reload::Renewed;
 
 /// How long a polite goodbye may take.
 const GOODBYE: Duration = Duration::from_secs(1);

@@ -13,7 +13,7 @@ use super::publish::Confirmation;
 use crate::error::OptionError;
 use crate::options::{self, TlsFiles};
 use crate::pool::Pool;
-use crate::renewal::{Renewable, Renewed};
+use crate::reload::{Renewable, Renewed};
 use crate::secret::{Secret, SecretUrl};
 use crate::{Sink, install_crypto_provider};
 

@@ -12,7 +12,7 @@ use async_trait::async_trait;
 use super::errors;
 use crate::error::Unreachable;
 use crate::pool::{self, Connector, OtherScheme};
-use crate::renewal::Renewed;
+use crate::reload::Renewed;
 
 /// A connection that was idle for so long is asked whether it still is one.
 const FRESH: Duration = Duration::from_secs(1);

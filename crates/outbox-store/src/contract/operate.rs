@@ -7,7 +7,8 @@ use uuid::Uuid;
 
 use super::{Harness, Relay, When, insert, published, release, retry, row};
 use crate::{
-    Change, EventFilter, EventState, EventStory, OnFailed, Operate, Payload, RelaySign, StoredEvent, Verdict,
+    AdminStore, Change, EventFilter, EventHistory, EventState, OnFailed, Payload, RelayHeartbeat,
+    StoredEvent, Verdict,
 };
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -18,7 +19,7 @@ fn failed() -> Verdict {
     Verdict::Failed { error: "too LARGE: 7 bytes".to_owned() }
 }
 
-fn operate(relay: &Relay) -> &dyn Operate {
+fn operate(relay: &Relay) -> &dyn AdminStore {
     relay.store.operate().expect("the store has the work of operators")
 }
 
@@ -41,7 +42,7 @@ fn of_type(event_type: &str) -> EventFilter {
     EventFilter { event_type: Some(event_type.to_owned()), ..EventFilter::default() }
 }
 
-async fn story(relay: &Relay, id: Uuid) -> EventStory {
+async fn story(relay: &Relay, id: Uuid) -> EventHistory {
     operate(relay).story(id).await.expect("story").expect("it is there")
 }
 
@@ -299,7 +300,7 @@ pub async fn relays_say_how_they_are(h: &dyn Harness) {
     assert_eq!((relays.len(), relays[0].version.as_deref()), (1, None));
 
     let started_at = OffsetDateTime::from_unix_timestamp(1_700_000_000).expect("a time");
-    let mut sign = RelaySign::new("a relay".to_owned(), "host".to_owned(), started_at);
+    let mut sign = RelayHeartbeat::new("a relay".to_owned(), "host".to_owned(), started_at);
     (sign.version, sign.report) = (Some("1.2".to_owned()), r#"{"queues": {}}"#.to_owned());
     operate(&relay).tell(&sign).await.expect("tell");
     sign.report = "{}".to_owned();

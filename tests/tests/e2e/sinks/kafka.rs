@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use async_trait::async_trait;
 use outbox_schema::NewEvent;
-use outbox_sinks::{Answer, Cause, Message, Place, Progress, Seen, SinkConfig};
+use outbox_sinks::{Answer, Cause, Message, Progress, Scope, SendResult, SinkConfig};
 use outbox_store::{Event, Payload};
 use outbox_tests::brokers::kafka::Kafka;
 use time::OffsetDateTime;
@@ -250,10 +250,11 @@ async fn dead_partitions_are_reported_beside_living_ones() -> Result<()> {
     let batch: Vec<Message<'_>> = events.iter().map(message).collect();
     let progress = Progress::new(tokio::time::Instant::now() + Duration::from_secs(30));
     let reports = sink.deliver(&batch, &progress).await;
-    let places = |is_meant: fn(&Seen) -> bool| -> HashSet<Place> {
+    let places = |is_meant: fn(&SendResult) -> bool| -> HashSet<Scope> {
         reports.iter().filter(|report| is_meant(&report.seen)).map(|report| report.place).collect()
     };
-    let (living, dead) = (places(Seen::is_accepted), places(|seen| matches!(seen, Seen::Silent { .. })));
+    let (living, dead) =
+        (places(SendResult::is_accepted), places(|seen| matches!(seen, SendResult::Silent { .. })));
     ensure!(!living.is_empty() && !dead.is_empty() && living.is_disjoint(&dead), "{reports:?}");
     ensure!(living.len() + dead.len() == PARTITIONS.parse::<usize>()?, "living {living:?}, dead {dead:?}");
     for (message, report) in batch.iter().zip(&reports) {

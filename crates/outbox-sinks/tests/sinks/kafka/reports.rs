@@ -1,6 +1,6 @@
 //! What the sink reports of each message, and what it makes of acknowledgements and refusals that mislead.
 
-use outbox_sinks::{About, Place, Progress, Report, Seen};
+use outbox_sinks::{ErrorKind, Progress, Report, Scope, SendResult};
 
 use super::*;
 
@@ -16,9 +16,9 @@ fn run_of_size(keys: &[&str]) -> Vec<Event> {
     keys.iter().zip(1..).map(|(key, number)| event(number as i64, key, body(number))).collect()
 }
 
-fn abouts(reports: &[Report]) -> Vec<Option<About>> {
+fn abouts(reports: &[Report]) -> Vec<Option<ErrorKind>> {
     let about = |report: &Report| match &report.seen {
-        Seen::Refused(complaint) => Some(complaint.about),
+        SendResult::Refused(complaint) => Some(complaint.about),
         _ => None,
     };
     reports.iter().map(about).collect()
@@ -40,7 +40,7 @@ async fn what_is_reported_as_accepted_is_in_the_log() {
         let body = std::str::from_utf8(event.payload.bytes().unwrap()).unwrap();
         assert!(!report.seen.is_accepted() || log.iter().any(|written| written == body), "{reports:?}");
     }
-    assert!(reports.iter().any(|report| report.seen == Seen::Unsent), "nothing was lost: {reports:?}");
+    assert!(reports.iter().any(|report| report.seen == SendResult::Unsent), "nothing was lost: {reports:?}");
 }
 
 /// Where FAILED rows block their key, what follows the refused one must not be settled before it.
@@ -54,8 +54,8 @@ async fn what_overtook_a_refused_message_of_its_key_is_not_reported_as_accepted(
     // The first is then tried alone.
     mock.fail(RDKafkaApiKey::Produce, &[refused, taken, taken, refused]);
     let reports = sink.deliver(&to(TOPIC, &run_of_size(&["a", "a", "b"])), &Progress::new(soon())).await;
-    assert_eq!(abouts(&reports), [Some(About::Content), None, None], "{reports:?}");
-    assert_eq!(reports[1].seen, Seen::Unsent);
+    assert_eq!(abouts(&reports), [Some(ErrorKind::Content), None, None], "{reports:?}");
+    assert_eq!(reports[1].seen, SendResult::Unsent);
     assert!(reports[2].seen.is_accepted(), "{reports:?}");
     mock.cluster.broker_round_trip_time(-1, Duration::ZERO).unwrap();
     assert_eq!(mock.log().len(), 2, "the second of the key was not under way");
@@ -68,11 +68,11 @@ async fn a_topic_that_takes_no_record_at_all_is_to_blame_itself() {
     mock.fail(RDKafkaApiKey::Produce, &[RDKafkaRespErr::RD_KAFKA_RESP_ERR_INVALID_RECORD; 4]);
     let events = [event(1, "a", "1"), event(2, "b", "2"), event(3, "c", "3")];
     let reports = mock.sink.deliver(&to(TOPIC, &events), &Progress::new(soon())).await;
-    assert_eq!(abouts(&reports), [Some(About::Place); 3], "{reports:?}");
+    assert_eq!(abouts(&reports), [Some(ErrorKind::Place); 3], "{reports:?}");
     // The batch, and the first alone.
     mock.fail(RDKafkaApiKey::Produce, &[RDKafkaRespErr::RD_KAFKA_RESP_ERR_INVALID_RECORD; 2]);
     let reports = mock.sink.deliver(&to(TOPIC, &events), &Progress::new(soon())).await;
-    assert_eq!(abouts(&reports), [Some(About::Content), None, None], "{reports:?}");
+    assert_eq!(abouts(&reports), [Some(ErrorKind::Content), None, None], "{reports:?}");
     assert!(reports[1].seen.is_accepted() && reports[2].seen.is_accepted(), "{reports:?}");
 }
 
@@ -85,13 +85,13 @@ async fn a_topic_that_was_there_is_asked_for_a_while_before_it_is_missing() {
     mock.fail(RDKafkaApiKey::Produce, &[RDKafkaRespErr::RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED]);
     assert_eq!(
         abouts(&mock.sink.deliver(&to(TOPIC, &events), &Progress::new(soon())).await),
-        [Some(About::Place)]
+        [Some(ErrorKind::Place)]
     );
     mock.cluster.topic_error(TOPIC, RDKafkaRespErr::RD_KAFKA_RESP_ERR_UNKNOWN_TOPIC_OR_PART).unwrap();
     let began = Instant::now();
     let reports = mock.sink.deliver(&to(TOPIC, &events), &Progress::new(soon())).await;
     assert!(
-        matches!(&reports[0].seen, Seen::Refused(it) if it.error.contains("does not exist")),
+        matches!(&reports[0].seen, SendResult::Refused(it) if it.error.contains("does not exist")),
         "{reports:?}"
     );
     assert!(began.elapsed() >= Duration::from_secs(2), "it was given up after {:?}", began.elapsed());
@@ -106,7 +106,7 @@ async fn nothing_is_sent_after_a_stop() {
     let progress = Progress::new(soon());
     progress.stop();
     let reports = mock.sink.deliver(&to(TOPIC, &run_of("a", 1..3)), &progress).await;
-    assert!(reports.iter().all(|report| report.seen == Seen::Unsent), "{reports:?}");
+    assert!(reports.iter().all(|report| report.seen == SendResult::Unsent), "{reports:?}");
     assert_eq!(first_deliveries(&mock.log()), [0; 0]);
 }
 
@@ -123,12 +123,12 @@ async fn a_dead_partition_is_silent_beside_the_others() {
     let sink = sink(&mock.cluster.bootstrap_servers());
     let reports = sink.deliver(&batch, &Progress::new(after(3000))).await;
     for (message, report) in batch.iter().zip(&reports) {
-        let is_dead = report.place == Place::Partition(2);
+        let is_dead = report.place == Scope::Partition(2);
         assert_eq!(sink.place(message), report.place);
-        assert_eq!(matches!(report.seen, Seen::Silent { .. }), is_dead, "{report:?}");
+        assert_eq!(matches!(report.seen, SendResult::Silent { .. }), is_dead, "{report:?}");
         assert!(is_dead || report.seen.is_accepted(), "{report:?}");
     }
-    assert!(reports.iter().any(|report| report.place == Place::Partition(2)));
+    assert!(reports.iter().any(|report| report.place == Scope::Partition(2)));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -142,7 +142,7 @@ async fn a_place_is_the_partition_that_librdkafka_chooses() {
     for partitioner in ["murmur2", "consistent", "fnv1a"] {
         let sink =
             sink_with(&format!(r#"{{"type":"kafka","brokers":"{brokers}","partitioner":"{partitioner}"}}"#));
-        assert_eq!(sink.place(&batch[0]), Place::Destination, "not known before the topic was looked up");
+        assert_eq!(sink.place(&batch[0]), Scope::Destination, "not known before the topic was looked up");
         let reports = sink.deliver(&batch, &Progress::new(soon())).await;
         for (message, report) in batch.iter().zip(&reports) {
             // An empty key is given to any partition by the others.

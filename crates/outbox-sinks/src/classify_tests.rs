@@ -8,14 +8,14 @@ use super::*;
 /// A sink's batches, each message written as `KIND` or `KINDid`: `+` accepted, `-` not sent, and refused because of its `c`ontent,
 /// its a`u`thor, its `l`oad, its `p`lace, the `s`ink or the `m`essage; `?` for a reason that is not said, `.` for silence.
 struct Play {
-    judge: Judge,
+    judge: Classifier,
     now: Instant,
     next: i64,
 }
 
 impl Play {
     fn new() -> Self {
-        Self { judge: Judge::default(), now: Instant::now() - Duration::from_secs(3600), next: 1000 }
+        Self { judge: Classifier::default(), now: Instant::now() - Duration::from_secs(3600), next: 1000 }
     }
 
     /// One batch to each place: `place: messages, place: messages`. Messages are sent a millisecond apart, in turn.
@@ -45,7 +45,7 @@ impl Play {
         let messages: Vec<Message<'_>> = sent.iter().map(|(place, _, event)| message(place, event)).collect();
         let report = |(place, kind, _): &(&str, &str, Event)| {
             self.now += Duration::from_millis(1);
-            let part = if place.is_empty() { Place::Sink } else { Place::Destination };
+            let part = if place.is_empty() { Scope::Sink } else { Scope::Destination };
             Report::new(seen(kind), self.now).at(part)
         };
         let reports: Vec<Report> = sent.iter().map(report).collect();
@@ -70,20 +70,20 @@ fn message<'m>(place: &'m str, event: &'m Event) -> Message<'m> {
     }
 }
 
-fn seen(kind: &str) -> Seen {
+fn seen(kind: &str) -> SendResult {
     let about = match kind {
-        "+" => return Seen::Accepted { receipt: None },
-        "-" => return Seen::Unsent,
-        "." => return Seen::Silent { error: String::new() },
-        "c" => About::Content,
-        "u" => About::Access,
-        "l" => About::Load,
-        "p" => About::Place,
-        "s" => About::Sink,
-        "m" => About::Message,
-        _ => About::Unclear,
+        "+" => return SendResult::Accepted { receipt: None },
+        "-" => return SendResult::Unsent,
+        "." => return SendResult::Silent { error: String::new() },
+        "c" => ErrorKind::Content,
+        "u" => ErrorKind::Access,
+        "l" => ErrorKind::Load,
+        "p" => ErrorKind::Place,
+        "s" => ErrorKind::Sink,
+        "m" => ErrorKind::Message,
+        _ => ErrorKind::Unclear,
     };
-    Seen::refused(about, "")
+    SendResult::refused(about, "")
 }
 
 /// `F`ailed, an `a`ttempt, its `p`lace, the `s`ink, `n`obody.
@@ -92,11 +92,11 @@ fn letter(finding: &Finding) -> char {
         Finding::Accepted { .. } => '+',
         Finding::Unsent => '-',
         Finding::Refused(blame) => match blame.fault {
-            Fault::Message => 'F',
-            Fault::Attempt => 'a',
-            Fault::Place => 'p',
-            Fault::Sink => 's',
-            Fault::Nobody => 'n',
+            FailureClass::Message => 'F',
+            FailureClass::Attempt => 'a',
+            FailureClass::Place => 'p',
+            FailureClass::Sink => 's',
+            FailureClass::Nobody => 'n',
         },
     }
 }

@@ -18,7 +18,7 @@ const MAX_RETRIES: u32 = 5;
 /// One event, and what the receiver has against it.
 struct Row {
     event: Event,
-    bad: Option<Option<About>>,
+    bad: Option<Option<ErrorKind>>,
     /// When it was written, and when it was settled.
     written: f64,
     settled: Option<f64>,
@@ -31,13 +31,13 @@ struct Row {
 struct Trouble {
     begin: f64,
     end: f64,
-    by: Option<About>,
+    by: Option<ErrorKind>,
 }
 
 struct Trial {
     rows: Vec<Row>,
     troubles: Vec<Trouble>,
-    judge: Judge,
+    judge: Classifier,
     draws: StdRng,
     epoch: Instant,
     now: f64,
@@ -48,8 +48,13 @@ struct Trial {
 impl Trial {
     fn new(seed: u64) -> Self {
         let mut draws = StdRng::seed_from_u64(seed);
-        let reasons =
-            [Some(About::Content), Some(About::Access), Some(About::Load), Some(About::Unclear), None];
+        let reasons = [
+            Some(ErrorKind::Content),
+            Some(ErrorKind::Access),
+            Some(ErrorKind::Load),
+            Some(ErrorKind::Unclear),
+            None,
+        ];
         let bad_share = [0.0, 0.01, 0.1, 0.5][draws.random_range(0..4)];
         let row = |number: usize| {
             let written = number as f64 * 0.5;
@@ -60,16 +65,21 @@ impl Trial {
         let rows = (0..EVENTS).map(row).collect();
         let mut draws = StdRng::seed_from_u64(seed + 1_000_000);
         let mut trouble = |begin: f64| {
-            let by = [Some(About::Content), Some(About::Access), Some(About::Load), Some(About::Sink), None]
-                [draws.random_range(0..5)];
+            let by = [
+                Some(ErrorKind::Content),
+                Some(ErrorKind::Access),
+                Some(ErrorKind::Load),
+                Some(ErrorKind::Sink),
+                None,
+            ][draws.random_range(0..5)];
             Trouble { begin, end: begin + draws.random_range(1.0..80.0), by }
         };
         let troubles = vec![trouble(-1.0), trouble(100.0), trouble(200.0)];
         let epoch = Instant::now() - Duration::from_secs(100_000);
-        Self { rows, troubles, judge: Judge::default(), draws, epoch, now: 0.0, down: None }
+        Self { rows, troubles, judge: Classifier::default(), draws, epoch, now: 0.0, down: None }
     }
 
-    fn is_trouble(&self, at: f64) -> Option<Option<About>> {
+    fn is_trouble(&self, at: f64) -> Option<Option<ErrorKind>> {
         self.troubles.iter().find(|trouble| trouble.begin <= at && at < trouble.end).map(|trouble| trouble.by)
     }
 
@@ -97,7 +107,7 @@ impl Trial {
         let messages: Vec<Message<'_>> = events.iter().map(message).collect();
         let reports = batch.iter().enumerate().map(|(place, row)| self.report(*row, place)).collect();
         let findings = self.judge.judge(&messages, reports);
-        let sink_is_down = findings.iter().any(|finding| finding.fault() == Some(Fault::Sink));
+        let sink_is_down = findings.iter().any(|finding| finding.fault() == Some(FailureClass::Sink));
         self.down = sink_is_down.then(|| {
             let failures = self.down.map_or(0, |(_, failures)| failures);
             (self.now + (0.1 * 2_f64.powi(failures.min(10) as i32)).min(15.0), failures + 1)
@@ -115,11 +125,11 @@ impl Trial {
         let at = self.now + place as f64 * 0.001;
         let refused = self.is_trouble(at).or(self.rows[row].bad);
         let seen = match refused {
-            None => Seen::Accepted { receipt: None },
-            Some(None) => Seen::Silent { error: String::new() },
-            Some(Some(about)) => Seen::refused(about, ""),
+            None => SendResult::Accepted { receipt: None },
+            Some(None) => SendResult::Silent { error: String::new() },
+            Some(Some(about)) => SendResult::refused(about, ""),
         };
-        Report::new(seen, self.epoch + Duration::from_secs_f64(at)).at(Place::Sink)
+        Report::new(seen, self.epoch + Duration::from_secs_f64(at)).at(Scope::Sink)
     }
 
     fn settle(&mut self, row: usize, finding: &Finding, aside: f64) {
@@ -128,13 +138,15 @@ impl Trial {
         match finding {
             Finding::Accepted { .. } => row.settled = Some(now),
             Finding::Refused(blame) => match blame.fault {
-                Fault::Message => (row.settled, row.failed) = (Some(now), true),
-                Fault::Attempt if row.charged == MAX_RETRIES => (row.settled, row.failed) = (Some(now), true),
-                Fault::Attempt => {
+                FailureClass::Message => (row.settled, row.failed) = (Some(now), true),
+                FailureClass::Attempt if row.charged == MAX_RETRIES => {
+                    (row.settled, row.failed) = (Some(now), true)
+                }
+                FailureClass::Attempt => {
                     row.charged += 1;
                     row.due = now + 10.0 * f64::from(row.charged);
                 }
-                Fault::Sink => row.due = aside,
+                FailureClass::Sink => row.due = aside,
                 _ => row.due = now + (0.25 * 2_f64.powi(blame.doubts.min(8) as i32)).min(60.0),
             },
             Finding::Unsent => row.due = aside,
@@ -180,7 +192,7 @@ fn the_innocent_are_not_charged_and_do_not_wait() {
             charged[kind] += usize::from(row.charged > 0);
         }
         // The last ones have nobody after them who could show that others pass, and with silence many look like an outage.
-        let tells = |row: &Row| matches!(row.bad, Some(Some(about)) if about != About::Load);
+        let tells = |row: &Row| matches!(row.bad, Some(Some(about)) if about != ErrorKind::Load);
         let endless = |row: &&Row| tells(row) && row.charged == 0 && !row.failed;
         let endless: Vec<_> = trial.rows[..EVENTS - 10]
             .iter()

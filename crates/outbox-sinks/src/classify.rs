@@ -28,7 +28,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use crate::{About, Answer, Cause, Complaint, Message, Place, Refusal, Report, Seen};
+use crate::{Answer, Cause, ErrorKind, Message, Refusal, Report, Scope, SendError, SendResult};
 
 /// So many refusals with nothing accepted between them are no longer about single messages.
 pub(crate) const MANY: usize = 10;
@@ -48,7 +48,7 @@ const MOST_PLACES: usize = 1_000;
 /// Whose fault it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
-pub enum Fault {
+pub enum FailureClass {
     /// The message's: it can never be delivered.
     Message,
     /// The message's, most likely: it has used up an attempt.
@@ -71,7 +71,7 @@ pub enum Finding {
         receipt: Option<String>,
     },
     /// It was not accepted, or not known to be.
-    Refused(Blame),
+    Refused(Failure),
     /// It was never sent.
     Unsent,
 }
@@ -79,9 +79,9 @@ pub enum Finding {
 /// Whose fault a refusal is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Blame {
+pub struct Failure {
     /// Whose.
-    pub fault: Fault,
+    pub fault: FailureClass,
     /// One line for `last_error` and the log.
     pub error: String,
     /// When to come back, where that was said.
@@ -92,19 +92,19 @@ pub struct Blame {
     pub doubts: u32,
 }
 
-impl Blame {
+impl Failure {
     /// Of a refusal without a wish for when to come back.
     #[must_use]
-    pub fn new(fault: Fault, error: impl Into<String>) -> Self {
+    pub fn new(fault: FailureClass, error: impl Into<String>) -> Self {
         Self { fault, error: error.into(), retry_after: None, silent: false, doubts: 0 }
     }
 }
 
 /// Judges the batches of one sink, and remembers what it needs for the next.
 #[derive(Debug, Default)]
-pub struct Judge {
+pub struct Classifier {
     /// When the last accepted message was sent, to each place and to any.
-    places: HashMap<(Place, String), Instant>,
+    places: HashMap<(Scope, String), Instant>,
     accepted: Option<Instant>,
     /// Messages that were refused without being to blame.
     doubts: HashMap<Uuid, Doubt>,
@@ -148,10 +148,11 @@ struct Others {
 /// Messages to one place, in the order in which they were sent: when, and whether each was accepted.
 type Line = Vec<(Instant, bool)>;
 
-impl Judge {
+impl Classifier {
     /// Says for each message of a batch whose fault it is, where it was not accepted.
     pub fn judge(&mut self, batch: &[Message<'_>], reports: Vec<Report>) -> Vec<Finding> {
-        let refused = |report: &Report| matches!(report.seen, Seen::Refused(_) | Seen::Silent { .. });
+        let refused =
+            |report: &Report| matches!(report.seen, SendResult::Refused(_) | SendResult::Silent { .. });
         let lines = match reports.iter().any(refused) {
             true => Lines::new(batch, &reports, &self.places).after(self.refused_since(batch)),
             false => Lines::default(),
@@ -176,7 +177,9 @@ impl Judge {
         }
         self.trouble = match findings.iter().any(|finding| matches!(finding, Finding::Accepted { .. })) {
             true => false,
-            false => self.trouble || findings.iter().any(|finding| finding.fault() == Some(Fault::Sink)),
+            false => {
+                self.trouble || findings.iter().any(|finding| finding.fault() == Some(FailureClass::Sink))
+            }
         };
         findings
     }
@@ -196,7 +199,8 @@ impl Judge {
         let after = after.is_some() || remembered.is_some_and(|at| at > sent);
         let few = in_a_row < MANY;
         // Sent late in a batch that was going well, and cut off with it.
-        let cut_off = matches!(report.seen, Seen::Silent { .. }) && in_batch.is_some() && lines.is_late(sent);
+        let cut_off =
+            matches!(report.seen, SendResult::Silent { .. }) && in_batch.is_some() && lines.is_late(sent);
         // A time of trouble may end between this message and the next, and begin between the last batch and this one.
         let settled = (!self.trouble && after) || is_just_now(in_batch);
         Others {
@@ -222,16 +226,16 @@ impl Judge {
         all - batch.iter().filter(|message| of_batch(message)).count()
     }
 
-    fn last_accepted(&self, (place, destination): (Place, &str)) -> Option<Instant> {
+    fn last_accepted(&self, (place, destination): (Scope, &str)) -> Option<Instant> {
         match place {
-            Place::Sink => self.accepted,
+            Scope::Sink => self.accepted,
             // Only looked up after a refusal.
             _ => self.places.get(&(place, destination.to_owned())).copied(),
         }
     }
 
     fn remember_accepted(&mut self, batch: &[Message<'_>], reports: &[Report]) {
-        let mut last: Option<((Place, &str), Instant)> = None;
+        let mut last: Option<((Scope, &str), Instant)> = None;
         for (message, report) in batch.iter().zip(reports).filter(|(_, report)| report.seen.is_accepted()) {
             if !self.doubts.is_empty() {
                 self.doubts.remove(&message.event.id);
@@ -249,10 +253,10 @@ impl Judge {
         self.remember_place(last);
     }
 
-    fn remember_place(&mut self, accepted: Option<((Place, &str), Instant)>) {
+    fn remember_place(&mut self, accepted: Option<((Scope, &str), Instant)>) {
         let Some(((place, destination), sent)) = accepted else { return };
         self.accepted = self.accepted.max(Some(sent));
-        if place == Place::Sink {
+        if place == Scope::Sink {
             return;
         }
         if self.places.len() >= MOST_PLACES {
@@ -264,29 +268,29 @@ impl Judge {
 
     fn find(&mut self, message: &Message<'_>, report: Report, others: Others) -> Finding {
         let (about, silent, complaint) = match report.seen {
-            Seen::Accepted { receipt } => return Finding::Accepted { receipt },
-            Seen::Unsent => return Finding::Unsent,
-            Seen::Silent { error } => (None, true, Complaint::new(About::Unclear, error)),
-            Seen::Refused(complaint) => (Some(complaint.about), false, complaint),
+            SendResult::Accepted { receipt } => return Finding::Accepted { receipt },
+            SendResult::Unsent => return Finding::Unsent,
+            SendResult::Silent { error } => (None, true, SendError::new(ErrorKind::Unclear, error)),
+            SendResult::Refused(complaint) => (Some(complaint.about), false, complaint),
         };
         // Who is told when to come back is not all of them.
         let known = others.known || complaint.retry_after.is_some();
         let others = Others { known, ..others };
         let others_pass = others.pass || others.passed_since;
         let fault = match fault(about, others) {
-            Fault::Sink if is_about_the_message(about) && self.were_many_guilty(report.sent) => {
-                Fault::Attempt
+            FailureClass::Sink if is_about_the_message(about) && self.were_many_guilty(report.sent) => {
+                FailureClass::Attempt
             }
             fault => fault,
         };
-        if others_pass && is_about_the_message(about) && fault != Fault::Nobody {
+        if others_pass && is_about_the_message(about) && fault != FailureClass::Nobody {
             self.guilty += 1;
             self.guilty_at = Some(report.sent);
         }
         let complaint = complaint.of_all(fault);
         let doubts = self.doubt(message.event.id, report.sent, fault);
-        let Complaint { error, retry_after, .. } = complaint;
-        Finding::Refused(Blame { fault, error, retry_after, silent, doubts })
+        let SendError { error, retry_after, .. } = complaint;
+        Finding::Refused(Failure { fault, error, retry_after, silent, doubts })
     }
 
     fn were_many_guilty(&self, now: Instant) -> bool {
@@ -294,8 +298,8 @@ impl Judge {
     }
 
     /// Remembers a message for which nobody is to blame; forgets one that has failed.
-    fn doubt(&mut self, id: Uuid, sent: Instant, fault: Fault) -> u32 {
-        if fault == Fault::Message {
+    fn doubt(&mut self, id: Uuid, sent: Instant, fault: FailureClass) -> u32 {
+        if fault == FailureClass::Message {
             self.doubts.remove(&id);
             return 0;
         }
@@ -311,21 +315,23 @@ impl Judge {
 }
 
 /// Whether it may be what the message holds that is refused.
-fn is_about_the_message(about: Option<About>) -> bool {
-    matches!(about, Some(About::Content | About::Access))
+fn is_about_the_message(about: Option<ErrorKind>) -> bool {
+    matches!(about, Some(ErrorKind::Content | ErrorKind::Access))
 }
 
 /// Whether some were accepted and nobody was at fault.
 fn are_all_good(findings: &[Finding]) -> bool {
     let accepted = findings.iter().any(|finding| matches!(finding, Finding::Accepted { .. }));
     accepted
-        && !findings.iter().any(|finding| matches!(finding.fault(), Some(Fault::Message | Fault::Attempt)))
+        && !findings
+            .iter()
+            .any(|finding| matches!(finding.fault(), Some(FailureClass::Message | FailureClass::Attempt)))
 }
 
-impl Complaint {
+impl SendError {
     /// What it means when everybody gets it, told to whoever is to mend that.
-    fn of_all(mut self, fault: Fault) -> Self {
-        if fault == Fault::Sink && self.about == About::Content {
+    fn of_all(mut self, fault: FailureClass) -> Self {
+        if fault == FailureClass::Sink && self.about == ErrorKind::Content {
             self.error.push_str(
                 ", and no event is accepted: are the signing secret, the clock and the format right?",
             );
@@ -335,39 +341,39 @@ impl Complaint {
 }
 
 /// The table above; `None` is silence.
-fn fault(about: Option<About>, others: Others) -> Fault {
+fn fault(about: Option<ErrorKind>, others: Others) -> FailureClass {
     let Others { pass, in_a_row, few, known, passed_since, elsewhere, later, later_elsewhere } = others;
     match about {
-        Some(About::Message) => Fault::Message,
-        Some(About::Unclear) => Fault::Attempt,
-        Some(About::Place) if pass || passed_since => Fault::Nobody,
-        Some(About::Place) => Fault::Place,
-        Some(About::Sink) if later => Fault::Nobody,
-        Some(About::Sink) if later_elsewhere => Fault::Place,
-        Some(About::Sink) => Fault::Sink,
+        Some(ErrorKind::Message) => FailureClass::Message,
+        Some(ErrorKind::Unclear) => FailureClass::Attempt,
+        Some(ErrorKind::Place) if pass || passed_since => FailureClass::Nobody,
+        Some(ErrorKind::Place) => FailureClass::Place,
+        Some(ErrorKind::Sink) if later => FailureClass::Nobody,
+        Some(ErrorKind::Sink) if later_elsewhere => FailureClass::Place,
+        Some(ErrorKind::Sink) => FailureClass::Sink,
         // Many in a row may also be a second time of trouble.
-        Some(About::Content) if passed_since && !pass && in_a_row >= MANY => Fault::Attempt,
-        Some(About::Content) if passed_since || (pass && few) => Fault::Message,
-        Some(About::Access) if passed_since || (pass && few) => Fault::Attempt,
+        Some(ErrorKind::Content) if passed_since && !pass && in_a_row >= MANY => FailureClass::Attempt,
+        Some(ErrorKind::Content) if passed_since || (pass && few) => FailureClass::Message,
+        Some(ErrorKind::Access) if passed_since || (pass && few) => FailureClass::Attempt,
         // Between two outages others pass, too.
-        Some(About::Load) if passed_since && (pass || in_a_row < MANY) => Fault::Attempt,
+        Some(ErrorKind::Load) if passed_since && (pass || in_a_row < MANY) => FailureClass::Attempt,
         // Many at once are those that a slow connection had not come to at the end of its batch, whoever passed by another.
-        None if passed_since && in_a_row < MANY => Fault::Attempt,
-        _ if pass => Fault::Nobody,
-        _ if elsewhere => Fault::Place,
-        Some(About::Load) if in_a_row < MANY && known => Fault::Nobody,
-        Some(About::Content) if known && in_a_row < LONE => Fault::Attempt,
-        _ => Fault::Sink,
+        None if passed_since && in_a_row < MANY => FailureClass::Attempt,
+        _ if pass => FailureClass::Nobody,
+        _ if elsewhere => FailureClass::Place,
+        Some(ErrorKind::Load) if in_a_row < MANY && known => FailureClass::Nobody,
+        Some(ErrorKind::Content) if known && in_a_row < LONE => FailureClass::Attempt,
+        _ => FailureClass::Sink,
     }
 }
 
 /// What went to each place of a batch.
 #[derive(Default)]
 struct Lines<'a> {
-    lines: HashMap<(Place, &'a str), Line>,
+    lines: HashMap<(Scope, &'a str), Line>,
     all: Line,
     /// The two places that accepted something last, and when that was sent.
-    last: [Option<(Instant, (Place, &'a str))>; 2],
+    last: [Option<(Instant, (Scope, &'a str))>; 2],
     /// Half of the batch's time lies before it.
     half: Option<Instant>,
     /// Refused before, with nothing accepted since.
@@ -378,13 +384,15 @@ impl<'a> Lines<'a> {
     fn new(
         batch: &'a [Message<'a>],
         reports: &[Report],
-        remembered: &'a HashMap<(Place, String), Instant>,
+        remembered: &'a HashMap<(Scope, String), Instant>,
     ) -> Self {
         let mut lines = Self::default();
-        for (message, report) in batch.iter().zip(reports).filter(|(_, report)| report.seen != Seen::Unsent) {
+        for (message, report) in
+            batch.iter().zip(reports).filter(|(_, report)| report.seen != SendResult::Unsent)
+        {
             let one = (report.sent, report.seen.is_accepted());
             lines.all.push(one);
-            if report.place != Place::Sink {
+            if report.place != Scope::Sink {
                 let place = (report.place, destination(message, report.place));
                 lines.lines.entry(place).or_default().push(one);
             }
@@ -408,7 +416,7 @@ impl<'a> Lines<'a> {
         Self { earlier, ..self }
     }
 
-    fn accepted_at(&mut self, place: (Place, &'a str), at: Instant) {
+    fn accepted_at(&mut self, place: (Scope, &'a str), at: Instant) {
         let [first, second] = &mut self.last;
         let is_later = |known: &Option<(Instant, _)>| known.is_none_or(|(known, _)| at > known);
         if first.is_some_and(|(_, known)| known == place) {
@@ -420,14 +428,14 @@ impl<'a> Lines<'a> {
         }
     }
 
-    fn of<'l>(&'l self, place: (Place, &'l str)) -> &'l Line {
+    fn of<'l>(&'l self, place: (Scope, &'l str)) -> &'l Line {
         self.lines.get(&place).unwrap_or(&self.all)
     }
 
     /// When something was last accepted at another place. Whoever is refused by the whole sink has no other.
-    fn elsewhere(&self, place: (Place, &str)) -> Option<Instant> {
+    fn elsewhere(&self, place: (Scope, &str)) -> Option<Instant> {
         let others = self.last.iter().flatten().filter(|(_, other)| *other != place);
-        others.map(|(at, _)| *at).next().filter(|_| place.0 != Place::Sink)
+        others.map(|(at, _)| *at).next().filter(|_| place.0 != Scope::Sink)
     }
 
     fn is_late(&self, sent: Instant) -> bool {
@@ -436,9 +444,9 @@ impl<'a> Lines<'a> {
 }
 
 /// The part of a place's name that is the message's.
-fn destination<'m>(message: &'m Message<'_>, place: Place) -> &'m str {
+fn destination<'m>(message: &'m Message<'_>, place: Scope) -> &'m str {
     match place {
-        Place::Sink => "",
+        Scope::Sink => "",
         _ => message.destination.as_deref().unwrap_or_default(),
     }
 }
@@ -446,7 +454,7 @@ fn destination<'m>(message: &'m Message<'_>, place: Place) -> &'m str {
 impl Finding {
     /// Whose fault it is, if anybody's.
     #[must_use]
-    pub fn fault(&self) -> Option<Fault> {
+    pub fn fault(&self) -> Option<FailureClass> {
         match self {
             Self::Refused(blame) => Some(blame.fault),
             _ => None,
@@ -454,7 +462,7 @@ impl Finding {
     }
 }
 
-impl Fault {
+impl FailureClass {
     /// The value of the `cause` label in metrics and logs.
     #[must_use]
     pub fn as_str(self) -> &'static str {
@@ -481,17 +489,17 @@ pub(crate) fn answers(batch: &[Message<'_>], reports: Vec<Report>) -> Vec<Answer
     let answer = |finding| match finding {
         Finding::Accepted { receipt } => Answer::Acked { receipt },
         Finding::Unsent => Answer::Unsent,
-        Finding::Refused(Blame { fault, error, retry_after, silent, .. }) => {
+        Finding::Refused(Failure { fault, error, retry_after, silent, .. }) => {
             Answer::Refused(Refusal { cause: fault.cause(), error, retry_after, silent })
         }
     };
-    Judge::default().judge(batch, reports).into_iter().map(answer).collect()
+    Classifier::default().judge(batch, reports).into_iter().map(answer).collect()
 }
 
 #[cfg(test)]
-#[path = "blame_tests.rs"]
+#[path = "classify_tests.rs"]
 mod tests;
 
 #[cfg(test)]
-#[path = "blame_trials.rs"]
+#[path = "classify_trials.rs"]
 mod trials;
