@@ -1,8 +1,93 @@
 //! Released names and types that the crate no longer uses itself.
 
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::Sink;
+use crate::registry::{Kind, SinkSpec};
 pub use crate::report::{ErrorKind as About, Scope as Place, SendError as Complaint, SendResult as Seen};
 
 /// The released name of [`classify`](crate::classify).
 pub mod blame {
     pub use crate::classify::{Classifier as Judge, Failure as Blame, FailureClass as Fault, Finding};
+}
+
+macro_rules! released_sinks {
+    ($($variant:ident, $module:ident, $feature:literal;)*) => {
+        /// The configuration of one of the original nine sink types. [`SinkSpec`] supports every type.
+        #[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
+        #[serde(tag = "type")]
+        #[allow(clippy::large_enum_variant, reason = "only a few values are created, at startup")]
+        pub enum SinkConfig {
+            $(
+                #[doc = concat!("`type = \"", $feature, "\"`")]
+                #[cfg(feature = $feature)]
+                #[serde(rename = $feature)]
+                $variant(crate::$module::Config),
+                #[doc = concat!("`type = \"", $feature, "\"`, which is not compiled into this build.")]
+                #[cfg(not(feature = $feature))]
+                #[serde(rename = $feature)]
+                $variant(crate::NotInThisBuild),
+            )*
+        }
+
+        impl SinkConfig {
+            /// The types of this enum that are compiled into this build.
+            pub const TYPES: &[&str] = &[$(#[cfg(feature = $feature)] $feature,)*];
+
+            /// Returns the value of the `type` key, such as `"kafka"`.
+            #[must_use]
+            pub fn kind(&self) -> &'static str {
+                match self {
+                    $(Self::$variant(_) => $feature,)*
+                }
+            }
+        }
+
+        // Both conversions also convert the options, so a sink can replace its released `Config` in the registry.
+        impl From<SinkConfig> for SinkSpec {
+            fn from(config: SinkConfig) -> Self {
+                Self(match config {
+                    $(SinkConfig::$variant(config) => Kind::$variant(config.into()),)*
+                })
+            }
+        }
+
+        impl TryFrom<SinkSpec> for SinkConfig {
+            type Error = String;
+
+            fn try_from(spec: SinkSpec) -> Result<Self, String> {
+                let kind = spec.kind();
+                match spec.0 {
+                    $(Kind::$variant(options) => {
+                        options.try_into().map(Self::$variant).map_err(|error| format!("{error}"))
+                    })*
+                    #[allow(unreachable_patterns, reason = "matches sink types that are added to the registry")]
+                    _ => Err(format!("`SinkConfig` cannot represent type \"{kind}\"; use `SinkSpec`")),
+                }
+            }
+        }
+    };
+}
+
+// This list is frozen. Add new sinks in `registry.rs`.
+released_sinks! {
+    Null, null, "null";
+    Stdout, stdout, "stdout";
+    File, file, "file";
+    Kafka, kafka, "kafka";
+    RabbitMq, rabbitmq, "rabbitmq";
+    Redis, redis, "redis";
+    Nats, nats, "nats";
+    Http, http, "http";
+    Scripted, scripted, "scripted";
+}
+
+/// Builds the sink called `name`, without connecting to it.
+///
+/// # Errors
+/// Returns the same errors as [`SinkSpec::build`].
+pub fn build(name: &str, config: &SinkConfig) -> Result<Arc<dyn Sink>, String> {
+    SinkSpec::from(config.clone()).build(name)
 }

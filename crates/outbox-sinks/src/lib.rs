@@ -1,8 +1,11 @@
-//! Where the relay delivers to. Adding a sink = one module, one cargo feature and one line in the registry.
+//! The [`Sink`] trait and the built-in sinks that the relay publishes events to.
+//!
+//! Each built-in sink has its own module and Cargo feature. Deserialize a [`SinkSpec`] to build one from its
+//! configuration. A sink returns a [`Report`] for each message, and [`classify`] determines the cause of failures.
 
-#[allow(dead_code, reason = "a build may have no sink that sends message by message")]
+#[allow(dead_code, reason = "unused in builds without a sink that sends messages one at a time")]
 pub mod batch;
-#[allow(dead_code, reason = "a build may have no sink that is judged by itself")]
+#[allow(dead_code, reason = "only some sinks classify their own results")]
 pub mod classify;
 mod compat;
 mod error;
@@ -10,12 +13,12 @@ mod headers;
 #[cfg(any(feature = "stdout", feature = "file"))]
 mod json_lines;
 #[cfg(any(feature = "http", feature = "kafka", feature = "nats", feature = "rabbitmq", feature = "redis"))]
-#[allow(dead_code, reason = "no sink uses all of it, and a build may have one sink")]
+#[allow(dead_code, reason = "a build with a single sink uses only part of this module")]
 mod options;
 #[cfg(any(feature = "http", feature = "kafka", feature = "nats", feature = "rabbitmq", feature = "redis"))]
 mod pem;
 #[cfg(any(feature = "nats", feature = "rabbitmq", feature = "redis"))]
-#[allow(dead_code, reason = "no sink uses all of it, and a build may have one sink")]
+#[allow(dead_code, reason = "a build with a single sink uses only part of this module")]
 mod pool;
 mod progress;
 #[cfg(any(feature = "nats", feature = "rabbitmq", feature = "redis"))]
@@ -46,17 +49,18 @@ pub mod scripted;
 #[cfg(feature = "stdout")]
 pub mod stdout;
 
-pub use compat::{About, Complaint, Place, Seen, blame};
+pub use compat::{About, Complaint, Place, Seen, SinkConfig, blame, build};
 pub use headers::Header;
 pub use progress::Progress;
-pub use registry::{NotInThisBuild, SinkConfig, build};
+pub use registry::{NotInThisBuild, SinkSpec};
 pub use report::{ErrorKind, Report, Scope, SendError, SendResult};
 pub use sink::{Answer, Cause, Message, Refusal, Sink};
 
-/// Makes *ring* the process's provider of cryptography, for all sinks that speak TLS. Comes before the first sink is
-/// built, first thing in `main`; a provider that is installed already stays.
+/// Installs *ring* as the process-wide rustls cryptography provider, unless one is already installed.
+///
+/// Call this at the start of `main`, before you build a sink that uses TLS.
 pub fn install_crypto_provider() {
-    // Refused only when there is one.
+    // This fails only if a provider is already installed.
     #[cfg(any(feature = "http", feature = "nats", feature = "rabbitmq", feature = "redis"))]
     let _ = rustls::crypto::ring::default_provider().install_default();
 }

@@ -1,4 +1,4 @@
-//! Which sinks there are, and how a configuration becomes one.
+//! Lists the built-in sink types and builds a sink from its configuration.
 
 use std::sync::Arc;
 
@@ -7,8 +7,16 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::Sink;
 
-/// Stands for the options of a sink whose cargo feature is off: any are accepted, so that the error can say what is
-/// missing instead of which field is unknown.
+/// The parsed configuration of a built-in sink: a `[sinks.NAME]` table without its `envelope` key.
+///
+/// Create one by deserializing it. The type is opaque so that later releases can add sink types and options.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(transparent)]
+pub struct SinkSpec(pub(crate) Kind);
+
+/// A placeholder for the options of a sink whose Cargo feature is disabled.
+///
+/// It accepts any options, so that the error names the missing feature instead of an unknown field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct NotInThisBuild {}
 
@@ -18,72 +26,69 @@ impl<'de> Deserialize<'de> for NotInThisBuild {
     }
 }
 
-/// Each line: the variant, its module (with a `Config` and its `build`), its cargo feature, which is also its `type`.
+/// Registers sink types. Each line gives a variant name, the options type (which must have a `build` method)
+/// and the Cargo feature. The feature name is also the value of `type` in the configuration.
 macro_rules! registry {
-    ($($variant:ident, $module:ident, $feature:literal;)*) => {
-        /// A table under `[sinks]`, told apart by its `type`.
-        #[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
+    ($($variant:ident, $options:ty, $feature:literal;)*) => {
+        #[derive(Clone, Debug, Deserialize)]
         #[serde(tag = "type")]
-        #[allow(clippy::large_enum_variant, reason = "a handful, made once")]
-        pub enum SinkConfig {
+        #[allow(clippy::large_enum_variant, reason = "only a few values are created, at startup")]
+        pub(crate) enum Kind {
             $(
-                #[doc = concat!("`type = \"", $feature, "\"`")]
                 #[cfg(feature = $feature)]
                 #[serde(rename = $feature)]
-                $variant(crate::$module::Config),
-                #[doc = concat!("`type = \"", $feature, "\"`, which this build cannot make")]
+                $variant($options),
                 #[cfg(not(feature = $feature))]
                 #[serde(rename = $feature)]
                 $variant(NotInThisBuild),
             )*
         }
 
-        impl SinkConfig {
-            /// The types that this build can make.
+        impl SinkSpec {
+            /// The sink types that are compiled into this build.
             pub const TYPES: &[&str] = &[$(#[cfg(feature = $feature)] $feature,)*];
 
-            /// The sink's type as in `type = "…"`.
+            /// Returns the value of the `type` key, such as `"kafka"`.
             #[must_use]
             pub fn kind(&self) -> &'static str {
-                match self {
-                    $(Self::$variant(_) => $feature,)*
+                match self.0 {
+                    $(Kind::$variant(_) => $feature,)*
                 }
             }
-        }
 
-        /// Makes the sink called `name`. Connects to nothing: a sink that is down never stops the start.
-        ///
-        /// # Errors
-        /// One line that names the sink and says what to do: the type is not part of this build, an option cannot be
-        /// used.
-        pub fn build(name: &str, config: &SinkConfig) -> Result<Arc<dyn Sink>, String> {
-            match config {
-                $(
-                    #[cfg(feature = $feature)]
-                    SinkConfig::$variant(config) => config.build(name),
-                    #[cfg(not(feature = $feature))]
-                    SinkConfig::$variant(_) => Err(not_in_this_build(name, $feature)),
-                )*
+            /// Builds the sink called `name`. It connects later, so an unavailable sink cannot prevent startup.
+            ///
+            /// # Errors
+            /// Returns a one-line message if an option is invalid or the type is not compiled into this build.
+            pub fn build(&self, name: &str) -> Result<Arc<dyn Sink>, String> {
+                match &self.0 {
+                    $(
+                        #[cfg(feature = $feature)]
+                        Kind::$variant(options) => options.build(name),
+                        #[cfg(not(feature = $feature))]
+                        Kind::$variant(NotInThisBuild {}) => Err(not_in_this_build(name, $feature)),
+                    )*
+                }
             }
         }
     };
 }
 
 registry! {
-    Null, null, "null";
-    Stdout, stdout, "stdout";
-    File, file, "file";
-    Kafka, kafka, "kafka";
-    RabbitMq, rabbitmq, "rabbitmq";
-    Redis, redis, "redis";
-    Nats, nats, "nats";
-    Http, http, "http";
-    Scripted, scripted, "scripted";
+    Null, crate::null::Config, "null";
+    Stdout, crate::stdout::Config, "stdout";
+    File, crate::file::Config, "file";
+    Kafka, crate::kafka::Config, "kafka";
+    RabbitMq, crate::rabbitmq::Config, "rabbitmq";
+    Redis, crate::redis::Config, "redis";
+    Nats, crate::nats::Config, "nats";
+    Http, crate::http::Config, "http";
+    Scripted, crate::scripted::Config, "scripted";
 }
 
 #[allow(dead_code, reason = "unused when every feature is on")]
 fn not_in_this_build(name: &str, kind: &str) -> String {
-    let has = SinkConfig::TYPES.join(", ");
+    let has = SinkSpec::TYPES.join(", ");
     format!(
         "sinks.{name}: type \"{kind}\" is not part of this build, which has: {has}; \
          build it with the cargo feature `{kind}`"
@@ -94,12 +99,12 @@ fn not_in_this_build(name: &str, kind: &str) -> String {
 mod tests {
     use super::*;
 
-    fn parse(json: &str) -> Result<SinkConfig, String> {
+    fn parse(json: &str) -> Result<SinkSpec, String> {
         serde_json::from_str(json).map_err(|error| error.to_string())
     }
 
     #[test]
-    fn types_are_told_apart_by_their_tag() {
+    fn the_type_key_selects_the_sink() {
         assert_eq!(parse(r#"{"type":"null"}"#).unwrap().kind(), "null");
         assert_eq!(parse(r#"{"type":"file","path":"/tmp/x"}"#).unwrap().kind(), "file");
         let error = parse(r#"{"type":"kafak"}"#).unwrap_err();
@@ -115,9 +120,9 @@ mod tests {
 
     #[test]
     #[cfg(not(feature = "scripted"))]
-    fn a_type_without_its_feature_says_so() {
+    fn a_disabled_type_names_its_cargo_feature() {
         let config = parse(r#"{"type":"scripted","address":"127.0.0.1:1"}"#).unwrap();
-        let error = build("orders", &config).err().unwrap();
+        let error = config.build("orders").err().unwrap();
         assert!(error.contains("sinks.orders") && error.contains("cargo feature `scripted`"), "{error}");
     }
 }
