@@ -2,6 +2,7 @@
 
 pub mod cli;
 mod command;
+mod compat;
 pub mod config;
 mod console;
 pub mod health;
@@ -13,9 +14,10 @@ mod operate;
 mod pipeline;
 pub mod route;
 pub mod settings;
-mod signs;
+mod status_report;
 mod stores;
 mod terminal;
 mod text;
 
-pub use pipeline::{Drained, Relay, RelayParts, SinkBinding};
+pub use compat::{RelayParts, SinkBinding};
+pub use pipeline::{Drained, Relay, RelayBuilder};

@@ -6,6 +6,9 @@ use std::time::Duration;
 use outbox_store::QueuePolicy;
 use serde::{Deserialize, Serialize};
 
+/// The default for `relay.shutdown_grace`.
+pub(crate) const DEFAULT_SHUTDOWN_GRACE: Duration = Duration::from_secs(10);
+
 /// Backoff of a retried row: `initial * factor^retry_count`, at most `max`, spread by ± `jitter`.
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
@@ -66,6 +69,47 @@ impl QueueSettings {
     /// five seconds.
     #[must_use]
     pub fn settle_margin(&self) -> Duration {
-        (self.policy.lease / 10).min(Duration::from_secs(5))
+        settle_margin(self.policy.lease)
+    }
+}
+
+/// Returns the part of a lease that is reserved for settling the claim.
+pub(crate) fn settle_margin(lease: Duration) -> Duration {
+    (lease / 10).min(Duration::from_secs(5))
+}
+
+/// The queue settings that the pipeline reads. Unlike the released [`QueueSettings`], it can gain fields.
+#[derive(Clone, Debug)]
+pub(crate) struct ResolvedQueue {
+    pub(crate) policy: Arc<QueuePolicy>,
+    pub(crate) sink: String,
+    pub(crate) destination: Option<String>,
+    pub(crate) publish_timeout: Duration,
+    pub(crate) retry: Backoff,
+}
+
+impl From<QueueSettings> for ResolvedQueue {
+    fn from(QueueSettings { policy, sink, destination, publish_timeout, retry }: QueueSettings) -> Self {
+        Self { policy, sink, destination, publish_timeout, retry }
+    }
+}
+
+/// The envelopes that the pipeline can encode. Unlike the released [`Envelope`], it can gain variants.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum EnvelopeFormat {
+    #[default]
+    Raw,
+    CloudeventsBinary,
+    CloudeventsStructured,
+}
+
+impl From<Envelope> for EnvelopeFormat {
+    fn from(envelope: Envelope) -> Self {
+        match envelope {
+            Envelope::Raw => Self::Raw,
+            Envelope::CloudeventsBinary => Self::CloudeventsBinary,
+            Envelope::CloudeventsStructured => Self::CloudeventsStructured,
+        }
     }
 }

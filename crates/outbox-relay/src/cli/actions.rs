@@ -3,13 +3,13 @@
 use super::change::operate;
 use super::out::{self, Format};
 use super::{Failure, database};
-use crate::config::Settings;
+use crate::config::ResolvedConfig;
 use crate::operate::view::{Configured, View};
 use crate::operate::words::{moment, number};
 use crate::operate::{by_hand, undo};
 
 /// `outbox actions`
-pub(super) async fn list(settings: &Settings, limit: u32, format: Format) -> Result<(), Failure> {
+pub(super) async fn list(settings: &ResolvedConfig, limit: u32, format: Format) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     let actions = operate(&*store)?.actions(limit).await?;
     store.close().await;
@@ -33,7 +33,7 @@ pub(super) async fn list(settings: &Settings, limit: u32, format: Format) -> Res
 }
 
 /// `outbox actions undo`
-pub(super) async fn undo(settings: &Settings, no: i64) -> Result<(), Failure> {
+pub(super) async fn undo(settings: &ResolvedConfig, no: i64) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     let view = View::of(&*store, Configured::of(settings)).await?;
     let done = undo::undo(operate(&*store)?, &view, no, &by_hand::who(), out::note).await?;

@@ -14,7 +14,7 @@ use super::out::{self, Format};
 use super::selection::ChangeArgs;
 use super::{Failure, database};
 use crate::command::CommandLine;
-use crate::config::Settings;
+use crate::config::ResolvedConfig;
 use crate::operate::by_hand::{self, Manner};
 use crate::operate::moves;
 use crate::operate::reasons::table_lock;
@@ -26,7 +26,7 @@ const MOST_UNASKED: usize = 100;
 
 /// Does it, unless nobody is meant or somebody says no.
 pub(super) async fn change(
-    settings: &Settings,
+    settings: &ResolvedConfig,
     kind: Change,
     args: &ChangeArgs,
     rate: Option<f64>,
@@ -132,7 +132,7 @@ pub(super) fn operate(store: &dyn Store) -> Result<&dyn AdminStore, Failure> {
 /// A queue that is not there is a typing error.
 pub(super) async fn known_queue(
     store: &dyn Store,
-    settings: &Settings,
+    settings: &ResolvedConfig,
     queue: Option<&str>,
 ) -> Result<(), Failure> {
     let Some(queue) = queue else { return Ok(()) };
@@ -203,7 +203,7 @@ fn missing(kind: &Change, filter: &EventFilter, count: u64) -> Option<String> {
 }
 
 /// Says what cannot be sent again because it is not kept.
-fn removed(settings: &Settings, kind: &Change, filter: &EventFilter) {
+fn removed(settings: &ResolvedConfig, kind: &Change, filter: &EventFilter) {
     if !matches!(kind, Change::Replay | Change::Copy) || !filter.ids.is_empty() {
         return;
     }

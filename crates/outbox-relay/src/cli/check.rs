@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::out::{self, Format};
 use super::{Failure, database, why};
 use crate::command::{CommandLine, context};
-use crate::config::Settings;
+use crate::config::ResolvedConfig;
 use crate::operate::reasons::{Reason, Severity};
 
 /// How long a sink may take to say that it is there.
@@ -53,7 +53,7 @@ impl Finding {
 }
 
 /// `outbox check`
-pub(super) async fn check(settings: &Settings, format: Format) -> Result<(), Failure> {
+pub(super) async fn check(settings: &ResolvedConfig, format: Format) -> Result<(), Failure> {
     let mut findings = vec![configuration(settings)];
     findings.extend(database(settings).await);
     findings.extend(sinks(settings).await);
@@ -74,7 +74,7 @@ fn print(findings: &[Finding], format: Format) -> Result<(), Failure> {
     }
 }
 
-fn configuration(settings: &Settings) -> Finding {
+fn configuration(settings: &ResolvedConfig) -> Finding {
     if settings.queues.is_empty() {
         return Finding::bad("configuration", database::NO_QUEUE);
     }
@@ -82,7 +82,7 @@ fn configuration(settings: &Settings) -> Finding {
     Finding::good("configuration", format!("queues: {}", names.join(", ")))
 }
 
-async fn database(settings: &Settings) -> Vec<Finding> {
+async fn database(settings: &ResolvedConfig) -> Vec<Finding> {
     let what = format!("database {}", settings.store.url);
     let store = match database::answering(settings, false).await {
         Ok(store) => store,
@@ -124,7 +124,7 @@ async fn schema(store: &dyn Store) -> Finding {
 }
 
 /// What is to be said of the queues, one line each where nothing is wrong; and whether their tables are locked.
-async fn queues(store: &dyn Store, settings: &Settings) -> (Vec<Finding>, bool) {
+async fn queues(store: &dyn Store, settings: &ResolvedConfig) -> (Vec<Finding>, bool) {
     let (view, reasons) = match why::found(store, settings).await {
         Ok(found) => found,
         Err(error) => return (vec![Finding::bad("queues", error.to_string())], false),
@@ -140,11 +140,11 @@ async fn queues(store: &dyn Store, settings: &Settings) -> (Vec<Finding>, bool) 
     (good.chain(reasons.iter().map(Finding::of)).collect(), view.is_locked)
 }
 
-async fn sinks(settings: &Settings) -> Vec<Finding> {
+async fn sinks(settings: &ResolvedConfig) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (name, sink) in &settings.sinks {
         let what = format!("sink {name}");
-        let sink = match outbox_sinks::build(name, &sink.config) {
+        let sink = match sink.spec.build(name) {
             Ok(sink) => sink,
             Err(error) => {
                 findings.push(Finding::bad(what, error));
@@ -164,7 +164,7 @@ async fn sinks(settings: &Settings) -> Vec<Finding> {
 }
 
 /// The destinations of queues that send everything to one; where a template leads shows with each event.
-async fn destinations(name: &str, sink: &dyn Sink, settings: &Settings) -> Vec<Finding> {
+async fn destinations(name: &str, sink: &dyn Sink, settings: &ResolvedConfig) -> Vec<Finding> {
     let mut findings = Vec::new();
     for queue in settings.queues.iter().filter(|queue| queue.sink == name) {
         let fixed = queue.destination.as_deref().filter(|destination| !destination.contains('{'));

@@ -7,14 +7,15 @@ use tokio::net::TcpListener;
 
 use super::args::ConsoleArgs;
 use super::{Failure, database, out, signals};
-use crate::config::{ConfigError, Settings};
-use crate::console::{self, Console, ConsoleConfig, ConsoleSettings, DEFAULT_LISTEN};
+use crate::config::console::{ConsoleConfig, ConsoleSettings, DEFAULT_LISTEN};
+use crate::config::{ConfigError, ResolvedConfig};
+use crate::console::{self, Console};
 use crate::http;
 use crate::operate::view::Configured;
 
 /// `outbox console`
 pub(super) async fn console(
-    settings: &Settings,
+    settings: &ResolvedConfig,
     config: &ConsoleConfig,
     args: ConsoleArgs,
 ) -> Result<(), Failure> {
@@ -32,7 +33,7 @@ pub(super) async fn console(
 
 /// Binds its address, and puts it together.
 pub(super) async fn listen_at(
-    settings: &Settings,
+    settings: &ResolvedConfig,
     console: ConsoleSettings,
     store: Arc<dyn Store>,
 ) -> anyhow::Result<(TcpListener, Arc<Console>)> {

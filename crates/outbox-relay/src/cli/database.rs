@@ -7,41 +7,41 @@ use anyhow::{Context, anyhow};
 use outbox_store::{Address, ReadAgain, SchemaState, Store, StoreError};
 
 use super::one_line;
-use crate::config::{self, ConfigError, Settings, StoreSettings};
+use crate::config::{ConfigError, ResolvedConfig, ResolvedStore, secrets};
 
 /// Said wherever a command needs a queue and none is configured. The keys can be pasted into a file as they are.
 pub(super) const NO_QUEUE: &str = r#"no queue is configured, so there is nothing to deliver: write to outbox.toml, for a start, the two lines: queues.default.sink = "out" and: sinks.out.type = "stdout""#;
 
 /// Makes the store, for a relay that waits for its server: a file is opened, a server is not asked yet.
-pub(super) async fn unasked(settings: &Settings) -> anyhow::Result<Arc<dyn Store>> {
+pub(super) async fn unasked(settings: &ResolvedConfig) -> anyhow::Result<Arc<dyn Store>> {
     Ok(store(settings, false).await?)
 }
 
 /// Opens the database as it is, and sees that it answers.
-pub(super) async fn open(settings: &Settings) -> anyhow::Result<Arc<dyn Store>> {
+pub(super) async fn open(settings: &ResolvedConfig) -> anyhow::Result<Arc<dyn Store>> {
     answering(settings, false).await.with_context(|| format!("cannot use {}", settings.store.url))
 }
 
 /// As [`open`]; a file that is missing is created.
-pub(super) async fn create(settings: &Settings) -> anyhow::Result<Arc<dyn Store>> {
+pub(super) async fn create(settings: &ResolvedConfig) -> anyhow::Result<Arc<dyn Store>> {
     answering(settings, true).await.with_context(|| format!("cannot use {}", settings.store.url))
 }
 
 /// As [`open`] and [`create`], for who has named the database already.
-pub(super) async fn answering(settings: &Settings, create: bool) -> Result<Arc<dyn Store>, StoreError> {
+pub(super) async fn answering(settings: &ResolvedConfig, create: bool) -> Result<Arc<dyn Store>, StoreError> {
     let store = store(settings, create).await?;
     store.ping().await?;
     Ok(store)
 }
 
 /// Looks at the files that the URL names, if it does.
-pub(super) fn check_files(store: &StoreSettings) -> Result<(), ConfigError> {
-    let checked = store.engine.database().check_files(store.url.expose());
+pub(super) fn check_files(store: &ResolvedStore) -> Result<(), ConfigError> {
+    let checked = store.database.check_files(store.url.expose());
     checked.map_err(|error| ConfigError::from(format!("store: {}", one_line(&error.into()))))
 }
 
 /// Opens the database and makes sure that its schema is what this binary needs.
-pub(super) async fn migrated(settings: &Settings) -> anyhow::Result<Arc<dyn Store>> {
+pub(super) async fn migrated(settings: &ResolvedConfig) -> anyhow::Result<Arc<dyn Store>> {
     let store = open(settings).await?;
     let state = store.schema_state().await.with_context(|| format!("cannot use {}", settings.store.url))?;
     require_current(&state).with_context(|| format!("cannot use {}", settings.store.url))?;
@@ -75,15 +75,15 @@ pub(super) fn newer(applied: i64, known: i64) -> anyhow::Error {
     )
 }
 
-async fn store(settings: &Settings, create: bool) -> Result<Arc<dyn Store>, StoreError> {
-    let StoreSettings { url, engine } = &settings.store;
+async fn store(settings: &ResolvedConfig, create: bool) -> Result<Arc<dyn Store>, StoreError> {
+    let ResolvedStore { url, database, .. } = &settings.store;
     let read_again = url.file().map(Path::to_owned).map(|file| -> ReadAgain {
-        let engine = engine.clone();
+        let database = Arc::clone(database);
         Arc::new(move || {
-            let url = config::url_in(&file).map_err(|error| error.to_string())?;
-            engine.database().understood(&url).map_err(|error| error.to_string())
+            let url = secrets::url_in(&file).map_err(|error| error.to_string())?;
+            database.understood(&url).map_err(|error| error.to_string())
         })
     });
     let address = Address { url: url.expose().to_owned(), read_again };
-    engine.database().open(&address, &settings.relay, create).await
+    database.open(&address, &settings.relay, create).await
 }

@@ -8,14 +8,14 @@ use outbox_store::is_json;
 
 use super::args::EnqueueArgs;
 use super::{Failure, out};
-use crate::config::{Settings, StoreSettings};
+use crate::config::{ResolvedConfig, ResolvedStore};
 use crate::text::{self, Unmarked};
 
 /// Most bytes that are read: UTF-16 takes two for what is one in the payload.
 const MAX_READ: usize = 2 * MAX_PAYLOAD_BYTES + 2;
 
 /// `outbox enqueue`
-pub(super) async fn enqueue(settings: &Settings, args: EnqueueArgs) -> Result<(), Failure> {
+pub(super) async fn enqueue(settings: &ResolvedConfig, args: EnqueueArgs) -> Result<(), Failure> {
     if !settings.queues.is_empty() && !settings.queues.iter().any(|queue| queue.policy.name == args.queue) {
         out::note(format_args!(
             "warning: no queue {:?} is configured here: does another relay serve it?",
@@ -29,8 +29,8 @@ pub(super) async fn enqueue(settings: &Settings, args: EnqueueArgs) -> Result<()
         }
         error => error.into(),
     })?;
-    let StoreSettings { url, engine } = &settings.store;
-    let enqueued = engine.database().enqueue(url.expose(), event).await;
+    let ResolvedStore { url, database, .. } = &settings.store;
+    let enqueued = database.enqueue(url.expose(), event).await;
     let enqueued = enqueued.with_context(|| format!("cannot enqueue into {url}"))?;
     if let Enqueued::Duplicate(_) = enqueued {
         out::note("already enqueued: nothing was inserted");

@@ -9,7 +9,7 @@ use super::change::{note_cut, operate, unless_locked};
 use super::out::{self, Format};
 use super::{Failure, database};
 use crate::command::CommandLine;
-use crate::config::Settings;
+use crate::config::ResolvedConfig;
 use crate::operate::filter::state_name;
 use crate::operate::groups;
 use crate::operate::story::Story;
@@ -17,7 +17,7 @@ use crate::operate::view::{Configured, View, WINDOW};
 use crate::operate::words::{moment, number};
 
 /// `outbox list`
-pub(super) async fn list(settings: &Settings, args: ListArgs) -> Result<(), Failure> {
+pub(super) async fn list(settings: &ResolvedConfig, args: ListArgs) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     let filter = args.events.filter(args.states);
     let operate = operate(&*store)?;
@@ -68,7 +68,7 @@ fn row(event: &StoredEvent) -> [String; 8] {
 }
 
 /// `outbox show`
-pub(super) async fn show(settings: &Settings, args: ShowArgs) -> Result<(), Failure> {
+pub(super) async fn show(settings: &ResolvedConfig, args: ShowArgs) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     let view = View::of(&*store, Configured::of(settings)).await?;
     view.require_answer()?;

@@ -6,12 +6,12 @@ use super::out::{self, Format};
 use super::selection::FilterArgs;
 use super::{Failure, database};
 use crate::command::CommandLine;
-use crate::config::Settings;
+use crate::config::ResolvedConfig;
 use crate::operate::groups::{self, Group};
 use crate::operate::words::{moment, number};
 
 /// `outbox failed …`
-pub(super) async fn failed(settings: &Settings, command: FailedCommand) -> Result<(), Failure> {
+pub(super) async fn failed(settings: &ResolvedConfig, command: FailedCommand) -> Result<(), Failure> {
     match command {
         FailedCommand::List { queue, limit, format } => list(settings, queue, limit, format).await,
         FailedCommand::Groups { events, format } => groups(settings, &events, format).await,
@@ -21,7 +21,12 @@ pub(super) async fn failed(settings: &Settings, command: FailedCommand) -> Resul
     }
 }
 
-async fn list(settings: &Settings, queue: Option<String>, limit: u32, format: Format) -> Result<(), Failure> {
+async fn list(
+    settings: &ResolvedConfig,
+    queue: Option<String>,
+    limit: u32,
+    format: Format,
+) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     let selection = queue.clone().map_or(Selection::All, Selection::Queue);
     let (events, stats) = unless_locked(operate(&*store)?, async {
@@ -61,7 +66,7 @@ fn row(event: &FailedEvent) -> [String; 8] {
 }
 
 /// `outbox failed groups`
-async fn groups(settings: &Settings, events: &FilterArgs, format: Format) -> Result<(), Failure> {
+async fn groups(settings: &ResolvedConfig, events: &FilterArgs, format: Format) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     let filter = events.filter(Vec::new());
     let operate = operate(&*store)?;

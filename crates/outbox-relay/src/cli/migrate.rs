@@ -5,21 +5,21 @@ use super::args::MigrateCommand;
 use super::out::{self, Format};
 use super::{Failure, database, signals};
 use crate::command::CommandLine;
-use crate::config::Settings;
+use crate::config::ResolvedConfig;
 
 /// `outbox migrate …`
-pub(super) async fn migrate(settings: &Settings, command: MigrateCommand) -> Result<(), Failure> {
+pub(super) async fn migrate(settings: &ResolvedConfig, command: MigrateCommand) -> Result<(), Failure> {
     match command {
         MigrateCommand::Up => up(settings).await,
         MigrateCommand::Status { format } => status(settings, format).await,
         MigrateCommand::Sql { after, no_transaction } => {
-            let sql = settings.store.engine.database().migrations_sql(after, !no_transaction)?;
+            let sql = settings.store.database.migrations_sql(after, !no_transaction)?;
             out::line(sql.trim_end())
         }
     }
 }
 
-async fn up(settings: &Settings) -> Result<(), Failure> {
+async fn up(settings: &ResolvedConfig) -> Result<(), Failure> {
     let store = database::create(settings).await?;
     if let SchemaState::Newer { applied, known } = store.schema_state().await? {
         return Err(database::newer(applied, known).into());
@@ -35,7 +35,7 @@ async fn up(settings: &Settings) -> Result<(), Failure> {
     applied.iter().try_for_each(|version| out::line(format_args!("applied {version}")))
 }
 
-async fn status(settings: &Settings, format: Format) -> Result<(), Failure> {
+async fn status(settings: &ResolvedConfig, format: Format) -> Result<(), Failure> {
     let store = database::open(settings).await?;
     let state = store.schema_state().await?;
     store.close().await;

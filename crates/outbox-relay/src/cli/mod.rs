@@ -29,7 +29,8 @@ use outbox_store::{Change, StoreError};
 use tracing_subscriber::filter::LevelFilter;
 
 use crate::command::context;
-use crate::config::{self, ConfigError, Loaded, Settings};
+use crate::config::load::LoadedConfig;
+use crate::config::{ConfigError, ResolvedConfig};
 use crate::logging::{self, LogFormat};
 use args::{ActionsCommand, Cli, Command};
 use out::Format;
@@ -170,7 +171,7 @@ async fn execute(cli: Cli) -> Result<(), Failure> {
         _ => {}
     }
     context::init(cli.config.as_deref(), &cli.set);
-    let mut loaded = config::load(cli.config.as_deref(), environment(), &cli.set)?;
+    let mut loaded = LoadedConfig::load(cli.config.as_deref(), environment(), &cli.set)?;
     if let Command::Config(args::ConfigCommand::Show { format }) = cli.command {
         return show::config(&loaded, format);
     }
@@ -178,10 +179,10 @@ async fn execute(cli: Cli) -> Result<(), Failure> {
     match cli.command {
         Command::Run(args) => {
             context::reject_masked(&cli.set)?;
-            let console = loaded.console.settings().map_err(ConfigError::from)?;
+            let console = loaded.config.console.settings().map_err(ConfigError::from)?;
             run::run(settings, console, args).await
         }
-        Command::Console(args) => console::console(&settings, &loaded.console, args).await,
+        Command::Console(args) => console::console(&settings, &loaded.config.console, args).await,
         Command::Migrate(command) => migrate::migrate(&settings, command).await,
         Command::Enqueue(args) => enqueue::enqueue(&settings, args).await,
         Command::Check { format } => check::check(&settings, format).await,
@@ -216,8 +217,8 @@ fn environment() -> impl Iterator<Item = (String, String)> {
     std::env::vars_os().filter_map(|(key, value)| Some((key.into_string().ok()?, value.into_string().ok()?)))
 }
 
-fn validate(loaded: &mut Loaded, log: LogFormat) -> Result<Settings, ConfigError> {
-    let settings = loaded.validate()?;
+fn validate(loaded: &mut LoadedConfig, log: LogFormat) -> Result<ResolvedConfig, ConfigError> {
+    let settings = loaded.resolve()?;
     for warning in &loaded.warnings {
         match log {
             LogFormat::Human => out::note(format_args!("warning: {warning}")),

@@ -8,7 +8,7 @@ use time::OffsetDateTime;
 use super::change::{known_queue, operate};
 use super::out::{self, Format};
 use super::{Failure, database};
-use crate::config::Settings;
+use crate::config::ResolvedConfig;
 use crate::operate::by_hand;
 use crate::operate::view::{Configured, View};
 use crate::operate::words::{number, span};
@@ -17,7 +17,7 @@ use crate::operate::words::{number, span};
 const WATCH: Duration = Duration::from_secs(2);
 
 /// `outbox status`
-pub(super) async fn status(settings: &Settings, format: Format, watch: bool) -> Result<(), Failure> {
+pub(super) async fn status(settings: &ResolvedConfig, format: Format, watch: bool) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     loop {
         let shown = show(settings, &*store, format, watch).await;
@@ -29,7 +29,12 @@ pub(super) async fn status(settings: &Settings, format: Format, watch: bool) -> 
     }
 }
 
-async fn show(settings: &Settings, store: &dyn Store, format: Format, watch: bool) -> Result<(), Failure> {
+async fn show(
+    settings: &ResolvedConfig,
+    store: &dyn Store,
+    format: Format,
+    watch: bool,
+) -> Result<(), Failure> {
     let view = View::of(store, Configured::of(settings)).await?;
     view.require_answer()?;
     if watch && io::stdout().is_terminal() {
@@ -73,7 +78,7 @@ fn served(view: &View, queue: &str) -> Served {
     let sinks: Vec<_> = view.serving(queue).filter_map(|relay| relay.sink_of(queue)).collect();
     Served {
         delivered: reports().map(|report| report.delivered).sum(),
-        rate: reports().map(|report| report.hour(minute - 1)[crate::signs::MINUTES - 1].0).sum(),
+        rate: reports().map(|report| report.hour(minute - 1)[crate::status_report::MINUTES - 1].0).sum(),
         relays: view.serving(queue).count(),
         sink: sinks.first().map(|(name, _)| (*name).to_owned()),
         sink_error: sinks.iter().find_map(|(_, sink)| sink.error.clone()),
@@ -114,7 +119,7 @@ fn row(view: &View, stats: &QueueStats) -> [String; 11] {
 }
 
 /// `outbox pause` and `outbox resume`
-pub(super) async fn set_paused(settings: &Settings, queue: &str, paused: bool) -> Result<(), Failure> {
+pub(super) async fn set_paused(settings: &ResolvedConfig, queue: &str, paused: bool) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     known_queue(&*store, settings, Some(queue)).await?;
     store.register_queues(&[queue]).await?;
@@ -126,7 +131,7 @@ pub(super) async fn set_paused(settings: &Settings, queue: &str, paused: bool) -
 }
 
 /// `outbox forget`
-pub(super) async fn forget(settings: &Settings, queue: &str) -> Result<(), Failure> {
+pub(super) async fn forget(settings: &ResolvedConfig, queue: &str) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     known_queue(&*store, settings, Some(queue)).await?;
     let is_forgotten = operate(&*store)?.forget_queue(queue).await?;

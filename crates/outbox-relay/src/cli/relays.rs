@@ -5,12 +5,12 @@ use serde_json::json;
 use super::change::operate;
 use super::out::{self, Format};
 use super::{Failure, database};
-use crate::config::Settings;
+use crate::config::ResolvedConfig;
 use crate::operate::view::{RelayView, View};
 use crate::operate::words::{moment, number, span};
 
 /// `outbox relays`
-pub(super) async fn relays(settings: &Settings, format: Format) -> Result<(), Failure> {
+pub(super) async fn relays(settings: &ResolvedConfig, format: Format) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     let relays = View::relays(operate(&*store)?).await?;
     store.close().await;

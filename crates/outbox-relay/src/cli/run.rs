@@ -1,9 +1,9 @@
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
+use outbox_sinks::Sink;
 use outbox_store::{ExponentialBackoff, Refused, Store, StoreError};
 use outbox_sweeper::SweeperSettings;
 use tokio::net::TcpListener;
@@ -11,11 +11,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::args::RunArgs;
 use super::{Failure, database, signals};
-use crate::config::{ConfigError, Settings};
-use crate::console::{self, ConsoleSettings};
+use crate::config::console::ConsoleSettings;
+use crate::config::{ConfigError, ResolvedConfig};
 use crate::health::Health;
-use crate::{Drained, Relay, RelayParts, SinkBinding};
-use crate::{http, metrics};
+use crate::settings::EnvelopeFormat;
+use crate::{Drained, Relay, console, http, metrics};
 
 /// Waits for a database that does not answer.
 const RETRY: ExponentialBackoff =
@@ -26,7 +26,7 @@ const DRAIN_TRIES: u32 = 5;
 
 /// `outbox run`
 pub(super) async fn run(
-    settings: Settings,
+    settings: ResolvedConfig,
     console: Option<ConsoleSettings>,
     args: RunArgs,
 ) -> Result<(), Failure> {
@@ -34,7 +34,7 @@ pub(super) async fn run(
         return Err(ConfigError::from(database::NO_QUEUE.to_owned()).into());
     }
     database::check_files(&settings.store)?;
-    let sinks = sinks(&settings)?;
+    let sinks = build_sinks(&settings)?;
     let shutdown = signals::shutdown()?;
     let store = database::unasked(&settings).await?;
     let listener = match &settings.listen {
@@ -49,7 +49,7 @@ pub(super) async fn run(
     };
     let listening =
         listener.as_ref().map(TcpListener::local_addr).transpose().map_err(anyhow::Error::from)?;
-    let relay = Relay::new(parts(&settings, store.clone(), sinks)).map_err(ConfigError::from)?;
+    let relay = build_relay(&settings, store.clone(), sinks)?;
     let server = listener.map(|listener| serve(listener, relay.health(), &shutdown)).transpose()?;
     let console = console.map(|(listener, console)| {
         let stop = shutdown.clone();
@@ -91,7 +91,7 @@ fn serve(
     }))
 }
 
-fn announce(settings: &Settings, listening: Option<SocketAddr>) {
+fn announce(settings: &ResolvedConfig, listening: Option<SocketAddr>) {
     let names: Vec<&str> = settings.queues.iter().map(|queue| queue.policy.name.as_str()).collect();
     tracing::info!(relay = settings.relay, store = %settings.store.url, queues = names.join(","), "delivering");
     if let Some(address) = listening {
@@ -110,13 +110,13 @@ async fn deliver(relay: Relay, shutdown: &CancellationToken, once: bool) -> anyh
 /// is waited for, in a drain for a few tries: a file that cannot be opened now will not be opened later, and a login that is
 /// refused now will not be taken later.
 async fn wait_for_database(
-    settings: &Settings,
+    settings: &ResolvedConfig,
     store: &Arc<dyn Store>,
     once: bool,
     shutdown: &CancellationToken,
 ) -> anyhow::Result<bool> {
     let url = &settings.store.url;
-    let mut tries_left = match settings.store.engine.database().may_come_up() {
+    let mut tries_left = match settings.store.database.may_come_up() {
         true if once => DRAIN_TRIES,
         true => u32::MAX,
         false => 1,
@@ -162,31 +162,38 @@ fn finish(drained: Drained) -> Result<(), Failure> {
     Err(anyhow!("due events are left because their sink is unavailable: {queues}; see `outbox check`").into())
 }
 
-fn parts(settings: &Settings, store: Arc<dyn Store>, sinks: BTreeMap<String, SinkBinding>) -> RelayParts {
-    RelayParts {
-        name: settings.relay.clone(),
-        store,
-        queues: settings.queues.clone(),
-        sinks,
-        sweeper: SweeperSettings {
-            interval: settings.sweep_interval,
-            checkpoint: settings.store.engine.database().checkpoint(),
-        },
-        shutdown_grace: settings.shutdown_grace,
+/// A sink with its name and envelope.
+type NamedSink = (String, Arc<dyn Sink>, EnvelopeFormat);
+
+fn build_relay(
+    settings: &ResolvedConfig,
+    store: Arc<dyn Store>,
+    sinks: Vec<NamedSink>,
+) -> Result<Relay, ConfigError> {
+    let sweeper = SweeperSettings {
+        interval: settings.sweep_interval,
+        checkpoint: settings.store.database.checkpoint(),
+    };
+    let mut builder =
+        Relay::builder(&settings.relay, store).sweeper(sweeper).shutdown_grace(settings.shutdown_grace);
+    for (name, sink, envelope) in sinks {
+        builder = builder.resolved_sink(name, sink, envelope);
     }
+    for queue in &settings.queues {
+        builder = builder.resolved_queue(queue.clone());
+    }
+    Ok(builder.build()?)
 }
 
-/// The sinks, connected to nothing yet.
-fn sinks(settings: &Settings) -> Result<BTreeMap<String, SinkBinding>, ConfigError> {
+/// Builds every configured sink, without connecting to it.
+fn build_sinks(settings: &ResolvedConfig) -> Result<Vec<NamedSink>, ConfigError> {
     let mut problems = Vec::new();
-    let mut sinks = BTreeMap::new();
+    let mut sinks = Vec::new();
     for (name, sink) in &settings.sinks {
-        match outbox_sinks::build(name, &sink.config) {
-            Ok(built) => {
-                sinks.insert(name.clone(), SinkBinding { sink: built, envelope: sink.envelope });
-            }
+        match sink.spec.build(name) {
+            Ok(built) => sinks.push((name.clone(), built, sink.envelope)),
             Err(problem) => problems.push(problem),
         }
     }
-    if problems.is_empty() { Ok(sinks) } else { Err(ConfigError { problems }) }
+    ConfigError::unless_empty(problems).map(|()| sinks)
 }

@@ -1,9 +1,9 @@
 use super::Failure;
 use super::out::{self, Format};
-use crate::config::Loaded;
+use crate::config::load::LoadedConfig;
 
 /// `outbox config show`
-pub(super) fn config(loaded: &Loaded, format: Format) -> Result<(), Failure> {
+pub(super) fn config(loaded: &LoadedConfig, format: Format) -> Result<(), Failure> {
     let entries = loaded.entries();
     match format {
         Format::Json => out::json(&entries)?,

@@ -3,10 +3,10 @@ use outbox_sweeper::{Sweeper, SweeperSettings};
 use super::out::{self, Format};
 use super::{Failure, database};
 use crate::command::CommandLine;
-use crate::config::Settings;
+use crate::config::ResolvedConfig;
 
 /// `outbox sweep`
-pub(super) async fn sweep(settings: &Settings, format: Format) -> Result<(), Failure> {
+pub(super) async fn sweep(settings: &ResolvedConfig, format: Format) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     let queues: Vec<_> = settings.queues.iter().map(|queue| queue.policy.clone()).collect();
     if queues.is_empty() {
@@ -19,7 +19,7 @@ pub(super) async fn sweep(settings: &Settings, format: Format) -> Result<(), Fai
     store.register_queues(&names).await?;
     let sweeper_settings = SweeperSettings {
         interval: settings.sweep_interval,
-        checkpoint: settings.store.engine.database().checkpoint(),
+        checkpoint: settings.store.database.checkpoint(),
     };
     let report = Sweeper::new(store.clone(), queues.clone(), sweeper_settings).sweep_once().await;
     store.close().await;

@@ -7,13 +7,17 @@ use uuid::Uuid;
 use super::change::{known_queue, operate};
 use super::out::{self, Format};
 use super::{Failure, database};
-use crate::config::Settings;
+use crate::config::ResolvedConfig;
 use crate::operate::reasons::{Reason, Severity, reasons};
 use crate::operate::story::Story;
 use crate::operate::view::{Configured, View};
 
 /// `outbox why`
-pub(super) async fn why(settings: &Settings, what: Option<String>, format: Format) -> Result<(), Failure> {
+pub(super) async fn why(
+    settings: &ResolvedConfig,
+    what: Option<String>,
+    format: Format,
+) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     let view = View::of(&*store, Configured::of(settings)).await?;
     if let Some(id) = what.as_deref().and_then(|what| Uuid::parse_str(what).ok()).filter(|_| !view.is_locked)
@@ -60,7 +64,7 @@ fn print(title: &str, text: &str, command: Option<&str>) -> Result<(), Failure> 
 /// What `outbox check` tells of the database's rows.
 pub(super) async fn found(
     store: &dyn outbox_store::Store,
-    settings: &Settings,
+    settings: &ResolvedConfig,
 ) -> Result<(View, Vec<Reason>), StoreError> {
     let view = View::of(store, Configured::of(settings)).await?;
     let found = reasons(&view);

@@ -9,7 +9,7 @@ pub struct ConfigError {
 
 impl ConfigError {
     /// Nothing, when there is no problem.
-    pub(super) fn unless_empty(problems: Vec<String>) -> Result<(), Self> {
+    pub(crate) fn unless_empty(problems: Vec<String>) -> Result<(), Self> {
         if problems.is_empty() { Ok(()) } else { Err(Self { problems }) }
     }
 }

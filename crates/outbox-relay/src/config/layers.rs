@@ -5,9 +5,10 @@ use std::path::{Path, PathBuf};
 
 use encoding_rs::WINDOWS_1252;
 use figment::value::{Dict, Map, Tag, Value};
-use figment::{Metadata, Profile, Provider};
+use figment::{Figment, Metadata, Profile, Provider};
 
-use super::{ConfigError, syntax};
+use super::error::ConfigError;
+use super::syntax;
 use crate::text::{self, Unmarked};
 
 /// Prefix of the environment variables that are read.
@@ -116,6 +117,20 @@ impl Provider for Layer {
     fn data(&self) -> figment::Result<Map<Profile, Dict>> {
         Ok(Map::from([(Profile::Default, self.dict.clone())]))
     }
+}
+
+/// Describes the last layer that sets the value at `path`.
+pub(super) fn origin_of(layers: &[Layer], path: &[String]) -> String {
+    layers
+        .iter()
+        .rev()
+        .find(|layer| layer.get(path).is_some())
+        .map_or_else(|| "default".to_owned(), |layer| layer.origin.describe(path))
+}
+
+/// Merges the layers. Later layers override earlier ones.
+pub(super) fn merge(layers: &[Layer]) -> Figment {
+    layers.iter().fold(Figment::new(), Figment::merge)
 }
 
 /// Finds the file to read: the one asked for, else the first default one that exists.

@@ -2,14 +2,13 @@
 
 use std::borrow::Cow;
 
-use figment::Figment;
 use figment::error::{Error, Kind as Wrong};
 use figment::value::Value;
 use outbox_sinks::secret;
 use serde::de::DeserializeOwned;
 
-use super::ConfigError;
-use super::layers::{Layer, Origin, unquoted};
+use super::error::ConfigError;
+use super::layers::{Layer, Origin, merge, unquoted};
 use crate::hints::{closest, quoted, suggestion};
 
 /// Reads all layers, the later ones over the earlier. An unknown variable is a warning: platforms set some of their own. All else
@@ -20,8 +19,7 @@ pub(super) fn read<T: DeserializeOwned>(
 ) -> Result<T, ConfigError> {
     let mut problems = Vec::new();
     loop {
-        let figment = layers.iter().fold(Figment::new(), |figment, layer| figment.merge(layer));
-        let error = match figment.extract() {
+        let error = match merge(layers).extract() {
             Ok(config) => return ConfigError::unless_empty(problems).map(|()| config),
             Err(error) => error,
         };

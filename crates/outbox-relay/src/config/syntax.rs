@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::ConfigError;
+use super::error::ConfigError;
 
 /// Parses the text of a configuration file.
 pub(super) fn parse(path: &Path, text: &str) -> Result<toml::Table, ConfigError> {

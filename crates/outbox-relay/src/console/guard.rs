@@ -12,8 +12,8 @@ use minijinja::context;
 use sha2::{Digest, Sha256};
 use tokio::sync::Mutex;
 
-use super::config::{ConsoleSettings, is_own_name};
 use super::{Console, draw};
+use crate::config::console::{ConsoleSettings, is_own_name};
 
 const COOKIE: &str = "outbox_console";
 

@@ -17,7 +17,7 @@ use crate::command::CommandLine;
 use crate::operate::reasons::{Reason, Remedy, Severity, reasons};
 use crate::operate::view::View;
 use crate::operate::words::{events, number, span};
-use crate::signs::MINUTES;
+use crate::status_report::MINUTES;
 
 pub(super) async fn page(State(console): State<Arc<Console>>) -> Drawn {
     let view = console.view().await.map_err(|error| console.trouble(error.into()))?;

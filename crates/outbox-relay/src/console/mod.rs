@@ -1,7 +1,6 @@
 //! A page for operators: the same questions and the same changes as on the command line, drawn by the server.
 
 mod charts;
-mod config;
 mod done;
 mod draw;
 mod event;
@@ -28,7 +27,7 @@ use tokio::net::TcpListener;
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use config::{ConsoleConfig, ConsoleSettings, DEFAULT_LISTEN};
+use crate::config::console::ConsoleSettings;
 
 use crate::operate::view::{Configured, View};
 use draw::Pages;

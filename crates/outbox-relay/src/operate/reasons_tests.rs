@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use super::*;
 use crate::operate::view::Configured;
-use crate::signs::{QueueReport, RelayReport, SinkReport};
+use crate::status_report::{QueueReport, RelayReport, SinkReport};
 
 fn queue(name: &str, pending: u64, age: u64) -> QueueStats {
     let oldest_pending_age = (age > 0).then(|| Duration::from_secs(age));

@@ -12,8 +12,8 @@ use tokio::time::timeout;
 
 use super::reasons::reasons;
 use super::words::since;
-use crate::config::Settings;
-use crate::signs::RelayReport;
+use crate::config::ResolvedConfig;
+use crate::status_report::RelayReport;
 
 /// Events of each queue that a search looks through where no index leads to what is looked for.
 pub(crate) const WINDOW: u32 = 100_000;
@@ -39,7 +39,7 @@ pub(crate) struct Configured {
 }
 
 impl Configured {
-    pub(crate) fn of(settings: &Settings) -> Self {
+    pub(crate) fn of(settings: &ResolvedConfig) -> Self {
         let queues = settings.queues.iter().map(|queue| queue.policy.name.clone()).collect();
         Self { queues, sweep_interval: settings.sweep_interval }
     }
@@ -88,7 +88,7 @@ impl RelayView {
     }
 
     /// The sink of a queue, with its name.
-    pub(crate) fn sink_of(&self, queue: &str) -> Option<(&str, &crate::signs::SinkReport)> {
+    pub(crate) fn sink_of(&self, queue: &str) -> Option<(&str, &crate::status_report::SinkReport)> {
         let name = &self.report.queues.get(queue)?.sink;
         self.report.sinks.get_key_value(name).map(|(name, sink)| (name.as_str(), sink))
     }

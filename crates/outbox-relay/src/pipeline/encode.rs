@@ -14,7 +14,7 @@ use serde::de::{MapAccess, Visitor};
 use time::format_description::well_known::Rfc3339;
 use time::{OffsetDateTime, UtcOffset};
 
-use crate::settings::Envelope;
+use crate::settings::EnvelopeFormat;
 
 /// Header names that begin so are the relay's own.
 const RESERVED: &str = "outbox-";
@@ -70,7 +70,7 @@ pub(crate) fn unset_empty(event: &mut Event) {
 /// # Errors
 /// One line for `last_error`: what is wrong with the row's headers.
 pub(crate) fn encode<'a>(
-    envelope: Envelope,
+    envelope: EnvelopeFormat,
     queue: &'a str,
     event: &'a Event,
 ) -> Result<Encoded<'a>, Unsendable> {
@@ -78,11 +78,11 @@ pub(crate) fn encode<'a>(
     let content_type = content_type(event, &mut own);
     let body = event.payload.bytes().cloned();
     let encoded = match envelope {
-        Envelope::Raw => Encoded { headers: raw_headers(queue, event, content_type, own), body },
-        Envelope::CloudeventsBinary => {
+        EnvelopeFormat::Raw => Encoded { headers: raw_headers(queue, event, content_type, own), body },
+        EnvelopeFormat::CloudeventsBinary => {
             Encoded { headers: cloudevents_headers(event, content_type, own), body }
         }
-        Envelope::CloudeventsStructured => {
+        EnvelopeFormat::CloudeventsStructured => {
             let document = cloudevents_document(event, content_type.as_deref());
             let mut headers: Headers<'a> = Vec::with_capacity(1 + own.len());
             headers.push((CONTENT_TYPE.into(), "application/cloudevents+json".into()));
@@ -94,7 +94,7 @@ pub(crate) fn encode<'a>(
 }
 
 /// The application's own headers, in their order.
-fn own_headers(envelope: Envelope, event: &Event) -> Result<Headers<'_>, Unsendable> {
+fn own_headers(envelope: EnvelopeFormat, event: &Event) -> Result<Headers<'_>, Unsendable> {
     let Some(text) = event.headers.as_deref() else { return Ok(Vec::new()) };
     let mut json = serde_json::Deserializer::from_str(text);
     let headers = json
@@ -111,7 +111,7 @@ fn own_headers(envelope: Envelope, event: &Event) -> Result<Headers<'_>, Unsenda
                 "headers: `{name}` begins with `{RESERVED}`, which the relay keeps for itself; rename it"
             )));
         }
-        if envelope != Envelope::Raw && begins_with(name, RESERVED_BY_CLOUDEVENTS) {
+        if envelope != EnvelopeFormat::Raw && begins_with(name, RESERVED_BY_CLOUDEVENTS) {
             return Err(Unsendable(format!(
                 "headers: `{name}` begins with `{RESERVED_BY_CLOUDEVENTS}`, which CloudEvents attributes use; rename it"
             )));

@@ -24,7 +24,7 @@ fn lines(encoded: &Encoded<'_>) -> Vec<String> {
 #[test]
 fn raw_says_all_in_headers_and_passes_the_payload_on() {
     let event = event();
-    let encoded = encode(Envelope::Raw, "default", &event).unwrap();
+    let encoded = encode(EnvelopeFormat::Raw, "default", &event).unwrap();
     assert_eq!(
         lines(&encoded),
         [
@@ -47,7 +47,7 @@ fn raw_says_all_in_headers_and_passes_the_payload_on() {
 #[test]
 fn a_tombstone_has_neither_body_nor_content_type() {
     let event = Event { payload: Payload::Tombstone, headers: None, event_type: None, ..event() };
-    let encoded = encode(Envelope::Raw, "default", &event).unwrap();
+    let encoded = encode(EnvelopeFormat::Raw, "default", &event).unwrap();
     assert_eq!(encoded.body, None);
     assert!(
         lines(&encoded).iter().all(|line| !line.starts_with("content-type") && !line.contains("event-type"))
@@ -59,7 +59,7 @@ fn the_content_type_is_the_columns_else_the_headers_else_the_payloads() {
     let of = |column: Option<&str>, headers: Option<&str>| {
         let event =
             Event { content_type: column.map(Into::into), headers: headers.map(Into::into), ..event() };
-        let encoded = encode(Envelope::Raw, "q", &event).unwrap();
+        let encoded = encode(EnvelopeFormat::Raw, "q", &event).unwrap();
         let mut found: Vec<_> = lines(&encoded)
             .into_iter()
             .filter(|line| line.to_lowercase().starts_with("content-type"))
@@ -79,7 +79,9 @@ fn what_is_empty_counts_as_not_set() {
         let headers = Some(headers.to_owned());
         let mut event = Event { headers, event_type: empty.clone(), content_type: empty.clone(), ..event() };
         unset_empty(&mut event);
-        for envelope in [Envelope::Raw, Envelope::CloudeventsBinary, Envelope::CloudeventsStructured] {
+        for envelope in
+            [EnvelopeFormat::Raw, EnvelopeFormat::CloudeventsBinary, EnvelopeFormat::CloudeventsStructured]
+        {
             assert_eq!(encode(envelope, "default", &event), encode(envelope, "default", &bare));
         }
     }
@@ -99,18 +101,18 @@ fn bad_headers_fail_with_what_to_do() {
     ];
     for (headers, expected) in table {
         let event = Event { headers: Some(headers.into()), ..event() };
-        let Unsendable(error) = encode(Envelope::Raw, "q", &event).unwrap_err();
+        let Unsendable(error) = encode(EnvelopeFormat::Raw, "q", &event).unwrap_err();
         assert!(error.starts_with("headers: ") && error.contains(expected), "{headers}: {error}");
     }
     let event = Event { headers: Some(r#"{"ce-id": "x"}"#.into()), ..event() };
-    assert!(encode(Envelope::Raw, "q", &event).is_ok());
-    assert!(encode(Envelope::CloudeventsBinary, "q", &event).unwrap_err().0.contains("`ce-`"));
+    assert!(encode(EnvelopeFormat::Raw, "q", &event).is_ok());
+    assert!(encode(EnvelopeFormat::CloudeventsBinary, "q", &event).unwrap_err().0.contains("`ce-`"));
 }
 
 #[test]
 fn cloudevents_binary_has_the_attributes_as_headers() {
     let event = event();
-    let encoded = encode(Envelope::CloudeventsBinary, "default", &event).unwrap();
+    let encoded = encode(EnvelopeFormat::CloudeventsBinary, "default", &event).unwrap();
     assert_eq!(
         lines(&encoded),
         [
@@ -133,7 +135,7 @@ fn cloudevents_structured_is_one_document() {
     let document = |payload: Payload, content_type: Option<&str>| {
         let event =
             Event { payload, content_type: content_type.map(Into::into), event_type: None, ..event() };
-        let encoded = encode(Envelope::CloudeventsStructured, "default", &event).unwrap();
+        let encoded = encode(EnvelopeFormat::CloudeventsStructured, "default", &event).unwrap();
         assert_eq!(lines(&encoded)[0], "content-type: application/cloudevents+json");
         String::from_utf8(encoded.body.unwrap().to_vec()).unwrap()
     };

@@ -32,41 +32,15 @@ use outbox_sweeper::SweeperSettings;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
-use crate::config::ConfigError;
 use crate::health::Health;
 use crate::route::DestinationTemplate;
-use crate::settings::{Envelope, QueueSettings};
+use crate::settings::{DEFAULT_SHUTDOWN_GRACE, Envelope, EnvelopeFormat, QueueSettings, ResolvedQueue};
 use breaker::Breaker;
 use closures::Closures;
 use queue::Mode;
 use sends::SendTimes;
 use settle::Snoozed;
 use sign::Tally;
-
-/// What a relay is made of.
-pub struct RelayParts {
-    /// Names the relay in logs; the store has its own copy for the claims.
-    pub name: String,
-    /// The database.
-    pub store: Arc<dyn Store>,
-    /// The queues to serve.
-    pub queues: Vec<QueueSettings>,
-    /// The sinks by the name that queues use.
-    pub sinks: BTreeMap<String, SinkBinding>,
-    /// When to sweep.
-    pub sweeper: SweeperSettings,
-    /// Most time from the signal to the end.
-    pub shutdown_grace: Duration,
-}
-
-/// A sink and how events are put for it.
-#[derive(Clone)]
-pub struct SinkBinding {
-    /// Where to deliver.
-    pub sink: Arc<dyn Sink>,
-    /// How an event becomes a message.
-    pub envelope: Envelope,
-}
 
 /// How [`Relay::run_once`] ended.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -109,7 +83,7 @@ struct Shared {
 struct BoundSink {
     name: String,
     sink: Arc<dyn Sink>,
-    envelope: Envelope,
+    envelope: EnvelopeFormat,
     breaker: Arc<Breaker>,
     /// What all queues of the sink have learned of it.
     learned: Mutex<Learned>,
@@ -125,46 +99,93 @@ struct Learned {
 
 /// One queue with its sink and its compiled template.
 struct Queue {
-    settings: QueueSettings,
+    settings: ResolvedQueue,
     template: Option<DestinationTemplate>,
     sink: Arc<BoundSink>,
     tally: Tally,
     snoozed: Mutex<Snoozed>,
 }
 
-impl Relay {
-    /// Puts a relay together; connects to nothing.
+/// Configures a [`Relay`]. Create one with [`Relay::builder`].
+#[must_use]
+pub struct RelayBuilder {
+    name: String,
+    store: Arc<dyn Store>,
+    queues: Vec<ResolvedQueue>,
+    sinks: BTreeMap<String, Arc<BoundSink>>,
+    sweeper: SweeperSettings,
+    shutdown_grace: Duration,
+}
+
+impl RelayBuilder {
+    /// Adds a sink that queues can refer to as `name`. It replaces any earlier sink with that name.
+    pub fn sink(self, name: impl Into<String>, sink: Arc<dyn Sink>, envelope: Envelope) -> Self {
+        self.resolved_sink(name.into(), sink, envelope.into())
+    }
+
+    pub(crate) fn resolved_sink(
+        mut self,
+        name: String,
+        sink: Arc<dyn Sink>,
+        envelope: EnvelopeFormat,
+    ) -> Self {
+        let (breaker, learned, sends) = (Breaker::new(), Mutex::default(), Mutex::default());
+        self.sinks
+            .insert(name.clone(), Arc::new(BoundSink { name, sink, envelope, breaker, learned, sends }));
+        self
+    }
+
+    /// Adds a queue to serve.
+    pub fn queue(self, queue: QueueSettings) -> Self {
+        self.resolved_queue(queue.into())
+    }
+
+    pub(crate) fn resolved_queue(mut self, queue: ResolvedQueue) -> Self {
+        self.queues.push(queue);
+        self
+    }
+
+    /// Sets the sweep and checkpoint intervals.
+    pub fn sweeper(self, sweeper: SweeperSettings) -> Self {
+        Self { sweeper, ..self }
+    }
+
+    /// Sets how long a graceful shutdown may take. The default is 10 seconds.
+    pub fn shutdown_grace(self, shutdown_grace: Duration) -> Self {
+        Self { shutdown_grace, ..self }
+    }
+
+    /// Creates the relay without connecting to anything.
     ///
     /// # Errors
-    /// One line: a queue names a sink that is not there, or its template cannot be used.
-    pub fn new(parts: RelayParts) -> Result<Self, String> {
-        let bind = |(name, binding): (String, SinkBinding)| {
-            let SinkBinding { sink, envelope } = binding;
-            let (breaker, learned, sends) = (Breaker::new(), Mutex::default(), Mutex::default());
-            (name.clone(), Arc::new(BoundSink { name, sink, envelope, breaker, learned, sends }))
-        };
-        let sinks: BTreeMap<_, _> = parts.sinks.into_iter().map(bind).collect();
-        let queues = parts
-            .queues
-            .into_iter()
-            .map(|settings| Queue::new(settings, &sinks))
-            .collect::<Result<_, _>>()
-            .map_err(|error| error.to_string())?;
+    /// Returns a one-line message if a queue names an undefined sink or has an invalid destination template.
+    pub fn build(self) -> Result<Relay, String> {
+        let Self { name, store, queues, sinks, sweeper, shutdown_grace } = self;
+        let queues = queues.into_iter().map(|queue| Queue::new(queue, &sinks)).collect::<Result<_, _>>()?;
         let shared = Shared {
-            name: parts.name,
-            store: parts.store,
+            name,
+            store,
             sinks,
             health: Arc::new(Health::default()),
             stats: Mutex::default(),
             stop: CancellationToken::new(),
             cut: CancellationToken::new(),
         };
-        Ok(Self {
-            shared: Arc::new(shared),
-            queues,
-            sweeper: parts.sweeper,
-            shutdown_grace: parts.shutdown_grace,
-        })
+        Ok(Relay { shared: Arc::new(shared), queues, sweeper, shutdown_grace })
+    }
+}
+
+impl Relay {
+    /// Starts configuring a relay that delivers the events in `store`. `name` identifies the relay in logs.
+    pub fn builder(name: impl Into<String>, store: Arc<dyn Store>) -> RelayBuilder {
+        RelayBuilder {
+            name: name.into(),
+            store,
+            queues: Vec::new(),
+            sinks: BTreeMap::new(),
+            sweeper: SweeperSettings::default(),
+            shutdown_grace: DEFAULT_SHUTDOWN_GRACE,
+        }
     }
 
     /// How the relay is doing, also while it runs.
@@ -193,10 +214,7 @@ impl Relay {
 }
 
 impl Queue {
-    fn new(
-        settings: QueueSettings,
-        sinks: &BTreeMap<String, Arc<BoundSink>>,
-    ) -> Result<Arc<Self>, ConfigError> {
+    fn new(settings: ResolvedQueue, sinks: &BTreeMap<String, Arc<BoundSink>>) -> Result<Arc<Self>, String> {
         let name = &settings.policy.name;
         let sink = sinks.get(&settings.sink).cloned().ok_or_else(|| {
             let known: Vec<_> = sinks.keys().map(String::as_str).collect();

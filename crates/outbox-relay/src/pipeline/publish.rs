@@ -15,7 +15,7 @@ use super::deliver::{Delivery, Turn};
 use super::prepare::{Prepared, Waiting, destination_of};
 use super::split::{Rest, split_when_stuck};
 use super::{Learned, Queue, Shared};
-use crate::settings::Backoff;
+use crate::settings::{Backoff, settle_margin};
 
 /// Longest time that a sink gets beyond its deadline to say so itself.
 const LONGEST_SLACK: Duration = Duration::from_secs(1);
@@ -84,7 +84,7 @@ pub(super) async fn publish(
 /// The sink keeps its own deadline; one that does not is cut off soon after, and its silence is its fault.
 async fn send(shared: &Shared, queue: &Queue, messages: &[Message<'_>], progress: &Progress) -> Vec<Report> {
     let sink = &queue.sink;
-    let slack = (queue.settings.settle_margin() / 4).min(LONGEST_SLACK);
+    let slack = (settle_margin(queue.settings.policy.lease) / 4).min(LONGEST_SLACK);
     let began = Instant::now();
     // What is known when nobody waits any longer.
     let all = |seen: SendResult| {

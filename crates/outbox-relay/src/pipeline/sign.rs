@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use tracing::{debug, info, warn};
 
 use super::{Queue, Shared};
-use crate::signs::{QueueReport, RelayReport, SinkReport};
+use crate::status_report::{QueueReport, RelayReport, SinkReport};
 
 /// Time between two signs of life while nothing changes.
 const INTERVAL: Duration = Duration::from_secs(10);

@@ -4,14 +4,12 @@ mod orders;
 mod repair;
 mod sink;
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Context;
 use outbox_sqlite::{SqliteOptions, SqliteStore, url_of_file};
 use outbox_store::{QueuePolicy, SchemaState, Selection, Store};
-use outbox_sweeper::SweeperSettings;
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -19,8 +17,9 @@ use tokio_util::sync::CancellationToken;
 use super::args::DevArgs;
 use super::{Failure, database, out, signals};
 use crate::command::shell::quote;
+use crate::config::format::QueueOptions;
 use crate::settings::{Backoff, Envelope, QueueSettings};
-use crate::{Relay, RelayParts, SinkBinding, config, text};
+use crate::{Relay, text};
 use orders::Orders;
 use sink::{Committed, DevSink};
 
@@ -38,7 +37,7 @@ pub(super) async fn dev(args: DevArgs) -> Result<(), Failure> {
     let committed = Committed::default();
     let (refused, refusals) = mpsc::unbounded_channel();
     let sink = DevSink::new(committed.clone(), args.count, refused, shutdown.clone());
-    let relay = Relay::new(parts(store.clone(), sink)).map_err(anyhow::Error::msg)?;
+    let relay = build_relay(store.clone(), sink).map_err(anyhow::Error::msg)?;
     let producer = tokio::spawn(produce(orders, committed, shutdown.clone()));
     let mut dead = Vec::new();
     let repairs = shutdown.run_until_cancelled(repair::repair(&*store, refusals, &mut dead));
@@ -99,23 +98,15 @@ async fn open(file: &Path) -> anyhow::Result<Arc<dyn Store>> {
     Ok(Arc::new(store))
 }
 
-fn parts(store: Arc<dyn Store>, sink: DevSink) -> RelayParts {
+fn build_relay(store: Arc<dyn Store>, sink: DevSink) -> Result<Relay, String> {
     let queue = QueueSettings {
         policy: Arc::new(QueuePolicy::named(QUEUE)),
         sink: SINK.to_owned(),
         destination: None,
-        publish_timeout: config::QueueConfig::default().publish_timeout,
+        publish_timeout: QueueOptions::default().publish_timeout,
         retry: Backoff::default(),
     };
-    let binding = SinkBinding { sink: Arc::new(sink), envelope: Envelope::Raw };
-    RelayParts {
-        name: "dev".to_owned(),
-        store,
-        queues: vec![queue],
-        sinks: BTreeMap::from([(SINK.to_owned(), binding)]),
-        sweeper: SweeperSettings::default(),
-        shutdown_grace: config::RelayConfig::default().shutdown_grace,
-    }
+    Relay::builder("dev", store).sink(SINK, Arc::new(sink), Envelope::Raw).queue(queue).build()
 }
 
 /// What to try next, ready to paste. The program's own path: on a fresh clone there is no `outbox` in the PATH.

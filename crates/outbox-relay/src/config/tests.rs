@@ -1,8 +1,8 @@
 use std::io::Write;
+use std::time::Duration;
 
 use super::*;
-use crate::config::load;
-use crate::config::{Engine, PostgresConfig};
+use crate::settings::Envelope;
 
 /// Loads a file of this text, with these variables and `--set`s.
 fn loaded(text: &str, environment: &[(&str, &str)], sets: &[&str]) -> Result<Loaded, ConfigError> {

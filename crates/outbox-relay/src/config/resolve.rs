@@ -7,16 +7,19 @@ use std::time::Duration;
 
 use figment::error::{Actual, Kind as Wrong};
 use figment::value::{Dict, Tag, Value};
-use outbox_sinks::SinkConfig;
-use outbox_store::QueuePolicy;
+use outbox_sinks::SinkSpec;
+use outbox_sinks::secret::SecretUrl;
+use outbox_store::{Database, QueuePolicy};
 use serde::Deserialize;
 
-use super::layers::Origin;
-use super::{Config, ConfigError, Loaded, QueueConfig, SecretUrl, StoreSettings, origin_of};
+use super::error::ConfigError;
+use super::format::{FileConfig, QueueOptions};
+use super::layers::{Origin, origin_of};
+use super::load::LoadedConfig;
 use crate::hints::{closest, quoted, suggestion};
 use crate::route::DestinationTemplate;
-use crate::settings::{Backoff, Envelope, QueueSettings};
-use crate::stores::{Misfit, URLS};
+use crate::settings::{Backoff, EnvelopeFormat, ResolvedQueue, settle_margin};
+use crate::stores::{EngineError, URLS};
 use crate::text;
 
 /// Most rows in one claim: bounds what a lost claim makes others do again.
@@ -26,39 +29,46 @@ const MAX_BATCH: u32 = 50_000;
 const MAX_BACKOFF: Duration = Duration::from_secs(366 * 24 * 60 * 60);
 
 /// A configuration that can be used.
-#[derive(Clone, Debug)]
-pub struct Settings {
+pub(crate) struct ResolvedConfig {
     /// The database.
-    pub store: StoreSettings,
+    pub(crate) store: ResolvedStore,
     /// The queues to serve, sorted by name; possibly none.
-    pub queues: Vec<QueueSettings>,
+    pub(crate) queues: Vec<ResolvedQueue>,
     /// The sinks by name.
-    pub sinks: BTreeMap<String, SinkSettings>,
+    pub(crate) sinks: BTreeMap<String, ResolvedSink>,
     /// Time between sweeps.
-    pub sweep_interval: Duration,
+    pub(crate) sweep_interval: Duration,
     /// Address of probes and metrics; `None` is off.
-    pub listen: Option<String>,
+    pub(crate) listen: Option<String>,
     /// This relay's name in claims and logs.
-    pub relay: String,
+    pub(crate) relay: String,
     /// How long a stopping relay waits for what is in flight.
-    pub shutdown_grace: Duration,
+    pub(crate) shutdown_grace: Duration,
+}
+
+/// The database that `store.url` selects.
+pub(crate) struct ResolvedStore {
+    /// The normalized URL, including any password.
+    pub(crate) url: SecretUrl,
+    /// The engine's name, as in `[store.ENGINE]`.
+    pub(crate) engine: &'static str,
+    pub(crate) database: Arc<dyn Database>,
 }
 
 /// One sink.
-#[derive(Clone, Debug)]
-pub struct SinkSettings {
+pub(crate) struct ResolvedSink {
     /// Its type and its options.
-    pub config: SinkConfig,
+    pub(crate) spec: SinkSpec,
     /// How an event becomes a message for it.
-    pub envelope: Envelope,
+    pub(crate) envelope: EnvelopeFormat,
 }
 
-impl Loaded {
+impl LoadedConfig {
     /// Checks everything that a type cannot say.
     ///
     /// # Errors
     /// Every problem, one line each.
-    pub fn validate(&mut self) -> Result<Settings, ConfigError> {
+    pub(crate) fn resolve(&mut self) -> Result<ResolvedConfig, ConfigError> {
         let mut problems = Vec::new();
         let store = self.store().map_err(|error| problems.extend(error.problems));
         let sinks = self.sinks(&mut problems);
@@ -72,7 +82,7 @@ impl Loaded {
         let (Ok(store), Ok(listen)) = (store, listen) else {
             unreachable!("problems would have been reported")
         };
-        Ok(Settings {
+        Ok(ResolvedConfig {
             store,
             queues,
             sinks,
@@ -83,29 +93,28 @@ impl Loaded {
         })
     }
 
-    fn store(&mut self) -> Result<StoreSettings, ConfigError> {
+    fn store(&mut self) -> Result<ResolvedStore, ConfigError> {
         let (store, origin) = (&self.config.store, self.origin("store.url"));
-        let engine = store.engine().map_err(|misfit| match misfit {
-            Misfit::Scheme => format!("store.url ({origin}) begins with no known scheme: write {URLS}"),
-            Misfit::Table(table) => {
+        let (engine, database) = store.engine().map_err(|error| match error {
+            EngineError::UnknownScheme => format!("store.url ({origin}) begins with no known scheme: write {URLS}"),
+            EngineError::ForeignTable(table) => {
                 let (url, other) = (&store.url, self.origin(&format!("store.{table}")));
                 format!(
                     "[store.{table}] ({other}) does not fit store.url = \"{url}\" ({origin}): remove the table or change the url"
                 )
             }
         })?;
-        engine.database().check_settings().map_err(|error| error.to_string())?;
-        let (url, remarks) = engine
-            .database()
+        database.check_settings().map_err(|error| error.to_string())?;
+        let (url, remarks) = database
             .understood(store.url.expose())
-            .and_then(|url| Ok((SecretUrl::new(&url), engine.database().check(&url)?)))
+            .and_then(|url| Ok((SecretUrl::new(&url), database.check(&url)?)))
             .map_err(|error| format!("store.url ({origin}): {error}"))?;
         let url = match store.url.file() {
             Some(file) => url.kept_in(file),
             None => url,
         };
         self.warnings.extend(remarks.iter().map(|remark| format!("store.url ({origin}): {remark}")));
-        Ok(StoreSettings { url, engine })
+        Ok(ResolvedStore { url, engine, database })
     }
 
     fn origin(&self, key: &str) -> String {
@@ -113,7 +122,7 @@ impl Loaded {
         origin_of(&self.layers, &path)
     }
 
-    fn sinks(&mut self, problems: &mut Vec<String>) -> BTreeMap<String, SinkSettings> {
+    fn sinks(&mut self, problems: &mut Vec<String>) -> BTreeMap<String, ResolvedSink> {
         let mut sinks = BTreeMap::new();
         for (name, table) in self.config.sinks.clone() {
             match self.sink(&name, table) {
@@ -126,7 +135,7 @@ impl Loaded {
         sinks
     }
 
-    fn sink(&mut self, name: &str, mut table: Dict) -> Result<SinkSettings, ConfigError> {
+    fn sink(&mut self, name: &str, mut table: Dict) -> Result<ResolvedSink, ConfigError> {
         for (option, value) in &mut table {
             let Value::String(_, text) = value else { continue };
             if option == "path" || option.ends_with("_file") {
@@ -138,15 +147,15 @@ impl Loaded {
             }
         }
         let envelope = match table.remove("envelope") {
-            None => Envelope::default(),
+            None => EnvelopeFormat::default(),
             Some(value) => {
                 value.deserialize().map_err(|error| self.sink_problem(name, &["envelope"], &error))?
             }
         };
         loop {
             let value = Value::Dict(Tag::Default, table.clone());
-            let error = match SinkConfig::deserialize(&value) {
-                Ok(config) => return Ok(SinkSettings { config, envelope }),
+            let error = match SinkSpec::deserialize(&value) {
+                Ok(spec) => return Ok(ResolvedSink { spec, envelope }),
                 Err(error) => error,
             };
             match &error.kind {
@@ -196,7 +205,7 @@ impl Loaded {
                 format!("{key} = {word:?}: it must be one of {}{}", quoted(allowed), hint.unwrap_or_default())
             }
             Wrong::MissingField(field) if field == "type" => {
-                let types = quoted(SinkConfig::TYPES);
+                let types = quoted(SinkSpec::TYPES);
                 format!("sinks.{name} has no type: add type = …, one of {types}")
             }
             Wrong::MissingField(field) => format!("sinks.{name} has no {field}: add {field} = …"),
@@ -239,16 +248,16 @@ fn listen(listen: &str) -> Result<Option<String>, ConfigError> {
     }
 }
 
-fn queues(config: &Config, problems: &mut Vec<String>) -> Vec<QueueSettings> {
+fn queues(config: &FileConfig, problems: &mut Vec<String>) -> Vec<ResolvedQueue> {
     config.queues.iter().filter_map(|(name, queue)| self::queue(name, queue, config, problems)).collect()
 }
 
 fn queue(
     name: &str,
-    queue: &QueueConfig,
-    config: &Config,
+    queue: &QueueOptions,
+    config: &FileConfig,
     problems: &mut Vec<String>,
-) -> Option<QueueSettings> {
+) -> Option<ResolvedQueue> {
     let before = problems.len();
     let sink = sink_of(name, queue, config, problems);
     check_limits(name, queue, problems);
@@ -258,7 +267,7 @@ fn queue(
     {
         problems.push(format!("queues.{name}.destination: {problem}"));
     }
-    let settings = QueueSettings {
+    let settings = ResolvedQueue {
         policy: Arc::new(policy(name, queue)),
         sink: sink?,
         destination: queue.destination.clone(),
@@ -269,7 +278,7 @@ fn queue(
     (problems.len() == before).then_some(settings)
 }
 
-fn policy(name: &str, queue: &QueueConfig) -> QueuePolicy {
+fn policy(name: &str, queue: &QueueOptions) -> QueuePolicy {
     QueuePolicy {
         name: name.to_owned(),
         ordering: queue.ordering,
@@ -285,7 +294,12 @@ fn policy(name: &str, queue: &QueueConfig) -> QueuePolicy {
 }
 
 /// The queue's sink, if it names one that is defined.
-fn sink_of(name: &str, queue: &QueueConfig, config: &Config, problems: &mut Vec<String>) -> Option<String> {
+fn sink_of(
+    name: &str,
+    queue: &QueueOptions,
+    config: &FileConfig,
+    problems: &mut Vec<String>,
+) -> Option<String> {
     let defined: Vec<&str> = config.sinks.keys().map(String::as_str).collect();
     match &queue.sink {
         Some(sink) if config.sinks.contains_key(sink) => Some(sink.clone()),
@@ -310,7 +324,7 @@ fn sink_of(name: &str, queue: &QueueConfig, config: &Config, problems: &mut Vec<
     }
 }
 
-fn check_limits(name: &str, queue: &QueueConfig, problems: &mut Vec<String>) {
+fn check_limits(name: &str, queue: &QueueOptions, problems: &mut Vec<String>) {
     if name.is_empty() || name.len() > outbox_schema::MAX_QUEUE_BYTES {
         problems.push(format!(
             "queues.{name:?}: a queue's name has 1 to {} bytes",
@@ -345,8 +359,9 @@ fn check_backoff(name: &str, retry: &Backoff, problems: &mut Vec<String>) {
 }
 
 /// Without this rule a batch could still be on its way when somebody else may take its rows.
-fn check_lease(name: &str, queue: &QueueSettings, problems: &mut Vec<String>) {
-    let needed = queue.publish_timeout + queue.settle_margin();
+fn check_lease(name: &str, queue: &ResolvedQueue, problems: &mut Vec<String>) {
+    let margin = settle_margin(queue.policy.lease);
+    let needed = queue.publish_timeout + margin;
     if queue.policy.lease > needed {
         return;
     }
@@ -356,7 +371,7 @@ fn check_lease(name: &str, queue: &QueueSettings, problems: &mut Vec<String>) {
          raise lease or lower publish_timeout",
         show(queue.policy.lease),
         show(queue.publish_timeout),
-        show(queue.settle_margin()),
+        show(margin),
     ));
 }
 
@@ -364,6 +379,3 @@ fn host_and_pid() -> String {
     let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
     format!("{host}-{}", std::process::id())
 }
-
-#[cfg(test)]
-mod tests;

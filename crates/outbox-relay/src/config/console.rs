@@ -84,7 +84,7 @@ fn is_own(listen: &str) -> bool {
 }
 
 /// Whether a name or an address in it is this machine's, for this machine.
-pub(super) fn is_own_name(host: &str) -> bool {
+pub(crate) fn is_own_name(host: &str) -> bool {
     let host = host.trim_start_matches('[').trim_end_matches(']');
     host.eq_ignore_ascii_case("localhost")
         || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())

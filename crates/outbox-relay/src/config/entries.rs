@@ -1,0 +1,57 @@
+//! Lists the effective settings for `outbox config show`.
+
+use outbox_sinks::secret;
+use serde::Serialize;
+
+use super::layers::origin_of;
+use super::load::LoadedConfig;
+
+/// One configured value as it may be shown.
+#[derive(Debug, Serialize)]
+pub struct Entry {
+    /// Its key, levels separated by dots.
+    pub key: String,
+    /// Its value without secrets.
+    pub value: String,
+    /// Who set it.
+    pub from: String,
+}
+
+impl LoadedConfig {
+    /// Every value in effect, secrets hidden, with who set it; sorted by key.
+    pub(crate) fn entries(&self) -> Vec<Entry> {
+        let mut entries = Vec::new();
+        if let Ok(serde_json::Value::Object(table)) = serde_json::to_value(&self.config) {
+            self.flatten(&table, &mut Vec::new(), &mut entries);
+        }
+        entries.sort_by(|a, b| a.key.cmp(&b.key));
+        entries
+    }
+
+    fn flatten(
+        &self,
+        table: &serde_json::Map<String, serde_json::Value>,
+        path: &mut Vec<String>,
+        entries: &mut Vec<Entry>,
+    ) {
+        for (name, value) in table {
+            path.push(name.clone());
+            match value {
+                serde_json::Value::Object(inner) => self.flatten(inner, path, entries),
+                // Headers of a sink are credentials as often as not, whatever they are called.
+                serde_json::Value::String(_) if path.len() == 4 && path[2] == "headers" => {
+                    entries.push(self.entry(path, secret::HIDDEN.to_owned()));
+                }
+                serde_json::Value::String(text) => {
+                    entries.push(self.entry(path, secret::redact(name, text)));
+                }
+                other => entries.push(self.entry(path, other.to_string())),
+            }
+            path.pop();
+        }
+    }
+
+    fn entry(&self, path: &[String], value: String) -> Entry {
+        Entry { key: path.join("."), value, from: origin_of(&self.layers, path) }
+    }
+}
