@@ -2,8 +2,8 @@
 
 use rusqlite::{Connection, OptionalExtension, Row, params};
 
+use crate::claim_plan::Block;
 use crate::error::Error;
-use crate::judge::Block;
 use crate::keys::{Key, RawText};
 use crate::rows;
 

@@ -9,10 +9,10 @@ use rusqlite::{Connection, OptionalExtension, Row, params};
 use serde_json::Value;
 
 use crate::blocks;
-use crate::error::Error;
-use crate::judge::{
+use crate::claim_plan::{
     Candidate, KeyState, Kind, Limits, Loose, Parked, Seen, Walk, Walked, Windows, judge, pick_loose, walk,
 };
+use crate::error::Error;
 use crate::keys::{Key, Keys};
 use crate::options::Synchronous;
 use crate::rows;

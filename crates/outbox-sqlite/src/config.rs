@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::connection;
 use crate::error::Error;
-use crate::migrate::{migrations_sql_after, migrations_sql_in_transaction};
+use crate::migrations::{migrations_sql_after, migrations_sql_in_transaction};
 use crate::options::{SqliteOptions, Synchronous};
 use crate::store::SqliteStore;
 use crate::url;

@@ -5,8 +5,8 @@ use rusqlite::config::DbConfig;
 use rusqlite::{Connection, OpenFlags};
 
 use crate::error::{Error, is_busy};
+use crate::file_identity::Place;
 use crate::options::SqliteOptions;
-use crate::place::Place;
 
 /// Before it, a reset of the WAL could lose committed transactions.
 const OLDEST_SQLITE: i32 = 3_051_003;

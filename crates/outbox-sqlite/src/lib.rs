@@ -7,22 +7,21 @@
 //! `claim` reads what `judge`, which is pure, decides on; `settle` and `sweep` are the other two halves of the
 //! protocol. `writer` is the only place where transactions begin and end.
 
+mod admin;
 mod blocks;
-mod change;
 mod claim;
+mod claim_plan;
 mod config;
 mod connection;
 mod error;
-mod judge;
+mod file_identity;
 mod keys;
-mod migrate;
-mod operate;
-mod operator;
+mod migrations;
 mod options;
-mod place;
 mod rows;
 mod settle;
 mod shared;
+mod stats;
 mod store;
 mod sweep;
 mod url;
@@ -31,7 +30,7 @@ mod watch;
 mod writer;
 
 pub use config::Config;
-pub use migrate::{migrations_sql, migrations_sql_after, migrations_sql_in_transaction};
+pub use migrations::{migrations_sql, migrations_sql_after, migrations_sql_in_transaction};
 pub use options::{SqliteOptions, Synchronous};
 pub use store::SqliteStore;
 pub use url::url_of_file;

@@ -168,6 +168,6 @@ fn settle_rows(
 
 /// A refusal that is charged to the event.
 fn note_try(conn: &Connection, seq: i64, now: i64, error: &str) -> Result<(), Error> {
-    conn.prepare_cached(include_str!("sql/try_insert.sql"))?.execute(params![seq, now, error])?;
+    conn.prepare_cached(include_str!("sql/attempt_insert.sql"))?.execute(params![seq, now, error])?;
     Ok(())
 }

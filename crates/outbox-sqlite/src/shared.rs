@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use crate::file_identity::Place;
 use crate::options::SqliteOptions;
-use crate::place::Place;
 use crate::writer::Writer;
 
 /// The way to the database, and what claimers are to hear.

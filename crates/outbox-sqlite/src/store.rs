@@ -12,12 +12,12 @@ use tokio::sync::Mutex;
 
 use crate::claim::SqliteClaimer;
 use crate::error::Error;
+use crate::file_identity::Place;
 use crate::options::SqliteOptions;
-use crate::place::Place;
 use crate::settle::Decided;
 use crate::shared::{Shared, Signals};
 use crate::writer::{Writer, retried, spawn};
-use crate::{connection, migrate, operator, settle, sweep};
+use crate::{connection, migrations, settle, stats, sweep};
 
 /// Most rows that one transaction of an operator or of retention touches: an application's transaction never waits
 /// long for it.
@@ -48,7 +48,7 @@ impl SqliteStore {
             writer.busy_timeout(Duration::ZERO).map_err(Error::from)?;
             let reader = connection::open_reader(&options)?;
             let place = Arc::new(Place::new(&options.path, writer.path()));
-            if migrate::is_wal(&reader)? {
+            if migrations::is_wal(&reader)? {
                 place.has_wal();
             }
             let writer = Writer::new(writer, options.busy_timeout, options.synchronous, Arc::clone(&place));
@@ -86,7 +86,7 @@ impl SqliteStore {
     /// Changes the FAILED rows that are meant, a few at a time and those of a key in order.
     async fn change_failed(&self, selection: &Selection, change: Change) -> Result<u64, StoreError> {
         let selection = selection.clone();
-        let ids = self.read(move |conn| operator::selected(conn, &selection)).await?;
+        let ids = self.read(move |conn| stats::selected(conn, &selection)).await?;
         let mut changed = 0;
         for ids in ids.chunks(ROWS_PER_TRANSACTION as usize) {
             changed += self.change(&change, ids, None).await?;
@@ -109,7 +109,7 @@ impl SqliteStore {
 #[async_trait]
 impl Store for SqliteStore {
     async fn schema_state(&self) -> Result<SchemaState, StoreError> {
-        self.read(migrate::state).await
+        self.read(migrations::state).await
     }
 
     async fn migrate(&self) -> Result<Vec<i64>, StoreError> {
@@ -118,13 +118,13 @@ impl Store for SqliteStore {
             .writer
             .run(move |slot| {
                 let conn = slot.conn()?;
-                migrate::reject_foreign_table(conn)?;
-                migrate::check_wal(&retried(busy_timeout, || migrate::set_wal(conn))?)?;
+                migrations::reject_foreign_table(conn)?;
+                migrations::check_wal(&retried(busy_timeout, || migrations::set_wal(conn))?)?;
                 place.has_wal();
                 Ok(())
             })
             .await?;
-        self.write(|conn| migrate::migrate(conn)).await
+        self.write(|conn| migrations::migrate(conn)).await
     }
 
     async fn register_queues(&self, queues: &[&str]) -> Result<(), StoreError> {
@@ -256,7 +256,7 @@ impl Store for SqliteStore {
     }
 
     async fn stats(&self) -> Result<Vec<QueueStats>, StoreError> {
-        self.read(operator::stats).await
+        self.read(stats::stats).await
     }
 
     async fn set_paused(&self, queue: &str, paused: bool) -> Result<(), StoreError> {
@@ -273,7 +273,7 @@ impl Store for SqliteStore {
 
     async fn failed(&self, selection: &Selection, limit: u32) -> Result<Vec<FailedEvent>, StoreError> {
         let selection = selection.clone();
-        self.read(move |conn| operator::failed(conn, &selection, limit)).await
+        self.read(move |conn| stats::failed(conn, &selection, limit)).await
     }
 
     async fn retry_failed(&self, selection: &Selection) -> Result<u64, StoreError> {
@@ -285,14 +285,17 @@ impl Store for SqliteStore {
     }
 
     async fn alarms(&self, overdue: Duration) -> Result<Vec<QueueAlarm>, StoreError> {
-        self.read(move |conn| operator::alarms(conn, overdue)).await
+        self.read(move |conn| stats::alarms(conn, overdue)).await
     }
 
     async fn flaws(&self) -> Result<Vec<String>, StoreError> {
         match self.schema_state().await? {
             SchemaState::Current { .. } => {
-                let sequence = self.read(operator::sequence_set_back).await?;
-                Ok(sequence.into_iter().chain(self.read(crate::change::missing_triggers).await?).collect())
+                let sequence = self.read(stats::sequence_set_back).await?;
+                Ok(sequence
+                    .into_iter()
+                    .chain(self.read(crate::admin::change::missing_triggers).await?)
+                    .collect())
             }
             _ => Ok(Vec::new()),
         }

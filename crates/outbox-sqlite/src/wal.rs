@@ -3,7 +3,7 @@
 use std::fs::{File, OpenOptions};
 
 use crate::error::Error;
-use crate::place::Place;
+use crate::file_identity::Place;
 
 /// The WAL of a database that is open.
 ///

@@ -8,8 +8,8 @@ use tokio::sync::Mutex;
 
 use crate::connection;
 use crate::error::{Error, is_busy};
+use crate::file_identity::Place;
 use crate::options::Synchronous;
-use crate::place::Place;
 use crate::wal::Wal;
 
 /// Waits for a write lock that others hold.

@@ -27,7 +27,7 @@ pub(crate) fn change_events(
         return Err(Error::unfit(problem));
     }
     let now = rows::now(conn)?;
-    let mut register = conn.prepare_cached(include_str!("sql/queue_register.sql"))?;
+    let mut register = conn.prepare_cached(include_str!("../sql/queue_register.sql"))?;
     if let Some(to) = change.to() {
         register.execute([to])?;
     }
@@ -36,28 +36,28 @@ pub(crate) fn change_events(
         let Some(Target { seq, queue, state, is_cancelled }) = target(conn, id)? else { continue };
         let (sql, arguments): (&str, &[&dyn ToSql]) = match (change, state) {
             (Change::Retry, EventState::Failed) | (Change::Replay, EventState::Delivered) => {
-                (include_str!("sql/change_requeue.sql"), params![seq])
+                (include_str!("../sql/change_requeue.sql"), params![seq])
             }
             (Change::Discard, EventState::Failed) => {
-                (include_str!("sql/change_give_up.sql"), params![seq, now, DISCARDED])
+                (include_str!("../sql/change_cancel_or_discard.sql"), params![seq, now, DISCARDED])
             }
             (Change::Cancel, EventState::Waiting) => {
-                (include_str!("sql/change_give_up.sql"), params![seq, now, CANCELLED])
+                (include_str!("../sql/change_cancel_or_discard.sql"), params![seq, now, CANCELLED])
             }
             (Change::Restore, EventState::Discarded) if is_cancelled => {
-                (include_str!("sql/change_restore_cancelled.sql"), params![seq])
+                (include_str!("../sql/change_restore_cancelled.sql"), params![seq])
             }
             (Change::Restore, EventState::Discarded) => {
-                (include_str!("sql/change_restore_discarded.sql"), params![seq, now])
+                (include_str!("../sql/change_restore_discarded.sql"), params![seq, now])
             }
-            (Change::Copy, EventState::Delivered) => (include_str!("sql/change_copy.sql"), params![seq]),
+            (Change::Copy, EventState::Delivered) => (include_str!("../sql/change_copy.sql"), params![seq]),
             (Change::Move { to }, EventState::Waiting | EventState::Failed) if *to != queue => {
-                (include_str!("sql/change_move.sql"), params![seq, now, *to])
+                (include_str!("../sql/change_move.sql"), params![seq, now, *to])
             }
             _ => continue,
         };
         if let Some(action) = action {
-            conn.prepare_cached(include_str!("sql/action_note.sql"))?.execute([action, seq])?;
+            conn.prepare_cached(include_str!("../sql/action_add_event.sql"))?.execute([action, seq])?;
         }
         // Searches find cancelled and discarded events only in registered queues.
         if matches!(change, Change::Cancel | Change::Discard) {
@@ -67,7 +67,7 @@ pub(crate) fn change_events(
         changed += 1;
     }
     if let Some(action) = action {
-        conn.prepare_cached(include_str!("sql/action_count.sql"))?.execute(params![action, changed])?;
+        conn.prepare_cached(include_str!("../sql/action_count.sql"))?.execute(params![action, changed])?;
     }
     Ok(changed)
 }
@@ -75,14 +75,14 @@ pub(crate) fn change_events(
 /// Reports triggers that a table rebuild or a schema copy has dropped. Without them, a change would strand its events.
 pub(crate) fn missing_triggers(conn: &Connection) -> Result<Option<String>, Error> {
     let names: Option<String> =
-        conn.prepare_cached(include_str!("sql/missing_triggers.sql"))?.query_row([], |row| row.get(0))?;
+        conn.prepare_cached(include_str!("../sql/missing_triggers.sql"))?.query_row([], |row| row.get(0))?;
     Ok(names.map(|names| {
         format!("cannot change events, because triggers are missing ({names}): create them as `outbox migrate sql` prints them")
     }))
 }
 
 fn target(conn: &Connection, id: &Uuid) -> Result<Option<Target>, Error> {
-    let mut statement = conn.prepare_cached(include_str!("sql/change_row.sql"))?;
+    let mut statement = conn.prepare_cached(include_str!("../sql/change_row.sql"))?;
     let mut found = statement.query([id.to_string()])?;
     let Some(row) = found.next()? else { return Ok(None) };
     Ok(Some(Target {

@@ -1,5 +1,7 @@
 //! The work of operators, but for the statistics, which are in `operator`.
 
+pub(crate) mod change;
+
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -13,11 +15,11 @@ use time::OffsetDateTime;
 use tokio::time::timeout;
 use uuid::Uuid;
 
-use crate::change::change_events;
+use crate::admin::change::change_events;
 use crate::error::Error;
 use crate::keys::RawText;
-use crate::operator::queues;
 use crate::rows::{self, INFINITY};
+use crate::stats::queues;
 use crate::store::SqliteStore;
 
 /// A write lock that is held for longer is what others wait for.
@@ -64,7 +66,7 @@ impl AdminStore for SqliteStore {
     async fn begin_action(&self, who: &str, what: &str, filter: &str) -> Result<i64, StoreError> {
         let texts = [who, what, filter].map(str::to_owned);
         self.write(move |conn| {
-            conn.prepare_cached(include_str!("sql/action_begin.sql"))?.execute(texts)?;
+            conn.prepare_cached(include_str!("../sql/action_begin.sql"))?.execute(texts)?;
             Ok(conn.last_insert_rowid())
         })
         .await
@@ -72,7 +74,7 @@ impl AdminStore for SqliteStore {
 
     async fn actions(&self, limit: u32) -> Result<Vec<Action>, StoreError> {
         self.read(move |conn| {
-            all(conn, include_str!("sql/actions.sql"), [limit], |row| {
+            all(conn, include_str!("../sql/actions.sql"), [limit], |row| {
                 let (who, what, filter) = (rows::text(row, 2)?, rows::text(row, 3)?, rows::text(row, 4)?);
                 let mut action = Action::new(row.get(0)?, rows::date(row.get(1)?), who, what, filter);
                 action.events = row.get(5)?;
@@ -85,7 +87,7 @@ impl AdminStore for SqliteStore {
 
     async fn events_of(&self, action: i64) -> Result<Vec<(Uuid, String)>, StoreError> {
         self.read(move |conn| {
-            all(conn, include_str!("sql/action_events.sql"), [action], |row| {
+            all(conn, include_str!("../sql/action_events.sql"), [action], |row| {
                 Ok((rows::id(row, 0)?, rows::text(row, 1)?))
             })
         })
@@ -95,7 +97,7 @@ impl AdminStore for SqliteStore {
     async fn undone(&self, action: i64) -> Result<bool, StoreError> {
         self.write(move |conn| {
             let now = rows::now(conn)?;
-            Ok(conn.prepare_cached(include_str!("sql/action_undone.sql"))?.execute([action, now])? > 0)
+            Ok(conn.prepare_cached(include_str!("../sql/action_undone.sql"))?.execute([action, now])? > 0)
         })
         .await
     }
@@ -104,7 +106,7 @@ impl AdminStore for SqliteStore {
         let relay = relay.clone();
         self.write(move |conn| {
             let (now, started_at) = (rows::now(conn)?, milliseconds(relay.started_at));
-            conn.prepare_cached(include_str!("sql/relay_tell.sql"))?.execute(params![
+            conn.prepare_cached(include_str!("../sql/relay_heartbeat.sql"))?.execute(params![
                 relay.relay,
                 relay.version.unwrap_or_default(),
                 relay.host,
@@ -120,7 +122,7 @@ impl AdminStore for SqliteStore {
 
     async fn relays(&self) -> Result<Vec<RelayHeartbeat>, StoreError> {
         self.read(|conn| {
-            all(conn, include_str!("sql/relays.sql"), [rows::now(conn)?], |row| {
+            all(conn, include_str!("../sql/relays.sql"), [rows::now(conn)?], |row| {
                 let started_at = rows::date(row.get(3)?);
                 let mut sign = RelayHeartbeat::new(rows::text(row, 0)?, rows::text(row, 2)?, started_at);
                 sign.version = rows::optional_text(row, 1)?;
@@ -136,7 +138,7 @@ impl AdminStore for SqliteStore {
     async fn forget_queue(&self, queue: &str) -> Result<bool, StoreError> {
         let queue = queue.to_owned();
         self.write(move |conn| {
-            Ok(conn.prepare_cached(include_str!("sql/queue_forget.sql"))?.execute([queue])? > 0)
+            Ok(conn.prepare_cached(include_str!("../sql/queue_forget.sql"))?.execute([queue])? > 0)
         })
         .await
     }
@@ -144,7 +146,7 @@ impl AdminStore for SqliteStore {
     async fn blocked_keys(&self, limit: u32) -> Result<Vec<BlockedKey>, StoreError> {
         self.read(move |conn| {
             let arguments = [i64::from(limit), rows::now(conn)?];
-            all(conn, include_str!("sql/blocked_keys.sql"), arguments, |row| {
+            all(conn, include_str!("../sql/blocked_keys.sql"), arguments, |row| {
                 let key = (rows::text(row, 1)?, rows::text(row, 2)?);
                 let held_for = Duration::from_millis(row.get::<_, i64>(3)?.max(0).cast_unsigned());
                 let mut blocked = BlockedKey::new(rows::text(row, 0)?, key, held_for);
@@ -178,9 +180,9 @@ impl AdminStore for SqliteStore {
             let now = rows::now(conn)?;
             let delete =
                 |old: &str| -> Result<usize, Error> { Ok(conn.prepare_cached(old)?.execute([now])?) };
-            delete(include_str!("sql/tidy_relays.sql"))?;
-            let tries = delete(include_str!("sql/tidy_tries.sql"))?;
-            let events = delete(include_str!("sql/tidy_actions.sql"))?;
+            delete(include_str!("../sql/tidy_relays.sql"))?;
+            let tries = delete(include_str!("../sql/tidy_attempts.sql"))?;
+            let events = delete(include_str!("../sql/tidy_actions.sql"))?;
             Ok(tries.max(events) == 1000)
         })
         .await
@@ -197,7 +199,7 @@ fn search<T>(
 ) -> Result<(Vec<T>, bool), Error> {
     let (mut found, mut looked_at_all) = (Vec::new(), true);
     if !filter.ids.is_empty() {
-        let mut statement = conn.prepare_cached(include_str!("sql/event_story.sql"))?;
+        let mut statement = conn.prepare_cached(include_str!("../sql/event_history.sql"))?;
         for id in &filter.ids {
             let mut rows = statement.query([id.to_string()])?;
             if let Some(row) = rows.next()?
@@ -216,7 +218,7 @@ fn search<T>(
         Some(queue) => vec![RawText(queue.clone().into_bytes())],
         None => queues(conn)?,
     };
-    let mut statement = conn.prepare_cached(include_str!("sql/find_events.sql"))?;
+    let mut statement = conn.prepare_cached(include_str!("../sql/find_events.sql"))?;
     for queue in &queues {
         for kind in filter.kinds() {
             let mut rows = statement.query(params![
@@ -267,7 +269,7 @@ fn stored(row: &Row<'_>) -> Result<StoredEvent, Error> {
 }
 
 fn story(conn: &Connection, id: Uuid) -> Result<Option<EventHistory>, Error> {
-    let mut statement = conn.prepare_cached(include_str!("sql/event_story.sql"))?;
+    let mut statement = conn.prepare_cached(include_str!("../sql/event_history.sql"))?;
     let mut found = statement.query([id.to_string()])?;
     let Some(row) = found.next()? else { return Ok(None) };
     let mut story = EventHistory::new(stored(row)?, rows::payload(row, 17)?);
@@ -280,11 +282,11 @@ fn story(conn: &Connection, id: Uuid) -> Result<Option<EventHistory>, Error> {
     story.headers = rows::optional_text(row, 19)?;
     story.destination = rows::optional_text(row, 20)?;
     story.claim = rows::optional_text(row, 21)?.zip(optional_date(row, 22)?);
-    story.tries = all(conn, include_str!("sql/event_tries.sql"), [story.event.seq], |row| {
+    story.tries = all(conn, include_str!("../sql/event_attempts.sql"), [story.event.seq], |row| {
         Ok(EventTry { at: rows::date(row.get(0)?), error: rows::text(row, 1)? })
     })?;
     story.actions =
-        all(conn, include_str!("sql/event_actions.sql"), [id.to_string()], |row| Ok(row.get(0)?))?;
+        all(conn, include_str!("../sql/event_actions.sql"), [id.to_string()], |row| Ok(row.get(0)?))?;
     Ok(Some(story))
 }
 
