@@ -8,23 +8,23 @@ use crate::keys::{Key, RawText};
 use crate::rows;
 
 /// Up to so many blocks of a queue are read at once. With more of them, asking for each key costs less.
-const FEW: usize = 64;
+const MAX_BULK_READ_BLOCKS: usize = 64;
 
 /// All blocks of the queue, or nothing when they are more than a few.
-pub(crate) fn few(conn: &Connection, queue: &str) -> Result<Option<Vec<(Key, Block)>>, Error> {
+pub(crate) fn read_all(conn: &Connection, queue: &str) -> Result<Option<Vec<(Key, Block)>>, Error> {
     let mut statement = conn.prepare_cached(include_str!("sql/blocks.sql"))?;
-    let mut found = statement.query(params![queue, FEW as u64 + 1])?;
+    let mut found = statement.query(params![queue, MAX_BULK_READ_BLOCKS as u64 + 1])?;
     let mut blocks = Vec::new();
     while let Some(row) = found.next()? {
         let text = |column| Ok::<_, Error>(RawText(rows::bytes(row, column)?.to_vec()));
         let key = Key { aggregate_type: text(0)?, aggregate_id: text(1)? };
         blocks.push((key, block(row, 2)?));
     }
-    Ok((blocks.len() <= FEW).then_some(blocks))
+    Ok((blocks.len() <= MAX_BULK_READ_BLOCKS).then_some(blocks))
 }
 
 /// The block of one key.
-pub(crate) fn of_key(conn: &Connection, queue: &str, key: &Key) -> Result<Option<Block>, Error> {
+pub(crate) fn read_one(conn: &Connection, queue: &str, key: &Key) -> Result<Option<Block>, Error> {
     let mut statement = conn.prepare_cached(include_str!("sql/block_get.sql"))?;
     let block = statement
         .query_row(params![queue, key.aggregate_type, key.aggregate_id], |row| block(row, 0))

@@ -10,25 +10,26 @@ use serde_json::Value;
 
 use crate::blocks;
 use crate::claim_plan::{
-    Candidate, KeyState, Kind, Limits, Loose, Parked, Seen, Walk, Walked, Windows, judge, pick_loose, walk,
+    BatchLimits, Candidate, CandidateKind, FollowerState, KeyState, ParkedRow, ScanSummary, ScanWindows,
+    UnorderedCandidate, WalkOutcome, pick_unordered, plan_claim, walk,
 };
 use crate::error::Error;
 use crate::keys::{Key, Keys};
 use crate::options::Synchronous;
 use crate::rows;
 use crate::shared::Shared;
-use crate::watch::Watch;
+use crate::watch::WalWatcher;
 use crate::writer::data_version;
 
 /// An idle claimer looks for commits of others this often,
-const POLL: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// or this often where the system tells of writes to the WAL,
-const WATCHED_POLL: Duration = Duration::from_millis(10);
+const WATCHED_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// and after such word more often for so long: the commit is visible a little later than its frames are written.
-const ALERT: Duration = Duration::from_millis(10);
-const ALERT_POLL: Duration = Duration::from_millis(1);
+const FAST_POLL_DURATION: Duration = Duration::from_millis(10);
+const FAST_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The database's time is truncated from a floating-point Julian day, so it can read this much too low.
 const MAX_CLOCK_LAG: Duration = Duration::from_millis(1);
@@ -40,7 +41,7 @@ pub(crate) struct SqliteClaimer {
     /// What the last claim saw; `None` before the first and after an error.
     seen: Option<LastSeen>,
     /// Opened with the first wait.
-    watch: Option<Watch>,
+    watch: Option<WalWatcher>,
 }
 
 /// Tells whether a claim might find more than the last one did.
@@ -82,21 +83,21 @@ impl LastSeen {
     }
 
     /// Until there may be more to claim.
-    async fn wait(&self, shared: &Shared, watch: &mut Watch, at_most: Duration) {
+    async fn wait(&self, shared: &Shared, watch: &mut WalWatcher, at_most: Duration) {
         let end = Instant::now() + at_most;
-        let mut alert_until = None;
+        let mut fast_poll_until = None;
         while !self.may_find_more(shared) {
             let now = Instant::now();
             if now >= end {
                 return;
             }
-            let pause = match alert_until {
-                Some(until) if now < until => ALERT_POLL,
-                _ if watch.works() => WATCHED_POLL,
-                _ => POLL,
+            let pause = match fast_poll_until {
+                Some(until) if now < until => FAST_POLL_INTERVAL,
+                _ if watch.is_active() => WATCHED_POLL_INTERVAL,
+                _ => POLL_INTERVAL,
             };
             tokio::select! {
-                () = watch.written() => alert_until = Some(Instant::now() + ALERT),
+                () = watch.written() => fast_poll_until = Some(Instant::now() + FAST_POLL_DURATION),
                 () = tokio::time::sleep(pause.min(end - now)) => {}
             }
         }
@@ -110,9 +111,9 @@ impl Claimer for SqliteClaimer {
         let (claimable, settles) = (self.shared.signals.claimable(), self.shared.signals.settles());
         let (policy, relay) = (Arc::clone(&self.policy), self.shared.options.relay.clone());
         let sent_at = Instant::now();
-        let work = move |slot: &mut crate::writer::Slot| {
+        let work = move |writer: &mut crate::writer::WriteConnection| {
             // Whatever the setting: nothing may be published whose own commit a power cut could undo.
-            let (version, mut claimed, due) = slot.transaction(Synchronous::Full, |conn| {
+            let (version, mut claimed, due) = writer.transaction(Synchronous::Full, |conn| {
                 let claimed = claim(conn, &policy, &relay, sent_at)?;
                 let due = match claimed {
                     Claimed::Held => next_due(conn, &policy, rows::now(conn)?)?,
@@ -134,7 +135,7 @@ impl Claimer for SqliteClaimer {
 
     async fn wait(&mut self, at_most: Duration) {
         let Some(seen) = &self.seen else { return };
-        let watch = self.watch.get_or_insert_with(|| Watch::new(&self.shared.options.path));
+        let watch = self.watch.get_or_insert_with(|| WalWatcher::new(&self.shared.options.path));
         seen.wait(&self.shared, watch, at_most).await;
     }
 
@@ -157,11 +158,11 @@ fn claim(conn: &Connection, policy: &QueuePolicy, relay: &str, sent_at: Instant)
         .execute(params![policy.name, policy.batch])?;
     let now = rows::now(conn)?;
     let found = match policy.ordering {
-        Ordering::Key => ordered(conn, policy, now)?,
-        Ordering::None => unordered(conn, policy, now)?,
+        Ordering::Key => select_ordered(conn, policy, now)?,
+        Ordering::None => select_unordered(conn, policy, now)?,
     };
     if found.picked.is_empty() {
-        return nothing(conn, policy, now, &found);
+        return empty_result(conn, policy, now, &found);
     }
     let token = rand::rng().random_range(1..=i64::MAX);
     let claimed_at = rows::date(now);
@@ -175,7 +176,7 @@ fn claim(conn: &Connection, policy: &QueuePolicy, relay: &str, sent_at: Instant)
         found.ready_range.map(|(from, _)| from),
         found.ready_range.map(|(_, to)| to),
     ])?;
-    let events = take(conn, token, now, &found.picked)?;
+    let events = claim_rows(conn, token, now, &found.picked)?;
     Ok(Claimed::Rows(Claim { token, events, claimed_at, sent_at, more: found.more, block_from: 0 }))
 }
 
@@ -192,21 +193,26 @@ fn record_ordering(conn: &Connection, policy: &QueuePolicy, was_ordered: Option<
 }
 
 /// What a claim has decided on.
-struct Found {
+struct SelectedRows {
     /// Seq, and whether it is what its key's block waits for; in the order of delivery.
     picked: Vec<(i64, bool)>,
     /// The first and the last seq among the ready rows picked.
     ready_range: Option<(i64, i64)>,
     /// Without a row picked: claiming again at once may bring one.
-    again: bool,
+    claim_again: bool,
     /// Without a row picked: all there is waits for what is in flight.
     held: bool,
     /// More may be ready than was picked.
     more: bool,
 }
 
-fn nothing(conn: &Connection, policy: &QueuePolicy, now: i64, found: &Found) -> Result<Claimed, Error> {
-    if found.again {
+fn empty_result(
+    conn: &Connection,
+    policy: &QueuePolicy,
+    now: i64,
+    found: &SelectedRows,
+) -> Result<Claimed, Error> {
+    if found.claim_again {
         return Ok(Claimed::Busy);
     }
     if found.held {
@@ -223,7 +229,7 @@ fn next_due(conn: &Connection, policy: &QueuePolicy, now: i64) -> Result<Option<
     Ok(due.map(|due| Duration::from_millis(due.saturating_sub(now).max(0).cast_unsigned())))
 }
 
-fn take(conn: &Connection, token: i64, now: i64, picked: &[(i64, bool)]) -> Result<Vec<Event>, Error> {
+fn claim_rows(conn: &Connection, token: i64, now: i64, picked: &[(i64, bool)]) -> Result<Vec<Event>, Error> {
     let mut read = conn.prepare_cached(include_str!("sql/event.sql"))?;
     let mut events = Vec::with_capacity(picked.len());
     for &(seq, is_hold) in picked {
@@ -243,49 +249,55 @@ fn take(conn: &Connection, token: i64, now: i64, picked: &[(i64, bool)]) -> Resu
     Ok(events)
 }
 
-fn limits(policy: &QueuePolicy) -> Limits {
-    Limits { rows: u64::from(policy.batch.max(1)), bytes: policy.batch_bytes }
+fn limits(policy: &QueuePolicy) -> BatchLimits {
+    BatchLimits { rows: u64::from(policy.batch.max(1)), bytes: policy.batch_bytes }
 }
 
-fn ordered(conn: &Connection, policy: &QueuePolicy, now: i64) -> Result<Found, Error> {
+fn select_ordered(conn: &Connection, policy: &QueuePolicy, now: i64) -> Result<SelectedRows, Error> {
     let limits = limits(policy);
     let in_claims: u64 = conn
         .prepare_cached(include_str!("sql/rows_in_claims.sql"))?
         .query_row([&policy.name], |row| row.get(0))?;
-    let mut windows = Windows::first(limits.rows, in_claims);
+    let mut windows = ScanWindows::first(limits.rows, in_claims);
     loop {
-        let pass = Pass::new(conn, policy, now, windows)?;
-        let ready_end = if pass.ready < windows.rows { i64::MAX } else { pass.last_ready };
-        let judged = judge(&pass.candidates, &pass.states, ready_end, limits, windows.parked);
-        let seen =
-            Seen { ready: pass.ready, due: pass.due, more_followers: pass.more_followers, free: judged.free };
+        let scan = Scan::new(conn, policy, now, windows)?;
+        let ready_end = if scan.ready < windows.rows { i64::MAX } else { scan.last_ready };
+        let plan = plan_claim(&scan.candidates, &scan.states, ready_end, limits, windows.parked);
+        let seen = ScanSummary {
+            ready: scan.ready,
+            due: scan.due,
+            more_followers: scan.more_followers,
+            claimable: plan.claimable,
+        };
         if let Some(larger) = windows.grown(limits.rows, seen) {
             windows = larger;
             continue;
         }
-        pass.park(&judged.park)?;
-        let rows = || judged.pick.iter().map(|&index| &pass.candidates[index]);
-        let ready = || rows().filter(|row| row.kind == Kind::Ready).map(|row| row.seq);
-        let in_flight = judged.in_flight || pass.walked_any;
+        scan.park(&plan.park)?;
+        let rows = || plan.pick.iter().map(|&index| &scan.candidates[index]);
+        let ready = || rows().filter(|row| row.kind == CandidateKind::Ready).map(|row| row.seq);
+        let in_flight = plan.in_flight || scan.walked_any;
         let is_hold =
-            |row: &Candidate| pass.states[row.key].block.is_some_and(|block| block.hold_after == row.seq);
-        return Ok(Found {
+            |row: &Candidate| scan.states[row.key].block.is_some_and(|block| block.hold_after == row.seq);
+        return Ok(SelectedRows {
             picked: rows().map(|row| (row.seq, is_hold(row))).collect(),
             ready_range: ready().min().zip(ready().max()),
             // Released keys that had nothing to give may have taken the place of others: the next claim gets further.
-            again: !judged.park.is_empty() || pass.cleared,
+            claim_again: !plan.park.is_empty() || scan.cleared,
             held: in_flight,
-            more: pass.ready >= windows.rows || pass.more_followers || judged.free > judged.pick.len() as u64,
+            more: scan.ready >= windows.rows
+                || scan.more_followers
+                || plan.claimable > plan.pick.len() as u64,
         });
     }
 }
 
 /// One pass over the windows: everything that a claim is judged on.
-struct Pass<'c> {
+struct Scan<'c> {
     conn: &'c Connection,
     policy: &'c QueuePolicy,
     now: i64,
-    windows: Windows,
+    windows: ScanWindows,
     keys: Keys,
     /// By key.
     states: Vec<KeyState>,
@@ -301,9 +313,14 @@ struct Pass<'c> {
     cleared: bool,
 }
 
-impl<'c> Pass<'c> {
-    fn new(conn: &'c Connection, policy: &'c QueuePolicy, now: i64, windows: Windows) -> Result<Self, Error> {
-        let mut pass = Self {
+impl<'c> Scan<'c> {
+    fn new(
+        conn: &'c Connection,
+        policy: &'c QueuePolicy,
+        now: i64,
+        windows: ScanWindows,
+    ) -> Result<Self, Error> {
+        let mut scan = Self {
             conn,
             policy,
             now,
@@ -322,35 +339,35 @@ impl<'c> Pass<'c> {
             .prepare_cached(include_str!("sql/queue_has_blocks.sql"))?
             .query_row([&policy.name], |row| row.get(0))?;
         if blocks {
-            pass.walk_released_keys()?;
+            scan.walk_released_keys()?;
         }
-        pass.read_ready()?;
-        pass.read_due()?;
-        pass.sort_candidates();
-        pass.states.resize(pass.keys.len(), KeyState::default());
+        scan.read_ready()?;
+        scan.read_due()?;
+        scan.sort_candidates();
+        scan.states.resize(scan.keys.len(), KeyState::default());
         if blocks {
-            pass.read_blocks()?;
+            scan.read_blocks()?;
         }
-        Ok(pass)
+        Ok(scan)
     }
 
     /// By seq, those that yield last: all of a key or none, so that its order stays.
     fn sort_candidates(&mut self) {
-        let mut yields = vec![false; self.keys.len()];
-        for row in self.candidates.iter().filter(|row| row.yields) {
-            yields[row.key] = true;
+        let mut low_priority = vec![false; self.keys.len()];
+        for row in self.candidates.iter().filter(|row| row.low_priority) {
+            low_priority[row.key] = true;
         }
         for row in &mut self.candidates {
-            row.yields = yields[row.key];
+            row.low_priority = low_priority[row.key];
         }
-        self.candidates.sort_unstable_by_key(|row| (row.yields, row.seq));
+        self.candidates.sort_unstable_by_key(|row| (row.low_priority, row.seq));
     }
 
     fn read_ready(&mut self) -> Result<(), Error> {
         let mut statement = self.conn.prepare_cached(include_str!("sql/ready.sql"))?;
         let mut found = statement.query(params![self.policy.name, self.windows.rows])?;
         while let Some(row) = found.next()? {
-            let candidate = candidate(row, Kind::Ready, &mut self.keys)?;
+            let candidate = candidate(row, CandidateKind::Ready, &mut self.keys)?;
             self.ready += 1;
             self.last_ready = candidate.seq;
             self.candidates.push(candidate);
@@ -362,11 +379,11 @@ impl<'c> Pass<'c> {
         let mut statement = self.conn.prepare_cached(include_str!("sql/due.sql"))?;
         let mut found = statement.query(params![self.policy.name, self.windows.rows, self.now])?;
         // New rows go out beside thousands that are tried again.
-        let mut first = (self.policy.batch / 2).max(1);
+        let mut due_quota = (self.policy.batch / 2).max(1);
         while let Some(row) = found.next()? {
-            let mut candidate = candidate(row, Kind::Due, &mut self.keys)?;
-            candidate.yields = first == 0;
-            first = first.saturating_sub(u32::from(!candidate.in_flight));
+            let mut candidate = candidate(row, CandidateKind::Due, &mut self.keys)?;
+            candidate.low_priority = due_quota == 0;
+            due_quota = due_quota.saturating_sub(u32::from(!candidate.in_flight));
             self.candidates.push(candidate);
             self.due += 1;
         }
@@ -374,7 +391,7 @@ impl<'c> Pass<'c> {
     }
 
     fn read_blocks(&mut self) -> Result<(), Error> {
-        if let Some(blocks) = blocks::few(self.conn, &self.policy.name)? {
+        if let Some(blocks) = blocks::read_all(self.conn, &self.policy.name)? {
             for (key, block) in blocks {
                 if let Some(index) = self.keys.find(&key.aggregate_type.0, &key.aggregate_id.0) {
                     self.states[index].block = Some(block);
@@ -383,13 +400,13 @@ impl<'c> Pass<'c> {
             return Ok(());
         }
         for (index, state) in self.states.iter_mut().enumerate() {
-            state.block = blocks::of_key(self.conn, &self.policy.name, self.keys.get(index))?;
+            state.block = blocks::read_one(self.conn, &self.policy.name, self.keys.get(index))?;
         }
         Ok(())
     }
 
     /// Lets followers of released keys out, as far as the windows allow. Keys that they leave no room for are left
-    /// without [`Walked`], which counts as busy.
+    /// without [`FollowerState`], which counts as busy.
     fn walk_released_keys(&mut self) -> Result<(), Error> {
         let mut room = 2 * self.windows.all_followers;
         for (index, follow_from) in self.released_keys()? {
@@ -403,54 +420,54 @@ impl<'c> Pass<'c> {
         Ok(())
     }
 
-    fn walk_key(&mut self, index: usize, follow_from: i64, parked: &[Parked]) -> Result<(), Error> {
+    fn walk_key(&mut self, index: usize, follow_from: i64, parked: &[ParkedRow]) -> Result<(), Error> {
         let failed = match self.policy.on_failed {
             OnFailed::Block => self.first_failed(index, follow_from)?,
             OnFailed::Skip => None,
         };
         match walk(parked, failed) {
-            Walk::Unblock => {
+            WalkOutcome::Unblock => {
                 self.cleared = true;
-                self.block(include_str!("sql/block_delete.sql"), index)?;
+                self.update_block(include_str!("sql/block_delete.sql"), index)?;
             }
-            Walk::Hold(head) => {
+            WalkOutcome::Hold(head) => {
                 self.cleared = true;
-                self.block_at(include_str!("sql/block_hold_at.sql"), index, head)?;
+                self.update_block_at(include_str!("sql/block_hold_at.sql"), index, head)?;
             }
-            Walk::Busy => {
+            WalkOutcome::Busy => {
                 let waits = self.follower_waits(index, follow_from)?;
-                self.walked(index, Walked { busy: true, waits });
+                self.walked(index, FollowerState { busy: true, waits });
             }
-            Walk::Follow(followers) => {
-                self.walked(index, Walked { busy: false, waits: true });
+            WalkOutcome::Follow(followers) => {
+                self.walked(index, FollowerState { busy: false, waits: true });
                 self.follow(index, &parked[..followers]);
                 // Only when it lags a batch: it is a write in each claim otherwise.
                 if parked[0].seq - follow_from >= i64::from(self.policy.batch) {
-                    self.block_at(include_str!("sql/block_follow_from.sql"), index, parked[0].seq)?;
+                    self.update_block_at(include_str!("sql/block_follow_from.sql"), index, parked[0].seq)?;
                 }
             }
         }
         Ok(())
     }
 
-    fn walked(&mut self, index: usize, walked: Walked) {
+    fn walked(&mut self, index: usize, walked: FollowerState) {
         self.states.resize(self.keys.len(), KeyState::default());
         self.states[index].walked = Some(walked);
         self.walked_any = true;
     }
 
-    fn follow(&mut self, index: usize, followers: &[Parked]) {
+    fn follow(&mut self, index: usize, followers: &[ParkedRow]) {
         // Only followers are candidates yet.
         let room = self.windows.all_followers - self.candidates.len() as u64;
         let taken = usize::try_from(room).unwrap_or(usize::MAX).min(followers.len());
         self.candidates.extend(followers[..taken].iter().map(|row| Candidate {
             seq: row.seq,
             key: index,
-            kind: Kind::Follower,
+            kind: CandidateKind::Follower,
             in_flight: row.in_flight,
             lost_count: row.lost_count,
             bytes: row.bytes,
-            yields: self.windows.followers_yield,
+            low_priority: self.windows.followers_last,
         }));
         self.more_followers |= followers.len() as u64 == self.windows.followers
             || self.candidates.len() as u64 == self.windows.all_followers;
@@ -467,13 +484,13 @@ impl<'c> Pass<'c> {
         Ok(keys)
     }
 
-    fn parked(&self, index: usize, follow_from: i64, limit: u64) -> Result<Vec<Parked>, Error> {
+    fn parked(&self, index: usize, follow_from: i64, limit: u64) -> Result<Vec<ParkedRow>, Error> {
         let Key { aggregate_type, aggregate_id } = self.keys.get(index);
         let mut statement = self.conn.prepare_cached(include_str!("sql/walk.sql"))?;
         let found = statement.query_map(
             params![self.policy.name, aggregate_type, aggregate_id, follow_from, limit],
             |row| {
-                Ok(Parked {
+                Ok(ParkedRow {
                     seq: row.get(0)?,
                     in_flight: row.get(1)?,
                     retried: row.get(2)?,
@@ -504,7 +521,7 @@ impl<'c> Pass<'c> {
             })?)
     }
 
-    fn block(&self, statement: &str, index: usize) -> Result<(), Error> {
+    fn update_block(&self, statement: &str, index: usize) -> Result<(), Error> {
         let Key { aggregate_type, aggregate_id } = self.keys.get(index);
         self.conn.prepare_cached(statement)?.execute(params![
             self.policy.name,
@@ -514,7 +531,7 @@ impl<'c> Pass<'c> {
         Ok(())
     }
 
-    fn block_at(&self, statement: &str, index: usize, seq: i64) -> Result<(), Error> {
+    fn update_block_at(&self, statement: &str, index: usize, seq: i64) -> Result<(), Error> {
         let Key { aggregate_type, aggregate_id } = self.keys.get(index);
         self.conn.prepare_cached(statement)?.execute(params![
             self.policy.name,
@@ -534,14 +551,14 @@ impl<'c> Pass<'c> {
             // first. In seq order the first of a key is the lowest.
             let follow_from = self.states[row.key].block.map_or(i64::MIN, |block| block.follow_from);
             if row.seq <= follow_from && lowered.insert(row.key) {
-                self.block_at(include_str!("sql/block_lower.sql"), row.key, row.seq)?;
+                self.update_block_at(include_str!("sql/block_lower.sql"), row.key, row.seq)?;
             }
         }
         Ok(())
     }
 }
 
-fn candidate(row: &Row<'_>, kind: Kind, keys: &mut Keys) -> Result<Candidate, Error> {
+fn candidate(row: &Row<'_>, kind: CandidateKind, keys: &mut Keys) -> Result<Candidate, Error> {
     Ok(Candidate {
         seq: row.get(0)?,
         key: keys.index(rows::bytes(row, 1)?, rows::bytes(row, 2)?),
@@ -549,11 +566,11 @@ fn candidate(row: &Row<'_>, kind: Kind, keys: &mut Keys) -> Result<Candidate, Er
         in_flight: row.get(3)?,
         lost_count: rows::count(row.get(4)?),
         bytes: row.get(5)?,
-        yields: false,
+        low_priority: false,
     })
 }
 
-fn unordered(conn: &Connection, policy: &QueuePolicy, now: i64) -> Result<Found, Error> {
+fn select_unordered(conn: &Connection, policy: &QueuePolicy, now: i64) -> Result<SelectedRows, Error> {
     let limits = limits(policy);
     let blocks: bool = conn
         .prepare_cached(include_str!("sql/queue_has_blocks.sql"))?
@@ -566,7 +583,7 @@ fn unordered(conn: &Connection, policy: &QueuePolicy, now: i64) -> Result<Found,
     let mut found = Vec::new();
     for statement in [include_str!("sql/unordered_urgent.sql"), include_str!("sql/unordered_ready.sql")] {
         let mut statement = conn.prepare_cached(statement)?;
-        for row in statement.query_map(params![policy.name, limits.rows], loose)? {
+        for row in statement.query_map(params![policy.name, limits.rows], unordered_candidate)? {
             found.push(row?);
         }
     }
@@ -574,26 +591,26 @@ fn unordered(conn: &Connection, policy: &QueuePolicy, now: i64) -> Result<Found,
     let mut statement = conn.prepare_cached(include_str!("sql/unordered_due.sql"))?;
     // Half a batch is for new rows, beside thousands that are tried again.
     let due = limits.rows - (ready_seqs.len() as u64).min(limits.rows / 2);
-    for row in statement.query_map(params![policy.name, due, now], loose)? {
+    for row in statement.query_map(params![policy.name, due, now], unordered_candidate)? {
         found.push(row?);
     }
-    let picked = pick_loose(found, limits);
+    let picked = pick_unordered(found, limits);
     let ready = || picked.iter().copied().filter(|seq| ready_seqs.contains(seq));
     let held = picked.is_empty()
         && conn
             .prepare_cached(include_str!("sql/in_flight.sql"))?
             .query_row([&policy.name], |row| row.get(0))?;
-    Ok(Found {
+    Ok(SelectedRows {
         ready_range: ready().min().zip(ready().max()),
         picked: picked.iter().map(|&seq| (seq, false)).collect(),
-        again: false,
+        claim_again: false,
         held,
         more: false,
     })
 }
 
-fn loose(row: &Row<'_>) -> rusqlite::Result<Loose> {
-    Ok(Loose {
+fn unordered_candidate(row: &Row<'_>) -> rusqlite::Result<UnorderedCandidate> {
+    Ok(UnorderedCandidate {
         seq: row.get(0)?,
         priority: row.get(1)?,
         lost_count: rows::count(row.get(2)?),

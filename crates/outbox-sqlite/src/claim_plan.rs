@@ -9,7 +9,7 @@ use outbox_store::weight;
 
 /// How a candidate became one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum CandidateKind {
     /// available_at is NULL.
     Ready,
     /// available_at has passed.
@@ -24,13 +24,13 @@ pub(crate) struct Candidate {
     pub(crate) seq: i64,
     /// Index of its key in the claim's list of keys.
     pub(crate) key: usize,
-    pub(crate) kind: Kind,
+    pub(crate) kind: CandidateKind,
     /// PROCESSING; else PENDING.
     pub(crate) in_flight: bool,
     pub(crate) lost_count: u32,
     pub(crate) bytes: u64,
     /// Goes only where the others leave room.
-    pub(crate) yields: bool,
+    pub(crate) low_priority: bool,
 }
 
 /// A key's row in `outbox_blocked_keys`.
@@ -43,7 +43,7 @@ pub(crate) struct Block {
 
 /// What the walk found out about a released key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Walked {
+pub(crate) struct FollowerState {
     /// A row of it is in flight.
     pub(crate) busy: bool,
     /// A follower of it still waits.
@@ -55,12 +55,12 @@ pub(crate) struct Walked {
 pub(crate) struct KeyState {
     pub(crate) block: Option<Block>,
     /// `None` for a released key that the walk had no room for: it counts as busy.
-    pub(crate) walked: Option<Walked>,
+    pub(crate) walked: Option<FollowerState>,
 }
 
 /// How far a claim looks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Windows {
+pub(crate) struct ScanWindows {
     /// Most ready, and most due rows.
     pub(crate) rows: u64,
     /// Most followers of one released key: a hot one leaves the other keys nearly everything.
@@ -68,137 +68,138 @@ pub(crate) struct Windows {
     /// Most followers of all keys: many that were released together do not queue up behind a small share.
     pub(crate) all_followers: u64,
     /// Followers yield to the others; else these would wait for the last follower of a long queue.
-    pub(crate) followers_yield: bool,
+    pub(crate) followers_last: bool,
     /// Most rows parked.
     pub(crate) parked: u64,
 }
 
 /// What a pass over the windows came to.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Seen {
+pub(crate) struct ScanSummary {
     pub(crate) ready: u64,
     pub(crate) due: u64,
     /// The walk left followers unread.
     pub(crate) more_followers: bool,
     /// Rows that could be claimed, before weights and bytes.
-    pub(crate) free: u64,
+    pub(crate) claimable: u64,
 }
 
 /// A batch is this many rows and bytes at most.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Limits {
+pub(crate) struct BatchLimits {
     pub(crate) rows: u64,
     pub(crate) bytes: u64,
 }
 
 /// What becomes of the candidates, by their index.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Judged {
+pub(crate) struct ClaimPlan {
     /// Taken, in seq order.
     pub(crate) pick: Vec<usize>,
     /// To be parked behind their key's head, in seq order.
     pub(crate) park: Vec<usize>,
     /// How many could be claimed, before weights and bytes.
-    pub(crate) free: u64,
+    pub(crate) claimable: u64,
     /// Some candidate is in flight.
     pub(crate) in_flight: bool,
 }
 
 /// A windows' growth ends here, in batches.
-const MOST_BATCHES: u64 = 64;
+const MAX_WINDOW_BATCHES: u64 = 64;
 
-impl Windows {
+impl ScanWindows {
     /// Where a claim begins: a batch beyond the rows in flight, which come first.
     pub(crate) fn first(limit: u64, in_flight: u64) -> Self {
-        let rows = limit.saturating_add(in_flight).min(MOST_BATCHES * limit);
+        let rows = limit.saturating_add(in_flight).min(MAX_WINDOW_BATCHES * limit);
         let half = (limit / 2).max(1);
         Self {
             rows,
             followers: (limit / 16).max(1),
             all_followers: half,
-            followers_yield: false,
+            followers_last: false,
             parked: half,
         }
     }
 
     /// The next larger windows, or nothing when these will do: enough can be claimed, they are as large as they get,
     /// or there is no more to see.
-    pub(crate) fn grown(self, limit: u64, seen: Seen) -> Option<Self> {
+    pub(crate) fn grown(self, limit: u64, seen: ScanSummary) -> Option<Self> {
         // A quarter, not half: one key with every second row would be met at the brink of a growth at each claim.
-        let enough = seen.free * 4 >= limit;
+        let enough = seen.claimable * 4 >= limit;
         let more_followers = seen.more_followers && self.followers < limit;
         let all_seen = seen.ready < self.rows && seen.due < self.rows && !more_followers;
-        if enough || self.rows >= MOST_BATCHES * limit || all_seen {
+        if enough || self.rows >= MAX_WINDOW_BATCHES * limit || all_seen {
             return None;
         }
         // A grown window meets more blocked rows than half a batch: what is not parked would lie in the way of each
         // later claim.
-        let rows = (self.rows * 4).min(MOST_BATCHES * limit);
-        Some(Self { rows, followers: limit, all_followers: limit, followers_yield: true, parked: 4 * limit })
+        let rows = (self.rows * 4).min(MAX_WINDOW_BATCHES * limit);
+        Some(Self { rows, followers: limit, all_followers: limit, followers_last: true, parked: 4 * limit })
     }
 }
 
 /// Judges the candidates, which are in seq order, those that yield last. `ready_end` is the last seq of a ready window that
 /// was cut off, `i64::MAX` of one that was not: a due row or a follower beyond it could overtake unseen ready rows of its key.
-pub(crate) fn judge(
+pub(crate) fn plan_claim(
     candidates: &[Candidate],
     keys: &[KeyState],
     ready_end: i64,
-    limits: Limits,
-    most_parked: u64,
-) -> Judged {
+    limits: BatchLimits,
+    max_parked: u64,
+) -> ClaimPlan {
     let mut key_in_flight = vec![false; keys.len()];
     for row in candidates.iter().filter(|row| row.in_flight) {
         key_in_flight[row.key] = true;
     }
-    let mut judged = Judged { in_flight: candidates.iter().any(|row| row.in_flight), ..Judged::default() };
+    let mut plan =
+        ClaimPlan { in_flight: candidates.iter().any(|row| row.in_flight), ..ClaimPlan::default() };
     let (mut taken, mut bytes) = (0, 0);
     let mut key_has_unparked = vec![false; keys.len()];
     for (index, row) in candidates.iter().enumerate() {
         let key = &keys[row.key];
         // Parked, it would overtake them too, once its key is released.
-        if row.kind != Kind::Ready && row.seq > ready_end {
+        if row.kind != CandidateKind::Ready && row.seq > ready_end {
             continue;
         }
         // A manual change parks a row even if earlier rows of its key are still ready. It waits until those are parked too.
-        key_has_unparked[row.key] |= row.kind != Kind::Follower;
-        if row.kind == Kind::Follower && key_has_unparked[row.key] {
+        key_has_unparked[row.key] |= row.kind != CandidateKind::Follower;
+        if row.kind == CandidateKind::Follower && key_has_unparked[row.key] {
             continue;
         }
-        if waits_behind_head(row, key) && (judged.park.len() as u64) < most_parked {
-            judged.park.push(index);
+        if should_park(row, key) && (plan.park.len() as u64) < max_parked {
+            plan.park.push(index);
         }
         if row.in_flight || key_in_flight[row.key] || !passes_block(row, key) {
             continue;
         }
-        judged.free += 1;
+        plan.claimable += 1;
         // Running sums only grow, so what is taken is a prefix of what could be: no row passes one of its key.
         taken += weight(row.lost_count);
         bytes += row.bytes;
-        if judged.free == 1 || taken <= limits.rows && bytes <= limits.bytes {
-            judged.pick.push(index);
+        if plan.claimable == 1 || taken <= limits.rows && bytes <= limits.bytes {
+            plan.pick.push(index);
         }
     }
-    for rows in [&mut judged.pick, &mut judged.park] {
+    for rows in [&mut plan.pick, &mut plan.park] {
         rows.sort_unstable_by_key(|&index| candidates[index].seq);
     }
-    judged
+    plan
 }
 
 /// Parked: the row waits for the head of its key, or behind followers that wait. Behind the last followers in flight
 /// it is left where it is.
-fn waits_behind_head(row: &Candidate, key: &KeyState) -> bool {
+fn should_park(row: &Candidate, key: &KeyState) -> bool {
     let Some(block) = key.block else { return false };
     let followers_wait = key.walked.is_none_or(|walked| walked.waits);
     !row.in_flight
-        && row.kind != Kind::Follower
+        && row.kind != CandidateKind::Follower
         && if block.released { followers_wait } else { row.seq > block.hold_after }
 }
 
 fn passes_block(row: &Candidate, key: &KeyState) -> bool {
     let Some(block) = key.block else { return true };
     if block.released {
-        row.kind == Kind::Follower && key.walked.is_some_and(|walked| !walked.busy)
+        row.kind == CandidateKind::Follower && key.walked.is_some_and(|walked| !walked.busy)
     } else {
         row.seq <= block.hold_after
     }
@@ -206,7 +207,7 @@ fn passes_block(row: &Candidate, key: &KeyState) -> bool {
 
 /// A parked row of a released key: a follower, or one that is itself being retried.
 #[derive(Clone, Debug)]
-pub(crate) struct Parked {
+pub(crate) struct ParkedRow {
     pub(crate) seq: i64,
     pub(crate) in_flight: bool,
     pub(crate) retried: bool,
@@ -216,7 +217,7 @@ pub(crate) struct Parked {
 
 /// What the walk over a released key comes to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Walk {
+pub(crate) enum WalkOutcome {
     /// Nothing waits: the block goes.
     Unblock,
     /// The next row is retried or FAILED, and comes first: it becomes the hold.
@@ -229,7 +230,7 @@ pub(crate) enum Walk {
 
 /// Walks a released key's parked rows, which are in seq order. `failed` is its first FAILED row where that holds the
 /// key. The walk never passes a row that is itself retried, nor the FAILED one.
-pub(crate) fn walk(parked: &[Parked], failed: Option<i64>) -> Walk {
+pub(crate) fn walk(parked: &[ParkedRow], failed: Option<i64>) -> WalkOutcome {
     let retried = parked.iter().find(|row| row.retried).map(|row| row.seq);
     let head = match (retried, failed) {
         (Some(retried), Some(failed)) => Some(retried.min(failed)),
@@ -241,16 +242,16 @@ pub(crate) fn walk(parked: &[Parked], failed: Option<i64>) -> Walk {
     let busy = parked.iter().take(before).any(|row| row.in_flight)
         || parked.get(before).is_some_and(|row| row.in_flight && head == Some(row.seq));
     match (busy, before, head) {
-        (true, ..) => Walk::Busy,
-        (false, 0, None) => Walk::Unblock,
-        (false, 0, Some(head)) => Walk::Hold(head),
-        (false, followers, _) => Walk::Follow(followers),
+        (true, ..) => WalkOutcome::Busy,
+        (false, 0, None) => WalkOutcome::Unblock,
+        (false, 0, Some(head)) => WalkOutcome::Hold(head),
+        (false, followers, _) => WalkOutcome::Follow(followers),
     }
 }
 
 /// A row of an unordered queue.
 #[derive(Clone, Debug)]
-pub(crate) struct Loose {
+pub(crate) struct UnorderedCandidate {
     pub(crate) seq: i64,
     pub(crate) priority: i64,
     pub(crate) lost_count: u32,
@@ -258,11 +259,11 @@ pub(crate) struct Loose {
 }
 
 /// Takes rows of an unordered queue, urgent ones first, then by seq; a row may be among the candidates twice.
-pub(crate) fn pick_loose(mut rows: Vec<Loose>, limits: Limits) -> Vec<i64> {
+pub(crate) fn pick_unordered(mut rows: Vec<UnorderedCandidate>, limits: BatchLimits) -> Vec<i64> {
     rows.sort_unstable_by_key(|row| (-row.priority, row.seq));
     rows.dedup_by_key(|row| row.seq);
     let (mut taken, mut bytes) = (0, 0);
-    let fits = |(index, row): &(usize, Loose)| {
+    let fits = |(index, row): &(usize, UnorderedCandidate)| {
         taken += weight(row.lost_count);
         bytes += row.bytes;
         *index == 0 || taken <= limits.rows && bytes <= limits.bytes
@@ -274,13 +275,13 @@ pub(crate) fn pick_loose(mut rows: Vec<Loose>, limits: Limits) -> Vec<i64> {
 mod tests {
     use super::*;
 
-    const LIMITS: Limits = Limits { rows: 500, bytes: 1 << 20 };
+    const LIMITS: BatchLimits = BatchLimits { rows: 500, bytes: 1 << 20 };
 
-    fn row(seq: i64, key: usize, kind: Kind) -> Candidate {
-        Candidate { seq, key, kind, in_flight: false, lost_count: 0, bytes: 10, yields: false }
+    fn row(seq: i64, key: usize, kind: CandidateKind) -> Candidate {
+        Candidate { seq, key, kind, in_flight: false, lost_count: 0, bytes: 10, low_priority: false }
     }
 
-    fn in_flight(seq: i64, key: usize, kind: Kind) -> Candidate {
+    fn in_flight(seq: i64, key: usize, kind: CandidateKind) -> Candidate {
         Candidate { in_flight: true, ..row(seq, key, kind) }
     }
 
@@ -288,70 +289,76 @@ mod tests {
         KeyState { block: Some(Block { hold_after, released: false, follow_from: hold_after }), walked: None }
     }
 
-    fn released(hold_after: i64, walked: Option<Walked>) -> KeyState {
+    fn released(hold_after: i64, walked: Option<FollowerState>) -> KeyState {
         KeyState { block: Some(Block { hold_after, released: true, follow_from: hold_after }), walked }
     }
 
-    fn judged(candidates: &[Candidate], keys: &[KeyState]) -> Judged {
-        judge(candidates, keys, i64::MAX, LIMITS, 250)
+    fn plan(candidates: &[Candidate], keys: &[KeyState]) -> ClaimPlan {
+        plan_claim(candidates, keys, i64::MAX, LIMITS, 250)
     }
 
     #[test]
     fn free_rows_are_taken_and_keys_in_flight_left() {
         let rows = [
-            row(1, 0, Kind::Ready),
-            in_flight(2, 1, Kind::Ready),
-            row(3, 1, Kind::Ready),
-            row(4, 0, Kind::Ready),
+            row(1, 0, CandidateKind::Ready),
+            in_flight(2, 1, CandidateKind::Ready),
+            row(3, 1, CandidateKind::Ready),
+            row(4, 0, CandidateKind::Ready),
         ];
-        let got = judged(&rows, &[KeyState::default(); 2]);
-        assert_eq!((got.pick, got.park, got.free, got.in_flight), (vec![0, 3], vec![], 2, true));
+        let got = plan(&rows, &[KeyState::default(); 2]);
+        assert_eq!((got.pick, got.park, got.claimable, got.in_flight), (vec![0, 3], vec![], 2, true));
     }
 
     #[test]
     fn rows_behind_a_held_head_are_parked_and_the_head_goes() {
-        let rows = [row(5, 0, Kind::Due), row(6, 0, Kind::Ready), row(7, 1, Kind::Ready)];
-        let got = judged(&rows, &[held(5), KeyState::default()]);
+        let rows =
+            [row(5, 0, CandidateKind::Due), row(6, 0, CandidateKind::Ready), row(7, 1, CandidateKind::Ready)];
+        let got = plan(&rows, &[held(5), KeyState::default()]);
         assert_eq!((got.pick, got.park), (vec![0, 2], vec![1]));
     }
 
     #[test]
-    fn only_so_many_are_parked() {
-        let rows: Vec<_> = (6..20).map(|seq| row(seq, 0, Kind::Ready)).collect();
-        assert_eq!(judge(&rows, &[held(5)], i64::MAX, LIMITS, 4).park, vec![0, 1, 2, 3]);
-        assert_eq!((Windows::first(8, 0).parked, Windows::first(1, 0).parked), (4, 1), "half a batch");
+    fn parking_stops_at_the_limit() {
+        let rows: Vec<_> = (6..20).map(|seq| row(seq, 0, CandidateKind::Ready)).collect();
+        assert_eq!(plan_claim(&rows, &[held(5)], i64::MAX, LIMITS, 4).park, vec![0, 1, 2, 3]);
+        assert_eq!(
+            (ScanWindows::first(8, 0).parked, ScanWindows::first(1, 0).parked),
+            (4, 1),
+            "half a batch"
+        );
     }
 
     #[test]
     fn ready_rows_of_a_released_key_wait_behind_followers() {
-        let rows = [row(6, 0, Kind::Follower), row(9, 0, Kind::Ready)];
-        let follows = released(5, Some(Walked { busy: false, waits: true }));
+        let rows = [row(6, 0, CandidateKind::Follower), row(9, 0, CandidateKind::Ready)];
+        let follows = released(5, Some(FollowerState { busy: false, waits: true }));
         assert_eq!(
-            judged(&rows, &[follows]),
-            Judged { pick: vec![0], park: vec![1], free: 1, in_flight: false }
+            plan(&rows, &[follows]),
+            ClaimPlan { pick: vec![0], park: vec![1], claimable: 1, in_flight: false }
         );
         // The last followers are in flight: the ready row is neither parked nor taken.
-        let busy = released(5, Some(Walked { busy: true, waits: false }));
-        assert_eq!(judged(&rows[1..], &[busy]), Judged::default());
+        let busy = released(5, Some(FollowerState { busy: true, waits: false }));
+        assert_eq!(plan(&rows[1..], &[busy]), ClaimPlan::default());
         // The walk had no room for the key.
         let unread = released(5, None);
-        assert_eq!(judged(&rows[1..], &[unread]), Judged { park: vec![0], ..Judged::default() });
+        assert_eq!(plan(&rows[1..], &[unread]), ClaimPlan { park: vec![0], ..ClaimPlan::default() });
     }
 
     #[test]
     fn a_due_row_beyond_a_window_that_was_cut_off_is_no_candidate() {
-        let rows = [row(1, 0, Kind::Ready), row(2, 0, Kind::Ready), row(8, 1, Kind::Due)];
+        let rows =
+            [row(1, 0, CandidateKind::Ready), row(2, 0, CandidateKind::Ready), row(8, 1, CandidateKind::Due)];
         let keys = [KeyState::default(); 2];
-        assert_eq!(judge(&rows, &keys, 2, LIMITS, 250).pick, vec![0, 1]);
-        assert_eq!(judge(&rows, &keys, i64::MAX, LIMITS, 250).pick, vec![0, 1, 2]);
+        assert_eq!(plan_claim(&rows, &keys, 2, LIMITS, 250).pick, vec![0, 1]);
+        assert_eq!(plan_claim(&rows, &keys, i64::MAX, LIMITS, 250).pick, vec![0, 1, 2]);
     }
 
     #[test]
     fn rows_of_lost_claims_weigh_eight_times_more_each_time() {
         let taken = |lost_count| {
             let rows: Vec<_> =
-                (0..600).map(|seq| Candidate { lost_count, ..row(seq, 0, Kind::Ready) }).collect();
-            judged(&rows, &[KeyState::default()]).pick.len()
+                (0..600).map(|seq| Candidate { lost_count, ..row(seq, 0, CandidateKind::Ready) }).collect();
+            plan(&rows, &[KeyState::default()]).pick.len()
         };
         assert_eq!(
             [taken(0), taken(1), taken(2), taken(3), taken(4), taken(u32::MAX)],
@@ -361,41 +368,46 @@ mod tests {
 
     #[test]
     fn bytes_bound_a_claim_but_one_row_always_goes() {
-        let sized = |seq, bytes| Candidate { bytes, ..row(seq, 0, Kind::Ready) };
+        let sized = |seq, bytes| Candidate { bytes, ..row(seq, 0, CandidateKind::Ready) };
         let keys = [KeyState::default()];
-        assert_eq!(judged(&[sized(1, 5 << 20), sized(2, 1)], &keys).pick, vec![0]);
-        assert_eq!(judged(&[sized(1, 1 << 19), sized(2, 1 << 19), sized(3, 1)], &keys).pick, vec![0, 1]);
+        assert_eq!(plan(&[sized(1, 5 << 20), sized(2, 1)], &keys).pick, vec![0]);
+        assert_eq!(plan(&[sized(1, 1 << 19), sized(2, 1 << 19), sized(3, 1)], &keys).pick, vec![0, 1]);
     }
 
     #[test]
     fn windows_grow_while_little_can_be_claimed_and_there_is_more() {
-        let first = Windows::first(500, 0);
+        let first = ScanWindows::first(500, 0);
         assert_eq!(
             first,
-            Windows { rows: 500, followers: 31, all_followers: 250, followers_yield: false, parked: 250 }
+            ScanWindows { rows: 500, followers: 31, all_followers: 250, followers_last: false, parked: 250 }
         );
-        assert_eq!(Windows::first(500, 800).rows, 1300);
-        assert_eq!(Windows::first(500, u64::MAX).rows, 64 * 500);
-        let grown =
-            Windows { rows: 2000, followers: 500, all_followers: 500, followers_yield: true, parked: 2000 };
-        let full = Seen { ready: 500, due: 0, more_followers: false, free: 124 };
+        assert_eq!(ScanWindows::first(500, 800).rows, 1300);
+        assert_eq!(ScanWindows::first(500, u64::MAX).rows, 64 * 500);
+        let grown = ScanWindows {
+            rows: 2000,
+            followers: 500,
+            all_followers: 500,
+            followers_last: true,
+            parked: 2000,
+        };
+        let full = ScanSummary { ready: 500, due: 0, more_followers: false, claimable: 124 };
         assert_eq!(first.grown(500, full), Some(grown));
-        assert_eq!(first.grown(500, Seen { free: 125, ..full }), None);
-        assert_eq!(first.grown(500, Seen { ready: 499, ..full }), None);
-        let followers = Seen { ready: 0, more_followers: true, ..full };
+        assert_eq!(first.grown(500, ScanSummary { claimable: 125, ..full }), None);
+        assert_eq!(first.grown(500, ScanSummary { ready: 499, ..full }), None);
+        let followers = ScanSummary { ready: 0, more_followers: true, ..full };
         assert_eq!(first.grown(500, followers), Some(grown));
         assert_eq!(grown.grown(500, followers), None);
         let mut windows = first;
         while let Some(larger) =
-            windows.grown(500, Seen { ready: u64::MAX, due: 0, more_followers: false, free: 0 })
+            windows.grown(500, ScanSummary { ready: u64::MAX, due: 0, more_followers: false, claimable: 0 })
         {
             windows = larger;
         }
         assert_eq!(windows.rows, 64 * 500);
     }
 
-    fn parked(seq: i64, in_flight: bool, retried: bool) -> Parked {
-        Parked { seq, in_flight, retried, lost_count: 0, bytes: 0 }
+    fn parked(seq: i64, in_flight: bool, retried: bool) -> ParkedRow {
+        ParkedRow { seq, in_flight, retried, lost_count: 0, bytes: 0 }
     }
 
     #[test]
@@ -406,30 +418,43 @@ mod tests {
             parked(8, false, true),
             parked(9, false, false),
         ];
-        assert_eq!(walk(&rows, None), Walk::Follow(2));
-        assert_eq!(walk(&rows[2..], None), Walk::Hold(8));
-        assert_eq!(walk(&rows, Some(7)), Walk::Follow(1));
-        assert_eq!(walk(&rows, Some(6)), Walk::Hold(6));
-        assert_eq!(walk(&[], Some(6)), Walk::Hold(6));
-        assert_eq!(walk(&[], None), Walk::Unblock);
+        assert_eq!(walk(&rows, None), WalkOutcome::Follow(2));
+        assert_eq!(walk(&rows[2..], None), WalkOutcome::Hold(8));
+        assert_eq!(walk(&rows, Some(7)), WalkOutcome::Follow(1));
+        assert_eq!(walk(&rows, Some(6)), WalkOutcome::Hold(6));
+        assert_eq!(walk(&[], Some(6)), WalkOutcome::Hold(6));
+        assert_eq!(walk(&[], None), WalkOutcome::Unblock);
     }
 
     #[test]
     fn one_in_flight_keeps_the_key_busy() {
-        assert_eq!(walk(&[parked(6, true, false), parked(7, false, false)], None), Walk::Busy);
-        assert_eq!(walk(&[parked(6, false, false), parked(7, true, false)], None), Walk::Busy);
+        assert_eq!(walk(&[parked(6, true, false), parked(7, false, false)], None), WalkOutcome::Busy);
+        assert_eq!(walk(&[parked(6, false, false), parked(7, true, false)], None), WalkOutcome::Busy);
         // A head in flight is not yet the hold.
-        assert_eq!(walk(&[parked(6, true, true), parked(7, false, false)], None), Walk::Busy);
+        assert_eq!(walk(&[parked(6, true, true), parked(7, false, false)], None), WalkOutcome::Busy);
         // Beyond the head nothing matters.
-        assert_eq!(walk(&[parked(6, false, true), parked(7, true, false)], None), Walk::Hold(6));
+        assert_eq!(walk(&[parked(6, false, true), parked(7, true, false)], None), WalkOutcome::Hold(6));
     }
 
     #[test]
     fn unordered_rows_go_by_priority_then_seq() {
-        let loose = |seq, priority, lost_count| Loose { seq, priority, lost_count, bytes: 1 };
-        let rows = vec![loose(9, 5, 0), loose(1, 0, 0), loose(2, 0, 0), loose(9, 5, 0), loose(7, 1, 0)];
-        assert_eq!(pick_loose(rows, Limits { rows: 3, bytes: 100 }), vec![9, 7, 1]);
-        assert_eq!(pick_loose(vec![loose(1, 0, 9), loose(2, 0, 0)], Limits { rows: 3, bytes: 100 }), vec![1]);
-        assert_eq!(pick_loose(vec![], LIMITS), Vec::<i64>::new());
+        let unordered_candidate =
+            |seq, priority, lost_count| UnorderedCandidate { seq, priority, lost_count, bytes: 1 };
+        let rows = vec![
+            unordered_candidate(9, 5, 0),
+            unordered_candidate(1, 0, 0),
+            unordered_candidate(2, 0, 0),
+            unordered_candidate(9, 5, 0),
+            unordered_candidate(7, 1, 0),
+        ];
+        assert_eq!(pick_unordered(rows, BatchLimits { rows: 3, bytes: 100 }), vec![9, 7, 1]);
+        assert_eq!(
+            pick_unordered(
+                vec![unordered_candidate(1, 0, 9), unordered_candidate(2, 0, 0)],
+                BatchLimits { rows: 3, bytes: 100 }
+            ),
+            vec![1]
+        );
+        assert_eq!(pick_unordered(vec![], LIMITS), Vec::<i64>::new());
     }
 }

@@ -54,7 +54,7 @@ impl Config {
 #[async_trait]
 impl Database for Config {
     fn understood(&self, url: &str) -> Result<String, StoreError> {
-        Ok(url::from_home(url))
+        Ok(url::expand_home(url))
     }
 
     fn check(&self, url: &str) -> Result<Vec<String>, StoreError> {

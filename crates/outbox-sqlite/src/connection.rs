@@ -5,17 +5,17 @@ use rusqlite::config::DbConfig;
 use rusqlite::{Connection, OpenFlags};
 
 use crate::error::{Error, is_busy};
-use crate::file_identity::Place;
+use crate::file_identity::FileIdentity;
 use crate::options::SqliteOptions;
 
 /// Before it, a reset of the WAL could lose committed transactions.
-const OLDEST_SQLITE: i32 = 3_051_003;
+const MIN_SQLITE_VERSION: i32 = 3_051_003;
 
 /// Each connection keeps this many statements prepared; there are fewer.
-const STATEMENTS: usize = 100;
+const STATEMENT_CACHE_CAPACITY: usize = 100;
 
 pub(crate) fn check_library() -> Result<(), Error> {
-    if rusqlite::version_number() >= OLDEST_SQLITE {
+    if rusqlite::version_number() >= MIN_SQLITE_VERSION {
         return Ok(());
     }
     Err(Error::unfit(format!(
@@ -32,8 +32,8 @@ pub(crate) fn open(options: &SqliteOptions) -> Result<Connection, Error> {
         flags |= OpenFlags::SQLITE_OPEN_CREATE;
     }
     let conn = Connection::open_with_flags(&options.path, flags)
-        .map_err(|error| named(&options.path, error.into()))?;
-    prepare(&conn, options).map_err(|error| named(&options.path, error))?;
+        .map_err(|error| with_path(&options.path, error.into()))?;
+    configure(&conn, options).map_err(|error| with_path(&options.path, error))?;
     if conn.is_readonly("main")? {
         return Err(Error::unfit(format!(
             "{} cannot be written: give the relay's user write access to the file and its directory",
@@ -51,15 +51,15 @@ pub(crate) fn open_reader(options: &SqliteOptions) -> Result<Connection, Error> 
 }
 
 /// Closes a connection. The last one moves the WAL into the database, but not into one that was put in its place.
-pub(crate) fn close(conn: Connection, place: &Place) {
-    if place.check().is_err() {
+pub(crate) fn close(conn: Connection, identity: &FileIdentity) {
+    if identity.check().is_err() {
         // What fails here fails at the closing as well.
         let _ = conn.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true);
     }
 }
 
-fn prepare(conn: &Connection, options: &SqliteOptions) -> Result<(), Error> {
-    conn.set_prepared_statement_cache_capacity(STATEMENTS);
+fn configure(conn: &Connection, options: &SqliteOptions) -> Result<(), Error> {
+    conn.set_prepared_statement_cache_capacity(STATEMENT_CACHE_CAPACITY);
     conn.busy_timeout(options.busy_timeout)?;
     conn.pragma_update(None, "foreign_keys", true)?;
     conn.pragma_update(None, "temp_store", "memory")?;
@@ -93,7 +93,7 @@ fn check_path(path: &Path, create: bool) -> Result<(), Error> {
         Ok(meta) if meta.is_dir() => {
             Err(Error::unfit(format!("{file} is a directory: store.url must name a file in it")))
         }
-        Ok(_) => may_read(path).map_err(|error| {
+        Ok(_) => check_readable(path).map_err(|error| {
             Error::unfit(format!(
                 "{file} cannot be read ({error}): give the relay's user read and write access"
             ))
@@ -106,13 +106,13 @@ fn check_path(path: &Path, create: bool) -> Result<(), Error> {
 }
 
 #[cfg(unix)]
-fn may_read(path: &Path) -> std::io::Result<()> {
+fn check_readable(path: &Path) -> std::io::Result<()> {
     Ok(rustix::fs::access(path, rustix::fs::Access::READ_OK)?)
 }
 
 /// SQLite finds out.
 #[cfg(not(unix))]
-fn may_read(_path: &Path) -> std::io::Result<()> {
+fn check_readable(_path: &Path) -> std::io::Result<()> {
     Ok(())
 }
 
@@ -133,7 +133,7 @@ fn check_missing(path: &Path, create: bool) -> Result<(), Error> {
 }
 
 /// Says which file an error is about.
-fn named(path: &Path, error: Error) -> Error {
+fn with_path(path: &Path, error: Error) -> Error {
     match error.0 {
         outbox_store::StoreError::Unfit(text) => Error::unfit(format!("{}: {text}", path.display())),
         other => Error(other),

@@ -9,7 +9,7 @@ use std::sync::OnceLock;
 use crate::error::Error;
 
 /// The database and its WAL as they were opened. Looks without opening them: `connection` says why.
-pub(crate) struct Place {
+pub(crate) struct FileIdentity {
     database: PathBuf,
     wal: PathBuf,
     database_id: Option<FileId>,
@@ -20,7 +20,7 @@ pub(crate) struct Place {
 /// Device and inode.
 type FileId = (u64, u64);
 
-impl Place {
+impl FileIdentity {
     /// Of a database that is open: `opened` is the path that SQLite made of `database`, without links.
     pub(crate) fn new(database: &Path, opened: Option<&str>) -> Self {
         let mut wal = opened.map_or_else(|| database.as_os_str().to_owned(), Into::into);
@@ -38,7 +38,7 @@ impl Place {
     }
 
     /// A connection has the WAL open: from now on nobody but a person takes it away.
-    pub(crate) fn has_wal(&self) {
+    pub(crate) fn record_wal(&self) {
         if let Ok(Some(found)) = file_id(&self.wal) {
             self.wal_id.get_or_init(|| found);
         }
@@ -48,24 +48,26 @@ impl Place {
     pub(crate) fn check(&self) -> Result<(), Error> {
         if let Some(opened) = self.database_id {
             match file_id(&self.database) {
-                Ok(None) => return Err(lost(&self.database, "was renamed or deleted")),
-                Ok(Some(found)) if found != opened => return Err(lost(&self.database, "was replaced")),
+                Ok(None) => return Err(file_changed(&self.database, "was renamed or deleted")),
+                Ok(Some(found)) if found != opened => {
+                    return Err(file_changed(&self.database, "was replaced"));
+                }
                 // A path that cannot be looked at says nothing of the file.
                 Ok(Some(_)) | Err(_) => {}
             }
         }
         match (self.wal_id.get(), file_id(&self.wal)) {
             (Some(opened), Ok(found)) if found != Some(*opened) => {
-                Err(lost(&self.wal, "was removed or replaced"))
+                Err(file_changed(&self.wal, "was removed or replaced"))
             }
             _ => Ok(()),
         }
     }
 }
 
-fn lost(file: &Path, what: &str) -> Error {
+fn file_changed(file: &Path, change: &str) -> Error {
     Error::unfit(format!(
-        "{} {what} while the relay had it open: start the relay again, so that it opens the file that is there now. To put \
+        "{} {change} while the relay had it open: start the relay again, so that it opens the file that is there now. To put \
          a backup in place, stop application and relay first and remove the files -wal and -shm",
         file.display()
     ))

@@ -53,9 +53,9 @@ impl SqliteOptions {
     /// # Errors
     /// [`StoreError::Unfit`] for another scheme, no path, an in-memory database or another parameter.
     pub fn from_url(url: &str, relay: impl Into<String>) -> Result<Self, StoreError> {
-        let unfit = |what: &str| {
+        let unfit = |problem: &str| {
             StoreError::Unfit(format!(
-                "store.url {url:?} {what}; write sqlite://relative/path.db or sqlite:///absolute/path.db"
+                "store.url {url:?} {problem}; write sqlite://relative/path.db or sqlite:///absolute/path.db"
             ))
         };
         let rest = url.strip_prefix("sqlite:").ok_or_else(|| unfit("does not begin with sqlite:"))?;
@@ -97,7 +97,7 @@ mod tests {
 
     #[test]
     fn other_urls_say_what_is_wrong() {
-        for (url, what) in [
+        for (url, problem) in [
             ("postgres://host/db", "does not begin with sqlite:"),
             ("sqlite://", "names no file"),
             ("sqlite::memory:", "in memory"),
@@ -105,7 +105,7 @@ mod tests {
             ("sqlite://x%2.db", "percent-encoded"),
         ] {
             let error = path(url).unwrap_err();
-            assert!(error.contains(what) && error.contains("sqlite:///absolute/path.db"), "{error}");
+            assert!(error.contains(problem) && error.contains("sqlite:///absolute/path.db"), "{error}");
         }
     }
 }

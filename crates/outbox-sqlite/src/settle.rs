@@ -7,16 +7,16 @@ use crate::error::Error;
 use crate::rows;
 
 /// Why the rows of a key wait for one that is under way.
-const NO_ANSWER: &str = "no answer yet";
+const AWAITING_RESPONSE: &str = "no answer yet";
 
 /// What a settle did, and whether rows became claimable by it.
-pub(crate) struct Outcome {
+pub(crate) struct SettleOutcome {
     pub(crate) settled: Settled,
     pub(crate) claimable: bool,
 }
 
 /// One claimed row and what is to become of it.
-pub(crate) struct Decided {
+pub(crate) struct RowVerdict {
     pub(crate) seq: i64,
     pub(crate) verdict: Verdict,
 }
@@ -25,25 +25,28 @@ pub(crate) fn settle(
     conn: &Connection,
     policy: &QueuePolicy,
     token: i64,
-    decided: &[Decided],
-) -> Result<Outcome, Error> {
+    verdicts: &[RowVerdict],
+) -> Result<SettleOutcome, Error> {
     let claimed: Option<u64> = conn
         .prepare_cached(include_str!("sql/claim_delete.sql"))?
         .query_row([token], |row| row.get(0))
         .optional()?;
     let Some(claimed) = claimed else {
-        return Ok(Outcome { settled: Settled::LeaseLost, claimable: false });
+        return Ok(SettleOutcome { settled: Settled::LeaseLost, claimable: false });
     };
-    if claimed != decided.len() as u64 {
-        return Err(Error::failed(format!("a claim of {claimed} rows was given {} verdicts", decided.len())));
+    if claimed != verdicts.len() as u64 {
+        return Err(Error::failed(format!(
+            "a claim of {claimed} rows was given {} verdicts",
+            verdicts.len()
+        )));
     }
     let released = match policy.ordering {
-        Ordering::Key => settle_blocks(conn, policy, token, decided)?,
+        Ordering::Key => settle_blocks(conn, policy, token, verdicts)?,
         Ordering::None => false,
     };
-    settle_rows(conn, policy, token, decided)?;
-    let all_published = decided.iter().all(|row| matches!(row.verdict, Verdict::Published { .. }));
-    Ok(Outcome { settled: Settled::Done, claimable: released || !all_published })
+    settle_rows(conn, policy, token, verdicts)?;
+    let all_published = verdicts.iter().all(|row| matches!(row.verdict, Verdict::Published { .. }));
+    Ok(SettleOutcome { settled: Settled::Done, claimable: released || !all_published })
 }
 
 /// Gives these rows of a claim, which have no answer yet, to another one with the same lease. False when the claim is gone.
@@ -54,12 +57,12 @@ pub(crate) fn split(
     conn: &Connection,
     policy: &QueuePolicy,
     token: i64,
-    apart: i64,
+    new_token: i64,
     seqs: &[i64],
 ) -> Result<bool, Error> {
     let split = conn.prepare_cached(include_str!("sql/claim_split.sql"))?.execute(params![
         token,
-        apart,
+        new_token,
         seqs.len()
     ])?;
     if split == 0 {
@@ -67,12 +70,12 @@ pub(crate) fn split(
     }
     conn.prepare_cached(include_str!("sql/claim_shrink.sql"))?.execute(params![token, seqs.len()])?;
     let now = rows::now(conn)?;
-    let mut give = conn.prepare_cached(include_str!("sql/row_to_claim.sql"))?;
+    let mut reassign = conn.prepare_cached(include_str!("sql/row_to_claim.sql"))?;
     for seq in seqs {
         if policy.ordering == Ordering::Key {
-            hold_key(conn, *seq, token, NO_ANSWER)?;
+            block_key(conn, *seq, token, AWAITING_RESPONSE)?;
         }
-        give.execute(params![seq, token, apart, now, NO_ANSWER])?;
+        reassign.execute(params![seq, token, new_token, now, AWAITING_RESPONSE])?;
     }
     Ok(true)
 }
@@ -85,26 +88,27 @@ fn settle_blocks(
     conn: &Connection,
     policy: &QueuePolicy,
     token: i64,
-    decided: &[Decided],
+    verdicts: &[RowVerdict],
 ) -> Result<bool, Error> {
-    let few = blocks::few(conn, &policy.name)?;
-    let may_be_hold =
-        |seq| few.as_ref().is_none_or(|blocks| blocks.iter().any(|(_, block)| block.hold_after == seq));
+    let all_blocks = blocks::read_all(conn, &policy.name)?;
+    let may_be_blocking = |seq| {
+        all_blocks.as_ref().is_none_or(|blocks| blocks.iter().any(|(_, block)| block.hold_after == seq))
+    };
     let mut released = false;
-    for row in decided.iter().filter(|row| row.verdict.unblocks_key(policy) && may_be_hold(row.seq)) {
+    for row in verdicts.iter().filter(|row| row.verdict.unblocks_key(policy) && may_be_blocking(row.seq)) {
         released |= release_key(conn, row.seq)?;
     }
     // After the releases: a head that is done makes its key a released one, which a hold above it leaves alone.
-    for row in decided {
-        if let Some(reason) = holds_key(policy, &row.verdict) {
-            hold_key(conn, row.seq, token, reason)?;
+    for row in verdicts {
+        if let Some(reason) = block_reason(policy, &row.verdict) {
+            block_key(conn, row.seq, token, reason)?;
         }
     }
     Ok(released)
 }
 
 /// Why the rows of its key behind the row must wait, if they must.
-fn holds_key<'v>(policy: &QueuePolicy, verdict: &'v Verdict) -> Option<&'v str> {
+fn block_reason<'v>(policy: &QueuePolicy, verdict: &'v Verdict) -> Option<&'v str> {
     match verdict {
         Verdict::Retry { error, .. } | Verdict::Hold { error, .. } => Some(error),
         Verdict::Failed { error } if policy.failed_blocks_key() => Some(error),
@@ -118,7 +122,7 @@ pub(crate) fn release_key(conn: &Connection, seq: i64) -> Result<bool, Error> {
 }
 
 /// Makes the rows of the row's key behind it wait for it, unless plain SQL has taken it out of the claim.
-pub(crate) fn hold_key(conn: &Connection, seq: i64, token: i64, reason: &str) -> Result<(), Error> {
+pub(crate) fn block_key(conn: &Connection, seq: i64, token: i64, reason: &str) -> Result<(), Error> {
     conn.prepare_cached(include_str!("sql/block_hold.sql"))?.execute(params![seq, reason, token])?;
     Ok(())
 }
@@ -127,7 +131,7 @@ fn settle_rows(
     conn: &Connection,
     policy: &QueuePolicy,
     token: i64,
-    decided: &[Decided],
+    verdicts: &[RowVerdict],
 ) -> Result<(), Error> {
     let now = rows::now(conn)?;
     let mut receipts = Map::new();
@@ -136,7 +140,7 @@ fn settle_rows(
     let mut fail = conn.prepare_cached(include_str!("sql/settle_fail.sql"))?;
     let mut release = conn.prepare_cached(include_str!("sql/settle_release.sql"))?;
     // A row that is not in the claim any more has been deleted or put back by hand, which is nobody else's affair.
-    for Decided { seq, verdict } in decided {
+    for RowVerdict { seq, verdict } in verdicts {
         match verdict {
             Verdict::Published { receipt } => match policy.published {
                 Published::Keep => {
@@ -146,14 +150,14 @@ fn settle_rows(
                 Published::Delete => delete.execute([seq, &token])?,
             },
             Verdict::Retry { after, error } => {
-                note_try(conn, *seq, now, error)?;
+                record_attempt(conn, *seq, now, error)?;
                 retry.execute(params![seq, token, now, rows::after(now, *after), error, 1])?
             }
             Verdict::Hold { after, error } => {
                 retry.execute(params![seq, token, now, rows::after(now, *after), error, 0])?
             }
             Verdict::Failed { error } => {
-                note_try(conn, *seq, now, error)?;
+                record_attempt(conn, *seq, now, error)?;
                 fail.execute(params![seq, token, now, error, 1, 0])?
             }
             Verdict::Release => release.execute(params![seq, token, now, 0])?,
@@ -167,7 +171,7 @@ fn settle_rows(
 }
 
 /// A refusal that is charged to the event.
-fn note_try(conn: &Connection, seq: i64, now: i64, error: &str) -> Result<(), Error> {
+fn record_attempt(conn: &Connection, seq: i64, now: i64, error: &str) -> Result<(), Error> {
     conn.prepare_cached(include_str!("sql/attempt_insert.sql"))?.execute(params![seq, now, error])?;
     Ok(())
 }

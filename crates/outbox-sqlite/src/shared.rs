@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::file_identity::Place;
+use crate::file_identity::FileIdentity;
 use crate::options::SqliteOptions;
 use crate::writer::Writer;
 
@@ -12,7 +12,7 @@ pub(crate) struct Shared {
     pub(crate) options: SqliteOptions,
     pub(crate) writer: Writer,
     pub(crate) signals: Signals,
-    pub(crate) place: Arc<Place>,
+    pub(crate) identity: Arc<FileIdentity>,
 }
 
 /// Counts commits of this process that idle claimers must hear of; those of others show in the data version.

@@ -9,10 +9,10 @@ use crate::keys::RawText;
 use crate::rows;
 
 /// Counts of [`QueueStats`] stop here.
-const MOST_COUNTED: u32 = 1_000_000;
+const MAX_COUNT: u32 = 1_000_000;
 
 /// Held keys whose first row is looked up to learn how long it has waited.
-const MOST_LOOKED_UP: u32 = 10_000;
+const MAX_BLOCKED_KEY_LOOKUPS: u32 = 10_000;
 
 pub(crate) fn stats(conn: &Connection) -> Result<Vec<QueueStats>, Error> {
     queues(conn)?.iter().map(|queue| queue_stats(conn, queue)).collect()
@@ -37,7 +37,7 @@ pub(crate) fn queues(conn: &Connection) -> Result<Vec<RawText>, Error> {
 
 fn queue_stats(conn: &Connection, queue: &RawText) -> Result<QueueStats, Error> {
     let mut statement = conn.prepare_cached(include_str!("sql/stats_queue.sql"))?;
-    Ok(statement.query_row(params![queue, MOST_COUNTED, MOST_LOOKED_UP], |row| {
+    Ok(statement.query_row(params![queue, MAX_COUNT, MAX_BLOCKED_KEY_LOOKUPS], |row| {
         let (ready, parked, processing): (u64, u64, u64) = (row.get(0)?, row.get(1)?, row.get(2)?);
         let (oldest, now): (Option<i64>, i64) = (row.get(5)?, row.get(8)?);
         let age = |since: i64| Duration::from_millis(now.saturating_sub(since).max(0).cast_unsigned());
@@ -120,7 +120,7 @@ pub(crate) fn failed(
 }
 
 /// The ids of the FAILED rows that are meant, in their order.
-pub(crate) fn selected(conn: &Connection, selection: &Selection) -> Result<Vec<Uuid>, Error> {
+pub(crate) fn selected_ids(conn: &Connection, selection: &Selection) -> Result<Vec<Uuid>, Error> {
     let mut events = failed(conn, selection, u32::MAX)?;
     events.sort_unstable_by_key(|event| event.seq);
     Ok(events.into_iter().map(|event| event.id).collect())

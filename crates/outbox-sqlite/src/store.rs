@@ -12,11 +12,11 @@ use tokio::sync::Mutex;
 
 use crate::claim::SqliteClaimer;
 use crate::error::Error;
-use crate::file_identity::Place;
+use crate::file_identity::FileIdentity;
 use crate::options::SqliteOptions;
-use crate::settle::Decided;
+use crate::settle::RowVerdict;
 use crate::shared::{Shared, Signals};
-use crate::writer::{Writer, retried, spawn};
+use crate::writer::{Writer, retry_while_busy, spawn};
 use crate::{connection, migrations, settle, stats, sweep};
 
 /// Most rows that one transaction of an operator or of retention touches: an application's transaction never waits
@@ -24,7 +24,7 @@ use crate::{connection, migrations, settle, stats, sweep};
 const ROWS_PER_TRANSACTION: u32 = 500;
 
 /// SQLite's own work has no deadline: this is more than a slow disk takes for one call.
-const LONGEST_WORK: Duration = Duration::from_secs(60);
+const MAX_CALL_DURATION: Duration = Duration::from_secs(60);
 
 /// An outbox in a SQLite file.
 ///
@@ -47,13 +47,14 @@ impl SqliteStore {
             // From here on the store waits for locks itself, with jitter and counted.
             writer.busy_timeout(Duration::ZERO).map_err(Error::from)?;
             let reader = connection::open_reader(&options)?;
-            let place = Arc::new(Place::new(&options.path, writer.path()));
+            let identity = Arc::new(FileIdentity::new(&options.path, writer.path()));
             if migrations::is_wal(&reader)? {
-                place.has_wal();
+                identity.record_wal();
             }
-            let writer = Writer::new(writer, options.busy_timeout, options.synchronous, Arc::clone(&place));
+            let writer =
+                Writer::new(writer, options.busy_timeout, options.synchronous, Arc::clone(&identity));
             Ok(Self {
-                shared: Arc::new(Shared { options, writer, signals: Signals::default(), place }),
+                shared: Arc::new(Shared { options, writer, signals: Signals::default(), identity }),
                 reader: Arc::new(Mutex::new(Some(reader))),
             })
         })
@@ -86,7 +87,7 @@ impl SqliteStore {
     /// Changes the FAILED rows that are meant, a few at a time and those of a key in order.
     async fn change_failed(&self, selection: &Selection, change: Change) -> Result<u64, StoreError> {
         let selection = selection.clone();
-        let ids = self.read(move |conn| stats::selected(conn, &selection)).await?;
+        let ids = self.read(move |conn| stats::selected_ids(conn, &selection)).await?;
         let mut changed = 0;
         for ids in ids.chunks(ROWS_PER_TRANSACTION as usize) {
             changed += self.change(&change, ids, None).await?;
@@ -95,7 +96,7 @@ impl SqliteStore {
     }
 
     /// Wakes claimers of this process.
-    pub(crate) fn claimable(&self) {
+    pub(crate) fn wake_claimers(&self) {
         self.shared.signals.raise_claimable();
     }
 
@@ -113,14 +114,14 @@ impl Store for SqliteStore {
     }
 
     async fn migrate(&self) -> Result<Vec<i64>, StoreError> {
-        let (busy_timeout, place) = (self.shared.options.busy_timeout, Arc::clone(&self.shared.place));
+        let (busy_timeout, identity) = (self.shared.options.busy_timeout, Arc::clone(&self.shared.identity));
         self.shared
             .writer
-            .run(move |slot| {
-                let conn = slot.conn()?;
+            .run(move |writer| {
+                let conn = writer.conn()?;
                 migrations::reject_foreign_table(conn)?;
-                migrations::check_wal(&retried(busy_timeout, || migrations::set_wal(conn))?)?;
-                place.has_wal();
+                migrations::check_wal(&retry_while_busy(busy_timeout, || migrations::set_wal(conn))?)?;
+                identity.record_wal();
                 Ok(())
             })
             .await?;
@@ -150,11 +151,11 @@ impl Store for SqliteStore {
     ) -> Result<Settled, StoreError> {
         claim.check(verdicts)?;
         let (policy, token) = (policy.clone(), claim.token);
-        let decided: Vec<Decided> = claim
+        let decided: Vec<RowVerdict> = claim
             .events
             .iter()
             .zip(verdicts)
-            .map(|(event, verdict)| Decided { seq: event.row.0.cast_signed(), verdict: verdict.clone() })
+            .map(|(event, verdict)| RowVerdict { seq: event.row.0.cast_signed(), verdict: verdict.clone() })
             .collect();
         let outcome = self.write(move |conn| settle::settle(conn, &policy, token, &decided)).await?;
         if outcome.claimable {
@@ -204,7 +205,7 @@ impl Store for SqliteStore {
             return Ok((0, None));
         }
         let (search, from) = (policy.clone(), from.clone());
-        let (orphans, next) = self.read(move |conn| sweep::some_orphans(conn, &search, &from)).await?;
+        let (orphans, next) = self.read(move |conn| sweep::scan_orphans(conn, &search, &from)).await?;
         let mut recovered = 0;
         for orphans in orphans.chunks(ROWS_PER_TRANSACTION as usize) {
             let (policy, orphans) = (policy.clone(), orphans.to_vec());
@@ -219,10 +220,10 @@ impl Store for SqliteStore {
         while purged < u64::from(limit) {
             let policy = policy.clone();
             let left = u64::from(limit) - purged;
-            let most = u32::try_from(left).unwrap_or(u32::MAX).min(ROWS_PER_TRANSACTION);
-            let gone = self.write(move |conn| sweep::purge(conn, &policy, most)).await?;
-            purged += gone;
-            if gone < u64::from(most) {
+            let batch = u32::try_from(left).unwrap_or(u32::MAX).min(ROWS_PER_TRANSACTION);
+            let deleted = self.write(move |conn| sweep::purge(conn, &policy, batch)).await?;
+            purged += deleted;
+            if deleted < u64::from(batch) {
                 break;
             }
         }
@@ -235,10 +236,10 @@ impl Store for SqliteStore {
     async fn checkpoint(&self) -> Result<Option<WalCheckpoint>, StoreError> {
         let (options, wal) =
             (SqliteOptions { create: false, ..self.shared.options.clone() }, self.wal_path());
-        let place = Arc::clone(&self.shared.place);
+        let identity = Arc::clone(&self.shared.identity);
         // On a connection of its own: it may flush much, and nobody has to wait for that.
         let done = spawn(move || {
-            place.check()?;
+            identity.check()?;
             let conn = connection::open(&options)?;
             let (wal_frames, checkpointed_frames) =
                 conn.query_row("PRAGMA wal_checkpoint(PASSIVE)", [], |row| {
@@ -310,18 +311,18 @@ impl Store for SqliteStore {
     }
 
     fn in_place(&self) -> Result<(), StoreError> {
-        Ok(self.shared.place.check()?)
+        Ok(self.shared.identity.check()?)
     }
 
     fn longest_call(&self) -> Duration {
         // The call before it may have waited for the lock as well.
-        self.shared.options.busy_timeout * 2 + LONGEST_WORK
+        self.shared.options.busy_timeout * 2 + MAX_CALL_DURATION
     }
 
     async fn close(&self) {
         self.shared.writer.close().await;
         if let Some(reader) = self.reader.lock().await.take() {
-            connection::close(reader, &self.shared.place);
+            connection::close(reader, &self.shared.identity);
         }
     }
 }

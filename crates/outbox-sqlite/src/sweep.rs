@@ -5,13 +5,13 @@ use uuid::Uuid;
 
 use crate::error::Error;
 use crate::rows;
-use crate::settle::{hold_key, release_key};
+use crate::settle::{block_key, release_key};
 
 /// Rows read at once in a look for orphans.
-const ORPHANS_PART: u32 = 10_000;
+const ORPHAN_SCAN_ROWS: u32 = 10_000;
 
 /// A claim whose lease has run out.
-struct Expired {
+struct ExpiredClaim {
     token: i64,
     relay: String,
     task_count: u64,
@@ -38,11 +38,11 @@ pub(crate) fn sweep(conn: &Connection, policy: &QueuePolicy) -> Result<Option<Sw
     };
     for row in lost {
         // A row that was alone when its relays died is not innocent.
-        let guilty =
+        let is_poison =
             expired.task_count == 1 && row.lost_count >= row.max_retries.unwrap_or(policy.max_retries);
         let lost_count = row.lost_count.saturating_add(1);
-        if guilty {
-            give_up(conn, policy, &row, expired.token, now)?;
+        if is_poison {
+            dead_letter(conn, policy, &row, expired.token, now)?;
             swept.failed = Some(SweptRow { id: row.id, event_type: row.event_type, lost_count });
             continue;
         }
@@ -59,11 +59,11 @@ pub(crate) fn sweep(conn: &Connection, policy: &QueuePolicy) -> Result<Option<Sw
     Ok(Some(swept))
 }
 
-fn expired(conn: &Connection, policy: &QueuePolicy, now: i64) -> Result<Option<Expired>, Error> {
+fn expired(conn: &Connection, policy: &QueuePolicy, now: i64) -> Result<Option<ExpiredClaim>, Error> {
     Ok(conn
         .prepare_cached(include_str!("sql/expired_claim.sql"))?
         .query_row(params![policy.name, now], |row| {
-            Ok(Expired {
+            Ok(ExpiredClaim {
                 token: row.get(0)?,
                 relay: row.get(1)?,
                 task_count: row.get(2)?,
@@ -75,7 +75,7 @@ fn expired(conn: &Connection, policy: &QueuePolicy, now: i64) -> Result<Option<E
 }
 
 /// A row of the expired claim.
-struct Lost {
+struct LostRow {
     seq: i64,
     id: Uuid,
     event_type: Option<String>,
@@ -87,9 +87,9 @@ struct Lost {
 fn lost_rows(
     conn: &Connection,
     policy: &QueuePolicy,
-    expired: &Expired,
+    expired: &ExpiredClaim,
     now: i64,
-) -> Result<Vec<Lost>, Error> {
+) -> Result<Vec<LostRow>, Error> {
     let queue = &policy.name;
     let mut seqs: Vec<i64> = Vec::new();
     let left = |found: usize| expired.task_count.saturating_sub(found as u64);
@@ -113,11 +113,11 @@ fn lost_rows(
     seqs.into_iter().map(|seq| lost_row(conn, seq)).collect()
 }
 
-fn lost_row(conn: &Connection, seq: i64) -> Result<Lost, Error> {
+fn lost_row(conn: &Connection, seq: i64) -> Result<LostRow, Error> {
     let mut statement = conn.prepare_cached(include_str!("sql/lost_row.sql"))?;
     let mut found = statement.query([seq])?;
     let row = found.next()?.ok_or_else(|| Error::conflict(format!("row {seq} is gone")))?;
-    Ok(Lost {
+    Ok(LostRow {
         seq,
         id: rows::id(row, 0)?,
         event_type: rows::optional_text(row, 1)?,
@@ -126,9 +126,15 @@ fn lost_row(conn: &Connection, seq: i64) -> Result<Lost, Error> {
     })
 }
 
-fn give_up(conn: &Connection, policy: &QueuePolicy, row: &Lost, token: i64, now: i64) -> Result<(), Error> {
+fn dead_letter(
+    conn: &Connection,
+    policy: &QueuePolicy,
+    row: &LostRow,
+    token: i64,
+    now: i64,
+) -> Result<(), Error> {
     if policy.failed_blocks_key() {
-        hold_key(conn, row.seq, token, MAX_RETRIES_EXCEEDED)?;
+        block_key(conn, row.seq, token, MAX_RETRIES_EXCEEDED)?;
     } else if policy.ordering == Ordering::Key {
         release_key(conn, row.seq)?;
     }
@@ -152,7 +158,7 @@ pub(crate) struct Orphan {
 }
 
 /// Reads a part of the queue's unsettled rows, and says where the next one begins.
-pub(crate) fn some_orphans(
+pub(crate) fn scan_orphans(
     conn: &Connection,
     policy: &QueuePolicy,
     from: &OrphansFrom,
@@ -165,14 +171,14 @@ pub(crate) fn some_orphans(
         parked.query(params![
             policy.name,
             untouched_since,
-            ORPHANS_PART,
+            ORPHAN_SCAN_ROWS,
             aggregate_type,
             aggregate_id,
             seq
         ])?
     } else {
         ready = conn.prepare_cached(include_str!("sql/orphans_ready.sql"))?;
-        ready.query(params![policy.name, untouched_since, ORPHANS_PART, seq])?
+        ready.query(params![policy.name, untouched_since, ORPHAN_SCAN_ROWS, seq])?
     };
     let (mut orphans, mut read) = (Vec::new(), 0);
     let mut next = OrphansFrom { step: step + 1, ..OrphansFrom::default() };
@@ -182,7 +188,7 @@ pub(crate) fn some_orphans(
             orphans.push(Orphan { seq, token: row.get(1)? });
         }
         read += 1;
-        if read == ORPHANS_PART {
+        if read == ORPHAN_SCAN_ROWS {
             next = OrphansFrom { step: *step, aggregate_type: row.get(3)?, aggregate_id: row.get(4)?, seq };
         }
     }

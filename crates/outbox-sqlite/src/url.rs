@@ -16,7 +16,7 @@ pub fn url_of_file(file: &Path) -> String {
 }
 
 /// The URL with `~/` as the home directory.
-pub(crate) fn from_home(url: &str) -> String {
+pub(crate) fn expand_home(url: &str) -> String {
     let in_home = |url: &str| {
         let rest = url.strip_prefix("sqlite:")?;
         let inner = rest.strip_prefix("//").unwrap_or(rest).strip_prefix("~/")?;
@@ -34,9 +34,9 @@ mod tests {
         let home = std::env::home_dir().unwrap();
         let file = format!("sqlite://{}/a.db?mode=rw", home.display());
         for url in ["sqlite://~/a.db?mode=rw", "sqlite:~/a.db?mode=rw"] {
-            assert_eq!(from_home(url), file);
+            assert_eq!(expand_home(url), file);
         }
-        assert_eq!(from_home("sqlite://a~/b#c.db"), "sqlite://a~/b#c.db");
+        assert_eq!(expand_home("sqlite://a~/b#c.db"), "sqlite://a~/b#c.db");
     }
 
     #[test]

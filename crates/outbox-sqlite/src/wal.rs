@@ -3,7 +3,7 @@
 use std::fs::{File, OpenOptions};
 
 use crate::error::Error;
-use crate::file_identity::Place;
+use crate::file_identity::FileIdentity;
 
 /// The WAL of a database that is open.
 ///
@@ -17,18 +17,18 @@ pub(crate) struct Wal {
 
 impl Wal {
     /// From now on a power cut undoes nothing that has been committed.
-    pub(crate) fn flush(&mut self, place: &Place) -> Result<(), Error> {
+    pub(crate) fn flush(&mut self, identity: &FileIdentity) -> Result<(), Error> {
         let flushed = match &self.file {
             Some(file) => file.sync_data(),
             // SQLite holds no lock on this file that closing it could drop. Some systems flush only what may be written.
-            None => OpenOptions::new().read(true).write(true).open(place.wal()).and_then(|file| {
+            None => OpenOptions::new().read(true).write(true).open(identity.wal()).and_then(|file| {
                 file.sync_data()?;
                 self.file = Some(file);
                 Ok(())
             }),
         };
         flushed.map_err(|error| {
-            Error::unavailable(format!("{}: not flushed to the disk: {error}", place.wal().display()))
+            Error::unavailable(format!("{}: not flushed to the disk: {error}", identity.wal().display()))
         })
     }
 

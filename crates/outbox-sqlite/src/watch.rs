@@ -6,12 +6,12 @@
 use std::path::Path;
 
 /// Watches one file.
-pub(crate) struct Watch {
+pub(crate) struct WalWatcher {
     #[cfg(target_os = "linux")]
     events: Option<inotify::EventStream<[u8; 1024]>>,
 }
 
-impl Watch {
+impl WalWatcher {
     /// Watches the WAL of this database, if it exists and the system can. Needs a tokio runtime.
     pub(crate) fn new(database: &Path) -> Self {
         let mut wal = database.as_os_str().to_owned();
@@ -21,7 +21,7 @@ impl Watch {
 }
 
 #[cfg(target_os = "linux")]
-impl Watch {
+impl WalWatcher {
     fn of(wal: &Path) -> Self {
         let watched = || {
             let inotify = inotify::Inotify::init()?;
@@ -32,30 +32,30 @@ impl Watch {
     }
 
     /// False when nothing will be told.
-    pub(crate) fn works(&self) -> bool {
+    pub(crate) fn is_active(&self) -> bool {
         self.events.is_some()
     }
 
     /// Until somebody writes; for ever where the system does not tell.
     pub(crate) async fn written(&mut self) {
         use futures_util::StreamExt;
-        let told = match &mut self.events {
+        let notified = match &mut self.events {
             Some(events) => matches!(events.next().await, Some(Ok(_))),
             None => std::future::pending().await,
         };
-        if !told {
+        if !notified {
             self.events = None;
         }
     }
 }
 
 #[cfg(not(target_os = "linux"))]
-impl Watch {
+impl WalWatcher {
     fn of(_wal: &Path) -> Self {
         Self {}
     }
 
-    pub(crate) fn works(&self) -> bool {
+    pub(crate) fn is_active(&self) -> bool {
         false
     }
 
@@ -76,19 +76,19 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn writes_to_the_wal_are_told_and_a_missing_one_is_not_waited_for() {
+    async fn reports_wal_writes_and_is_inactive_without_a_wal() {
         let directory = tempfile::tempdir().expect("a directory");
         let database = directory.path().join("app.db");
-        assert!(!Watch::new(&database).works());
+        assert!(!WalWatcher::new(&database).is_active());
         let wal = directory.path().join("app.db-wal");
         std::fs::write(&wal, "1").expect("write");
-        let mut watch = Watch::new(&database);
-        assert!(watch.works());
+        let mut watch = WalWatcher::new(&database);
+        assert!(watch.is_active());
         for _ in 0..2 {
             write(&wal);
             tokio::time::timeout(Duration::from_secs(10), watch.written()).await.expect("told");
         }
-        let silence = tokio::time::timeout(Duration::from_millis(50), watch.written()).await;
-        assert!(silence.is_err(), "nothing was written");
+        let idle_wait = tokio::time::timeout(Duration::from_millis(50), watch.written()).await;
+        assert!(idle_wait.is_err(), "nothing was written");
     }
 }

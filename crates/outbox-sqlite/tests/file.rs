@@ -141,7 +141,7 @@ async fn a_newer_breaking_migration_makes_this_binary_refuse() {
 }
 
 #[tokio::test]
-async fn what_the_relay_could_not_read_is_refused_at_insert() {
+async fn invalid_rows_are_rejected_on_insert() {
     let database = Database::new();
     database.store().await;
     let conn = database.application();
@@ -171,7 +171,7 @@ async fn insert_or_ignore_ignores_duplicates_only() {
     let database = Database::new();
     database.store().await;
     let conn = database.application();
-    for (column, value, told) in [
+    for (column, value, expected) in [
         ("id", "'0198a5c4000070008000000000000001'", "with its hyphens"),
         ("id", "'0198a5c4-0000-7000-8000-00000000000g'", "with its hyphens"),
         ("id", "x'0198a5c4000070008000000000000001'", "with its hyphens"),
@@ -202,7 +202,7 @@ async fn insert_or_ignore_ignores_duplicates_only() {
         let (names, values) = (names.join(", "), values.join(", "));
         let insert = format!("INSERT OR IGNORE INTO outbox_tasks ({names}) VALUES ({values})");
         let error = conn.execute(&insert, []).expect_err(&insert).to_string();
-        assert!(error.contains(column) && error.contains(told), "{insert}: {error}");
+        assert!(error.contains(column) && error.contains(expected), "{insert}: {error}");
     }
     let insert = "INSERT OR IGNORE INTO outbox_tasks (id, aggregate_type, aggregate_id, event_type, headers, payload) \
                   VALUES ('0198a5c4-0000-7000-8000-00000000000a', 'T', 1, '', '', NULL)";
@@ -236,7 +236,7 @@ async fn older_tables_are_migrated_with_their_rows() {
 /// A file that is put in place of the open one would be damaged, and its events never seen.
 #[cfg(unix)]
 #[tokio::test]
-async fn a_store_does_not_go_on_with_a_file_that_is_not_in_place_any_more() {
+async fn the_store_stops_when_its_file_is_replaced_or_deleted() {
     type Change = fn(&Database);
     let wal = |database: &Database| database.dir.path().join("outbox.db-wal");
     let changes: [(Change, &str); 4] = [
@@ -258,14 +258,14 @@ async fn a_store_does_not_go_on_with_a_file_that_is_not_in_place_any_more() {
         ),
         (|_| (), ""),
     ];
-    for (change, told) in changes {
+    for (change, expected) in changes {
         let database = Database::new();
         drop(database.store().await);
         let store = SqliteStore::open(database.options()).await.expect("open");
         insert(&database.application(), "1", "{}");
         store.in_place().expect("in place");
         change(&database);
-        if told.is_empty() {
+        if expected.is_empty() {
             store.checkpoint().await.expect("checkpoint");
             store.in_place().expect("still in place");
             store.close().await;
@@ -274,20 +274,20 @@ async fn a_store_does_not_go_on_with_a_file_that_is_not_in_place_any_more() {
         }
         let before = std::fs::read(database.path()).ok();
         for error in [
-            store.in_place().expect_err(told),
-            store.checkpoint().await.expect_err(told),
-            store.claimer(policy()).claim().await.expect_err(told),
+            store.in_place().expect_err(expected),
+            store.checkpoint().await.expect_err(expected),
+            store.claimer(policy()).claim().await.expect_err(expected),
         ] {
             let unfit = matches!(error, StoreError::Unfit(_));
-            assert!(unfit && error.to_string().contains(told), "{told}: {error}");
+            assert!(unfit && error.to_string().contains(expected), "{expected}: {error}");
         }
         store.close().await;
-        assert!(std::fs::read(database.path()).ok() == before, "{told}: the file was written to");
+        assert!(std::fs::read(database.path()).ok() == before, "{expected}: the file was written to");
     }
 }
 
 #[tokio::test]
-async fn an_application_that_keeps_the_file_to_itself_is_named() {
+async fn exclusive_locking_mode_is_reported() {
     let database = Database::new();
     drop(database.store().await);
     let conn = database.application();
@@ -438,7 +438,7 @@ async fn a_held_claimer_hears_of_a_row_that_is_due() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lock_held_by_another_is_waited_for_and_then_named() {
+async fn a_held_write_lock_is_reported_after_the_busy_timeout() {
     let database = Database::new();
     drop(database.store().await);
     let options = SqliteOptions { busy_timeout: Duration::from_millis(20), ..database.options() };
@@ -496,8 +496,8 @@ async fn parked_followers_go_when_a_queue_becomes_unordered() {
     let retry = Verdict::Retry { after: Duration::from_secs(3600), error: "no".to_owned() };
     store.settle(&policy(), &claim, &[retry]).await.expect("settle");
     assert!(matches!(ordered.claim().await.expect("claim"), Claimed::Busy), "the follower is parked");
-    let loose = QueuePolicy { ordering: outbox_store::Ordering::None, ..QueuePolicy::named("default") };
-    let Claimed::Rows(claim) = store.claimer(Arc::new(loose)).claim().await.expect("claim") else {
+    let unordered = QueuePolicy { ordering: outbox_store::Ordering::None, ..QueuePolicy::named("default") };
+    let Claimed::Rows(claim) = store.claimer(Arc::new(unordered)).claim().await.expect("claim") else {
         panic!("no rows")
     };
     assert_eq!(claim.events.iter().map(|event| event.seq).collect::<Vec<_>>(), [2]);

@@ -23,10 +23,10 @@ use crate::stats::queues;
 use crate::store::SqliteStore;
 
 /// A write lock that is held for longer is what others wait for.
-const LONGEST_WRITE: Duration = Duration::from_secs(2);
+const WRITE_LOCK_PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// More rows than any queue has.
-const ALL: i64 = i64::MAX;
+const UNLIMITED: i64 = i64::MAX;
 
 #[async_trait]
 impl AdminStore for SqliteStore {
@@ -36,8 +36,8 @@ impl AdminStore for SqliteStore {
         let limit_and_one = i64::from(limit) + 1;
         let window = i64::from(window);
         self.read(move |conn| {
-            let (events, looked_at_all) = search(conn, &filter, window, limit_and_one, stored)?;
-            Ok(FoundEvents::of(events, limit, looked_at_all))
+            let (events, is_complete) = search(conn, &filter, window, limit_and_one, stored_event)?;
+            Ok(FoundEvents::of(events, limit, is_complete))
         })
         .await
     }
@@ -45,7 +45,8 @@ impl AdminStore for SqliteStore {
     async fn ids(&self, filter: &EventFilter) -> Result<Vec<Uuid>, StoreError> {
         let filter = filter.clone();
         self.read(move |conn| {
-            let (mut found, _) = search(conn, &filter, ALL, ALL, |row| Ok((row.get(1)?, rows::id(row, 2)?)))?;
+            let (mut found, _) =
+                search(conn, &filter, UNLIMITED, UNLIMITED, |row| Ok((row.get(1)?, rows::id(row, 2)?)))?;
             found.sort_unstable_by_key(|(seq, _): &(i64, Uuid)| *seq);
             Ok(found.into_iter().map(|(_, id)| id).collect())
         })
@@ -53,13 +54,13 @@ impl AdminStore for SqliteStore {
     }
 
     async fn story(&self, id: Uuid) -> Result<Option<EventHistory>, StoreError> {
-        self.read(move |conn| story(conn, id)).await
+        self.read(move |conn| history(conn, id)).await
     }
 
     async fn change(&self, change: &Change, ids: &[Uuid], action: Option<i64>) -> Result<u64, StoreError> {
         let (kind, ids) = (change.clone(), ids.to_vec());
         let changed = self.write(move |conn| change_events(conn, &kind, &ids, action)).await?;
-        self.claimable();
+        self.wake_claimers();
         Ok(changed)
     }
 
@@ -74,7 +75,7 @@ impl AdminStore for SqliteStore {
 
     async fn actions(&self, limit: u32) -> Result<Vec<Action>, StoreError> {
         self.read(move |conn| {
-            all(conn, include_str!("../sql/actions.sql"), [limit], |row| {
+            query_all(conn, include_str!("../sql/actions.sql"), [limit], |row| {
                 let (who, what, filter) = (rows::text(row, 2)?, rows::text(row, 3)?, rows::text(row, 4)?);
                 let mut action = Action::new(row.get(0)?, rows::date(row.get(1)?), who, what, filter);
                 action.events = row.get(5)?;
@@ -87,7 +88,7 @@ impl AdminStore for SqliteStore {
 
     async fn events_of(&self, action: i64) -> Result<Vec<(Uuid, String)>, StoreError> {
         self.read(move |conn| {
-            all(conn, include_str!("../sql/action_events.sql"), [action], |row| {
+            query_all(conn, include_str!("../sql/action_events.sql"), [action], |row| {
                 Ok((rows::id(row, 0)?, rows::text(row, 1)?))
             })
         })
@@ -105,7 +106,7 @@ impl AdminStore for SqliteStore {
     async fn tell(&self, relay: &RelayHeartbeat) -> Result<(), StoreError> {
         let relay = relay.clone();
         self.write(move |conn| {
-            let (now, started_at) = (rows::now(conn)?, milliseconds(relay.started_at));
+            let (now, started_at) = (rows::now(conn)?, timestamp(relay.started_at));
             conn.prepare_cached(include_str!("../sql/relay_heartbeat.sql"))?.execute(params![
                 relay.relay,
                 relay.version.unwrap_or_default(),
@@ -122,14 +123,14 @@ impl AdminStore for SqliteStore {
 
     async fn relays(&self) -> Result<Vec<RelayHeartbeat>, StoreError> {
         self.read(|conn| {
-            all(conn, include_str!("../sql/relays.sql"), [rows::now(conn)?], |row| {
+            query_all(conn, include_str!("../sql/relays.sql"), [rows::now(conn)?], |row| {
                 let started_at = rows::date(row.get(3)?);
-                let mut sign = RelayHeartbeat::new(rows::text(row, 0)?, rows::text(row, 2)?, started_at);
-                sign.version = rows::optional_text(row, 1)?;
-                sign.silent_for = Duration::from_millis(row.get::<_, i64>(4)?.max(0).cast_unsigned());
-                sign.has_stopped = row.get(5)?;
-                sign.report = rows::text(row, 6)?;
-                Ok(sign)
+                let mut heartbeat = RelayHeartbeat::new(rows::text(row, 0)?, rows::text(row, 2)?, started_at);
+                heartbeat.version = rows::optional_text(row, 1)?;
+                heartbeat.silent_for = Duration::from_millis(row.get::<_, i64>(4)?.max(0).cast_unsigned());
+                heartbeat.has_stopped = row.get(5)?;
+                heartbeat.report = rows::text(row, 6)?;
+                Ok(heartbeat)
             })
         })
         .await
@@ -146,7 +147,7 @@ impl AdminStore for SqliteStore {
     async fn blocked_keys(&self, limit: u32) -> Result<Vec<BlockedKey>, StoreError> {
         self.read(move |conn| {
             let arguments = [i64::from(limit), rows::now(conn)?];
-            all(conn, include_str!("../sql/blocked_keys.sql"), arguments, |row| {
+            query_all(conn, include_str!("../sql/blocked_keys.sql"), arguments, |row| {
                 let key = (rows::text(row, 1)?, rows::text(row, 2)?);
                 let held_for = Duration::from_millis(row.get::<_, i64>(3)?.max(0).cast_unsigned());
                 let mut blocked = BlockedKey::new(rows::text(row, 0)?, key, held_for);
@@ -164,11 +165,11 @@ impl AdminStore for SqliteStore {
 
     /// SQLite does not tell who has the write lock, only that somebody has it.
     async fn sessions(&self) -> Result<Vec<Session>, StoreError> {
-        match timeout(LONGEST_WRITE, self.write(|_| Ok(()))).await {
+        match timeout(WRITE_LOCK_PROBE_TIMEOUT, self.write(|_| Ok(()))).await {
             Ok(Ok(())) => Ok(Vec::new()),
             Ok(Err(error)) if !matches!(error, StoreError::Conflict(_)) => Err(error),
             _ => {
-                let mut session = Session::new(0, LONGEST_WRITE);
+                let mut session = Session::new(0, WRITE_LOCK_PROBE_TIMEOUT);
                 session.locks_table = true;
                 Ok(vec![session])
             }
@@ -197,13 +198,13 @@ fn search<T>(
     limit: i64,
     read: impl Fn(&Row<'_>) -> Result<T, Error>,
 ) -> Result<(Vec<T>, bool), Error> {
-    let (mut found, mut looked_at_all) = (Vec::new(), true);
+    let (mut found, mut is_complete) = (Vec::new(), true);
     if !filter.ids.is_empty() {
         let mut statement = conn.prepare_cached(include_str!("../sql/event_history.sql"))?;
         for id in &filter.ids {
             let mut rows = statement.query([id.to_string()])?;
             if let Some(row) = rows.next()?
-                && filter.fits(&stored(row)?)
+                && filter.fits(&stored_event(row)?)
             {
                 found.push(read(row)?);
             }
@@ -229,24 +230,24 @@ fn search<T>(
                 key_type,
                 key_id,
                 filter.error,
-                filter.since.map(milliseconds),
-                filter.until.map(milliseconds),
+                filter.since.map(timestamp),
+                filter.until.map(timestamp),
                 filter.looks_at(kind, window, limit),
                 limit
             ])?;
             while let Some(row) = rows.next()? {
-                looked_at_all &= !row.get::<_, bool>(0)?;
+                is_complete &= !row.get::<_, bool>(0)?;
                 if row.get_ref(1)? != ValueRef::Null {
                     found.push(read(row)?);
                 }
             }
         }
     }
-    Ok((found, looked_at_all))
+    Ok((found, is_complete))
 }
 
 /// A row of `find_events.sql`.
-fn stored(row: &Row<'_>) -> Result<StoredEvent, Error> {
+fn stored_event(row: &Row<'_>) -> Result<StoredEvent, Error> {
     let mut event = StoredEvent::new(rows::id(row, 2)?, row.get(1)?, rows::date(row.get(8)?));
     event.queue = rows::text(row, 3)?;
     event.aggregate_type = rows::text(row, 4)?;
@@ -268,29 +269,29 @@ fn stored(row: &Row<'_>) -> Result<StoredEvent, Error> {
     Ok(event)
 }
 
-fn story(conn: &Connection, id: Uuid) -> Result<Option<EventHistory>, Error> {
+fn history(conn: &Connection, id: Uuid) -> Result<Option<EventHistory>, Error> {
     let mut statement = conn.prepare_cached(include_str!("../sql/event_history.sql"))?;
     let mut found = statement.query([id.to_string()])?;
     let Some(row) = found.next()? else { return Ok(None) };
-    let mut story = EventHistory::new(stored(row)?, rows::payload(row, 17)?);
-    if let Payload::Text(text) = &story.payload
+    let mut history = EventHistory::new(stored_event(row)?, rows::payload(row, 17)?);
+    if let Payload::Text(text) = &history.payload
         && rows::is_json(text)
     {
-        story.payload = Payload::Json(text.clone());
+        history.payload = Payload::Json(text.clone());
     }
-    story.content_type = rows::optional_text(row, 18)?;
-    story.headers = rows::optional_text(row, 19)?;
-    story.destination = rows::optional_text(row, 20)?;
-    story.claim = rows::optional_text(row, 21)?.zip(optional_date(row, 22)?);
-    story.tries = all(conn, include_str!("../sql/event_attempts.sql"), [story.event.seq], |row| {
+    history.content_type = rows::optional_text(row, 18)?;
+    history.headers = rows::optional_text(row, 19)?;
+    history.destination = rows::optional_text(row, 20)?;
+    history.claim = rows::optional_text(row, 21)?.zip(optional_date(row, 22)?);
+    history.tries = query_all(conn, include_str!("../sql/event_attempts.sql"), [history.event.seq], |row| {
         Ok(EventTry { at: rows::date(row.get(0)?), error: rows::text(row, 1)? })
     })?;
-    story.actions =
-        all(conn, include_str!("../sql/event_actions.sql"), [id.to_string()], |row| Ok(row.get(0)?))?;
-    Ok(Some(story))
+    history.actions =
+        query_all(conn, include_str!("../sql/event_actions.sql"), [id.to_string()], |row| Ok(row.get(0)?))?;
+    Ok(Some(history))
 }
 
-fn all<T>(
+fn query_all<T>(
     conn: &Connection,
     sql: &str,
     arguments: impl rusqlite::Params,
@@ -308,6 +309,6 @@ fn optional_date(row: &Row<'_>, column: usize) -> Result<Option<OffsetDateTime>,
     Ok(row.get::<_, Option<i64>>(column)?.map(rows::date))
 }
 
-fn milliseconds(time: OffsetDateTime) -> i64 {
+fn timestamp(time: OffsetDateTime) -> i64 {
     i64::try_from(time.unix_timestamp_nanos() / 1_000_000).unwrap_or(INFINITY)
 }
