@@ -234,7 +234,9 @@ fn claim_rows(conn: &Connection, token: i64, now: i64, picked: &[(i64, bool)]) -
     let mut events = Vec::with_capacity(picked.len());
     for &(seq, is_hold) in picked {
         let mut found = read.query([seq])?;
-        let row = found.next()?.ok_or_else(|| Error::conflict(format!("row {seq} is gone")))?;
+        let row = found
+            .next()?
+            .ok_or_else(|| Error::conflict(format!("cannot claim row {seq}: it no longer exists")))?;
         events.push(rows::event(row, seq, is_hold)?);
     }
     let seqs: Value = picked.iter().map(|&(seq, _)| seq).collect();

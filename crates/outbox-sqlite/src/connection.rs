@@ -71,8 +71,9 @@ fn configure(conn: &Connection, options: &SqliteOptions) -> Result<(), Error> {
     conn.query_row("SELECT count(*) FROM sqlite_master", [], |_| Ok(())).map_err(|error| {
         if is_busy(&error) {
             return Error::conflict(format!(
-                "{}: {error}: another connection keeps even readers out, most likely an application with `PRAGMA \
-                 locking_mode = EXCLUSIVE`; no relay can work beside it: leave that setting at NORMAL",
+                "cannot read {}: {error}. Another connection holds an exclusive lock, most likely an \
+                 application that sets `PRAGMA locking_mode = EXCLUSIVE`. Set locking_mode to NORMAL so \
+                 that the relay can share the file",
                 options.path.display()
             ));
         }
@@ -100,7 +101,7 @@ fn check_path(path: &Path, create: bool) -> Result<(), Error> {
         }),
         Err(error) if error.kind() == ErrorKind::NotFound => check_missing(path, create),
         Err(error) => {
-            Err(Error::unfit(format!("{file} cannot be reached ({error}): check the path in store.url")))
+            Err(Error::unfit(format!("cannot access {file} ({error}): check the path in store.url")))
         }
     }
 }

@@ -33,9 +33,9 @@ impl From<rusqlite::Error> for Error {
             Some(ErrorCode::CannotOpen | ErrorCode::SystemIoFailure | ErrorCode::DiskFull) => {
                 Self::unavailable(error)
             }
-            Some(ErrorCode::NotADatabase) => Self::unfit(
-                "not a SQLite database: the file's header is another one; check the path in store.url",
-            ),
+            Some(ErrorCode::NotADatabase) => {
+                Self::unfit("not a SQLite database: the file header is invalid; check the path in store.url")
+            }
             Some(ErrorCode::DatabaseCorrupt) => Self::unfit(format!(
                 "the SQLite file is damaged ({error}): run `PRAGMA integrity_check` in the sqlite3 tool and restore a backup"
             )),

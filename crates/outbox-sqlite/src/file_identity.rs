@@ -67,8 +67,8 @@ impl FileIdentity {
 
 fn file_changed(file: &Path, change: &str) -> Error {
     Error::unfit(format!(
-        "{} {change} while the relay had it open: start the relay again, so that it opens the file that is there now. To put \
-         a backup in place, stop application and relay first and remove the files -wal and -shm",
+        "{} {change} while the relay had it open: restart the relay to open the current file. Before you \
+         restore a backup, stop the application and the relay, and remove the -wal and -shm files",
         file.display()
     ))
 }

@@ -61,7 +61,7 @@ pub fn migrations_sql_after(version: i64) -> String {
     if version >= newest() {
         return sql;
     }
-    let wal = "-- Cannot be inside the transaction, and stays with the file.\nPRAGMA journal_mode = WAL;\n\n";
+    let wal = "-- This setting is persistent and cannot be changed in a transaction.\nPRAGMA journal_mode = WAL;\n\n";
     format!("{}BEGIN IMMEDIATE;\n{sql}\nCOMMIT;\n", if version < 1 { wal } else { "" })
 }
 
@@ -103,8 +103,8 @@ pub(crate) fn check_wal(mode: &str) -> Result<(), Error> {
         return Ok(());
     }
     Err(Error::unfit(format!(
-        "the SQLite file's journal mode is {mode:?} and must be WAL: run `outbox migrate up` while nothing else has the \
-         file open, on a local disk"
+        "the SQLite file's journal mode is {mode:?} but must be WAL: make sure that the file is on a local \
+         disk and that no other process has it open, then run `outbox migrate up`"
     )))
 }
 

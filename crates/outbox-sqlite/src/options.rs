@@ -55,7 +55,7 @@ impl SqliteOptions {
     pub fn from_url(url: &str, relay: impl Into<String>) -> Result<Self, StoreError> {
         let unfit = |problem: &str| {
             StoreError::Unfit(format!(
-                "store.url {url:?} {problem}; write sqlite://relative/path.db or sqlite:///absolute/path.db"
+                "store.url {url:?} {problem}; use sqlite://relative/path.db or sqlite:///absolute/path.db"
             ))
         };
         let rest = url.strip_prefix("sqlite:").ok_or_else(|| unfit("does not begin with sqlite:"))?;
@@ -64,15 +64,15 @@ impl SqliteOptions {
         for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
             if !matches!(parameter, "mode=rw" | "mode=rwc") {
                 return Err(unfit(&format!(
-                    "has the parameter {parameter:?}, and only mode=rw and mode=rwc are known"
+                    "has the parameter {parameter:?}, but only mode=rw and mode=rwc are supported"
                 )));
             }
         }
         let path =
             percent_decoded(path).ok_or_else(|| unfit("has a path that is not percent-encoded UTF-8"))?;
         match path.as_str() {
-            "" => Err(unfit("names no file")),
-            ":memory:" => Err(unfit("is in memory, where no application can put a row")),
+            "" => Err(unfit("has no file path")),
+            ":memory:" => Err(unfit("is an in-memory database, which applications cannot write to")),
             path => Ok(Self::new(path, relay)),
         }
     }
@@ -99,8 +99,8 @@ mod tests {
     fn other_urls_say_what_is_wrong() {
         for (url, problem) in [
             ("postgres://host/db", "does not begin with sqlite:"),
-            ("sqlite://", "names no file"),
-            ("sqlite::memory:", "in memory"),
+            ("sqlite://", "has no file path"),
+            ("sqlite::memory:", "in-memory"),
             ("sqlite://x.db?cache=shared", "cache=shared"),
             ("sqlite://x%2.db", "percent-encoded"),
         ] {

@@ -41,7 +41,10 @@ pub(crate) fn count(value: i64) -> u32 {
 pub(crate) fn id(row: &Row<'_>, column: usize) -> Result<Uuid, Error> {
     let text = bytes(row, column)?;
     Uuid::try_parse_ascii(text).map_err(|error| {
-        Error::failed(format!("outbox_tasks.id {:?}: {error}", String::from_utf8_lossy(text)))
+        Error::failed(format!(
+            "outbox_tasks.id {:?} is not a valid UUID: {error}",
+            String::from_utf8_lossy(text)
+        ))
     })
 }
 

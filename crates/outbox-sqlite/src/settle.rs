@@ -36,7 +36,7 @@ pub(crate) fn settle(
     };
     if claimed != verdicts.len() as u64 {
         return Err(Error::failed(format!(
-            "a claim of {claimed} rows was given {} verdicts",
+            "cannot settle a claim of {claimed} rows with {} verdicts",
             verdicts.len()
         )));
     }

@@ -76,10 +76,11 @@ pub(crate) fn sequence_set_back(conn: &Connection) -> Result<Option<String>, Err
     let (newest, counter): (i64, i64) = conn.query_row(sql, [], |row| Ok((row.get(0)?, row.get(1)?)))?;
     Ok((counter < newest).then(|| {
         format!(
-            "the counter of outbox_tasks.seq was set back to {counter} and there is a row {newest}: once that is deleted, numbers \
-             come again, and consumers that go by them leave new events out. Run: DELETE FROM sqlite_sequence WHERE name = \
-             'outbox_tasks'; INSERT INTO sqlite_sequence VALUES ('outbox_tasks', {newest}), or a higher number that was \
-             delivered"
+            "the counter for outbox_tasks.seq was set back to {counter}, but a row with seq {newest} \
+             exists. After that row is deleted, seq values will be reused, and consumers that track seq \
+             will skip new events. Run: DELETE FROM sqlite_sequence WHERE name = 'outbox_tasks'; INSERT \
+             INTO sqlite_sequence VALUES ('outbox_tasks', {newest}), or a higher number if a higher seq \
+             was already delivered"
         )
     }))
 }

@@ -116,7 +116,9 @@ fn lost_rows(
 fn lost_row(conn: &Connection, seq: i64) -> Result<LostRow, Error> {
     let mut statement = conn.prepare_cached(include_str!("sql/lost_row.sql"))?;
     let mut found = statement.query([seq])?;
-    let row = found.next()?.ok_or_else(|| Error::conflict(format!("row {seq} is gone")))?;
+    let row = found
+        .next()?
+        .ok_or_else(|| Error::conflict(format!("cannot recover row {seq}: it no longer exists")))?;
     Ok(LostRow {
         seq,
         id: rows::id(row, 0)?,

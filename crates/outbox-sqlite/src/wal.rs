@@ -28,7 +28,7 @@ impl Wal {
             }),
         };
         flushed.map_err(|error| {
-            Error::unavailable(format!("{}: not flushed to the disk: {error}", identity.wal().display()))
+            Error::unavailable(format!("cannot flush {} to disk: {error}", identity.wal().display()))
         })
     }
 

@@ -77,7 +77,7 @@ mod tests {
 
     #[tokio::test]
     async fn reports_wal_writes_and_is_inactive_without_a_wal() {
-        let directory = tempfile::tempdir().expect("a directory");
+        let directory = tempfile::tempdir().expect("create a temporary directory");
         let database = directory.path().join("app.db");
         assert!(!WalWatcher::new(&database).is_active());
         let wal = directory.path().join("app.db-wal");
@@ -86,7 +86,9 @@ mod tests {
         assert!(watch.is_active());
         for _ in 0..2 {
             write(&wal);
-            tokio::time::timeout(Duration::from_secs(10), watch.written()).await.expect("told");
+            tokio::time::timeout(Duration::from_secs(10), watch.written())
+                .await
+                .expect("the write is reported");
         }
         let idle_wait = tokio::time::timeout(Duration::from_millis(50), watch.written()).await;
         assert!(idle_wait.is_err(), "nothing was written");

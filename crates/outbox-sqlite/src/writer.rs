@@ -221,24 +221,24 @@ mod tests {
         pacer.ended(start);
         pacer.began(1, start, start);
         pacer.ended(start);
-        assert_eq!(pacer.pause(start, 1.0), Duration::ZERO, "alone");
+        assert_eq!(pacer.pause(start, 1.0), Duration::ZERO, "no pause without other writers");
         pacer.began(2, start, start);
         pacer.ended(start);
         assert_eq!(pacer.pause(start, 1.0), MIN_PAUSE);
         let ms = Duration::from_millis;
         assert_eq!(pacer.pause(start + ms(1), 2.0), MIN_PAUSE - ms(1));
-        assert_eq!(pacer.pause(start + MIN_PAUSE, 1.0), Duration::ZERO, "it has paused already");
+        assert_eq!(pacer.pause(start + MIN_PAUSE, 1.0), Duration::ZERO, "the pause has elapsed");
         pacer.ended(start + ms(20));
-        assert_eq!(pacer.pause(start + ms(25), 1.0), ms(15), "as long as the transaction took");
-        assert_eq!(pacer.pause(start + ms(25), 1.5), ms(25), "and half as long again");
+        assert_eq!(pacer.pause(start + ms(25), 1.0), ms(15), "the pause equals the transaction time");
+        assert_eq!(pacer.pause(start + ms(25), 1.5), ms(25), "jitter lengthens the pause");
         pacer.is_contended = true;
-        assert_eq!(pacer.pause(start + ms(25), 1.0), ms(45), "and more where all of them wait");
+        assert_eq!(pacer.pause(start + ms(25), 1.0), ms(45), "contention lengthens the pause");
         pacer.ended(start + ms(700));
         assert_eq!(pacer.pause(start + ms(700), 1.0), MAX_PAUSE);
         let later = start + OTHER_WRITERS_IDLE_TIMEOUT;
         pacer.began(2, later, later);
         pacer.ended(later);
-        assert_eq!(pacer.pause(later, 1.0), Duration::ZERO, "alone again");
+        assert_eq!(pacer.pause(later, 1.0), Duration::ZERO, "no pause once other writers are idle");
     }
 
     #[test]

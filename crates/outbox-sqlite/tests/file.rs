@@ -17,7 +17,7 @@ struct Database {
 
 impl Database {
     fn new() -> Self {
-        Self { dir: tempfile::tempdir().expect("a directory") }
+        Self { dir: tempfile::tempdir().expect("create a temporary directory") }
     }
 
     fn path(&self) -> std::path::PathBuf {
@@ -88,7 +88,7 @@ async fn a_database_without_tables_points_to_the_migration() {
 #[tokio::test]
 async fn the_printed_migrations_are_the_migrations() {
     let database = Database::new();
-    database.application().execute_batch(&migrations_sql()).expect("runs");
+    database.application().execute_batch(&migrations_sql()).expect("run the script");
     let store = SqliteStore::open(database.options()).await.expect("open");
     let state = store.schema_state().await.expect("state");
     assert!(matches!(state, SchemaState::Current { .. }), "{state:?}");
@@ -103,11 +103,11 @@ async fn the_printed_migrations_in_the_transaction_of_a_tool() {
     tool.execute_batch("PRAGMA journal_mode = WAL").expect("pragma");
     let store = SqliteStore::open(database.options()).await.expect("open");
     let transaction = tool.transaction().expect("begin");
-    transaction.execute_batch(&migrations_sql_in_transaction(0)).expect("runs");
+    transaction.execute_batch(&migrations_sql_in_transaction(0)).expect("run the script");
     transaction.rollback().expect("rollback");
     assert_eq!(store.schema_state().await.expect("state"), SchemaState::Missing);
     let transaction = tool.transaction().expect("begin");
-    transaction.execute_batch(&migrations_sql_in_transaction(0)).expect("runs");
+    transaction.execute_batch(&migrations_sql_in_transaction(0)).expect("run the script");
     transaction.commit().expect("commit");
     assert!(matches!(store.schema_state().await.expect("state"), SchemaState::Current { .. }));
 }
@@ -161,8 +161,9 @@ async fn invalid_rows_are_rejected_on_insert() {
         assert!(error.to_string().contains(constraint), "{insert}: {error}");
     }
     let one = "INSERT INTO outbox_tasks (id, aggregate_type, aggregate_id) VALUES (?1, 'T', '1')";
-    conn.execute(one, ["0198A5C4-0000-7000-8000-00000000000a"]).expect("either case");
-    conn.execute(one, ["0198a5c4-0000-7000-8000-00000000000A"]).expect_err("the same id");
+    conn.execute(one, ["0198A5C4-0000-7000-8000-00000000000a"]).expect("a mixed-case id is accepted");
+    conn.execute(one, ["0198a5c4-0000-7000-8000-00000000000A"])
+        .expect_err("ids are compared case-insensitively");
 }
 
 /// What libraries send for "ignore duplicates" leaves out nothing else.
@@ -206,8 +207,8 @@ async fn insert_or_ignore_ignores_duplicates_only() {
     }
     let insert = "INSERT OR IGNORE INTO outbox_tasks (id, aggregate_type, aggregate_id, event_type, headers, payload) \
                   VALUES ('0198a5c4-0000-7000-8000-00000000000a', 'T', 1, '', '', NULL)";
-    assert_eq!(conn.execute(insert, []).expect("a good one"), 1);
-    assert_eq!(conn.execute(insert, []).expect("a duplicate"), 0);
+    assert_eq!(conn.execute(insert, []).expect("insert a valid row"), 1);
+    assert_eq!(conn.execute(insert, []).expect("ignore a duplicate"), 0);
 }
 
 /// A file of the first release, with a row that is refused today.
@@ -220,11 +221,11 @@ async fn older_tables_are_migrated_with_their_rows() {
     let first = migrations_sql().replace(later, "");
     conn.execute_batch(&first).expect("the first migration");
     let old = "INSERT INTO outbox_tasks (id, aggregate_type, aggregate_id) VALUES (?1, 'T', '1')";
-    conn.execute(old, [uuid::Uuid::nil().to_string()]).expect("was accepted");
+    conn.execute(old, [uuid::Uuid::nil().to_string()]).expect("the first schema accepts the nil UUID");
     let store = SqliteStore::open(database.options()).await.expect("open");
     assert_eq!(store.schema_state().await.expect("state"), SchemaState::Behind { applied: 1, needed: 5 });
     assert_eq!(store.migrate().await.expect("migrate"), [2, 3, 4, 5]);
-    conn.execute(old, [uuid::Uuid::nil().to_string()]).expect_err("is refused");
+    conn.execute(old, [uuid::Uuid::nil().to_string()]).expect_err("the current schema rejects the nil UUID");
     let Claimed::Rows(claim) = store.claimer(policy()).claim().await.expect("claim") else {
         panic!("no rows")
     };
@@ -263,13 +264,13 @@ async fn the_store_stops_when_its_file_is_replaced_or_deleted() {
         drop(database.store().await);
         let store = SqliteStore::open(database.options()).await.expect("open");
         insert(&database.application(), "1", "{}");
-        store.in_place().expect("in place");
+        store.in_place().expect("the file has not been replaced");
         change(&database);
         if expected.is_empty() {
             store.checkpoint().await.expect("checkpoint");
-            store.in_place().expect("still in place");
+            store.in_place().expect("a checkpoint does not replace the files");
             store.close().await;
-            assert!(!wal(&database).exists(), "the last one to close takes the WAL away");
+            assert!(!wal(&database).exists(), "closing the last connection deletes the WAL");
             continue;
         }
         let before = std::fs::read(database.path()).ok();
@@ -302,9 +303,9 @@ async fn exclusive_locking_mode_is_reported() {
 #[cfg(target_os = "linux")]
 fn is_locked(path: &Path) -> bool {
     use std::os::unix::fs::MetadataExt;
-    let inode = std::fs::metadata(path).expect("the file").ino().to_string();
+    let inode = std::fs::metadata(path).expect("read the file metadata").ino().to_string();
     let process = std::process::id().to_string();
-    let locks = std::fs::read_to_string("/proc/locks").expect("locks");
+    let locks = std::fs::read_to_string("/proc/locks").expect("read /proc/locks");
     // 7: POSIX  ADVISORY  READ 4711 fe:00:305419 1073741826 1073742335
     locks.lines().map(|line| line.split_whitespace().collect::<Vec<_>>()).any(|words| {
         words.iter().any(|word| *word == process)
@@ -318,13 +319,13 @@ fn is_locked(path: &Path) -> bool {
 async fn the_file_stays_locked() {
     let database = Database::new();
     drop(database.store().await);
-    assert!(!is_locked(&database.path()), "nobody has it open");
+    assert!(!is_locked(&database.path()), "a closed file is not locked");
     let store = SqliteStore::open(database.options()).await.expect("open");
     assert!(is_locked(&database.path()));
     for _ in 0..3 {
         insert(&database.application(), "1", "{}");
         store.checkpoint().await.expect("checkpoint");
-        assert!(is_locked(&database.path()), "after a checkpoint");
+        assert!(is_locked(&database.path()), "the lock survives a checkpoint");
     }
 }
 
@@ -393,11 +394,11 @@ async fn waiting_ends_with_an_applications_commit_and_not_with_own_settles() {
     let at_most = Duration::from_millis(50);
     let started = std::time::Instant::now();
     claimer.wait(at_most).await;
-    assert!(started.elapsed() >= at_most, "nothing has happened");
+    assert!(started.elapsed() >= at_most, "the wait ended early without a commit");
 
     let (sender, receiver) = tokio::sync::oneshot::channel();
     let waiting = tokio::spawn(async move {
-        sender.send(()).expect("the test waits");
+        sender.send(()).expect("the receiver is alive");
         claimer.wait(Duration::from_secs(3600)).await;
         claimer.claim().await
     });

@@ -77,7 +77,10 @@ pub(crate) fn missing_triggers(conn: &Connection) -> Result<Option<String>, Erro
     let names: Option<String> =
         conn.prepare_cached(include_str!("../sql/missing_triggers.sql"))?.query_row([], |row| row.get(0))?;
     Ok(names.map(|names| {
-        format!("cannot change events, because triggers are missing ({names}): create them as `outbox migrate sql` prints them")
+        format!(
+            "cannot change events, because triggers are missing ({names}): recreate them with the statements \
+         printed by `outbox migrate sql`"
+        )
     }))
 }
 
