@@ -1,3 +1,8 @@
+//! Claims batches of events, and waits for new events when a queue is idle.
+//!
+//! A claim is one write transaction. It reads candidate rows, lets [`crate::claim_plan`] choose among them,
+//! and marks the chosen rows as PROCESSING. That module also defines the terms used here.
+
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,13 +26,14 @@ use crate::shared::Shared;
 use crate::watch::WalWatcher;
 use crate::writer::data_version;
 
-/// An idle claimer looks for commits of others this often,
+/// How often an idle claimer polls for commits by other connections.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// or this often where the system tells of writes to the WAL,
+/// The poll interval when the operating system also notifies us of WAL writes.
 const WATCHED_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// and after such word more often for so long: the commit is visible a little later than its frames are written.
+/// How long to poll at [`FAST_POLL_INTERVAL`] after a WAL write notification. A commit becomes visible
+/// slightly after its frames are written, so the first poll may miss it.
 const FAST_POLL_DURATION: Duration = Duration::from_millis(10);
 const FAST_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
@@ -38,22 +44,23 @@ const MAX_CLOCK_LAG: Duration = Duration::from_millis(1);
 pub(crate) struct SqliteClaimer {
     shared: Arc<Shared>,
     policy: Arc<QueuePolicy>,
-    /// What the last claim saw; `None` before the first and after an error.
+    /// The state observed by the last claim. `None` before the first claim and after an error.
     seen: Option<LastSeen>,
-    /// Opened with the first wait.
+    /// Created on the first call to `wait`.
     watch: Option<WalWatcher>,
 }
 
-/// Tells whether a claim might find more than the last one did.
+/// The state observed by a claim, used to detect when it is worth claiming again.
 struct LastSeen {
-    /// Changes with commits of other connections.
+    /// SQLite's `data_version`, which changes when another connection commits.
     data_version: i64,
-    /// Changes with own commits that made rows claimable.
+    /// The number of this store's commits that may have made rows claimable.
     claimable: u64,
-    /// Changes with own settles: waited for when all there is was in flight.
+    /// The number of settles by this store. A new settle only wakes the claimer if `held` is true.
     settles: u64,
+    /// Whether the claim returned no rows because it has to wait for rows in flight.
     held: bool,
-    /// When the next row is due although all there is was in flight.
+    /// When the next delayed or retried row becomes due. Only set if `held` is true.
     due: Option<Instant>,
 }
 
@@ -75,14 +82,14 @@ impl LastSeen {
             return true;
         }
         match shared.writer.data_version() {
-            // The writer is at work; the next look will tell.
+            // The write connection is in use. Check again on the next poll.
             None => false,
-            // An error is the next claim's to report.
+            // On an error, stop waiting so that the next claim reports it.
             Some(version) => version.map_or(true, |version| version != self.data_version),
         }
     }
 
-    /// Until there may be more to claim.
+    /// Waits until there may be more rows to claim, or until `at_most` has elapsed.
     async fn wait(&self, shared: &Shared, watch: &mut WalWatcher, at_most: Duration) {
         let end = Instant::now() + at_most;
         let mut fast_poll_until = None;
@@ -112,7 +119,8 @@ impl Claimer for SqliteClaimer {
         let (policy, relay) = (Arc::clone(&self.policy), self.shared.options.relay.clone());
         let sent_at = Instant::now();
         let work = move |writer: &mut crate::writer::WriteConnection| {
-            // Whatever the setting: nothing may be published whose own commit a power cut could undo.
+            // Always flush a claim, regardless of the `synchronous` setting. This also flushes the
+            // application's earlier commits, so a power failure cannot roll back an event that we published.
             let (version, mut claimed, due) = writer.transaction(Synchronous::Full, |conn| {
                 let claimed = claim(conn, &policy, &relay, sent_at)?;
                 let due = match claimed {
@@ -180,7 +188,7 @@ fn claim(conn: &Connection, policy: &QueuePolicy, relay: &str, sent_at: Instant)
     Ok(Claimed::Rows(Claim { token, events, claimed_at, sent_at, more: found.more, block_from: 0 }))
 }
 
-/// Records how the queue is claimed, which tells the trigger `outbox_changed` whether to park rows.
+/// Records the queue's ordering mode. The trigger `outbox_changed` reads it to decide whether to park rows.
 fn record_ordering(conn: &Connection, policy: &QueuePolicy, was_ordered: Option<bool>) -> Result<(), Error> {
     let is_ordered = policy.ordering == Ordering::Key;
     if was_ordered != Some(is_ordered) {
@@ -192,17 +200,18 @@ fn record_ordering(conn: &Connection, policy: &QueuePolicy, was_ordered: Option<
     Ok(())
 }
 
-/// What a claim has decided on.
+/// The rows selected for a claim, or the reason why there are none.
 struct SelectedRows {
-    /// Seq, and whether it is what its key's block waits for; in the order of delivery.
+    /// The selected rows in delivery order, as pairs of the seq and whether the row is its key's blocking
+    /// event.
     picked: Vec<(i64, bool)>,
-    /// The first and the last seq among the ready rows picked.
+    /// The lowest and highest seq of the selected ready rows.
     ready_range: Option<(i64, i64)>,
-    /// Without a row picked: claiming again at once may bring one.
+    /// Whether claiming again immediately may find rows. Only used if `picked` is empty.
     claim_again: bool,
-    /// Without a row picked: all there is waits for what is in flight.
+    /// Whether the queue has to wait for rows in flight. Only used if `picked` is empty.
     held: bool,
-    /// More may be ready than was picked.
+    /// Whether more rows may be claimable than were selected.
     more: bool,
 }
 
@@ -284,7 +293,8 @@ fn select_ordered(conn: &Connection, policy: &QueuePolicy, now: i64) -> Result<S
         return Ok(SelectedRows {
             picked: rows().map(|row| (row.seq, is_hold(row))).collect(),
             ready_range: ready().min().zip(ready().max()),
-            // Released keys that had nothing to give may have taken the place of others: the next claim gets further.
+            // Rows that were just parked, and released keys without claimable followers, may have filled the
+            // scan windows. The next claim skips them, so it may find more.
             claim_again: !plan.park.is_empty() || scan.cleared,
             held: in_flight,
             more: scan.ready >= windows.rows
@@ -294,24 +304,24 @@ fn select_ordered(conn: &Connection, policy: &QueuePolicy, now: i64) -> Result<S
     }
 }
 
-/// One pass over the windows: everything that a claim is judged on.
+/// One scan of an ordered queue. It collects the candidates and key states that [`plan_claim`] needs.
 struct Scan<'c> {
     conn: &'c Connection,
     policy: &'c QueuePolicy,
     now: i64,
     windows: ScanWindows,
     keys: Keys,
-    /// By key.
+    /// The state of each key, at the same index as in `keys`.
     states: Vec<KeyState>,
-    /// In seq order, those that yield last.
+    /// Sorted by seq, with low-priority candidates last.
     candidates: Vec<Candidate>,
     ready: u64,
     last_ready: i64,
     due: u64,
     more_followers: bool,
-    /// A released key has rows in flight or followers that may go.
+    /// Whether any released key has rows in flight or claimable followers.
     walked_any: bool,
-    /// A released key turned out to have no follower that may go.
+    /// Whether the scan removed the block of a released key, or blocked such a key again.
     cleared: bool,
 }
 
@@ -353,7 +363,8 @@ impl<'c> Scan<'c> {
         Ok(scan)
     }
 
-    /// By seq, those that yield last: all of a key or none, so that its order stays.
+    /// Sorts the candidates by seq, with low-priority ones last. If one row of a key has low priority, all
+    /// rows of that key get it, which preserves their order.
     fn sort_candidates(&mut self) {
         let mut low_priority = vec![false; self.keys.len()];
         for row in self.candidates.iter().filter(|row| row.low_priority) {
@@ -380,7 +391,7 @@ impl<'c> Scan<'c> {
     fn read_due(&mut self) -> Result<(), Error> {
         let mut statement = self.conn.prepare_cached(include_str!("sql/due.sql"))?;
         let mut found = statement.query(params![self.policy.name, self.windows.rows, self.now])?;
-        // New rows go out beside thousands that are tried again.
+        // Due rows beyond half a batch get low priority, so that a backlog of retries cannot starve new rows.
         let mut due_quota = (self.policy.batch / 2).max(1);
         while let Some(row) = found.next()? {
             let mut candidate = candidate(row, CandidateKind::Due, &mut self.keys)?;
@@ -407,8 +418,8 @@ impl<'c> Scan<'c> {
         Ok(())
     }
 
-    /// Lets followers of released keys out, as far as the windows allow. Keys that they leave no room for are left
-    /// without [`FollowerState`], which counts as busy.
+    /// Adds the followers of released keys to the candidates, up to the window limits. Keys beyond the limits
+    /// get no [`FollowerState`] and are treated as busy.
     fn walk_released_keys(&mut self) -> Result<(), Error> {
         let mut room = 2 * self.windows.all_followers;
         for (index, follow_from) in self.released_keys()? {
@@ -443,7 +454,7 @@ impl<'c> Scan<'c> {
             WalkOutcome::Follow(followers) => {
                 self.walked(index, FollowerState { busy: false, waits: true });
                 self.follow(index, &parked[..followers]);
-                // Only when it lags a batch: it is a write in each claim otherwise.
+                // Advance `follow_from` only once it lags by a full batch, to avoid a write on every claim.
                 if parked[0].seq - follow_from >= i64::from(self.policy.batch) {
                     self.update_block_at(include_str!("sql/block_follow_from.sql"), index, parked[0].seq)?;
                 }
@@ -459,7 +470,7 @@ impl<'c> Scan<'c> {
     }
 
     fn follow(&mut self, index: usize, followers: &[ParkedRow]) {
-        // Only followers are candidates yet.
+        // Followers are read first, so all candidates so far are followers.
         let room = self.windows.all_followers - self.candidates.len() as u64;
         let taken = usize::try_from(room).unwrap_or(usize::MAX).min(followers.len());
         self.candidates.extend(followers[..taken].iter().map(|row| Candidate {
@@ -549,8 +560,9 @@ impl<'c> Scan<'c> {
         let mut lowered = HashSet::new();
         for row in park.iter().map(|&index| &self.candidates[index]) {
             statement.execute([row.seq, self.now])?;
-            // A row lies below the start of its key's walk if it was delayed, or if a manual change parked a later row
-            // first. In seq order the first of a key is the lowest.
+            // Lower `follow_from` if needed, so that the walk finds this row. A row can precede it if the row
+            // was delayed, or if a manual change parked a later row first. `park` is in seq order, so one
+            // update per key is enough.
             let follow_from = self.states[row.key].block.map_or(i64::MIN, |block| block.follow_from);
             if row.seq <= follow_from && lowered.insert(row.key) {
                 self.update_block_at(include_str!("sql/block_lower.sql"), row.key, row.seq)?;
@@ -591,7 +603,7 @@ fn select_unordered(conn: &Connection, policy: &QueuePolicy, now: i64) -> Result
     }
     let ready_seqs: HashSet<i64> = found.iter().map(|row| row.seq).collect();
     let mut statement = conn.prepare_cached(include_str!("sql/unordered_due.sql"))?;
-    // Half a batch is for new rows, beside thousands that are tried again.
+    // Reserve up to half of the batch for new rows, so that a backlog of retries cannot starve them.
     let due = limits.rows - (ready_seqs.len() as u64).min(limits.rows / 2);
     for row in statement.query_map(params![policy.name, due, now], unordered_candidate)? {
         found.push(row?);

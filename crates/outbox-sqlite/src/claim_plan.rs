@@ -1,114 +1,125 @@
-//! What a claim decides, as pure functions over what it has read: which rows to take, which to park behind their
-//! key's head, how far to look, and how far a key's followers may be let out.
+//! Pure functions that decide which rows a claim takes, which it parks, and how far it scans.
 //!
-//! The rules are those of the claim in the design of the protocol. SQLite has one writer, so seq order is commit
-//! order, and its indexes hold no dead entries: a claim looks from the beginning each time and needs no memory of
-//! where the last one ended.
+//! The rules are described in `docs/state-machine.md`. This crate uses the following terms:
+//!
+//! - A key's *blocking event*, or *head*, is a retried, snoozed or FAILED row that its later rows wait for.
+//! - Those later rows are *followers*. A claim *parks* them, so that later scans skip them.
+//! - A key is *released* when its blocking event is resolved. It may still have parked followers.
+//! - A *walk* reads a released key's parked rows in order, to find those that can be claimed.
+//!
+//! Every claim scans from the start of the queue and keeps no cursor. This is cheap because SQLite indexes
+//! contain no dead entries. SQLite also has a single writer, so seq order is commit order.
 
 use outbox_store::weight;
 
-/// How a candidate became one.
+/// The reason why a row is a candidate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CandidateKind {
-    /// available_at is NULL.
+    /// `available_at` is NULL.
     Ready,
-    /// available_at has passed.
+    /// `available_at` has passed.
     Due,
-    /// Parked behind its key's head, which is delivered: let out by the walk.
+    /// The row is parked, and its key has been released.
     Follower,
 }
 
-/// A row that a claim has looked at.
+/// A row that is considered for a claim on an ordered queue.
 #[derive(Clone, Debug)]
 pub(crate) struct Candidate {
     pub(crate) seq: i64,
-    /// Index of its key in the claim's list of keys.
+    /// The index of the row's key in the claim's list of keys.
     pub(crate) key: usize,
     pub(crate) kind: CandidateKind,
-    /// PROCESSING; else PENDING.
+    /// True if the status is PROCESSING, false if it is PENDING.
     pub(crate) in_flight: bool,
     pub(crate) lost_count: u32,
     pub(crate) bytes: u64,
-    /// Goes only where the others leave room.
+    /// Whether the row is only claimed if the other candidates do not fill the batch.
     pub(crate) low_priority: bool,
 }
 
 /// A key's row in `outbox_blocked_keys`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Block {
+    /// The seq of the blocking event. Rows with a higher seq wait.
     pub(crate) hold_after: i64,
+    /// Whether the blocking event is resolved, so that followers can be claimed.
     pub(crate) released: bool,
+    /// The seq at which the search for the key's followers starts.
     pub(crate) follow_from: i64,
 }
 
-/// What the walk found out about a released key.
+/// The state of a released key's followers, as found by [`walk`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FollowerState {
-    /// A row of it is in flight.
+    /// Whether a row of the key is in flight.
     pub(crate) busy: bool,
-    /// A follower of it still waits.
+    /// Whether the key still has a PENDING follower.
     pub(crate) waits: bool,
 }
 
-/// What a claim knows of a key.
+/// The block and follower state of one key during a claim.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct KeyState {
     pub(crate) block: Option<Block>,
-    /// `None` for a released key that the walk had no room for: it counts as busy.
+    /// `None` if the key was not walked. A released key that was skipped because of the scan limits is
+    /// treated as busy.
     pub(crate) walked: Option<FollowerState>,
 }
 
-/// How far a claim looks.
+/// Limits on how many rows one scan reads and parks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ScanWindows {
-    /// Most ready, and most due rows.
+    /// The maximum number of ready rows to read. The same limit applies separately to due rows.
     pub(crate) rows: u64,
-    /// Most followers of one released key: a hot one leaves the other keys nearly everything.
+    /// The maximum number of followers per released key. It keeps one hot key from filling the batch.
     pub(crate) followers: u64,
-    /// Most followers of all keys: many that were released together do not queue up behind a small share.
+    /// The maximum number of followers across all keys. It starts above the per-key limit, so that many keys
+    /// that are released together still drain quickly.
     pub(crate) all_followers: u64,
-    /// Followers yield to the others; else these would wait for the last follower of a long queue.
+    /// Whether followers have low priority. This keeps a long backlog of followers from starving other rows.
     pub(crate) followers_last: bool,
-    /// Most rows parked.
+    /// The maximum number of rows to park.
     pub(crate) parked: u64,
 }
 
-/// What a pass over the windows came to.
+/// The row counts of a scan, used to decide whether to repeat it with larger windows.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ScanSummary {
     pub(crate) ready: u64,
     pub(crate) due: u64,
-    /// The walk left followers unread.
+    /// Whether a window limit may have left followers unread.
     pub(crate) more_followers: bool,
-    /// Rows that could be claimed, before weights and bytes.
+    /// The number of claimable rows, before [`BatchLimits`] are applied.
     pub(crate) claimable: u64,
 }
 
-/// A batch is this many rows and bytes at most.
+/// The maximum size of a batch, in rows and in payload bytes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BatchLimits {
     pub(crate) rows: u64,
     pub(crate) bytes: u64,
 }
 
-/// What becomes of the candidates, by their index.
+/// The candidates to claim and to park, as indices into the candidate list.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct ClaimPlan {
-    /// Taken, in seq order.
+    /// The candidates to claim, in seq order.
     pub(crate) pick: Vec<usize>,
-    /// To be parked behind their key's head, in seq order.
+    /// The candidates to park, in seq order.
     pub(crate) park: Vec<usize>,
-    /// How many could be claimed, before weights and bytes.
+    /// The number of claimable rows, before [`BatchLimits`] are applied.
     pub(crate) claimable: u64,
-    /// Some candidate is in flight.
+    /// Whether any candidate is in flight.
     pub(crate) in_flight: bool,
 }
 
-/// A windows' growth ends here, in batches.
+/// The maximum size of a scan window, as a multiple of the batch size.
 const MAX_WINDOW_BATCHES: u64 = 64;
 
 impl ScanWindows {
-    /// Where a claim begins: a batch beyond the rows in flight, which come first.
+    /// Returns the initial windows for a batch size of `limit`. They cover one batch plus the rows in flight,
+    /// because the scan reads those rows first.
     pub(crate) fn first(limit: u64, in_flight: u64) -> Self {
         let rows = limit.saturating_add(in_flight).min(MAX_WINDOW_BATCHES * limit);
         let half = (limit / 2).max(1);
@@ -121,25 +132,29 @@ impl ScanWindows {
         }
     }
 
-    /// The next larger windows, or nothing when these will do: enough can be claimed, they are as large as they get,
-    /// or there is no more to see.
+    /// Returns larger windows for another scan. Returns `None` if the last scan found enough claimable rows,
+    /// read all rows, or already used the largest windows.
     pub(crate) fn grown(self, limit: u64, seen: ScanSummary) -> Option<Self> {
-        // A quarter, not half: one key with every second row would be met at the brink of a growth at each claim.
+        // A quarter of a batch is enough. With a threshold of half, a busy key that owns every second row
+        // would put every claim on the verge of a rescan.
         let enough = seen.claimable * 4 >= limit;
         let more_followers = seen.more_followers && self.followers < limit;
         let all_seen = seen.ready < self.rows && seen.due < self.rows && !more_followers;
         if enough || self.rows >= MAX_WINDOW_BATCHES * limit || all_seen {
             return None;
         }
-        // A grown window meets more blocked rows than half a batch: what is not parked would lie in the way of each
-        // later claim.
+        // Raise the parking limit too. A larger window contains more blocked rows, and later claims would
+        // have to rescan any that are not parked now.
         let rows = (self.rows * 4).min(MAX_WINDOW_BATCHES * limit);
         Some(Self { rows, followers: limit, all_followers: limit, followers_last: true, parked: 4 * limit })
     }
 }
 
-/// Judges the candidates, which are in seq order, those that yield last. `ready_end` is the last seq of a ready window that
-/// was cut off, `i64::MAX` of one that was not: a due row or a follower beyond it could overtake unseen ready rows of its key.
+/// Decides which candidates to claim and which to park.
+///
+/// `candidates` must be sorted by seq, with low-priority ones last. `ready_end` is the seq of the last ready
+/// row that was read, or `i64::MAX` if all were read. Due rows and followers after `ready_end` are skipped,
+/// because they could overtake unread ready rows with the same key.
 pub(crate) fn plan_claim(
     candidates: &[Candidate],
     keys: &[KeyState],
@@ -157,11 +172,12 @@ pub(crate) fn plan_claim(
     let mut key_has_unparked = vec![false; keys.len()];
     for (index, row) in candidates.iter().enumerate() {
         let key = &keys[row.key];
-        // Parked, it would overtake them too, once its key is released.
+        // Do not park this row either. Once its key is released, it could overtake unread ready rows.
         if row.kind != CandidateKind::Ready && row.seq > ready_end {
             continue;
         }
-        // A manual change parks a row even if earlier rows of its key are still ready. It waits until those are parked too.
+        // A manual change can park a row while earlier rows of its key are still ready. Skip such a follower
+        // until the earlier rows are parked too.
         key_has_unparked[row.key] |= row.kind != CandidateKind::Follower;
         if row.kind == CandidateKind::Follower && key_has_unparked[row.key] {
             continue;
@@ -173,7 +189,8 @@ pub(crate) fn plan_claim(
             continue;
         }
         plan.claimable += 1;
-        // Running sums only grow, so what is taken is a prefix of what could be: no row passes one of its key.
+        // The totals only grow, so once a row does not fit, no later row fits. A small row therefore cannot
+        // overtake a larger one with the same key.
         taken += weight(row.lost_count);
         bytes += row.bytes;
         if plan.claimable == 1 || taken <= limits.rows && bytes <= limits.bytes {
@@ -186,8 +203,8 @@ pub(crate) fn plan_claim(
     plan
 }
 
-/// Parked: the row waits for the head of its key, or behind followers that wait. Behind the last followers in flight
-/// it is left where it is.
+/// Returns whether the row must be parked behind its key's blocking event or behind waiting followers. The
+/// row is not parked if all remaining followers are already in flight.
 fn should_park(row: &Candidate, key: &KeyState) -> bool {
     let Some(block) = key.block else { return false };
     let followers_wait = key.walked.is_none_or(|walked| walked.waits);
@@ -205,7 +222,7 @@ fn passes_block(row: &Candidate, key: &KeyState) -> bool {
     }
 }
 
-/// A parked row of a released key: a follower, or one that is itself being retried.
+/// A row read by the walk of a released key. It is either a follower or a row that is being retried.
 #[derive(Clone, Debug)]
 pub(crate) struct ParkedRow {
     pub(crate) seq: i64,
@@ -215,21 +232,24 @@ pub(crate) struct ParkedRow {
     pub(crate) bytes: u64,
 }
 
-/// What the walk over a released key comes to.
+/// The next step for a released key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WalkOutcome {
-    /// Nothing waits: the block goes.
+    /// No rows are waiting, so the block can be deleted.
     Unblock,
-    /// The next row is retried or FAILED, and comes first: it becomes the hold.
+    /// The key's first row is being retried or is FAILED. That row, given by its seq, becomes the blocking
+    /// event.
     Hold(i64),
     /// A row of the key is in flight.
     Busy,
-    /// The first so many parked rows are followers that may go.
+    /// This many rows at the start of the list can be claimed.
     Follow(usize),
 }
 
-/// Walks a released key's parked rows, which are in seq order. `failed` is its first FAILED row where that holds the
-/// key. The walk never passes a row that is itself retried, nor the FAILED one.
+/// Decides the next step for a released key, given its parked rows in seq order.
+///
+/// `failed` is the seq of the key's first dead letter, if dead letters block keys in this queue. The walk
+/// stops at that row or at the first row that is being retried, whichever comes first.
 pub(crate) fn walk(parked: &[ParkedRow], failed: Option<i64>) -> WalkOutcome {
     let retried = parked.iter().find(|row| row.retried).map(|row| row.seq);
     let head = match (retried, failed) {
@@ -237,8 +257,8 @@ pub(crate) fn walk(parked: &[ParkedRow], failed: Option<i64>) -> WalkOutcome {
         (retried, failed) => retried.or(failed),
     };
     let before = parked.iter().take_while(|row| head.is_none_or(|head| row.seq < head)).count();
-    // A head that is in flight keeps its key busy and becomes the hold only when it is back: its claim may have been
-    // told that there is no block, and would then publish the row without releasing it.
+    // A row must not become the blocking event while it is in flight. Its claim may have seen no block, and
+    // could then publish the row without releasing the key. Treat the key as busy until the row is settled.
     let busy = parked.iter().take(before).any(|row| row.in_flight)
         || parked.get(before).is_some_and(|row| row.in_flight && head == Some(row.seq));
     match (busy, before, head) {
@@ -249,7 +269,7 @@ pub(crate) fn walk(parked: &[ParkedRow], failed: Option<i64>) -> WalkOutcome {
     }
 }
 
-/// A row of an unordered queue.
+/// A row that is considered for a claim on an unordered queue.
 #[derive(Clone, Debug)]
 pub(crate) struct UnorderedCandidate {
     pub(crate) seq: i64,
@@ -258,7 +278,8 @@ pub(crate) struct UnorderedCandidate {
     pub(crate) bytes: u64,
 }
 
-/// Takes rows of an unordered queue, urgent ones first, then by seq; a row may be among the candidates twice.
+/// Returns the seqs to claim from an unordered queue, by descending priority and then by seq. `rows` may
+/// contain duplicates.
 pub(crate) fn pick_unordered(mut rows: Vec<UnorderedCandidate>, limits: BatchLimits) -> Vec<i64> {
     rows.sort_unstable_by_key(|row| (-row.priority, row.seq));
     rows.dedup_by_key(|row| row.seq);
@@ -336,10 +357,10 @@ mod tests {
             plan(&rows, &[follows]),
             ClaimPlan { pick: vec![0], park: vec![1], claimable: 1, in_flight: false }
         );
-        // The last followers are in flight: the ready row is neither parked nor taken.
+        // The last followers are in flight, so the ready row is neither parked nor claimed.
         let busy = released(5, Some(FollowerState { busy: true, waits: false }));
         assert_eq!(plan(&rows[1..], &[busy]), ClaimPlan::default());
-        // The walk had no room for the key.
+        // The scan reached its limit before it walked this key.
         let unread = released(5, None);
         assert_eq!(plan(&rows[1..], &[unread]), ClaimPlan { park: vec![0], ..ClaimPlan::default() });
     }
@@ -430,9 +451,9 @@ mod tests {
     fn one_in_flight_keeps_the_key_busy() {
         assert_eq!(walk(&[parked(6, true, false), parked(7, false, false)], None), WalkOutcome::Busy);
         assert_eq!(walk(&[parked(6, false, false), parked(7, true, false)], None), WalkOutcome::Busy);
-        // A head in flight is not yet the hold.
+        // A retried row does not become the blocking event while it is in flight.
         assert_eq!(walk(&[parked(6, true, true), parked(7, false, false)], None), WalkOutcome::Busy);
-        // Beyond the head nothing matters.
+        // Rows after the next blocking event are ignored.
         assert_eq!(walk(&[parked(6, false, true), parked(7, true, false)], None), WalkOutcome::Hold(6));
     }
 

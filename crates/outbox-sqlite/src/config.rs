@@ -1,4 +1,4 @@
-//! `[store.sqlite]`, and what can be done with it before a store is there.
+//! The `[store.sqlite]` settings, and the [`Database`] operations that do not need an open store.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,16 +16,17 @@ use crate::store::SqliteStore;
 use crate::url;
 use crate::writer::spawn;
 
-/// `[store.sqlite]`
+/// The `[store.sqlite]` section of the configuration.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// How far a commit is synced.
+    /// Which of the relay's commits are flushed to disk.
     pub synchronous: Synchronous,
     /// How long a statement waits for another connection's lock.
     #[serde(with = "humantime_serde")]
     pub busy_timeout: Duration,
-    /// Time between WAL checkpoints; `None`, written `"off"`, leaves them to others.
+    /// The interval between WAL checkpoints. `None` (`"off"` in the configuration) disables them, so that
+    /// another tool can run them.
     #[serde(with = "outbox_store::duration_or_off")]
     pub checkpoint: Option<Duration>,
 }

@@ -1,3 +1,5 @@
+//! Opens, configures and closes SQLite connections, with specific errors for unusable files.
+
 use std::io::ErrorKind;
 use std::path::Path;
 
@@ -8,10 +10,10 @@ use crate::error::{Error, is_busy};
 use crate::file_identity::FileIdentity;
 use crate::options::SqliteOptions;
 
-/// Before it, a reset of the WAL could lose committed transactions.
+/// SQLite 3.51.3. Earlier versions can lose committed transactions when the WAL is reset.
 const MIN_SQLITE_VERSION: i32 = 3_051_003;
 
-/// Each connection keeps this many statements prepared; there are fewer.
+/// The number of prepared statements cached per connection. This is enough for all statements in this crate.
 const STATEMENT_CACHE_CAPACITY: usize = 100;
 
 pub(crate) fn check_library() -> Result<(), Error> {
@@ -24,7 +26,7 @@ pub(crate) fn check_library() -> Result<(), Error> {
     )))
 }
 
-/// Opens a connection that may write.
+/// Opens a read-write connection.
 pub(crate) fn open(options: &SqliteOptions) -> Result<Connection, Error> {
     check_path(&options.path, options.create)?;
     let mut flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
@@ -43,17 +45,20 @@ pub(crate) fn open(options: &SqliteOptions) -> Result<Connection, Error> {
     Ok(conn)
 }
 
-/// Opens a connection that only reads.
+/// Opens a read-only connection.
 pub(crate) fn open_reader(options: &SqliteOptions) -> Result<Connection, Error> {
     let conn = open(&SqliteOptions { create: false, ..options.clone() })?;
     conn.pragma_update(None, "query_only", true)?;
     Ok(conn)
 }
 
-/// Closes a connection. The last one moves the WAL into the database, but not into one that was put in its place.
+/// Closes a connection.
+///
+/// SQLite checkpoints the WAL when the last connection closes. That is disabled here if the files were
+/// replaced, because the old WAL would corrupt the new database.
 pub(crate) fn close(conn: Connection, identity: &FileIdentity) {
     if identity.check().is_err() {
-        // What fails here fails at the closing as well.
+        // Ignore the error: if this call fails, closing the connection fails too.
         let _ = conn.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true);
     }
 }
@@ -67,7 +72,7 @@ fn configure(conn: &Connection, options: &SqliteOptions) -> Result<(), Error> {
         conn.pragma_update(None, "wal_autocheckpoint", 0)?;
         conn.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
     }
-    // The first look into the file: what is not a database shows here, and who keeps readers out.
+    // This is the first read of the file. It fails if the file is not a database or is locked exclusively.
     conn.query_row("SELECT count(*) FROM sqlite_master", [], |_| Ok(())).map_err(|error| {
         if is_busy(&error) {
             return Error::conflict(format!(
@@ -79,15 +84,16 @@ fn configure(conn: &Connection, options: &SqliteOptions) -> Result<(), Error> {
         }
         error.into()
     })?;
-    // What more is needed `wal` does, without the lock.
+    // For commits that need full durability, the `wal` module flushes after the write lock is released.
     Ok(conn.pragma_update(None, "synchronous", "normal")?)
 }
 
-/// SQLite says of all of these that it is "unable to open database file".
+/// Checks that the path is usable. SQLite reports every such problem as "unable to open database file".
 ///
-/// Looks without opening the file, and so must all code of a process that has the database open: a POSIX lock belongs to
-/// the process, and closing any descriptor of the file drops all of them, SQLite's own included. An application that then
-/// closes its connection takes itself for the last one and deletes the WAL that the relay still writes to.
+/// This must not open the file, and neither may any other code in a process that has the database open. POSIX
+/// locks belong to the process, so closing any descriptor of the file drops SQLite's locks too. An
+/// application that then closes its connection appears to be the last user, and deletes the WAL while the
+/// relay is still writing to it.
 fn check_path(path: &Path, create: bool) -> Result<(), Error> {
     let file = path.display();
     match std::fs::metadata(path) {
@@ -111,7 +117,7 @@ fn check_readable(path: &Path) -> std::io::Result<()> {
     Ok(rustix::fs::access(path, rustix::fs::Access::READ_OK)?)
 }
 
-/// SQLite finds out.
+/// Does nothing on this platform. SQLite reports an unreadable file when it opens it.
 #[cfg(not(unix))]
 fn check_readable(_path: &Path) -> std::io::Result<()> {
     Ok(())
@@ -133,7 +139,7 @@ fn check_missing(path: &Path, create: bool) -> Result<(), Error> {
     )))
 }
 
-/// Says which file an error is about.
+/// Prefixes the message of an `Unfit` error with the file path.
 fn with_path(path: &Path, error: Error) -> Error {
     match error.0 {
         outbox_store::StoreError::Unfit(text) => Error::unfit(format!("{}: {text}", path.display())),

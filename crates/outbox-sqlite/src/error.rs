@@ -1,7 +1,9 @@
+//! Converts SQLite errors into [`StoreError`]s with actionable messages.
+
 use outbox_store::StoreError;
 use rusqlite::ErrorCode;
 
-/// A [`StoreError`] that statements' errors turn into by `?`.
+/// Wraps [`StoreError`] so that `?` can convert rusqlite errors.
 #[derive(Debug)]
 pub(crate) struct Error(pub(crate) StoreError);
 
@@ -62,7 +64,7 @@ impl From<Error> for StoreError {
     }
 }
 
-/// True when the write lock is somebody else's and waiting may help.
+/// Returns whether the error means that another connection holds the lock, so that a retry may succeed.
 pub(crate) fn is_busy(error: &rusqlite::Error) -> bool {
     matches!(error.sqlite_error_code(), Some(ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked))
 }

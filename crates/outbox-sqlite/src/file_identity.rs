@@ -1,27 +1,31 @@
-//! Whether the files that are open are still those at their paths.
+//! Detects when the open database file or its WAL has been replaced, renamed or deleted.
 //!
-//! SQLite goes on with a file that was replaced or deleted: what applications write into the new one is never seen, and a
-//! checkpoint of the old WAL would damage a backup that was copied over the database.
+//! SQLite keeps using the old file in that case. The relay would never see events written to the new file,
+//! and a checkpoint of the old WAL would corrupt a backup that was copied over the database.
 
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use crate::error::Error;
 
-/// The database and its WAL as they were opened. Looks without opening them: `connection` says why.
+/// Identifies the database file and the WAL that the store opened.
+///
+/// The checks use only file metadata. See `connection::check_path` for why they must not open the database
+/// file.
 pub(crate) struct FileIdentity {
     database: PathBuf,
     wal: PathBuf,
     database_id: Option<FileId>,
-    /// A new database has none yet.
+    /// Unset until the WAL exists. A new database does not have one.
     wal_id: OnceLock<FileId>,
 }
 
-/// Device and inode.
+/// A file's device number and inode number.
 type FileId = (u64, u64);
 
 impl FileIdentity {
-    /// Of a database that is open: `opened` is the path that SQLite made of `database`, without links.
+    /// Records the identity of an open database. `opened` is the path reported by SQLite, with symbolic links
+    /// resolved.
     pub(crate) fn new(database: &Path, opened: Option<&str>) -> Self {
         let mut wal = opened.map_or_else(|| database.as_os_str().to_owned(), Into::into);
         wal.push("-wal");
@@ -37,14 +41,15 @@ impl FileIdentity {
         &self.wal
     }
 
-    /// A connection has the WAL open: from now on nobody but a person takes it away.
+    /// Records the identity of the WAL. Call this once a connection has the WAL open, because from then on
+    /// SQLite itself will not delete it.
     pub(crate) fn record_wal(&self) {
         if let Ok(Some(found)) = file_id(&self.wal) {
             self.wal_id.get_or_init(|| found);
         }
     }
 
-    /// Costs two microseconds.
+    /// Fails if either file was replaced, renamed or deleted. The check takes about two microseconds.
     pub(crate) fn check(&self) -> Result<(), Error> {
         if let Some(opened) = self.database_id {
             match file_id(&self.database) {
@@ -52,7 +57,7 @@ impl FileIdentity {
                 Ok(Some(found)) if found != opened => {
                     return Err(file_changed(&self.database, "was replaced"));
                 }
-                // A path that cannot be looked at says nothing of the file.
+                // A failure to read the metadata does not prove that the file has changed.
                 Ok(Some(_)) | Err(_) => {}
             }
         }
@@ -73,7 +78,7 @@ fn file_changed(file: &Path, change: &str) -> Error {
     ))
 }
 
-/// `None` when there is no such file.
+/// Returns the file's identity, or `None` if the file does not exist.
 #[cfg(unix)]
 fn file_id(path: &Path) -> std::io::Result<Option<FileId>> {
     use std::os::unix::fs::MetadataExt;
@@ -84,7 +89,7 @@ fn file_id(path: &Path) -> std::io::Result<Option<FileId>> {
     }
 }
 
-/// An open file can be neither renamed nor deleted.
+/// Always fails, which disables the check. On these platforms an open file cannot be renamed or deleted.
 #[cfg(not(unix))]
 fn file_id(_path: &Path) -> std::io::Result<Option<FileId>> {
     Err(std::io::ErrorKind::Unsupported.into())

@@ -1,9 +1,11 @@
+//! Stores ordering keys as raw bytes, and assigns each key an index for the duration of a claim.
+
 use std::collections::HashMap;
 
 use rusqlite::ToSql;
 use rusqlite::types::{ToSqlOutput, ValueRef};
 
-/// Text as the database has it: SQLite does not promise that it is UTF-8.
+/// The raw bytes of a TEXT value. SQLite does not guarantee that they are valid UTF-8.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct RawText(pub(crate) Vec<u8>);
 
@@ -20,7 +22,7 @@ pub(crate) struct Key {
     pub(crate) aggregate_id: RawText,
 }
 
-/// The keys that a claim has met, each once.
+/// The distinct keys of a claim's candidates.
 #[derive(Default)]
 pub(crate) struct Keys {
     indices: HashMap<Vec<u8>, usize>,
@@ -29,7 +31,7 @@ pub(crate) struct Keys {
 }
 
 impl Keys {
-    /// The key's index, new or old.
+    /// Returns the key's index, adding the key if it is new.
     pub(crate) fn index(&mut self, aggregate_type: &[u8], aggregate_id: &[u8]) -> usize {
         if let Some(index) = self.find(aggregate_type, aggregate_id) {
             return index;
@@ -43,7 +45,7 @@ impl Keys {
         index
     }
 
-    /// The key's index if it was met.
+    /// Returns the key's index, or `None` if the key has not been added.
     pub(crate) fn find(&mut self, aggregate_type: &[u8], aggregate_id: &[u8]) -> Option<usize> {
         // The length comes first, so that ("ab", "c") and ("a", "bc") differ.
         self.scratch.clear();

@@ -1,11 +1,13 @@
-//! The outbox relay's Store on SQLite.
+//! The SQLite implementation of the outbox relay's [`Store`](outbox_store::Store). Start with
+//! [`SqliteStore`].
 //!
-//! SQLite is called through rusqlite: a claim is a transaction with decisions between its statements, which is plain
-//! code when the calls are plain calls, and rows are read without a copy of each value. It shares the one SQLite
-//! library in the binary with sqlx, which applications use.
+//! The crate uses rusqlite. A claim makes decisions between the statements of a transaction, which is simpler
+//! with synchronous calls. rusqlite can also read rows without copying each value. It links the same SQLite
+//! library as sqlx, so an application can use both.
 //!
-//! `claim` reads what `judge`, which is pure, decides on; `settle` and `sweep` are the other two halves of the
-//! protocol. `writer` is the only place where transactions begin and end.
+//! `claim`, `settle` and `sweep` implement the delivery protocol, and `claim_plan` holds the claim's decision
+//! logic. `admin`, `stats` and `diagnostics` serve operator commands and monitoring. All of the store's write
+//! transactions go through `writer`.
 
 mod admin;
 mod blocks;

@@ -1,13 +1,16 @@
+//! Applies the embedded schema migrations, renders them as SQL scripts, and checks a database's schema
+//! version.
+
 use outbox_store::SchemaState;
 use rusqlite::{Connection, params};
 
 use crate::error::Error;
 
-/// One forward-only step of the schema.
+/// A forward-only schema migration.
 struct Migration {
     version: i64,
     name: &'static str,
-    /// A binary that does not know it cannot work with the tables any more.
+    /// Whether relays that predate this migration can no longer use the tables after it.
     breaking: bool,
     sql: &'static str,
 }
@@ -47,14 +50,15 @@ const MIGRATIONS: &[Migration] = &[
 
 const TABLE: &str = include_str!("sql/migrations_table.sql");
 
-/// All migrations as one script, for teams that use a migration tool of their own. A database that has run it, with
-/// the `sqlite3` tool for example, is exactly as after `outbox migrate up`.
+/// Returns all migrations as one script, for use with your own migration tool. Running the script, for
+/// example with `sqlite3`, has the same effect as `outbox migrate up`.
 #[must_use]
 pub fn migrations_sql() -> String {
     migrations_sql_after(0)
 }
 
-/// The same for a database that has the migrations up to this version: what came after it, if anything did.
+/// Returns a script with the migrations that are newer than `version`. If there are none, the script contains
+/// only a comment.
 #[must_use]
 pub fn migrations_sql_after(version: i64) -> String {
     let sql = migrations_sql_in_transaction(version);
@@ -65,8 +69,10 @@ pub fn migrations_sql_after(version: i64) -> String {
     format!("{}BEGIN IMMEDIATE;\n{sql}\nCOMMIT;\n", if version < 1 { wal } else { "" })
 }
 
-/// As [`migrations_sql_after`], without its own `BEGIN` and `COMMIT`: for a tool that runs it in a transaction. The file's
-/// journal mode, which must be WAL, is then the tool's business, since no transaction can change it.
+/// Returns the script of [`migrations_sql_after`] without `BEGIN` and `COMMIT`, for a tool that provides the
+/// transaction.
+///
+/// You must set the journal mode to WAL separately, because it cannot be changed inside a transaction.
 #[must_use]
 pub fn migrations_sql_in_transaction(version: i64) -> String {
     let newest = newest();
@@ -88,7 +94,8 @@ fn newest() -> i64 {
     MIGRATIONS.last().map_or(0, |migration| migration.version)
 }
 
-/// Makes the database a WAL one; it stays one.
+/// Tries to switch the database to WAL mode, and returns the resulting journal mode. The setting is
+/// persistent.
 pub(crate) fn set_wal(conn: &Connection) -> rusqlite::Result<String> {
     conn.query_row("PRAGMA journal_mode = WAL", [], |row| row.get(0))
 }
@@ -120,7 +127,7 @@ pub(crate) fn reject_foreign_table(conn: &Connection) -> Result<(), Error> {
     Ok(())
 }
 
-/// Applies what is missing, in the caller's transaction.
+/// Applies the pending migrations in the caller's transaction, and returns their versions.
 pub(crate) fn migrate(conn: &Connection) -> Result<Vec<i64>, Error> {
     conn.execute_batch(TABLE)?;
     let mut applied = Vec::new();

@@ -1,21 +1,24 @@
+//! Options for opening a SQLite store, and the parser for `sqlite:` URLs.
+
 use std::path::PathBuf;
 use std::time::Duration;
 
 use outbox_store::{StoreError, percent_decoded};
 use serde::{Deserialize, Serialize};
 
-/// How durable a commit of the relay is against a power cut. Claims are always as with `Full`.
+/// Controls which of the relay's commits are flushed to disk. Claims are always flushed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Synchronous {
-    /// A power cut may undo the last settles: their events are then delivered again.
+    /// Only claims are flushed. A power failure may roll back the latest settles, in which case their events
+    /// are delivered again.
     #[default]
     Normal,
     /// Every commit is flushed.
     Full,
 }
 
-/// How a [`crate::SqliteStore`] opens its database.
+/// Options for [`crate::SqliteStore::open`].
 #[derive(Clone, Debug)]
 pub struct SqliteOptions {
     /// The database file.
@@ -24,17 +27,17 @@ pub struct SqliteOptions {
     pub relay: String,
     /// How long a write waits for another connection's write lock.
     pub busy_timeout: Duration,
-    /// How durable commits are.
+    /// Which commits are flushed to disk.
     pub synchronous: Synchronous,
-    /// Create the file if it is missing.
+    /// Whether to create the file if it is missing.
     pub create: bool,
-    /// Let SQLite checkpoint the WAL by itself as it grows, and at the end. Off when another tool, such as Litestream,
-    /// does it.
+    /// Whether SQLite checkpoints the WAL automatically as it grows and when the database is closed. Disable
+    /// this if another tool, such as Litestream, runs the checkpoints.
     pub auto_checkpoint: bool,
 }
 
 impl SqliteOptions {
-    /// The documented defaults for a file.
+    /// Returns the default options for the database file at `path`.
     #[must_use]
     pub fn new(path: impl Into<PathBuf>, relay: impl Into<String>) -> Self {
         Self {
@@ -47,11 +50,14 @@ impl SqliteOptions {
         }
     }
 
-    /// The documented defaults for a URL: `sqlite://relative.db`, `sqlite:relative.db` or `sqlite:///absolute.db`,
-    /// with `%20` for a space and so on. `?mode=rw` and `?mode=rwc` are accepted and change nothing.
+    /// Returns the default options for the database file that `url` names.
+    ///
+    /// The accepted forms are `sqlite://relative.db`, `sqlite:relative.db` and `sqlite:///absolute.db`. The
+    /// path is percent-decoded. The parameters `mode=rw` and `mode=rwc` are accepted and ignored.
     ///
     /// # Errors
-    /// [`StoreError::Unfit`] for another scheme, no path, an in-memory database or another parameter.
+    /// Returns [`StoreError::Unfit`] if the URL has a different scheme, a missing or malformed path, or an
+    /// unsupported parameter, or if it names an in-memory database.
     pub fn from_url(url: &str, relay: impl Into<String>) -> Result<Self, StoreError> {
         let unfit = |problem: &str| {
             StoreError::Unfit(format!(

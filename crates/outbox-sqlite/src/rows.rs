@@ -1,3 +1,5 @@
+//! Converts between SQLite values and Rust types: timestamps, text, payloads and events.
+
 use bytes::Bytes;
 use outbox_store::{Event, Payload, RowRef};
 use rusqlite::types::ValueRef;
@@ -8,15 +10,16 @@ use uuid::Uuid;
 
 use crate::error::Error;
 
-/// A time that never comes: the row waits behind its key's head.
+/// The `available_at` value of a parked row, which never becomes due.
 pub(crate) const INFINITY: i64 = i64::MAX;
 
-/// The database's clock, in milliseconds since 1970.
+/// Returns the database's current time, in milliseconds since the Unix epoch.
 pub(crate) fn now(conn: &Connection) -> Result<i64, Error> {
     Ok(conn.prepare_cached(include_str!("sql/now.sql"))?.query_row([], |row| row.get(0))?)
 }
 
-/// Times beyond what a date can be, which only hand-written SQL makes, become the ends of time.
+/// Converts a stored timestamp to a date. An out-of-range value, which only manual SQL can produce, becomes
+/// the Unix epoch.
 pub(crate) fn date(milliseconds: i64) -> OffsetDateTime {
     OffsetDateTime::from_unix_timestamp_nanos(i128::from(milliseconds) * 1_000_000)
         .ok()
@@ -25,7 +28,7 @@ pub(crate) fn date(milliseconds: i64) -> OffsetDateTime {
         .unwrap_or(OffsetDateTime::UNIX_EPOCH)
 }
 
-/// The time after a delay, always before [`INFINITY`].
+/// Returns `now + delay`, capped just below [`INFINITY`].
 pub(crate) fn after(now: i64, delay: std::time::Duration) -> i64 {
     now.saturating_add(milliseconds(delay)).min(INFINITY - 1)
 }
@@ -48,7 +51,7 @@ pub(crate) fn id(row: &Row<'_>, column: usize) -> Result<Uuid, Error> {
     })
 }
 
-/// Text or a blob as it is; NULL and numbers are empty.
+/// Returns the raw bytes of a text or blob column, or an empty slice for NULL and numbers.
 pub(crate) fn bytes<'r>(row: &'r Row<'_>, column: usize) -> Result<&'r [u8], Error> {
     Ok(match row.get_ref(column)? {
         ValueRef::Text(bytes) | ValueRef::Blob(bytes) => bytes,
@@ -56,7 +59,7 @@ pub(crate) fn bytes<'r>(row: &'r Row<'_>, column: usize) -> Result<&'r [u8], Err
     })
 }
 
-/// Metadata travels in headers and logs, which have no place for what is not UTF-8.
+/// Reads a text column and replaces invalid UTF-8, which message headers and logs cannot carry.
 pub(crate) fn text(row: &Row<'_>, column: usize) -> Result<String, Error> {
     Ok(String::from_utf8_lossy(bytes(row, column)?).into_owned())
 }
@@ -68,7 +71,7 @@ pub(crate) fn optional_text(row: &Row<'_>, column: usize) -> Result<Option<Strin
     }
 }
 
-/// An event's body; whether text is JSON is not looked at.
+/// Reads an event's payload, without checking whether text is JSON.
 pub(crate) fn payload(row: &Row<'_>, column: usize) -> Result<Payload, Error> {
     Ok(match row.get_ref(column)? {
         ValueRef::Text(text) => Payload::Text(Bytes::copy_from_slice(text)),
@@ -77,7 +80,8 @@ pub(crate) fn payload(row: &Row<'_>, column: usize) -> Result<Payload, Error> {
     })
 }
 
-/// A row of `event.sql`. Whether text is JSON is left to [`classify`], which need not be in the transaction.
+/// Decodes a row of `event.sql`. JSON detection is left to [`classify`], so that it can run after the write
+/// lock is released.
 pub(crate) fn event(row: &Row<'_>, seq: i64, is_hold: bool) -> Result<Event, Error> {
     Ok(Event {
         id: id(row, 0)?,
@@ -98,7 +102,7 @@ pub(crate) fn event(row: &Row<'_>, seq: i64, is_hold: bool) -> Result<Event, Err
     })
 }
 
-/// Tells JSON from other text.
+/// Marks the event's text payload as JSON if it parses as JSON.
 pub(crate) fn classify(event: &mut Event) {
     if let Payload::Text(bytes) = &event.payload
         && is_json(bytes)

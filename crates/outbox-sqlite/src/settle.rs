@@ -1,3 +1,5 @@
+//! Records the delivery result of each row in a claim, and blocks or releases the affected keys.
+
 use outbox_store::{Ordering, Published, QueuePolicy, Settled, Verdict};
 use rusqlite::{Connection, OptionalExtension, params};
 use serde_json::{Map, Value};
@@ -6,21 +8,23 @@ use crate::blocks;
 use crate::error::Error;
 use crate::rows;
 
-/// Why the rows of a key wait for one that is under way.
+/// The reason stored for a row that is split from its claim because the sink has not responded yet. The
+/// PostgreSQL store uses the same text.
 const AWAITING_RESPONSE: &str = "no answer yet";
 
-/// What a settle did, and whether rows became claimable by it.
+/// The result of a settle, and whether it may have made rows claimable.
 pub(crate) struct SettleOutcome {
     pub(crate) settled: Settled,
     pub(crate) claimable: bool,
 }
 
-/// One claimed row and what is to become of it.
+/// A claimed row and the verdict to apply to it.
 pub(crate) struct RowVerdict {
     pub(crate) seq: i64,
     pub(crate) verdict: Verdict,
 }
 
+/// Deletes the claim and applies the verdicts. Changes nothing if a sweep has already deleted the claim.
 pub(crate) fn settle(
     conn: &Connection,
     policy: &QueuePolicy,
@@ -49,10 +53,11 @@ pub(crate) fn settle(
     Ok(SettleOutcome { settled: Settled::Done, claimable: released || !all_published })
 }
 
-/// Gives these rows of a claim, which have no answer yet, to another one with the same lease. False when the claim is gone.
+/// Moves rows that still await the sink's response to a new claim with the same lease. Returns false if the
+/// original claim no longer exists.
 ///
-/// They leave the ready rows, and in an ordered queue their keys wait for them as for rows that are retried: each later claim would
-/// begin to look at them, and at all that comes behind them.
+/// The rows leave the ready index, and in an ordered queue they block their keys as retried rows do.
+/// Otherwise every later claim would rescan them and all the rows that wait behind them.
 pub(crate) fn split(
     conn: &Connection,
     policy: &QueuePolicy,
@@ -80,10 +85,10 @@ pub(crate) fn split(
     Ok(true)
 }
 
-/// Releases the keys whose head is done, and holds those of the rows that did not get through. True when a key was
-/// released.
+/// Releases the keys whose blocking event is resolved, and blocks keys that must wait for an undelivered row.
+/// Returns whether any key was released.
 ///
-/// It looks at the blocks that there are now, not at those that the claim saw: one that came meanwhile is not missed.
+/// The blocks are read again here, because new ones may have been created since the claim.
 fn settle_blocks(
     conn: &Connection,
     policy: &QueuePolicy,
@@ -98,7 +103,8 @@ fn settle_blocks(
     for row in verdicts.iter().filter(|row| row.verdict.unblocks_key(policy) && may_be_blocking(row.seq)) {
         released |= release_key(conn, row.seq)?;
     }
-    // After the releases: a head that is done makes its key a released one, which a hold above it leaves alone.
+    // Block keys only after the releases. If a key is released and one of its later rows fails, the key stays
+    // released, so that the followers in between can still be claimed.
     for row in verdicts {
         if let Some(reason) = block_reason(policy, &row.verdict) {
             block_key(conn, row.seq, token, reason)?;
@@ -107,7 +113,7 @@ fn settle_blocks(
     Ok(released)
 }
 
-/// Why the rows of its key behind the row must wait, if they must.
+/// Returns the error to record as the block's reason, or `None` if the verdict does not block the key.
 fn block_reason<'v>(policy: &QueuePolicy, verdict: &'v Verdict) -> Option<&'v str> {
     match verdict {
         Verdict::Retry { error, .. } | Verdict::Hold { error, .. } => Some(error),
@@ -116,12 +122,14 @@ fn block_reason<'v>(policy: &QueuePolicy, verdict: &'v Verdict) -> Option<&'v st
     }
 }
 
-/// Lets the followers of a key out whose hold is this row. Must come before the row is deleted.
+/// Releases the key that row `seq` blocks, and returns whether there was one. Must be called before the row
+/// is deleted.
 pub(crate) fn release_key(conn: &Connection, seq: i64) -> Result<bool, Error> {
     Ok(conn.prepare_cached(include_str!("sql/block_release.sql"))?.execute([seq])? > 0)
 }
 
-/// Makes the rows of the row's key behind it wait for it, unless plain SQL has taken it out of the claim.
+/// Blocks the key of row `seq`, so that later rows wait for it. Does nothing if a manual update has removed
+/// the row from the claim.
 pub(crate) fn block_key(conn: &Connection, seq: i64, token: i64, reason: &str) -> Result<(), Error> {
     conn.prepare_cached(include_str!("sql/block_hold.sql"))?.execute(params![seq, reason, token])?;
     Ok(())
@@ -139,7 +147,8 @@ fn settle_rows(
     let mut retry = conn.prepare_cached(include_str!("sql/settle_retry.sql"))?;
     let mut fail = conn.prepare_cached(include_str!("sql/settle_fail.sql"))?;
     let mut release = conn.prepare_cached(include_str!("sql/settle_release.sql"))?;
-    // A row that is not in the claim any more has been deleted or put back by hand, which is nobody else's affair.
+    // A row may have been deleted or requeued manually since the claim. Its update then matches nothing, and
+    // the other rows are settled as usual.
     for RowVerdict { seq, verdict } in verdicts {
         match verdict {
             Verdict::Published { receipt } => match policy.published {
@@ -170,7 +179,7 @@ fn settle_rows(
     Ok(())
 }
 
-/// A refusal that is charged to the event.
+/// Adds a failed attempt to the event's history.
 fn record_attempt(conn: &Connection, seq: i64, now: i64, error: &str) -> Result<(), Error> {
     conn.prepare_cached(include_str!("sql/attempt_insert.sql"))?.execute(params![seq, now, error])?;
     Ok(())

@@ -1,4 +1,4 @@
-//! What a store and its claimers share.
+//! State shared between a store and its claimers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -7,7 +7,7 @@ use crate::file_identity::FileIdentity;
 use crate::options::SqliteOptions;
 use crate::writer::Writer;
 
-/// The way to the database, and what claimers are to hear.
+/// The write connection, options and wake-up signals of one store.
 pub(crate) struct Shared {
     pub(crate) options: SqliteOptions,
     pub(crate) writer: Writer,
@@ -15,7 +15,8 @@ pub(crate) struct Shared {
     pub(crate) identity: Arc<FileIdentity>,
 }
 
-/// Counts commits of this process that idle claimers must hear of; those of others show in the data version.
+/// Counters that wake idle claimers after this store's own commits. SQLite's `data_version` only reflects
+/// commits by other connections.
 #[derive(Default)]
 pub(crate) struct Signals {
     claimable: AtomicU64,
@@ -23,12 +24,12 @@ pub(crate) struct Signals {
 }
 
 impl Signals {
-    /// Grows when rows may have become claimable.
+    /// Returns a counter that increases whenever rows may have become claimable.
     pub(crate) fn claimable(&self) -> u64 {
         self.claimable.load(Ordering::Acquire)
     }
 
-    /// Grows with each settle.
+    /// Returns a counter that increases with each settle.
     pub(crate) fn settles(&self) -> u64 {
         self.settles.load(Ordering::Acquire)
     }

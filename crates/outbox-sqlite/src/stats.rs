@@ -1,3 +1,5 @@
+//! Computes per-queue statistics and alarms for status output and metrics.
+
 use outbox_store::{FailedEvent, QueueAlarm, QueueStats, SINK_IS_DOWN, Selection};
 use rusqlite::types::ToSql;
 use rusqlite::{Connection, params};
@@ -8,17 +10,17 @@ use crate::error::Error;
 use crate::keys::RawText;
 use crate::rows;
 
-/// Counts of [`QueueStats`] stop here.
+/// The cap on each row count that is read for [`QueueStats`].
 const MAX_COUNT: u32 = 1_000_000;
 
-/// Held keys whose first row is looked up to learn how long it has waited.
+/// The maximum number of blocked keys to inspect when computing the age of the oldest pending event.
 const MAX_BLOCKED_KEY_LOOKUPS: u32 = 10_000;
 
 pub(crate) fn stats(conn: &Connection) -> Result<Vec<QueueStats>, Error> {
     queues(conn)?.iter().map(|queue| queue_stats(conn, queue)).collect()
 }
 
-/// All that are registered, or have rows that are not delivered.
+/// Returns the names of all queues that are registered or have undelivered rows.
 pub(crate) fn queues(conn: &Connection) -> Result<Vec<RawText>, Error> {
     let mut next = conn.prepare_cached(include_str!("sql/stats_next_queue.sql"))?;
     let mut queues = Vec::new();
@@ -26,7 +28,7 @@ pub(crate) fn queues(conn: &Connection) -> Result<Vec<RawText>, Error> {
     loop {
         let mut found = next.query([&queue])?;
         let name = found.next()?.map_or(Ok(&[][..]), |row| rows::bytes(row, 0))?;
-        // None is left; a queue without a name cannot be.
+        // Queue names cannot be empty, so an empty result means that there are no more queues.
         if name.is_empty() {
             return Ok(queues);
         }
@@ -54,7 +56,8 @@ fn queue_stats(conn: &Connection, queue: &RawText) -> Result<QueueStats, Error> 
     })?)
 }
 
-/// Queues with snoozed events, or with claims whose lease ran out longer than `overdue` ago.
+/// Returns an alarm for each queue that has snoozed events, or a claim whose lease expired more than
+/// `overdue` ago.
 pub(crate) fn alarms(conn: &Connection, overdue: Duration) -> Result<Vec<QueueAlarm>, Error> {
     let mut statement = conn.prepare_cached(include_str!("sql/alarms.sql"))?;
     let mut found = statement.query(params![rows::milliseconds(overdue), SINK_IS_DOWN])?;
@@ -69,8 +72,8 @@ pub(crate) fn alarms(conn: &Connection, overdue: Duration) -> Result<Vec<QueueAl
     Ok(alarms)
 }
 
-/// Whether the counter that `seq` is drawn from has been set back, and how to mend it. Events are delivered by `seq`, and consumers
-/// may go by it.
+/// Returns a message with the fix if the `seq` counter is lower than the highest existing `seq`. Values must
+/// not be reused, because they define the delivery order and consumers may track them.
 pub(crate) fn sequence_set_back(conn: &Connection) -> Result<Option<String>, Error> {
     let sql = include_str!("sql/sequence.sql");
     let (newest, counter): (i64, i64) = conn.query_row(sql, [], |row| Ok((row.get(0)?, row.get(1)?)))?;
@@ -85,7 +88,7 @@ pub(crate) fn sequence_set_back(conn: &Connection) -> Result<Option<String>, Err
     }))
 }
 
-/// FAILED rows, newest first.
+/// Returns up to `limit` of the selected dead letters, most recently failed first.
 pub(crate) fn failed(
     conn: &Connection,
     selection: &Selection,
@@ -120,7 +123,7 @@ pub(crate) fn failed(
     Ok(events)
 }
 
-/// The ids of the FAILED rows that are meant, in their order.
+/// Returns the ids of the selected dead letters, in seq order.
 pub(crate) fn selected_ids(conn: &Connection, selection: &Selection) -> Result<Vec<Uuid>, Error> {
     let mut events = failed(conn, selection, u32::MAX)?;
     events.sort_unstable_by_key(|event| event.seq);

@@ -1,3 +1,5 @@
+//! Implements the store traits for [`SqliteStore`] by running each operation on the read or write connection.
+
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,32 +21,34 @@ use crate::shared::{Shared, Signals};
 use crate::writer::{Writer, retry_while_busy, spawn};
 use crate::{connection, migrations, settle, stats, sweep};
 
-/// Most rows that one transaction of an operator or of retention touches: an application's transaction never waits
-/// long for it.
+/// The maximum number of rows per transaction in operator changes, orphan recovery and retention. It limits
+/// how long an application waits for the write lock.
 const ROWS_PER_TRANSACTION: u32 = 500;
 
-/// SQLite's own work has no deadline: this is more than a slow disk takes for one call.
+/// The time allowed for one call, excluding lock waits. SQLite has no statement timeout, so this is a
+/// generous estimate for a slow disk.
 const MAX_CALL_DURATION: Duration = Duration::from_secs(60);
 
-/// An outbox in a SQLite file.
+/// An outbox store in a SQLite file.
 ///
-/// One connection writes and another reads; SQLite is called on blocking threads. Write transactions are short, and
-/// while another connection writes too, the store pauses between them.
+/// The store has one write connection and one read connection, and calls SQLite on blocking threads. Write
+/// transactions are short. While other connections are also writing, the store pauses between transactions so
+/// that they can get the lock.
 pub struct SqliteStore {
     shared: Arc<Shared>,
     reader: Arc<Mutex<Option<Connection>>>,
 }
 
 impl SqliteStore {
-    /// Opens the database. Does not look at the schema; see [`Store::schema_state`].
+    /// Opens the database without checking its schema. Use [`Store::schema_state`] for that check.
     ///
     /// # Errors
-    /// [`StoreError::Unfit`] says what is wrong with the file, or with the SQLite library that was built in.
+    /// Returns [`StoreError::Unfit`] if the file cannot be used or the linked SQLite library is too old.
     pub async fn open(options: SqliteOptions) -> Result<Self, StoreError> {
         spawn(move || {
             connection::check_library()?;
             let writer = connection::open(&options)?;
-            // From here on the store waits for locks itself, with jitter and counted.
+            // Disable SQLite's busy handler. `retry_while_busy` waits instead, with jitter and a metric.
             writer.busy_timeout(Duration::ZERO).map_err(Error::from)?;
             let reader = connection::open_reader(&options)?;
             let identity = Arc::new(FileIdentity::new(&options.path, writer.path()));
@@ -69,7 +73,7 @@ impl SqliteStore {
         let reader = Arc::clone(&self.reader).lock_owned().await;
         spawn(move || {
             let conn = reader.as_ref().ok_or_else(|| Error::unavailable("the store is closed"))?;
-            // One snapshot for all that is read.
+            // Use a transaction so that all reads see the same snapshot.
             let snapshot = conn.unchecked_transaction()?;
             work(&snapshot)
         })
@@ -84,7 +88,7 @@ impl SqliteStore {
         self.shared.writer.transaction(work).await
     }
 
-    /// Changes the FAILED rows that are meant, a few at a time and those of a key in order.
+    /// Applies `change` to the selected dead letters, in batches and in seq order.
     async fn change_failed(&self, selection: &Selection, change: Change) -> Result<u64, StoreError> {
         let selection = selection.clone();
         let ids = self.read(move |conn| stats::selected_ids(conn, &selection)).await?;
@@ -95,7 +99,7 @@ impl SqliteStore {
         Ok(changed)
     }
 
-    /// Wakes claimers of this process.
+    /// Wakes this store's idle claimers.
     pub(crate) fn wake_claimers(&self) {
         self.shared.signals.raise_claimable();
     }
@@ -237,7 +241,7 @@ impl Store for SqliteStore {
         let (options, wal) =
             (SqliteOptions { create: false, ..self.shared.options.clone() }, self.wal_path());
         let identity = Arc::clone(&self.shared.identity);
-        // On a connection of its own: it may flush much, and nobody has to wait for that.
+        // Use a separate connection, so that a long checkpoint does not delay other operations.
         let done = spawn(move || {
             identity.check()?;
             let conn = connection::open(&options)?;
@@ -315,7 +319,7 @@ impl Store for SqliteStore {
     }
 
     fn longest_call(&self) -> Duration {
-        // The call before it may have waited for the lock as well.
+        // A call may be queued behind another call that also waits for the full busy timeout.
         self.shared.options.busy_timeout * 2 + MAX_CALL_DURATION
     }
 

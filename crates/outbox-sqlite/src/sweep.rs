@@ -1,3 +1,5 @@
+//! Recovers expired claims and orphaned rows, and deletes rows whose retention period has ended.
+
 use outbox_store::{MAX_RETRIES_EXCEEDED, Ordering, OrphansFrom, QueuePolicy, Swept, SweptRow};
 use rusqlite::types::Value;
 use rusqlite::{Connection, OptionalExtension, params};
@@ -7,10 +9,10 @@ use crate::error::Error;
 use crate::rows;
 use crate::settle::{block_key, release_key};
 
-/// Rows read at once in a look for orphans.
+/// The number of rows read per step of the orphan scan.
 const ORPHAN_SCAN_ROWS: u32 = 10_000;
 
-/// A claim whose lease has run out.
+/// A claim whose lease has expired.
 struct ExpiredClaim {
     token: i64,
     relay: String,
@@ -19,6 +21,7 @@ struct ExpiredClaim {
     seq_to: Option<i64>,
 }
 
+/// Recovers the rows of the queue's oldest expired claim. Returns `None` if no claim has expired.
 pub(crate) fn sweep(conn: &Connection, policy: &QueuePolicy) -> Result<Option<Swept>, Error> {
     let now = rows::now(conn)?;
     let Some(expired) = expired(conn, policy, now)? else { return Ok(None) };
@@ -37,7 +40,8 @@ pub(crate) fn sweep(conn: &Connection, policy: &QueuePolicy) -> Result<Option<Sw
         failed: None,
     };
     for row in lost {
-        // A row that was alone when its relays died is not innocent.
+        // Treat a row as a poison message only if it was alone in the claim. Otherwise another row may have
+        // crashed the relay.
         let is_poison =
             expired.task_count == 1 && row.lost_count >= row.max_retries.unwrap_or(policy.max_retries);
         let lost_count = row.lost_count.saturating_add(1);
@@ -83,7 +87,10 @@ struct LostRow {
     max_retries: Option<u32>,
 }
 
-/// No index knows the token: ready rows are found by the claim's range, due ones by time, followers by key.
+/// Returns the rows of an expired claim.
+///
+/// `claim_token` is not indexed. Ready rows are therefore found by the claim's seq range, due rows by time,
+/// and followers by key.
 fn lost_rows(
     conn: &Connection,
     policy: &QueuePolicy,
@@ -151,15 +158,15 @@ fn dead_letter(
     Ok(())
 }
 
-/// A PROCESSING row without a claim, or a PUBLISHED or FAILED one without `settled_at`, as a reader saw it.
+/// A row in an inconsistent state: PROCESSING without a claim, or PUBLISHED or FAILED without `settled_at`.
 #[derive(Clone)]
 pub(crate) struct Orphan {
     seq: i64,
-    /// Of any type, if plain SQL has set it.
+    /// The row's `claim_token` at the time of the scan. Manual SQL may have stored a value of any type.
     token: Value,
 }
 
-/// Reads a part of the queue's unsettled rows, and says where the next one begins.
+/// Scans one page of the queue's unsettled rows. Returns the orphans in it and the position of the next page.
 pub(crate) fn scan_orphans(
     conn: &Connection,
     policy: &QueuePolicy,
@@ -197,7 +204,7 @@ pub(crate) fn scan_orphans(
     Ok((orphans, next))
 }
 
-/// Recovers those that are still orphans.
+/// Repairs the given rows if they are still orphans, and returns how many were set back to PENDING.
 pub(crate) fn recover_orphans(
     conn: &Connection,
     policy: &QueuePolicy,
@@ -214,8 +221,8 @@ pub(crate) fn recover_orphans(
     Ok(recovered)
 }
 
-/// Releases the keys whose head nobody will deliver: it exists no more, or is FAILED and skipped by now. True when there were
-/// any.
+/// Releases keys whose blocking event no longer exists, or is a dead letter in a queue that now skips dead
+/// letters. Returns whether any key was released.
 pub(crate) fn release_headless(conn: &Connection, policy: &QueuePolicy) -> Result<bool, Error> {
     let skips = !policy.failed_blocks_key();
     let mut release = conn.prepare_cached(include_str!("sql/block_release_headless.sql"))?;
@@ -240,7 +247,7 @@ pub(crate) fn purge(conn: &Connection, policy: &QueuePolicy, limit: u32) -> Resu
         .collect::<Result<_, _>>()?;
     let mut delete = conn.prepare_cached(include_str!("sql/purge_failed.sql"))?;
     for seq in &seqs {
-        // Its key may wait for it.
+        // The dead letter may be blocking its key.
         release_key(conn, *seq)?;
         delete.execute([seq, &before])?;
     }

@@ -1,8 +1,8 @@
-//! Files as URLs name them.
+//! Builds `sqlite:` URLs from file paths, and expands `~/` in them.
 
 use std::path::Path;
 
-/// A file as a URL.
+/// Returns the `sqlite://` URL of a file, percent-encoding special characters.
 #[must_use]
 pub fn url_of_file(file: &Path) -> String {
     let mut url = "sqlite://".to_owned();
@@ -15,7 +15,7 @@ pub fn url_of_file(file: &Path) -> String {
     url
 }
 
-/// The URL with `~/` as the home directory.
+/// Replaces `~/` at the start of the URL's path with the home directory.
 pub(crate) fn expand_home(url: &str) -> String {
     let in_home = |url: &str| {
         let rest = url.strip_prefix("sqlite:")?;

@@ -1,26 +1,27 @@
-//! Flushes to the disk that nobody waits for but the relay.
+//! Flushes the write-ahead log (WAL) to disk without holding the write lock.
 
 use std::fs::{File, OpenOptions};
 
 use crate::error::Error;
 use crate::file_identity::FileIdentity;
 
-/// The WAL of a database that is open.
+/// The WAL file of an open database.
 ///
-/// With `synchronous = FULL` SQLite flushes it while it holds the write lock, and everybody who writes waits for the disk too.
-/// Flushed afterwards, what was committed is as safe: its frames are in the file, or a checkpoint has moved them on, which flushes
-/// both files.
+/// With `synchronous = FULL`, SQLite flushes the WAL while it holds the write lock, so every other writer
+/// waits for the disk too. Flushing after the commit is equally durable. Either the commit's frames are still
+/// in the WAL, or a checkpoint has copied them to the database and flushed both files.
 #[derive(Default)]
 pub(crate) struct Wal {
     file: Option<File>,
 }
 
 impl Wal {
-    /// From now on a power cut undoes nothing that has been committed.
+    /// Flushes the WAL, so that all commits so far survive a power failure.
     pub(crate) fn flush(&mut self, identity: &FileIdentity) -> Result<(), Error> {
         let flushed = match &self.file {
             Some(file) => file.sync_data(),
-            // SQLite holds no lock on this file that closing it could drop. Some systems flush only what may be written.
+            // Opening the WAL is safe, because SQLite holds no lock on it that closing it could drop. Some
+            // systems require write access to flush a file.
             None => OpenOptions::new().read(true).write(true).open(identity.wal()).and_then(|file| {
                 file.sync_data()?;
                 self.file = Some(file);

@@ -1,18 +1,19 @@
-//! Early word of writes to the database's WAL, where the system gives it: inotify on Linux.
+//! Notifies idle claimers of writes to the WAL, using inotify on Linux.
 //!
-//! A hint, nothing more. Frames are written before their commit is visible, other files and file systems give no word,
-//! and a file that was replaced is watched no longer: who waits looks by itself too.
+//! Notifications are only a hint, so callers must also poll. Frames are written before their commit is
+//! visible, some file systems send no notifications, and a replaced file is no longer watched.
 
 use std::path::Path;
 
-/// Watches one file.
+/// Watches a database's WAL file for writes.
 pub(crate) struct WalWatcher {
     #[cfg(target_os = "linux")]
     events: Option<inotify::EventStream<[u8; 1024]>>,
 }
 
 impl WalWatcher {
-    /// Watches the WAL of this database, if it exists and the system can. Needs a tokio runtime.
+    /// Starts watching the database's WAL, if the file exists and the platform supports it. Must be called
+    /// within a tokio runtime.
     pub(crate) fn new(database: &Path) -> Self {
         let mut wal = database.as_os_str().to_owned();
         wal.push("-wal");
@@ -31,12 +32,12 @@ impl WalWatcher {
         Self { events: watched().ok() }
     }
 
-    /// False when nothing will be told.
+    /// Returns whether the watcher can report writes.
     pub(crate) fn is_active(&self) -> bool {
         self.events.is_some()
     }
 
-    /// Until somebody writes; for ever where the system does not tell.
+    /// Waits for the next write to the WAL. Never completes if the watcher is inactive.
     pub(crate) async fn written(&mut self) {
         use futures_util::StreamExt;
         let notified = match &mut self.events {

@@ -1,3 +1,6 @@
+//! Runs write transactions on a single connection, and paces them so that applications can get the write
+//! lock.
+
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -12,33 +15,34 @@ use crate::file_identity::FileIdentity;
 use crate::options::Synchronous;
 use crate::wal::Wal;
 
-/// Waits for a write lock that others hold.
+/// The backoff between attempts to acquire the write lock.
 const LOCK_BACKOFF: ExponentialBackoff =
     ExponentialBackoff { first: Duration::from_millis(1), longest: Duration::from_millis(20) };
 
-/// The shortest pause between two write transactions while an application writes too. It is once to twice as long as the
-/// last transaction took where that is longer: an application that found the lock taken looks again ever more rarely,
-/// and would miss short pauses between long transactions again and again. How long is left to chance, because SQLite's
-/// own waiting has a beat of 25 and 100 ms, which must not be ours too.
+/// The minimum pause between two write transactions while an application is also writing.
+///
+/// A pause normally lasts one to two times as long as the previous transaction. An application that finds the
+/// database locked backs off, so it would keep missing short pauses between long transactions. The length is
+/// random to avoid synchronizing with SQLite's busy handler, which retries at intervals of 25 and 100 ms.
 const MIN_PAUSE: Duration = Duration::from_millis(3);
-/// So many times as long where the relay itself had to wait: others write without a break, and each of its transactions has several
-/// of them wait.
+/// Multiplies the pause if the relay itself had to wait for the lock. That indicates continuous writes by
+/// other connections, several of which queue up during each relay transaction.
 const CONTENTION_FACTOR: f64 = 2.5;
-/// The longest one.
+/// The maximum pause between two write transactions.
 const MAX_PAUSE: Duration = Duration::from_millis(50);
-/// An application that has not committed for so long is not writing.
+/// The relay stops pausing when no other connection has committed for this long.
 const OTHER_WRITERS_IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The one connection that writes.
+/// A shared handle to the store's only write connection.
 ///
-/// Work runs on a blocking thread and to its end, whatever becomes of the future that waits for it: a cancelled call
-/// cannot leave a transaction open.
+/// Work runs to completion on a blocking thread, even if the calling future is dropped. A cancelled call
+/// therefore cannot leave a transaction open.
 #[derive(Clone)]
 pub(crate) struct Writer {
     inner: Arc<Mutex<WriteConnection>>,
 }
 
-/// The writing connection, as the one who holds it uses it.
+/// The write connection and its state, guarded by the mutex in [`Writer`].
 pub(crate) struct WriteConnection {
     conn: Option<Connection>,
     busy_timeout: Duration,
@@ -66,7 +70,7 @@ impl Writer {
         Self { inner: Arc::new(Mutex::new(writer)) }
     }
 
-    /// Runs `work` alone on the connection.
+    /// Runs `work` with exclusive access to the connection.
     pub(crate) async fn run<T, F>(&self, work: F) -> Result<T, StoreError>
     where
         T: Send + 'static,
@@ -80,7 +84,7 @@ impl Writer {
         spawn(move || work(&mut writer)).await
     }
 
-    /// Runs `work` in a transaction as durable as the options say.
+    /// Runs `work` in a write transaction with the configured `synchronous` setting.
     pub(crate) async fn transaction<T, F>(&self, work: F) -> Result<T, StoreError>
     where
         T: Send + 'static,
@@ -89,8 +93,8 @@ impl Writer {
         self.run(move |writer| writer.transaction(writer.synchronous, work)).await
     }
 
-    /// A number that changes when another connection commits, and not when this one does; `None` while this one is at
-    /// work. Costs about a microsecond.
+    /// Returns SQLite's `data_version`, which changes only when another connection commits. Returns `None`
+    /// while this connection is in use. The call takes about a microsecond.
     pub(crate) fn data_version(&self) -> Option<Result<i64, Error>> {
         let writer = self.inner.try_lock().ok()?;
         Some(writer.conn().and_then(data_version))
@@ -104,7 +108,7 @@ impl Writer {
     }
 }
 
-/// Runs blocking `work` on a thread for it.
+/// Runs `work` on tokio's blocking thread pool.
 pub(crate) async fn spawn<T, F>(work: F) -> Result<T, StoreError>
 where
     T: Send + 'static,
@@ -121,7 +125,7 @@ impl WriteConnection {
         self.conn.as_ref().ok_or_else(|| Error::unavailable("the store is closed"))
     }
 
-    /// Runs `work` between BEGIN IMMEDIATE and COMMIT; an error rolls everything back.
+    /// Runs `work` between `BEGIN IMMEDIATE` and `COMMIT`, and rolls back if it fails.
     pub(crate) fn transaction<T>(
         &mut self,
         synchronous: Synchronous,
@@ -148,8 +152,10 @@ pub(crate) fn data_version(conn: &Connection) -> Result<i64, Error> {
     Ok(conn.prepare_cached("PRAGMA data_version")?.query_row([], |row| row.get(0))?)
 }
 
-/// Tries until the lock is free or the time is up. SQLite's own waiting has no jitter, so that two who wait keep
-/// meeting, and it counts nothing.
+/// Retries `attempt` while the database is locked, for up to `busy_timeout`.
+///
+/// This replaces SQLite's busy handler, which does not count retries and has no jitter. Without jitter, two
+/// waiting connections keep colliding.
 pub(crate) fn retry_while_busy<T>(
     busy_timeout: Duration,
     mut attempt: impl FnMut() -> Result<T, rusqlite::Error>,
@@ -168,19 +174,20 @@ pub(crate) fn retry_while_busy<T>(
     }
 }
 
-/// Leaves room for others who write.
+/// Computes the pauses between write transactions that let other connections get the lock.
 #[derive(Default)]
 struct WritePacer {
     version: Option<i64>,
     last_external_commit: Option<Instant>,
-    /// Others had the lock when it was last asked for.
+    /// Whether the last transaction had to wait for the lock.
     is_contended: bool,
     last_began: Option<Instant>,
     last_ended: Option<Instant>,
 }
 
 impl WritePacer {
-    /// How long to wait before the next transaction: `stretch` times as long as the last one took.
+    /// Returns the remaining time to wait before the next transaction. `stretch` is the jitter factor, which
+    /// multiplies the duration of the last transaction.
     fn pause(&self, now: Instant, stretch: f64) -> Duration {
         let has_other_writers =
             self.last_external_commit.is_some_and(|at| now.duration_since(at) < OTHER_WRITERS_IDLE_TIMEOUT);

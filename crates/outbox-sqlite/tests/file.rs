@@ -1,4 +1,4 @@
-//! What is particular to SQLite: the file, its schema, several processes on it, and text that is not what it seems.
+//! Tests SQLite-specific behaviour: file handling, migrations, concurrent connections and invalid text.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -34,7 +34,7 @@ impl Database {
         store
     }
 
-    /// An application's connection.
+    /// Opens a separate connection, as an application would.
     fn application(&self) -> Connection {
         Connection::open(self.path()).expect("open")
     }
@@ -95,7 +95,7 @@ async fn the_printed_migrations_are_the_migrations() {
     assert_eq!(store.migrate().await.expect("migrate"), [0; 0]);
 }
 
-/// A tool that runs the script in a transaction of its own decides whether it counts.
+/// The script must commit or roll back with the migration tool's own transaction.
 #[tokio::test]
 async fn the_printed_migrations_in_the_transaction_of_a_tool() {
     let database = Database::new();
@@ -166,7 +166,7 @@ async fn invalid_rows_are_rejected_on_insert() {
         .expect_err("ids are compared case-insensitively");
 }
 
-/// What libraries send for "ignore duplicates" leaves out nothing else.
+/// ORMs use `INSERT OR IGNORE` to skip duplicates. It must not silently skip invalid rows too.
 #[tokio::test]
 async fn insert_or_ignore_ignores_duplicates_only() {
     let database = Database::new();
@@ -211,7 +211,7 @@ async fn insert_or_ignore_ignores_duplicates_only() {
     assert_eq!(conn.execute(insert, []).expect("ignore a duplicate"), 0);
 }
 
-/// A file of the first release, with a row that is refused today.
+/// Migrates a database of the first release that contains a row which the current schema would reject.
 #[tokio::test]
 async fn older_tables_are_migrated_with_their_rows() {
     let database = Database::new();
@@ -234,7 +234,7 @@ async fn older_tables_are_migrated_with_their_rows() {
     assert_eq!(store.settle(&policy(), &claim, &[published]).await.expect("settle"), Settled::Done);
 }
 
-/// A file that is put in place of the open one would be damaged, and its events never seen.
+/// If the store continued, it would corrupt the replacement file and never see the events in it.
 #[cfg(unix)]
 #[tokio::test]
 async fn the_store_stops_when_its_file_is_replaced_or_deleted() {
@@ -299,21 +299,23 @@ async fn exclusive_locking_mode_is_reported() {
     assert!(error.contains("outbox.db") && error.contains("locking_mode = EXCLUSIVE"), "{error}");
 }
 
-/// Whether this process has a lock on the file, by which others see that it is open.
+/// Returns whether this process holds a lock on the file. Other processes rely on that lock to detect that
+/// the database is open.
 #[cfg(target_os = "linux")]
 fn is_locked(path: &Path) -> bool {
     use std::os::unix::fs::MetadataExt;
     let inode = std::fs::metadata(path).expect("read the file metadata").ino().to_string();
     let process = std::process::id().to_string();
     let locks = std::fs::read_to_string("/proc/locks").expect("read /proc/locks");
-    // 7: POSIX  ADVISORY  READ 4711 fe:00:305419 1073741826 1073742335
+    // Example line: `7: POSIX  ADVISORY  READ 4711 fe:00:305419 1073741826 1073742335`
     locks.lines().map(|line| line.split_whitespace().collect::<Vec<_>>()).any(|words| {
         words.iter().any(|word| *word == process)
             && words.iter().any(|word| word.rsplit(':').next() == Some(&inode))
     })
 }
 
-/// Without it the next application that closes the file takes itself for the last one, and deletes the WAL.
+/// Without the lock, the next application to close the file would appear to be its last user and delete the
+/// WAL.
 #[cfg(target_os = "linux")]
 #[tokio::test]
 async fn the_file_stays_locked() {

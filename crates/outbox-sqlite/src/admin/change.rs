@@ -1,5 +1,7 @@
-//! Operator changes to events. Each statement only states the change, as a plain SQL update would. The trigger
-//! `outbox_changed` completes it.
+//! Applies operator changes to events, such as retry, cancel and move.
+//!
+//! Each statement sets only the columns that describe the change, as a manual `UPDATE` would. The trigger
+//! `outbox_changed` then updates the other columns and the key's block.
 
 use outbox_store::{CANCELLED, Change, DISCARDED, EventState};
 use rusqlite::{Connection, ToSql, params};
@@ -16,7 +18,8 @@ struct Target {
     is_cancelled: bool,
 }
 
-/// Changes the events that the change applies to, and returns their number.
+/// Applies `change` to the given events and returns how many were changed. Skips events whose state does not
+/// allow the change.
 pub(crate) fn change_events(
     conn: &Connection,
     change: &Change,
@@ -72,7 +75,8 @@ pub(crate) fn change_events(
     Ok(changed)
 }
 
-/// Reports triggers that a table rebuild or a schema copy has dropped. Without them, a change would strand its events.
+/// Returns an error message if required triggers are missing, for example after a table rebuild or a schema
+/// copy. Without the triggers, changed events could be stuck forever.
 pub(crate) fn missing_triggers(conn: &Connection) -> Result<Option<String>, Error> {
     let names: Option<String> =
         conn.prepare_cached(include_str!("../sql/missing_triggers.sql"))?.query_row([], |row| row.get(0))?;

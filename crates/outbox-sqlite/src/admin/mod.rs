@@ -1,4 +1,4 @@
-//! The work of operators, but for the statistics, which are in `operator`.
+//! Queries and changes for the operator commands and the web console.
 
 pub(crate) mod change;
 
@@ -22,17 +22,17 @@ use crate::rows::{self, INFINITY};
 use crate::stats::queues;
 use crate::store::SqliteStore;
 
-/// A write lock that is held for longer is what others wait for.
+/// If the write lock cannot be acquired within this time, the database is reported as locked.
 const WRITE_LOCK_PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// More rows than any queue has.
+/// A row limit that no queue can reach.
 const UNLIMITED: i64 = i64::MAX;
 
 #[async_trait]
 impl AdminStore for SqliteStore {
     async fn find(&self, filter: &EventFilter, window: u32, limit: u32) -> Result<FoundEvents, StoreError> {
         let filter = filter.clone();
-        // One more shows that there are more.
+        // Fetch one extra row to detect whether there are more results.
         let limit_and_one = i64::from(limit) + 1;
         let window = i64::from(window);
         self.read(move |conn| {
@@ -163,7 +163,8 @@ impl AdminStore for SqliteStore {
         .await
     }
 
-    /// SQLite does not tell who has the write lock, only that somebody has it.
+    /// Returns one placeholder session if another connection holds the write lock. SQLite cannot identify
+    /// that connection.
     async fn sessions(&self) -> Result<Vec<Session>, StoreError> {
         match timeout(WRITE_LOCK_PROBE_TIMEOUT, self.write(|_| Ok(()))).await {
             Ok(Ok(())) => Ok(Vec::new()),
@@ -190,7 +191,10 @@ impl AdminStore for SqliteStore {
     }
 }
 
-/// What fits, of each queue and kind the latest, and whether all that could fit has been looked at.
+/// Returns the latest events that match `filter`, and whether the search covered all possible matches.
+///
+/// At most `window` rows are scanned and `limit` returned for each queue and each kind of row (ready, parked,
+/// failed or settled).
 fn search<T>(
     conn: &Connection,
     filter: &EventFilter,
@@ -246,7 +250,7 @@ fn search<T>(
     Ok((found, is_complete))
 }
 
-/// A row of `find_events.sql`.
+/// Decodes a row of `find_events.sql`.
 fn stored_event(row: &Row<'_>) -> Result<StoredEvent, Error> {
     let mut event = StoredEvent::new(rows::id(row, 2)?, row.get(1)?, rows::date(row.get(8)?));
     event.queue = rows::text(row, 3)?;

@@ -1,5 +1,6 @@
--- Per queue: snoozed events, with one reason, and claims whose lease ran out longer ago
--- than a sweep should take. Who stepped aside because the sink is down (?2) is none of them: that has an alarm of its own.
+-- Returns, per queue, the number of snoozed events, one of their errors, and the number of claims that
+-- expired more than ?1 ms ago. Events snoozed because the sink is unavailable (error prefix ?2) are excluded,
+-- because an unavailable sink has its own alarm.
 SELECT queue, SUM(held), MIN(reason), SUM(expired)
 FROM (
     SELECT queue, 1 AS held, last_error AS reason, 0 AS expired FROM outbox_tasks

@@ -1,5 +1,6 @@
--- A released block below the row stays as it is: followers in between still wait, and the walk stops at this row and
--- makes it the hold.
+-- Blocks the key of row ?1. If the key has a released block at an earlier seq, it stays released, because the
+-- followers in between must be delivered first. A later claim makes this row the blocking event when it
+-- reaches it.
 INSERT INTO outbox_blocked_keys AS b (queue, aggregate_type, aggregate_id, hold_after, follow_from, reason)
 SELECT queue, aggregate_type, aggregate_id, seq, seq, ?2 FROM outbox_tasks WHERE seq = ?1 AND claim_token = ?3
 ON CONFLICT (queue, aggregate_type, aggregate_id) DO UPDATE SET

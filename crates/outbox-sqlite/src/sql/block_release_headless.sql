@@ -1,5 +1,5 @@
--- A head that somebody has deleted would hold its key for ever, and so would a FAILED one in a queue that skips those (?2) and did
--- not before.
+-- Releases keys that would otherwise stay blocked forever. Their blocking event was deleted, or it is a dead
+-- letter and the queue now skips dead letters (?2).
 UPDATE outbox_blocked_keys AS b SET released = 1
 WHERE queue = ?1 AND released = 0
   AND NOT EXISTS (

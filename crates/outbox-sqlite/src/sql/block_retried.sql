@@ -1,4 +1,5 @@
--- Rows have no block if they were retried while the queue was unordered, or requeued by an older release.
+-- Creates the missing blocks for retried rows. A row has no block if it was retried while the queue was
+-- unordered, or requeued by an older release.
 INSERT INTO _outbox_changed_keys
 SELECT queue, aggregate_type, aggregate_id, min(seq)
 FROM outbox_tasks AS t INDEXED BY outbox_due

@@ -1,5 +1,5 @@
--- The events of a queue (?2) that fit, latest first, of one kind (?1). Looks at ?10 rows at most: the first column says whether
--- there may be more. A row without a seq where nothing fits.
+-- Finds the latest matching events of kind ?1 in queue ?2, scanning at most ?10 rows. The first column is
+-- true if the scan reached that limit. If nothing matches, the result is one row with a NULL seq.
 WITH seen AS MATERIALIZED (
     SELECT * FROM (
         SELECT seq FROM outbox_tasks INDEXED BY outbox_ready

@@ -1,7 +1,8 @@
--- A part of the delayed, retried and parked rows, those of a key together, after (?4, ?5, ?6): which of them are PROCESSING without
--- a claim, and have been left alone since ?2. Keys are read and given back as hexadecimal digits, for they may be no UTF-8. The
--- plus takes the affinity of the cast away, with which the index would be searched by the first column alone.
--- PUBLISHED and FAILED rows are reported too: they should have a settled_at.
+-- Scans one page of delayed, retried and parked rows in key order, after position (?4, ?5, ?6). The third
+-- column is true for orphans. An orphan is either PROCESSING without a claim and unchanged since ?2, or
+-- PUBLISHED or FAILED without a settled_at.
+-- Keys are passed and returned in hex, because they may not be valid UTF-8. The unary plus removes the type
+-- affinity of the cast, which would restrict the index search to its first column.
 SELECT seq, claim_token,
     status IN ('PUBLISHED', 'FAILED')
         OR status = 'PROCESSING' AND updated_at <= ?2 AND NOT EXISTS (SELECT 1 FROM outbox_claims WHERE token = claim_token),

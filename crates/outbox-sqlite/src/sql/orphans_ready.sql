@@ -1,4 +1,4 @@
--- As orphans_parked.sql, of the ready rows after ?4.
+-- Like orphans_parked.sql, but scans the ready rows after seq ?4.
 SELECT seq, claim_token,
     status IN ('PUBLISHED', 'FAILED')
         OR status = 'PROCESSING' AND updated_at <= ?2 AND NOT EXISTS (SELECT 1 FROM outbox_claims WHERE token = claim_token),

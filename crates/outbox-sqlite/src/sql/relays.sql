@@ -1,4 +1,5 @@
--- Those that say nothing of themselves, or have been of an older version since, are known by their claims. ?1 is now.
+-- Lists the relays seen in the last day. Older versions send no heartbeat, so relays that run one (including
+-- after a downgrade) are identified by their claims. ?1 is the current time.
 SELECT relay, version, host, started_at, ?1 - seen_at, stopped_at IS NOT NULL, report
 FROM outbox_relays AS r
 WHERE seen_at > ?1 - 86400000

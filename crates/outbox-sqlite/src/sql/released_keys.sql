@@ -1,4 +1,5 @@
--- Followers beyond the ready window of ?3 rows cannot be claimed yet, and must not use up the share of those that can.
+-- Lists released keys, oldest block first. Skips keys whose followers come after the first ?3 ready rows.
+-- Those followers cannot be claimed yet, so they must not count toward the follower limit.
 SELECT aggregate_type, aggregate_id, follow_from
 FROM outbox_blocked_keys INDEXED BY outbox_released
 WHERE queue = ?1 AND released = 1 AND follow_from <= coalesce((

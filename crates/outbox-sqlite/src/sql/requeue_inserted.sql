@@ -1,5 +1,6 @@
--- Rows that were inserted as PENDING with a settled_at, such as copies of delivered rows. This fires the trigger outbox_changed.
--- The + 0 keeps SQLite from compiling the statement again each time that the limit is bound.
+-- Requeues rows that were inserted as PENDING with a settled_at, such as copies of delivered rows. The no-op
+-- update fires the trigger outbox_changed, which does the work.
+-- The + 0 keeps SQLite from recompiling the statement each time the limit is bound.
 UPDATE outbox_tasks SET status = status
 WHERE seq IN (
     SELECT seq

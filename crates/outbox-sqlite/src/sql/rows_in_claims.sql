@@ -1,2 +1,2 @@
--- Rows of the queue in claims: the ready ones among them are what a scan meets first.
+-- Counts the queue's rows in flight. A scan has to read past them to find claimable rows.
 SELECT coalesce(sum(task_count), 0) FROM outbox_claims WHERE queue = ?1

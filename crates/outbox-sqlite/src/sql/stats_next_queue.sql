@@ -1,4 +1,4 @@
--- One probe of each index a queue, however many rows it has.
+-- Returns the next queue name after ?1. This takes one lookup per index, regardless of the number of rows.
 SELECT min(queue) FROM (
     SELECT * FROM (SELECT queue FROM outbox_queues WHERE queue > ?1 ORDER BY queue LIMIT 1)
     UNION ALL SELECT * FROM (

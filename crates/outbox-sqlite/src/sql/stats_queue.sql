@@ -1,6 +1,7 @@
--- ?2 is where counting stops, ?3 how many held keys are looked at. The sixth column is the time since when the oldest waits
--- that is ready, due, held, or the first of a key that something holds up. What was delayed ages from when it was due, or at
--- the latest from when its key was held up.
+-- Returns the statistics of queue ?1. Counts are capped at ?2, and at most ?3 blocked keys are inspected.
+-- The sixth column is the time when the oldest pending event started waiting. It considers ready, due and
+-- snoozed events, and the first event of each blocked key. A delayed event counts as waiting from its due
+-- time, or at the latest from when its key was blocked.
 SELECT
     (SELECT count(*) FROM (
         SELECT 1 FROM outbox_tasks INDEXED BY outbox_ready
@@ -11,7 +12,7 @@ SELECT
     (SELECT coalesce(sum(task_count), 0) FROM outbox_claims WHERE queue = ?1),
     (SELECT count(*) FROM (
         SELECT 1 FROM outbox_tasks INDEXED BY outbox_failed WHERE queue = ?1 AND failed_at IS NOT NULL LIMIT ?2)),
-    -- A released block without a reason only keeps requeued events in order.
+    -- Released blocks without a reason are not counted, because they only keep requeued events in order.
     (SELECT count(*) FROM (SELECT 1 FROM outbox_blocked_keys WHERE queue = ?1 AND (released = 0 OR reason IS NOT NULL) LIMIT ?2)),
     (SELECT min(since) FROM (
         SELECT * FROM (

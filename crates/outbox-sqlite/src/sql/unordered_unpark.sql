@@ -1,4 +1,4 @@
--- Followers that were parked while the queue was ordered.
+-- Unparks followers that were parked while the queue was ordered.
 UPDATE outbox_tasks SET available_at = NULL
 WHERE seq IN (
     SELECT seq
