@@ -15,6 +15,7 @@ mod claim;
 mod claim_plan;
 mod config;
 mod connection;
+mod diagnostics;
 mod error;
 mod file_identity;
 mod keys;

@@ -114,3 +114,27 @@ pub(crate) fn classify(event: &mut Event) {
 pub(crate) fn is_json(bytes: &[u8]) -> bool {
     std::str::from_utf8(bytes).is_ok_and(|text| serde_json::from_str::<IgnoredAny>(text).is_ok())
 }
+
+/// Runs a query and decodes every row with `read`.
+pub(crate) fn query_all<T>(
+    conn: &Connection,
+    sql: &str,
+    arguments: impl rusqlite::Params,
+    read: impl Fn(&Row<'_>) -> Result<T, Error>,
+) -> Result<Vec<T>, Error> {
+    let mut statement = conn.prepare_cached(sql)?;
+    let (mut rows, mut found) = (statement.query(arguments)?, Vec::new());
+    while let Some(row) = rows.next()? {
+        found.push(read(row)?);
+    }
+    Ok(found)
+}
+
+pub(crate) fn optional_date(row: &Row<'_>, column: usize) -> Result<Option<OffsetDateTime>, Error> {
+    Ok(row.get::<_, Option<i64>>(column)?.map(date))
+}
+
+/// Converts a date to milliseconds since the Unix epoch.
+pub(crate) fn timestamp(time: OffsetDateTime) -> i64 {
+    i64::try_from(time.unix_timestamp_nanos() / 1_000_000).unwrap_or(INFINITY)
+}

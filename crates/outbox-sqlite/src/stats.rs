@@ -1,10 +1,9 @@
 //! Computes per-queue statistics and alarms for status output and metrics.
 
-use outbox_store::{FailedEvent, QueueAlarm, QueueStats, SINK_IS_DOWN, Selection};
-use rusqlite::types::ToSql;
-use rusqlite::{Connection, params};
 use std::time::Duration;
-use uuid::Uuid;
+
+use outbox_store::{QueueAlarm, QueueStats, SINK_IS_DOWN};
+use rusqlite::{Connection, params};
 
 use crate::error::Error;
 use crate::keys::RawText;
@@ -70,62 +69,4 @@ pub(crate) fn alarms(conn: &Connection, overdue: Duration) -> Result<Vec<QueueAl
         alarms.push(alarm);
     }
     Ok(alarms)
-}
-
-/// Returns a message with the fix if the `seq` counter is lower than the highest existing `seq`. Values must
-/// not be reused, because they define the delivery order and consumers may track them.
-pub(crate) fn sequence_set_back(conn: &Connection) -> Result<Option<String>, Error> {
-    let sql = include_str!("sql/sequence.sql");
-    let (newest, counter): (i64, i64) = conn.query_row(sql, [], |row| Ok((row.get(0)?, row.get(1)?)))?;
-    Ok((counter < newest).then(|| {
-        format!(
-            "the counter for outbox_tasks.seq was set back to {counter}, but a row with seq {newest} \
-             exists. After that row is deleted, seq values will be reused, and consumers that track seq \
-             will skip new events. Run: DELETE FROM sqlite_sequence WHERE name = 'outbox_tasks'; INSERT \
-             INTO sqlite_sequence VALUES ('outbox_tasks', {newest}), or a higher number if a higher seq \
-             was already delivered"
-        )
-    }))
-}
-
-/// Returns up to `limit` of the selected dead letters, most recently failed first.
-pub(crate) fn failed(
-    conn: &Connection,
-    selection: &Selection,
-    limit: u32,
-) -> Result<Vec<FailedEvent>, Error> {
-    let (statement, argument) = match selection {
-        Selection::All => (include_str!("sql/failed_all.sql"), None),
-        Selection::Queue(queue) => (include_str!("sql/failed_queue.sql"), Some(queue.clone())),
-        Selection::Ids(ids) => (include_str!("sql/failed_ids.sql"), Some(serde_json::json!(ids).to_string())),
-    };
-    let mut statement = conn.prepare_cached(statement)?;
-    let mut arguments: Vec<&dyn ToSql> = vec![&limit];
-    if let Some(argument) = &argument {
-        arguments.push(argument);
-    }
-    let mut found = statement.query(arguments.as_slice())?;
-    let mut events = Vec::new();
-    while let Some(row) = found.next()? {
-        events.push(FailedEvent {
-            seq: row.get(0)?,
-            id: rows::id(row, 1)?,
-            queue: rows::text(row, 2)?,
-            aggregate_type: rows::text(row, 3)?,
-            aggregate_id: rows::text(row, 4)?,
-            event_type: rows::optional_text(row, 5)?,
-            retry_count: rows::count(row.get(6)?),
-            lost_count: rows::count(row.get(7)?),
-            last_error: rows::optional_text(row, 8)?,
-            failed_at: rows::date(row.get(9)?),
-        });
-    }
-    Ok(events)
-}
-
-/// Returns the ids of the selected dead letters, in seq order.
-pub(crate) fn selected_ids(conn: &Connection, selection: &Selection) -> Result<Vec<Uuid>, Error> {
-    let mut events = failed(conn, selection, u32::MAX)?;
-    events.sort_unstable_by_key(|event| event.seq);
-    Ok(events.into_iter().map(|event| event.id).collect())
 }

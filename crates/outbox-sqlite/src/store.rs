@@ -6,12 +6,17 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outbox_store::{
-    AdminStore, Change, Claim, Claimer, FailedEvent, HEADLESS_KEYS, OrphansFrom, QueueAlarm, QueuePolicy,
-    QueueStats, SchemaState, Selection, Settled, Store, StoreError, Swept, Verdict, WalCheckpoint,
+    Action, AdminStore, BlockedKey, Change, Claim, Claimer, EventFilter, EventHistory, FailedEvent,
+    FoundEvents, HEADLESS_KEYS, OrphansFrom, QueueAlarm, QueuePolicy, QueueStats, RelayHeartbeat,
+    SchemaState, Selection, Session, Settled, Store, StoreError, Swept, Verdict, WalCheckpoint,
 };
 use rusqlite::{Connection, Transaction};
 use tokio::sync::Mutex;
+use tokio::time::timeout;
+use uuid::Uuid;
 
+use crate::admin::change::change_events;
+use crate::admin::{audit_log, dead_letters, events, heartbeats, queues};
 use crate::claim::SqliteClaimer;
 use crate::error::Error;
 use crate::file_identity::FileIdentity;
@@ -19,7 +24,7 @@ use crate::options::SqliteOptions;
 use crate::settle::RowVerdict;
 use crate::shared::{Shared, Signals};
 use crate::writer::{Writer, retry_while_busy, spawn};
-use crate::{connection, migrations, settle, stats, sweep};
+use crate::{connection, diagnostics, migrations, settle, stats, sweep};
 
 /// The maximum number of rows per transaction in operator changes, orphan recovery and retention. It limits
 /// how long an application waits for the write lock.
@@ -28,6 +33,9 @@ const ROWS_PER_TRANSACTION: u32 = 500;
 /// The time allowed for one call, excluding lock waits. SQLite has no statement timeout, so this is a
 /// generous estimate for a slow disk.
 const MAX_CALL_DURATION: Duration = Duration::from_secs(60);
+
+/// If the write lock cannot be acquired within this time, the database is reported as locked.
+const WRITE_LOCK_PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// An outbox store in a SQLite file.
 ///
@@ -65,7 +73,7 @@ impl SqliteStore {
         .await
     }
 
-    pub(crate) async fn read<T, F>(&self, work: F) -> Result<T, StoreError>
+    async fn read<T, F>(&self, work: F) -> Result<T, StoreError>
     where
         T: Send + 'static,
         F: FnOnce(&Connection) -> Result<T, Error> + Send + 'static,
@@ -80,7 +88,7 @@ impl SqliteStore {
         .await
     }
 
-    pub(crate) async fn write<T, F>(&self, work: F) -> Result<T, StoreError>
+    async fn write<T, F>(&self, work: F) -> Result<T, StoreError>
     where
         T: Send + 'static,
         F: FnOnce(&Transaction<'_>) -> Result<T, Error> + Send + 'static,
@@ -91,7 +99,7 @@ impl SqliteStore {
     /// Applies `change` to the selected dead letters, in batches and in seq order.
     async fn change_failed(&self, selection: &Selection, change: Change) -> Result<u64, StoreError> {
         let selection = selection.clone();
-        let ids = self.read(move |conn| stats::selected_ids(conn, &selection)).await?;
+        let ids = self.read(move |conn| dead_letters::selected_ids(conn, &selection)).await?;
         let mut changed = 0;
         for ids in ids.chunks(ROWS_PER_TRANSACTION as usize) {
             changed += self.change(&change, ids, None).await?;
@@ -100,7 +108,7 @@ impl SqliteStore {
     }
 
     /// Wakes this store's idle claimers.
-    pub(crate) fn wake_claimers(&self) {
+    fn wake_claimers(&self) {
         self.shared.signals.raise_claimable();
     }
 
@@ -278,7 +286,7 @@ impl Store for SqliteStore {
 
     async fn failed(&self, selection: &Selection, limit: u32) -> Result<Vec<FailedEvent>, StoreError> {
         let selection = selection.clone();
-        self.read(move |conn| stats::failed(conn, &selection, limit)).await
+        self.read(move |conn| dead_letters::failed(conn, &selection, limit)).await
     }
 
     async fn retry_failed(&self, selection: &Selection) -> Result<u64, StoreError> {
@@ -296,11 +304,8 @@ impl Store for SqliteStore {
     async fn flaws(&self) -> Result<Vec<String>, StoreError> {
         match self.schema_state().await? {
             SchemaState::Current { .. } => {
-                let sequence = self.read(stats::sequence_set_back).await?;
-                Ok(sequence
-                    .into_iter()
-                    .chain(self.read(crate::admin::change::missing_triggers).await?)
-                    .collect())
+                let sequence = self.read(diagnostics::sequence_set_back).await?;
+                Ok(sequence.into_iter().chain(self.read(diagnostics::missing_triggers).await?).collect())
             }
             _ => Ok(Vec::new()),
         }
@@ -328,5 +333,82 @@ impl Store for SqliteStore {
         if let Some(reader) = self.reader.lock().await.take() {
             connection::close(reader, &self.shared.identity);
         }
+    }
+}
+
+#[async_trait]
+impl AdminStore for SqliteStore {
+    async fn find(&self, filter: &EventFilter, window: u32, limit: u32) -> Result<FoundEvents, StoreError> {
+        let filter = filter.clone();
+        self.read(move |conn| events::find(conn, &filter, window, limit)).await
+    }
+
+    async fn ids(&self, filter: &EventFilter) -> Result<Vec<Uuid>, StoreError> {
+        let filter = filter.clone();
+        self.read(move |conn| events::ids(conn, &filter)).await
+    }
+
+    async fn story(&self, id: Uuid) -> Result<Option<EventHistory>, StoreError> {
+        self.read(move |conn| events::history(conn, id)).await
+    }
+
+    async fn change(&self, change: &Change, ids: &[Uuid], action: Option<i64>) -> Result<u64, StoreError> {
+        let (kind, ids) = (change.clone(), ids.to_vec());
+        let changed = self.write(move |conn| change_events(conn, &kind, &ids, action)).await?;
+        self.wake_claimers();
+        Ok(changed)
+    }
+
+    async fn begin_action(&self, who: &str, what: &str, filter: &str) -> Result<i64, StoreError> {
+        let [actor, operation, filter] = [who, what, filter].map(str::to_owned);
+        self.write(move |conn| audit_log::begin(conn, &actor, &operation, &filter)).await
+    }
+
+    async fn actions(&self, limit: u32) -> Result<Vec<Action>, StoreError> {
+        self.read(move |conn| audit_log::list(conn, limit)).await
+    }
+
+    async fn events_of(&self, action: i64) -> Result<Vec<(Uuid, String)>, StoreError> {
+        self.read(move |conn| audit_log::events_of(conn, action)).await
+    }
+
+    async fn undone(&self, action: i64) -> Result<bool, StoreError> {
+        self.write(move |conn| audit_log::mark_undone(conn, action)).await
+    }
+
+    async fn tell(&self, relay: &RelayHeartbeat) -> Result<(), StoreError> {
+        let relay = relay.clone();
+        self.write(move |conn| heartbeats::record(conn, relay)).await
+    }
+
+    async fn relays(&self) -> Result<Vec<RelayHeartbeat>, StoreError> {
+        self.read(heartbeats::list).await
+    }
+
+    async fn forget_queue(&self, queue: &str) -> Result<bool, StoreError> {
+        let queue = queue.to_owned();
+        self.write(move |conn| queues::forget(conn, &queue)).await
+    }
+
+    async fn blocked_keys(&self, limit: u32) -> Result<Vec<BlockedKey>, StoreError> {
+        self.read(move |conn| queues::blocked_keys(conn, limit)).await
+    }
+
+    /// Returns one placeholder session if another connection holds the write lock. SQLite cannot identify
+    /// that connection.
+    async fn sessions(&self) -> Result<Vec<Session>, StoreError> {
+        match timeout(WRITE_LOCK_PROBE_TIMEOUT, self.write(|_| Ok(()))).await {
+            Ok(Ok(())) => Ok(Vec::new()),
+            Ok(Err(error)) if !matches!(error, StoreError::Conflict(_)) => Err(error),
+            _ => {
+                let mut session = Session::new(0, WRITE_LOCK_PROBE_TIMEOUT);
+                session.locks_table = true;
+                Ok(vec![session])
+            }
+        }
+    }
+
+    async fn tidy(&self) -> Result<bool, StoreError> {
+        self.write(|conn| sweep::purge_history(conn)).await
     }
 }

@@ -253,3 +253,13 @@ pub(crate) fn purge(conn: &Connection, policy: &QueuePolicy, limit: u32) -> Resu
     }
     Ok((settled + seqs.len()) as u64)
 }
+
+/// Deletes one batch of old heartbeats, attempts and audit log details. Returns whether more may remain.
+pub(crate) fn purge_history(conn: &Connection) -> Result<bool, Error> {
+    let now = rows::now(conn)?;
+    let delete = |sql: &str| -> Result<usize, Error> { Ok(conn.prepare_cached(sql)?.execute([now])?) };
+    delete(include_str!("sql/tidy_relays.sql"))?;
+    let attempts = delete(include_str!("sql/tidy_attempts.sql"))?;
+    let events = delete(include_str!("sql/tidy_actions.sql"))?;
+    Ok(attempts.max(events) == 1000)
+}

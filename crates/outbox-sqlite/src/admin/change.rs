@@ -7,6 +7,7 @@ use outbox_store::{CANCELLED, Change, DISCARDED, EventState};
 use rusqlite::{Connection, ToSql, params};
 use uuid::Uuid;
 
+use crate::diagnostics::missing_triggers;
 use crate::error::Error;
 use crate::rows;
 
@@ -73,19 +74,6 @@ pub(crate) fn change_events(
         conn.prepare_cached(include_str!("../sql/action_count.sql"))?.execute(params![action, changed])?;
     }
     Ok(changed)
-}
-
-/// Returns an error message if required triggers are missing, for example after a table rebuild or a schema
-/// copy. Without the triggers, changed events could be stuck forever.
-pub(crate) fn missing_triggers(conn: &Connection) -> Result<Option<String>, Error> {
-    let names: Option<String> =
-        conn.prepare_cached(include_str!("../sql/missing_triggers.sql"))?.query_row([], |row| row.get(0))?;
-    Ok(names.map(|names| {
-        format!(
-            "cannot change events, because triggers are missing ({names}): recreate them with the statements \
-         printed by `outbox migrate sql`"
-        )
-    }))
 }
 
 fn target(conn: &Connection, id: &Uuid) -> Result<Option<Target>, Error> {

@@ -1,0 +1,141 @@
+//! Searches for events and reads the history of an event.
+
+use outbox_store::{EventFilter, EventHistory, EventState, EventTry, FoundEvents, Payload, StoredEvent};
+use rusqlite::types::ValueRef;
+use rusqlite::{Connection, Row, params};
+use uuid::Uuid;
+
+use crate::error::Error;
+use crate::keys::RawText;
+use crate::rows::{self, INFINITY, optional_date, query_all, timestamp};
+use crate::stats::queues;
+
+/// A row limit that no queue can reach.
+const UNLIMITED: i64 = i64::MAX;
+
+/// Returns the latest `limit` events that match `filter`.
+pub(crate) fn find(
+    conn: &Connection,
+    filter: &EventFilter,
+    window: u32,
+    limit: u32,
+) -> Result<FoundEvents, Error> {
+    // Fetch one extra row to detect whether there are more results.
+    let limit_and_one = i64::from(limit) + 1;
+    let window = i64::from(window);
+    let (events, is_complete) = search(conn, filter, window, limit_and_one, stored_event)?;
+    Ok(FoundEvents::of(events, limit, is_complete))
+}
+
+/// Returns the ids of all events that match `filter`, in seq order.
+pub(crate) fn ids(conn: &Connection, filter: &EventFilter) -> Result<Vec<Uuid>, Error> {
+    let (mut found, _) =
+        search(conn, filter, UNLIMITED, UNLIMITED, |row| Ok((row.get(1)?, rows::id(row, 2)?)))?;
+    found.sort_unstable_by_key(|(seq, _): &(i64, Uuid)| *seq);
+    Ok(found.into_iter().map(|(_, id)| id).collect())
+}
+
+/// Returns the latest events that match `filter`, and whether the search covered all possible matches.
+///
+/// At most `window` rows are scanned and `limit` returned for each queue and each kind of row (ready, parked,
+/// failed or settled).
+fn search<T>(
+    conn: &Connection,
+    filter: &EventFilter,
+    window: i64,
+    limit: i64,
+    read: impl Fn(&Row<'_>) -> Result<T, Error>,
+) -> Result<(Vec<T>, bool), Error> {
+    let (mut found, mut is_complete) = (Vec::new(), true);
+    if !filter.ids.is_empty() {
+        let mut statement = conn.prepare_cached(include_str!("../sql/event_history.sql"))?;
+        for id in &filter.ids {
+            let mut rows = statement.query([id.to_string()])?;
+            if let Some(row) = rows.next()?
+                && filter.fits(&stored_event(row)?)
+            {
+                found.push(read(row)?);
+            }
+        }
+        return Ok((found, true));
+    }
+    let statuses: Vec<&str> =
+        EventState::ALL.into_iter().filter(|state| filter.wants(*state)).map(EventState::status).collect();
+    let statuses = serde_json::json!(statuses).to_string();
+    let (key_type, key_id) = filter.key.clone().unzip();
+    let queues = match &filter.queue {
+        Some(queue) => vec![RawText(queue.clone().into_bytes())],
+        None => queues(conn)?,
+    };
+    let mut statement = conn.prepare_cached(include_str!("../sql/find_events.sql"))?;
+    for queue in &queues {
+        for kind in filter.kinds() {
+            let mut rows = statement.query(params![
+                kind.name(),
+                queue,
+                statuses,
+                filter.event_type,
+                key_type,
+                key_id,
+                filter.error,
+                filter.since.map(timestamp),
+                filter.until.map(timestamp),
+                filter.looks_at(kind, window, limit),
+                limit
+            ])?;
+            while let Some(row) = rows.next()? {
+                is_complete &= !row.get::<_, bool>(0)?;
+                if row.get_ref(1)? != ValueRef::Null {
+                    found.push(read(row)?);
+                }
+            }
+        }
+    }
+    Ok((found, is_complete))
+}
+
+/// Decodes a row of `find_events.sql`.
+fn stored_event(row: &Row<'_>) -> Result<StoredEvent, Error> {
+    let mut event = StoredEvent::new(rows::id(row, 2)?, row.get(1)?, rows::date(row.get(8)?));
+    event.queue = rows::text(row, 3)?;
+    event.aggregate_type = rows::text(row, 4)?;
+    event.aggregate_id = rows::text(row, 5)?;
+    event.event_type = rows::optional_text(row, 6)?;
+    let failed_at = optional_date(row, 11)?;
+    event.state = EventState::of(&rows::text(row, 7)?, failed_at.is_some());
+    event.settled_at = failed_at.or(optional_date(row, 10)?);
+    if event.settled_at.is_none() {
+        let available_at: Option<i64> = row.get(9)?;
+        event.is_behind = available_at == Some(INFINITY);
+        event.due_at = available_at.filter(|at| *at != INFINITY).map(rows::date);
+    }
+    event.retry_count = rows::count(row.get(12)?);
+    event.max_retries = row.get::<_, Option<i64>>(13)?.map(rows::count);
+    event.lost_count = rows::count(row.get(14)?);
+    event.last_error = rows::optional_text(row, 15)?;
+    event.receipt = rows::optional_text(row, 16)?;
+    Ok(event)
+}
+
+/// Returns an event with its payload, claim, failed attempts and operator actions.
+pub(crate) fn history(conn: &Connection, id: Uuid) -> Result<Option<EventHistory>, Error> {
+    let mut statement = conn.prepare_cached(include_str!("../sql/event_history.sql"))?;
+    let mut found = statement.query([id.to_string()])?;
+    let Some(row) = found.next()? else { return Ok(None) };
+    let mut history = EventHistory::new(stored_event(row)?, rows::payload(row, 17)?);
+    if let Payload::Text(text) = &history.payload
+        && rows::is_json(text)
+    {
+        history.payload = Payload::Json(text.clone());
+    }
+    history.content_type = rows::optional_text(row, 18)?;
+    history.headers = rows::optional_text(row, 19)?;
+    history.destination = rows::optional_text(row, 20)?;
+    history.claim = rows::optional_text(row, 21)?.zip(optional_date(row, 22)?);
+    history.tries = query_all(conn, include_str!("../sql/event_attempts.sql"), [history.event.seq], |row| {
+        Ok(EventTry { at: rows::date(row.get(0)?), error: rows::text(row, 1)? })
+    })?;
+    history.actions =
+        query_all(conn, include_str!("../sql/event_actions.sql"), [id.to_string()], |row| Ok(row.get(0)?))?;
+    Ok(Some(history))
+}
