@@ -24,7 +24,7 @@ use crate::options::Synchronous;
 use crate::rows;
 use crate::shared::Shared;
 use crate::watch::WalWatcher;
-use crate::writer::data_version;
+use crate::writer::{WriteConnection, data_version};
 
 /// How often an idle claimer polls for commits by other connections.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -37,7 +37,7 @@ const WATCHED_POLL_INTERVAL: Duration = Duration::from_millis(10);
 const FAST_POLL_DURATION: Duration = Duration::from_millis(10);
 const FAST_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-/// The database's time is truncated from a floating-point Julian day, so it can read this much too low.
+/// How far the database's clock can lag, because its time is truncated from a floating-point Julian day.
 const MAX_CLOCK_LAG: Duration = Duration::from_millis(1);
 
 /// Claims rows of one queue.
@@ -118,7 +118,7 @@ impl Claimer for SqliteClaimer {
         let (claimable, settles) = (self.shared.signals.claimable(), self.shared.signals.settles());
         let (policy, relay) = (Arc::clone(&self.policy), self.shared.options.relay.clone());
         let sent_at = Instant::now();
-        let work = move |writer: &mut crate::writer::WriteConnection| {
+        let work = move |writer: &mut WriteConnection| {
             // Always flush a claim, regardless of the `synchronous` setting. This also flushes the
             // application's earlier commits, so a power failure cannot roll back an event that we published.
             let (version, mut claimed, due) = writer.transaction(Synchronous::Full, |conn| {

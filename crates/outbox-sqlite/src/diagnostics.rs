@@ -28,7 +28,7 @@ pub(crate) fn missing_triggers(conn: &Connection) -> Result<Option<String>, Erro
     Ok(names.map(|names| {
         format!(
             "cannot change events, because triggers are missing ({names}): recreate them with the statements \
-         printed by `outbox migrate sql`"
+             printed by `outbox migrate sql`"
         )
     }))
 }

@@ -63,7 +63,7 @@ pub(crate) fn change_events(
         if let Some(action) = action {
             conn.prepare_cached(include_str!("../sql/action_add_event.sql"))?.execute([action, seq])?;
         }
-        // Searches find cancelled and discarded events only in registered queues.
+        // Register the queue, or searches would not find its cancelled and discarded events.
         if matches!(change, Change::Cancel | Change::Discard) {
             register.execute([&queue])?;
         }

@@ -37,8 +37,8 @@ pub(crate) fn ids(conn: &Connection, filter: &EventFilter) -> Result<Vec<Uuid>, 
 
 /// Returns the latest events that match `filter`, and whether the search covered all possible matches.
 ///
-/// At most `window` rows are scanned and `limit` returned for each queue and each kind of row (ready, parked,
-/// failed or settled).
+/// `window` bounds the scan and `limit` bounds the result. Both apply separately to each queue and each kind
+/// of row (ready, parked, failed or settled).
 fn search<T>(
     conn: &Connection,
     filter: &EventFilter,
