@@ -3,20 +3,19 @@
 //! A claim and a settle are each one autocommit statement that calls a function of the schema; the functions are installed
 //! by the migrations and carry a version in their names, so that old and new relays run side by side.
 
+mod admin;
+mod adopt_schema;
 mod certificates;
-mod claimer;
+mod claim;
 mod config;
-mod connections;
-mod copied;
+mod diagnostics;
 mod encoding;
 mod error;
 mod event;
-mod flaws;
+mod idle_poller;
 mod migrations;
-mod operate;
-mod operator;
 mod options;
-mod rest;
+mod pool;
 mod server;
 mod settle;
 mod shared;

@@ -137,7 +137,7 @@ fn is_about_files(error: &sqlx::Error) -> bool {
 /// Keeps the server from ending the session for being idle, or a long transaction for its length. Not asked for when
 /// connecting: an older server refuses a setting that it does not know.
 async fn outlast(connection: &mut PgConnection) -> Result<(), sqlx::Error> {
-    raw_sql(include_str!("sql/outlast.sql")).execute(connection).await.map(drop)
+    raw_sql(include_str!("sql/disable_session_timeouts.sql")).execute(connection).await.map(drop)
 }
 
 /// What a server says of itself, and what the role's settings make of it.

@@ -11,9 +11,9 @@ use sqlx::query::Query;
 use sqlx::{Postgres, Row, SqlStr};
 use tokio::time::timeout;
 
-use crate::connections::Connections;
 use crate::error::store_error;
-use crate::rest::Watch;
+use crate::idle_poller::Watch;
+use crate::pool::Connections;
 use crate::sql::{Schema, Statements};
 use crate::wake_up::Waker;
 

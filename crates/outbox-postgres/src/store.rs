@@ -12,13 +12,13 @@ use sqlx::{Connection, Row};
 use tokio::time::timeout;
 use uuid::Uuid;
 
-use crate::claimer::PostgresClaimer;
-use crate::connections::Connections;
-use crate::flaws;
+use crate::admin::dead_letters::selected;
+use crate::claim::PostgresClaimer;
+use crate::diagnostics;
+use crate::idle_poller::Watch;
 use crate::migrations::{self, Migrator};
-use crate::operator::selected;
 use crate::options::PostgresOptions;
-use crate::rest::Watch;
+use crate::pool::Connections;
 use crate::server::Server;
 use crate::shared::{Inner, Starts};
 use crate::sql::{Schema, Statements};
@@ -198,7 +198,7 @@ impl Store for PostgresStore {
     async fn stats(&self) -> Result<Vec<QueueStats>, StoreError> {
         let inner = &self.inner;
         // A look now and then is enough to tell an empty outbox from one that the role cannot see.
-        flaws::require_sight(inner).await?;
+        diagnostics::require_sight(inner).await?;
         let (queues, starts) = inner.starts.noted();
         let query = inner.query(&inner.statements.stats).bind(COUNT_LIMIT).bind(queues).bind(starts);
         let rows = inner.rows(&inner.slow, query).await?;
@@ -227,9 +227,9 @@ impl Store for PostgresStore {
     }
 
     async fn flaws(&self) -> Result<Vec<String>, StoreError> {
-        let mut found = flaws::rights(&self.inner).await?;
+        let mut found = diagnostics::rights(&self.inner).await?;
         if found.is_empty() && matches!(self.schema_state().await?, SchemaState::Current { .. }) {
-            found = flaws::schema(&self.inner).await?;
+            found = diagnostics::schema(&self.inner).await?;
         }
         Ok(found)
     }

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::cancel::Cancellations;
 use super::{Index, MIGRATIONS, Migration, script, state};
-use crate::copied;
+use crate::adopt_schema;
 use crate::error::{store_error, timed_out};
 use crate::server::Server;
 use crate::sql::Schema;
@@ -99,7 +99,7 @@ impl Migrator {
         }
         let applied = state::applied(connection, &self.schema).await?;
         let copied = if applied.is_empty() && exists.tables {
-            copied::versions(connection, &self.schema).await?
+            adopt_schema::versions(connection, &self.schema).await?
         } else {
             Vec::new()
         };

@@ -8,7 +8,7 @@ use sqlx::{AssertSqlSafe, Connection, PgConnection, raw_sql};
 use super::*;
 use crate::server::Server;
 use crate::sql::Schema;
-use crate::{PostgresOptions, copied};
+use crate::{PostgresOptions, adopt_schema};
 
 #[test]
 fn versions_are_consecutive() {
@@ -19,7 +19,7 @@ fn versions_are_consecutive() {
 #[test]
 fn each_text_leaves_a_trace_in_a_copy() {
     let texts = MIGRATIONS.iter().filter(|m| matches!(m.change, Change::Sql { .. })).map(|m| m.version);
-    assert!(texts.eq(copied::TRACES.iter().map(|(version, _)| *version)));
+    assert!(texts.eq(adopt_schema::TRACES.iter().map(|(version, _)| *version)));
 }
 
 const WITH_INDEX: &[Migration] = &[

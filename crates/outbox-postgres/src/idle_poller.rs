@@ -10,7 +10,7 @@ use sqlx::query::Query;
 use sqlx::{Postgres, Row};
 use tokio::sync::Notify;
 
-use crate::claimer::Memory;
+use crate::claim::Memory;
 use crate::shared::Inner;
 use crate::wire::millis;
 

@@ -11,10 +11,10 @@ use sqlx::{PgConnection, Postgres, Row};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use crate::connections::Taken;
 use crate::encoding::reject_escaped;
 use crate::event::read_event;
-use crate::rest::Resting;
+use crate::idle_poller::Resting;
+use crate::pool::Taken;
 use crate::shared::Inner;
 use crate::wake_up::{Armed, Sleeper};
 use crate::wire::{self, Seqs, Timestamp, Timestamps, Xids, millis};

@@ -34,7 +34,7 @@ pub(crate) async fn versions(
     schema: &Schema,
 ) -> Result<Vec<i64>, sqlx::Error> {
     let traces: Vec<String> = TRACES.iter().map(|(_, trace)| (*trace).to_owned()).collect();
-    let found: Vec<String> = sqlx::query_scalar(include_str!("sql/copied.sql"))
+    let found: Vec<String> = sqlx::query_scalar(include_str!("sql/migration_markers.sql"))
         .bind(schema.name())
         .bind(traces)
         .fetch_all(connection)

@@ -10,7 +10,7 @@ use crate::shared::Inner;
 
 /// What the role may not do, each with the statement that mends it.
 pub(crate) async fn rights(inner: &Inner) -> Result<Vec<String>, StoreError> {
-    let query = inner.query(&inner.statements.rights).bind(inner.schema.name().to_owned());
+    let query = inner.query(&inner.statements.missing_privileges).bind(inner.schema.name().to_owned());
     let mut found = texts(&inner.rows(&inner.slow, query).await?)?;
     found.extend(hidden(inner).await?);
     Ok(found)
@@ -18,7 +18,7 @@ pub(crate) async fn rights(inner: &Inner) -> Result<Vec<String>, StoreError> {
 
 /// What is wrong with triggers and sequence. Needs a current schema, and the rights.
 pub(crate) async fn schema(inner: &Inner) -> Result<Vec<String>, StoreError> {
-    let query = inner.query(&inner.statements.flaws).bind(TRIGGERS);
+    let query = inner.query(&inner.statements.schema_problems).bind(TRIGGERS);
     texts(&inner.rows(&inner.slow, query).await?)
 }
 
@@ -31,7 +31,7 @@ pub(crate) async fn require_sight(inner: &Inner) -> Result<(), StoreError> {
 }
 
 async fn hidden(inner: &Inner) -> Result<Vec<String>, StoreError> {
-    let query = inner.query(&inner.statements.hidden).bind(inner.schema.name().to_owned());
+    let query = inner.query(&inner.statements.hidden_tables).bind(inner.schema.name().to_owned());
     let tell = |row: &PgRow| {
         let (table, role): (String, String) = (row.try_get(0)?, row.try_get(1)?);
         Ok(format!(

@@ -1,5 +1,7 @@
 //! The work of operators beyond FAILED rows, which are in `operator`.
 
+pub(crate) mod dead_letters;
+
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -60,10 +62,10 @@ impl AdminStore for PostgresStore {
 
     async fn story(&self, id: Uuid) -> Result<Option<EventHistory>, StoreError> {
         let inner = &self.inner;
-        let rows = inner.rows(&inner.slow, inner.query(&inner.statements.event_story).bind(id)).await?;
+        let rows = inner.rows(&inner.slow, inner.query(&inner.statements.event_history).bind(id)).await?;
         let Some(mut story) = read(&rows, read_story)?.pop() else { return Ok(None) };
         let query = inner
-            .query(&inner.statements.event_tries)
+            .query(&inner.statements.event_attempts)
             .bind(story.event.seq)
             .bind(micros(Some(story.event.created_at)));
         story.tries = read(&inner.rows(&inner.slow, query).await?, |row| {
@@ -114,7 +116,7 @@ impl AdminStore for PostgresStore {
     async fn tell(&self, relay: &RelayHeartbeat) -> Result<(), StoreError> {
         let inner = &self.inner;
         let query = inner
-            .query(&inner.statements.relay_tell)
+            .query(&inner.statements.relay_heartbeat)
             .bind(relay.relay.clone())
             .bind(relay.version.clone().unwrap_or_default())
             .bind(relay.host.clone())
