@@ -6,7 +6,7 @@ use sqlx::PgConnection;
 use crate::sql::Schema;
 
 /// What shows that a migration has been applied: something that it made and no other.
-pub(crate) const TRACES: &[(i64, &str)] = &[
+pub(crate) const MARKERS: &[(i64, &str)] = &[
     (1, "outbox_past_is_ready"),
     (2, "outbox_claim_v1"),
     (3, "outbox_claim_unordered_v1"),
@@ -23,7 +23,7 @@ pub(crate) const TRACES: &[(i64, &str)] = &[
 ];
 
 /// The first release had so many migrations: less is no copy of any.
-const FIRST_RELEASE: i64 = 8;
+const FIRST_RELEASE_VERSION: i64 = 8;
 
 /// The migrations whose traces a schema with tables and an empty list shows.
 ///
@@ -33,15 +33,15 @@ pub(crate) async fn versions(
     connection: &mut PgConnection,
     schema: &Schema,
 ) -> Result<Vec<i64>, sqlx::Error> {
-    let traces: Vec<String> = TRACES.iter().map(|(_, trace)| (*trace).to_owned()).collect();
+    let markers: Vec<String> = MARKERS.iter().map(|(_, marker)| (*marker).to_owned()).collect();
     let found: Vec<String> = sqlx::query_scalar(include_str!("sql/migration_markers.sql"))
         .bind(schema.name())
-        .bind(traces)
+        .bind(markers)
         .fetch_all(connection)
         .await?;
-    let is_there = |trace: &str| found.iter().any(|one| one == trace);
+    let exists = |marker: &str| found.iter().any(|name| name == marker);
     if let Some((_, missing)) =
-        TRACES.iter().find(|(version, trace)| *version <= FIRST_RELEASE && !is_there(trace))
+        MARKERS.iter().find(|(version, marker)| *version <= FIRST_RELEASE_VERSION && !exists(marker))
     {
         let text = format!(
             "the outbox tables are there without {missing}, as in a copy by Rails' schema.rb: copy the schema with its functions and \
@@ -52,10 +52,10 @@ pub(crate) async fn versions(
     }
     // Migration 18 replaces triggers that 15 creates, so it must run again whenever 15 does.
     let is_applied =
-        |version, trace| is_there(trace) && (version != 18 || is_there("trigger outbox_on_insert"));
-    Ok(TRACES
+        |version, marker| exists(marker) && (version != 18 || exists("trigger outbox_on_insert"));
+    Ok(MARKERS
         .iter()
-        .filter(|(version, trace)| is_applied(*version, trace))
+        .filter(|(version, marker)| is_applied(*version, marker))
         .map(|(version, _)| *version)
         .collect())
 }

@@ -28,7 +28,10 @@ const HINTS: [(&[&str], &str); 3] = [
 
 /// What to do about an error of TLS, if that is known.
 pub(crate) fn hint(error: &str) -> Option<&'static str> {
-    HINTS.iter().find(|(signs, _)| signs.iter().any(|sign| error.contains(sign))).map(|(_, hint)| *hint)
+    HINTS
+        .iter()
+        .find(|(fragments, _)| fragments.iter().any(|fragment| error.contains(fragment)))
+        .map(|(_, hint)| *hint)
 }
 
 impl PostgresOptions {
@@ -37,15 +40,15 @@ impl PostgresOptions {
     /// # Errors
     /// Names the parameter, the file and what is wrong with it.
     pub fn check_certificates(&self) -> Result<(), Refused> {
-        let looks = |parameter: &str| match self.connect.get_ssl_mode() {
+        let is_used = |parameter: &str| match self.connect.get_ssl_mode() {
             PgSslMode::Disable | PgSslMode::Allow | PgSslMode::Prefer => false,
             PgSslMode::Require => parameter != "sslrootcert",
             _ => true,
         };
         // sqlx has no other way to ask for them. It writes "file: " before a path, and a certificate itself as it is.
-        let url = self.writable().to_url_lossy();
+        let url = self.url_safe_options().to_url_lossy();
         for (parameter, value) in url.query_pairs() {
-            if let Some(file) = value.strip_prefix("file: ").filter(|_| looks(&parameter)) {
+            if let Some(file) = value.strip_prefix("file: ").filter(|_| is_used(&parameter)) {
                 check(&parameter, Path::new(file))
                     .map_err(|error| Refused(format!("{parameter}={file} in the url {error}")))?;
             }
@@ -57,8 +60,8 @@ impl PostgresOptions {
 fn check(parameter: &str, file: &Path) -> Result<(), Refused> {
     let pem = std::fs::read(file)
         .map_err(|error| Refused(format!("cannot be read: {error}; check path and permissions")))?;
-    let has = |words: &str| pem.windows(words.len()).any(|window| window == words.as_bytes());
-    let wrong = match parameter {
+    let has = |text: &str| pem.windows(text.len()).any(|window| window == text.as_bytes());
+    let problem = match parameter {
         "sslkey" if has("ENCRYPTED") => {
             "is encrypted: write it without a passphrase (openssl pkey -in FILE -out FILE)"
         }
@@ -66,7 +69,7 @@ fn check(parameter: &str, file: &Path) -> Result<(), Refused> {
         "sslcert" | "sslrootcert" if !has("-----BEGIN CERTIFICATE-----") => "holds no certificate in PEM",
         _ => return Ok(()),
     };
-    Err(Refused(wrong.to_owned()))
+    Err(Refused(problem.to_owned()))
 }
 
 #[cfg(test)]
@@ -84,20 +87,20 @@ mod tests {
         };
         let good = file("ca.crt", "-----BEGIN CERTIFICATE-----\n-----END CERTIFICATE-----\n");
         let empty = file("empty.crt", "");
-        let locked = file("locked.key", "-----BEGIN ENCRYPTED PRIVATE KEY-----\n");
-        for (parameter, file, wrong) in [
+        let encrypted = file("locked.key", "-----BEGIN ENCRYPTED PRIVATE KEY-----\n");
+        for (parameter, file, problem) in [
             ("sslrootcert", good.as_str(), None),
             ("sslrootcert", "/no/such.crt", Some("cannot be read")),
             ("sslrootcert", empty.as_str(), Some("no certificate")),
-            ("sslkey", locked.as_str(), Some("without a passphrase")),
+            ("sslkey", encrypted.as_str(), Some("without a passphrase")),
         ] {
             let url = format!("postgres://a%2Fb@db/shop?hostaddr=::1&sslmode=verify-full&{parameter}={file}");
             let checked = PostgresOptions::from_url(&url).unwrap().check_certificates();
-            match wrong {
+            match problem {
                 None => assert!(checked.is_ok(), "{checked:?}"),
-                Some(wrong) => {
+                Some(problem) => {
                     let text = checked.unwrap_err().to_string();
-                    assert!(text.contains(wrong) && text.contains(parameter), "{text}");
+                    assert!(text.contains(problem) && text.contains(parameter), "{text}");
                 }
             }
         }

@@ -13,35 +13,35 @@ use tokio::time::timeout;
 
 use crate::encoding::reject_escaped;
 use crate::event::read_event;
-use crate::idle_poller::Resting;
-use crate::pool::Taken;
+use crate::idle_poller::IdleQueue;
+use crate::pool::PooledConnection;
 use crate::shared::Inner;
-use crate::wake_up::{Armed, Sleeper};
+use crate::wake_up::{ArmResult, Sleeper};
 use crate::wire::{self, Seqs, Timestamp, Timestamps, Xids, millis};
 
 /// At most one part in this many of the time goes into scans from the beginning.
-const SAFETY_SCAN_SHARE: u32 = 100;
+const SAFETY_SCAN_INTERVAL_FACTOR: u32 = 100;
 
 /// An idle claimer looks for new rows after this time, and then twice as late each time,
-const SHORTEST_PAUSE: Duration = Duration::from_millis(1);
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// until the pauses are this long.
-const LONGEST_PAUSE: Duration = Duration::from_millis(250);
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// When the next pause would be this long, it asks to be woken instead.
-const SLEEP_FROM: Duration = Duration::from_millis(8);
+const SLEEP_THRESHOLD: Duration = Duration::from_millis(8);
 
 /// While another relay sleeps on the queue, and so is woken, this one asks for its place after this time at random: it may
 /// have gone.
-const ANOTHER_TRY: std::ops::Range<Duration> = Duration::from_secs(4)..Duration::from_secs(8);
+const ARM_RETRY_INTERVAL: std::ops::Range<Duration> = Duration::from_secs(4)..Duration::from_secs(8);
 
 /// Claims with rows in a row, nothing empty in between, after which producers need not notify any more.
-const AWAKE_AFTER: u32 = 3;
+const CLAIMS_BEFORE_DISARM: u32 = 3;
 
 /// Where the next scan starts, as the last claim said: two places, and the transactions that may still commit rows
 /// before them; and where the blocked keys begin.
 #[derive(Clone)]
-pub(crate) struct Memory {
+pub(crate) struct ScanCursor {
     pub(crate) from: i64,
     block_from: i64,
     pub(crate) due_from: Timestamp,
@@ -56,7 +56,7 @@ pub(crate) struct Memory {
     pub(crate) table_file: i64,
 }
 
-impl Memory {
+impl ScanCursor {
     fn empty() -> Self {
         Self {
             from: 0,
@@ -94,35 +94,35 @@ impl Memory {
 pub(crate) struct PostgresClaimer {
     inner: Arc<Inner>,
     policy: Arc<QueuePolicy>,
-    memory: Memory,
+    cursor: ScanCursor,
     /// How often connections had been lost when the memory began.
-    losses: u64,
+    disconnects: u64,
     safety_scan_at: Instant,
     /// A look for rows before the scan's start, on its way.
-    looking_back: Option<JoinHandle<Result<LookedBack, StoreError>>>,
+    look_back_task: Option<JoinHandle<Result<LookBackResult, StoreError>>>,
     /// The last look failed, and that was said.
-    scans_fail: bool,
+    scan_failure_logged: bool,
     /// How long the next wait takes when nobody wakes it.
-    pause: Duration,
+    poll_interval: Duration,
     /// Claims with rows since the last empty one.
-    busy_claims: u32,
+    nonempty_claims: u32,
     /// `None` where rows are only found by polling.
     sleeper: Option<Sleeper>,
     /// Until when another relay is expected to sleep on the queue.
-    another_sleeps: Option<Instant>,
+    retry_arm_at: Option<Instant>,
     /// Since the last claim, which found nothing.
-    resting: Option<Arc<Resting>>,
+    idle: Option<Arc<IdleQueue>>,
     /// The last wait ended without a sign of rows.
-    rested: bool,
+    known_empty: bool,
 }
 
 /// An answer to a claim, read but not yet judged.
-struct Answer {
+struct ClaimResponse {
     outcome: String,
-    memory: Option<Memory>,
+    cursor: Option<ScanCursor>,
     next_due: Option<Duration>,
     missed: i64,
-    took: Duration,
+    elapsed: Duration,
     claim: Option<Claim>,
 }
 
@@ -132,55 +132,60 @@ impl PostgresClaimer {
         Self {
             inner,
             policy,
-            memory: Memory::empty(),
-            losses: 0,
+            cursor: ScanCursor::empty(),
+            disconnects: 0,
             safety_scan_at: Instant::now(),
-            looking_back: None,
-            scans_fail: false,
-            pause: SHORTEST_PAUSE,
-            busy_claims: 0,
+            look_back_task: None,
+            scan_failure_logged: false,
+            poll_interval: MIN_POLL_INTERVAL,
+            nonempty_claims: 0,
             sleeper,
-            another_sleeps: None,
-            resting: None,
-            rested: false,
+            retry_arm_at: None,
+            idle: None,
+            known_empty: false,
         }
     }
 
-    async fn ask(&mut self, full: bool) -> Result<Answer, StoreError> {
+    async fn send_claim(&mut self, full: bool) -> Result<ClaimResponse, StoreError> {
         let inner = Arc::clone(&self.inner);
-        let mut taken = self.connection(&inner, full).await?;
+        let mut pooled = self.connection(&inner, full).await?;
         // Drawn at random: a counter can repeat after a failover.
         let token = i64::try_from(rand::random::<u64>() >> 1).unwrap_or(1);
         let sent_at = Instant::now();
         let query = inner.for_encoding(self.query(token, full))?;
-        let answer = timeout(taken.deadline(), read_answer(query, taken.connection(), token, sent_at)).await;
-        let mut answer = taken.answered(answer)?;
-        if let Some(claim) = answer.claim.as_mut().filter(|_| !inner.quick.is_utf8()) {
+        let response =
+            timeout(pooled.deadline(), read_response(query, pooled.connection(), token, sent_at)).await;
+        let mut response = pooled.finish(response)?;
+        if let Some(claim) = response.claim.as_mut().filter(|_| !inner.quick.is_utf8()) {
             claim.events.iter_mut().for_each(reject_escaped);
         }
-        Ok(answer)
+        Ok(response)
     }
 
     /// A connection under which the memory holds. A server that has crashed since may have undone settles that were not
     /// flushed yet, and so put rows back below the place where the next scan would start.
-    async fn connection<'a>(&mut self, inner: &'a Inner, full: bool) -> Result<Taken<'a>, StoreError> {
+    async fn connection<'a>(
+        &mut self,
+        inner: &'a Inner,
+        full: bool,
+    ) -> Result<PooledConnection<'a>, StoreError> {
         loop {
-            if self.losses != inner.losses() {
-                self.losses = inner.losses();
-                self.memory = Memory::empty();
+            if self.disconnects != inner.disconnects() {
+                self.disconnects = inner.disconnects();
+                self.cursor = ScanCursor::empty();
             }
             // A scan from far back may take long: with the usual timeout it could fail forever.
-            let from_far_back = full || self.memory.from == 0;
-            let taken = if from_far_back { &inner.slow } else { &inner.quick }.take().await?;
-            if self.losses == inner.losses() {
-                return Ok(taken);
+            let from_beginning = full || self.cursor.from == 0;
+            let pooled = if from_beginning { &inner.slow } else { &inner.quick }.acquire().await?;
+            if self.disconnects == inner.disconnects() {
+                return Ok(pooled);
             }
         }
     }
 
     /// How many ready rows to look at first: a batch beyond what is in flight where the scan starts.
     fn window(&self, batch: i32) -> i32 {
-        i32::try_from(self.memory.held_rows.saturating_add(batch.into())).unwrap_or(i32::MAX)
+        i32::try_from(self.cursor.held_rows.saturating_add(batch.into())).unwrap_or(i32::MAX)
     }
 
     fn query(&self, token: i64, full: bool) -> Query<'_, Postgres, PgArguments> {
@@ -199,31 +204,31 @@ impl PostgresClaimer {
             .bind(batch)
             .bind(i64::try_from(policy.batch_bytes).unwrap_or(i64::MAX))
             .bind(full)
-            .bind(self.memory.from)
-            .bind(&self.memory.due_from)
-            .bind(&self.memory.watch)
-            .bind(&self.memory.watch_from)
-            .bind(&self.memory.watch_due_from);
+            .bind(self.cursor.from)
+            .bind(&self.cursor.due_from)
+            .bind(&self.cursor.watch)
+            .bind(&self.cursor.watch_from)
+            .bind(&self.cursor.watch_due_from);
         match policy.ordering {
             Ordering::Key => {
-                query.bind(self.memory.block_from).bind(policy.failed_blocks_key()).bind(self.window(batch))
+                query.bind(self.cursor.block_from).bind(policy.failed_blocks_key()).bind(self.window(batch))
             }
             Ordering::None => query,
         }
-        .bind(&self.memory.server_started)
-        .bind(self.memory.table_file)
+        .bind(&self.cursor.server_started)
+        .bind(self.cursor.table_file)
     }
 
-    fn judge(&mut self, answer: Answer, full: bool) -> Result<Claimed, StoreError> {
-        if answer.memory.is_some() && full {
-            self.scanned(answer.took);
+    fn apply_response(&mut self, response: ClaimResponse, full: bool) -> Result<Claimed, StoreError> {
+        if response.cursor.is_some() && full {
+            self.record_scan(response.elapsed);
         }
-        if let Some(memory) = answer.memory {
-            self.memory = memory;
-            self.inner.starts.note(&self.policy.name, self.memory.from);
+        if let Some(cursor) = response.cursor {
+            self.cursor = cursor;
+            self.inner.scan_starts.record(&self.policy.name, self.cursor.from);
         }
-        if answer.missed > 0 {
-            let rows = u64::try_from(answer.missed).unwrap_or(0);
+        if response.missed > 0 {
+            let rows = u64::try_from(response.missed).unwrap_or(0);
             tracing::error!(
                 queue = self.policy.name,
                 rows,
@@ -232,14 +237,14 @@ impl PostgresClaimer {
             metrics::counter!("outbox_scan_misses_total", "queue" => self.policy.name.clone())
                 .increment(rows);
         }
-        match (answer.outcome.as_str(), answer.claim) {
+        match (response.outcome.as_str(), response.claim) {
             ("Rows", Some(claim)) => {
                 self.stay_awake();
                 Ok(Claimed::Rows(claim))
             }
             ("Empty", _) => {
-                self.busy_claims = 0;
-                Ok(Claimed::Empty { next_due: answer.next_due })
+                self.nonempty_claims = 0;
+                Ok(Claimed::Empty { next_due: response.next_due })
             }
             ("Busy", _) => Ok(Claimed::Busy),
             ("Held", _) => Ok(Claimed::Held),
@@ -251,27 +256,27 @@ impl PostgresClaimer {
     /// Whether this claim is to look from the first row on, whatever the memory says. In an ordered queue all other
     /// claims would wait for it, so a look without the queue's lock comes first.
     async fn is_safety_scan(&mut self) -> bool {
-        if let Some(looked) = self.looking_back.take_if(|looking| looking.is_finished()) {
-            let looked = match looked.await {
-                Ok(Ok(looked)) => looked,
+        if let Some(result) = self.look_back_task.take_if(|task| task.is_finished()) {
+            let result = match result.await {
+                Ok(Ok(result)) => result,
                 Ok(Err(error)) => {
-                    self.not_scanned(&error);
+                    self.record_scan_failure(&error);
                     return false;
                 }
                 Err(_) => return false,
             };
-            if !looked.found {
-                self.scanned(looked.took);
+            if !result.found {
+                self.record_scan(result.elapsed);
             }
-            return looked.found;
+            return result.found;
         }
-        let is_due = self.safety_scan_is_due() && self.looking_back.is_none();
-        if !is_due || self.policy.ordering == Ordering::None || self.memory.from == 0 {
+        let is_due = self.safety_scan_is_due() && self.look_back_task.is_none();
+        if !is_due || self.policy.ordering == Ordering::None || self.cursor.from == 0 {
             return is_due;
         }
         let (inner, queue) = (Arc::clone(&self.inner), self.policy.name.clone());
-        let (from, due_from) = (self.memory.from, self.memory.due_from.clone());
-        self.looking_back = Some(tokio::spawn(look_back(inner, queue, from, due_from)));
+        let (from, due_from) = (self.cursor.from, self.cursor.due_from.clone());
+        self.look_back_task = Some(tokio::spawn(look_back(inner, queue, from, due_from)));
         false
     }
 
@@ -280,24 +285,25 @@ impl PostgresClaimer {
     }
 
     /// What only such a scan finds stays where it is: somebody must know.
-    fn not_scanned(&mut self, error: &StoreError) {
+    fn record_scan_failure(&mut self, error: &StoreError) {
         self.safety_scan_at = Instant::now() + self.inner.safety_scan;
-        if !std::mem::replace(&mut self.scans_fail, true) {
+        if !std::mem::replace(&mut self.scan_failure_logged, true) {
             tracing::warn!(queue = self.policy.name, %error, "no safety scan is possible; it is tried again each time it is due");
         }
     }
 
-    fn scanned(&mut self, took: Duration) {
-        self.scans_fail = false;
-        self.safety_scan_at = Instant::now() + self.inner.safety_scan.max(took * SAFETY_SCAN_SHARE);
+    fn record_scan(&mut self, elapsed: Duration) {
+        self.scan_failure_logged = false;
+        self.safety_scan_at =
+            Instant::now() + self.inner.safety_scan.max(elapsed * SAFETY_SCAN_INTERVAL_FACTOR);
         metrics::counter!("outbox_safety_scans_total", "queue" => self.policy.name.clone()).increment(1);
     }
 
     /// There is work. When it goes on, notifications would only cost the producers.
     fn stay_awake(&mut self) {
-        self.pause = SHORTEST_PAUSE;
-        self.busy_claims = self.busy_claims.saturating_add(1);
-        if self.busy_claims >= AWAKE_AFTER
+        self.poll_interval = MIN_POLL_INTERVAL;
+        self.nonempty_claims = self.nonempty_claims.saturating_add(1);
+        if self.nonempty_claims >= CLAIMS_BEFORE_DISARM
             && let Some(sleeper) = &self.sleeper
         {
             sleeper.disarm();
@@ -308,16 +314,16 @@ impl PostgresClaimer {
 #[async_trait]
 impl Claimer for PostgresClaimer {
     async fn claim(&mut self) -> Result<Claimed, StoreError> {
-        if std::mem::take(&mut self.rested)
-            && self.losses == self.inner.losses()
+        if std::mem::take(&mut self.known_empty)
+            && self.disconnects == self.inner.disconnects()
             && !self.safety_scan_is_due()
         {
             return Ok(Claimed::Empty { next_due: None });
         }
-        self.resting = None;
+        self.idle = None;
         let full = self.is_safety_scan().await;
-        match self.ask(full).await {
-            Ok(answer) if answer.outcome == "Unknown" => {
+        match self.send_claim(full).await {
+            Ok(response) if response.outcome == "Unknown" => {
                 // Somebody has emptied the tables under the relay.
                 tracing::warn!(
                     queue = self.policy.name,
@@ -325,11 +331,11 @@ impl Claimer for PostgresClaimer {
                 );
                 self.inner.register_queues(&[&self.policy.name]).await.map(|()| Claimed::Busy)
             }
-            Ok(answer) => self.judge(answer, full),
+            Ok(response) => self.apply_response(response, full),
             Err(error) => {
                 // Whatever has happened meanwhile, the next scan will see it. After a conflict nothing has.
                 if !matches!(error, StoreError::Conflict(_)) {
-                    self.memory = Memory::empty();
+                    self.cursor = ScanCursor::empty();
                 }
                 Err(error)
             }
@@ -337,51 +343,51 @@ impl Claimer for PostgresClaimer {
     }
 
     async fn wait(&mut self, at_most: Duration) {
-        self.rested = false;
-        if self.pause >= SLEEP_FROM {
-            match self.fall_asleep(at_most).await {
+        self.known_empty = false;
+        if self.poll_interval >= SLEEP_THRESHOLD {
+            match self.prepare_to_sleep(at_most).await {
                 // The claim after this one is the last look before the sleep.
-                Asleep::JustNow => return,
-                Asleep::Yes => return self.rest(at_most).await,
-                Asleep::No => {}
+                SleepDecision::ClaimFirst => return,
+                SleepDecision::Sleep => return self.wait_while_idle(at_most).await,
+                SleepDecision::KeepPolling => {}
             }
         }
-        tokio::time::sleep(self.pause.min(at_most)).await;
-        self.pause = (self.pause * 2).min(LONGEST_PAUSE);
+        tokio::time::sleep(self.poll_interval.min(at_most)).await;
+        self.poll_interval = (self.poll_interval * 2).min(MAX_POLL_INTERVAL);
     }
 }
 
 /// Whether a claimer may stop to claim until it is woken.
-enum Asleep {
-    Yes,
+enum SleepDecision {
+    Sleep,
     /// Producers notify from now on, but did not before.
-    JustNow,
+    ClaimFirst,
     /// A transaction that does not notify is open, or there is no connection for notifications.
-    No,
+    KeepPolling,
 }
 
 impl PostgresClaimer {
-    async fn fall_asleep(&mut self, at_most: Duration) -> Asleep {
-        let Some(sleeper) = &self.sleeper else { return Asleep::Yes };
-        if sleeper.is_armed() || self.another_sleeps.is_some_and(|until| Instant::now() < until) {
-            return Asleep::Yes;
+    async fn prepare_to_sleep(&mut self, at_most: Duration) -> SleepDecision {
+        let Some(sleeper) = &self.sleeper else { return SleepDecision::Sleep };
+        if sleeper.is_armed() || self.retry_arm_at.is_some_and(|until| Instant::now() < until) {
+            return SleepDecision::Sleep;
         }
-        self.another_sleeps = None;
+        self.retry_arm_at = None;
         match timeout(at_most, sleeper.arm()).await {
-            Ok(Armed::Yes) => Asleep::JustNow,
-            Ok(Armed::Another) => {
-                self.another_sleeps = Some(Instant::now() + rand::random_range(ANOTHER_TRY));
-                Asleep::Yes
+            Ok(ArmResult::Armed) => SleepDecision::ClaimFirst,
+            Ok(ArmResult::HeldByOtherRelay) => {
+                self.retry_arm_at = Some(Instant::now() + rand::random_range(ARM_RETRY_INTERVAL));
+                SleepDecision::Sleep
             }
-            Ok(Armed::No) | Err(_) => Asleep::No,
+            Ok(ArmResult::Unavailable) | Err(_) => SleepDecision::KeepPolling,
         }
     }
 
     /// Until there may be rows, after `at_most` at the latest.
-    async fn rest(&mut self, at_most: Duration) {
-        let resting = self
-            .resting
-            .get_or_insert_with(|| self.inner.rest(Resting::new(&self.policy.name, self.memory.clone())));
+    async fn wait_while_idle(&mut self, at_most: Duration) {
+        let idle = self.idle.get_or_insert_with(|| {
+            self.inner.register(IdleQueue::new(&self.policy.name, self.cursor.clone()))
+        });
         let woken = async {
             match &self.sleeper {
                 Some(sleeper) => sleeper.woken().await,
@@ -390,16 +396,16 @@ impl PostgresClaimer {
         };
         tokio::select! {
             () = woken => {}
-            () = resting.rows() => {}
-            () = tokio::time::sleep(at_most) => self.rested = resting.is_empty(),
+            () = idle.may_have_rows() => {}
+            () = tokio::time::sleep(at_most) => self.known_empty = idle.is_empty(),
         }
     }
 }
 
 /// What a look for rows before the scan's start came to.
-struct LookedBack {
+struct LookBackResult {
     found: bool,
-    took: Duration,
+    elapsed: Duration,
 }
 
 async fn look_back(
@@ -407,33 +413,33 @@ async fn look_back(
     queue: String,
     from: i64,
     due_from: Timestamp,
-) -> Result<LookedBack, StoreError> {
+) -> Result<LookBackResult, StoreError> {
     let query = sqlx::query(inner.statements.look_back.clone()).bind(queue).bind(from).bind(due_from);
-    let mut taken = inner.slow.take().await?;
+    let mut pooled = inner.slow.acquire().await?;
     // Not before: to connect may take longer than to look.
-    let begun = Instant::now();
-    let answer = timeout(taken.deadline(), query.fetch_all(taken.connection())).await;
-    let rows = taken.answered(answer)?;
+    let started_at = Instant::now();
+    let response = timeout(pooled.deadline(), query.fetch_all(pooled.connection())).await;
+    let rows = pooled.finish(response)?;
     let found = rows.first().is_some_and(|row| row.try_get(0).unwrap_or(false));
-    Ok(LookedBack { found, took: begun.elapsed() })
+    Ok(LookBackResult { found, elapsed: started_at.elapsed() })
 }
 
-async fn read_answer(
+async fn read_response(
     query: Query<'_, Postgres, PgArguments>,
     connection: &mut PgConnection,
     token: i64,
     sent_at: Instant,
-) -> Result<Answer, sqlx::Error> {
+) -> Result<ClaimResponse, sqlx::Error> {
     let mut rows = query.fetch(connection);
     let first = rows.try_next().await?.ok_or(sqlx::Error::RowNotFound)?;
-    let mut answer = Answer {
+    let mut response = ClaimResponse {
         outcome: first.try_get("outcome")?,
-        memory: Memory::read(&first)?,
+        cursor: ScanCursor::read(&first)?,
         next_due: first
             .try_get::<Option<i64>, _>("next_due_us")?
             .map(|micros| Duration::from_micros(u64::try_from(micros).unwrap_or(0))),
         missed: first.try_get::<Option<i64>, _>("missed")?.unwrap_or(0),
-        took: Duration::ZERO,
+        elapsed: Duration::ZERO,
         claim: None,
     };
     let mut events = Vec::new();
@@ -443,7 +449,7 @@ async fn read_answer(
     if !events.is_empty() {
         // Sorted here: the server would copy every payload once more.
         events.sort_unstable_by_key(|(priority, event)| (Reverse(*priority), event.seq));
-        answer.claim = Some(Claim {
+        response.claim = Some(Claim {
             token,
             events: events.into_iter().map(|(_, event)| event).collect(),
             claimed_at: wire::time_at(&first, "made_at")?,
@@ -452,6 +458,6 @@ async fn read_answer(
             block_from: first.try_get::<Option<i64>, _>("next_block_from")?.unwrap_or(0),
         });
     }
-    answer.took = sent_at.elapsed();
-    Ok(answer)
+    response.elapsed = sent_at.elapsed();
+    Ok(response)
 }

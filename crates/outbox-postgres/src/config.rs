@@ -85,7 +85,7 @@ impl Database for Config {
     }
 
     fn understood(&self, url: &str) -> Result<String, StoreError> {
-        url::understood(url).map_err(|refused| StoreError::Unfit(refused.0))
+        url::normalize(url).map_err(|refused| StoreError::Unfit(refused.0))
     }
 
     fn check(&self, url: &str) -> Result<Vec<String>, StoreError> {
@@ -111,9 +111,9 @@ impl Database for Config {
     }
 
     async fn enqueue(&self, url: &str, event: NewEvent) -> Result<Enqueued, StoreError> {
-        let outbox = Outbox::in_schema(&self.schema).map_err(refused)?;
+        let outbox = Outbox::in_schema(&self.schema).map_err(enqueue_error)?;
         let mut connection = self.options(url)?.open().await?;
-        let enqueued = outbox.enqueue(&mut connection, event).await.map_err(refused)?;
+        let enqueued = outbox.enqueue(&mut connection, event).await.map_err(enqueue_error)?;
         connection.close().await.map_err(store_error)?;
         Ok(enqueued)
     }
@@ -130,7 +130,7 @@ impl Database for Config {
     }
 }
 
-fn refused(error: EnqueueError) -> StoreError {
+fn enqueue_error(error: EnqueueError) -> StoreError {
     match error {
         EnqueueError::Database(error) => store_error(error),
         other => StoreError::Failed(other.into()),

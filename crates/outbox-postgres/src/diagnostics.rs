@@ -9,37 +9,37 @@ use crate::migrations::TRIGGERS;
 use crate::shared::Inner;
 
 /// What the role may not do, each with the statement that mends it.
-pub(crate) async fn rights(inner: &Inner) -> Result<Vec<String>, StoreError> {
+pub(crate) async fn missing_privileges(inner: &Inner) -> Result<Vec<String>, StoreError> {
     let query = inner.query(&inner.statements.missing_privileges).bind(inner.schema.name().to_owned());
     let mut found = texts(&inner.rows(&inner.slow, query).await?)?;
-    found.extend(hidden(inner).await?);
+    found.extend(hidden_tables(inner).await?);
     Ok(found)
 }
 
 /// What is wrong with triggers and sequence. Needs a current schema, and the rights.
-pub(crate) async fn schema(inner: &Inner) -> Result<Vec<String>, StoreError> {
+pub(crate) async fn schema_problems(inner: &Inner) -> Result<Vec<String>, StoreError> {
     let query = inner.query(&inner.statements.schema_problems).bind(TRIGGERS);
     texts(&inner.rows(&inner.slow, query).await?)
 }
 
 /// Refuses tables whose rows the role cannot see.
-pub(crate) async fn require_sight(inner: &Inner) -> Result<(), StoreError> {
-    match hidden(inner).await?.into_iter().next() {
+pub(crate) async fn require_visible_tables(inner: &Inner) -> Result<(), StoreError> {
+    match hidden_tables(inner).await?.into_iter().next() {
         Some(hidden) => Err(StoreError::Unfit(hidden)),
         None => Ok(()),
     }
 }
 
-async fn hidden(inner: &Inner) -> Result<Vec<String>, StoreError> {
+async fn hidden_tables(inner: &Inner) -> Result<Vec<String>, StoreError> {
     let query = inner.query(&inner.statements.hidden_tables).bind(inner.schema.name().to_owned());
-    let tell = |row: &PgRow| {
+    let describe = |row: &PgRow| {
         let (table, role): (String, String) = (row.try_get(0)?, row.try_get(1)?);
         Ok(format!(
             "row-level security hides all rows of {table} from the role {role}: ALTER ROLE {role} BYPASSRLS, or \
              CREATE POLICY outbox_relay ON {table} TO {role} USING (true) WITH CHECK (true)"
         ))
     };
-    inner.rows(&inner.slow, query).await?.iter().map(tell).collect::<Result<_, _>>().map_err(store_error)
+    inner.rows(&inner.slow, query).await?.iter().map(describe).collect::<Result<_, _>>().map_err(store_error)
 }
 
 fn texts(rows: &[PgRow]) -> Result<Vec<String>, StoreError> {

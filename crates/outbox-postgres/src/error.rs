@@ -5,14 +5,14 @@ use sqlx::postgres::{PgDatabaseError, PgSeverity};
 use crate::certificates;
 
 /// What a pooler is told by, in words that its user can act on.
-const POOLER: &str = "there is a pooler between the relay and PostgreSQL: set store.postgres.pooler = \"transaction\" and give the \
+const POOLER_HINT: &str = "there is a pooler between the relay and PostgreSQL: set store.postgres.pooler = \"transaction\" and give the \
                       pooler max_prepared_statements (pgbouncer 1.21 or newer), see \"Poolers\" in docs/operations.md";
 
 /// What an error says of the connection that it came from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Left {
+pub(crate) enum ConnectionState {
     /// It can be used again.
-    Sound,
+    Reusable,
     /// It cannot.
     Broken,
     /// Nor can any other: the server has gone, or has become another one.
@@ -20,21 +20,21 @@ pub(crate) enum Left {
 }
 
 /// What is left of a connection after this error.
-pub(crate) fn left(error: &sqlx::Error) -> Left {
+pub(crate) fn connection_state(error: &sqlx::Error) -> ConnectionState {
     match error {
         sqlx::Error::Database(error) => {
             let severity = error.try_downcast_ref::<PgDatabaseError>().map(PgDatabaseError::severity);
             match (severity, code(&**error).as_str()) {
                 // Read-only: what was the primary is none any more, but new connections may reach the new one.
-                (Some(PgSeverity::Fatal | PgSeverity::Panic), _) | (_, "25006") => Left::Lost,
+                (Some(PgSeverity::Fatal | PgSeverity::Panic), _) | (_, "25006") => ConnectionState::Lost,
                 // Its prepared statements are not what sqlx takes them for.
-                (_, "26000" | "42P05") => Left::Broken,
-                _ => Left::Sound,
+                (_, "26000" | "42P05") => ConnectionState::Broken,
+                _ => ConnectionState::Reusable,
             }
         }
-        sqlx::Error::Io(_) | sqlx::Error::Tls(_) | sqlx::Error::Protocol(_) => Left::Lost,
+        sqlx::Error::Io(_) | sqlx::Error::Tls(_) | sqlx::Error::Protocol(_) => ConnectionState::Lost,
         // Rows that could not be read may still be on their way.
-        _ => Left::Broken,
+        _ => ConnectionState::Broken,
     }
 }
 
@@ -51,9 +51,9 @@ pub fn store_error(error: sqlx::Error) -> StoreError {
         // sqlx would add the line of the server's source.
         sqlx::Error::Database(error) => {
             let context = error.try_downcast_ref::<PgDatabaseError>().and_then(PgDatabaseError::r#where);
-            match context.and_then(strangers_function) {
-                Some(function) => in_trigger(&code(&*error), error.message(), function),
-                None => by_code(&code(&*error), error.message()),
+            match context.and_then(application_function) {
+                Some(function) => trigger_error(&code(&*error), error.message(), function),
+                None => from_sqlstate(&code(&*error), error.message()),
             }
         }
         sqlx::Error::Configuration(error) => StoreError::Unfit(error.to_string()),
@@ -65,7 +65,7 @@ pub fn store_error(error: sqlx::Error) -> StoreError {
 }
 
 /// The function that an error came from, if it is none of the outbox: an application's trigger called it.
-fn strangers_function(context: &str) -> Option<&str> {
+fn application_function(context: &str) -> Option<&str> {
     let called = |line: &'_ str| -> Option<(usize, usize)> {
         let start = line.find("function ")? + "function ".len();
         Some((start, start + line[start..].find('(')?))
@@ -74,17 +74,17 @@ fn strangers_function(context: &str) -> Option<&str> {
     Some(&line[start..end]).filter(|function| !function.contains("outbox_"))
 }
 
-fn in_trigger(code: &str, message: &str, function: &str) -> StoreError {
+fn trigger_error(code: &str, message: &str, function: &str) -> StoreError {
     match code {
         "3F000" | "42P01" | "42703" | "42883" => StoreError::Unfit(format!(
             "{message}, in the function {function} of a trigger on the outbox's tables: name the schema there, or give the \
              function its own, ALTER FUNCTION {function} SET search_path = …; the relay's statements have none"
         )),
-        _ => by_code(code, &format!("{message} (said by {function}, the function of a trigger)")),
+        _ => from_sqlstate(code, &format!("{message} (said by {function}, the function of a trigger)")),
     }
 }
 
-fn by_code(code: &str, message: &str) -> StoreError {
+fn from_sqlstate(code: &str, message: &str) -> StoreError {
     match code {
         // serialization failure, deadlock, lock not available
         "40001" | "40P01" | "55P03" => StoreError::Conflict(message.into()),
@@ -92,7 +92,7 @@ fn by_code(code: &str, message: &str) -> StoreError {
         // no such database
         "57014" | "25006" | "25P03" | "25P04" | "3D000" => StoreError::Unavailable(message.into()),
         // a prepared statement that is not there, or is there already: another session's
-        "26000" | "42P05" => Refused(format!("{message}; {POOLER}")).into(),
+        "26000" | "42P05" => Refused(format!("{message}; {POOLER_HINT}")).into(),
         // schema, table, column or function that is not there
         "3F000" | "42P01" | "42703" | "42883" => StoreError::Unfit(format!(
             "{message}; run `outbox migrate up` with the schema this relay is configured for"
@@ -120,18 +120,18 @@ pub(crate) fn connect_error(error: sqlx::Error) -> StoreError {
     let sqlx::Error::Database(database) = &error else { return store_error(error) };
     let (code, message) = (code(&**database), database.message());
     // pgbouncer has one code for all that it says itself, that its server is away included.
-    let says = |words: &str| code == "08P01" && message.contains(words);
-    if code == "0A000" || says("startup parameter") {
-        return Refused(format!("{message}; {POOLER}")).into();
+    let pooler_reports = |fragment: &str| code == "08P01" && message.contains(fragment);
+    if code == "0A000" || pooler_reports("startup parameter") {
+        return Refused(format!("{message}; {POOLER_HINT}")).into();
     }
-    if code.starts_with("28") || says("authentication failed") || says("no such user") {
+    if code.starts_with("28") || pooler_reports("authentication failed") || pooler_reports("no such user") {
         return Refused(format!("{message}; check user and password in store.url")).into();
     }
     store_error(error)
 }
 
 /// A row does not have the column or the value that it must have.
-pub(crate) fn unreadable(what: impl Into<String>) -> sqlx::Error {
+pub(crate) fn decode_error(what: impl Into<String>) -> sqlx::Error {
     sqlx::Error::Decode(what.into().into())
 }
 
@@ -145,13 +145,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_function_of_the_application_is_told_from_the_outboxs() {
+    fn application_functions_are_distinguished_from_outbox_functions() {
         let outbox = "PL/pgSQL function \"jobs\".outbox_claim_v1(text,bigint) line 3 at RETURN QUERY";
         let audited = format!(
             "SQL statement \"insert into log\"\nPL/pgSQL function public.audit() line 1 at SQL statement\n{outbox}"
         );
-        assert_eq!(strangers_function(&audited), Some("public.audit"));
-        assert_eq!(strangers_function(outbox), None);
-        assert_eq!(strangers_function("while scanning block 1"), None);
+        assert_eq!(application_function(&audited), Some("public.audit"));
+        assert_eq!(application_function(outbox), None);
+        assert_eq!(application_function("while scanning block 1"), None);
     }
 }

@@ -3,40 +3,40 @@ use outbox_store::{Event, Payload};
 use sqlx::Row;
 use sqlx::postgres::PgRow;
 
-use crate::error::unreadable;
+use crate::error::decode_error;
 use crate::wire::{Tid, bytes_at, time_at};
 
 /// Columns before an event's own in the result of a claim. By position: a look-up by name costs more than the value.
-const FIRST: usize = 10;
+const EVENT_OFFSET: usize = 10;
 
 /// A claimed row, and its priority.
 pub(crate) fn read_event(row: &PgRow) -> Result<(i16, Event), sqlx::Error> {
-    let row_ref: Tid = row.try_get_unchecked(FIRST + 1)?;
+    let row_ref: Tid = row.try_get_unchecked(EVENT_OFFSET + 1)?;
     let event = Event {
-        id: row.try_get_unchecked(FIRST + 2)?,
-        seq: row.try_get_unchecked(FIRST)?,
+        id: row.try_get_unchecked(EVENT_OFFSET + 2)?,
+        seq: row.try_get_unchecked(EVENT_OFFSET)?,
         row: row_ref.0,
-        aggregate_type: row.try_get_unchecked(FIRST + 3)?,
-        aggregate_id: row.try_get_unchecked(FIRST + 4)?,
-        event_type: row.try_get_unchecked(FIRST + 5)?,
+        aggregate_type: row.try_get_unchecked(EVENT_OFFSET + 3)?,
+        aggregate_id: row.try_get_unchecked(EVENT_OFFSET + 4)?,
+        event_type: row.try_get_unchecked(EVENT_OFFSET + 5)?,
         payload: payload(row)?,
-        content_type: row.try_get_unchecked(FIRST + 8)?,
-        headers: text_at(row, FIRST + 9)?,
-        destination: row.try_get_unchecked(FIRST + 10)?,
-        created_at: time_at(row, FIRST + 11)?,
-        retry_count: count_at(row, FIRST + 12)?.unwrap_or(0),
-        max_retries: count_at(row, FIRST + 13)?,
-        lost_count: count_at(row, FIRST + 14)?.unwrap_or(0),
-        is_hold: row.try_get_unchecked(FIRST + 16)?,
+        content_type: row.try_get_unchecked(EVENT_OFFSET + 8)?,
+        headers: text_at(row, EVENT_OFFSET + 9)?,
+        destination: row.try_get_unchecked(EVENT_OFFSET + 10)?,
+        created_at: time_at(row, EVENT_OFFSET + 11)?,
+        retry_count: count_at(row, EVENT_OFFSET + 12)?.unwrap_or(0),
+        max_retries: count_at(row, EVENT_OFFSET + 13)?,
+        lost_count: count_at(row, EVENT_OFFSET + 14)?.unwrap_or(0),
+        is_hold: row.try_get_unchecked(EVENT_OFFSET + 16)?,
     };
-    Ok((row.try_get_unchecked(FIRST + 15)?, event))
+    Ok((row.try_get_unchecked(EVENT_OFFSET + 15)?, event))
 }
 
 fn payload(row: &PgRow) -> Result<Payload, sqlx::Error> {
-    if let Some(json) = bytes_at(row, FIRST + 6)? {
+    if let Some(json) = bytes_at(row, EVENT_OFFSET + 6)? {
         return Ok(Payload::Json(Bytes::copy_from_slice(json)));
     }
-    Ok(bytes_at(row, FIRST + 7)?
+    Ok(bytes_at(row, EVENT_OFFSET + 7)?
         .map_or(Payload::Tombstone, |bytes| Payload::Binary(Bytes::copy_from_slice(bytes))))
 }
 
@@ -45,7 +45,7 @@ fn text_at(row: &PgRow, column: usize) -> Result<Option<String>, sqlx::Error> {
     let Some(bytes) = bytes_at(row, column)? else {
         return Ok(None);
     };
-    let text = std::str::from_utf8(bytes).map_err(|error| unreadable(format!("headers: {error}")))?;
+    let text = std::str::from_utf8(bytes).map_err(|error| decode_error(format!("headers: {error}")))?;
     Ok(Some(text.to_owned()))
 }
 

@@ -10,40 +10,40 @@ use sqlx::query::Query;
 use sqlx::{Postgres, Row};
 use tokio::sync::Notify;
 
-use crate::claim::Memory;
+use crate::claim::ScanCursor;
 use crate::shared::Inner;
 use crate::wire::millis;
 
 /// Time between two looks where producers wake a sleeper, and where they do not.
-const LISTENING: Duration = Duration::from_secs(1);
-const POLLING: Duration = Duration::from_millis(250);
+const INTERVAL_WITH_NOTIFY: Duration = Duration::from_secs(1);
+const INTERVAL_WITHOUT_NOTIFY: Duration = Duration::from_millis(250);
 
 /// A look is good for so long; it looks further ahead for rows that fall due.
-const GOOD_FOR: Duration = Duration::from_millis(1500);
-const AHEAD: Duration = Duration::from_secs(2);
+const MAX_RESULT_AGE: Duration = Duration::from_millis(1500);
+const DUE_LOOKAHEAD: Duration = Duration::from_secs(2);
 
 /// A queue at rest, and where its next scan starts. It is looked after until this is dropped.
-pub(crate) struct Resting {
+pub(crate) struct IdleQueue {
     queue: String,
-    memory: Memory,
+    cursor: ScanCursor,
     /// When a look last found nothing.
     empty_at: Mutex<Option<Instant>>,
-    rows: Notify,
+    wake: Notify,
 }
 
-impl Resting {
-    pub(crate) fn new(queue: &str, memory: Memory) -> Self {
-        Self { queue: queue.to_owned(), memory, empty_at: Mutex::default(), rows: Notify::new() }
+impl IdleQueue {
+    pub(crate) fn new(queue: &str, cursor: ScanCursor) -> Self {
+        Self { queue: queue.to_owned(), cursor, empty_at: Mutex::default(), wake: Notify::new() }
     }
 
     /// Until there may be rows.
-    pub(crate) async fn rows(&self) {
-        self.rows.notified().await;
+    pub(crate) async fn may_have_rows(&self) {
+        self.wake.notified().await;
     }
 
     /// Whether a claim would find nothing, as far as the last look can tell.
     pub(crate) fn is_empty(&self) -> bool {
-        self.empty_at().is_some_and(|at| at.elapsed() < GOOD_FOR)
+        self.empty_at().is_some_and(|at| at.elapsed() < MAX_RESULT_AGE)
     }
 
     fn empty_at(&self) -> MutexGuard<'_, Option<Instant>> {
@@ -54,46 +54,46 @@ impl Resting {
 /// All queues of a store that are at rest.
 #[derive(Default)]
 pub(crate) struct Watch {
-    queues: Mutex<Watched>,
+    queues: Mutex<Registry>,
 }
 
 #[derive(Default)]
-struct Watched {
-    resting: Vec<Weak<Resting>>,
+struct Registry {
+    idle: Vec<Weak<IdleQueue>>,
     /// The task that looks ends with the last queue.
     running: bool,
 }
 
 impl Watch {
-    fn queues(&self) -> MutexGuard<'_, Watched> {
+    fn queues(&self) -> MutexGuard<'_, Registry> {
         self.queues.lock()
     }
 
     /// Those still at rest; the task is to end when there are none.
-    fn resting(&self) -> Vec<Arc<Resting>> {
+    fn idle_queues(&self) -> Vec<Arc<IdleQueue>> {
         let mut queues = self.queues();
-        queues.resting.retain(|queue| queue.strong_count() > 0);
-        queues.running = !queues.resting.is_empty();
-        queues.resting.iter().filter_map(Weak::upgrade).collect()
+        queues.idle.retain(|queue| queue.strong_count() > 0);
+        queues.running = !queues.idle.is_empty();
+        queues.idle.iter().filter_map(Weak::upgrade).collect()
     }
 }
 
 impl Inner {
     /// Looks after this queue from now on.
-    pub(crate) fn rest(self: &Arc<Self>, queue: Resting) -> Arc<Resting> {
+    pub(crate) fn register(self: &Arc<Self>, queue: IdleQueue) -> Arc<IdleQueue> {
         let queue = Arc::new(queue);
         let mut queues = self.watch.queues();
-        queues.resting.push(Arc::downgrade(&queue));
+        queues.idle.push(Arc::downgrade(&queue));
         if !std::mem::replace(&mut queues.running, true) {
-            tokio::spawn(look_after(Arc::downgrade(self)));
+            tokio::spawn(run(Arc::downgrade(self)));
         }
         queue
     }
 
     /// Wakes those that may have rows.
-    async fn look(&self, resting: &[Arc<Resting>]) {
-        let begun = Instant::now();
-        let query = self.question(resting);
+    async fn poll(&self, idle: &[Arc<IdleQueue>]) {
+        let started_at = Instant::now();
+        let query = self.poll_query(idle);
         let found = match self.rows(&self.quick, query).await {
             Ok(found) => found,
             Err(error) => {
@@ -104,33 +104,33 @@ impl Inner {
         };
         let found: Vec<usize> =
             found.iter().filter_map(|row| row.try_get::<i64, _>(0).ok()?.try_into().ok()).collect();
-        for (no, queue) in (1..).zip(resting) {
-            if found.contains(&no) {
+        for (position, queue) in (1..).zip(idle) {
+            if found.contains(&position) {
                 *queue.empty_at() = None;
-                queue.rows.notify_one();
+                queue.wake.notify_one();
             } else {
-                *queue.empty_at() = Some(begun);
-                self.starts.note(&queue.queue, queue.memory.from);
+                *queue.empty_at() = Some(started_at);
+                self.scan_starts.record(&queue.queue, queue.cursor.from);
             }
         }
     }
 
-    fn question(&self, resting: &[Arc<Resting>]) -> Query<'static, Postgres, PgArguments> {
+    fn poll_query(&self, idle: &[Arc<IdleQueue>]) -> Query<'static, Postgres, PgArguments> {
         let (mut queues, mut starts, mut due_starts) = (vec![], vec![], vec![]);
         let (mut started, mut files) = (vec![], vec![]);
         let (mut watching, mut watched, mut watched_from, mut watched_due_from) =
             (vec![], vec![], vec![], vec![]);
-        for (no, queue) in (1_i64..).zip(resting) {
-            let memory = &queue.memory;
+        for (position, queue) in (1_i64..).zip(idle) {
+            let cursor = &queue.cursor;
             queues.push(queue.queue.clone());
-            starts.push(memory.from);
-            due_starts.push(memory.due_from.clone());
-            started.push(memory.server_started.clone());
-            files.push(memory.table_file);
-            watched.extend(memory.watch.iter());
-            watched_from.extend(memory.watch_from.iter());
-            watched_due_from.extend(memory.watch_due_from.iter());
-            watching.resize(watched.len(), no);
+            starts.push(cursor.from);
+            due_starts.push(cursor.due_from.clone());
+            started.push(cursor.server_started.clone());
+            files.push(cursor.table_file);
+            watched.extend(cursor.watch.iter());
+            watched_from.extend(cursor.watch_from.iter());
+            watched_due_from.extend(cursor.watch_due_from.iter());
+            watching.resize(watched.len(), position);
         }
         let query =
             self.query(&self.statements.idle_queues).bind(queues).bind(starts).bind(due_starts).bind(started);
@@ -139,21 +139,21 @@ impl Inner {
             .bind(watched)
             .bind(watched_from)
             .bind(watched_due_from)
-            .bind(millis(AHEAD))
+            .bind(millis(DUE_LOOKAHEAD))
             .bind(files)
     }
 }
 
-async fn look_after(store: Weak<Inner>) {
+async fn run(store: Weak<Inner>) {
     loop {
         let Some(inner) = store.upgrade() else { return };
-        let resting = inner.watch.resting();
-        if resting.is_empty() {
+        let idle = inner.watch.idle_queues();
+        if idle.is_empty() {
             return;
         }
-        inner.look(&resting).await;
-        let pause = if inner.wake_up.is_some() { LISTENING } else { POLLING };
-        drop((inner, resting));
-        tokio::time::sleep(pause).await;
+        inner.poll(&idle).await;
+        let interval = if inner.wake_up.is_some() { INTERVAL_WITH_NOTIFY } else { INTERVAL_WITHOUT_NOTIFY };
+        drop((inner, idle));
+        tokio::time::sleep(interval).await;
     }
 }

@@ -64,7 +64,7 @@ impl PostgresOptions {
 
     /// Options that the driver can write as a URL: it panics at the socket's directory that it finds by itself where no host is
     /// given, at an IPv6 address without brackets, and at some users' names, which therefore stay out.
-    pub(crate) fn writable(&self) -> PgConnectOptions {
+    pub(crate) fn url_safe_options(&self) -> PgConnectOptions {
         let host = self.connect.get_host();
         if host.starts_with('/') && self.connect.get_socket().is_none() {
             return self.connect.clone().username("user").socket(host);
@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn debug_and_errors_keep_the_password_to_themselves() {
+    fn debug_output_and_errors_omit_the_password() {
         let options = PostgresOptions::from_url("postgres://app:hunter2@db:5433/shop").unwrap();
         let shown = format!("{options:?}");
         assert!(shown.contains("shop") && !shown.contains("hunter2"), "{shown}");
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_name_the_system_s_user_logs_in() {
+    fn the_user_defaults_to_the_operating_system_user() {
         let user = std::process::Command::new("id").arg("-un").output().unwrap().stdout;
         let user = std::env::var("PGUSER").unwrap_or(String::from_utf8(user).unwrap().trim().to_owned());
         let options = PostgresOptions::from_url("postgres:///db").unwrap();
@@ -138,13 +138,13 @@ mod tests {
     }
 
     #[test]
-    fn whatever_names_the_server_can_be_written_as_a_url() {
+    fn every_kind_of_host_can_be_written_as_a_url() {
         // As the driver does where a server listens in the usual directory.
         let found = |directory| PgConnectOptions::new_without_pgpass().host(directory);
         for connect in [found("/run/postgresql"), found("::1"), found("db"), found("db").socket("/run/pg")] {
             let options =
                 PostgresOptions { connect, ..PostgresOptions::from_url("postgres://u@h/db").unwrap() };
-            options.writable().to_url_lossy();
+            options.url_safe_options().to_url_lossy();
         }
     }
 

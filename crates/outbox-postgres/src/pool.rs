@@ -8,7 +8,7 @@ use sqlx::{Connection, PgConnection};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{error::Elapsed, timeout};
 
-use crate::error::{Left, left, store_error, timed_out};
+use crate::error::{ConnectionState, connection_state, store_error, timed_out};
 use crate::server::{CONNECT_TIMEOUT, Server};
 
 /// Longest time for an idle connection to show that it is alive.
@@ -19,22 +19,22 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Not sqlx's pool, because whether a connection may be used again is decided here by one rule: only when its last
 /// statement has been answered. One whose statement timed out or was cancelled is closed, so that nothing is left running
 /// on it that the next user would wait for or commit. And giving one back costs no round trip.
-pub(crate) struct Connections {
+pub(crate) struct Pool {
     server: Arc<Server>,
     idle: Mutex<Vec<PgConnection>>,
     permits: Arc<Semaphore>,
     deadline: Duration,
     /// Whether an idle connection has to show that it is alive before it is used.
     probed: bool,
-    losses: AtomicU64,
+    disconnects: AtomicU64,
 }
 
-impl Connections {
+impl Pool {
     /// At most `most` connections, whose statements are given up after `deadline`.
-    pub(crate) fn new(server: Arc<Server>, most: u32, deadline: Duration) -> Self {
-        let most = usize::try_from(most.max(1)).unwrap_or(1);
-        let (idle, permits) = (Mutex::new(Vec::new()), Arc::new(Semaphore::new(most)));
-        Self { server, idle, permits, deadline, probed: false, losses: AtomicU64::new(0) }
+    pub(crate) fn new(server: Arc<Server>, max_connections: u32, deadline: Duration) -> Self {
+        let max_connections = usize::try_from(max_connections.max(1)).unwrap_or(1);
+        let (idle, permits) = (Mutex::new(Vec::new()), Arc::new(Semaphore::new(max_connections)));
+        Self { server, idle, permits, deadline, probed: false, disconnects: AtomicU64::new(0) }
     }
 
     /// The same for statements that may take long, where a round trip more does not matter: on a link that has gone
@@ -54,14 +54,14 @@ impl Connections {
     }
 
     /// How often connections were lost. After each time the server may have crashed, and undone what it had not flushed.
-    pub(crate) fn losses(&self) -> u64 {
-        self.losses.load(Ordering::Acquire)
+    pub(crate) fn disconnects(&self) -> u64 {
+        self.disconnects.load(Ordering::Acquire)
     }
 
     /// What has happened to one connection has happened to the idle ones too.
-    fn lost(&self) {
+    fn record_disconnect(&self) {
         // First: who finds no idle connection any more is to know why.
-        self.losses.fetch_add(1, Ordering::Release);
+        self.disconnects.fetch_add(1, Ordering::Release);
         self.idle().clear();
     }
 
@@ -71,22 +71,22 @@ impl Connections {
     }
 
     /// A connection for one statement.
-    pub(crate) async fn take(&self) -> Result<Taken<'_>, StoreError> {
+    pub(crate) async fn acquire(&self) -> Result<PooledConnection<'_>, StoreError> {
         let permit = timeout(self.deadline, Arc::clone(&self.permits).acquire_owned())
             .await
             .map_err(|_| timed_out("waiting for a free connection"))?
             .map_err(|_| StoreError::Unavailable("the store is closed".into()))?;
-        let connection = match self.idle_one().await {
+        let connection = match self.pop_idle().await {
             Some(connection) => connection,
             None => self.server.connect(self.deadline).await?,
         };
-        Ok(Taken { connection, _permit: permit, home: self })
+        Ok(PooledConnection { connection, _permit: permit, pool: self })
     }
 
-    async fn idle_one(&self) -> Option<PgConnection> {
+    async fn pop_idle(&self) -> Option<PgConnection> {
         let mut connection = self.idle().pop()?;
         if self.probed && !matches!(timeout(PROBE_TIMEOUT, connection.ping()).await, Ok(Ok(()))) {
-            self.lost();
+            self.record_disconnect();
             return None;
         }
         Some(connection)
@@ -108,16 +108,16 @@ impl Connections {
 }
 
 /// A connection in use. Dropped without [`Taken::answered`] it is closed: its statement may still be running.
-pub(crate) struct Taken<'a> {
+pub(crate) struct PooledConnection<'a> {
     connection: PgConnection,
     _permit: OwnedSemaphorePermit,
-    home: &'a Connections,
+    pool: &'a Pool,
 }
 
-impl Taken<'_> {
+impl PooledConnection<'_> {
     /// Longest time to wait for the statement's answer.
     pub(crate) fn deadline(&self) -> Duration {
-        self.home.deadline()
+        self.pool.deadline()
     }
 
     pub(crate) fn connection(&mut self) -> &mut PgConnection {
@@ -125,22 +125,22 @@ impl Taken<'_> {
     }
 
     /// Takes the statement's answer, and the connection back where the answer shows that it is sound.
-    pub(crate) fn answered<T>(
+    pub(crate) fn finish<T>(
         self,
-        answer: Result<Result<T, sqlx::Error>, Elapsed>,
+        response: Result<Result<T, sqlx::Error>, Elapsed>,
     ) -> Result<T, StoreError> {
-        let Ok(answer) = answer else {
+        let Ok(response) = response else {
             // The server's own timeout comes first: it is the link that is dead.
-            self.home.lost();
+            self.pool.record_disconnect();
             return Err(timed_out("a statement"));
         };
-        let left = answer.as_ref().err().map_or(Left::Sound, left);
-        if left == Left::Lost {
-            self.home.lost();
+        let state = response.as_ref().err().map_or(ConnectionState::Reusable, connection_state);
+        if state == ConnectionState::Lost {
+            self.pool.record_disconnect();
         }
-        if left == Left::Sound && !self.home.permits.is_closed() {
-            self.home.idle().push(self.connection);
+        if state == ConnectionState::Reusable && !self.pool.permits.is_closed() {
+            self.pool.idle().push(self.connection);
         }
-        answer.map_err(store_error)
+        response.map_err(store_error)
     }
 }

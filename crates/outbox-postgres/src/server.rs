@@ -17,7 +17,7 @@ use crate::options::PostgresOptions;
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Oldest server that has what the queries use (xid8, pg_current_xact_id).
-const OLDEST_SERVER: i32 = 130_000;
+const MIN_SERVER_VERSION: i32 = 130_000;
 
 /// A server and the way to it.
 pub(crate) struct Server {
@@ -45,11 +45,11 @@ impl Server {
     pub(crate) async fn connect(&self, statement_timeout: Duration) -> Result<PgConnection, StoreError> {
         let opened = async {
             let mut connection = self.log_in(statement_timeout).await?;
-            let found = check(&mut connection).await?;
-            self.is_utf8.store(found.is_utf8, Ordering::Relaxed);
+            let info = check(&mut connection).await?;
+            self.is_utf8.store(info.is_utf8, Ordering::Relaxed);
             let has_session = !self.options().behind_pooler;
             if has_session {
-                outlast(&mut connection).await.map_err(connect_error)?;
+                disable_session_timeouts(&mut connection).await.map_err(connect_error)?;
             }
             Ok(connection)
         };
@@ -59,7 +59,7 @@ impl Server {
     async fn log_in(&self, statement_timeout: Duration) -> Result<PgConnection, StoreError> {
         let options = self.options().clone();
         match options.log_in(statement_timeout).await {
-            Err(error) if error.is_refused() && self.read_url_again(&options) => {
+            Err(error) if error.is_refused() && self.reload_url(&options) => {
                 let options = self.options().clone();
                 options.log_in(statement_timeout).await
             }
@@ -68,7 +68,7 @@ impl Server {
     }
 
     /// True when the URL says something else than what was tried.
-    fn read_url_again(&self, tried: &PostgresOptions) -> bool {
+    fn reload_url(&self, tried: &PostgresOptions) -> bool {
         let Some(url) = &self.url else { return false };
         let read = match url().and_then(|url| PostgresOptions::from_url(&url).map_err(|e| e.to_string())) {
             Ok(options) => options,
@@ -79,7 +79,7 @@ impl Server {
         };
         // The only text that has all of it, the password included. It goes nowhere.
         let login = |options: &PostgresOptions| {
-            (options.connect.get_username().to_owned(), options.writable().to_url_lossy())
+            (options.connect.get_username().to_owned(), options.url_safe_options().to_url_lossy())
         };
         let is_new = login(&read) != login(tried);
         self.options().connect = read.connect;
@@ -93,7 +93,9 @@ impl Server {
         PgPoolOptions::new()
             .max_connections(1)
             .after_connect(move |connection, _| {
-                Box::pin(async move { if has_session { outlast(connection).await } else { Ok(()) } })
+                Box::pin(async move {
+                    if has_session { disable_session_timeouts(connection).await } else { Ok(()) }
+                })
             })
             .connect_lazy_with(options.session(statement_timeout))
     }
@@ -116,7 +118,7 @@ impl PostgresOptions {
             Ok(connection) => return Ok(connection),
             Err(error) => error,
         };
-        if is_about_files(&error) {
+        if may_be_certificate_file_error(&error) {
             self.check_certificates()?;
         }
         Err(connect_error(error))
@@ -124,7 +126,7 @@ impl PostgresOptions {
 }
 
 /// Whether the error may come from a certificate's file and not from the server.
-fn is_about_files(error: &sqlx::Error) -> bool {
+fn may_be_certificate_file_error(error: &sqlx::Error) -> bool {
     match error {
         sqlx::Error::Tls(_) | sqlx::Error::Configuration(_) => true,
         sqlx::Error::Io(error) => {
@@ -136,13 +138,13 @@ fn is_about_files(error: &sqlx::Error) -> bool {
 
 /// Keeps the server from ending the session for being idle, or a long transaction for its length. Not asked for when
 /// connecting: an older server refuses a setting that it does not know.
-async fn outlast(connection: &mut PgConnection) -> Result<(), sqlx::Error> {
+async fn disable_session_timeouts(connection: &mut PgConnection) -> Result<(), sqlx::Error> {
     raw_sql(include_str!("sql/disable_session_timeouts.sql")).execute(connection).await.map(drop)
 }
 
 /// What a server says of itself, and what the role's settings make of it.
 #[derive(Clone, Debug)]
-struct Found {
+struct ServerInfo {
     version: i32,
     /// All of `version()`.
     name: String,
@@ -153,7 +155,7 @@ struct Found {
     is_utf8: bool,
 }
 
-async fn check(connection: &mut PgConnection) -> Result<Found, StoreError> {
+async fn check(connection: &mut PgConnection) -> Result<ServerInfo, StoreError> {
     // Not prepared: one round trip, and a pooler without prepared statements is told from a server that is unfit.
     let row = match raw_sql(include_str!("sql/check_server.sql")).fetch_one(&mut *connection).await {
         Ok(row) => row,
@@ -161,12 +163,12 @@ async fn check(connection: &mut PgConnection) -> Result<Found, StoreError> {
             // Another engine may lack what the question is made of.
             let name: Result<String, _> =
                 raw_sql("select version()").fetch_one(connection).await.and_then(|row| row.try_get(0));
-            name.map_or(Ok(()), |name| refuse_others(&name))?;
+            name.map_or(Ok(()), |name| reject_other_engines(&name))?;
             return Err(connect_error(error));
         }
     };
     let read = |row: PgRow| {
-        Ok(Found {
+        Ok(ServerInfo {
             version: row.try_get(0)?,
             name: row.try_get(1)?,
             isolation: row.try_get(2)?,
@@ -175,15 +177,15 @@ async fn check(connection: &mut PgConnection) -> Result<Found, StoreError> {
             is_utf8: row.try_get(5)?,
         })
     };
-    let found = read(row).map_err(connect_error)?;
-    found.judge().map(|()| found)
+    let info = read(row).map_err(connect_error)?;
+    info.validate().map(|()| info)
 }
 
-impl Found {
-    fn judge(&self) -> Result<(), StoreError> {
+impl ServerInfo {
+    fn validate(&self) -> Result<(), StoreError> {
         let unfit = |text: String| Err(StoreError::Unfit(text));
-        refuse_others(&self.name)?;
-        if self.version < OLDEST_SERVER {
+        reject_other_engines(&self.name)?;
+        if self.version < MIN_SERVER_VERSION {
             return unfit(format!(
                 "PostgreSQL {} is too old; the outbox needs 13 or newer",
                 self.version / 10_000
@@ -216,9 +218,9 @@ impl Found {
 }
 
 /// Refuses engines that only speak like PostgreSQL, by what `version()` says.
-fn refuse_others(version: &str) -> Result<(), StoreError> {
+fn reject_other_engines(version: &str) -> Result<(), StoreError> {
     let other = [("CockroachDB", "CockroachDB"), ("-YB-", "YugabyteDB")];
-    match other.into_iter().find(|(sign, _)| version.contains(sign)) {
+    match other.into_iter().find(|(marker, _)| version.contains(marker)) {
         None => Ok(()),
         Some((_, name)) => Err(StoreError::Unfit(format!(
             "this is {name}, which speaks PostgreSQL's protocol but lacks what the outbox is built on; use PostgreSQL 13 or newer"
@@ -230,8 +232,8 @@ fn refuse_others(version: &str) -> Result<(), StoreError> {
 mod tests {
     use super::*;
 
-    fn found() -> Found {
-        Found {
+    fn info() -> ServerInfo {
+        ServerInfo {
             version: 150_004,
             name: "PostgreSQL 15.4 on x86_64-pc-linux-gnu, compiled by gcc".to_owned(),
             isolation: "read committed".to_owned(),
@@ -241,28 +243,30 @@ mod tests {
         }
     }
 
-    fn unfit(found: &Found) -> String {
-        match found.judge() {
+    fn unfit(info: &ServerInfo) -> String {
+        match info.validate() {
             Err(StoreError::Unfit(text)) => text,
             other => panic!("{other:?}"),
         }
     }
 
     #[test]
-    fn a_server_is_refused_for_what_it_is() {
-        assert!(found().judge().is_ok());
-        assert!(unfit(&Found { version: 120_000, ..found() }).contains("too old"));
-        assert!(unfit(&Found { isolation: "repeatable read".to_owned(), ..found() }).contains("ALTER ROLE"));
-        let standby = Found { standby: true, ..found() };
-        assert!(matches!(standby.judge(), Err(StoreError::Unavailable(_))));
+    fn unsuitable_servers_are_rejected() {
+        assert!(info().validate().is_ok());
+        assert!(unfit(&ServerInfo { version: 120_000, ..info() }).contains("too old"));
+        assert!(
+            unfit(&ServerInfo { isolation: "repeatable read".to_owned(), ..info() }).contains("ALTER ROLE")
+        );
+        let standby = ServerInfo { standby: true, ..info() };
+        assert!(matches!(standby.validate(), Err(StoreError::Unavailable(_))));
     }
 
     #[test]
-    fn a_role_that_only_reads_is_told_and_a_server_is_waited_for() {
-        let read_only = |source: &str| Found { read_only: Some(source.to_owned()), ..found() };
+    fn a_read_only_role_is_a_setup_error_and_a_read_only_server_is_an_outage() {
+        let read_only = |source: &str| ServerInfo { read_only: Some(source.to_owned()), ..info() };
         assert!(unfit(&read_only("user")).contains("SET default_transaction_read_only = off"));
         for source in ["configuration file", "database"] {
-            assert!(matches!(read_only(source).judge(), Err(StoreError::Unavailable(_))), "{source}");
+            assert!(matches!(read_only(source).validate(), Err(StoreError::Unavailable(_))), "{source}");
         }
     }
 
@@ -272,7 +276,7 @@ mod tests {
             ("CockroachDB CCL v23.1.11 (x86_64-pc-linux-gnu, built 2023/09/27)", "CockroachDB"),
             ("PostgreSQL 15.2-YB-2.25.0.0-b0 on x86_64-pc-linux-gnu", "YugabyteDB"),
         ] {
-            assert!(unfit(&Found { name: version.to_owned(), ..found() }).contains(name));
+            assert!(unfit(&ServerInfo { name: version.to_owned(), ..info() }).contains(name));
         }
     }
 }

@@ -13,43 +13,43 @@ use tokio::time::timeout;
 
 use crate::error::store_error;
 use crate::idle_poller::Watch;
-use crate::pool::Connections;
+use crate::pool::Pool;
 use crate::sql::{Schema, Statements};
 use crate::wake_up::Waker;
 
 /// How long the start of a claim's scan is good for statistics. A transaction that ended since may have left rows below it,
 /// and only the next claim would find them.
-const START_HOLDS: Duration = Duration::from_secs(5);
+const MAX_SCAN_START_AGE: Duration = Duration::from_secs(5);
 
 /// The way to the database, and what its claims have learned.
 pub(crate) struct Inner {
     pub(crate) statements: Statements,
     pub(crate) relay: String,
     /// For claims, settles and other short work.
-    pub(crate) quick: Connections,
+    pub(crate) quick: Pool,
     /// For scans from far back, statistics, operators.
-    pub(crate) slow: Connections,
+    pub(crate) slow: Pool,
     /// `None` where session locks and notifications cannot be used.
     pub(crate) wake_up: Option<Arc<Waker>>,
     pub(crate) safety_scan: Duration,
     pub(crate) watch: Watch,
-    pub(crate) starts: Starts,
+    pub(crate) scan_starts: ScanStarts,
     pub(crate) schema: Schema,
 }
 
 /// Where the claims of each queue start to look.
 #[derive(Default)]
-pub(crate) struct Starts(Mutex<HashMap<String, Start>>);
+pub(crate) struct ScanStarts(Mutex<HashMap<String, ScanStart>>);
 
-struct Start {
+struct ScanStart {
     seq: i64,
-    noted: Instant,
+    recorded_at: Instant,
 }
 
-impl Starts {
+impl ScanStarts {
     /// The queue has no ready rows below this seq, but for what transactions that are still open may bring.
-    pub(crate) fn note(&self, queue: &str, seq: i64) {
-        let start = Start { seq, noted: Instant::now() };
+    pub(crate) fn record(&self, queue: &str, seq: i64) {
+        let start = ScanStart { seq, recorded_at: Instant::now() };
         let mut starts = self.0.lock();
         if let Some(known) = starts.get_mut(queue) {
             *known = start;
@@ -59,17 +59,17 @@ impl Starts {
     }
 
     /// Queues that claims look at all the time, and where they start.
-    pub(crate) fn noted(&self) -> (Vec<String>, Vec<i64>) {
+    pub(crate) fn recent(&self) -> (Vec<String>, Vec<i64>) {
         let mut starts = self.0.lock();
-        starts.retain(|_, start| start.noted.elapsed() < START_HOLDS);
+        starts.retain(|_, start| start.recorded_at.elapsed() < MAX_SCAN_START_AGE);
         starts.iter().map(|(queue, start)| (queue.clone(), start.seq)).unzip()
     }
 }
 
 impl Inner {
     /// How often connections to the server were lost.
-    pub(crate) fn losses(&self) -> u64 {
-        self.quick.losses() + self.slow.losses()
+    pub(crate) fn disconnects(&self) -> u64 {
+        self.quick.disconnects() + self.slow.disconnects()
     }
 
     pub(crate) fn query(&self, sql: &SqlStr) -> Query<'static, Postgres, PgArguments> {
@@ -78,13 +78,13 @@ impl Inner {
 
     pub(crate) async fn rows(
         &self,
-        connections: &Connections,
+        pool: &Pool,
         query: Query<'_, Postgres, PgArguments>,
     ) -> Result<Vec<PgRow>, StoreError> {
-        let mut taken = connections.take().await?;
+        let mut pooled = pool.acquire().await?;
         let query = self.for_encoding(query)?;
-        let answer = timeout(taken.deadline(), query.fetch_all(taken.connection())).await;
-        taken.answered(answer)
+        let response = timeout(pooled.deadline(), query.fetch_all(pooled.connection())).await;
+        pooled.finish(response)
     }
 
     pub(crate) async fn register_queues(&self, queues: &[&str]) -> Result<(), StoreError> {
@@ -94,10 +94,10 @@ impl Inner {
     /// The one number that a function returns.
     pub(crate) async fn count(
         &self,
-        connections: &Connections,
+        pool: &Pool,
         query: Query<'_, Postgres, PgArguments>,
     ) -> Result<u64, StoreError> {
-        let rows = self.rows(connections, query).await?;
+        let rows = self.rows(pool, query).await?;
         let count: i64 = rows.first().map_or(Ok(0), |row| row.try_get(0)).map_err(store_error)?;
         Ok(u64::try_from(count).unwrap_or(0))
     }

@@ -12,21 +12,21 @@ use sqlx::{Connection, Row};
 use tokio::time::timeout;
 use uuid::Uuid;
 
-use crate::admin::dead_letters::selected;
+use crate::admin::dead_letters::selection_arguments;
 use crate::claim::PostgresClaimer;
 use crate::diagnostics;
 use crate::idle_poller::Watch;
 use crate::migrations::{self, Migrator};
 use crate::options::PostgresOptions;
-use crate::pool::Connections;
+use crate::pool::Pool;
 use crate::server::Server;
-use crate::shared::{Inner, Starts};
+use crate::shared::{Inner, ScanStarts};
 use crate::sql::{Schema, Statements};
 use crate::wake_up::Waker;
 use crate::wire::{big_count, count, millis, read, time_at};
 
 /// Long work gets this many times the usual timeout.
-const SLOW_FACTOR: u32 = 10;
+const SLOW_TIMEOUT_FACTOR: u32 = 10;
 
 /// Connections for long work, besides the usual ones.
 const SLOW_CONNECTIONS: u32 = 2;
@@ -35,7 +35,7 @@ const SLOW_CONNECTIONS: u32 = 2;
 const COUNT_LIMIT: i64 = 10_000;
 
 /// Rows read at once in a look for orphans: a tenth of a second.
-const ORPHANS_PART: i32 = 10_000;
+const ORPHAN_BATCH_SIZE: i32 = 10_000;
 
 /// The outbox on PostgreSQL 13 or newer.
 ///
@@ -62,7 +62,7 @@ impl PostgresStore {
     /// # Errors
     /// [`StoreError::Unfit`] when the schema's name cannot be used.
     pub fn new(options: PostgresOptions) -> Result<Self, StoreError> {
-        Self::on(options, None)
+        Self::build(options, None)
     }
 
     /// The same with a URL that may change: when the server refuses the login, `url` is asked for it again, and if it says a
@@ -74,29 +74,29 @@ impl PostgresStore {
         options: PostgresOptions,
         url: impl Fn() -> Result<String, String> + Send + Sync + 'static,
     ) -> Result<Self, StoreError> {
-        Self::on(options, Some(Arc::new(url)))
+        Self::build(options, Some(Arc::new(url)))
     }
 
-    fn on(options: PostgresOptions, url: Option<ReadAgain>) -> Result<Self, StoreError> {
+    fn build(options: PostgresOptions, url: Option<ReadAgain>) -> Result<Self, StoreError> {
         let schema = Schema::new(&options.schema)?;
-        let usual = options.statement_timeout;
-        let long = usual * SLOW_FACTOR;
+        let quick_timeout = options.statement_timeout;
+        let slow_timeout = quick_timeout * SLOW_TIMEOUT_FACTOR;
         let statements = Statements::new(&schema);
         let server = Arc::new(Server::new(options.clone(), url));
         let wake_up = (options.wake_up && !options.behind_pooler).then(|| {
             let (lock, unlock) = (statements.wake_up_lock.clone(), statements.wake_up_unlock.clone());
             Arc::new(Waker::new(Arc::clone(&server), lock, unlock))
         });
-        let migrator = Migrator::new(Arc::clone(&server), schema.clone(), long);
+        let migrator = Migrator::new(Arc::clone(&server), schema.clone(), slow_timeout);
         let inner = Inner {
             statements,
             wake_up,
-            quick: Connections::new(Arc::clone(&server), options.max_connections, usual),
-            slow: Connections::new(server, SLOW_CONNECTIONS, long).probed(),
+            quick: Pool::new(Arc::clone(&server), options.max_connections, quick_timeout),
+            slow: Pool::new(server, SLOW_CONNECTIONS, slow_timeout).probed(),
             relay: options.relay,
             safety_scan: options.safety_scan,
             watch: Watch::default(),
-            starts: Starts::default(),
+            scan_starts: ScanStarts::default(),
             schema,
         };
         Ok(Self { inner: Arc::new(inner), migrator })
@@ -107,10 +107,10 @@ impl PostgresStore {
 impl Store for PostgresStore {
     async fn schema_state(&self) -> Result<SchemaState, StoreError> {
         let inner = &self.inner;
-        let mut taken = inner.quick.take().await?;
-        let state = migrations::state(taken.connection(), &inner.schema);
-        let answer = timeout(inner.quick.deadline(), state).await;
-        taken.answered(answer)
+        let mut pooled = inner.quick.acquire().await?;
+        let state = migrations::state(pooled.connection(), &inner.schema);
+        let response = timeout(inner.quick.deadline(), state).await;
+        pooled.finish(response)
     }
 
     /// Dropping the future cancels the running statement, and [`Store::close`] waits for that.
@@ -175,7 +175,7 @@ impl Store for PostgresStore {
             .bind(&from.aggregate_type)
             .bind(&from.aggregate_id)
             .bind(from.seq)
-            .bind(ORPHANS_PART);
+            .bind(ORPHAN_BATCH_SIZE);
         let rows = inner.rows(&inner.slow, query).await?;
         Ok(read(&rows, read_orphans)?.pop().unwrap_or_default())
     }
@@ -198,8 +198,8 @@ impl Store for PostgresStore {
     async fn stats(&self) -> Result<Vec<QueueStats>, StoreError> {
         let inner = &self.inner;
         // A look now and then is enough to tell an empty outbox from one that the role cannot see.
-        diagnostics::require_sight(inner).await?;
-        let (queues, starts) = inner.starts.noted();
+        diagnostics::require_visible_tables(inner).await?;
+        let (queues, starts) = inner.scan_starts.recent();
         let query = inner.query(&inner.statements.stats).bind(COUNT_LIMIT).bind(queues).bind(starts);
         let rows = inner.rows(&inner.slow, query).await?;
         read(&rows, read_stats)
@@ -213,7 +213,7 @@ impl Store for PostgresStore {
 
     async fn failed(&self, selection: &Selection, limit: u32) -> Result<Vec<FailedEvent>, StoreError> {
         let inner = &self.inner;
-        let (ids, queue) = selected(selection);
+        let (ids, queue) = selection_arguments(selection);
         let query = inner.query(&inner.statements.failed).bind(ids).bind(queue).bind(i64::from(limit));
         read(&inner.rows(&inner.slow, query).await?, read_failed)
     }
@@ -227,9 +227,9 @@ impl Store for PostgresStore {
     }
 
     async fn flaws(&self) -> Result<Vec<String>, StoreError> {
-        let mut found = diagnostics::rights(&self.inner).await?;
+        let mut found = diagnostics::missing_privileges(&self.inner).await?;
         if found.is_empty() && matches!(self.schema_state().await?, SchemaState::Current { .. }) {
-            found = diagnostics::schema(&self.inner).await?;
+            found = diagnostics::schema_problems(&self.inner).await?;
         }
         Ok(found)
     }
@@ -245,9 +245,9 @@ impl Store for PostgresStore {
     }
 
     async fn ping(&self) -> Result<(), StoreError> {
-        let mut taken = self.inner.quick.take().await?;
-        let answer = timeout(self.inner.quick.deadline(), taken.connection().ping()).await;
-        taken.answered(answer)
+        let mut pooled = self.inner.quick.acquire().await?;
+        let response = timeout(self.inner.quick.deadline(), pooled.connection().ping()).await;
+        pooled.finish(response)
     }
 
     fn longest_call(&self) -> Duration {

@@ -7,7 +7,7 @@ use outbox_store::Refused;
 use sqlx::postgres::PgConnectOptions;
 
 /// What sqlx reads. It would log any other parameter with its value, and one of those is `sslpassword`.
-const KNOWN: [&str; 18] = [
+const KNOWN_PARAMETERS: [&str; 18] = [
     "sslmode",
     "ssl-mode",
     "sslrootcert",
@@ -29,9 +29,10 @@ const KNOWN: [&str; 18] = [
 ];
 
 /// What the relay does in any case: it wants a primary.
-const GRANTED: [(&str, &[&str]); 1] = [("target_session_attrs", &["any", "read-write", "primary"])];
+const IMPLIED_PARAMETERS: [(&str, &[&str]); 1] =
+    [("target_session_attrs", &["any", "read-write", "primary"])];
 
-const ONE_HOST: &str =
+const MULTIPLE_HOSTS_ERROR: &str =
     "it names several hosts, and the relay connects to one: name that which always leads to the primary";
 
 /// Reads a URL; remarks are about what it says in vain.
@@ -51,14 +52,14 @@ pub(crate) fn read(url: &str) -> Result<(PgConnectOptions, Vec<String>), Refused
     let authority = base.split_once("://").map_or("", |(_, rest)| rest.split('/').next().unwrap_or_default());
     let host = authority.rsplit('@').next().unwrap_or_default();
     if [Some(host), value("host"), value("hostaddr"), value("port")].into_iter().flatten().any(is_list) {
-        return Err(Refused(ONE_HOST.to_owned()));
+        return Err(Refused(MULTIPLE_HOSTS_ERROR.to_owned()));
     }
     if value("service").is_some() && host.is_empty() && value("host").or(value("hostaddr")).is_none() {
         return Err(Refused(
             "service files are not read: write host, database and user into the url".to_owned(),
         ));
     }
-    let mut remarks = Vec::new();
+    let mut warnings = Vec::new();
     let mut kept = Vec::new();
     for pair in &pairs {
         let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -72,30 +73,30 @@ pub(crate) fn read(url: &str) -> Result<(PgConnectOptions, Vec<String>), Refused
             if (key, value) != ("sslrootcert", "system") {
                 kept.push(*pair);
             }
-        } else if !GRANTED.iter().any(|(name, values)| *name == key && values.contains(&value)) {
-            remarks.push(format!("{key} in the url has no effect on the relay"));
+        } else if !IMPLIED_PARAMETERS.iter().any(|(name, values)| *name == key && values.contains(&value)) {
+            warnings.push(format!("{key} in the url has no effect on the relay"));
         }
     }
     let has_root = ["sslrootcert", "ssl-root-cert", "ssl-ca"].into_iter().any(|key| value(key).is_some());
     match value("sslmode").or(value("ssl-mode")) {
-        Some("verify-ca") => remarks.push(
+        Some("verify-ca") => warnings.push(
             "sslmode=verify-ca trusts every authority that the system knows, for any server: use verify-full".to_owned(),
         ),
-        Some("require") if has_root => remarks.push(
+        Some("require") if has_root => warnings.push(
             "sslmode=require does not look at the server's certificate, whatever sslrootcert says: use verify-full".to_owned(),
         ),
-        Some("allow") => remarks.push("sslmode=allow never uses TLS here: use prefer, or verify-full".to_owned()),
+        Some("allow") => warnings.push("sslmode=allow never uses TLS here: use prefer, or verify-full".to_owned()),
         _ => {}
     }
     let url = if kept.is_empty() { base.to_owned() } else { format!("{base}?{}", kept.join("&")) };
-    Ok((PgConnectOptions::from_str(&url).map_err(|error| Refused(error.to_string()))?, remarks))
+    Ok((PgConnectOptions::from_str(&url).map_err(|error| Refused(error.to_string()))?, warnings))
 }
 
 /// The URL as sqlx reads it: a password may hold a `#`.
 ///
 /// # Errors
 /// What else a password holds that ends a part of a URL. Read as it stands, the URL would name another server.
-pub(crate) fn understood(url: &str) -> Result<String, Refused> {
+pub(crate) fn normalize(url: &str) -> Result<String, Refused> {
     if url.split_once(':').is_some_and(|(_, rest)| splits_password(rest)) {
         return Err(Refused(
             "its password has a character that ends a part of a URL: write %2F for /, %3F for ?, %23 for #, %40 for @ and %25 for %"
@@ -103,8 +104,8 @@ pub(crate) fn understood(url: &str) -> Result<String, Refused> {
         ));
     }
     // Behind the password a fragment means nothing to a database.
-    let (login, place) = url.split_at(url.rfind('@').unwrap_or(0));
-    Ok(login.replace('#', "%23") + place)
+    let (login, location) = url.split_at(url.rfind('@').unwrap_or(0));
+    Ok(login.replace('#', "%23") + location)
 }
 
 /// Whether an `@` stands where none can, and a port that is none before it: what looks like host, database or parameter is
@@ -113,13 +114,13 @@ fn splits_password(rest: &str) -> bool {
     let rest = rest.trim_start_matches('/');
     let (location, query) = rest.split_once('?').unwrap_or((rest, ""));
     let (server, database) = location.split_once('/').unwrap_or((location, ""));
-    let no_port = |server: &str| match server.rsplit_once(':') {
+    let has_invalid_port = |server: &str| match server.rsplit_once(':') {
         Some((_, port)) => !port.is_empty() && !port.ends_with(']') && port.parse::<u16>().is_err(),
         None => false,
     };
     let in_database = database.split_once('@').is_some_and(|(_, host)| host.contains('/'));
     let in_parameter = query.split(['=', '&']).next().is_some_and(|name| name.contains('@'));
-    in_database || in_parameter || (!server.contains('@') && no_port(server) && rest.contains('@'))
+    in_database || in_parameter || (!server.contains('@') && has_invalid_port(server) && rest.contains('@'))
 }
 
 fn is_list(text: &str) -> bool {
@@ -127,7 +128,9 @@ fn is_list(text: &str) -> bool {
 }
 
 fn is_known(key: &str) -> bool {
-    KNOWN.contains(&key) || key.starts_with("options[") || key.to_ascii_lowercase().starts_with("options%5b")
+    KNOWN_PARAMETERS.contains(&key)
+        || key.starts_with("options[")
+        || key.to_ascii_lowercase().starts_with("options%5b")
 }
 
 #[cfg(test)]
@@ -141,11 +144,11 @@ mod tests {
     }
 
     #[test]
-    fn what_leads_to_another_server_is_refused() {
+    fn urls_that_would_reach_the_wrong_server_are_rejected() {
         for url in
             ["postgres://u:hunter2@a,b/db", "postgres://a:5432,b:5432/db", "postgres:///db?host=a,b&user=u"]
         {
-            assert_eq!(refusal(url), ONE_HOST, "{url}");
+            assert_eq!(refusal(url), MULTIPLE_HOSTS_ERROR, "{url}");
         }
         assert!(refusal("postgres:///?service=shop").contains("service files"));
         assert!(read("postgres://db/shop?service=shop").is_ok(), "the url names the server itself");
@@ -153,21 +156,21 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_effect_is_named_without_its_value() {
+    fn ignored_parameters_are_reported_without_their_values() {
         let url = "postgres://u@db/shop?sslpassword=hunter2&channel_binding=require&target_session_attrs=read-write";
-        let (options, remarks) = read(url).unwrap();
+        let (options, warnings) = read(url).unwrap();
         assert_eq!(options.get_host(), "db");
-        assert_eq!(remarks.len(), 2, "{remarks:?}");
+        assert_eq!(warnings.len(), 2, "{warnings:?}");
         assert!(
-            remarks[0].starts_with("sslpassword ") && remarks[1].starts_with("channel_binding "),
-            "{remarks:?}"
+            warnings[0].starts_with("sslpassword ") && warnings[1].starts_with("channel_binding "),
+            "{warnings:?}"
         );
-        assert!(!remarks.concat().contains("hunter2"));
+        assert!(!warnings.concat().contains("hunter2"));
     }
 
     #[test]
-    fn weak_tls_is_told_and_all_else_reaches_the_server() {
-        for (query, remarked) in [
+    fn weak_tls_modes_warn_and_known_parameters_are_kept() {
+        for (query, warns) in [
             ("sslmode=verify-ca", true),
             ("sslmode=require&sslrootcert=/ca.crt", true),
             ("sslmode=require", false),
@@ -177,8 +180,8 @@ mod tests {
                 false,
             ),
         ] {
-            let (options, remarks) = read(&format!("postgres://u@db/shop?{query}")).unwrap();
-            assert_eq!(!remarks.is_empty(), remarked, "{query}: {remarks:?}");
+            let (options, warnings) = read(&format!("postgres://u@db/shop?{query}")).unwrap();
+            assert_eq!(!warnings.is_empty(), warns, "{query}: {warnings:?}");
             if query.contains("options") {
                 assert_eq!(options.get_options(), Some("-c search_path=x"));
                 assert!(options.to_url_lossy().as_str().contains("ca.crt"));
@@ -188,8 +191,8 @@ mod tests {
 
     #[test]
     fn a_hash_belongs_to_the_password() {
-        assert_eq!(understood("postgres://u:a#b@h:5432/db").unwrap(), "postgres://u:a%23b@h:5432/db");
-        let (options, _) = read(&understood("postgres://u:1#2@h/db#prod").unwrap()).unwrap();
+        assert_eq!(normalize("postgres://u:a#b@h:5432/db").unwrap(), "postgres://u:a%23b@h:5432/db");
+        let (options, _) = read(&normalize("postgres://u:1#2@h/db#prod").unwrap()).unwrap();
         assert_eq!((options.get_host(), options.get_database()), ("h", Some("db")));
     }
 
@@ -203,7 +206,7 @@ mod tests {
             "postgres://u:12?ss@h/db",
             "postgres://u:p@s/s@h/db",
         ] {
-            assert!(understood(url).unwrap_err().0.contains("%2F for /"), "{url}");
+            assert!(normalize(url).unwrap_err().0.contains("%2F for /"), "{url}");
         }
     }
 
@@ -218,7 +221,7 @@ mod tests {
             "postgres:///db?host=/run/postgresql&user=x",
             "postgres://h/me@db",
         ] {
-            assert_eq!(understood(url).as_deref(), Ok(url));
+            assert_eq!(normalize(url).as_deref(), Ok(url));
         }
     }
 }

@@ -19,20 +19,20 @@ use crate::server::Server;
 const CHANNEL: &str = "outbox_wake_up";
 
 /// Longest time for the listener's connection and for each of its statements.
-const ANSWER: Duration = Duration::from_secs(10);
+const LISTENER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// After a failure nobody sleeps, and the next connection is tried this much later.
-const RECONNECT: Duration = Duration::from_secs(5);
+const RECONNECT_DELAY: Duration = Duration::from_secs(5);
 
 /// What rings while a claimer sleeps.
 #[derive(Debug, Default)]
-struct Bell {
-    rung: Notify,
+struct WakeSignal {
+    notify: Notify,
     /// The key of the lock that is held; `None` when producers do not notify.
     lock: Mutex<Option<i64>>,
 }
 
-impl Bell {
+impl WakeSignal {
     fn lock(&self) -> MutexGuard<'_, Option<i64>> {
         self.lock.lock()
     }
@@ -40,18 +40,18 @@ impl Bell {
 
 /// Who is woken by producers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Armed {
+pub(crate) enum ArmResult {
     /// The one who asked, from now on.
-    Yes,
+    Armed,
     /// Another relay that sleeps on the queue.
-    Another,
+    HeldByOtherRelay,
     /// Nobody: a transaction that did not notify is open, or the listener has no connection.
-    No,
+    Unavailable,
 }
 
 enum Command {
-    Arm { queue: String, bell: Arc<Bell>, armed: oneshot::Sender<Armed> },
-    Disarm { bell: Arc<Bell>, key: i64 },
+    Arm { queue: String, signal: Arc<WakeSignal>, armed: oneshot::Sender<ArmResult> },
+    Disarm { signal: Arc<WakeSignal>, key: i64 },
 }
 
 /// The store's listener; starts with the first claimer that falls asleep.
@@ -78,7 +78,7 @@ impl Waker {
                 listener: None,
                 connecting: None,
                 asleep: Vec::new(),
-                not_before: None,
+                reconnect_at: None,
             };
             tokio::spawn(session.run(receiver));
             sender
@@ -92,37 +92,41 @@ impl Waker {
 pub(crate) struct Sleeper {
     wake_up: Arc<Waker>,
     queue: String,
-    bell: Arc<Bell>,
+    signal: Arc<WakeSignal>,
 }
 
 impl Sleeper {
     pub(crate) fn new(wake_up: Arc<Waker>, queue: &str) -> Self {
-        Self { wake_up, queue: queue.to_owned(), bell: Arc::default() }
+        Self { wake_up, queue: queue.to_owned(), signal: Arc::default() }
     }
 
     /// True while producers notify.
     pub(crate) fn is_armed(&self) -> bool {
-        self.bell.lock().is_some()
+        self.signal.lock().is_some()
     }
 
     /// From now on producers notify, if the answer is yes: then look once more before waiting.
-    pub(crate) async fn arm(&self) -> Armed {
-        let (armed, answer) = oneshot::channel();
-        self.wake_up.send(Command::Arm { queue: self.queue.clone(), bell: Arc::clone(&self.bell), armed });
-        answer.await.unwrap_or(Armed::No)
+    pub(crate) async fn arm(&self) -> ArmResult {
+        let (armed, response) = oneshot::channel();
+        self.wake_up.send(Command::Arm {
+            queue: self.queue.clone(),
+            signal: Arc::clone(&self.signal),
+            armed,
+        });
+        response.await.unwrap_or(ArmResult::Unavailable)
     }
 
     /// Producers need not notify any more: from now on nobody is to wait for the bell.
     pub(crate) fn disarm(&self) {
-        let key = self.bell.lock().take();
+        let key = self.signal.lock().take();
         if let Some(key) = key {
-            self.wake_up.send(Command::Disarm { bell: Arc::clone(&self.bell), key });
+            self.wake_up.send(Command::Disarm { signal: Arc::clone(&self.signal), key });
         }
     }
 
     /// Until a producer notifies or the lock is lost.
     pub(crate) async fn woken(&self) {
-        self.bell.rung.notified().await;
+        self.signal.notify.notified().await;
     }
 }
 
@@ -140,97 +144,99 @@ struct Session {
     listener: Option<PgListener>,
     /// The next listener, on its way. Nobody waits for it: meanwhile claimers poll.
     connecting: Option<JoinHandle<Result<PgListener, sqlx::Error>>>,
-    asleep: Vec<Arc<Bell>>,
-    not_before: Option<Instant>,
+    asleep: Vec<Arc<WakeSignal>>,
+    reconnect_at: Option<Instant>,
 }
 
 impl Session {
     async fn run(mut self, mut commands: mpsc::UnboundedReceiver<Command>) {
         loop {
-            let heard = tokio::select! {
+            let result = tokio::select! {
                 command = commands.recv() => match command {
-                    Some(command) => self.obey(command).await,
+                    Some(command) => self.handle(command).await,
                     None => return,
                 },
-                heard = hear(self.listener.as_mut()) => heard.map(|heard| self.ring(&heard)),
-                fresh = connected(self.connecting.as_mut()) => {
+                notification = next_notification(self.listener.as_mut()) => notification.map(|notification| self.wake(&notification)),
+                listener = connected(self.connecting.as_mut()) => {
                     self.connecting = None;
-                    fresh.map(|fresh| self.listener = Some(fresh))
+                    listener.map(|listener| self.listener = Some(listener))
                 }
             };
-            if let Err(error) = heard {
+            if let Err(error) = result {
                 tracing::warn!(%error, "no wake-up by notifications for now; idle queues are polled");
-                self.lose_all();
+                self.reset();
             }
         }
     }
 
-    async fn obey(&mut self, command: Command) -> Result<(), sqlx::Error> {
+    async fn handle(&mut self, command: Command) -> Result<(), sqlx::Error> {
         match command {
-            Command::Arm { queue, bell, armed } => {
+            Command::Arm { queue, signal, armed } => {
                 let tried = self.try_lock(&queue).await;
-                let (key, answer) = *tried.as_ref().unwrap_or(&(0, Armed::No));
-                if answer == Armed::Yes {
-                    *bell.lock() = Some(key);
-                    self.asleep.push(Arc::clone(&bell));
+                let (key, response) = *tried.as_ref().unwrap_or(&(0, ArmResult::Unavailable));
+                if response == ArmResult::Armed {
+                    *signal.lock() = Some(key);
+                    self.asleep.push(Arc::clone(&signal));
                 }
-                let abandoned = armed.send(answer).is_err().then(|| bell.lock().take()).flatten();
+                let abandoned = armed.send(response).is_err().then(|| signal.lock().take()).flatten();
                 if let Some(key) = abandoned {
-                    self.release(&bell, key).await?;
+                    self.release(&signal, key).await?;
                 }
                 tried.map(drop)
             }
-            Command::Disarm { bell, key } => self.release(&bell, key).await,
+            Command::Disarm { signal, key } => self.release(&signal, key).await,
         }
     }
 
     /// The queue's key, and who has its lock now.
-    async fn try_lock(&mut self, queue: &str) -> Result<(i64, Armed), sqlx::Error> {
+    async fn try_lock(&mut self, queue: &str) -> Result<(i64, ArmResult), sqlx::Error> {
         let Some(listener) = self.listener.as_mut() else {
             self.connect();
-            return Ok((0, Armed::No));
+            return Ok((0, ArmResult::Unavailable));
         };
         let query = sqlx::query(self.lock.clone()).bind(queue);
-        let row = within(query.fetch_one(listener)).await?;
+        let row = with_timeout(query.fetch_one(listener)).await?;
         let armed = match (row.try_get(1)?, row.try_get(2)?) {
-            (true, _) => Armed::Yes,
-            (false, true) => Armed::Another,
-            (false, false) => Armed::No,
+            (true, _) => ArmResult::Armed,
+            (false, true) => ArmResult::HeldByOtherRelay,
+            (false, false) => ArmResult::Unavailable,
         };
         Ok((row.try_get(0)?, armed))
     }
 
     fn connect(&mut self) {
-        if self.connecting.is_none() && self.not_before.is_none_or(|time| Instant::now() >= time) {
-            self.connecting = Some(tokio::spawn(within(listen(self.server.listener(ANSWER)))));
+        if self.connecting.is_none() && self.reconnect_at.is_none_or(|time| Instant::now() >= time) {
+            self.connecting =
+                Some(tokio::spawn(with_timeout(listen(self.server.listener(LISTENER_TIMEOUT)))));
         }
     }
 
-    async fn release(&mut self, bell: &Arc<Bell>, key: i64) -> Result<(), sqlx::Error> {
+    async fn release(&mut self, signal: &Arc<WakeSignal>, key: i64) -> Result<(), sqlx::Error> {
         // Without it the lock went with its session.
-        if !self.asleep.iter().any(|other| Arc::ptr_eq(other, bell)) {
+        if !self.asleep.iter().any(|other| Arc::ptr_eq(other, signal)) {
             return Ok(());
         }
-        self.asleep.retain(|other| !Arc::ptr_eq(other, bell));
+        self.asleep.retain(|other| !Arc::ptr_eq(other, signal));
         let Some(listener) = self.listener.as_mut() else { return Ok(()) };
-        within(async { sqlx::query(self.unlock.clone()).bind(key).execute(listener).await.map(drop) }).await
+        with_timeout(async { sqlx::query(self.unlock.clone()).bind(key).execute(listener).await.map(drop) })
+            .await
     }
 
     /// Wakes those whose key the notification names.
-    fn ring(&self, heard: &PgNotification) {
-        let key = heard.payload().parse().ok();
-        for bell in self.asleep.iter().filter(|bell| *bell.lock() == key) {
-            bell.rung.notify_one();
+    fn wake(&self, notification: &PgNotification) {
+        let key = notification.payload().parse().ok();
+        for signal in self.asleep.iter().filter(|signal| *signal.lock() == key) {
+            signal.notify.notify_one();
         }
     }
 
     /// The locks went with the session: everybody wakes up and looks.
-    fn lose_all(&mut self) {
+    fn reset(&mut self) {
         self.listener = None;
-        self.not_before = Some(Instant::now() + RECONNECT);
-        for bell in self.asleep.drain(..) {
-            *bell.lock() = None;
-            bell.rung.notify_one();
+        self.reconnect_at = Some(Instant::now() + RECONNECT_DELAY);
+        for signal in self.asleep.drain(..) {
+            *signal.lock() = None;
+            signal.notify.notify_one();
         }
     }
 }
@@ -252,13 +258,13 @@ async fn connected(
 }
 
 /// The next notification; an error when the connection is lost, and never without one.
-async fn hear(listener: Option<&mut PgListener>) -> Result<PgNotification, sqlx::Error> {
+async fn next_notification(listener: Option<&mut PgListener>) -> Result<PgNotification, sqlx::Error> {
     match listener {
         Some(listener) => listener.try_recv().await?.ok_or(sqlx::Error::PoolClosed),
         None => std::future::pending().await,
     }
 }
 
-async fn within<T>(asked: impl Future<Output = Result<T, sqlx::Error>>) -> Result<T, sqlx::Error> {
-    timeout(ANSWER, asked).await.unwrap_or(Err(sqlx::Error::PoolTimedOut))
+async fn with_timeout<T>(operation: impl Future<Output = Result<T, sqlx::Error>>) -> Result<T, sqlx::Error> {
+    timeout(LISTENER_TIMEOUT, operation).await.unwrap_or(Err(sqlx::Error::PoolTimedOut))
 }

@@ -8,7 +8,7 @@ use sqlx::postgres::{PgArgumentBuffer, PgHasArrayType, PgRow, PgTypeInfo};
 use sqlx::{ColumnIndex, Decode, Encode, Postgres, Row, Type, ValueRef};
 use time::{Duration, OffsetDateTime};
 
-use crate::error::{store_error, unreadable};
+use crate::error::{decode_error, store_error};
 
 const TID: PgTypeInfo = PgTypeInfo::with_oid(Oid(27));
 const TID_ARRAY: PgTypeInfo = PgTypeInfo::with_oid(Oid(1010));
@@ -147,16 +147,16 @@ pub(crate) fn time_at<I: ColumnIndex<PgRow> + std::fmt::Display>(
 ) -> Result<OffsetDateTime, sqlx::Error> {
     let raw = row.try_get_raw(&column)?;
     let bytes = raw.as_bytes().map_err(sqlx::Error::Decode)?;
-    let micros: [u8; 8] = bytes.try_into().map_err(|_| unreadable(format!("{column} is no timestamp")))?;
+    let micros: [u8; 8] = bytes.try_into().map_err(|_| decode_error(format!("{column} is no timestamp")))?;
     Ok(from_micros(i64::from_be_bytes(micros)))
 }
 
 /// Reads each row.
 pub(crate) fn read<T>(
     rows: &[PgRow],
-    one: impl Fn(&PgRow) -> Result<T, sqlx::Error>,
+    read_row: impl Fn(&PgRow) -> Result<T, sqlx::Error>,
 ) -> Result<Vec<T>, StoreError> {
-    rows.iter().map(one).collect::<Result<_, _>>().map_err(store_error)
+    rows.iter().map(read_row).collect::<Result<_, _>>().map_err(store_error)
 }
 
 /// A number that is not negative.

@@ -11,13 +11,13 @@ use uuid::Uuid;
 use crate::shared::Inner;
 
 /// Rows that are changed in one transaction: claims of their queues wait for it.
-const PART: usize = 500;
+const CHANGE_BATCH_SIZE: usize = 500;
 
 /// Ids that are read at once.
-const PAGE: i64 = 100_000;
+const ID_PAGE_SIZE: i64 = 100_000;
 
 /// The two arguments by which rows are selected.
-pub(crate) fn selected(selection: &Selection) -> (Option<&[Uuid]>, Option<&str>) {
+pub(crate) fn selection_arguments(selection: &Selection) -> (Option<&[Uuid]>, Option<&str>) {
     match selection {
         Selection::Ids(ids) => (Some(ids), None),
         Selection::Queue(queue) => (None, Some(queue)),
@@ -35,14 +35,14 @@ impl Inner {
         let (mut changed, mut after) = (0, 0);
         loop {
             let ids = self.failed_ids(selection, &mut after).await?;
-            for part in ids.chunks(PART) {
-                let began = Instant::now();
-                changed += self.count(&self.slow, self.change(part, change, None)).await?;
-                if part.len() == PART {
-                    tokio::time::sleep(turn_of_claims(began.elapsed(), rand::random())).await;
+            for batch in ids.chunks(CHANGE_BATCH_SIZE) {
+                let started_at = Instant::now();
+                changed += self.count(&self.slow, self.change(batch, change, None)).await?;
+                if batch.len() == CHANGE_BATCH_SIZE {
+                    tokio::time::sleep(turn_of_claims(started_at.elapsed(), rand::random())).await;
                 }
             }
-            if i64::try_from(ids.len()).is_ok_and(|read| read < PAGE) {
+            if i64::try_from(ids.len()).is_ok_and(|read| read < ID_PAGE_SIZE) {
                 return Ok(changed);
             }
         }
@@ -50,8 +50,9 @@ impl Inner {
 
     /// The next page of them, and where it ends.
     async fn failed_ids(&self, selection: &Selection, after: &mut i64) -> Result<Vec<Uuid>, StoreError> {
-        let (ids, queue) = selected(selection);
-        let query = self.query(&self.statements.failed_ids).bind(ids).bind(queue).bind(*after).bind(PAGE);
+        let (ids, queue) = selection_arguments(selection);
+        let query =
+            self.query(&self.statements.failed_ids).bind(ids).bind(queue).bind(*after).bind(ID_PAGE_SIZE);
         let rows = self.rows(&self.slow, query).await?;
         let read = |row| -> Result<Uuid, sqlx::Error> {
             let row: &sqlx::postgres::PgRow = row;

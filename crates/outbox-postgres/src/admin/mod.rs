@@ -23,7 +23,7 @@ use crate::store::PostgresStore;
 use crate::wire::{big_count, bytes_at, count, read, time_at};
 
 /// More rows than any queue has.
-const ALL: i64 = i64::MAX;
+const NO_LIMIT: i64 = i64::MAX;
 
 #[async_trait]
 impl AdminStore for PostgresStore {
@@ -35,8 +35,8 @@ impl AdminStore for PostgresStore {
             return Ok(FoundEvents::of(events, limit, true));
         }
         // One more shows that there are more.
-        let limit_and_one = i64::from(limit) + 1;
-        let query = search(inner, &inner.statements.find_events, filter, i64::from(window), limit_and_one);
+        let limit_plus_one = i64::from(limit) + 1;
+        let query = search(inner, &inner.statements.find_events, filter, i64::from(window), limit_plus_one);
         let rows = inner.rows(&inner.slow, query).await?;
         let found = read(&rows, |row| {
             let event = match row.try_get::<Option<Uuid>, _>("id")? {
@@ -45,9 +45,9 @@ impl AdminStore for PostgresStore {
             };
             Ok((row.try_get::<bool, _>("cut")?, event))
         })?;
-        let looked_at_all = found.iter().all(|(is_cut, _)| !is_cut);
+        let is_complete = found.iter().all(|(is_cut, _)| !is_cut);
         let events = found.into_iter().filter_map(|(_, event)| event).collect();
-        Ok(FoundEvents::of(events, limit, looked_at_all))
+        Ok(FoundEvents::of(events, limit, is_complete))
     }
 
     async fn ids(&self, filter: &EventFilter) -> Result<Vec<Uuid>, StoreError> {
@@ -56,24 +56,24 @@ impl AdminStore for PostgresStore {
             let events = by_id(inner, &filter.ids).await?;
             return Ok(events.into_iter().filter(|event| filter.fits(event)).map(|event| event.id).collect());
         }
-        let query = search(inner, &inner.statements.find_ids, filter, ALL, ALL);
+        let query = search(inner, &inner.statements.find_ids, filter, NO_LIMIT, NO_LIMIT);
         read(&inner.rows(&inner.slow, query).await?, |row| row.try_get(0))
     }
 
     async fn story(&self, id: Uuid) -> Result<Option<EventHistory>, StoreError> {
         let inner = &self.inner;
         let rows = inner.rows(&inner.slow, inner.query(&inner.statements.event_history).bind(id)).await?;
-        let Some(mut story) = read(&rows, read_story)?.pop() else { return Ok(None) };
+        let Some(mut history) = read(&rows, read_history)?.pop() else { return Ok(None) };
         let query = inner
             .query(&inner.statements.event_attempts)
-            .bind(story.event.seq)
-            .bind(micros(Some(story.event.created_at)));
-        story.tries = read(&inner.rows(&inner.slow, query).await?, |row| {
+            .bind(history.event.seq)
+            .bind(micros(Some(history.event.created_at)));
+        history.tries = read(&inner.rows(&inner.slow, query).await?, |row| {
             Ok(EventTry { at: time_at(row, "at")?, error: row.try_get("error")? })
         })?;
         let query = inner.query(&inner.statements.event_actions).bind(id);
-        story.actions = read(&inner.rows(&inner.slow, query).await?, |row| row.try_get(0))?;
-        Ok(Some(story))
+        history.actions = read(&inner.rows(&inner.slow, query).await?, |row| row.try_get(0))?;
+        Ok(Some(history))
     }
 
     async fn change(&self, change: &Change, ids: &[Uuid], action: Option<i64>) -> Result<u64, StoreError> {
@@ -130,13 +130,13 @@ impl AdminStore for PostgresStore {
     async fn relays(&self) -> Result<Vec<RelayHeartbeat>, StoreError> {
         let inner = &self.inner;
         read(&inner.rows(&inner.slow, inner.query(&inner.statements.relays)).await?, |row| {
-            let mut sign =
+            let mut heartbeat =
                 RelayHeartbeat::new(row.try_get("relay")?, row.try_get("host")?, time_at(row, "started_at")?);
-            sign.version = row.try_get("version")?;
-            sign.silent_for = seconds(row, "silent")?;
-            sign.has_stopped = row.try_get("stopped")?;
-            sign.report = row.try_get("report")?;
-            Ok(sign)
+            heartbeat.version = row.try_get("version")?;
+            heartbeat.silent_for = seconds(row, "silent")?;
+            heartbeat.has_stopped = row.try_get("stopped")?;
+            heartbeat.report = row.try_get("report")?;
+            Ok(heartbeat)
         })
     }
 
@@ -232,14 +232,14 @@ fn read_stored(row: &PgRow) -> Result<StoredEvent, sqlx::Error> {
     }
     event.retry_count = count(row, "retry_count")?;
     event.max_retries =
-        row.try_get::<Option<i32>, _>("max_retries")?.map(|most| u32::try_from(most).unwrap_or(0));
+        row.try_get::<Option<i32>, _>("max_retries")?.map(|max| u32::try_from(max).unwrap_or(0));
     event.lost_count = count(row, "lost_count")?;
     event.last_error = row.try_get("last_error")?;
     event.receipt = row.try_get("receipt")?;
     Ok(event)
 }
 
-fn read_story(row: &PgRow) -> Result<EventHistory, sqlx::Error> {
+fn read_history(row: &PgRow) -> Result<EventHistory, sqlx::Error> {
     let bytes = |column| Ok::<_, sqlx::Error>(bytes_at(row, column)?.map(Bytes::copy_from_slice));
     let payload = match (bytes("payload")?, bytes("payload_bytes")?) {
         (Some(text), _) if text.starts_with(ESCAPED_PREFIX) => Payload::Text(text),
@@ -247,16 +247,16 @@ fn read_story(row: &PgRow) -> Result<EventHistory, sqlx::Error> {
         (None, Some(binary)) => Payload::Binary(binary),
         (None, None) => Payload::Tombstone,
     };
-    let mut story = EventHistory::new(read_stored(row)?, payload);
-    story.content_type = row.try_get("content_type")?;
-    story.headers = bytes_at(row, "headers")?.map(|text| String::from_utf8_lossy(text).into_owned());
-    story.destination = row.try_get("destination")?;
-    story.claim = match (row.try_get::<Option<String>, _>("relay")?, optional_time(row, "lease_until")?) {
+    let mut history = EventHistory::new(read_stored(row)?, payload);
+    history.content_type = row.try_get("content_type")?;
+    history.headers = bytes_at(row, "headers")?.map(|text| String::from_utf8_lossy(text).into_owned());
+    history.destination = row.try_get("destination")?;
+    history.claim = match (row.try_get::<Option<String>, _>("relay")?, optional_time(row, "lease_until")?) {
         (Some(relay), Some(until)) => Some((relay, until)),
         _ => None,
     };
-    story.locked_by = row.try_get::<Option<i32>, _>("locked_by")?.map(i64::from);
-    Ok(story)
+    history.locked_by = row.try_get::<Option<i32>, _>("locked_by")?.map(i64::from);
+    Ok(history)
 }
 
 fn optional_time(row: &PgRow, column: &str) -> Result<Option<OffsetDateTime>, sqlx::Error> {

@@ -63,6 +63,6 @@ impl Drop for CancelOnDrop<'_> {
 async fn cancel(server: &Server, tag: &str) -> Result<(), StoreError> {
     let mut connection = server.connect(CANCEL_TIMEOUT).await?;
     let sql = include_str!("../sql/migrations_cancel.sql").replace("{tag}", tag);
-    let answer = timeout(CANCEL_TIMEOUT, raw_sql(AssertSqlSafe(sql)).execute(&mut connection)).await;
-    answer.map_err(|_| timed_out("cancelling"))?.map(drop).map_err(store_error)
+    let response = timeout(CANCEL_TIMEOUT, raw_sql(AssertSqlSafe(sql)).execute(&mut connection)).await;
+    response.map_err(|_| timed_out("cancelling"))?.map(drop).map_err(store_error)
 }

@@ -94,11 +94,11 @@ impl Migrator {
         migrations: &'a [Migration],
     ) -> Result<(Vec<&'a Migration>, Vec<&'a Migration>), sqlx::Error> {
         let exists = state::exists(connection, &self.schema).await?;
-        if !exists.list {
-            self.execute(connection, script::CREATE_LIST).await?;
+        if !exists.migrations_table {
+            self.execute(connection, script::CREATE_MIGRATIONS_TABLE).await?;
         }
         let applied = state::applied(connection, &self.schema).await?;
-        let copied = if applied.is_empty() && exists.tables {
+        let copied = if applied.is_empty() && exists.tasks_table {
             adopt_schema::versions(connection, &self.schema).await?
         } else {
             Vec::new()
@@ -163,7 +163,7 @@ impl Migrator {
     }
 
     async fn bounded<T>(&self, work: impl Future<Output = Result<T, sqlx::Error>>) -> Result<T, StoreError> {
-        let answer = timeout(self.statement_timeout + RESPONSE_GRACE, work).await;
-        answer.map_err(|_| timed_out("the migration"))?.map_err(store_error)
+        let response = timeout(self.statement_timeout + RESPONSE_GRACE, work).await;
+        response.map_err(|_| timed_out("the migration"))?.map_err(store_error)
     }
 }

@@ -8,7 +8,7 @@ use super::{Change, FUNCTIONS, Index, MIGRATIONS, Migration, TABLES, newest};
 use crate::sql::Schema;
 
 /// Creates the schema and the list of migrations, unless they exist.
-pub(super) const CREATE_LIST: &str = include_str!("../sql/migrations_table.sql");
+pub(super) const CREATE_MIGRATIONS_TABLE: &str = include_str!("../sql/migrations_table.sql");
 
 /// All migrations as one SQL script for other migration tools. It records their versions, so that afterwards the relay
 /// finds the schema current. Run it once, on a database without outbox tables.
@@ -81,7 +81,7 @@ pub(super) fn transaction_body(pending: &[&Migration]) -> String {
         script += &with_names(include_str!("../sql/functions_before.sql"));
     }
     if is_installation(pending) {
-        script += CREATE_LIST;
+        script += CREATE_MIGRATIONS_TABLE;
     } else {
         script += &lock_tables(pending);
     }

@@ -12,11 +12,11 @@ pub(crate) async fn state(
     schema: &Schema,
 ) -> Result<SchemaState, sqlx::Error> {
     let exists = exists(connection, schema).await?;
-    if !exists.list {
+    if !exists.migrations_table {
         return Ok(SchemaState::Missing);
     }
     let applied = applied(connection, schema).await?;
-    if applied.is_empty() && exists.tables {
+    if applied.is_empty() && exists.tasks_table {
         return Ok(SchemaState::Behind { applied: 0, needed: newest() });
     }
     let known: Vec<i64> = MIGRATIONS.iter().map(|migration| migration.version).collect();
@@ -25,14 +25,14 @@ pub(crate) async fn state(
 
 /// What a schema has, whatever its list says.
 pub(super) struct Exists {
-    pub(super) list: bool,
-    pub(super) tables: bool,
+    pub(super) migrations_table: bool,
+    pub(super) tasks_table: bool,
 }
 
 /// Fails if `outbox_tasks` is an application's own table.
 pub(super) async fn exists(connection: &mut PgConnection, schema: &Schema) -> Result<Exists, sqlx::Error> {
     let query = sqlx::query_as(include_str!("../sql/migrations_exist.sql")).bind(schema.name());
-    let (list, tables, is_foreign) = query.fetch_one(connection).await?;
+    let (migrations_table, tasks_table, is_foreign) = query.fetch_one(connection).await?;
     if is_foreign {
         let text = schema.render(
             "the table {schema}.outbox_tasks was not created by outbox (its columns differ) and was left unchanged: set \
@@ -40,7 +40,7 @@ pub(super) async fn exists(connection: &mut PgConnection, schema: &Schema) -> Re
         );
         return Err(sqlx::Error::Configuration(text.into()));
     }
-    Ok(Exists { list, tables })
+    Ok(Exists { migrations_table, tasks_table })
 }
 
 /// Returns each recorded version, and whether it is breaking.

@@ -17,9 +17,9 @@ fn versions_are_consecutive() {
 }
 
 #[test]
-fn each_text_leaves_a_trace_in_a_copy() {
-    let texts = MIGRATIONS.iter().filter(|m| matches!(m.change, Change::Sql { .. })).map(|m| m.version);
-    assert!(texts.eq(adopt_schema::TRACES.iter().map(|(version, _)| *version)));
+fn every_sql_migration_has_a_marker() {
+    let versions = MIGRATIONS.iter().filter(|m| matches!(m.change, Change::Sql { .. })).map(|m| m.version);
+    assert!(versions.eq(adopt_schema::MARKERS.iter().map(|(version, _)| *version)));
 }
 
 const WITH_INDEX: &[Migration] = &[
