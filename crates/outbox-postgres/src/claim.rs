@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use futures_util::TryStreamExt;
 use outbox_store::{Claim, Claimed, Claimer, Ordering, QueuePolicy, StoreError};
-use sqlx::postgres::{PgArguments, PgRow};
+use sqlx::postgres::PgArguments;
 use sqlx::query::Query;
 use sqlx::{PgConnection, Postgres, Row};
 use tokio::task::JoinHandle;
@@ -13,11 +13,12 @@ use tokio::time::timeout;
 
 use crate::encoding::reject_escaped;
 use crate::event::read_event;
-use crate::idle_poller::IdleQueue;
+use crate::idle_poller::{IdlePoller, IdleQueue};
 use crate::pool::PooledConnection;
+use crate::scan_cursor::ScanCursor;
 use crate::shared::Inner;
 use crate::wake_up::{ArmResult, Sleeper};
-use crate::wire::{self, Seqs, Timestamp, Timestamps, Xids, millis};
+use crate::wire::{self, Timestamp, millis};
 
 /// At most one part in this many of the time goes into scans from the beginning.
 const SAFETY_SCAN_INTERVAL_FACTOR: u32 = 100;
@@ -38,61 +39,10 @@ const ARM_RETRY_INTERVAL: std::ops::Range<Duration> = Duration::from_secs(4)..Du
 /// Claims with rows in a row, nothing empty in between, after which producers need not notify any more.
 const CLAIMS_BEFORE_DISARM: u32 = 3;
 
-/// Where the next scan starts, as the last claim said: two places, and the transactions that may still commit rows
-/// before them; and where the blocked keys begin.
-#[derive(Clone)]
-pub(crate) struct ScanCursor {
-    pub(crate) from: i64,
-    block_from: i64,
-    pub(crate) due_from: Timestamp,
-    pub(crate) watch: Xids,
-    pub(crate) watch_from: Seqs,
-    pub(crate) watch_due_from: Timestamps,
-    /// About how many rows the next scan meets first that cannot go: in flight, or of a key that has just been blocked.
-    held_rows: i64,
-    /// When the server had started.
-    pub(crate) server_started: Timestamp,
-    /// The file that held the table.
-    pub(crate) table_file: i64,
-}
-
-impl ScanCursor {
-    fn empty() -> Self {
-        Self {
-            from: 0,
-            block_from: 0,
-            due_from: Timestamp::minus_infinity(),
-            watch: Xids::empty(),
-            watch_from: Seqs::empty(),
-            watch_due_from: Timestamps::empty(),
-            held_rows: 0,
-            server_started: Timestamp::minus_infinity(),
-            table_file: 0,
-        }
-    }
-
-    /// What the claim says of its next start; `None` when it leaves the memory as it is (Busy, Paused).
-    fn read(outcome: &PgRow) -> Result<Option<Self>, sqlx::Error> {
-        let Some(from) = outcome.try_get::<Option<i64>, _>("next_from")? else {
-            return Ok(None);
-        };
-        Ok(Some(Self {
-            from,
-            block_from: outcome.try_get::<Option<i64>, _>("next_block_from")?.unwrap_or(0),
-            due_from: outcome.try_get_unchecked("next_due_from")?,
-            watch: outcome.try_get_unchecked("next_watch")?,
-            watch_from: outcome.try_get_unchecked("next_watch_from")?,
-            watch_due_from: outcome.try_get_unchecked("next_watch_due_from")?,
-            held_rows: outcome.try_get::<Option<i64>, _>("held_rows")?.unwrap_or(0),
-            server_started: outcome.try_get_unchecked("server_started")?,
-            table_file: outcome.try_get("table_file")?,
-        }))
-    }
-}
-
 /// Claims of one queue, and the memory of where its scans start.
 pub(crate) struct PostgresClaimer {
     inner: Arc<Inner>,
+    idle_poller: Arc<IdlePoller>,
     policy: Arc<QueuePolicy>,
     cursor: ScanCursor,
     /// How often connections had been lost when the memory began.
@@ -127,10 +77,11 @@ struct ClaimResponse {
 }
 
 impl PostgresClaimer {
-    pub(crate) fn new(inner: Arc<Inner>, policy: Arc<QueuePolicy>) -> Self {
+    pub(crate) fn new(inner: Arc<Inner>, idle_poller: Arc<IdlePoller>, policy: Arc<QueuePolicy>) -> Self {
         let sleeper = inner.wake_up.as_ref().map(|wake_up| Sleeper::new(Arc::clone(wake_up), &policy.name));
         Self {
             inner,
+            idle_poller,
             policy,
             cursor: ScanCursor::empty(),
             disconnects: 0,
@@ -386,7 +337,7 @@ impl PostgresClaimer {
     /// Until there may be rows, after `at_most` at the latest.
     async fn wait_while_idle(&mut self, at_most: Duration) {
         let idle = self.idle.get_or_insert_with(|| {
-            self.inner.register(IdleQueue::new(&self.policy.name, self.cursor.clone()))
+            self.idle_poller.register(IdleQueue::new(&self.policy.name, self.cursor.clone()))
         });
         let woken = async {
             match &self.sleeper {

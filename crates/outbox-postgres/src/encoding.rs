@@ -11,7 +11,7 @@ use sqlx::postgres::PgArguments;
 use sqlx::query::Query;
 use sqlx::{AssertSqlSafe, Execute, Postgres};
 
-use crate::shared::Inner;
+use crate::sql::Schema;
 
 /// The prefix that `outbox_escape_text_v1` gives to a value that it escapes.
 pub(crate) const ESCAPED_PREFIX: &[u8] = b"[unconvertible bytes] ";
@@ -22,23 +22,18 @@ const MARKS: [(&str, &str); 3] = [
     ("/*unescape_each*/", "{schema}.outbox_unescape_texts_v1"),
 ];
 
-impl Inner {
-    /// Adapts a query to the database's encoding. Take a connection first: the encoding is unknown until then.
-    pub(crate) fn for_encoding<'q>(
-        &self,
-        mut query: Query<'q, Postgres, PgArguments>,
-    ) -> Result<Query<'q, Postgres, PgArguments>, StoreError> {
-        if self.quick.is_utf8() {
-            return Ok(query);
-        }
-        let arguments = query.take_arguments().map_err(StoreError::Failed)?.unwrap_or_default();
-        let mut sql = query.sql().as_str().to_owned();
-        for (mark, function) in MARKS {
-            sql = sql.replace(mark, &self.schema.render(function));
-        }
-        // Safe: only fixed function names and the quoted schema name were inserted.
-        Ok(sqlx::query_with(AssertSqlSafe(sql), arguments))
+/// Replaces the markers in a query with calls to the escaping functions.
+pub(crate) fn with_escaping<'q>(
+    schema: &Schema,
+    mut query: Query<'q, Postgres, PgArguments>,
+) -> Result<Query<'q, Postgres, PgArguments>, StoreError> {
+    let arguments = query.take_arguments().map_err(StoreError::Failed)?.unwrap_or_default();
+    let mut sql = query.sql().as_str().to_owned();
+    for (mark, function) in MARKS {
+        sql = sql.replace(mark, &schema.render(function));
     }
+    // Safe: only fixed function names and the quoted schema name were inserted.
+    Ok(sqlx::query_with(AssertSqlSafe(sql), arguments))
 }
 
 /// Marks a claimed event as unreadable if any of its columns was escaped.

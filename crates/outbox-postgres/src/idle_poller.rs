@@ -10,7 +10,7 @@ use sqlx::query::Query;
 use sqlx::{Postgres, Row};
 use tokio::sync::Notify;
 
-use crate::claim::ScanCursor;
+use crate::scan_cursor::ScanCursor;
 use crate::shared::Inner;
 use crate::wire::millis;
 
@@ -52,8 +52,8 @@ impl IdleQueue {
 }
 
 /// All queues of a store that are at rest.
-#[derive(Default)]
-pub(crate) struct Watch {
+pub(crate) struct IdlePoller {
+    inner: Arc<Inner>,
     queues: Mutex<Registry>,
 }
 
@@ -64,7 +64,11 @@ struct Registry {
     running: bool,
 }
 
-impl Watch {
+impl IdlePoller {
+    pub(crate) fn new(inner: Arc<Inner>) -> Self {
+        Self { inner, queues: Mutex::default() }
+    }
+
     fn queues(&self) -> MutexGuard<'_, Registry> {
         self.queues.lock()
     }
@@ -76,13 +80,11 @@ impl Watch {
         queues.running = !queues.idle.is_empty();
         queues.idle.iter().filter_map(Weak::upgrade).collect()
     }
-}
 
-impl Inner {
     /// Looks after this queue from now on.
     pub(crate) fn register(self: &Arc<Self>, queue: IdleQueue) -> Arc<IdleQueue> {
         let queue = Arc::new(queue);
-        let mut queues = self.watch.queues();
+        let mut queues = self.queues();
         queues.idle.push(Arc::downgrade(&queue));
         if !std::mem::replace(&mut queues.running, true) {
             tokio::spawn(run(Arc::downgrade(self)));
@@ -94,7 +96,7 @@ impl Inner {
     async fn poll(&self, idle: &[Arc<IdleQueue>]) {
         let started_at = Instant::now();
         let query = self.poll_query(idle);
-        let found = match self.rows(&self.quick, query).await {
+        let found = match self.inner.rows(&self.inner.quick, query).await {
             Ok(found) => found,
             Err(error) => {
                 // The claims that follow meet it too, and say so.
@@ -110,7 +112,7 @@ impl Inner {
                 queue.wake.notify_one();
             } else {
                 *queue.empty_at() = Some(started_at);
-                self.scan_starts.record(&queue.queue, queue.cursor.from);
+                self.inner.scan_starts.record(&queue.queue, queue.cursor.from);
             }
         }
     }
@@ -132,8 +134,13 @@ impl Inner {
             watched_due_from.extend(cursor.watch_due_from.iter());
             watching.resize(watched.len(), position);
         }
-        let query =
-            self.query(&self.statements.idle_queues).bind(queues).bind(starts).bind(due_starts).bind(started);
+        let query = self
+            .inner
+            .query(&self.inner.statements.idle_queues)
+            .bind(queues)
+            .bind(starts)
+            .bind(due_starts)
+            .bind(started);
         query
             .bind(watching)
             .bind(watched)
@@ -144,16 +151,17 @@ impl Inner {
     }
 }
 
-async fn run(store: Weak<Inner>) {
+async fn run(poller: Weak<IdlePoller>) {
     loop {
-        let Some(inner) = store.upgrade() else { return };
-        let idle = inner.watch.idle_queues();
+        let Some(poller) = poller.upgrade() else { return };
+        let idle = poller.idle_queues();
         if idle.is_empty() {
             return;
         }
-        inner.poll(&idle).await;
-        let interval = if inner.wake_up.is_some() { INTERVAL_WITH_NOTIFY } else { INTERVAL_WITHOUT_NOTIFY };
-        drop((inner, idle));
+        poller.poll(&idle).await;
+        let interval =
+            if poller.inner.wake_up.is_some() { INTERVAL_WITH_NOTIFY } else { INTERVAL_WITHOUT_NOTIFY };
+        drop((poller, idle));
         tokio::time::sleep(interval).await;
     }
 }

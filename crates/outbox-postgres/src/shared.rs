@@ -11,8 +11,8 @@ use sqlx::query::Query;
 use sqlx::{Postgres, Row, SqlStr};
 use tokio::time::timeout;
 
+use crate::encoding::with_escaping;
 use crate::error::store_error;
-use crate::idle_poller::Watch;
 use crate::pool::Pool;
 use crate::sql::{Schema, Statements};
 use crate::wake_up::Waker;
@@ -32,7 +32,6 @@ pub(crate) struct Inner {
     /// `None` where session locks and notifications cannot be used.
     pub(crate) wake_up: Option<Arc<Waker>>,
     pub(crate) safety_scan: Duration,
-    pub(crate) watch: Watch,
     pub(crate) scan_starts: ScanStarts,
     pub(crate) schema: Schema,
 }
@@ -74,6 +73,17 @@ impl Inner {
 
     pub(crate) fn query(&self, sql: &SqlStr) -> Query<'static, Postgres, PgArguments> {
         sqlx::query(sql.clone())
+    }
+
+    /// Adapts a query to the database's encoding. Take a connection first: the encoding is unknown until then.
+    pub(crate) fn for_encoding<'q>(
+        &self,
+        query: Query<'q, Postgres, PgArguments>,
+    ) -> Result<Query<'q, Postgres, PgArguments>, StoreError> {
+        if self.quick.is_utf8() {
+            return Ok(query);
+        }
+        with_escaping(&self.schema, query)
     }
 
     pub(crate) async fn rows(

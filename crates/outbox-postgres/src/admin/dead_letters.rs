@@ -2,13 +2,14 @@
 
 use std::time::Instant;
 
-use outbox_store::{Change, Selection, StoreError, turn_of_claims};
-use sqlx::postgres::PgArguments;
+use outbox_store::{Change, FailedEvent, Selection, StoreError, turn_of_claims};
+use sqlx::postgres::{PgArguments, PgRow};
 use sqlx::query::Query;
 use sqlx::{Postgres, Row};
 use uuid::Uuid;
 
 use crate::shared::Inner;
+use crate::wire::{count, read, time_at};
 
 /// Rows that are changed in one transaction: claims of their queues wait for it.
 const CHANGE_BATCH_SIZE: usize = 500;
@@ -17,7 +18,7 @@ const CHANGE_BATCH_SIZE: usize = 500;
 const ID_PAGE_SIZE: i64 = 100_000;
 
 /// The two arguments by which rows are selected.
-pub(crate) fn selection_arguments(selection: &Selection) -> (Option<&[Uuid]>, Option<&str>) {
+fn selection_arguments(selection: &Selection) -> (Option<&[Uuid]>, Option<&str>) {
     match selection {
         Selection::Ids(ids) => (Some(ids), None),
         Selection::Queue(queue) => (None, Some(queue)),
@@ -26,6 +27,17 @@ pub(crate) fn selection_arguments(selection: &Selection) -> (Option<&[Uuid]>, Op
 }
 
 impl Inner {
+    /// Returns up to `limit` of the selected dead letters, most recent failure first.
+    pub(crate) async fn failed(
+        &self,
+        selection: &Selection,
+        limit: u32,
+    ) -> Result<Vec<FailedEvent>, StoreError> {
+        let (ids, queue) = selection_arguments(selection);
+        let query = self.query(&self.statements.failed).bind(ids).bind(queue).bind(i64::from(limit));
+        read(&self.rows(&self.slow, query).await?, read_failed)
+    }
+
     /// Changes the selected FAILED rows, oldest first. What was done stays done when a later part fails.
     pub(crate) async fn change_failed(
         &self,
@@ -55,7 +67,7 @@ impl Inner {
             self.query(&self.statements.failed_ids).bind(ids).bind(queue).bind(*after).bind(ID_PAGE_SIZE);
         let rows = self.rows(&self.slow, query).await?;
         let read = |row| -> Result<Uuid, sqlx::Error> {
-            let row: &sqlx::postgres::PgRow = row;
+            let row: &PgRow = row;
             *after = row.try_get(1)?;
             row.try_get(0)
         };
@@ -75,4 +87,19 @@ impl Inner {
             .bind(change.to().map(str::to_owned))
             .bind(action)
     }
+}
+
+fn read_failed(row: &PgRow) -> Result<FailedEvent, sqlx::Error> {
+    Ok(FailedEvent {
+        id: row.try_get("id")?,
+        seq: row.try_get("seq")?,
+        queue: row.try_get("queue")?,
+        aggregate_type: row.try_get("aggregate_type")?,
+        aggregate_id: row.try_get("aggregate_id")?,
+        event_type: row.try_get("event_type")?,
+        retry_count: count(row, "retry_count")?,
+        lost_count: count(row, "lost_count")?,
+        last_error: row.try_get("last_error")?,
+        failed_at: time_at(row, "failed_at")?,
+    })
 }

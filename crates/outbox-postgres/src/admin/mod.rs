@@ -1,6 +1,6 @@
 //! The work of operators beyond FAILED rows, which are in `operator`.
 
-pub(crate) mod dead_letters;
+mod dead_letters;
 
 use std::time::Duration;
 

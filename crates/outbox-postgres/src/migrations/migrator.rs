@@ -9,7 +9,8 @@ use sqlx::{AssertSqlSafe, Connection, PgConnection, Postgres, Row, raw_sql};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::cancel::Cancellations;
-use super::{Index, MIGRATIONS, Migration, script, state};
+use super::list::{Index, MIGRATIONS, Migration};
+use super::{script, state};
 use crate::adopt_schema;
 use crate::error::{store_error, timed_out};
 use crate::server::Server;

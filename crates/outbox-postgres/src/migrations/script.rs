@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use outbox_store::StoreError;
 
-use super::{Change, FUNCTIONS, Index, MIGRATIONS, Migration, TABLES, newest};
+use super::list::{Change, FUNCTIONS, Index, MIGRATIONS, Migration, TABLES, newest};
 use crate::sql::Schema;
 
 /// Creates the schema and the list of migrations, unless they exist.

@@ -3,7 +3,7 @@
 use outbox_store::SchemaState;
 use sqlx::{AssertSqlSafe, PgConnection};
 
-use super::{MIGRATIONS, newest};
+use super::list::{MIGRATIONS, newest};
 use crate::sql::Schema;
 
 /// How the schema stands to this binary.

@@ -5,7 +5,9 @@ use outbox_store::StoreError;
 use outbox_tests::postgres::{Options, Postgres, shared, until_true};
 use sqlx::{AssertSqlSafe, Connection, PgConnection, raw_sql};
 
-use super::*;
+use super::list::{Change, FUNCTIONS, Index, MIGRATIONS, Migration, TABLES};
+use super::migrator::Migrator;
+use super::script;
 use crate::server::Server;
 use crate::sql::Schema;
 use crate::{PostgresOptions, adopt_schema};

@@ -1,24 +1,15 @@
 //! The list of migrations and functions.
 
-mod cancel;
-mod migrator;
-mod script;
-mod state;
-
-pub(crate) use migrator::Migrator;
-pub use script::{migrations_sql, migrations_sql_after, migrations_sql_in_transaction};
-pub(crate) use state::state;
-
-struct Migration {
-    version: i64,
-    name: &'static str,
+pub(super) struct Migration {
+    pub(super) version: i64,
+    pub(super) name: &'static str,
     /// A binary that does not know this version must refuse the database.
-    breaking: bool,
-    change: Change,
+    pub(super) breaking: bool,
+    pub(super) change: Change,
 }
 
 /// What a migration does.
-enum Change {
+pub(super) enum Change {
     /// Runs this text, which never changes once it is released. It does not see what [`Change::Functions`] brings.
     ///
     /// The tables in `locks` are locked exclusively first. Producers wait meanwhile, so the text must not scan or rewrite
@@ -32,15 +23,15 @@ enum Change {
     ConcurrentIndex(Index),
 }
 
-struct Index {
-    name: &'static str,
+pub(super) struct Index {
+    pub(super) name: &'static str,
     /// One statement: `create index concurrently <name> on {schema}.outbox_tasks …;`
-    sql: &'static str,
+    pub(super) sql: &'static str,
 }
 
 impl Change {
     /// The tables to lock when this change runs in a transaction.
-    fn locks(&self) -> &'static [&'static str] {
+    pub(super) fn locks(&self) -> &'static [&'static str] {
         match self {
             Self::Sql { locks, .. } => locks,
             Self::Functions => &[],
@@ -51,7 +42,7 @@ impl Change {
 
 /// The tables that relays use, in locking order. Claims start at `outbox_queues` and settles at `outbox_claims`, so locking
 /// those first drains the relays' statements before any producer has to wait.
-const TABLES: &[&str] = &[
+pub(super) const TABLES: &[&str] = &[
     "outbox_queues",
     "outbox_claims",
     "outbox_tasks",
@@ -74,7 +65,7 @@ macro_rules! migration {
             name: $name,
             breaking: $breaking,
             change: Change::Sql {
-                sql: include_str!(concat!("../../../migrations/postgres/", $name, ".sql")),
+                sql: include_str!(concat!("../../../../migrations/postgres/", $name, ".sql")),
                 locks: $locks,
             },
         }
@@ -83,7 +74,7 @@ macro_rules! migration {
 
 /// Forward only, in order. The first is what everything stands on, and so breaking. A function is changed in its file, and
 /// the change reaches databases by one more [`Change::Functions`].
-const MIGRATIONS: &[Migration] = &[
+pub(super) const MIGRATIONS: &[Migration] = &[
     migration!(1, "0001_outbox", breaking: true),
     migration!(2, "0002_claim", breaking: false),
     migration!(3, "0003_claim_unordered", breaking: false),
@@ -111,13 +102,13 @@ pub(crate) const TRIGGERS: &[&str] =
 
 macro_rules! functions {
     ($($name:literal),* $(,)?) => {
-        &[$(include_str!(concat!("../../../migrations/postgres/functions/", $name, ".sql"))),*]
+        &[$(include_str!(concat!("../../../../migrations/postgres/functions/", $name, ".sql"))),*]
     };
 }
 
 /// The functions as they are now. Older relays call those whose name ends in a version, so that their arguments, columns
 /// and meaning stay: what must change there is a new function beside the old one.
-const FUNCTIONS: &[&str] = functions![
+pub(super) const FUNCTIONS: &[&str] = functions![
     "affects_block_v1",
     "claim_followers_v2",
     "claim_park_v1",
@@ -174,9 +165,6 @@ const FUNCTIONS: &[&str] = functions![
     "undo_action_v1",
 ];
 
-fn newest() -> i64 {
+pub(super) fn newest() -> i64 {
     MIGRATIONS.last().map_or(0, |migration| migration.version)
 }
-
-#[cfg(test)]
-mod tests;

@@ -1,0 +1,13 @@
+mod cancel;
+mod list;
+mod migrator;
+mod script;
+mod state;
+
+pub(crate) use list::TRIGGERS;
+pub(crate) use migrator::Migrator;
+pub use script::{migrations_sql, migrations_sql_after, migrations_sql_in_transaction};
+pub(crate) use state::state;
+
+#[cfg(test)]
+mod tests;

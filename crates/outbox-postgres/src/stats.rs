@@ -1,0 +1,53 @@
+use std::time::Duration;
+
+use outbox_store::{QueueAlarm, QueueStats, SINK_IS_DOWN, StoreError};
+use sqlx::Row;
+use sqlx::postgres::PgRow;
+
+use crate::diagnostics;
+use crate::shared::Inner;
+use crate::wire::{big_count, millis, read};
+
+/// Statistics count up to this many rows of each kind in a queue: with 200,000 rows to look at they took seconds.
+const COUNT_LIMIT: i64 = 10_000;
+
+impl Inner {
+    /// Returns the statistics of every queue, including queues that have rows but are not registered.
+    pub(crate) async fn stats(&self) -> Result<Vec<QueueStats>, StoreError> {
+        // A look now and then is enough to tell an empty outbox from one that the role cannot see.
+        diagnostics::require_visible_tables(self).await?;
+        let (queues, starts) = self.scan_starts.recent();
+        let query = self.query(&self.statements.stats).bind(COUNT_LIMIT).bind(queues).bind(starts);
+        let rows = self.rows(&self.slow, query).await?;
+        read(&rows, read_stats)
+    }
+
+    /// Returns the queues that have snoozed events, or claims that expired more than `overdue` ago.
+    pub(crate) async fn alarms(&self, overdue: Duration) -> Result<Vec<QueueAlarm>, StoreError> {
+        let query = self.query(&self.statements.alarms).bind(millis(overdue)).bind(SINK_IS_DOWN);
+        read(&self.rows(&self.slow, query).await?, read_alarm)
+    }
+}
+
+fn read_alarm(row: &PgRow) -> Result<QueueAlarm, sqlx::Error> {
+    let mut alarm = QueueAlarm::of(row.try_get::<String, _>("queue")?);
+    alarm.snoozed = big_count(row, "snoozed")?;
+    alarm.reason = row.try_get("reason")?;
+    alarm.expired_claims = big_count(row, "expired")?;
+    Ok(alarm)
+}
+
+fn read_stats(row: &PgRow) -> Result<QueueStats, sqlx::Error> {
+    let oldest: Option<f64> = row.try_get("oldest")?;
+    Ok(QueueStats {
+        queue: row.try_get("queue")?,
+        pending: big_count(row, "pending")?,
+        processing: big_count(row, "processing")?,
+        failed: big_count(row, "failed")?,
+        blocked_keys: big_count(row, "blocked_keys")?,
+        // A created_at in the future is somebody else's clock: no age.
+        oldest_pending_age: oldest.map(|seconds| Duration::try_from_secs_f64(seconds).unwrap_or_default()),
+        last_seq: row.try_get("last_seq")?,
+        paused: row.try_get("paused")?,
+    })
+}

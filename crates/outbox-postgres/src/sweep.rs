@@ -1,0 +1,88 @@
+use outbox_store::{MAX_RETRIES_EXCEEDED, OrphansFrom, QueuePolicy, StoreError, Swept, SweptRow};
+use sqlx::Row;
+use sqlx::postgres::PgRow;
+use uuid::Uuid;
+
+use crate::shared::Inner;
+use crate::wire::{big_count, count, millis, read};
+
+/// Rows read at once in a look for orphans: a tenth of a second.
+const ORPHAN_BATCH_SIZE: i32 = 10_000;
+
+impl Inner {
+    /// Recovers the events of one expired claim. Returns `None` if no claim of the queue has expired.
+    pub(crate) async fn sweep(&self, policy: &QueuePolicy) -> Result<Option<Swept>, StoreError> {
+        let query = self
+            .query(&self.statements.sweep)
+            .bind(&policy.name)
+            .bind(policy.failed_blocks_key())
+            .bind(i32::try_from(policy.max_retries).unwrap_or(i32::MAX))
+            .bind(MAX_RETRIES_EXCEEDED);
+        let rows = self.rows(&self.slow, query).await?;
+        Ok(read(&rows, read_swept)?.pop())
+    }
+
+    /// Checks one batch of rows for orphans. Returns the number recovered and the start of the next batch.
+    pub(crate) async fn recover_some_orphans(
+        &self,
+        policy: &QueuePolicy,
+        from: &OrphansFrom,
+    ) -> Result<(u64, Option<OrphansFrom>), StoreError> {
+        let query = self
+            .query(&self.statements.recover_orphans)
+            .bind(&policy.name)
+            .bind(millis(policy.lease))
+            .bind(policy.failed_blocks_key())
+            .bind(from.step)
+            .bind(&from.aggregate_type)
+            .bind(&from.aggregate_id)
+            .bind(from.seq)
+            .bind(ORPHAN_BATCH_SIZE);
+        let rows = self.rows(&self.slow, query).await?;
+        Ok(read(&rows, read_orphans)?.pop().unwrap_or_default())
+    }
+
+    /// Deletes one batch of rows whose retention period has passed, and returns their number.
+    pub(crate) async fn purge(&self, policy: &QueuePolicy, limit: u32) -> Result<u64, StoreError> {
+        let query = self
+            .query(&self.statements.purge)
+            .bind(&policy.name)
+            .bind(millis(policy.keep_for))
+            .bind(policy.failed_keep_for.map(millis))
+            .bind(i32::try_from(limit).unwrap_or(i32::MAX));
+        self.count(&self.slow, query).await
+    }
+}
+
+fn read_swept(row: &PgRow) -> Result<Swept, sqlx::Error> {
+    let failed = match row.try_get::<Option<Uuid>, _>("failed_id")? {
+        Some(id) => Some(SweptRow {
+            id,
+            event_type: row.try_get("failed_event_type")?,
+            lost_count: count(row, "failed_lost_count")?,
+        }),
+        None => None,
+    };
+    Ok(Swept {
+        token: row.try_get("swept_token")?,
+        relay: row.try_get("swept_relay")?,
+        recovered: big_count(row, "recovered")?,
+        event_types: row.try_get("event_types")?,
+        most_lost: count(row, "most_lost")?,
+        failed,
+    })
+}
+
+/// How many a part has recovered, and where the next one begins.
+fn read_orphans(row: &PgRow) -> Result<(u64, Option<OrphansFrom>), sqlx::Error> {
+    let next = match row.try_get("next_step")? {
+        Some(step) => Some(OrphansFrom {
+            step,
+            aggregate_type: row.try_get("next_type")?,
+            aggregate_id: row.try_get("next_id")?,
+            seq: row.try_get("next_seq")?,
+        }),
+        None => None,
+    };
+    Ok((big_count(row, "recovered")?, next))
+}
