@@ -32,7 +32,7 @@ async fn main() -> Result<(), StoreError> {
         rows += task.await.map_err(|error| StoreError::Failed(Box::new(error)))??;
     }
     let took = begun.elapsed().as_secs_f64();
-    #[allow(clippy::print_stdout, clippy::cast_precision_loss, reason = "an example's result")]
+    #[allow(clippy::print_stdout, clippy::cast_precision_loss, reason = "the example prints its result")]
     {
         println!("{rows} rows in {took:.2} s: {:.0}/s", rows as f64 / took);
     }
@@ -48,7 +48,7 @@ async fn drain(store: Arc<PostgresStore>, policy: Arc<QueuePolicy>) -> Result<us
                 rows += claim.events.len();
                 let verdicts = vec![Verdict::Published { receipt: None }; claim.events.len()];
                 if store.settle(&policy, &claim, &verdicts).await? != Settled::Done {
-                    return Err(StoreError::Failed("the lease ran out".into()));
+                    return Err(StoreError::Failed("the lease expired".into()));
                 }
             }
             Claimed::Busy | Claimed::Held => tokio::time::sleep(Duration::from_millis(2)).await,

@@ -44,9 +44,10 @@ pub(crate) async fn versions(
         MARKERS.iter().find(|(version, marker)| *version <= FIRST_RELEASE_VERSION && !exists(marker))
     {
         let text = format!(
-            "the outbox tables are there without {missing}, as in a copy by Rails' schema.rb: copy the schema with its functions and \
-             triggers (pg_dump --schema-only; Rails: schema_format = :sql), or set store.postgres.schema to install the outbox in \
-             a separate schema"
+            "the outbox tables exist, but the function {missing} is missing (Rails' schema.rb creates such \
+             copies): copy the schema with its functions and triggers (pg_dump --schema-only; Rails: \
+             schema_format = :sql), or set store.postgres.schema to install the outbox in a separate \
+             schema"
         );
         return Err(sqlx::Error::Configuration(text.into()));
     }

@@ -10,10 +10,14 @@ use crate::options::PostgresOptions;
 
 /// How rustls and PostgreSQL say what a certificate lacks, and what to do about it.
 const HINTS: [(&[&str], &str); 3] = [
-    (&["UnknownIssuer"], "name who signed the server's certificate in the url: sslrootcert=FILE"),
+    (
+        &["UnknownIssuer"],
+        "set sslrootcert=FILE in the URL to the certificate authority (CA) that signed the server's \
+         certificate",
+    ),
     (
         &["alert: CertificateExpired", "alert: CertificateRevoked"],
-        "that is the relay's own certificate: renew what sslcert names in the url",
+        "the server rejected the relay's client certificate: renew the file given as sslcert in the URL",
     ),
     (
         &[
@@ -22,7 +26,7 @@ const HINTS: [(&[&str], &str); 3] = [
             "alert: UnknownCA",
             "valid client certificate",
         ],
-        "the server wants a client's certificate that it trusts: sslcert=FILE&sslkey=FILE in the url",
+        "the server requires a trusted client certificate: add sslcert=FILE&sslkey=FILE to the URL",
     ),
 ];
 
@@ -50,7 +54,7 @@ impl PostgresOptions {
         for (parameter, value) in url.query_pairs() {
             if let Some(file) = value.strip_prefix("file: ").filter(|_| is_used(&parameter)) {
                 check(&parameter, Path::new(file))
-                    .map_err(|error| Refused(format!("{parameter}={file} in the url {error}")))?;
+                    .map_err(|error| Refused(format!("{parameter}={file} in the URL {error}")))?;
             }
         }
         Ok(())
@@ -63,10 +67,12 @@ fn check(parameter: &str, file: &Path) -> Result<(), Refused> {
     let has = |text: &str| pem.windows(text.len()).any(|window| window == text.as_bytes());
     let problem = match parameter {
         "sslkey" if has("ENCRYPTED") => {
-            "is encrypted: write it without a passphrase (openssl pkey -in FILE -out FILE)"
+            "is encrypted: save the key without a passphrase (openssl pkey -in FILE -out FILE)"
         }
-        "sslkey" if !has("PRIVATE KEY-----") => "holds no private key in PEM",
-        "sslcert" | "sslrootcert" if !has("-----BEGIN CERTIFICATE-----") => "holds no certificate in PEM",
+        "sslkey" if !has("PRIVATE KEY-----") => "contains no private key in PEM format",
+        "sslcert" | "sslrootcert" if !has("-----BEGIN CERTIFICATE-----") => {
+            "contains no certificate in PEM format"
+        }
         _ => return Ok(()),
     };
     Err(Refused(problem.to_owned()))

@@ -183,7 +183,7 @@ impl PostgresClaimer {
             tracing::error!(
                 queue = self.policy.name,
                 rows,
-                "rows below the scan's start: only the safety scan found them"
+                "safety scan found events that regular claims had missed"
             );
             metrics::counter!("outbox_scan_misses_total", "queue" => self.policy.name.clone())
                 .increment(rows);
@@ -200,7 +200,9 @@ impl PostgresClaimer {
             ("Busy", _) => Ok(Claimed::Busy),
             ("Held", _) => Ok(Claimed::Held),
             ("Paused", _) => Ok(Claimed::Paused),
-            (other, _) => Err(StoreError::Failed(format!("a claim answered {other:?}").into())),
+            (other, _) => Err(StoreError::Failed(
+                format!("the claim function returned an unexpected outcome: {other:?}").into(),
+            )),
         }
     }
 
@@ -239,7 +241,7 @@ impl PostgresClaimer {
     fn record_scan_failure(&mut self, error: &StoreError) {
         self.safety_scan_at = Instant::now() + self.inner.safety_scan;
         if !std::mem::replace(&mut self.scan_failure_logged, true) {
-            tracing::warn!(queue = self.policy.name, %error, "no safety scan is possible; it is tried again each time it is due");
+            tracing::warn!(queue = self.policy.name, %error, "safety scan failed; retrying at the next interval");
         }
     }
 
@@ -278,7 +280,7 @@ impl Claimer for PostgresClaimer {
                 // Somebody has emptied the tables under the relay.
                 tracing::warn!(
                     queue = self.policy.name,
-                    "the queue was not registered any more; it is again"
+                    "queue is no longer registered; registering it again"
                 );
                 self.inner.register_queues(&[&self.policy.name]).await.map(|()| Claimed::Busy)
             }

@@ -35,8 +35,8 @@ async fn hidden_tables(inner: &Inner) -> Result<Vec<String>, StoreError> {
     let describe = |row: &PgRow| {
         let (table, role): (String, String) = (row.try_get(0)?, row.try_get(1)?);
         Ok(format!(
-            "row-level security hides all rows of {table} from the role {role}: ALTER ROLE {role} BYPASSRLS, or \
-             CREATE POLICY outbox_relay ON {table} TO {role} USING (true) WITH CHECK (true)"
+            "row-level security hides all rows of {table} from the role {role}: run ALTER ROLE {role} \
+             BYPASSRLS, or CREATE POLICY outbox_relay ON {table} TO {role} USING (true) WITH CHECK (true)"
         ))
     };
     inner.rows(&inner.slow, query).await?.iter().map(describe).collect::<Result<_, _>>().map_err(store_error)

@@ -5,8 +5,9 @@ use sqlx::postgres::{PgDatabaseError, PgSeverity};
 use crate::certificates;
 
 /// What a pooler is told by, in words that its user can act on.
-const POOLER_HINT: &str = "there is a pooler between the relay and PostgreSQL: set store.postgres.pooler = \"transaction\" and give the \
-                      pooler max_prepared_statements (pgbouncer 1.21 or newer), see \"Poolers\" in docs/operations.md";
+const POOLER_HINT: &str = "the relay appears to be behind a connection pooler: set store.postgres.pooler \
+     = \"transaction\" and enable max_prepared_statements in the pooler (PgBouncer 1.21 or newer). See \
+     \"Connection poolers\" in docs/databases/postgres.md";
 
 /// What an error says of the connection that it came from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,10 +78,11 @@ fn application_function(context: &str) -> Option<&str> {
 fn trigger_error(code: &str, message: &str, function: &str) -> StoreError {
     match code {
         "3F000" | "42P01" | "42703" | "42883" => StoreError::Unfit(format!(
-            "{message}, in the function {function} of a trigger on the outbox's tables: name the schema there, or give the \
-             function its own, ALTER FUNCTION {function} SET search_path = …; the relay's statements have none"
+            "{message}, in the function {function} of a trigger on an outbox table. The relay's statements \
+             do not use your search_path: qualify the names in that function with their schema, or run \
+             ALTER FUNCTION {function} SET search_path = …"
         )),
-        _ => from_sqlstate(code, &format!("{message} (said by {function}, the function of a trigger)")),
+        _ => from_sqlstate(code, &format!("{message} (raised by the trigger function {function})")),
     }
 }
 
@@ -98,7 +100,8 @@ fn from_sqlstate(code: &str, message: &str) -> StoreError {
             "{message}; run `outbox migrate up` with the schema this relay is configured for"
         )),
         "42501" => StoreError::Unfit(format!(
-            "{message}; `outbox check` says what the role in store.url lacks, see \"Rights\" in docs/operations.md"
+            "{message}; run `outbox check` to list the privileges that the role in store.url is missing. \
+             See \"Privileges\" in docs/databases/postgres.md"
         )),
         _ => match code.get(..2) {
             // connection, authorization, resources, shutdown
@@ -137,7 +140,7 @@ pub(crate) fn decode_error(what: impl Into<String>) -> sqlx::Error {
 
 /// The database did not answer in time.
 pub(crate) fn timed_out(what: &str) -> StoreError {
-    StoreError::Unavailable(format!("{what} took too long").into())
+    StoreError::Unavailable(format!("{what} timed out").into())
 }
 
 #[cfg(test)]

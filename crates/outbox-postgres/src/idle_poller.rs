@@ -100,7 +100,7 @@ impl IdlePoller {
             Ok(found) => found,
             Err(error) => {
                 // The claims that follow meet it too, and say so.
-                tracing::debug!(%error, "no look at idle queues");
+                tracing::debug!(%error, "failed to poll idle queues");
                 return;
             }
         };

@@ -46,7 +46,8 @@ impl PostgresOptions {
     pub fn from_url_with_remarks(url: &str) -> Result<(Self, Vec<String>), StoreError> {
         let (connect, remarks) = crate::url::read(url).map_err(|error| {
             StoreError::Unfit(format!(
-                "not a PostgreSQL URL ({error}); it looks like postgres://user:password@host:5432/database"
+                "not a PostgreSQL URL ({error}); expected the form \
+                 postgres://user:password@host:5432/database"
             ))
         })?;
         let options = Self {

@@ -73,7 +73,7 @@ impl Server {
         let read = match url().and_then(|url| PostgresOptions::from_url(&url).map_err(|e| e.to_string())) {
             Ok(options) => options,
             Err(error) => {
-                tracing::warn!(error, "the login was refused, and the URL cannot be read again");
+                tracing::warn!(error, "database rejected the connection, and reloading its URL failed");
                 return false;
             }
         };
@@ -193,8 +193,8 @@ impl ServerInfo {
         }
         if self.isolation != "read committed" {
             return unfit(format!(
-                "default_transaction_isolation is \"{}\", but claims are only right under READ COMMITTED; \
-                 run ALTER ROLE <the relay's role> SET default_transaction_isolation = 'read committed'",
+                "default_transaction_isolation is \"{}\", but the relay requires READ COMMITTED; run ALTER \
+                 ROLE <the relay's role> SET default_transaction_isolation = 'read committed'",
                 self.isolation
             ));
         }
@@ -204,13 +204,13 @@ impl ServerInfo {
         match self.read_only.as_deref() {
             None => Ok(()),
             Some("user" | "database user" | "client") => unfit(
-                "default_transaction_read_only is on, and a relay writes; \
-                 run ALTER ROLE <the relay's role> SET default_transaction_read_only = off"
+                "default_transaction_read_only is on, but the relay needs to write; run ALTER ROLE <the \
+                 relay's role> SET default_transaction_read_only = off"
                     .to_owned(),
             ),
             // What people and hosting do while a database moves, a disk is full or a primary is replaced.
             Some(source) => Err(StoreError::Unavailable(
-                format!("no writes are taken: default_transaction_read_only is on, set by the {source}")
+                format!("the server is read-only: default_transaction_read_only is on (source: {source})")
                     .into(),
             )),
         }
@@ -223,7 +223,8 @@ fn reject_other_engines(version: &str) -> Result<(), StoreError> {
     match other.into_iter().find(|(marker, _)| version.contains(marker)) {
         None => Ok(()),
         Some((_, name)) => Err(StoreError::Unfit(format!(
-            "this is {name}, which speaks PostgreSQL's protocol but lacks what the outbox is built on; use PostgreSQL 13 or newer"
+            "{name} is not supported, because it lacks PostgreSQL features that the outbox needs; use \
+             PostgreSQL 13 or newer"
         ))),
     }
 }

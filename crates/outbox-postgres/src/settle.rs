@@ -118,7 +118,7 @@ impl Inner {
         for attempt in 1.. {
             match self.try_settle(policy, claim, &grouped).await {
                 Err(StoreError::Conflict(cause)) if attempt < MAX_ATTEMPTS => {
-                    tracing::debug!(queue = policy.name, attempt, %cause, "rows of a claim have moved");
+                    tracing::debug!(queue = policy.name, attempt, %cause, "claimed rows have moved; looking them up by id");
                     let tids = self.relocate(claim).await?;
                     grouped =
                         GroupedVerdicts::new(policy, claim, verdicts, |event| tids.get(&event.id).copied());

@@ -18,7 +18,7 @@ impl Schema {
     pub(crate) fn new(name: &str) -> Result<Self, StoreError> {
         if name.is_empty() || name.len() > 63 || name.contains('\0') || name.contains(DOLLAR_QUOTE) {
             return Err(StoreError::Unfit(format!(
-                "schema name {name:?} is not usable; take 1 to 63 bytes, for example \"outbox\""
+                "schema name {name:?} is invalid; use a name of 1 to 63 bytes, for example \"outbox\""
             )));
         }
         Ok(Self { name: name.to_owned(), quoted: format!("\"{}\"", name.replace('"', "\"\"")) })

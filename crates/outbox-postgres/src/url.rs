@@ -33,7 +33,7 @@ const IMPLIED_PARAMETERS: [(&str, &[&str]); 1] =
     [("target_session_attrs", &["any", "read-write", "primary"])];
 
 const MULTIPLE_HOSTS_ERROR: &str =
-    "it names several hosts, and the relay connects to one: name that which always leads to the primary";
+    "several hosts are given, but only one is supported: use a host name that always points to the primary";
 
 /// Reads a URL; remarks are about what it says in vain.
 ///
@@ -56,7 +56,7 @@ pub(crate) fn read(url: &str) -> Result<(PgConnectOptions, Vec<String>), Refused
     }
     if value("service").is_some() && host.is_empty() && value("host").or(value("hostaddr")).is_none() {
         return Err(Refused(
-            "service files are not read: write host, database and user into the url".to_owned(),
+            "service files are not supported: put the host, database and user in the URL".to_owned(),
         ));
     }
     let mut warnings = Vec::new();
@@ -65,7 +65,7 @@ pub(crate) fn read(url: &str) -> Result<(PgConnectOptions, Vec<String>), Refused
         let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
         if key.contains('@') {
             return Err(Refused(
-                "it has a ? outside its parameters: in a password write %3F for it".to_owned(),
+                "the password appears to contain a ?, which must be encoded as %3F".to_owned(),
             ));
         }
         if is_known(key) {
@@ -74,18 +74,24 @@ pub(crate) fn read(url: &str) -> Result<(PgConnectOptions, Vec<String>), Refused
                 kept.push(*pair);
             }
         } else if !IMPLIED_PARAMETERS.iter().any(|(name, values)| *name == key && values.contains(&value)) {
-            warnings.push(format!("{key} in the url has no effect on the relay"));
+            warnings.push(format!("{key} in the URL has no effect on the relay"));
         }
     }
     let has_root = ["sslrootcert", "ssl-root-cert", "ssl-ca"].into_iter().any(|key| value(key).is_some());
     match value("sslmode").or(value("ssl-mode")) {
         Some("verify-ca") => warnings.push(
-            "sslmode=verify-ca trusts every authority that the system knows, for any server: use verify-full".to_owned(),
+            "sslmode=verify-ca accepts a certificate for any host name from any CA that the system trusts: \
+             use verify-full"
+                .to_owned(),
         ),
         Some("require") if has_root => warnings.push(
-            "sslmode=require does not look at the server's certificate, whatever sslrootcert says: use verify-full".to_owned(),
+            "sslmode=require does not verify the server's certificate, even with sslrootcert: use \
+             verify-full"
+                .to_owned(),
         ),
-        Some("allow") => warnings.push("sslmode=allow never uses TLS here: use prefer, or verify-full".to_owned()),
+        Some("allow") => {
+            warnings.push("sslmode=allow disables TLS in the relay: use prefer or verify-full".to_owned())
+        }
         _ => {}
     }
     let url = if kept.is_empty() { base.to_owned() } else { format!("{base}?{}", kept.join("&")) };
@@ -99,7 +105,8 @@ pub(crate) fn read(url: &str) -> Result<(PgConnectOptions, Vec<String>), Refused
 pub(crate) fn normalize(url: &str) -> Result<String, Refused> {
     if url.split_once(':').is_some_and(|(_, rest)| splits_password(rest)) {
         return Err(Refused(
-            "its password has a character that ends a part of a URL: write %2F for /, %3F for ?, %23 for #, %40 for @ and %25 for %"
+            "the password contains a character that must be percent-encoded in a URL: write %2F for /, %3F \
+             for ?, %23 for #, %40 for @ and %25 for %"
                 .to_owned(),
         ));
     }
@@ -151,7 +158,7 @@ mod tests {
             assert_eq!(refusal(url), MULTIPLE_HOSTS_ERROR, "{url}");
         }
         assert!(refusal("postgres:///?service=shop").contains("service files"));
-        assert!(read("postgres://db/shop?service=shop").is_ok(), "the url names the server itself");
+        assert!(read("postgres://db/shop?service=shop").is_ok(), "the URL also gives a host");
         assert!(refusal("postgres://u:12?hunter2@db/shop").contains("%3F"));
     }
 

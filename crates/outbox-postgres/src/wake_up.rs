@@ -163,7 +163,7 @@ impl Session {
                 }
             };
             if let Err(error) = result {
-                tracing::warn!(%error, "no wake-up by notifications for now; idle queues are polled");
+                tracing::warn!(%error, "wake-up notifications are unavailable; polling idle queues instead");
                 self.reset();
             }
         }

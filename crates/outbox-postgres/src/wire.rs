@@ -147,7 +147,8 @@ pub(crate) fn time_at<I: ColumnIndex<PgRow> + std::fmt::Display>(
 ) -> Result<OffsetDateTime, sqlx::Error> {
     let raw = row.try_get_raw(&column)?;
     let bytes = raw.as_bytes().map_err(sqlx::Error::Decode)?;
-    let micros: [u8; 8] = bytes.try_into().map_err(|_| decode_error(format!("{column} is no timestamp")))?;
+    let micros: [u8; 8] =
+        bytes.try_into().map_err(|_| decode_error(format!("{column} is not a timestamp")))?;
     Ok(from_micros(i64::from_be_bytes(micros)))
 }
 

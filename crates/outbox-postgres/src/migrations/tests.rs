@@ -183,7 +183,7 @@ async fn an_index_build_lets_producers_write_and_resumes_after_an_interruption()
             database.run(&format!("set lock_timeout = '30s'; {INSERT}")).await.unwrap();
         };
         tokio::select! {
-            outcome = migrator.apply(WITH_INDEX) => panic!("it did not wait for the producer: {outcome:?}"),
+            outcome = migrator.apply(WITH_INDEX) => panic!("the build did not wait for the producer: {outcome:?}"),
             () = write_during_the_build => {}
         }
         migrator.close().await;

@@ -61,7 +61,7 @@ begin
         raise exception 'cannot lock % for the migration, and nothing was changed. %', v_table, coalesce(
           'It is in use by ' || v_blockers || '. Migrate again when that transaction has ended, or end it with pg_terminate_backend',
           'Overlapping transactions keep it in use. Migrate at a quieter time, or raise outbox.migration_lock_timeout '
-          '(see "Upgrades" in docs/operations.md)') using errcode = 'lock_not_available';
+          '(see docs/upgrading.md)') using errcode = 'lock_not_available';
       end if;
       exit when v_blockers is null;
       if v_poll = 1 then

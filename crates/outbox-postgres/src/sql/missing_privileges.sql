@@ -19,7 +19,7 @@ functions as (
   where proname ~ '^outbox_.*_v[0-9]+$' and proname !~ '_(failed|events)_v[0-9]+$'
     and proname not in ('outbox_settle_v1', 'outbox_recover_orphans_v1', 'outbox_release_failed_heads_v1')
     and not has_function_privilege(p.oid, 'EXECUTE'))
-select format('the role %I lacks rights: GRANT %s TO %1$I', current_user, statement) from (
+select format('the role %I is missing privileges: GRANT %s TO %1$I', current_user, statement) from (
   select format('USAGE ON SCHEMA %I', nspname) as statement from outbox where not has_schema_privilege(oid, 'USAGE')
   union all
   select format('%s ON %s', array_to_string(lacks, ', '), string_agg(name, ', ' order by name))

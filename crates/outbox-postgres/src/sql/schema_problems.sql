@@ -1,7 +1,7 @@
 -- What a copy or a restore has left out: triggers that do not always fire, and a sequence that stands below its rows. Reads a
 -- few rows of each kind: the newest have the highest seqs.
 select case when t.tgname is null
-  then format('the trigger %s is missing on %s: create it as `outbox migrate sql` prints it',
+  then format('the trigger %s is missing on %s: create it with the statements that `outbox migrate sql` prints',
     wanted, $outbox${schema}.outbox_tasks$outbox$)
   else format('the trigger %s does not always fire: ALTER TABLE %s ENABLE ALWAYS TRIGGER %1$s',
     wanted, $outbox${schema}.outbox_tasks$outbox$) end
@@ -9,8 +9,8 @@ from unnest($1::text[]) wanted
 left join pg_catalog.pg_trigger t on t.tgrelid = $outbox${schema}.outbox_tasks$outbox$::regclass and t.tgname = wanted
 where t.tgenabled is distinct from 'A'
 union all
-select format('an event has the seq %s, but the sequence stands at %s: new events would count as older ones and overtake it. '
-  'Before applications write again: SELECT setval(%L, %1$s)', seq, drawn, $outbox${schema}.outbox_tasks_seq_seq$outbox$)
+select format('an event has seq %s, but the sequence is only at %s, so new events would be ordered before it. '
+  'Before applications write more events, run: SELECT setval(%L, %1$s)', seq, drawn, $outbox${schema}.outbox_tasks_seq_seq$outbox$)
 from (select case when is_called then last_value else 0 end drawn from {schema}.outbox_tasks_seq_seq) s,
   (select max(newest.seq) seq from {schema}.outbox_queues q cross join lateral (
     (select seq from {schema}.outbox_tasks t where t.queue = q.queue and settled_at is null and available_at is null
