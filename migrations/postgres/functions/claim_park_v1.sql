@@ -19,7 +19,7 @@ begin
   get diagnostics v_n = row_count;
   if v_n < v_wanted and not p_touched then
     -- One was changed since the scan, and rows behind it are parked now.
-    raise exception 'short claim: parked % of % rows', v_n, v_wanted using errcode = '40001';
+    raise exception 'rows changed during the claim: could park only % of % rows', v_n, v_wanted using errcode = '40001';
   end if;
   return v_n;
 end $outbox$;

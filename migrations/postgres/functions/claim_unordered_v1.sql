@@ -140,6 +140,6 @@ begin
       destination, created_at, retry_count, max_retries, lost_count, priority, false;
   get diagnostics v_n = row_count;
   if v_n <> cardinality(v_pick) then
-    raise exception 'short claim: % of % rows', v_n, cardinality(v_pick) using errcode = '40001';
+    raise exception 'rows changed during the claim: could claim only % of % rows', v_n, cardinality(v_pick) using errcode = '40001';
   end if;
 end $outbox$;

@@ -335,6 +335,6 @@ begin
       coalesce(seq = any(v_hold_seqs), false);
   get diagnostics v_n = row_count;
   if v_n <> cardinality(v_pick) then
-    raise exception 'short claim: % of % rows', v_n, cardinality(v_pick) using errcode = '40001';
+    raise exception 'rows changed during the claim: could claim only % of % rows', v_n, cardinality(v_pick) using errcode = '40001';
   end if;
 end $outbox$;

@@ -54,11 +54,11 @@ begin
       else format('%s: must not contain CR or LF', name)
     end,
     case
-      when value is null then 'Type and id of what the event is about are its ordering key: ''Order'' and ''101'', for example.'
-      when octet_length(value) > most then 'Brokers and indexes hold no more: put what is long into the payload.'
-      when value = '' and needed then 'Type and id of what the event is about are its ordering key: ''Order'' and ''101'', for example.'
-      when value = '' then 'Leave the argument out, or pass NULL, for its default.'
-      else 'It may end up in a header or an address of the broker.'
+      when value is null then 'The aggregate type and id form the ordering key, for example ''Order'' and ''101''.'
+      when octet_length(value) > most then 'Brokers and indexes limit the length. Put long values in the payload.'
+      when value = '' and needed then 'The aggregate type and id form the ordering key, for example ''Order'' and ''101''.'
+      when value = '' then 'Omit the argument, or pass NULL, to use the default.'
+      else 'Remove the line break. The value may be used in a header or a destination name.'
     end
   into v_wrong, v_hint
   from (values
@@ -72,19 +72,19 @@ begin
   if v_wrong is null and headers is not null then
     if json_typeof(headers) <> 'object' then
       v_wrong := format('headers: is a JSON %s', json_typeof(headers));
-      v_hint := 'Give an object of strings: ''{"tenant": "acme"}''.';
+      v_hint := 'Pass an object with string values, such as ''{"tenant": "acme"}''.';
     elsif headers::text ~ E'(^|[^\\\\])(\\\\\\\\)*\\\\u0000' then
       v_wrong := 'headers: must not contain NUL';
-      v_hint := 'Put it into the payload, if it must be.';
+      v_hint := 'Remove the NUL character, or put the value in the payload.';
     elsif (select count(*) from json_each(headers)) > 64 then
       v_wrong := format('headers: %s headers, at most 64 are allowed', (select count(*) from json_each(headers)));
-      v_hint := 'Put what belongs to the event into the payload.';
+      v_hint := 'Put event data in the payload instead of in headers.';
     else
       select case
           when octet_length(key) > 255
             then format('headers: a name of %s bytes, at most 255 are allowed', octet_length(key))
-          when key !~ E'^[A-Za-z0-9!#$%&''*+.^_`|~-]+$' then format('headers: %s is no name', to_json(key))
-          when key ~* '^outbox-' then format('headers: %s is a name of the relay''s own', to_json(key))
+          when key !~ E'^[A-Za-z0-9!#$%&''*+.^_`|~-]+$' then format('headers: %s is not a valid header name', to_json(key))
+          when key ~* '^outbox-' then format('headers: %s is reserved for the relay', to_json(key))
           when json_typeof(value) <> 'string' then format('headers: %s is a JSON %s', to_json(key), json_typeof(value))
           when octet_length(value #>> '{}') > 4096 then format('headers: %s has %s bytes, at most 4096 are allowed',
             to_json(key), octet_length(value #>> '{}'))
@@ -92,12 +92,12 @@ begin
         end,
         case
           when octet_length(key) > 255 or octet_length(value #>> '{}') > 4096
-            then 'Put what belongs to the event into the payload.'
+            then 'Put event data in the payload instead of in headers.'
           when key !~ E'^[A-Za-z0-9!#$%&''*+.^_`|~-]+$'
-            then 'Names are made of ASCII letters, digits and !#$%&''*+-.^_`|~, as in HTTP.'
-          when key ~* '^outbox-' then 'Take a name that does not begin with outbox-.'
-          when json_typeof(value) <> 'string' then 'Values are strings: "1", not 1.'
-          else 'It would end the header.'
+            then 'Header names may contain ASCII letters, digits and !#$%&''*+-.^_`|~, as in HTTP.'
+          when key ~* '^outbox-' then 'Use a name that does not begin with outbox-.'
+          when json_typeof(value) <> 'string' then 'Header values must be strings: "1", not 1.'
+          else 'Remove the line break, which would terminate the header.'
         end
       into v_wrong, v_hint
       from json_each(headers)
@@ -111,29 +111,29 @@ begin
     null;
   elsif payload is not null and payload_bytes is not null then
     v_wrong := 'payload: given together with payload_bytes';
-    v_hint := 'Give JSON or bytes; neither makes a tombstone.';
+    v_hint := 'Pass only one of them, or omit both to write a tombstone.';
   elsif coalesce(octet_length(payload::text), octet_length(payload_bytes)) > 16777216 then
     v_wrong := format('payload: %s bytes, at most 16777216 are allowed',
       coalesce(octet_length(payload::text), octet_length(payload_bytes)));
-    v_hint := 'Put it elsewhere and send where it is.';
+    v_hint := 'Store the data elsewhere and send a reference to it.';
   elsif delay is not null and available_at is not null then
     v_wrong := 'delay: given together with available_at';
-    v_hint := 'Give one: from now on, or until when.';
+    v_hint := 'Pass either a relative delay or an absolute available_at time.';
   elsif delay < interval '0' then
     v_wrong := 'delay: must not be negative';
-    v_hint := 'Leave it out for an event that may go at once.';
+    v_hint := 'Omit delay to deliver the event immediately.';
   elsif delay > interval '3650 days' or available_at > clock_timestamp() + interval '3650 days' then
     v_wrong := case when delay is null then 'available_at' else 'delay' end || ': at most 3650 days are allowed';
-    v_hint := 'An event is no place to keep things for years.';
+    v_hint := 'Schedule the event for an earlier time.';
   elsif max_retries < 0 then
     v_wrong := format('max_retries: is %s, must not be negative', max_retries);
-    v_hint := '0 means one try; NULL is the queue''s setting.';
+    v_hint := 'Use 0 for a single attempt, or NULL for the queue''s setting.';
   elsif priority not between -32768 and 32767 then
     v_wrong := format('priority: is %s, must be from -32768 to 32767', priority);
-    v_hint := 'Above 0 goes first, in queues without order.';
+    v_hint := 'In unordered queues, events with a priority above 0 are delivered first.';
   elsif idempotency_key is not null and id is not null then
     v_wrong := 'id: given together with idempotency_key';
-    v_hint := 'The key makes the id: give one of them.';
+    v_hint := 'The id is derived from the idempotency key, so pass only one of them.';
   end if;
   if v_wrong is not null then
     raise exception using message = v_wrong, hint = v_hint, errcode = 'invalid_parameter_value';

@@ -11,7 +11,7 @@ begin
   if new.queue = '' then new.queue := 'default'; end if; -- what some libraries write for a field that was not set
   if new.id = '00000000-0000-0000-0000-000000000000' then
     raise exception 'id: is the nil UUID' using errcode = 'invalid_parameter_value',
-      hint = 'Every event needs an id of its own: make one in the application, or leave the column out.';
+      hint = 'Every event needs a unique id. Generate one in the application, or omit the column.';
   end if;
 
   -- Queue, type and id of an event that is tried again or FAILED stand in indexes, which hold only so much. What is too long is
@@ -25,9 +25,9 @@ begin
     exception
       when sqlstate 'OB000' then null;
       when program_limit_exceeded then
-        raise exception 'aggregate_id: % bytes, together with aggregate_type and queue more than an index can hold',
+        raise exception 'aggregate_id: % bytes, which together with aggregate_type and queue exceeds the index size limit',
           octet_length(new.aggregate_id) using errcode = 'invalid_parameter_value',
-          hint = 'Take a shorter id, or a hash of this one, and put what is long into the payload.';
+          hint = 'Use a shorter id or a hash of it, and put the long value in the payload.';
     end;
   end if;
 

@@ -78,7 +78,7 @@ begin
   exception
     when lock_not_available or deadlock_detected or serialization_failure then raise;
     -- A trigger of the application may refuse one of them; the look goes on behind them.
-    when others then raise log 'rows of queue % without a claim cannot be put back: %', p_queue, sqlerrm;
+    when others then raise log 'cannot recover PROCESSING rows without a claim in queue %: %', p_queue, sqlerrm;
   end;
   return next;
 end $outbox$;

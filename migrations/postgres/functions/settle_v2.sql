@@ -89,7 +89,7 @@ begin
   end if;
 
   if v_done + p_gone is distinct from v_tasks then
-    raise exception 'short settle: % of % rows', v_done + p_gone, v_tasks using errcode = '40001';
+    raise exception 'rows changed since they were claimed: could settle only % of % rows', v_done + p_gone, v_tasks using errcode = '40001';
   end if;
   return v_done;
 end $outbox$;

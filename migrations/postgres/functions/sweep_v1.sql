@@ -63,6 +63,6 @@ begin
     raise exception 'rows of % expired claims are locked by another transaction', v_stuck using errcode = '55P03';
   end if;
   if v_error is not null then
-    raise exception 'an expired claim cannot be taken apart: %', v_error;
+    raise exception 'cannot recover the events of an expired claim: %', v_error;
   end if;
 end $outbox$;

@@ -94,6 +94,7 @@ pub(super) const MIGRATIONS: &[Migration] = &[
     migration!(17, "0017_bookkeeping", breaking: false, locks: &["outbox_tries", "outbox_actions"]),
     migration!(18, "0018_manual_changes", breaking: false),
     Migration { version: 19, name: "0019_functions", breaking: false, change: Change::Functions },
+    Migration { version: 20, name: "0020_functions", breaking: false, change: Change::Functions },
 ];
 
 /// The triggers of `outbox_tasks`. Each must always fire, also where `session_replication_role` is set.
