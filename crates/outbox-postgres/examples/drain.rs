@@ -1,4 +1,6 @@
-//! Drains a queue as fast as one claimer can: `drain postgres://… [schema] [batch] [delete|keep] [key|none] [claimers]`.
+//! Drains a queue as fast as possible, without a sink, and prints the throughput.
+//!
+//! Usage: `drain postgres://… [schema] [batch] [delete|keep] [key|none] [claimers]`
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

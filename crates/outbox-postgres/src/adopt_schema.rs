@@ -1,11 +1,12 @@
-//! A schema that was copied without its rows, by `pg_dump --schema-only` or an ORM: everything may be there but the list of
-//! migrations.
+//! Infers which migrations a schema has after it was copied without its rows.
+//!
+//! `pg_dump --schema-only` and some ORMs copy every database object but leave `outbox_migrations` empty.
 
 use sqlx::PgConnection;
 
 use crate::sql::Schema;
 
-/// What shows that a migration has been applied: something that it made and no other.
+/// For each SQL migration, a database object whose existence shows that the migration was applied.
 pub(crate) const MARKERS: &[(i64, &str)] = &[
     (1, "outbox_past_is_ready"),
     (2, "outbox_claim_v1"),
@@ -22,13 +23,13 @@ pub(crate) const MARKERS: &[(i64, &str)] = &[
     (18, "table outbox_changed_keys"),
 ];
 
-/// The first release had so many migrations: less is no copy of any.
+/// The last migration of the first release. A complete copy has at least the markers up to this version.
 const FIRST_RELEASE_VERSION: i64 = 8;
 
-/// The migrations whose traces a schema with tables and an empty list shows.
+/// Returns the versions of the migrations whose markers exist in the schema.
 ///
 /// # Errors
-/// When functions or triggers were not copied.
+/// Returns an error if the tables were copied without their functions.
 pub(crate) async fn versions(
     connection: &mut PgConnection,
     schema: &Schema,

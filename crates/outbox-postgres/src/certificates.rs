@@ -1,4 +1,4 @@
-//! The certificates that a URL names, and what to say when TLS does not work.
+//! Validates the certificate files in a connection URL, and suggests fixes for TLS errors.
 
 use std::path::Path;
 
@@ -8,7 +8,7 @@ use sqlx::postgres::PgSslMode;
 
 use crate::options::PostgresOptions;
 
-/// How rustls and PostgreSQL say what a certificate lacks, and what to do about it.
+/// Fragments of certificate errors from rustls and PostgreSQL, each with the suggested fix.
 const HINTS: [(&[&str], &str); 3] = [
     (
         &["UnknownIssuer"],
@@ -30,7 +30,7 @@ const HINTS: [(&[&str], &str); 3] = [
     ),
 ];
 
-/// What to do about an error of TLS, if that is known.
+/// Returns the suggested fix for a TLS error, if there is one.
 pub(crate) fn hint(error: &str) -> Option<&'static str> {
     HINTS
         .iter()
@@ -39,17 +39,20 @@ pub(crate) fn hint(error: &str) -> Option<&'static str> {
 }
 
 impl PostgresOptions {
-    /// Looks at the certificate files that the URL names. Connecting reads them too, but does not say which one is wrong.
+    /// Checks the certificate and key files given in the URL. Connecting also reads these files, but its
+    /// errors do not identify the faulty one.
     ///
     /// # Errors
-    /// Names the parameter, the file and what is wrong with it.
+    /// Returns an error if a file is unreadable, encrypted or not in PEM format. The error names the URL
+    /// parameter, the file and the problem.
     pub fn check_certificates(&self) -> Result<(), Refused> {
         let is_used = |parameter: &str| match self.connect.get_ssl_mode() {
             PgSslMode::Disable | PgSslMode::Allow | PgSslMode::Prefer => false,
             PgSslMode::Require => parameter != "sslrootcert",
             _ => true,
         };
-        // sqlx has no other way to ask for them. It writes "file: " before a path, and a certificate itself as it is.
+        // sqlx exposes these settings only through the URL. It prefixes paths with "file: ", which
+        // distinguishes them from inline certificates.
         let url = self.url_safe_options().to_url_lossy();
         for (parameter, value) in url.query_pairs() {
             if let Some(file) = value.strip_prefix("file: ").filter(|_| is_used(&parameter)) {

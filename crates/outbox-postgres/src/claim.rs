@@ -1,3 +1,7 @@
+//! Claims batches of events, schedules safety scans, and waits for new events when a queue is empty.
+//!
+//! The database function `outbox_claim_v1` selects the rows. `docs/state-machine.md` explains its stages.
+
 use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -20,53 +24,55 @@ use crate::shared::Inner;
 use crate::wake_up::{ArmResult, Sleeper};
 use crate::wire::{self, Timestamp, millis};
 
-/// At most one part in this many of the time goes into scans from the beginning.
+/// The interval between safety scans is at least this multiple of a scan's duration, so that they take at
+/// most 1% of the time.
 const SAFETY_SCAN_INTERVAL_FACTOR: u32 = 100;
 
-/// An idle claimer looks for new rows after this time, and then twice as late each time,
+/// The first wait after an empty claim. It doubles after each wait, up to [`MAX_POLL_INTERVAL`].
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-/// until the pauses are this long.
+/// The longest wait between claims while a claimer is polling.
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// When the next pause would be this long, it asks to be woken instead.
+/// Once the poll interval reaches this value, the claimer tries to stop polling and sleep until it is woken.
 const SLEEP_THRESHOLD: Duration = Duration::from_millis(8);
 
-/// While another relay sleeps on the queue, and so is woken, this one asks for its place after this time at random: it may
-/// have gone.
+/// The range of the random delay before trying again for a wake-up lock that another relay holds. That relay
+/// may have stopped in the meantime.
 const ARM_RETRY_INTERVAL: std::ops::Range<Duration> = Duration::from_secs(4)..Duration::from_secs(8);
 
-/// Claims with rows in a row, nothing empty in between, after which producers need not notify any more.
+/// Notifications are turned off after this many claims have returned rows with no empty claim in between.
 const CLAIMS_BEFORE_DISARM: u32 = 3;
 
-/// Claims of one queue, and the memory of where its scans start.
+/// Claims batches from one queue and keeps the queue's scan cursor between claims.
 pub(crate) struct PostgresClaimer {
     inner: Arc<Inner>,
     idle_poller: Arc<IdlePoller>,
     policy: Arc<QueuePolicy>,
     cursor: ScanCursor,
-    /// How often connections had been lost when the memory began.
+    /// The store's disconnect count when the cursor was last reset. A change invalidates the cursor.
     disconnects: u64,
     safety_scan_at: Instant,
-    /// A look for rows before the scan's start, on its way.
+    /// The background check for rows before the cursor, if one is running.
     look_back_task: Option<JoinHandle<Result<LookBackResult, StoreError>>>,
-    /// The last look failed, and that was said.
+    /// Whether a safety scan failure has been logged since the last successful scan.
     scan_failure_logged: bool,
-    /// How long the next wait takes when nobody wakes it.
+    /// The duration of the next wait while polling.
     poll_interval: Duration,
-    /// Claims with rows since the last empty one.
+    /// The number of claims that returned rows since the last empty claim.
     nonempty_claims: u32,
-    /// `None` where rows are only found by polling.
+    /// `None` if notifications are disabled.
     sleeper: Option<Sleeper>,
-    /// Until when another relay is expected to sleep on the queue.
+    /// When to try for the wake-up lock again, after finding that another relay holds it.
     retry_arm_at: Option<Instant>,
-    /// Since the last claim, which found nothing.
+    /// The queue's registration with the idle poller. The next claim sent to the database drops it.
     idle: Option<Arc<IdleQueue>>,
-    /// The last wait ended without a sign of rows.
+    /// Whether the idle poller considered the queue empty when the last wait ended. If so, the next claim can
+    /// skip the database.
     known_empty: bool,
 }
 
-/// An answer to a claim, read but not yet judged.
+/// The decoded result of the claim statement.
 struct ClaimResponse {
     outcome: String,
     cursor: Option<ScanCursor>,
@@ -100,7 +106,7 @@ impl PostgresClaimer {
     async fn send_claim(&mut self, full: bool) -> Result<ClaimResponse, StoreError> {
         let inner = Arc::clone(&self.inner);
         let mut pooled = self.connection(&inner, full).await?;
-        // Drawn at random: a counter can repeat after a failover.
+        // The token is random because a counter could repeat after a failover.
         let token = i64::try_from(rand::random::<u64>() >> 1).unwrap_or(1);
         let sent_at = Instant::now();
         let query = inner.for_encoding(self.query(token, full))?;
@@ -113,8 +119,10 @@ impl PostgresClaimer {
         Ok(response)
     }
 
-    /// A connection under which the memory holds. A server that has crashed since may have undone settles that were not
-    /// flushed yet, and so put rows back below the place where the next scan would start.
+    /// Acquires a connection, and resets the cursor if any connection has been lost since the last claim.
+    ///
+    /// The server may have crashed and rolled back settles that were not yet flushed. Their rows would
+    /// reappear before the cursor.
     async fn connection<'a>(
         &mut self,
         inner: &'a Inner,
@@ -125,7 +133,7 @@ impl PostgresClaimer {
                 self.disconnects = inner.disconnects();
                 self.cursor = ScanCursor::empty();
             }
-            // A scan from far back may take long: with the usual timeout it could fail forever.
+            // A scan from the beginning can be slow. With the regular timeout, it might never succeed.
             let from_beginning = full || self.cursor.from == 0;
             let pooled = if from_beginning { &inner.slow } else { &inner.quick }.acquire().await?;
             if self.disconnects == inner.disconnects() {
@@ -134,7 +142,7 @@ impl PostgresClaimer {
         }
     }
 
-    /// How many ready rows to look at first: a batch beyond what is in flight where the scan starts.
+    /// Returns the initial number of ready rows to scan: one batch, plus the unclaimable rows expected first.
     fn window(&self, batch: i32) -> i32 {
         i32::try_from(self.cursor.held_rows.saturating_add(batch.into())).unwrap_or(i32::MAX)
     }
@@ -206,8 +214,10 @@ impl PostgresClaimer {
         }
     }
 
-    /// Whether this claim is to look from the first row on, whatever the memory says. In an ordered queue all other
-    /// claims would wait for it, so a look without the queue's lock comes first.
+    /// Returns whether the next claim should ignore the cursor and scan from the first row.
+    ///
+    /// In an ordered queue, such a scan would block all other claims. A background task therefore checks
+    /// first, without the queue lock, whether there are any rows before the cursor.
     async fn is_safety_scan(&mut self) -> bool {
         if let Some(result) = self.look_back_task.take_if(|task| task.is_finished()) {
             let result = match result.await {
@@ -237,7 +247,8 @@ impl PostgresClaimer {
         Instant::now() >= self.safety_scan_at
     }
 
-    /// What only such a scan finds stays where it is: somebody must know.
+    /// Reschedules a failed safety scan. The first failure is logged, because any missed rows stay
+    /// undelivered until a scan succeeds.
     fn record_scan_failure(&mut self, error: &StoreError) {
         self.safety_scan_at = Instant::now() + self.inner.safety_scan;
         if !std::mem::replace(&mut self.scan_failure_logged, true) {
@@ -252,7 +263,8 @@ impl PostgresClaimer {
         metrics::counter!("outbox_safety_scans_total", "queue" => self.policy.name.clone()).increment(1);
     }
 
-    /// There is work. When it goes on, notifications would only cost the producers.
+    /// Records a claim that returned rows. Turns notifications off if the queue stays busy, because they
+    /// would only slow producers down.
     fn stay_awake(&mut self) {
         self.poll_interval = MIN_POLL_INTERVAL;
         self.nonempty_claims = self.nonempty_claims.saturating_add(1);
@@ -277,7 +289,7 @@ impl Claimer for PostgresClaimer {
         let full = self.is_safety_scan().await;
         match self.send_claim(full).await {
             Ok(response) if response.outcome == "Unknown" => {
-                // Somebody has emptied the tables under the relay.
+                // The queue's row was deleted while the relay was running, for example by `TRUNCATE`.
                 tracing::warn!(
                     queue = self.policy.name,
                     "queue is no longer registered; registering it again"
@@ -286,7 +298,8 @@ impl Claimer for PostgresClaimer {
             }
             Ok(response) => self.apply_response(response, full),
             Err(error) => {
-                // Whatever has happened meanwhile, the next scan will see it. After a conflict nothing has.
+                // The state of the database is unknown, so scan from the beginning next time. A conflict is
+                // the exception, because it rolls the claim back cleanly.
                 if !matches!(error, StoreError::Conflict(_)) {
                     self.cursor = ScanCursor::empty();
                 }
@@ -299,7 +312,7 @@ impl Claimer for PostgresClaimer {
         self.known_empty = false;
         if self.poll_interval >= SLEEP_THRESHOLD {
             match self.prepare_to_sleep(at_most).await {
-                // The claim after this one is the last look before the sleep.
+                // Claim once more, to find rows that were committed before notifications began.
                 SleepDecision::ClaimFirst => return,
                 SleepDecision::Sleep => return self.wait_while_idle(at_most).await,
                 SleepDecision::KeepPolling => {}
@@ -310,12 +323,12 @@ impl Claimer for PostgresClaimer {
     }
 }
 
-/// Whether a claimer may stop to claim until it is woken.
+/// Whether an idle claimer can stop polling and sleep until it is woken.
 enum SleepDecision {
     Sleep,
-    /// Producers notify from now on, but did not before.
+    /// Notifications have only just been enabled, so one more claim is needed before sleeping.
     ClaimFirst,
-    /// A transaction that does not notify is open, or there is no connection for notifications.
+    /// An open producer transaction will not notify, or the listener is not connected.
     KeepPolling,
 }
 
@@ -336,7 +349,7 @@ impl PostgresClaimer {
         }
     }
 
-    /// Until there may be rows, after `at_most` at the latest.
+    /// Waits until a notification or the idle poller reports possible rows, or until `at_most` has elapsed.
     async fn wait_while_idle(&mut self, at_most: Duration) {
         let idle = self.idle.get_or_insert_with(|| {
             self.idle_poller.register(IdleQueue::new(&self.policy.name, self.cursor.clone()))
@@ -355,7 +368,7 @@ impl PostgresClaimer {
     }
 }
 
-/// What a look for rows before the scan's start came to.
+/// The result of checking for claimable rows before the cursor.
 struct LookBackResult {
     found: bool,
     elapsed: Duration,
@@ -369,7 +382,7 @@ async fn look_back(
 ) -> Result<LookBackResult, StoreError> {
     let query = sqlx::query(inner.statements.look_back.clone()).bind(queue).bind(from).bind(due_from);
     let mut pooled = inner.slow.acquire().await?;
-    // Not before: to connect may take longer than to look.
+    // Start timing only now, because connecting can take longer than the scan.
     let started_at = Instant::now();
     let response = timeout(pooled.deadline(), query.fetch_all(pooled.connection())).await;
     let rows = pooled.finish(response)?;
@@ -400,7 +413,7 @@ async fn read_response(
         events.push(read_event(&row)?);
     }
     if !events.is_empty() {
-        // Sorted here: the server would copy every payload once more.
+        // Sort on the client, because sorting on the server would copy every payload again.
         events.sort_unstable_by_key(|(priority, event)| (Reverse(*priority), event.seq));
         response.claim = Some(Claim {
             token,

@@ -1,4 +1,4 @@
-//! `[store.postgres]`, and what can be done with it before a store is there.
+//! The `[store.postgres]` settings, and the [`Database`] operations that do not need an open store.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,17 +16,17 @@ use crate::sql::Schema;
 use crate::store::PostgresStore;
 use crate::url;
 
-/// `[store.postgres]`
+/// The `[store.postgres]` section of the configuration.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
     /// The schema that holds the outbox tables.
     pub schema: String,
-    /// How an idle relay learns of new rows.
+    /// How an idle relay detects new events.
     pub wake_up: WakeUp,
-    /// What stands between the relay and the server.
+    /// The kind of connection pooler between the relay and the server.
     pub pooler: Pooler,
-    /// Time between two claims that look from the first row on.
+    /// The interval between safety scans, which check for events that regular claims have missed.
     #[serde(with = "humantime_serde")]
     pub safety_scan: Duration,
 }
@@ -35,21 +35,22 @@ pub struct Config {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Pooler {
-    /// None, or one that gives each session a connection of its own.
+    /// No pooler, or one that passes startup parameters on and gives each session its own server connection.
     #[default]
     None,
-    /// One that gives a connection for a transaction at a time: the relay asks for nothing that belongs to a session.
+    /// A pooler that assigns server connections per transaction. The relay uses no session settings, session
+    /// locks or notifications.
     Transaction,
 }
 
-/// How an idle relay learns of new rows on PostgreSQL.
+/// How an idle relay detects new events on PostgreSQL.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum WakeUp {
-    /// Producers notify while the relay sleeps.
+    /// Producers send a notification while the relay is idle.
     #[default]
     Notify,
-    /// It looks four times a second. For applications with two-phase commits.
+    /// The relay polls four times per second. Use this if the application uses two-phase commit.
     Poll,
 }
 

@@ -1,4 +1,5 @@
-//! What keeps a relay from its work although the server answers: rights, row-level security, and what a copy has left out.
+//! Detects setup problems on a reachable server: missing privileges, row-level security that hides rows, and
+//! triggers or sequence values that were lost in a copy or restore.
 
 use outbox_store::StoreError;
 use sqlx::Row;
@@ -8,7 +9,7 @@ use crate::error::store_error;
 use crate::migrations::TRIGGERS;
 use crate::shared::Inner;
 
-/// What the role may not do, each with the statement that mends it.
+/// Returns a message for each missing privilege or hidden table, including the SQL that fixes it.
 pub(crate) async fn missing_privileges(inner: &Inner) -> Result<Vec<String>, StoreError> {
     let query = inner.query(&inner.statements.missing_privileges).bind(inner.schema.name().to_owned());
     let mut found = texts(&inner.rows(&inner.slow, query).await?)?;
@@ -16,13 +17,14 @@ pub(crate) async fn missing_privileges(inner: &Inner) -> Result<Vec<String>, Sto
     Ok(found)
 }
 
-/// What is wrong with triggers and sequence. Needs a current schema, and the rights.
+/// Returns problems with the triggers and the sequence. Requires a fully migrated schema and the relay's
+/// privileges.
 pub(crate) async fn schema_problems(inner: &Inner) -> Result<Vec<String>, StoreError> {
     let query = inner.query(&inner.statements.schema_problems).bind(TRIGGERS);
     texts(&inner.rows(&inner.slow, query).await?)
 }
 
-/// Refuses tables whose rows the role cannot see.
+/// Returns an error if row-level security hides all rows of an outbox table from the role.
 pub(crate) async fn require_visible_tables(inner: &Inner) -> Result<(), StoreError> {
     match hidden_tables(inner).await?.into_iter().next() {
         Some(hidden) => Err(StoreError::Unfit(hidden)),

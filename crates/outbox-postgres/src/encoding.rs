@@ -1,8 +1,9 @@
 //! Support for databases whose encoding is not UTF8.
 //!
-//! The server fails a whole statement if one value cannot be converted to or from UTF-8. Statements therefore mark stored text as
-//! `/*escape*/(column)`, and parameters that pass such text back as `/*unescape*/($1)` or `/*unescape_each*/($1)`. In a UTF8
-//! database the marks remain comments and cost nothing. In any other, they become function calls.
+//! The server fails a whole statement if one value cannot be converted to or from UTF-8. Statements therefore
+//! mark stored text as `/*escape*/(column)`, and parameters that pass such text back as `/*unescape*/($1)` or
+//! `/*unescape_each*/($1)`. In a UTF8 database the marks remain comments and cost nothing. In any other, they
+//! become function calls.
 
 use std::fmt::Write;
 

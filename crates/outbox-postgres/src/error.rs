@@ -1,40 +1,43 @@
+//! Converts sqlx errors to store errors, and decides whether a connection can be reused after an error.
+
 use outbox_store::{Refused, StoreError};
 use sqlx::error::DatabaseError;
 use sqlx::postgres::{PgDatabaseError, PgSeverity};
 
 use crate::certificates;
 
-/// What a pooler is told by, in words that its user can act on.
+/// The advice added to errors that indicate a connection pooler.
 const POOLER_HINT: &str = "the relay appears to be behind a connection pooler: set store.postgres.pooler \
      = \"transaction\" and enable max_prepared_statements in the pooler (PgBouncer 1.21 or newer). See \
      \"Connection poolers\" in docs/databases/postgres.md";
 
-/// What an error says of the connection that it came from.
+/// The state of a connection after an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ConnectionState {
-    /// It can be used again.
+    /// The connection can be reused.
     Reusable,
-    /// It cannot.
+    /// This connection must be closed, but others are unaffected.
     Broken,
-    /// Nor can any other: the server has gone, or has become another one.
+    /// All connections must be closed, because the server is unreachable or is no longer the primary.
     Lost,
 }
 
-/// What is left of a connection after this error.
+/// Returns the state in which this error leaves its connection.
 pub(crate) fn connection_state(error: &sqlx::Error) -> ConnectionState {
     match error {
         sqlx::Error::Database(error) => {
             let severity = error.try_downcast_ref::<PgDatabaseError>().map(PgDatabaseError::severity);
             match (severity, code(&**error).as_str()) {
-                // Read-only: what was the primary is none any more, but new connections may reach the new one.
+                // 25006 (read-only transaction) suggests a failover. New connections may reach the new
+                // primary.
                 (Some(PgSeverity::Fatal | PgSeverity::Panic), _) | (_, "25006") => ConnectionState::Lost,
-                // Its prepared statements are not what sqlx takes them for.
+                // The session's prepared statements no longer match sqlx's statement cache.
                 (_, "26000" | "42P05") => ConnectionState::Broken,
                 _ => ConnectionState::Reusable,
             }
         }
         sqlx::Error::Io(_) | sqlx::Error::Tls(_) | sqlx::Error::Protocol(_) => ConnectionState::Lost,
-        // Rows that could not be read may still be on their way.
+        // The server may still be sending rows that were not read.
         _ => ConnectionState::Broken,
     }
 }
@@ -43,13 +46,14 @@ fn code(error: &dyn DatabaseError) -> String {
     error.code().unwrap_or_default().into_owned()
 }
 
-/// What a failed statement means to the relay, also one on a connection of [`PostgresOptions::open`].
+/// Converts a sqlx error to a [`StoreError`]. You can also use it for statements on a connection from
+/// [`PostgresOptions::open`].
 ///
 /// [`PostgresOptions::open`]: crate::PostgresOptions::open
 #[must_use]
 pub fn store_error(error: sqlx::Error) -> StoreError {
     match error {
-        // sqlx would add the line of the server's source.
+        // Use only the message. sqlx's own text appends a line number in the PostgreSQL source code.
         sqlx::Error::Database(error) => {
             let context = error.try_downcast_ref::<PgDatabaseError>().and_then(PgDatabaseError::r#where);
             match context.and_then(application_function) {
@@ -65,7 +69,8 @@ pub fn store_error(error: sqlx::Error) -> StoreError {
     }
 }
 
-/// The function that an error came from, if it is none of the outbox: an application's trigger called it.
+/// Returns the function that raised an error, unless it is an outbox function. Any other function must have
+/// been called by one of the application's triggers.
 fn application_function(context: &str) -> Option<&str> {
     let called = |line: &'_ str| -> Option<(usize, usize)> {
         let start = line.find("function ")? + "function ".len();
@@ -88,14 +93,14 @@ fn trigger_error(code: &str, message: &str, function: &str) -> StoreError {
 
 fn from_sqlstate(code: &str, message: &str) -> StoreError {
     match code {
-        // serialization failure, deadlock, lock not available
+        // Serialization failure, deadlock, or lock not available.
         "40001" | "40P01" | "55P03" => StoreError::Conflict(message.into()),
-        // query canceled (statement_timeout), read-only transaction (a failover is under way), a transaction's timeouts,
-        // no such database
+        // Statement timeout, read-only transaction (during a failover), transaction timeouts, or unknown
+        // database.
         "57014" | "25006" | "25P03" | "25P04" | "3D000" => StoreError::Unavailable(message.into()),
-        // a prepared statement that is not there, or is there already: another session's
+        // Unknown or duplicate prepared statement: a pooler has switched the server session.
         "26000" | "42P05" => Refused(format!("{message}; {POOLER_HINT}")).into(),
-        // schema, table, column or function that is not there
+        // Unknown schema, table, column or function.
         "3F000" | "42P01" | "42703" | "42883" => StoreError::Unfit(format!(
             "{message}; run `outbox migrate up` with the schema this relay is configured for"
         )),
@@ -104,14 +109,14 @@ fn from_sqlstate(code: &str, message: &str) -> StoreError {
              See \"Privileges\" in docs/databases/postgres.md"
         )),
         _ => match code.get(..2) {
-            // connection, authorization, resources, shutdown
+            // Error classes: connection, authorization, insufficient resources, and shutdown.
             Some("08" | "28" | "53" | "57") => StoreError::Unavailable(message.into()),
             _ => StoreError::Failed(message.into()),
         },
     }
 }
 
-/// What it means that a connection could not be opened.
+/// Converts an error from opening a connection, adding advice for TLS, pooler and authentication problems.
 pub(crate) fn connect_error(error: sqlx::Error) -> StoreError {
     let text = match &error {
         sqlx::Error::Database(database) => database.message().to_owned(),
@@ -122,7 +127,7 @@ pub(crate) fn connect_error(error: sqlx::Error) -> StoreError {
     }
     let sqlx::Error::Database(database) = &error else { return store_error(error) };
     let (code, message) = (code(&**database), database.message());
-    // pgbouncer has one code for all that it says itself, that its server is away included.
+    // PgBouncer uses 08P01 for all its own errors, including an unreachable server, so check the message too.
     let pooler_reports = |fragment: &str| code == "08P01" && message.contains(fragment);
     if code == "0A000" || pooler_reports("startup parameter") {
         return Refused(format!("{message}; {POOLER_HINT}")).into();
@@ -133,12 +138,12 @@ pub(crate) fn connect_error(error: sqlx::Error) -> StoreError {
     store_error(error)
 }
 
-/// A row does not have the column or the value that it must have.
+/// Returns the error for a result row with a missing or invalid value.
 pub(crate) fn decode_error(what: impl Into<String>) -> sqlx::Error {
     sqlx::Error::Decode(what.into().into())
 }
 
-/// The database did not answer in time.
+/// Returns the error for an operation that the database did not complete in time.
 pub(crate) fn timed_out(what: &str) -> StoreError {
     StoreError::Unavailable(format!("{what} timed out").into())
 }

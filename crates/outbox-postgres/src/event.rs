@@ -1,3 +1,5 @@
+//! Decodes the event rows that a claim returns.
+
 use bytes::Bytes;
 use outbox_store::{Event, Payload};
 use sqlx::Row;
@@ -6,10 +8,11 @@ use sqlx::postgres::PgRow;
 use crate::error::decode_error;
 use crate::wire::{Tid, bytes_at, time_at};
 
-/// Columns before an event's own in the result of a claim. By position: a look-up by name costs more than the value.
+/// The index of the first event column in a claim's result. Columns are read by position, because looking one
+/// up by name takes longer than decoding it.
 const EVENT_OFFSET: usize = 10;
 
-/// A claimed row, and its priority.
+/// Decodes a claimed row into its priority and its event.
 pub(crate) fn read_event(row: &PgRow) -> Result<(i16, Event), sqlx::Error> {
     let row_ref: Tid = row.try_get_unchecked(EVENT_OFFSET + 1)?;
     let event = Event {
@@ -40,7 +43,7 @@ fn payload(row: &PgRow) -> Result<Payload, sqlx::Error> {
         .map_or(Payload::Tombstone, |bytes| Payload::Binary(Bytes::copy_from_slice(bytes))))
 }
 
-/// A JSON column's text, unparsed.
+/// Returns the text of a JSON column without parsing it.
 fn text_at(row: &PgRow, column: usize) -> Result<Option<String>, sqlx::Error> {
     let Some(bytes) = bytes_at(row, column)? else {
         return Ok(None);

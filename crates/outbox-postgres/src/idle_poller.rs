@@ -1,5 +1,6 @@
-//! Looks after the queues whose claimers found nothing: one statement for all of them, where a claim each would take its
-//! queue's lock and a transaction id, every second.
+//! Polls all idle queues of a store with a single statement.
+//!
+//! Polling with one claim per queue would take every queue's lock and use up a transaction id each time.
 
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -14,19 +15,22 @@ use crate::scan_cursor::ScanCursor;
 use crate::shared::Inner;
 use crate::wire::millis;
 
-/// Time between two looks where producers wake a sleeper, and where they do not.
+/// The poll intervals with and without wake-up notifications.
 const INTERVAL_WITH_NOTIFY: Duration = Duration::from_secs(1);
 const INTERVAL_WITHOUT_NOTIFY: Duration = Duration::from_millis(250);
 
-/// A look is good for so long; it looks further ahead for rows that fall due.
+/// How long an empty poll result stays valid. It is shorter than [`DUE_LOOKAHEAD`], so no scheduled row
+/// becomes due unnoticed in that time.
 const MAX_RESULT_AGE: Duration = Duration::from_millis(1500);
+
+/// A poll also reports rows that will become due within this time.
 const DUE_LOOKAHEAD: Duration = Duration::from_secs(2);
 
-/// A queue at rest, and where its next scan starts. It is looked after until this is dropped.
+/// An idle queue and its scan cursor. The queue is polled until this value is dropped.
 pub(crate) struct IdleQueue {
     queue: String,
     cursor: ScanCursor,
-    /// When a look last found nothing.
+    /// When the latest successful poll started, if it found no rows.
     empty_at: Mutex<Option<Instant>>,
     wake: Notify,
 }
@@ -36,12 +40,12 @@ impl IdleQueue {
         Self { queue: queue.to_owned(), cursor, empty_at: Mutex::default(), wake: Notify::new() }
     }
 
-    /// Until there may be rows.
+    /// Waits until a poll finds that the queue may have rows to claim.
     pub(crate) async fn may_have_rows(&self) {
         self.wake.notified().await;
     }
 
-    /// Whether a claim would find nothing, as far as the last look can tell.
+    /// Returns whether a recent poll found nothing to claim.
     pub(crate) fn is_empty(&self) -> bool {
         self.empty_at().is_some_and(|at| at.elapsed() < MAX_RESULT_AGE)
     }
@@ -51,7 +55,7 @@ impl IdleQueue {
     }
 }
 
-/// All queues of a store that are at rest.
+/// Tracks a store's idle queues and runs the task that polls them.
 pub(crate) struct IdlePoller {
     inner: Arc<Inner>,
     queues: Mutex<Registry>,
@@ -60,7 +64,7 @@ pub(crate) struct IdlePoller {
 #[derive(Default)]
 struct Registry {
     idle: Vec<Weak<IdleQueue>>,
-    /// The task that looks ends with the last queue.
+    /// Whether the polling task is running. It exits when no idle queues remain.
     running: bool,
 }
 
@@ -73,7 +77,7 @@ impl IdlePoller {
         self.queues.lock()
     }
 
-    /// Those still at rest; the task is to end when there are none.
+    /// Returns the queues that are still idle. If there are none, the polling task must exit.
     fn idle_queues(&self) -> Vec<Arc<IdleQueue>> {
         let mut queues = self.queues();
         queues.idle.retain(|queue| queue.strong_count() > 0);
@@ -81,7 +85,7 @@ impl IdlePoller {
         queues.idle.iter().filter_map(Weak::upgrade).collect()
     }
 
-    /// Looks after this queue from now on.
+    /// Polls this queue until the returned handle is dropped.
     pub(crate) fn register(self: &Arc<Self>, queue: IdleQueue) -> Arc<IdleQueue> {
         let queue = Arc::new(queue);
         let mut queues = self.queues();
@@ -92,14 +96,14 @@ impl IdlePoller {
         queue
     }
 
-    /// Wakes those that may have rows.
+    /// Polls once, and wakes the claimers of the queues that may have rows.
     async fn poll(&self, idle: &[Arc<IdleQueue>]) {
         let started_at = Instant::now();
         let query = self.poll_query(idle);
         let found = match self.inner.rows(&self.inner.quick, query).await {
             Ok(found) => found,
             Err(error) => {
-                // The claims that follow meet it too, and say so.
+                // The next claims will hit the same error and report it.
                 tracing::debug!(%error, "failed to poll idle queues");
                 return;
             }

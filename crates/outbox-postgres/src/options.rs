@@ -1,3 +1,5 @@
+//! The options of a PostgreSQL store, and the session settings derived from them.
+
 use std::fmt;
 use std::time::Duration;
 
@@ -5,44 +7,50 @@ use outbox_store::StoreError;
 use sqlx::ConnectOptions;
 use sqlx::postgres::PgConnectOptions;
 
-/// How to reach the database, and how a relay behaves there.
+/// The connection settings and tuning options of a [`PostgresStore`](crate::PostgresStore).
 #[derive(Clone)]
 pub struct PostgresOptions {
-    /// Server, database, user; see [`PostgresOptions::from_url`].
+    /// The server, database and credentials. See [`PostgresOptions::from_url`].
     pub connect: PgConnectOptions,
     /// Schema of the outbox tables; `public` by default.
     pub schema: String,
     /// Name of the relay, written into its claims.
     pub relay: String,
-    /// Most connections open for claims, settles and other short work; two more for long work come on top.
+    /// The maximum number of connections for claims, settles and other short statements. The store opens up
+    /// to two more for slow statements.
     pub max_connections: u32,
-    /// Longest time for a claim or a settle, and the server's `statement_timeout`. Scans from far back, statistics and
-    /// operators' commands get ten times as much.
+    /// The timeout for a claim or a settle, which is also set as the server's `statement_timeout`. Full
+    /// scans, statistics and operator commands may take ten times as long.
     pub statement_timeout: Duration,
-    /// A transaction pooler stands in between: no session settings are asked for; give the role a `statement_timeout`
-    /// instead. The pooler must carry prepared statements over (pgbouncer from 1.21, `max_prepared_statements`).
+    /// Whether connections go through a transaction pooler. If so, the store sets no session parameters, and
+    /// you should set `statement_timeout` on the role. The pooler must support prepared statements (PgBouncer
+    /// 1.21 or newer, with `max_prepared_statements`).
     pub behind_pooler: bool,
-    /// Idle claimers ask producers to notify. Off, they look four times a second: for applications with two-phase
-    /// commits, because PostgreSQL does not prepare a transaction that has notified.
+    /// Whether producers wake idle claimers with a notification. If false, idle queues are polled four times
+    /// per second. Disable this for applications that use two-phase commit, because PostgreSQL cannot prepare
+    /// a transaction that has sent a notification.
     pub wake_up: bool,
-    /// Time between two safety scans: claims that look from the first row on, whatever the claimer remembers. Longer where
-    /// they would cost more than a hundredth of the time.
+    /// The interval between safety scans, which check from the first row for events that regular claims have
+    /// missed. It is extended if the scans would take more than 1% of the time.
     pub safety_scan: Duration,
 }
 
 impl PostgresOptions {
-    /// Defaults for a `postgres://` URL as sqlx understands it (`postgres:///db?host=/run/postgresql&user=x` too).
+    /// Returns the default options for a `postgres://` URL in sqlx's syntax. Unix sockets are supported, as
+    /// in `postgres:///db?host=/run/postgresql&user=x`.
     ///
     /// # Errors
-    /// [`StoreError::Unfit`] when it is no such URL. The text never repeats the URL: it may hold a password.
+    /// Returns [`StoreError::Unfit`] if the URL is invalid. The message omits the URL, which may contain a
+    /// password.
     pub fn from_url(url: &str) -> Result<Self, StoreError> {
         Self::from_url_with_remarks(url).map(|(options, _)| options)
     }
 
-    /// The same, and what to say of parameters that have no effect or less than they seem to have. Never a value.
+    /// Parses a URL like [`Self::from_url`], and also returns warnings about parameters that are ignored or
+    /// less secure than they appear. The warnings never include secret values.
     ///
     /// # Errors
-    /// The same.
+    /// Returns [`StoreError::Unfit`] if the URL is invalid.
     pub fn from_url_with_remarks(url: &str) -> Result<(Self, Vec<String>), StoreError> {
         let (connect, remarks) = crate::url::read(url).map_err(|error| {
             StoreError::Unfit(format!(
@@ -63,8 +71,10 @@ impl PostgresOptions {
         Ok((options, remarks))
     }
 
-    /// Options that the driver can write as a URL: it panics at the socket's directory that it finds by itself where no host is
-    /// given, at an IPv6 address without brackets, and at some users' names, which therefore stay out.
+    /// Returns options that sqlx can convert to a URL without panicking.
+    ///
+    /// sqlx panics on the default socket directory that it picks when no host is given, on an IPv6 address
+    /// without brackets, and on some user names. The user name is therefore replaced with a placeholder.
     pub(crate) fn url_safe_options(&self) -> PgConnectOptions {
         let host = self.connect.get_host();
         if host.starts_with('/') && self.connect.get_socket().is_none() {
@@ -75,7 +85,7 @@ impl PostgresOptions {
         self.connect.clone().username("user").host(&host)
     }
 
-    /// The options of one connection whose statements may take this long.
+    /// Returns the options for a connection with the given statement timeout.
     pub(crate) fn session(&self, statement_timeout: Duration) -> PgConnectOptions {
         let mut connect = self.connect.clone().disable_statement_logging();
         if connect.get_application_name().is_none() {
@@ -85,10 +95,10 @@ impl PostgresOptions {
             return connect.extra_float_digits(None);
         }
         let millis = statement_timeout.as_millis();
-        // A half-open client never sits on a queue's lock: the statement ends, and the server notices that it is gone.
+        // The timeout and the keepalives stop a half-open connection from holding a queue lock indefinitely.
         connect.options([
             ("statement_timeout", millis.to_string()),
-            // Compiling a statement takes seconds where running it takes milliseconds.
+            // JIT compilation takes seconds for statements that run in milliseconds.
             ("jit", "off".to_owned()),
             ("tcp_keepalives_idle", "10".to_owned()),
             ("tcp_keepalives_interval", "5".to_owned()),
@@ -97,7 +107,7 @@ impl PostgresOptions {
     }
 }
 
-// By hand: PgConnectOptions prints the password.
+// Implemented manually because the `Debug` output of `PgConnectOptions` includes the password.
 impl fmt::Debug for PostgresOptions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("PostgresOptions")
@@ -140,7 +150,7 @@ mod tests {
 
     #[test]
     fn every_kind_of_host_can_be_written_as_a_url() {
-        // As the driver does where a server listens in the usual directory.
+        // sqlx sets the host like this when it finds a socket in the default directory.
         let found = |directory| PgConnectOptions::new_without_pgpass().host(directory);
         for connect in [found("/run/postgresql"), found("::1"), found("db"), found("db").socket("/run/pg")] {
             let options =

@@ -1,3 +1,5 @@
+//! A small connection pool that never reuses a connection with an unfinished statement.
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -11,66 +13,70 @@ use tokio::time::{error::Elapsed, timeout};
 use crate::error::{ConnectionState, connection_state, store_error, timed_out};
 use crate::server::{CONNECT_TIMEOUT, Server};
 
-/// Longest time for an idle connection to show that it is alive.
+/// How long to wait for an idle connection to respond to a ping.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A few connections of one kind, reused.
+/// A pool of connections that share one statement timeout.
 ///
-/// Not sqlx's pool, because whether a connection may be used again is decided here by one rule: only when its last
-/// statement has been answered. One whose statement timed out or was cancelled is closed, so that nothing is left running
-/// on it that the next user would wait for or commit. And giving one back costs no round trip.
+/// Unlike sqlx's pool, this one reuses a connection only if its last statement received a response. If the
+/// statement timed out or was cancelled, the connection is closed, so the next user cannot end up waiting for
+/// or committing unfinished work. Returning a connection also needs no round trip.
 pub(crate) struct Pool {
     server: Arc<Server>,
     idle: Mutex<Vec<PgConnection>>,
     permits: Arc<Semaphore>,
     deadline: Duration,
-    /// Whether an idle connection has to show that it is alive before it is used.
+    /// Whether to ping an idle connection before reusing it.
     probed: bool,
     disconnects: AtomicU64,
 }
 
 impl Pool {
-    /// At most `most` connections, whose statements are given up after `deadline`.
+    /// Creates an empty pool whose statements time out after `deadline`.
     pub(crate) fn new(server: Arc<Server>, max_connections: u32, deadline: Duration) -> Self {
         let max_connections = usize::try_from(max_connections.max(1)).unwrap_or(1);
         let (idle, permits) = (Mutex::new(Vec::new()), Arc::new(Semaphore::new(max_connections)));
         Self { server, idle, permits, deadline, probed: false, disconnects: AtomicU64::new(0) }
     }
 
-    /// The same for statements that may take long, where a round trip more does not matter: on a link that has gone
-    /// silent a statement would be waited for as long as the longest may take.
+    /// Makes the pool ping idle connections before reusing them.
+    ///
+    /// The extra round trip is worthwhile for slow statements. Without it, a dead connection would be
+    /// detected only after their long timeout.
     pub(crate) fn probed(self) -> Self {
         Self { probed: true, ..self }
     }
 
-    /// Longest time to wait for a statement's answer. The server's own timeout comes first.
+    /// Returns the client-side timeout of a statement. It is longer than the server's, which should fire
+    /// first.
     pub(crate) fn deadline(&self) -> Duration {
         self.deadline + Duration::from_secs(5)
     }
 
-    /// Whether the database's encoding is UTF8. Known once a connection has been taken.
+    /// Returns whether the database's encoding is UTF8. Valid only after a connection has been acquired.
     pub(crate) fn is_utf8(&self) -> bool {
         self.server.is_utf8()
     }
 
-    /// How often connections were lost. After each time the server may have crashed, and undone what it had not flushed.
+    /// Returns how many times a connection was lost. Each time, the server may have crashed and lost commits
+    /// that were not yet flushed.
     pub(crate) fn disconnects(&self) -> u64 {
         self.disconnects.load(Ordering::Acquire)
     }
 
-    /// What has happened to one connection has happened to the idle ones too.
+    /// Records a lost connection and drops the idle ones, which are probably broken too.
     fn record_disconnect(&self) {
-        // First: who finds no idle connection any more is to know why.
+        // Increment first, so that a caller that finds the pool empty also sees the new count.
         self.disconnects.fetch_add(1, Ordering::Release);
         self.idle().clear();
     }
 
-    /// Longest time from asking for a connection to the answer, or to giving up.
+    /// Returns the worst-case time to acquire a connection and run one statement.
     pub(crate) fn longest_call(&self) -> Duration {
         self.deadline + PROBE_TIMEOUT + CONNECT_TIMEOUT + self.deadline()
     }
 
-    /// A connection for one statement.
+    /// Acquires a connection for one statement.
     pub(crate) async fn acquire(&self) -> Result<PooledConnection<'_>, StoreError> {
         let permit = timeout(self.deadline, Arc::clone(&self.permits).acquire_owned())
             .await
@@ -96,18 +102,19 @@ impl Pool {
         self.idle.lock()
     }
 
-    /// Closes the idle ones and gives out no more; those in use are closed when they come back.
+    /// Closes the pool and its idle connections. Connections in use are closed when they are returned.
     pub(crate) async fn close(&self) {
         self.permits.close();
         let idle = std::mem::take(&mut *self.idle());
         for connection in idle {
-            // It is going away in any case.
+            // Ignore errors, because the connection is dropped either way.
             let _ = timeout(Duration::from_secs(1), connection.close()).await;
         }
     }
 }
 
-/// A connection in use. Dropped without [`Taken::answered`] it is closed: its statement may still be running.
+/// A connection acquired from a [`Pool`]. Dropping it without calling [`PooledConnection::finish`] closes it,
+/// because its statement may still be running.
 pub(crate) struct PooledConnection<'a> {
     connection: PgConnection,
     _permit: OwnedSemaphorePermit,
@@ -115,7 +122,7 @@ pub(crate) struct PooledConnection<'a> {
 }
 
 impl PooledConnection<'_> {
-    /// Longest time to wait for the statement's answer.
+    /// Returns the client-side timeout of the statement.
     pub(crate) fn deadline(&self) -> Duration {
         self.pool.deadline()
     }
@@ -124,13 +131,13 @@ impl PooledConnection<'_> {
         &mut self.connection
     }
 
-    /// Takes the statement's answer, and the connection back where the answer shows that it is sound.
+    /// Converts the statement's result, and returns the connection to the pool if it is still usable.
     pub(crate) fn finish<T>(
         self,
         response: Result<Result<T, sqlx::Error>, Elapsed>,
     ) -> Result<T, StoreError> {
         let Ok(response) = response else {
-            // The server's own timeout comes first: it is the link that is dead.
+            // The server's shorter timeout should have produced an error by now, so the connection is dead.
             self.pool.record_disconnect();
             return Err(timed_out("a statement"));
         };

@@ -1,23 +1,33 @@
+//! The scan cursor, which lets a claim skip delivered rows without missing transactions that commit late.
+//!
+//! See "The scan cursor" in `docs/state-machine.md`.
+
 use sqlx::Row;
 use sqlx::postgres::PgRow;
 
 use crate::wire::{Seqs, Timestamp, Timestamps, Xids};
 
-/// Where the next scan starts, as the last claim said: two places, and the transactions that may still commit rows
-/// before them; and where the blocked keys begin.
+/// The position at which a queue's next scan starts, as returned by the previous claim.
 #[derive(Clone)]
 pub(crate) struct ScanCursor {
+    /// The `seq` at which the scan of ready rows starts.
     pub(crate) from: i64,
+    /// The `no` at which the scan of `outbox_blocked_keys` starts.
     pub(crate) block_from: i64,
+    /// The `available_at` at which the scan of due rows starts.
     pub(crate) due_from: Timestamp,
+    /// The open transactions that may still commit rows before the cursor.
     pub(crate) watch: Xids,
+    /// For each watched transaction, the `from` to rewind to when it ends.
     pub(crate) watch_from: Seqs,
+    /// For each watched transaction, the `due_from` to rewind to when it ends.
     pub(crate) watch_due_from: Timestamps,
-    /// About how many rows the next scan meets first that cannot go: in flight, or of a key that has just been blocked.
+    /// The estimated number of unclaimable rows at the start of the next scan. These rows are in flight, or
+    /// belong to a key that has just been blocked.
     pub(crate) held_rows: i64,
-    /// When the server had started.
+    /// The server's start time. A restart invalidates the cursor.
     pub(crate) server_started: Timestamp,
-    /// The file that held the table.
+    /// The file node of `outbox_tasks`. `TRUNCATE` changes it, which invalidates the cursor.
     pub(crate) table_file: i64,
 }
 
@@ -36,7 +46,8 @@ impl ScanCursor {
         }
     }
 
-    /// What the claim says of its next start; `None` when it leaves the memory as it is (Busy, Paused).
+    /// Reads the cursor from a claim's outcome row. Returns `None` if the previous cursor still applies, as
+    /// it does after `Busy` and `Paused`.
     pub(crate) fn read(outcome: &PgRow) -> Result<Option<Self>, sqlx::Error> {
         let Some(from) = outcome.try_get::<Option<i64>, _>("next_from")? else {
             return Ok(None);

@@ -1,4 +1,4 @@
-//! How connections to the server are made, the store's own and those of others beside it.
+//! Opens connections, reloads rotated credentials, and checks that the server is supported.
 
 use std::io::ErrorKind;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,16 +13,16 @@ use tokio::time::timeout;
 use crate::error::{connect_error, timed_out};
 use crate::options::PostgresOptions;
 
-/// Longest time to open a connection, all of TCP, TLS and authentication.
+/// The timeout for opening a connection, including the TCP and TLS handshakes and authentication.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Oldest server that has what the queries use (xid8, pg_current_xact_id).
+/// PostgreSQL 13 introduced `xid8` and `pg_current_xact_id`, which the queries use.
 const MIN_SERVER_VERSION: i32 = 130_000;
 
-/// A server and the way to it.
+/// Opens connections to one PostgreSQL server.
 pub(crate) struct Server {
     options: Mutex<PostgresOptions>,
-    /// Asked after a refused login: a password may have been rotated.
+    /// Reloads the URL after an authentication failure, in case the password has been rotated.
     url: Option<ReadAgain>,
     is_utf8: AtomicBool,
 }
@@ -32,7 +32,7 @@ impl Server {
         Self { options: Mutex::new(options), url, is_utf8: AtomicBool::new(true) }
     }
 
-    /// Whether the database's encoding is UTF8, according to the latest connection.
+    /// Returns whether the database's encoding is UTF8, according to the latest connection.
     pub(crate) fn is_utf8(&self) -> bool {
         self.is_utf8.load(Ordering::Relaxed)
     }
@@ -41,7 +41,7 @@ impl Server {
         self.options.lock()
     }
 
-    /// A connection to a server that has been found usable, for statements that may take this long.
+    /// Opens a connection with the given statement timeout, and checks that the server is usable.
     pub(crate) async fn connect(&self, statement_timeout: Duration) -> Result<PgConnection, StoreError> {
         let opened = async {
             let mut connection = self.log_in(statement_timeout).await?;
@@ -67,7 +67,7 @@ impl Server {
         }
     }
 
-    /// True when the URL says something else than what was tried.
+    /// Reloads the URL. Returns true if it differs from the one in `tried`.
     fn reload_url(&self, tried: &PostgresOptions) -> bool {
         let Some(url) = &self.url else { return false };
         let read = match url().and_then(|url| PostgresOptions::from_url(&url).map_err(|e| e.to_string())) {
@@ -77,7 +77,8 @@ impl Server {
                 return false;
             }
         };
-        // The only text that has all of it, the password included. It goes nowhere.
+        // sqlx exposes the password only through the URL. The URL is used for this comparison and never
+        // logged.
         let login = |options: &PostgresOptions| {
             (options.connect.get_username().to_owned(), options.url_safe_options().to_url_lossy())
         };
@@ -86,7 +87,7 @@ impl Server {
         is_new
     }
 
-    /// A pool for one connection that listens.
+    /// Returns a single-connection sqlx pool for the notification listener.
     pub(crate) fn listener(&self, statement_timeout: Duration) -> PgPool {
         let options = self.options().clone();
         let has_session = !options.behind_pooler;
@@ -102,11 +103,11 @@ impl Server {
 }
 
 impl PostgresOptions {
-    /// Opens a connection with the settings that the store's have, for statements that the store has none for. Behind a
-    /// pooler that lends connections for a transaction at a time they belong in a transaction.
+    /// Opens a connection with the store's settings, for running your own statements. Behind a transaction
+    /// pooler, run them in a transaction.
     ///
     /// # Errors
-    /// [`StoreError::Unavailable`] when the server cannot be reached or refuses.
+    /// Returns [`StoreError::Unavailable`] if the server is unreachable or rejects the connection.
     pub async fn open(&self) -> Result<PgConnection, StoreError> {
         timeout(CONNECT_TIMEOUT, self.log_in(self.statement_timeout))
             .await
@@ -125,7 +126,7 @@ impl PostgresOptions {
     }
 }
 
-/// Whether the error may come from a certificate's file and not from the server.
+/// Returns whether the error may have been caused by a local certificate file rather than by the server.
 fn may_be_certificate_file_error(error: &sqlx::Error) -> bool {
     match error {
         sqlx::Error::Tls(_) | sqlx::Error::Configuration(_) => true,
@@ -136,31 +137,32 @@ fn may_be_certificate_file_error(error: &sqlx::Error) -> bool {
     }
 }
 
-/// Keeps the server from ending the session for being idle, or a long transaction for its length. Not asked for when
-/// connecting: an older server refuses a setting that it does not know.
+/// Disables `idle_session_timeout` and `transaction_timeout` for the session. They cannot be startup
+/// parameters, because older servers reject settings that they do not know.
 async fn disable_session_timeouts(connection: &mut PgConnection) -> Result<(), sqlx::Error> {
     raw_sql(include_str!("sql/disable_session_timeouts.sql")).execute(connection).await.map(drop)
 }
 
-/// What a server says of itself, and what the role's settings make of it.
+/// The server's version and state, and the settings in effect for the relay's role.
 #[derive(Clone, Debug)]
 struct ServerInfo {
     version: i32,
-    /// All of `version()`.
+    /// The full output of `version()`.
     name: String,
     isolation: String,
     standby: bool,
-    /// Where `default_transaction_read_only = on` comes from, if it is on.
+    /// The `pg_settings.source` of `default_transaction_read_only`, if that setting is on.
     read_only: Option<String>,
     is_utf8: bool,
 }
 
 async fn check(connection: &mut PgConnection) -> Result<ServerInfo, StoreError> {
-    // Not prepared: one round trip, and a pooler without prepared statements is told from a server that is unfit.
+    // An unprepared query needs only one round trip. It also works through a pooler without prepared
+    // statements, which would otherwise be mistaken for an unsupported server.
     let row = match raw_sql(include_str!("sql/check_server.sql")).fetch_one(&mut *connection).await {
         Ok(row) => row,
         Err(error) => {
-            // Another engine may lack what the question is made of.
+            // The query may have failed because the server is a different, PostgreSQL-compatible engine.
             let name: Result<String, _> =
                 raw_sql("select version()").fetch_one(connection).await.and_then(|row| row.try_get(0));
             name.map_or(Ok(()), |name| reject_other_engines(&name))?;
@@ -208,7 +210,8 @@ impl ServerInfo {
                  relay's role> SET default_transaction_read_only = off"
                     .to_owned(),
             ),
-            // What people and hosting do while a database moves, a disk is full or a primary is replaced.
+            // Treat this as temporary. Administrators and hosting providers set it while moving a database,
+            // while a disk is full, or during a failover.
             Some(source) => Err(StoreError::Unavailable(
                 format!("the server is read-only: default_transaction_read_only is on (source: {source})")
                     .into(),
@@ -217,7 +220,7 @@ impl ServerInfo {
     }
 }
 
-/// Refuses engines that only speak like PostgreSQL, by what `version()` says.
+/// Rejects PostgreSQL-compatible engines that are known not to work, based on the output of `version()`.
 fn reject_other_engines(version: &str) -> Result<(), StoreError> {
     let other = [("CockroachDB", "CockroachDB"), ("-YB-", "YugabyteDB")];
     match other.into_iter().find(|(marker, _)| version.contains(marker)) {

@@ -1,3 +1,5 @@
+//! Settles a claim by storing the verdict of each event, and splits slow events off into a separate claim.
+
 use std::collections::HashMap;
 
 use outbox_store::{
@@ -13,16 +15,18 @@ use crate::error::store_error;
 use crate::shared::Inner;
 use crate::wire::{Tid, millis};
 
-/// Times a settle looks for rows that have moved before it leaves the claim to its lease.
+/// How many times to try a settle whose rows keep moving before returning the conflict. A claim that is never
+/// settled is recovered when its lease expires.
 const MAX_ATTEMPTS: u32 = 4;
 
-/// Longest `last_error` and receipt kept, in bytes.
+/// The maximum stored length of `last_error` and `receipt`.
 const MAX_TEXT_BYTES: usize = 4096;
 
-/// Longest delay, about ten years: beyond it timestamps could overflow.
+/// The maximum delay, about ten years. Longer delays could overflow a timestamp.
 const MAX_DELAY_MS: i64 = 10 * 365 * 24 * 60 * 60 * 1000;
 
-/// Rows of a claim: where each lies, and its id, since it may have changed places with another one of the claim.
+/// The physical locations (`ctid`) and ids of claimed rows. The ids are needed because two rows of a claim
+/// can swap locations, for example during `VACUUM FULL`.
 #[derive(Default)]
 struct Rows {
     tids: Vec<Tid>,
@@ -36,7 +40,7 @@ impl Rows {
     }
 }
 
-/// The verdicts of a claim, sorted into what `outbox_settle_v2` takes.
+/// The verdicts of a claim, grouped into the array arguments of `outbox_settle_v2`.
 #[derive(Default)]
 struct GroupedVerdicts<'a> {
     published: Rows,
@@ -46,7 +50,7 @@ struct GroupedVerdicts<'a> {
     kinds: Vec<&'static str>,
     delays_ms: Vec<i64>,
     errors: Vec<String>,
-    /// Events that are done and that their key's block waits for.
+    /// The keys and `seq` values of the blocking events that this settle resolves.
     unblocked_types: Vec<&'a str>,
     unblocked_ids: Vec<&'a str>,
     unblocked_seqs: Vec<i64>,
@@ -54,7 +58,8 @@ struct GroupedVerdicts<'a> {
 }
 
 impl<'a> GroupedVerdicts<'a> {
-    /// `place` says where an event's row is now; `None` when it exists no more.
+    /// Groups the verdicts. `locate` returns the current location of an event's row, or `None` if the row is
+    /// no longer in the claim.
     fn new(
         policy: &QueuePolicy,
         claim: &'a Claim,
@@ -88,7 +93,7 @@ impl<'a> GroupedVerdicts<'a> {
         grouped
     }
 
-    /// The errors and receipts.
+    /// Returns the errors and receipts.
     fn texts(&mut self) -> impl Iterator<Item = &mut String> {
         self.errors.iter_mut().chain(self.receipts.iter_mut().flatten())
     }
@@ -106,7 +111,8 @@ fn storable_text(text: &str) -> String {
 }
 
 impl Inner {
-    /// Where the claim found them. A row that has moved since, because somebody else has touched it, is looked up by id.
+    /// Stores the verdicts of a claim. Rows are addressed by the location that the claim returned. If another
+    /// transaction has moved any of them, they are looked up by id and the settle is retried.
     pub(crate) async fn settle(
         &self,
         policy: &QueuePolicy,
@@ -171,7 +177,8 @@ impl Inner {
         Ok(if settled < 0 { Settled::LeaseLost } else { Settled::Done })
     }
 
-    /// Two claims of one: the rows that are not `apart`, and those that are.
+    /// Moves the events marked in `apart` to a new claim. Returns the remaining claim and the new one, or
+    /// `None` if no rows were moved.
     pub(crate) async fn split(
         &self,
         policy: &QueuePolicy,
@@ -190,20 +197,21 @@ impl Inner {
             .bind(claim.block_from);
         let tids: HashMap<Uuid, RowRef> = match self.rows(&self.quick, query).await {
             Ok(rows) => rows.iter().map(read_location).collect::<Result<_, _>>().map_err(store_error)?,
-            // It may have happened all the same, and then the claim is no longer whole.
+            // The split may have committed even though the response was lost, so check for the new claim's
+            // rows.
             Err(StoreError::Unavailable(_)) => self.relocate(&split.1).await?,
             Err(error) => return Err(error),
         };
         for event in &mut split.1.events {
-            // What is not there any more is looked for when it is settled.
+            // Keep the old location of a missing row. The settle will look it up by id.
             event.row = tids.get(&event.id).copied().unwrap_or(event.row);
-            // Their keys wait for them now.
+            // The split made these events the blocking events of their keys.
             event.is_hold = true;
         }
         Ok((!tids.is_empty()).then_some(split))
     }
 
-    /// Where the claim's rows are now.
+    /// Returns the current locations of the claim's rows.
     async fn relocate(&self, claim: &Claim) -> Result<HashMap<Uuid, RowRef>, StoreError> {
         let ids: Vec<Uuid> = claim.events.iter().map(|event| event.id).collect();
         let mut pooled = self.quick.acquire().await?;
@@ -218,7 +226,7 @@ impl Inner {
     }
 }
 
-/// An event's id, and where its row lies.
+/// Decodes an event's id and the location of its row.
 fn read_location(row: &PgRow) -> Result<(Uuid, RowRef), sqlx::Error> {
     Ok((row.try_get(0)?, row.try_get_unchecked::<Tid, _>(1)?.0))
 }

@@ -1,4 +1,4 @@
-//! What a store and its claimers share.
+//! State and query helpers shared by a store and its claimers.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -17,26 +17,26 @@ use crate::pool::Pool;
 use crate::sql::{Schema, Statements};
 use crate::wake_up::Waker;
 
-/// How long the start of a claim's scan is good for statistics. A transaction that ended since may have left rows below it,
-/// and only the next claim would find them.
+/// How long statistics may rely on a recorded scan start. A transaction that commits later can add rows
+/// before that position, and only the next claim detects them.
 const MAX_SCAN_START_AGE: Duration = Duration::from_secs(5);
 
-/// The way to the database, and what its claims have learned.
+/// The connection pools, statements and settings of one store.
 pub(crate) struct Inner {
     pub(crate) statements: Statements,
     pub(crate) relay: String,
-    /// For claims, settles and other short work.
+    /// The pool for claims, settles and other short statements.
     pub(crate) quick: Pool,
-    /// For scans from far back, statistics, operators.
+    /// The pool for full scans, sweeps, statistics and operator commands. It has a longer timeout.
     pub(crate) slow: Pool,
-    /// `None` where session locks and notifications cannot be used.
+    /// `None` if notifications are disabled or the relay is behind a pooler.
     pub(crate) wake_up: Option<Arc<Waker>>,
     pub(crate) safety_scan: Duration,
     pub(crate) scan_starts: ScanStarts,
     pub(crate) schema: Schema,
 }
 
-/// Where the claims of each queue start to look.
+/// The `seq` at which each queue's claims start scanning. Statistics use it to skip dead index entries.
 #[derive(Default)]
 pub(crate) struct ScanStarts(Mutex<HashMap<String, ScanStart>>);
 
@@ -46,7 +46,8 @@ struct ScanStart {
 }
 
 impl ScanStarts {
-    /// The queue has no ready rows below this seq, but for what transactions that are still open may bring.
+    /// Records that the queue has no ready rows below `seq`, except for any that open transactions may still
+    /// commit.
     pub(crate) fn record(&self, queue: &str, seq: i64) {
         let start = ScanStart { seq, recorded_at: Instant::now() };
         let mut starts = self.0.lock();
@@ -57,7 +58,7 @@ impl ScanStarts {
         }
     }
 
-    /// Queues that claims look at all the time, and where they start.
+    /// Returns the queues with a recently recorded scan start, and those starts, as parallel arrays.
     pub(crate) fn recent(&self) -> (Vec<String>, Vec<i64>) {
         let mut starts = self.0.lock();
         starts.retain(|_, start| start.recorded_at.elapsed() < MAX_SCAN_START_AGE);
@@ -66,7 +67,7 @@ impl ScanStarts {
 }
 
 impl Inner {
-    /// How often connections to the server were lost.
+    /// Returns how many times a connection to the server was lost.
     pub(crate) fn disconnects(&self) -> u64 {
         self.quick.disconnects() + self.slow.disconnects()
     }
@@ -75,7 +76,8 @@ impl Inner {
         sqlx::query(sql.clone())
     }
 
-    /// Adapts a query to the database's encoding. Take a connection first: the encoding is unknown until then.
+    /// Adapts a query to the database's encoding. Acquire a connection first, because the encoding is unknown
+    /// until then.
     pub(crate) fn for_encoding<'q>(
         &self,
         query: Query<'q, Postgres, PgArguments>,
@@ -101,7 +103,7 @@ impl Inner {
         self.rows(&self.quick, self.query(&self.statements.register_queues).bind(queues)).await.map(|_| ())
     }
 
-    /// The one number that a function returns.
+    /// Runs a query that returns a single count.
     pub(crate) async fn count(
         &self,
         pool: &Pool,

@@ -1,12 +1,14 @@
+//! Embeds the statements in `sql/` and fills in the schema name.
+
 use std::sync::Arc;
 
 use outbox_store::StoreError;
 use sqlx::{AssertSqlSafe, SqlSafeStr, SqlStr};
 
-/// Tag of the dollar quotes in the SQL files; a schema name must not end them.
+/// The dollar-quote tag in the SQL files. A schema name that contained it would end the quoted text early.
 const DOLLAR_QUOTE: &str = "$outbox$";
 
-/// A schema name as it stands in SQL.
+/// A validated schema name and its quoted form.
 #[derive(Clone, Debug)]
 pub(crate) struct Schema {
     name: String,
@@ -14,7 +16,8 @@ pub(crate) struct Schema {
 }
 
 impl Schema {
-    /// Takes any name that PostgreSQL takes.
+    /// Validates and quotes a schema name. Accepts any valid PostgreSQL name that does not contain
+    /// [`DOLLAR_QUOTE`].
     pub(crate) fn new(name: &str) -> Result<Self, StoreError> {
         if name.is_empty() || name.len() > 63 || name.contains('\0') || name.contains(DOLLAR_QUOTE) {
             return Err(StoreError::Unfit(format!(
@@ -28,19 +31,20 @@ impl Schema {
         &self.name
     }
 
-    /// The text of an SQL file with its placeholders filled in.
+    /// Replaces the schema placeholders in `sql`.
     pub(crate) fn render(&self, sql: &str) -> String {
         let literal = format!("'{}'", self.name.replace('\'', "''"));
         sql.replace("{schema}", &self.quoted).replace("{schema_literal}", &literal)
     }
 
     fn statement(&self, sql: &'static str) -> SqlStr {
-        // Safe: the only thing put in is the name, quoted.
+        // Safe: only the quoted schema name was inserted.
         AssertSqlSafe(Arc::<str>::from(self.render(sql))).into_sql_str()
     }
 }
 
-// Prepared and named: an unnamed statement with tid or xid8 among its types does not survive sqlx's look-up of those types.
+// These run as named prepared statements. sqlx queries the catalog for the `tid` and `xid8` types, and that
+// query would destroy an unnamed statement.
 macro_rules! statements {
     ($($name:ident),* $(,)?) => {
         /// Every statement, with the schema's name filled in once.

@@ -1,3 +1,5 @@
+//! Reads queue statistics and alarms.
+
 use std::time::Duration;
 
 use outbox_store::{QueueAlarm, QueueStats, SINK_IS_DOWN, StoreError};
@@ -8,13 +10,14 @@ use crate::diagnostics;
 use crate::shared::Inner;
 use crate::wire::{big_count, millis, read};
 
-/// Statistics count up to this many rows of each kind in a queue: with 200,000 rows to look at they took seconds.
+/// The maximum number of rows that statistics count per queue and state. Counting 200,000 rows took seconds.
 const COUNT_LIMIT: i64 = 10_000;
 
 impl Inner {
     /// Returns the statistics of every queue, including queues that have rows but are not registered.
     pub(crate) async fn stats(&self) -> Result<Vec<QueueStats>, StoreError> {
-        // A look now and then is enough to tell an empty outbox from one that the role cannot see.
+        // Row-level security makes the outbox look empty. Checking for it here is frequent enough, and keeps
+        // the check out of claims.
         diagnostics::require_visible_tables(self).await?;
         let (queues, starts) = self.scan_starts.recent();
         let query = self.query(&self.statements.stats).bind(COUNT_LIMIT).bind(queues).bind(starts);
@@ -45,7 +48,7 @@ fn read_stats(row: &PgRow) -> Result<QueueStats, sqlx::Error> {
         processing: big_count(row, "processing")?,
         failed: big_count(row, "failed")?,
         blocked_keys: big_count(row, "blocked_keys")?,
-        // A created_at in the future is somebody else's clock: no age.
+        // A producer whose clock is ahead can write a future `created_at`. Report that as an age of zero.
         oldest_pending_age: oldest.map(|seconds| Duration::try_from_secs_f64(seconds).unwrap_or_default()),
         last_seq: row.try_get("last_seq")?,
         paused: row.try_get("paused")?,

@@ -1,3 +1,5 @@
+//! Constructs [`PostgresStore`] and implements [`Store`] for it.
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,15 +22,16 @@ use crate::shared::{Inner, ScanStarts};
 use crate::sql::{Schema, Statements};
 use crate::wake_up::Waker;
 
-/// Long work gets this many times the usual timeout.
+/// The timeout of slow statements, as a multiple of the regular statement timeout.
 const SLOW_TIMEOUT_FACTOR: u32 = 10;
 
-/// Connections for long work, besides the usual ones.
+/// The size of the pool for slow statements, in addition to `max_connections`.
 const SLOW_CONNECTIONS: u32 = 2;
 
-/// The outbox on PostgreSQL 13 or newer.
+/// An outbox store on PostgreSQL 13 or newer.
 ///
-/// Counts in [`Store::stats`] stop at 10,000 of each kind; the ready rows beyond them are estimated from the seqs.
+/// [`Store::stats`] counts at most 10,000 rows per queue and state. A larger backlog of ready rows is
+/// estimated from their `seq` values.
 pub struct PostgresStore {
     pub(crate) inner: Arc<Inner>,
     idle_poller: Arc<IdlePoller>,
@@ -36,30 +39,35 @@ pub struct PostgresStore {
 }
 
 impl PostgresStore {
-    /// Opens a first connection, to learn whether the server is there and usable. The tables may still be missing.
+    /// Creates a store and connects once to check that the server is usable. The tables do not have to exist
+    /// yet.
     ///
     /// # Errors
-    /// [`StoreError::Unavailable`] when the server cannot be reached or refuses, [`StoreError::Unfit`] when it is too old,
-    /// has another default isolation than READ COMMITTED, or the schema's name cannot be used.
+    /// Returns [`StoreError::Unavailable`] if the server is unreachable or rejects the connection. Returns
+    /// [`StoreError::Unfit`] if the server is too old, the default isolation level is not READ COMMITTED, or
+    /// the schema name is invalid.
     pub async fn connect(options: PostgresOptions) -> Result<Self, StoreError> {
         let store = Self::new(options)?;
         store.ping().await?;
         Ok(store)
     }
 
-    /// Opens no connection yet: for a relay that shows how it is doing while it waits for its database.
+    /// Creates a store without connecting, so that a relay can serve health checks while it waits for the
+    /// database.
     ///
     /// # Errors
-    /// [`StoreError::Unfit`] when the schema's name cannot be used.
+    /// Returns [`StoreError::Unfit`] if the schema name is invalid.
     pub fn new(options: PostgresOptions) -> Result<Self, StoreError> {
         Self::build(options, None)
     }
 
-    /// The same with a URL that may change: when the server refuses the login, `url` is asked for it again, and if it says a
-    /// new one the connection is tried once more with that.
+    /// Creates a store like [`Self::new`], with support for password rotation.
+    ///
+    /// After an authentication failure, the store calls `url`. If the URL has changed, the store tries once
+    /// more with the new one.
     ///
     /// # Errors
-    /// [`StoreError::Unfit`] when the schema's name cannot be used.
+    /// Returns [`StoreError::Unfit`] if the schema name is invalid.
     pub fn renewing(
         options: PostgresOptions,
         url: impl Fn() -> Result<String, String> + Send + Sync + 'static,

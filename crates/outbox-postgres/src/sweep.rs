@@ -1,3 +1,5 @@
+//! Recovers expired claims and orphans (PROCESSING rows without a claim), and applies retention.
+
 use outbox_store::{MAX_RETRIES_EXCEEDED, OrphansFrom, QueuePolicy, StoreError, Swept, SweptRow};
 use sqlx::Row;
 use sqlx::postgres::PgRow;
@@ -6,7 +8,7 @@ use uuid::Uuid;
 use crate::shared::Inner;
 use crate::wire::{big_count, count, millis, read};
 
-/// Rows read at once in a look for orphans: a tenth of a second.
+/// The number of rows checked for orphans per statement, which takes about 0.1 s.
 const ORPHAN_BATCH_SIZE: i32 = 10_000;
 
 impl Inner {
@@ -73,7 +75,7 @@ fn read_swept(row: &PgRow) -> Result<Swept, sqlx::Error> {
     })
 }
 
-/// How many a part has recovered, and where the next one begins.
+/// Decodes the number of recovered rows and the position at which the next batch starts.
 fn read_orphans(row: &PgRow) -> Result<(u64, Option<OrphansFrom>), sqlx::Error> {
     let next = match row.try_get("next_step")? {
         Some(step) => Some(OrphansFrom {

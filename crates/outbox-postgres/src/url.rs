@@ -1,12 +1,14 @@
-//! A `postgres://` URL as people copy it from psql's or a host's manual: what sqlx would take for something else is refused, and
-//! what has no effect is named.
+//! Parses `postgres://` URLs, which users often copy from instructions written for libpq.
+//!
+//! URLs that sqlx would misinterpret are rejected, and parameters that have no effect produce a warning.
 
 use std::str::FromStr;
 
 use outbox_store::Refused;
 use sqlx::postgres::PgConnectOptions;
 
-/// What sqlx reads. It would log any other parameter with its value, and one of those is `sslpassword`.
+/// The parameters that sqlx supports. All others are removed, because sqlx would log their values, including
+/// that of `sslpassword`.
 const KNOWN_PARAMETERS: [&str; 18] = [
     "sslmode",
     "ssl-mode",
@@ -28,17 +30,18 @@ const KNOWN_PARAMETERS: [&str; 18] = [
     "options",
 ];
 
-/// What the relay does in any case: it wants a primary.
+/// Unsupported parameters that need no warning, because the relay always requires a primary anyway.
 const IMPLIED_PARAMETERS: [(&str, &[&str]); 1] =
     [("target_session_attrs", &["any", "read-write", "primary"])];
 
 const MULTIPLE_HOSTS_ERROR: &str =
     "several hosts are given, but only one is supported: use a host name that always points to the primary";
 
-/// Reads a URL; remarks are about what it says in vain.
+/// Parses a URL, and returns warnings about ignored parameters and weak TLS modes.
 ///
 /// # Errors
-/// Why it cannot be used. Neither that nor a remark repeats a value: it may be a password.
+/// Returns an error if the URL is invalid or unsupported. Errors and warnings omit values that could be
+/// passwords.
 pub(crate) fn read(url: &str) -> Result<(PgConnectOptions, Vec<String>), Refused> {
     let (base, query) = url.split_once('?').unwrap_or((url, ""));
     let pairs: Vec<&str> = query.split('&').filter(|pair| !pair.is_empty()).collect();
@@ -69,7 +72,7 @@ pub(crate) fn read(url: &str) -> Result<(PgConnectOptions, Vec<String>), Refused
             ));
         }
         if is_known(key) {
-            // The system's certificates are trusted in any case.
+            // The system's certificate authorities are always trusted.
             if (key, value) != ("sslrootcert", "system") {
                 kept.push(*pair);
             }
@@ -98,10 +101,11 @@ pub(crate) fn read(url: &str) -> Result<(PgConnectOptions, Vec<String>), Refused
     Ok((PgConnectOptions::from_str(&url).map_err(|error| Refused(error.to_string()))?, warnings))
 }
 
-/// The URL as sqlx reads it: a password may hold a `#`.
+/// Percent-encodes any `#` in the credentials, so that sqlx parses the URL as intended.
 ///
 /// # Errors
-/// What else a password holds that ends a part of a URL. Read as it stands, the URL would name another server.
+/// Returns an error if the password contains another URL delimiter. Such a URL would point to the wrong
+/// server.
 pub(crate) fn normalize(url: &str) -> Result<String, Refused> {
     if url.split_once(':').is_some_and(|(_, rest)| splits_password(rest)) {
         return Err(Refused(
@@ -110,13 +114,15 @@ pub(crate) fn normalize(url: &str) -> Result<String, Refused> {
                 .to_owned(),
         ));
     }
-    // Behind the password a fragment means nothing to a database.
+    // A `#` after the credentials starts a fragment, which is ignored.
     let (login, location) = url.split_at(url.rfind('@').unwrap_or(0));
     Ok(login.replace('#', "%23") + location)
 }
 
-/// Whether an `@` stands where none can, and a port that is none before it: what looks like host, database or parameter is
-/// a piece of a password with a `/` or `?`.
+/// Returns whether the password appears to contain an unescaped `/` or `?`.
+///
+/// The rest of the password is then parsed as the database or a parameter. That shows as an `@` in an
+/// unexpected position, or as an invalid port before the `@`.
 fn splits_password(rest: &str) -> bool {
     let rest = rest.trim_start_matches('/');
     let (location, query) = rest.split_once('?').unwrap_or((rest, ""));

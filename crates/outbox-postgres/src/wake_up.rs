@@ -1,8 +1,10 @@
-//! Wake-up of idle claimers by notifications that producers send only while somebody sleeps: the function
-//! `outbox_on_insert` says how.
+//! Wakes idle claimers with `LISTEN` and `NOTIFY`.
 //!
-//! One session listens for all queues of a store and holds the locks of those that sleep. It lives in a task of its own;
-//! claimers ask it for a lock and then wait for their bell.
+//! Each queue has an advisory lock, the wake-up lock. Producers notify only while a relay holds it (see the
+//! trigger function `outbox_on_insert`). A claimer that holds its queue's lock is *armed*.
+//!
+//! One background session per store listens for all queues and holds the locks on behalf of the claimers. A
+//! claimer requests its lock from that session, and then waits for its [`WakeSignal`].
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -18,17 +20,17 @@ use crate::server::Server;
 
 const CHANNEL: &str = "outbox_wake_up";
 
-/// Longest time for the listener's connection and for each of its statements.
+/// The timeout for connecting the listener and for each of its statements.
 const LISTENER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// After a failure nobody sleeps, and the next connection is tried this much later.
+/// The delay before the listener reconnects after a failure. Claimers poll in the meantime.
 const RECONNECT_DELAY: Duration = Duration::from_secs(5);
 
-/// What rings while a claimer sleeps.
+/// The signal through which the listener wakes one claimer.
 #[derive(Debug, Default)]
 struct WakeSignal {
     notify: Notify,
-    /// The key of the lock that is held; `None` when producers do not notify.
+    /// The key of the wake-up lock, or `None` while the claimer does not hold it.
     lock: Mutex<Option<i64>>,
 }
 
@@ -38,14 +40,14 @@ impl WakeSignal {
     }
 }
 
-/// Who is woken by producers.
+/// The result of trying to take a queue's wake-up lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ArmResult {
-    /// The one who asked, from now on.
+    /// The lock was acquired, and producers will now notify this claimer.
     Armed,
-    /// Another relay that sleeps on the queue.
+    /// Another relay holds the lock and is woken for this queue.
     HeldByOtherRelay,
-    /// Nobody: a transaction that did not notify is open, or the listener has no connection.
+    /// An open producer transaction holds the lock in shared mode, or the listener is not connected.
     Unavailable,
 }
 
@@ -54,7 +56,7 @@ enum Command {
     Disarm { signal: Arc<WakeSignal>, key: i64 },
 }
 
-/// The store's listener; starts with the first claimer that falls asleep.
+/// A handle to the store's listener task, which starts when the first claimer goes idle.
 pub(crate) struct Waker {
     server: Arc<Server>,
     lock: SqlStr,
@@ -83,12 +85,12 @@ impl Waker {
             tokio::spawn(session.run(receiver));
             sender
         });
-        // Without its task nobody sleeps: claimers poll.
+        // If the task has exited, arming fails and claimers fall back to polling.
         let _ = commands.send(command);
     }
 }
 
-/// One claimer's side of the wake-up.
+/// A claimer's handle for enabling and awaiting notifications.
 pub(crate) struct Sleeper {
     wake_up: Arc<Waker>,
     queue: String,
@@ -100,12 +102,13 @@ impl Sleeper {
         Self { wake_up, queue: queue.to_owned(), signal: Arc::default() }
     }
 
-    /// True while producers notify.
+    /// Returns whether this claimer holds the wake-up lock.
     pub(crate) fn is_armed(&self) -> bool {
         self.signal.lock().is_some()
     }
 
-    /// From now on producers notify, if the answer is yes: then look once more before waiting.
+    /// Tries to take the wake-up lock. On success, claim once more before waiting, because earlier commits
+    /// sent no notification.
     pub(crate) async fn arm(&self) -> ArmResult {
         let (armed, response) = oneshot::channel();
         self.wake_up.send(Command::Arm {
@@ -116,7 +119,8 @@ impl Sleeper {
         response.await.unwrap_or(ArmResult::Unavailable)
     }
 
-    /// Producers need not notify any more: from now on nobody is to wait for the bell.
+    /// Releases the wake-up lock, so that producers stop notifying. Do not rely on [`Self::woken`]
+    /// afterwards.
     pub(crate) fn disarm(&self) {
         let key = self.signal.lock().take();
         if let Some(key) = key {
@@ -124,7 +128,7 @@ impl Sleeper {
         }
     }
 
-    /// Until a producer notifies or the lock is lost.
+    /// Waits until a producer notifies or the lock is lost.
     pub(crate) async fn woken(&self) {
         self.signal.notify.notified().await;
     }
@@ -136,13 +140,13 @@ impl Drop for Sleeper {
     }
 }
 
-/// The session that holds the locks and listens.
+/// The database session that holds the wake-up locks and listens for notifications.
 struct Session {
     server: Arc<Server>,
     lock: SqlStr,
     unlock: SqlStr,
     listener: Option<PgListener>,
-    /// The next listener, on its way. Nobody waits for it: meanwhile claimers poll.
+    /// The connection attempt in progress. Claimers poll instead of waiting for it.
     connecting: Option<JoinHandle<Result<PgListener, sqlx::Error>>>,
     asleep: Vec<Arc<WakeSignal>>,
     reconnect_at: Option<Instant>,
@@ -188,7 +192,7 @@ impl Session {
         }
     }
 
-    /// The queue's key, and who has its lock now.
+    /// Tries to take the queue's wake-up lock. Returns the lock's key and the result.
     async fn try_lock(&mut self, queue: &str) -> Result<(i64, ArmResult), sqlx::Error> {
         let Some(listener) = self.listener.as_mut() else {
             self.connect();
@@ -212,7 +216,7 @@ impl Session {
     }
 
     async fn release(&mut self, signal: &Arc<WakeSignal>, key: i64) -> Result<(), sqlx::Error> {
-        // Without it the lock went with its session.
+        // If the signal is not registered, its lock was already released when the previous session ended.
         if !self.asleep.iter().any(|other| Arc::ptr_eq(other, signal)) {
             return Ok(());
         }
@@ -222,7 +226,7 @@ impl Session {
             .await
     }
 
-    /// Wakes those whose key the notification names.
+    /// Wakes the claimers whose lock key matches the notification's payload.
     fn wake(&self, notification: &PgNotification) {
         let key = notification.payload().parse().ok();
         for signal in self.asleep.iter().filter(|signal| *signal.lock() == key) {
@@ -230,7 +234,8 @@ impl Session {
         }
     }
 
-    /// The locks went with the session: everybody wakes up and looks.
+    /// Drops the connection, which releases all its locks, and wakes every claimer so that it resumes
+    /// polling.
     fn reset(&mut self) {
         self.listener = None;
         self.reconnect_at = Some(Instant::now() + RECONNECT_DELAY);
@@ -247,7 +252,7 @@ async fn listen(pool: PgPool) -> Result<PgListener, sqlx::Error> {
     Ok(listener)
 }
 
-/// The next listener; never without one on its way.
+/// Waits for the connection attempt to finish. Never completes if there is none.
 async fn connected(
     connecting: Option<&mut JoinHandle<Result<PgListener, sqlx::Error>>>,
 ) -> Result<PgListener, sqlx::Error> {
@@ -257,7 +262,8 @@ async fn connected(
     }
 }
 
-/// The next notification; an error when the connection is lost, and never without one.
+/// Waits for the next notification. Fails if the connection is lost, and never completes if there is no
+/// listener.
 async fn next_notification(listener: Option<&mut PgListener>) -> Result<PgNotification, sqlx::Error> {
     match listener {
         Some(listener) => listener.try_recv().await?.ok_or(sqlx::Error::PoolClosed),

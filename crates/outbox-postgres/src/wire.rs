@@ -1,4 +1,4 @@
-//! PostgreSQL's types that sqlx does not know, in their binary form.
+//! Binary encodings of PostgreSQL types that sqlx does not support, and helpers for decoding columns.
 
 use outbox_store::{RowRef, StoreError};
 use sqlx::encode::IsNull;
@@ -19,12 +19,12 @@ const INT8_ARRAY: u32 = 1016;
 const TIMESTAMPTZ_ARRAY: u32 = 1185;
 const XID8_ARRAY: u32 = 271;
 
-/// Whole milliseconds, saturating.
+/// Converts a duration to whole milliseconds, saturating on overflow.
 pub(crate) fn millis(duration: std::time::Duration) -> i64 {
     i64::try_from(duration.as_millis()).unwrap_or(i64::MAX / 1_000_000).min(i64::MAX / 1_000_000)
 }
 
-/// Where a row lies: block number and line, packed into a [`RowRef`].
+/// The physical location of a row (`ctid`): a block number and an offset, packed into a [`RowRef`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Tid(pub(crate) RowRef);
 
@@ -42,7 +42,7 @@ impl PgHasArrayType for Tid {
 
 impl Encode<'_, Postgres> for Tid {
     fn encode_by_ref(&self, buffer: &mut PgArgumentBuffer) -> Result<IsNull, BoxDynError> {
-        // Four bytes of block and two of line, which is the packed number without its upper two bytes.
+        // The wire format is a four-byte block number and a two-byte offset: the low six bytes of the value.
         buffer.extend_from_slice(&self.0.0.to_be_bytes()[2..]);
         Ok(IsNull::No)
     }
@@ -57,7 +57,8 @@ impl Decode<'_, Postgres> for Tid {
     }
 }
 
-/// A value that is only kept for the next call: as it came, infinities included, in the type with this OID.
+/// A value of the type `OID`, kept in its wire format so that it can be sent back unchanged. This preserves
+/// values such as infinite timestamps.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Opaque<const OID: u32>(Box<[u8]>);
 
@@ -108,7 +109,8 @@ impl Timestamps {
     }
 }
 
-/// An array of eight-byte numbers: after the array's header each one has its length before it.
+/// Decodes a one-dimensional array of eight-byte integers. After the header, each element has a four-byte
+/// length prefix.
 fn elements(array: &[u8]) -> impl Iterator<Item = i64> {
     const HEADER: usize = 20;
     let elements = array.get(HEADER..).unwrap_or_default().chunks_exact(12);
@@ -140,7 +142,8 @@ impl<const OID: u32> Decode<'_, Postgres> for Opaque<OID> {
     }
 }
 
-/// A time in a row. Infinities and years beyond 9999 become the nearest time that can be said.
+/// Decodes a timestamp column. Values outside the years 0 to 9999, including infinities, are clamped to that
+/// range.
 pub(crate) fn time_at<I: ColumnIndex<PgRow> + std::fmt::Display>(
     row: &PgRow,
     column: I,
@@ -152,7 +155,7 @@ pub(crate) fn time_at<I: ColumnIndex<PgRow> + std::fmt::Display>(
     Ok(from_micros(i64::from_be_bytes(micros)))
 }
 
-/// Reads each row.
+/// Decodes every row with `read_row`.
 pub(crate) fn read<T>(
     rows: &[PgRow],
     read_row: impl Fn(&PgRow) -> Result<T, sqlx::Error>,
@@ -160,7 +163,7 @@ pub(crate) fn read<T>(
     rows.iter().map(read_row).collect::<Result<_, _>>().map_err(store_error)
 }
 
-/// A number that is not negative.
+/// Decodes an integer column as a count. Negative values become zero.
 pub(crate) fn count(row: &PgRow, column: &str) -> Result<u32, sqlx::Error> {
     row.try_get::<i32, _>(column).map(|count| u32::try_from(count).unwrap_or(0))
 }
@@ -169,7 +172,7 @@ pub(crate) fn big_count(row: &PgRow, column: &str) -> Result<u64, sqlx::Error> {
     row.try_get::<i64, _>(column).map(|count| u64::try_from(count).unwrap_or(0))
 }
 
-/// The value as the server sent it: JSON is its own text, bytea its own bytes.
+/// Returns a column's raw bytes, or `None` for NULL. For `json` and `bytea`, these are the stored content.
 pub(crate) fn bytes_at<I: ColumnIndex<PgRow>>(row: &PgRow, column: I) -> Result<Option<&[u8]>, sqlx::Error> {
     let raw = row.try_get_raw(column)?;
     if raw.is_null() {

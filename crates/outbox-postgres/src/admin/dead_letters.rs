@@ -1,4 +1,4 @@
-//! What operators do to FAILED rows, any number of them, while their queues go on.
+//! Lists, retries and discards dead letters. Changes are made in batches, so that delivery can continue.
 
 use std::time::Instant;
 
@@ -11,13 +11,13 @@ use uuid::Uuid;
 use crate::shared::Inner;
 use crate::wire::{count, read, time_at};
 
-/// Rows that are changed in one transaction: claims of their queues wait for it.
+/// The number of rows changed per transaction. Claims on the affected queues wait for each transaction.
 const CHANGE_BATCH_SIZE: usize = 500;
 
-/// Ids that are read at once.
+/// The number of ids fetched per query.
 const ID_PAGE_SIZE: i64 = 100_000;
 
-/// The two arguments by which rows are selected.
+/// Converts a selection to the id and queue arguments of `outbox_failed_v1`.
 fn selection_arguments(selection: &Selection) -> (Option<&[Uuid]>, Option<&str>) {
     match selection {
         Selection::Ids(ids) => (Some(ids), None),
@@ -38,7 +38,8 @@ impl Inner {
         read(&self.rows(&self.slow, query).await?, read_failed)
     }
 
-    /// Changes the selected FAILED rows, oldest first. What was done stays done when a later part fails.
+    /// Applies a change to the selected dead letters, oldest first. If a batch fails, earlier batches stay
+    /// committed.
     pub(crate) async fn change_failed(
         &self,
         selection: &Selection,
@@ -60,7 +61,7 @@ impl Inner {
         }
     }
 
-    /// The next page of them, and where it ends.
+    /// Returns the next page of dead letter ids, and advances `after` to the last `seq` of that page.
     async fn failed_ids(&self, selection: &Selection, after: &mut i64) -> Result<Vec<Uuid>, StoreError> {
         let (ids, queue) = selection_arguments(selection);
         let query =
@@ -74,7 +75,8 @@ impl Inner {
         rows.iter().map(read).collect::<Result<_, _>>().map_err(crate::error::store_error)
     }
 
-    /// Changes these events, and notes them with the action.
+    /// Builds the query that changes these events and, if `action` is given, links them to that audit log
+    /// entry.
     pub(crate) fn change(
         &self,
         ids: &[Uuid],

@@ -1,4 +1,4 @@
-//! The work of operators beyond FAILED rows, which are in `operator`.
+//! Implements [`AdminStore`]: event search, bulk changes, the audit log and relay heartbeats.
 
 mod dead_letters;
 
@@ -22,7 +22,7 @@ use crate::shared::Inner;
 use crate::store::PostgresStore;
 use crate::wire::{big_count, bytes_at, count, read, time_at};
 
-/// More rows than any queue has.
+/// A row limit that no queue can reach.
 const NO_LIMIT: i64 = i64::MAX;
 
 #[async_trait]
@@ -34,7 +34,7 @@ impl AdminStore for PostgresStore {
             events.retain(|event| filter.fits(event));
             return Ok(FoundEvents::of(events, limit, true));
         }
-        // One more shows that there are more.
+        // Fetch one extra row to detect whether there are more results.
         let limit_plus_one = i64::from(limit) + 1;
         let query = search(inner, &inner.statements.find_events, filter, i64::from(window), limit_plus_one);
         let rows = inner.rows(&inner.slow, query).await?;
@@ -182,7 +182,7 @@ impl AdminStore for PostgresStore {
     }
 }
 
-/// A search's statement with its arguments.
+/// Binds a filter and its limits to one of the search statements.
 fn search(
     inner: &Inner,
     statement: &SqlStr,
@@ -226,7 +226,7 @@ fn read_stored(row: &PgRow) -> Result<StoredEvent, sqlx::Error> {
     event.state = EventState::of(row.try_get("status")?, failed_at.is_some());
     event.settled_at = failed_at.or(optional_time(row, "settled_at")?);
     if event.settled_at.is_none() {
-        // Infinity is the largest number that a timestamp can be.
+        // Parked rows have `available_at = 'infinity'`, which PostgreSQL encodes as `i64::MAX`.
         event.is_behind = bytes_at(row, "available_at")? == Some(&i64::MAX.to_be_bytes());
         event.due_at = if event.is_behind { None } else { optional_time(row, "available_at")? };
     }
@@ -263,7 +263,7 @@ fn optional_time(row: &PgRow, column: &str) -> Result<Option<OffsetDateTime>, sq
     bytes_at(row, column)?.map(|_| time_at(row, column)).transpose()
 }
 
-/// Microseconds since 1970, as SQL is given a time.
+/// Converts a time to microseconds since the Unix epoch, the form that the statements expect.
 fn micros(time: Option<OffsetDateTime>) -> Option<i64> {
     time.map(|time| i64::try_from(time.unix_timestamp_nanos() / 1000).unwrap_or(i64::MAX))
 }

@@ -1,4 +1,5 @@
-//! Cancels the statement of an abandoned migration. PostgreSQL keeps running a statement after its client has disconnected.
+//! Cancels the statement of an abandoned migration. PostgreSQL keeps running a statement after its client has
+//! disconnected.
 
 use std::sync::Arc;
 use std::time::Duration;

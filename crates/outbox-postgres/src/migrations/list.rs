@@ -10,15 +10,16 @@ pub(super) struct Migration {
 
 /// What a migration does.
 pub(super) enum Change {
-    /// Runs this text, which never changes once it is released. It does not see what [`Change::Functions`] brings.
+    /// Runs this SQL, which never changes after its release. It must not depend on [`Change::Functions`],
+    /// which may run later.
     ///
-    /// The tables in `locks` are locked exclusively first. Producers wait meanwhile, so the text must not scan or rewrite
-    /// `outbox_tasks`.
+    /// The tables in `locks` are locked exclusively first. Producers wait during that time, so the SQL must
+    /// not scan or rewrite `outbox_tasks`.
     Sql { sql: &'static str, locks: &'static [&'static str] },
-    /// Installs all functions as they are now, in place of those that the database has, after all texts that are run with it.
+    /// Installs the current definition of every function. It runs after all pending SQL migrations.
     Functions,
-    /// Builds an index on `outbox_tasks` without blocking writes. It runs after all other pending migrations have committed, so
-    /// none of them may depend on it. An interrupted build is repeated by the next run.
+    /// Builds an index on `outbox_tasks` without blocking writes. It runs after all other pending migrations
+    /// have committed, so none of them may depend on it. An interrupted build is repeated by the next run.
     #[cfg_attr(not(test), expect(dead_code, reason = "no migration has added an index yet"))]
     ConcurrentIndex(Index),
 }
@@ -30,7 +31,7 @@ pub(super) struct Index {
 }
 
 impl Change {
-    /// The tables to lock when this change runs in a transaction.
+    /// Returns the tables to lock when this change runs in a transaction.
     pub(super) fn locks(&self) -> &'static [&'static str] {
         match self {
             Self::Sql { locks, .. } => locks,
@@ -40,8 +41,8 @@ impl Change {
     }
 }
 
-/// The tables that relays use, in locking order. Claims start at `outbox_queues` and settles at `outbox_claims`, so locking
-/// those first drains the relays' statements before any producer has to wait.
+/// The tables that relays use, in locking order. Claims start at `outbox_queues` and settles at
+/// `outbox_claims`, so locking those first drains the relays' statements before any producer has to wait.
 pub(super) const TABLES: &[&str] = &[
     "outbox_queues",
     "outbox_claims",
@@ -54,7 +55,7 @@ pub(super) const TABLES: &[&str] = &[
     "outbox_relays",
 ];
 
-/// A [`Change::Sql`] from its file. It locks all [`TABLES`] unless `locks` names fewer.
+/// Defines a [`Change::Sql`] migration from its file. It locks all [`TABLES`] unless `locks` lists fewer.
 macro_rules! migration {
     ($version:literal, $name:literal, breaking: $breaking:literal) => {
         migration!($version, $name, breaking: $breaking, locks: TABLES)
@@ -72,8 +73,8 @@ macro_rules! migration {
     };
 }
 
-/// Forward only, in order. The first is what everything stands on, and so breaking. A function is changed in its file, and
-/// the change reaches databases by one more [`Change::Functions`].
+/// All migrations, in order. They cannot be reverted. The first is marked as breaking because everything else
+/// depends on it. To change a function, edit its file and append a [`Change::Functions`] step.
 pub(super) const MIGRATIONS: &[Migration] = &[
     migration!(1, "0001_outbox", breaking: true),
     migration!(2, "0002_claim", breaking: false),
@@ -97,7 +98,7 @@ pub(super) const MIGRATIONS: &[Migration] = &[
     Migration { version: 20, name: "0020_functions", breaking: false, change: Change::Functions },
 ];
 
-/// The triggers of `outbox_tasks`. Each must always fire, also where `session_replication_role` is set.
+/// The triggers on `outbox_tasks`. They must fire regardless of `session_replication_role`.
 pub(crate) const TRIGGERS: &[&str] =
     &["outbox_moved", "outbox_on_insert", "outbox_put_back", "outbox_xid_first"];
 
@@ -107,8 +108,10 @@ macro_rules! functions {
     };
 }
 
-/// The functions as they are now. Older relays call those whose name ends in a version, so that their arguments, columns
-/// and meaning stay: what must change there is a new function beside the old one.
+/// The current function definitions.
+///
+/// Older relays call the functions whose names end in a version, so their arguments, result columns and
+/// behaviour must stay compatible. For an incompatible change, add a new version and keep the old one.
 pub(super) const FUNCTIONS: &[&str] = functions![
     "affects_block_v1",
     "claim_followers_v2",
@@ -147,7 +150,7 @@ pub(super) const FUNCTIONS: &[&str] = functions![
     "unescape_text_v1",
     "unescape_texts_v1",
     "xid_first",
-    // Written in SQL, which looks for what it calls when it is made.
+    // `language sql` functions come last, because the functions they call must exist when they are created.
     "action_events_v1",
     "actions_v1",
     "begin_action_v1",

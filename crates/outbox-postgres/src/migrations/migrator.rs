@@ -19,7 +19,7 @@ use crate::sql::Schema;
 /// Time between attempts to take the migration lock while another process holds it.
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Time between log lines about a wait.
+/// The interval between log messages while waiting for the migration lock or an index build.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How much longer than the server's `statement_timeout` the client waits for a response.
@@ -38,7 +38,8 @@ impl Migrator {
         Self { server, schema, statement_timeout, cancellations: Cancellations::default() }
     }
 
-    /// Applies what is missing and returns the versions applied. Dropping the future cancels the running statement.
+    /// Applies the pending migrations and returns their versions. Dropping the future cancels the running
+    /// statement.
     pub(crate) async fn migrate(&self) -> Result<Vec<i64>, StoreError> {
         self.apply(MIGRATIONS).await
     }
@@ -56,7 +57,8 @@ impl Migrator {
         let mut versions: Vec<i64> = copied.iter().chain(&transactional).map(|m| m.version).collect();
         let records: String = copied.into_iter().map(script::record).collect();
 
-        // One message, including the commit: the tables are never locked while the server waits for this client.
+        // Send everything, including the commit, in one message. That way, the server never holds the table
+        // locks while it waits for this client.
         let guard = self.cancellations.guard(&self.server);
         let sql = format!("{}\n{records}{}\ncommit", guard.tag, script::transaction_body(&transactional));
         let outcome = self.bounded(async { Ok(self.execute(&mut connection, &sql).await) }).await?;
@@ -88,7 +90,8 @@ impl Migrator {
         Ok(())
     }
 
-    /// Returns the migrations that are not on the list: those that a copied schema already has, and those to apply.
+    /// Returns the migrations missing from `outbox_migrations`, in two groups: those that a copied schema
+    /// already contains, and those that must be applied.
     async fn unrecorded<'a>(
         &self,
         connection: &mut PgConnection,
@@ -128,7 +131,8 @@ impl Migrator {
         Ok(is_pending)
     }
 
-    /// Builds on a second connection without a timeout, while `monitor` holds the migration lock and reports progress.
+    /// Builds on a second connection without a timeout, while `monitor` holds the migration lock and reports
+    /// progress.
     async fn build_index(&self, monitor: &mut PgConnection, index: &Index) -> Result<(), StoreError> {
         self.bounded(self.execute(monitor, "set local idle_in_transaction_session_timeout = 0")).await?;
         let mut builder = self.server.connect(Duration::ZERO).await?;
@@ -154,7 +158,8 @@ impl Migrator {
         raw_sql(AssertSqlSafe(self.schema.render(sql))).execute(connection).await.map(drop)
     }
 
-    /// Returns the first value of a query. It is not prepared, because an open portal's snapshot would stall an index build.
+    /// Returns the first value of a query. It is not prepared, because an open portal's snapshot would stall
+    /// an index build.
     async fn value<T>(&self, connection: &mut PgConnection, sql: &str) -> Result<T, StoreError>
     where
         T: for<'r> sqlx::Decode<'r, Postgres> + sqlx::Type<Postgres>,

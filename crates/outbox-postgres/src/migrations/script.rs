@@ -1,4 +1,5 @@
-//! Assembles the SQL that `migrate up` runs and `migrate sql` prints. The schema placeholders are filled in last.
+//! Assembles the SQL that `migrate up` runs and `migrate sql` prints. The schema placeholders are filled in
+//! last.
 
 use std::fmt::Write as _;
 
@@ -7,30 +8,33 @@ use outbox_store::StoreError;
 use super::list::{Change, FUNCTIONS, Index, MIGRATIONS, Migration, TABLES, newest};
 use crate::sql::Schema;
 
-/// Creates the schema and the list of migrations, unless they exist.
+/// Creates the schema and the `outbox_migrations` table, unless they exist.
 pub(super) const CREATE_MIGRATIONS_TABLE: &str = include_str!("../sql/migrations_table.sql");
 
-/// All migrations as one SQL script for other migration tools. It records their versions, so that afterwards the relay
-/// finds the schema current. Run it once, on a database without outbox tables.
+/// Returns all migrations as one SQL script for use with other migration tools.
+///
+/// Run it once, on a database without outbox tables. The script records the applied versions, so the relay
+/// recognises the schema as up to date.
 ///
 /// # Errors
-/// [`StoreError::Unfit`] for a schema name that cannot be used.
+/// Returns [`StoreError::Unfit`] if the schema name is invalid.
 pub fn migrations_sql(schema: &str) -> Result<String, StoreError> {
     migrations_sql_after(schema, 0)
 }
 
-/// The same for a database that has the migrations up to this version: what came after it, if anything did.
+/// Returns a script like [`migrations_sql`] that contains only the migrations newer than `version`.
 ///
 /// # Errors
-/// [`StoreError::Unfit`] for a schema name that cannot be used.
+/// Returns [`StoreError::Unfit`] if the schema name is invalid.
 pub fn migrations_sql_after(schema: &str, version: i64) -> Result<String, StoreError> {
     print(schema, version, standalone)
 }
 
-/// As [`migrations_sql_after`], without its own `begin` and `commit`: for a tool that runs it in a transaction.
+/// Returns the script of [`migrations_sql_after`] without `begin` and `commit`, for tools that open their own
+/// transaction.
 ///
 /// # Errors
-/// [`StoreError::Unfit`] for a schema name that cannot be used.
+/// Returns [`StoreError::Unfit`] if the schema name is invalid.
 pub fn migrations_sql_in_transaction(schema: &str, version: i64) -> Result<String, StoreError> {
     print(schema, version, transaction_body)
 }
@@ -68,7 +72,8 @@ pub(super) fn split<'a>(pending: &[&'a Migration]) -> (Vec<&'a Migration>, Vec<(
     (transactional, indexes)
 }
 
-/// No other session can see the tables of a first installation, so it needs neither locks nor concurrent builds.
+/// Returns whether this is a first installation. No other session can see the new tables, so it needs neither
+/// locks nor concurrent index builds.
 fn is_installation(pending: &[&Migration]) -> bool {
     pending.iter().any(|migration| migration.version == 1)
 }
@@ -110,14 +115,15 @@ fn lock_tables(pending: &[&Migration]) -> String {
     include_str!("../sql/migrations_lock_tables.sql").replace("{tables}", &tables.join(" "))
 }
 
-/// Fills in the names of the outbox's tables and functions. A name pattern would also match an application's functions.
+/// Fills in the names of the outbox's tables and functions. A name pattern would also match an application's
+/// functions.
 fn with_names(sql: &str) -> String {
     let definitions = FUNCTIONS.iter().flat_map(|file| file.split("create or replace function ").skip(1));
     let names: Vec<&str> = definitions.filter_map(|text| text.split(['.', '(']).nth(1)).collect();
     sql.replace("{functions}", &names.join(" ")).replace("{tables}", &TABLES.join(" "))
 }
 
-/// The SQL that puts a migration on the list.
+/// Returns the SQL that records a migration in `outbox_migrations`.
 pub(super) fn record(migration: &Migration) -> String {
     let Migration { version, name, breaking, .. } = migration;
     format!(

@@ -6,7 +6,7 @@ use sqlx::{AssertSqlSafe, PgConnection};
 use super::list::{MIGRATIONS, newest};
 use crate::sql::Schema;
 
-/// How the schema stands to this binary.
+/// Compares the schema's recorded migrations with those that this binary knows.
 pub(crate) async fn state(
     connection: &mut PgConnection,
     schema: &Schema,
@@ -23,13 +23,13 @@ pub(crate) async fn state(
     Ok(SchemaState::of(&applied, &known))
 }
 
-/// What a schema has, whatever its list says.
+/// Whether `outbox_migrations` and `outbox_tasks` exist.
 pub(super) struct Exists {
     pub(super) migrations_table: bool,
     pub(super) tasks_table: bool,
 }
 
-/// Fails if `outbox_tasks` is an application's own table.
+/// Checks which tables exist. Fails if `outbox_tasks` is an unrelated table that the application created.
 pub(super) async fn exists(connection: &mut PgConnection, schema: &Schema) -> Result<Exists, sqlx::Error> {
     let query = sqlx::query_as(include_str!("../sql/migrations_exist.sql")).bind(schema.name());
     let (migrations_table, tasks_table, is_foreign) = query.fetch_one(connection).await?;

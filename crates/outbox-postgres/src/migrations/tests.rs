@@ -1,3 +1,5 @@
+//! Tests the migration list, table locking and concurrent index builds against real servers.
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -81,7 +83,8 @@ impl Database {
         producer
     }
 
-    /// Applies a text, and returns what it did that would stall an application.
+    /// Runs a migration's SQL and returns the index builds and undeclared locks that would stall an
+    /// application.
     async fn violations(&mut self, sql: &str, locks: &[&str]) -> Vec<String> {
         const BEFORE: &str =
             "begin; create temp table before on commit drop as select oid, relfilenode from pg_class";

@@ -1,5 +1,6 @@
--- Per queue: snoozed events, with one reason, and claims whose lease ran out longer ago
--- than a sweep should take. Who stepped aside because the sink is down ($2) is none of them: that has an alarm of its own.
+-- Returns, per queue, the number of snoozed events, one of their errors, and the number of claims that
+-- expired more than $1 ms ago. Events snoozed by a sink outage (error prefix $2) are excluded, because
+-- outages have their own alarm.
 select /*escape*/(queue) as queue, sum(held)::bigint as snoozed, /*escape*/(min(reason)) as reason, sum(expired)::bigint as expired
 from (
   select queue, 1 as held, last_error as reason, 0 as expired from {schema}.outbox_tasks

@@ -1,5 +1,6 @@
--- Keys that wait, with the event that they wait for, if it is there still; first those that need a person, then the longest held.
--- Looks at the first 2,000. Each look is for one row in an index.
+-- Returns blocked keys, each with its blocking event if that still exists. Keys that need an operator are
+-- preferred, then those blocked the longest. Only the first 2,000 keys are considered, using single-row index
+-- lookups.
 with blocked as materialized (
   select b.*, head.id, head.event_type, head.status, head.is_failed
   from (select * from {schema}.outbox_blocked_keys where not released order by no limit 2000) b

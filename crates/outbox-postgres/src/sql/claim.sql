@@ -1,7 +1,10 @@
--- tid and xid8 go out in their binary form, which sqlx need not look up in the catalogue on each new connection.
--- $16 is when the server had started at the last claim. A crash since then may have undone settles that were not flushed yet,
--- and so put rows back below the place where the scan would start. Behind a pooler no lost connection tells of it.
--- $17 is the number of the table's file then: TRUNCATE, which may have restarted the seqs, makes a new one.
+-- Claims a batch from an ordered queue. tid and xid8 values are returned as bytes, so that sqlx does not have
+-- to look up these types on each new connection.
+--
+-- The scan cursor is ignored if either of these has changed since the last claim:
+-- $16, the server's start time. A crash can roll back unflushed settles, whose rows then reappear before the
+-- cursor. Behind a pooler, the relay may not see a disconnect.
+-- $17, the table's file node. TRUNCATE changes it, and may have restarted the sequence.
 select outcome, next_from, next_due_from, pg_catalog.array_send(next_watch) as next_watch, next_watch_from,
   next_watch_due_from, next_block_from, next_due_us, made_at, missed,
   event_seq, pg_catalog.tidsend(event_ctid), event_id, /*escape*/(event_aggregate_type), /*escape*/(event_aggregate_id),

@@ -1,7 +1,5 @@
--- tid and xid8 go out in their binary form, which sqlx need not look up in the catalogue on each new connection.
--- $13 is when the server had started at the last claim. A crash since then may have undone settles that were not flushed yet,
--- and so put rows back below the place where the scan would start. Behind a pooler no lost connection tells of it.
--- $14 is the number of the table's file then: TRUNCATE, which may have restarted the seqs, makes a new one.
+-- Claims a batch from an unordered queue. $13 is the server's start time and $14 is the table's file node,
+-- both from the last claim. claim.sql explains these checks and the binary tid and xid8 results.
 select outcome, next_from, next_due_from, pg_catalog.array_send(next_watch) as next_watch, next_watch_from,
   next_watch_due_from, null::bigint as next_block_from, next_due_us, made_at, missed,
   event_seq, pg_catalog.tidsend(event_ctid), event_id, /*escape*/(event_aggregate_type), /*escape*/(event_aggregate_id),

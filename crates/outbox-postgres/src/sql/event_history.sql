@@ -1,4 +1,4 @@
--- One event with its body and who has it: a relay's claim, or another session that has locked the row.
+-- Returns one event with its payload, the relay that has claimed it, and any session that has locked its row.
 select id, seq, /*escape*/(t.queue) as queue, /*escape*/(aggregate_type) as aggregate_type,
   /*escape*/(aggregate_id) as aggregate_id, /*escape*/(event_type) as event_type, status::text, created_at, available_at,
   settled_at, failed_at,

@@ -1,4 +1,5 @@
--- Events that fit, by queue and kind; $1 NULL: of all queues. A row without an id says only how many were looked at.
+-- Returns matching events for each queue and kind of row. If $1 is NULL, all queues are searched. A row
+-- without an id only reports, in `cut`, whether the search reached its scan limit.
 select f.looked >= k.most as cut, e.*
 from (
   select /*unescape*/($1)::text as queue where $1 is not null

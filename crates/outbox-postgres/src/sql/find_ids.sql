@@ -1,4 +1,4 @@
--- The ids of all events that fit, in order; the same arguments as find_events.sql.
+-- Returns the ids of all matching events in seq order. Takes the same arguments as find_events.sql.
 select e.id
 from (
   select /*unescape*/($1)::text as queue where $1 is not null

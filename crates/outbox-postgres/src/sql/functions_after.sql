@@ -1,5 +1,6 @@
--- Gives all outbox functions one owner, whichever role migrates, so that SECURITY DEFINER functions do not run as an
--- administrator. Roles that may claim may also call new versioned functions, so existing grants survive an upgrade.
+-- Gives all outbox functions one owner, whichever role migrates, so that SECURITY DEFINER functions do not
+-- run as an administrator. Roles that may claim may also call new versioned functions, so existing grants
+-- survive an upgrade.
 do $outbox$
 declare
   v_schema oid := (select oid from pg_catalog.pg_namespace where nspname = {schema_literal});

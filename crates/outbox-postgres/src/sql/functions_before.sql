@@ -1,7 +1,8 @@
 do $outbox$
 declare v_names name[] := string_to_array('{functions}', ' '); v_repair text;
 begin
-  -- An upgrade by an administrator may have left trigger functions that the owner of the others cannot replace.
+  -- An upgrade by an administrator may have left trigger functions that the owner of the others cannot
+  -- replace.
   select string_agg(format('ALTER FUNCTION %I.%I() OWNER TO %s;', n.nspname, p.proname, claim.proowner::regrole), ' ')
   into v_repair
   from pg_catalog.pg_proc p join pg_catalog.pg_namespace n on n.oid = p.pronamespace

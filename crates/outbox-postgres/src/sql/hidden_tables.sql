@@ -1,5 +1,5 @@
--- Tables of the outbox whose rows the role cannot see: row-level security is on and no policy lets it, which is no error but
--- looks like an empty table. $1 is the schema.
+-- Returns the outbox tables in the schema $1 that have row-level security but no policy for the current role.
+-- Queries on such tables succeed and return no rows.
 select format('%I.%I', n.nspname, c.relname), quote_ident(current_user)
 from pg_catalog.pg_namespace n join pg_catalog.pg_class c on c.relnamespace = n.oid
 where n.nspname = $1 and c.relrowsecurity and c.relkind in ('r', 'p')

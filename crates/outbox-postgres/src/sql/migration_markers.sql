@@ -1,4 +1,4 @@
--- Which of these functions, triggers, tables and columns the schema has.
+-- Returns the functions, triggers, tables and columns listed in $2 that exist in the schema $1.
 select p.proname::text from pg_catalog.pg_proc p join pg_catalog.pg_namespace n on n.oid = p.pronamespace
 where n.nspname = $1 and p.proname = any($2)
 union

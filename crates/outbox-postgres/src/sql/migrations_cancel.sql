@@ -1,4 +1,4 @@
--- Finds the statement by its leading comment, because a pid does not identify a client behind a pooler. Only the login role may
--- see and cancel its sessions.
+-- Finds the statement by its leading comment, because a pid does not identify a client behind a pooler. Only
+-- the login role may see and cancel its sessions.
 set local role none;
 select pg_catalog.pg_cancel_backend(pid) from pg_catalog.pg_stat_activity where state = 'active' and starts_with(query, '{tag}')

@@ -1,4 +1,5 @@
--- Whether the schema has the list of migrations and an outbox_tasks, and whether that table lacks columns that ours always had.
+-- Returns whether outbox_migrations exists, whether outbox_tasks exists, and whether outbox_tasks is an
+-- unrelated table. It is unrelated if it lacks columns that every release has had.
 select count(*) filter (where c.relname = 'outbox_migrations') > 0, count(*) filter (where c.relname = 'outbox_tasks') > 0,
   count(*) filter (where c.relname = 'outbox_tasks' and 3 > (
     select count(*) from pg_catalog.pg_attribute a

@@ -1,5 +1,6 @@
--- Takes every table lock that the migrations below need. Other sessions queue behind a waiting lock request, so each attempt is
--- short, and a failed attempt releases all its locks. It ends well before deadlock_timeout, which would abort another session.
+-- Takes every table lock that the migrations below need. Other sessions queue behind a waiting lock request,
+-- so each attempt is short, and a failed attempt releases all its locks. It ends well before
+-- deadlock_timeout, which would abort another session.
 do $outbox$
 declare
   v_tables regclass[] := array(
@@ -9,22 +10,23 @@ declare
   v_tasks regclass := to_regclass(quote_ident({schema_literal}) || '.outbox_tasks');
   v_database oid := (select oid from pg_catalog.pg_database where datname = current_database());
   v_timeout interval := coalesce(nullif(current_setting('outbox.migration_lock_timeout', true), ''), '150ms');
-  -- Before statement_timeout, whose error would not name the blocking connection.
+  -- Give up before statement_timeout fires, because that error would not name the blocking connection.
   v_give_up_at timestamptz := clock_timestamp()
     + least(interval '1 minute', 0.6 * nullif(current_setting('statement_timeout'), '0')::interval);
   v_table regclass; v_deadline timestamptz; v_holders text[]; v_blockers text;
 begin
   loop
     begin
-      -- Autovacuum only yields to a request that has waited for deadlock_timeout. This mode blocks neither reads nor writes, so it
-      -- can wait that long.
+      -- Autovacuum only yields to a request that has waited for deadlock_timeout. This mode blocks neither
+      -- reads nor writes, so it can wait that long.
       perform set_config('lock_timeout', (setting::bigint + 1000)::text, true)
       from pg_catalog.pg_settings where name = 'deadlock_timeout';
       foreach v_table in array v_tables loop
         execute format('lock table %s in share update exclusive mode', v_table);
       end loop;
 
-      -- The tables before outbox_tasks share one timeout. The rest share another, which is all that producers wait for.
+      -- The tables before outbox_tasks share one timeout. The rest share another, which is all that producers
+      -- wait for.
       v_deadline := clock_timestamp() + v_timeout;
       foreach v_table in array v_tables loop
         if v_table = v_tasks then v_deadline := clock_timestamp() + v_timeout; end if;
@@ -43,7 +45,8 @@ begin
           and pid is distinct from pg_backend_pid());
     end;
 
-    -- While those transactions stay open, another attempt would only delay producers. Watch them for about five seconds.
+    -- While those transactions stay open, another attempt would only delay producers. Watch them for about
+    -- five seconds.
     for v_poll in 1..10 loop
       perform pg_sleep(0.25 + random() / 2), pg_stat_clear_snapshot();
       -- Every role can see pid, role and application. The query is left out because it may contain a payload.

@@ -1,5 +1,5 @@
 do $outbox$ begin
-  -- CREATE SCHEMA IF NOT EXISTS would ask for the right to create one even where it exists.
+  -- CREATE SCHEMA IF NOT EXISTS would require the CREATE privilege even if the schema exists.
   if not exists (select from pg_catalog.pg_namespace where nspname = {schema_literal}) then
     create schema {schema};
   end if;

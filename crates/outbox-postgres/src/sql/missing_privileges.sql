@@ -1,5 +1,5 @@
--- What the role lacks of the rights that a relay needs, each as the statement that mends it. $1 is the schema. Reads the
--- catalogs only, which everybody may.
+-- Returns a GRANT statement for each privilege that a relay needs in the schema $1 and that the current role
+-- lacks. It reads only the system catalogs, so any role can run it.
 with outbox as (select oid, nspname from pg_catalog.pg_namespace where nspname = $1),
 tables as (
   select c.oid, format('%I.%I', nspname, relname) as name, relname,
@@ -10,12 +10,12 @@ tables as (
       ('outbox_tasks', 'SELECT,INSERT,UPDATE,DELETE'), ('outbox_queues', 'SELECT,INSERT,UPDATE'),
       ('outbox_claims', 'SELECT,INSERT,UPDATE,DELETE'), ('outbox_blocked_keys', 'SELECT,INSERT,UPDATE,DELETE'),
       ('outbox_migrations', 'SELECT')) needed(relname, rights) using (relname)
-  -- An outbox_tasks without the other tables is the application's own.
+  -- If the other outbox tables are missing, outbox_tasks is an unrelated table of the application.
   where exists (select from pg_catalog.pg_class where relnamespace = n.oid and relname = 'outbox_claims')),
 functions as (
   select format('%I.%I', nspname, proname) as name
   from outbox n join pg_catalog.pg_proc p on p.pronamespace = n.oid
-  -- Not those of operators, nor what no relay calls any more.
+  -- Skip functions that only operator commands use, and those that this relay no longer calls.
   where proname ~ '^outbox_.*_v[0-9]+$' and proname !~ '_(failed|events)_v[0-9]+$'
     and proname not in ('outbox_settle_v1', 'outbox_recover_orphans_v1', 'outbox_release_failed_heads_v1')
     and not has_function_privilege(p.oid, 'EXECUTE'))

@@ -1,5 +1,6 @@
--- What a copy or a restore has left out: triggers that do not always fire, and a sequence that stands below its rows. Reads a
--- few rows of each kind: the newest have the highest seqs.
+-- Finds problems that a copy or restore can cause: triggers that are missing or do not always fire, and a
+-- sequence that is behind the existing rows. It samples only a few rows in each state, because the newest
+-- rows have the highest seq.
 select case when t.tgname is null
   then format('the trigger %s is missing on %s: create it with the statements that `outbox migrate sql` prints',
     wanted, $outbox${schema}.outbox_tasks$outbox$)

@@ -1,6 +1,6 @@
--- Who keeps the relays from events: sessions whose transaction has been open for 5 seconds with a lock on one of the outbox's
--- tables ($1 is the schema) that everybody waits for, or that somebody waits for who wants such a lock; and those with rows of it.
--- Reads no table of the outbox, so that it answers while one is locked.
+-- Returns the sessions that may be holding up delivery. Their transaction has been open for at least 5
+-- seconds, and they either lock an outbox table in the schema $1, block a request for such a lock, or have
+-- written or locked rows in such a table. The query reads no outbox table, so it works while one is locked.
 with held as (
   select l.pid, l.granted, l.mode in ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock') as strong
   from pg_catalog.pg_locks l
@@ -8,7 +8,7 @@ with held as (
     and l.relation in (
       select c.oid from pg_catalog.pg_class c join pg_catalog.pg_namespace n on n.oid = c.relnamespace
       where n.nspname = $1 and c.relname in ('outbox_tasks', 'outbox_queues', 'outbox_claims', 'outbox_blocked_keys'))
-    and l.mode not in ('AccessShareLock', 'ShareUpdateExclusiveLock')), -- readers and vacuum are in nobody's way
+    and l.mode not in ('AccessShareLock', 'ShareUpdateExclusiveLock')), -- readers and vacuum do not block relays
 found as (
   select pid, strong from held where granted
   union all

@@ -1,7 +1,10 @@
--- Rows in a queue that nobody has registered show too. $1 is where counting stops: a big backlog would be read whole, again
--- and again. Ready rows beyond it are taken to lie as densely among the seqs as those that were counted. $2 and $3 are
--- queues and the seqs below which they have no ready rows: while somebody holds an old snapshot, the entries of all rows
--- that were delivered since lie there.
+-- Returns statistics for every queue, including unregistered queues that have rows.
+--
+-- Counting stops at $1 rows, to avoid reading a large backlog on every call. The number of further ready rows
+-- is extrapolated from the density of the counted rows in their seq range.
+--
+-- $2 and $3 list queues and the seq below which each has no ready rows. Starting there skips the index
+-- entries of delivered rows, which vacuum cannot remove while an old snapshot is open.
 with names as (
   select queue, coalesce(start, 0) as start
   from (select queue from {schema}.outbox_queues union select {schema}.outbox_strange_queues_v1()) q(queue)
@@ -16,9 +19,9 @@ select /*escape*/(n.queue) as queue,
   (select count(*) from (
     select from {schema}.outbox_blocked_keys b
     where b.queue = n.queue and (not released or reason is not null) limit $1) b) as blocked_keys,
-  -- The oldest that waits: ready, due, held, or the first of a key that something holds up. What was delayed ages from when
-  -- it was due, or at the latest from when its key was held up.
-  -- Subtracts numbers, because subtracting an infinite timestamp is an error.
+  -- The age of the oldest waiting event: ready, due, snoozed, or first in line for a blocked key. A delayed
+  -- event's age counts from its due time, or at the latest from when its key was blocked.
+  -- Epoch values are subtracted because subtracting an infinite timestamp is an error.
   (select (extract(epoch from clock_timestamp()) - extract(epoch from min(since)))::float8 from (
     (select created_at since from {schema}.outbox_tasks t
       where t.queue = n.queue and seq >= n.start and settled_at is null and available_at is null
@@ -56,6 +59,6 @@ cross join lateral (
   select count(*) filter (where status = 'PENDING') pending, count(*) filter (where status = 'PROCESSING') processing
   from (select status from {schema}.outbox_tasks t
     where t.queue = n.queue and settled_at is null and available_at is not null
-    -- any order will do that makes the planner take the index: it may read the settled rows too otherwise
+    -- This order only makes the planner use the index. Without it, the query might read settled rows too.
     order by aggregate_type, aggregate_id, seq limit $1) x) p
 order by n.queue

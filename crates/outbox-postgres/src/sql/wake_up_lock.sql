@@ -1,5 +1,6 @@
--- The key of the queue's lock, which notifications name; whether this session has got the lock; if not, whether another sleeper
--- has it: producers hold it shared, so that it can be shared with them.
+-- Tries to take a queue's wake-up lock. Returns the lock's key (the payload of notifications), whether this
+-- session acquired the lock, and whether another relay holds it. Producers hold it only in shared mode, so a
+-- failed shared attempt means that a relay holds it.
 select key, got, case when got then false when pg_catalog.pg_try_advisory_lock_shared(key)
   then not pg_catalog.pg_advisory_unlock_shared(key) else true end
 from (select key, pg_catalog.pg_try_advisory_lock(key) got
