@@ -252,7 +252,11 @@ impl PostgresClaimer {
     fn record_scan_failure(&mut self, error: &StoreError) {
         self.safety_scan_at = Instant::now() + self.inner.safety_scan;
         if !std::mem::replace(&mut self.scan_failure_logged, true) {
-            tracing::warn!(queue = self.policy.name, %error, "safety scan failed; retrying at the next interval");
+            tracing::warn!(
+                queue = self.policy.name,
+                %error,
+                "safety scan failed; retrying at the next interval"
+            );
         }
     }
 

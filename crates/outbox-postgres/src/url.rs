@@ -93,7 +93,7 @@ pub(crate) fn read(url: &str) -> Result<(PgConnectOptions, Vec<String>), Refused
                 .to_owned(),
         ),
         Some("allow") => {
-            warnings.push("sslmode=allow disables TLS in the relay: use prefer or verify-full".to_owned())
+            warnings.push("sslmode=allow disables TLS in the relay: use prefer or verify-full".to_owned());
         }
         _ => {}
     }

@@ -160,7 +160,9 @@ impl Session {
                     Some(command) => self.handle(command).await,
                     None => return,
                 },
-                notification = next_notification(self.listener.as_mut()) => notification.map(|notification| self.wake(&notification)),
+                received = next_notification(self.listener.as_mut()) => {
+                    received.map(|notification| self.wake(&notification))
+                }
                 listener = connected(self.connecting.as_mut()) => {
                     self.connecting = None;
                     listener.map(|listener| self.listener = Some(listener))

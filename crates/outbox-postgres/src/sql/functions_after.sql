@@ -21,13 +21,13 @@ begin
   where p.pronamespace = v_schema and p.proname in ('outbox_claim_v1', 'outbox_claim_unordered_v1');
 
   for v_function in
-    -- Installed just now. An application's overload has the same name, but is unchanged.
+    -- The functions that were just installed. An application's overloads are unchanged, so they are skipped.
     select oid::regprocedure as signature, proname, proowner, v_before ->> oid::text is null as is_new
     from pg_catalog.pg_proc
     where pronamespace = v_schema and proname = any(string_to_array('{functions}', ' ')::name[])
       and v_before ->> oid::text is distinct from ctid::text
     union all
-    -- Released, but no longer used by any trigger.
+    -- Trigger functions from earlier releases, which are no longer used.
     select oid::regprocedure, proname, proowner, false from pg_catalog.pg_proc
     where pronamespace = v_schema and proname in ('outbox_guard', 'outbox_past_is_ready', 'outbox_wake_up')
       and prorettype = 'trigger'::regtype and pg_has_role(proowner, 'USAGE')
