@@ -20,9 +20,9 @@ use rdkafka::types::RDKafkaErrorCode as Code;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::Creation;
-use super::connection::{Event, Lent, Pool};
-use super::errors::{about, bad_name};
+use super::NewTopicSettings;
+use super::connection::{Event, Pool, PooledProducer};
+use super::errors::{error_kind, topic_name_error};
 use crate::error::Unreachable;
 use crate::{ErrorKind, SendError};
 
@@ -30,31 +30,31 @@ use crate::{ErrorKind, SendError};
 const CREATE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Pause between two looks for a topic that was just created.
-const CREATED_PAUSE: Duration = Duration::from_millis(50);
+const NEW_TOPIC_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The same for a topic that was there before.
-const BELIEVE_PAUSE: Duration = Duration::from_millis(200);
+const KNOWN_TOPIC_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Topics whose settings a check looks at, and that it names.
-const CHECKED_TOPICS: usize = 100;
-const NAMED_TOPICS: usize = 3;
+const MAX_CHECKED_TOPICS: usize = 100;
+const MAX_LISTED_TOPICS: usize = 3;
 
-/// How many partitions the topic has; makes it when asked to. That it is missing is not believed before `believe`. What is wrong
+/// How many partitions the topic has; makes it when asked to. That it is missing is not believed before `retry_until`. What is wrong
 /// otherwise holds for each message to it.
-pub(super) async fn find(
-    producer: &mut Lent<'_>,
+pub(super) async fn look_up_topic(
+    producer: &mut PooledProducer<'_>,
     config: &ClientConfig,
-    creation: Option<Creation>,
+    creation: Option<NewTopicSettings>,
     topic: &str,
-    believe: Instant,
+    retry_until: Instant,
     end: Instant,
 ) -> Result<usize, SendError> {
-    if let Some(error) = bad_name(topic) {
+    if let Some(error) = topic_name_error(topic) {
         return Err(SendError::new(ErrorKind::Message, error));
     }
     let mut created = false;
     loop {
-        let metadata = ask(producer, Some(topic), end).await?;
+        let metadata = fetch_metadata(producer, Some(topic), end).await?;
         let found = metadata.topics().iter().find(|found| found.name() == topic);
         let partitions = found.map_or(0, |found| found.partitions().len());
         let error = match found {
@@ -63,24 +63,24 @@ pub(super) async fn find(
         };
         match (error, creation) {
             (None, _) => return Ok(partitions),
-            (Some(Code::UnknownTopicOrPartition | Code::UnknownTopic), _) if Instant::now() < believe => {
-                sleep(BELIEVE_PAUSE).await;
+            (Some(Code::UnknownTopicOrPartition | Code::UnknownTopic), _) if Instant::now() < retry_until => {
+                sleep(KNOWN_TOPIC_POLL_INTERVAL).await;
             }
             (Some(Code::UnknownTopicOrPartition | Code::UnknownTopic), Some(creation)) => {
                 if !created {
                     create(config, creation, topic, end).await?;
                     created = true;
                 }
-                sleep(CREATED_PAUSE).await;
+                sleep(NEW_TOPIC_POLL_INTERVAL).await;
             }
             // It exists: whether it can be written to will show.
             (Some(Code::LeaderNotAvailable | Code::ReplicaNotAvailable), _) => return Ok(partitions),
-            (Some(code), _) => return Err(not_there(topic, code)),
+            (Some(code), _) => return Err(topic_error(topic, code)),
         }
     }
 }
 
-fn not_there(topic: &str, code: Code) -> SendError {
+fn topic_error(topic: &str, code: Code) -> SendError {
     let error = match code {
         Code::UnknownTopicOrPartition | Code::UnknownTopic => {
             format!(
@@ -92,63 +92,67 @@ fn not_there(topic: &str, code: Code) -> SendError {
         }
         code => format!("topic {topic}: {code}"),
     };
-    SendError::new(about(code), error)
+    SendError::new(error_kind(code), error)
 }
 
 /// Metadata of one topic, or of all.
-async fn ask(producer: &mut Lent<'_>, topic: Option<&str>, end: Instant) -> Result<Metadata, Unreachable> {
+async fn fetch_metadata(
+    producer: &mut PooledProducer<'_>,
+    topic: Option<&str>,
+    end: Instant,
+) -> Result<Metadata, Unreachable> {
     let left = end.saturating_duration_since(Instant::now());
     if left.is_zero() {
         return Err("no broker answered before the deadline".into());
     }
-    let answer = producer.metadata(topic, left);
+    let response = producer.metadata(topic, left);
     let denied = async {
         loop {
-            if let Event::Denied(error) | Event::Fatal(error) = producer.event().await {
+            if let Event::AuthFailed(error) | Event::Fatal(error) = producer.event().await {
                 return error;
             }
         }
     };
-    let answer = tokio::select! {
-        answer = answer => answer,
+    let response = tokio::select! {
+        response = response => response,
         error = denied => return Err(error.into()),
-        () = tokio::time::sleep_until(end) => return Err(no_broker(producer, "no answer before the deadline").into()),
+        () = tokio::time::sleep_until(end) => return Err(no_broker_error(producer, "no answer before the deadline").into()),
     };
-    match answer {
+    match response {
         Ok(Ok(metadata)) => Ok(metadata),
-        Ok(Err(KafkaError::MetadataFetch(code))) => Err(no_broker(producer, &code.to_string()).into()),
-        Ok(Err(error)) => Err(no_broker(producer, &error.to_string()).into()),
+        Ok(Err(KafkaError::MetadataFetch(code))) => Err(no_broker_error(producer, &code.to_string()).into()),
+        Ok(Err(error)) => Err(no_broker_error(producer, &error.to_string()).into()),
         Err(_) => Err("the machine has no thread left to ask a broker".into()),
     }
 }
 
-fn no_broker(producer: &Lent<'_>, error: &str) -> String {
-    match producer.trouble() {
-        Some(trouble) => format!("no broker can be reached ({error}): {trouble}"),
+fn no_broker_error(producer: &PooledProducer<'_>, error: &str) -> String {
+    match producer.last_error() {
+        Some(last_error) => format!("no broker can be reached ({error}): {last_error}"),
         None => format!("no broker can be reached ({error})"),
     }
 }
 
 /// Says nothing: what goes wrong is in the answers.
-struct Quiet;
+struct QuietContext;
 
-impl ClientContext for Quiet {
+impl ClientContext for QuietContext {
     fn log(&self, _level: RDKafkaLogLevel, _facility: &str, _message: &str) {}
 
     fn error(&self, _error: KafkaError, _reason: &str) {}
 }
 
 /// An admin client that is ended on a thread of its own: it joins another.
-struct Admin(Option<AdminClient<Quiet>>);
+struct Admin(Option<AdminClient<QuietContext>>);
 
 impl Admin {
     fn new(config: &ClientConfig) -> Result<Self, Unreachable> {
         let client =
-            AdminClient::from_config_and_context(config, Quiet).map_err(|error| error.to_string())?;
+            AdminClient::from_config_and_context(config, QuietContext).map_err(|error| error.to_string())?;
         Ok(Self(Some(client)))
     }
 
-    fn client(&self) -> &AdminClient<Quiet> {
+    fn client(&self) -> &AdminClient<QuietContext> {
         self.0.as_ref().expect("held until dropped")
     }
 }
@@ -162,7 +166,7 @@ impl Drop for Admin {
 
 async fn create(
     config: &ClientConfig,
-    creation: Creation,
+    creation: NewTopicSettings,
     topic: &str,
     end: Instant,
 ) -> Result<(), SendError> {
@@ -185,14 +189,14 @@ async fn create(
         match result {
             Ok(_) | Err((_, Code::TopicAlreadyExists)) => {}
             Err((_, code)) => {
-                let about = match about(code) {
+                let kind = match error_kind(code) {
                     // Whatever it is, waiting for it is all that helps.
                     ErrorKind::Sink if code != Code::ClusterAuthorizationFailed => ErrorKind::Sink,
                     _ => ErrorKind::Place,
                 };
                 let error =
                     format!("the topic {topic} does not exist and cannot be created: {code}; create it");
-                return Err(SendError::new(about, error));
+                return Err(SendError::new(kind, error));
             }
         }
     }
@@ -202,22 +206,22 @@ async fn create(
 /// Is the cluster there, and do its settings keep what it acknowledges?
 pub(super) async fn check(
     pool: &Pool,
-    findings: &Mutex<Option<String>>,
+    warnings: &Mutex<Option<String>>,
     deadline: Instant,
 ) -> Result<String, Unreachable> {
     let left = deadline.saturating_duration_since(Instant::now());
-    let mut producer = pool.lend("", left)?;
-    let metadata = ask(&mut producer, None, deadline).await?;
+    let mut producer = pool.checkout("", left)?;
+    let metadata = fetch_metadata(&mut producer, None, deadline).await?;
     let cluster = Cluster::new(&metadata);
     let line = format!("{} brokers, {} topics", cluster.brokers.len(), cluster.topics.len());
-    let known = findings.lock().clone();
+    let known = warnings.lock().clone();
     let found = match known {
         Some(found) => found,
         None => {
             let tried = join_all(cluster.brokers.iter().map(|broker| broker.connect(deadline))).await;
             let unreachable: Vec<String> = tried.into_iter().filter_map(Result::err).collect();
             if !unreachable.is_empty() {
-                let error = sent_astray(&unreachable);
+                let error = advertised_address_error(&unreachable);
                 // One of several may just be starting.
                 return if unreachable.len() == cluster.brokers.len() {
                     Err(error.into())
@@ -225,8 +229,8 @@ pub(super) async fn check(
                     Ok(format!("{line}; {error}"))
                 };
             }
-            let found = weaknesses(&pool.config(), &cluster, deadline).await;
-            findings.lock().insert(found).clone()
+            let found = config_warnings(&pool.config(), &cluster, deadline).await;
+            warnings.lock().insert(found).clone()
         }
     };
     Ok(if found.is_empty() { line } else { format!("{line}; {found}") })
@@ -234,8 +238,8 @@ pub(super) async fn check(
 
 /// Whether a broker that records go to can be connected to: whom `brokers` names may be there, and send clients elsewhere.
 pub(super) async fn reach(pool: &Pool, deadline: Instant) -> Result<(), Unreachable> {
-    let mut producer = pool.lend("", deadline.saturating_duration_since(Instant::now()))?;
-    let brokers = Cluster::new(&ask(&mut producer, None, deadline).await?).brokers;
+    let mut producer = pool.checkout("", deadline.saturating_duration_since(Instant::now()))?;
+    let brokers = Cluster::new(&fetch_metadata(&mut producer, None, deadline).await?).brokers;
     let mut tries: FuturesUnordered<_> = brokers.iter().map(|broker| broker.connect(deadline)).collect();
     let mut unreachable = Vec::new();
     while let Some(tried) = tries.next().await {
@@ -244,11 +248,11 @@ pub(super) async fn reach(pool: &Pool, deadline: Instant) -> Result<(), Unreacha
             Err(error) => unreachable.push(error),
         }
     }
-    if unreachable.is_empty() { Ok(()) } else { Err(sent_astray(&unreachable).into()) }
+    if unreachable.is_empty() { Ok(()) } else { Err(advertised_address_error(&unreachable).into()) }
 }
 
 /// Clients go to the addresses that brokers tell, whoever answers first.
-fn sent_astray(unreachable: &[String]) -> String {
+fn advertised_address_error(unreachable: &[String]) -> String {
     format!(
         "clients are sent to addresses that cannot be reached from here: {}; correct the brokers' \
          `advertised.listeners`, or the way there",
@@ -309,14 +313,14 @@ impl Cluster {
 }
 
 /// Settings under which a message that was acknowledged can still be lost; empty when there are none.
-async fn weaknesses(config: &ClientConfig, cluster: &Cluster, deadline: Instant) -> String {
+async fn config_warnings(config: &ClientConfig, cluster: &Cluster, deadline: Instant) -> String {
     let mut found = Vec::new();
     let single: Vec<&str> =
         cluster.topics.iter().filter(|(_, replicas)| *replicas == 1).map(|(name, _)| name.as_str()).collect();
     if !single.is_empty() {
-        found.push(format!("replication factor 1: {}", listed(&single)));
+        found.push(format!("replication factor 1: {}", abbreviate_list(&single)));
     }
-    let checked = cluster.topics.iter().take(CHECKED_TOPICS);
+    let checked = cluster.topics.iter().take(MAX_CHECKED_TOPICS);
     let mut resources: Vec<_> = checked.map(|(name, _)| ResourceSpecifier::Topic(name)).collect();
     resources.extend(cluster.brokers.first().map(|broker| ResourceSpecifier::Broker(broker.id)));
     let described = match describe(config, &resources, deadline).await {
@@ -326,13 +330,13 @@ async fn weaknesses(config: &ClientConfig, cluster: &Cluster, deadline: Instant)
             Vec::new()
         }
     };
-    found.extend(weak_settings(&described));
+    found.extend(durability_warnings(&described));
     let durability =
         if found.is_empty() { None } else { Some(format!("weak durability: {}", found.join("; "))) };
     let order = config
         .get("batch.size")
         .and_then(|bytes| bytes.parse().ok())
-        .and_then(|batch| weak_order(&described, batch));
+        .and_then(|batch| ordering_warning(&described, batch));
     durability.into_iter().chain(order).collect::<Vec<_>>().join("; ")
 }
 
@@ -349,8 +353,8 @@ async fn describe(
     Ok(results.into_iter().collect::<Result<_, Code>>().map_err(|code| code.to_string())?)
 }
 
-fn weak_settings(described: &[ConfigResource]) -> Vec<String> {
-    let mut lonely = Vec::new();
+fn durability_warnings(described: &[ConfigResource]) -> Vec<String> {
+    let mut min_isr_one = Vec::new();
     let mut unclean = Vec::new();
     for resource in described {
         let name = match &resource.specifier {
@@ -359,7 +363,7 @@ fn weak_settings(described: &[ConfigResource]) -> Vec<String> {
         };
         let value = |setting: &str| resource.get(setting).and_then(|entry| entry.value.as_deref());
         if value("min.insync.replicas") == Some("1") {
-            lonely.push(name);
+            min_isr_one.push(name);
         }
         if value("unclean.leader.election.enable") == Some("true") {
             unclean.push(name);
@@ -367,10 +371,10 @@ fn weak_settings(described: &[ConfigResource]) -> Vec<String> {
     }
     let mut found = Vec::new();
     for (setting, names) in
-        [("min.insync.replicas is 1", lonely), ("unclean.leader.election.enable", unclean)]
+        [("min.insync.replicas is 1", min_isr_one), ("unclean.leader.election.enable", unclean)]
     {
         if !names.is_empty() {
-            found.push(format!("{setting}: {}", listed(&names)));
+            found.push(format!("{setting}: {}", abbreviate_list(&names)));
         }
     }
     found
@@ -378,7 +382,7 @@ fn weak_settings(described: &[ConfigResource]) -> Vec<String> {
 
 /// Topics that refuse what the producer puts together: what is refused is sent again one by one, and a later batch that
 /// was smaller is there before it.
-fn weak_order(described: &[ConfigResource], batch_size: usize) -> Option<String> {
+fn ordering_warning(described: &[ConfigResource], batch_size: usize) -> Option<String> {
     let limit = |resource: &ConfigResource| -> Option<usize> {
         resource.get("max.message.bytes")?.value.as_deref()?.parse().ok()
     };
@@ -390,14 +394,17 @@ fn weak_order(described: &[ConfigResource], batch_size: usize) -> Option<String>
         })
         .collect();
     (!small.is_empty()).then(|| {
-        format!("order at risk: max.message.bytes is below `batch_size` = {batch_size}: {}", listed(&small))
+        format!(
+            "order at risk: max.message.bytes is below `batch_size` = {batch_size}: {}",
+            abbreviate_list(&small)
+        )
     })
 }
 
 /// The first few names, and how many more there are.
-fn listed(names: &[&str]) -> String {
-    let shown = names[..names.len().min(NAMED_TOPICS)].join(", ");
-    match names.len().saturating_sub(NAMED_TOPICS) {
+fn abbreviate_list(names: &[&str]) -> String {
+    let shown = names[..names.len().min(MAX_LISTED_TOPICS)].join(", ");
+    match names.len().saturating_sub(MAX_LISTED_TOPICS) {
         0 => shown,
         more => format!("{shown} and {more} more"),
     }

@@ -8,8 +8,8 @@ use rdkafka::ClientConfig;
 use rdkafka::error::KafkaError;
 use serde::{Deserialize, Serialize};
 
-use super::properties::{KERBEROS, Properties, TOKEN, canonical};
-use super::{Creation, Kafka, Records, kerberos};
+use super::properties::{KERBEROS, OAUTHBEARER, Properties, canonical};
+use super::{Kafka, NewTopicSettings, RecordSettings, kerberos};
 use crate::Sink;
 use crate::error::OptionError;
 use crate::options::{TlsFiles, TlsPem, lenient, lenient_option};
@@ -20,10 +20,10 @@ use crate::secret::Secret;
 const LOCAL_QUEUE_KIB: u32 = 64 * 1024;
 
 /// How much later than a broker gives up on its replicas the relay gives up on the broker.
-const ANSWER_MARGIN: Duration = Duration::from_secs(1);
+const SOCKET_TIMEOUT_MARGIN: Duration = Duration::from_secs(1);
 
 /// The longest `socket.timeout.ms`.
-const LONGEST_ANSWER: Duration = Duration::from_secs(300);
+const MAX_SOCKET_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Options of the kafka sink.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
@@ -217,11 +217,11 @@ impl Config {
     /// One line that names the sink: an option that cannot be used, a property that would lose messages.
     pub fn build(&self, name: &str) -> Result<Arc<dyn Sink>, String> {
         let client = Renewed::new(name, self, Self::client)?;
-        let creation = self.create.then(|| Creation {
+        let creation = self.create.then(|| NewTopicSettings {
             partitions: self.partitions.map_or(-1, to_i32),
             replication_factor: self.replication_factor.map_or(-1, to_i32),
         });
-        let records = Records {
+        let records = RecordSettings {
             partitioner: self.partitioner,
             batch_size: self.batch_size as usize,
             max_message_bytes: self.max_message_bytes,
@@ -245,10 +245,10 @@ impl Config {
         self.check_ranges()?;
         self.properties.check(self.allow_unsafe)?;
         let mut client = ClientConfig::new();
-        self.set_no_loss(&mut client);
+        self.set_delivery(&mut client);
         self.set_connection(&mut client);
         self.set_security(&mut client)?;
-        for (name, value) in self.properties.others() {
+        for (name, value) in self.properties.passthrough() {
             client.set(canonical(name), value);
         }
         match client.create_native_config() {
@@ -300,7 +300,7 @@ impl Config {
         Ok(())
     }
 
-    fn set_no_loss(&self, client: &mut ClientConfig) {
+    fn set_delivery(&self, client: &mut ClientConfig) {
         client
             .set("acks", "all")
             .set("enable.idempotence", "true")
@@ -325,7 +325,10 @@ impl Config {
             .set("client.id", &self.client_id)
             .set("request.timeout.ms", millis(self.request_timeout))
             // The former is for the brokers, while they wait for replicas. This is for one that does not answer at all.
-            .set("socket.timeout.ms", millis((self.request_timeout + ANSWER_MARGIN).min(LONGEST_ANSWER)))
+            .set(
+                "socket.timeout.ms",
+                millis((self.request_timeout + SOCKET_TIMEOUT_MARGIN).min(MAX_SOCKET_TIMEOUT)),
+            )
             .set("socket.connection.setup.timeout.ms", millis(self.connect_timeout))
             .set("socket.keepalive.enable", "true")
             .set("socket.nagle.disable", "true")
@@ -388,20 +391,20 @@ impl Config {
                 )
                 .into());
             }
-            (Some(TOKEN), Some(id), Some(secret)) => {
+            (Some(OAUTHBEARER), Some(id), Some(secret)) => {
                 client
                     .set("sasl.oauthbearer.method", "oidc")
                     .set("sasl.oauthbearer.client.id", id)
                     .set("sasl.oauthbearer.client.secret", secret.expose());
             }
             // All of it stands among the properties.
-            (Some(TOKEN), None, None) => {}
+            (Some(OAUTHBEARER), None, None) => {}
             (Some(_), Some(username), Some(password)) => {
                 client.set("sasl.username", username).set("sasl.password", password.expose());
             }
             _ => {
                 return Err(format!(
-                    "a login is `sasl_username`, `sasl_password` and `sasl_mechanism`, or in its place \"sasl.mechanism\" = \"{TOKEN}\" or \"{KERBEROS}\" in `properties`; set all three or none"
+                    "a login is `sasl_username`, `sasl_password` and `sasl_mechanism`, or in its place \"sasl.mechanism\" = \"{OAUTHBEARER}\" or \"{KERBEROS}\" in `properties`; set all three or none"
                 )
                 .into());
             }
@@ -414,7 +417,7 @@ impl Config {
 fn missing_feature(mechanism: &str) -> Option<&'static str> {
     match mechanism {
         "PLAIN" => None,
-        TOKEN => (!cfg!(feature = "kafka-oauth")).then_some("kafka-oauth"),
+        OAUTHBEARER => (!cfg!(feature = "kafka-oauth")).then_some("kafka-oauth"),
         KERBEROS => (!cfg!(feature = "kafka-kerberos")).then_some("kafka-kerberos"),
         _ => (!cfg!(feature = "kafka-tls")).then_some("kafka-tls"),
     }

@@ -11,7 +11,7 @@ fn refused(json: &str) -> String {
 }
 
 #[test]
-fn brokers_are_enough_and_lose_nothing() {
+fn the_defaults_are_durable() {
     let client = config(r#"{"brokers":"a:9092,b:9092"}"#).client_config().unwrap();
     for (property, value) in [
         ("acks", "all"),
@@ -59,7 +59,7 @@ fn properties_that_lose_messages_are_refused_by_name() {
 
 /// librdkafka heeds the last of two names for one property, and nobody knows which is set last.
 #[test]
-fn other_names_of_properties_that_the_relay_sets_count() {
+fn aliases_override_properties_set_by_the_relay() {
     for (alias, name) in [
         ("max.in.flight", "max.in.flight.requests.per.connection"),
         ("request.required.acks", "acks"),

@@ -20,7 +20,7 @@ use rdkafka::types::RDKafkaErrorCode as Code;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
-use super::errors::is_denial;
+use super::errors::is_auth_error;
 use super::kerberos;
 use super::message::{headers, millis};
 use crate::Message;
@@ -33,8 +33,8 @@ const MAX_IDLE: usize = 2;
 
 /// How much longer than the publish librdkafka keeps a message, as a share of it. A relay keeps at least a tenth
 /// between `publish_timeout` and `lease`, up to 5 s: half of that is left.
-const EXTRA_SHARE: u32 = 20;
-const LONGEST_EXTRA: Duration = Duration::from_millis(2500);
+const TIMEOUT_MARGIN_DIVISOR: u32 = 20;
+const MAX_TIMEOUT_MARGIN: Duration = Duration::from_millis(2500);
 
 /// How long the end of idle producers may take.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -55,7 +55,7 @@ pub(super) struct Delivery {
 pub(super) enum Event {
     Report(Delivery),
     /// The brokers do not let us in.
-    Denied(String),
+    AuthFailed(String),
     /// The producer takes nothing more.
     Fatal(String),
 }
@@ -63,17 +63,17 @@ pub(super) enum Event {
 /// Hands on what librdkafka says, from its thread to the publish.
 pub(super) struct Listener {
     events: mpsc::UnboundedSender<Event>,
-    trouble: Mutex<Option<String>>,
+    last_error: Mutex<Option<String>>,
     /// What to try when the login fails.
     login_hint: Option<String>,
 }
 
 impl Listener {
-    fn trouble(&self) -> MutexGuard<'_, Option<String>> {
-        self.trouble.lock()
+    fn last_error(&self) -> MutexGuard<'_, Option<String>> {
+        self.last_error.lock()
     }
 
-    fn tell(&self, event: Event) {
+    fn emit(&self, event: Event) {
         // Nobody listens to a producer that is being dropped.
         let _ = self.events.send(event);
     }
@@ -90,13 +90,13 @@ impl ClientContext for Listener {
         let login_hint = self.login_hint.as_deref().filter(|_| login).unwrap_or_default();
         let reason = format!("{}{}{login_hint}", reason.replace(['\r', '\n'], " "), tls_hint(reason));
         match error.rdkafka_error_code() {
-            Some(Code::Fatal) => self.tell(Event::Fatal(reason.clone())),
-            Some(code) if is_denial(code) => self.tell(Event::Denied(reason.clone())),
+            Some(Code::Fatal) => self.emit(Event::Fatal(reason.clone())),
+            Some(code) if is_auth_error(code) => self.emit(Event::AuthFailed(reason.clone())),
             _ => {}
         }
         // That all are down says less than why the last one is.
         if !matches!(error.rdkafka_error_code(), Some(Code::AllBrokersDown)) {
-            *self.trouble() = Some(reason);
+            *self.last_error() = Some(reason);
         }
     }
 }
@@ -110,7 +110,7 @@ impl ProducerContext for Listener {
             Ok(message) => (message, Ok(message.offset())),
             Err((error, message)) => (message, Err(error.rdkafka_error_code().unwrap_or(Code::Unknown))),
         };
-        self.tell(Event::Report(Delivery { index, partition: message.partition(), outcome }));
+        self.emit(Event::Report(Delivery { index, partition: message.partition(), outcome }));
     }
 }
 
@@ -122,25 +122,26 @@ pub(super) struct Producer {
     events: mpsc::UnboundedReceiver<Event>,
     /// How long librdkafka keeps a message: longer than the publish, so that it never gives up one of a key and goes
     /// on with the next.
-    reach: Duration,
+    delivery_timeout: Duration,
     outstanding: usize,
     /// Not to be used again.
-    spent: bool,
+    retired: bool,
 }
 
 impl Producer {
-    fn new(config: Arc<ClientConfig>, reach: Duration) -> KafkaResult<Self> {
+    fn new(config: Arc<ClientConfig>, delivery_timeout: Duration) -> KafkaResult<Self> {
         let (sender, events) = mpsc::unbounded_channel();
         let mut own = (*config).clone();
-        own.set("delivery.timeout.ms", reach.as_millis().to_string());
+        own.set("delivery.timeout.ms", delivery_timeout.as_millis().to_string());
         let listener =
-            Listener { events: sender, trouble: Mutex::new(None), login_hint: kerberos::hint(&config) };
+            Listener { events: sender, last_error: Mutex::new(None), login_hint: kerberos::hint(&config) };
         let client = own.create_with_context(listener)?;
-        Ok(Self { client, config, events, reach, outstanding: 0, spent: false })
+        Ok(Self { client, config, events, delivery_timeout, outstanding: 0, retired: false })
     }
 
-    fn is_good_for(&self, left: Duration) -> bool {
-        self.reach >= left + left / (2 * EXTRA_SHARE) && self.client.client().fatal_error().is_none()
+    fn is_usable_for(&self, left: Duration) -> bool {
+        self.delivery_timeout >= left + left / (2 * TIMEOUT_MARGIN_DIVISOR)
+            && self.client.client().fatal_error().is_none()
     }
 
     /// Messages without a report.
@@ -149,13 +150,13 @@ impl Producer {
     }
 
     /// It ends with this publish.
-    pub(super) fn spend(&mut self) {
-        self.spent = true;
+    pub(super) fn retire(&mut self) {
+        self.retired = true;
     }
 
     /// What went wrong last since the producer was lent.
-    pub(super) fn trouble(&self) -> Option<String> {
-        self.client.client().context().trouble().clone()
+    pub(super) fn last_error(&self) -> Option<String> {
+        self.client.client().context().last_error().clone()
     }
 
     /// Why it takes nothing more.
@@ -187,16 +188,16 @@ impl Producer {
     /// The next thing that the producer says. Cancel-safe.
     pub(super) async fn event(&mut self) -> Event {
         let event = self.events.recv().await;
-        self.note(event).unwrap_or_else(|| Event::Fatal("the producer is gone".to_owned()))
+        self.track(event).unwrap_or_else(|| Event::Fatal("the producer is gone".to_owned()))
     }
 
     /// The same for what it has said already.
     pub(super) fn try_event(&mut self) -> Option<Event> {
         let event = self.events.try_recv().ok();
-        self.note(event)
+        self.track(event)
     }
 
-    fn note(&mut self, event: Option<Event>) -> Option<Event> {
+    fn track(&mut self, event: Option<Event>) -> Option<Event> {
         if matches!(event, Some(Event::Report(_))) {
             self.outstanding -= 1;
         }
@@ -205,31 +206,31 @@ impl Producer {
 
     /// Takes back what waits and gives up what was sent: each of them gets its report.
     pub(super) fn purge(&mut self) {
-        self.spent = true;
+        self.retired = true;
         self.client.purge(PurgeConfig::default().queue().inflight().non_blocking());
     }
 
-    /// Asks the brokers about a topic, or about all of them. The answer comes within `at_most`.
+    /// Asks the brokers about a topic, or about all of them. The answer comes within `timeout`.
     pub(super) fn metadata(
         &self,
         topic: Option<&str>,
-        at_most: Duration,
+        timeout: Duration,
     ) -> oneshot::Receiver<KafkaResult<Metadata>> {
-        let (answer, answered) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         let (client, topic) = (self.client.clone(), topic.map(str::to_owned));
         // A thread of its own: a runtime waits for its blocking tasks when it ends, however long they take.
-        let ask = move || {
-            let metadata = client.client().fetch_metadata(topic.as_deref(), at_most);
+        let fetch = move || {
+            let metadata = client.client().fetch_metadata(topic.as_deref(), timeout);
             // The publish may be over.
-            let _ = answer.send(metadata);
+            let _ = sender.send(metadata);
         };
         // Without a thread the sender is dropped, which the receiver sees.
-        let _ = thread::Builder::new().name("kafka-metadata".to_owned()).spawn(ask);
-        answered
+        let _ = thread::Builder::new().name("kafka-metadata".to_owned()).spawn(fetch);
+        receiver
     }
 
     /// Ends the producer on a thread of its own: it joins others.
-    fn end(self) {
+    fn close(self) {
         let _ = thread::Builder::new().name("kafka-end".to_owned()).spawn(move || drop(self));
     }
 }
@@ -255,29 +256,34 @@ impl Pool {
     }
 
     /// A producer for a publish that has this long.
-    pub(super) fn lend<'p>(&'p self, queue: &'p str, left: Duration) -> Result<Lent<'p>, Unreachable> {
+    pub(super) fn checkout<'p>(
+        &'p self,
+        queue: &'p str,
+        left: Duration,
+    ) -> Result<PooledProducer<'p>, Unreachable> {
         let config = self.config();
         let idle = self.idle().as_mut().and_then(|idle| idle.get_mut(queue)?.pop());
         let producer = match idle {
-            Some(mut producer) if producer.is_good_for(left) && Arc::ptr_eq(&producer.config, &config) => {
+            Some(mut producer) if producer.is_usable_for(left) && Arc::ptr_eq(&producer.config, &config) => {
                 // What it said since it was last used is old news.
                 while producer.try_event().is_some() {}
-                *producer.client.client().context().trouble() = None;
+                *producer.client.client().context().last_error() = None;
                 producer
             }
             other => {
-                if let Some(unfit) = other {
-                    unfit.end();
+                if let Some(unusable) = other {
+                    unusable.close();
                 }
-                let reach = left + (left / EXTRA_SHARE).clamp(Duration::from_millis(1), LONGEST_EXTRA);
-                Producer::new(config, reach)
+                let delivery_timeout = left
+                    + (left / TIMEOUT_MARGIN_DIVISOR).clamp(Duration::from_millis(1), MAX_TIMEOUT_MARGIN);
+                Producer::new(config, delivery_timeout)
                     .map_err(|error| format!("no Kafka producer can be made: {error}"))?
             }
         };
-        Ok(Lent { pool: self, queue, producer: Some(producer) })
+        Ok(PooledProducer { pool: self, queue, producer: Some(producer) })
     }
 
-    fn take_back(&self, queue: &str, producer: Producer) {
+    fn checkin(&self, queue: &str, producer: Producer) {
         let surplus = match &mut *self.idle() {
             Some(idle) => {
                 let idle = idle.entry(queue.to_owned()).or_default();
@@ -289,7 +295,7 @@ impl Pool {
             }
             None => producer,
         };
-        surplus.end();
+        surplus.close();
     }
 
     /// Ends all that nobody uses, and those in use as they come back.
@@ -312,20 +318,20 @@ impl Pool {
 }
 
 /// A producer in use by one publish. Dropped with messages in flight it takes them back and ends the producer.
-pub(super) struct Lent<'p> {
+pub(super) struct PooledProducer<'p> {
     pool: &'p Pool,
     queue: &'p str,
     producer: Option<Producer>,
 }
 
-impl Lent<'_> {
+impl PooledProducer<'_> {
     /// When the publish must end: at its deadline, and before librdkafka gives up the first message.
     pub(super) fn end(&self, deadline: Instant) -> Instant {
-        deadline.min(Instant::now() + self.reach)
+        deadline.min(Instant::now() + self.delivery_timeout)
     }
 }
 
-impl Deref for Lent<'_> {
+impl Deref for PooledProducer<'_> {
     type Target = Producer;
 
     fn deref(&self) -> &Producer {
@@ -333,24 +339,24 @@ impl Deref for Lent<'_> {
     }
 }
 
-impl DerefMut for Lent<'_> {
+impl DerefMut for PooledProducer<'_> {
     fn deref_mut(&mut self) -> &mut Producer {
         self.producer.as_mut().expect("held until dropped")
     }
 }
 
-impl Drop for Lent<'_> {
+impl Drop for PooledProducer<'_> {
     fn drop(&mut self) {
         let Some(mut producer) = self.producer.take() else { return };
-        if producer.outstanding > 0 && !producer.spent {
+        if producer.outstanding > 0 && !producer.retired {
             // The publish was dropped. Waits for librdkafka's threads: what they hold must not be sent any more.
             producer.client.purge(PurgeConfig::default().queue().inflight());
-            producer.spend();
+            producer.retire();
         }
-        if producer.spent {
-            producer.end();
+        if producer.retired {
+            producer.close();
         } else {
-            self.pool.take_back(self.queue, producer);
+            self.pool.checkin(self.queue, producer);
         }
     }
 }

@@ -5,7 +5,7 @@ use rdkafka::types::RDKafkaErrorCode as Code;
 use crate::ErrorKind;
 
 /// What an error code is about.
-pub(super) fn about(code: Code) -> ErrorKind {
+pub(super) fn error_kind(code: Code) -> ErrorKind {
     match code {
         Code::MessageSizeTooLarge
         | Code::MessageBatchTooLarge
@@ -58,7 +58,7 @@ pub(super) fn about(code: Code) -> ErrorKind {
 }
 
 /// Whether a broker says so of a whole batch of the producer, of which one message may be to blame.
-pub(super) fn is_about_a_batch(code: Code) -> bool {
+pub(super) fn is_batch_error(code: Code) -> bool {
     matches!(
         code,
         Code::MessageSizeTooLarge
@@ -70,12 +70,12 @@ pub(super) fn is_about_a_batch(code: Code) -> bool {
 }
 
 /// Whether the code says that nothing was heard of a message: it was purged, or librdkafka gave it up.
-pub(super) fn is_silence(code: Code) -> bool {
+pub(super) fn is_unacknowledged(code: Code) -> bool {
     matches!(code, Code::PurgeQueue | Code::PurgeInflight | Code::MessageTimedOut)
 }
 
 /// Whether the code says that the brokers do not let us in.
-pub(super) fn is_denial(code: Code) -> bool {
+pub(super) fn is_auth_error(code: Code) -> bool {
     matches!(
         code,
         Code::Authentication | Code::SaslAuthenticationFailed | Code::UnsupportedSASLMechanism | Code::SSL
@@ -83,10 +83,10 @@ pub(super) fn is_denial(code: Code) -> bool {
 }
 
 /// What is wrong with a topic's name, which brokers would refuse.
-pub(super) fn bad_name(topic: &str) -> Option<String> {
-    let may_stand = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+pub(super) fn topic_name_error(topic: &str) -> Option<String> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     let good =
-        (1..=249).contains(&topic.len()) && topic != "." && topic != ".." && topic.bytes().all(may_stand);
+        (1..=249).contains(&topic.len()) && topic != "." && topic != ".." && topic.bytes().all(is_allowed);
     (!good).then(|| {
         let shown: String = topic.chars().take(100).map(|c| if c.is_control() { '?' } else { c }).collect();
         format!(
@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn failures_are_put_where_they_belong() {
+    fn error_codes_map_to_error_kinds() {
         for (code, expected) in [
             (Code::MessageSizeTooLarge, ErrorKind::Message),
             (Code::InvalidRecord, ErrorKind::Content),
@@ -117,15 +117,15 @@ mod tests {
             (Code::InvalidMessage, ErrorKind::Unclear),
             (Code::Unknown, ErrorKind::Unclear),
         ] {
-            assert_eq!(about(code), expected, "{code:?}");
+            assert_eq!(error_kind(code), expected, "{code:?}");
         }
     }
 
     #[test]
     fn names_that_no_topic_can_have() {
-        assert_eq!(bad_name("orders.events_v2-eu"), None);
+        assert_eq!(topic_name_error("orders.events_v2-eu"), None);
         for name in ["", ".", "..", "a b", "ä", "a/b", "a\0b", &"x".repeat(250)] {
-            let error = bad_name(name).unwrap();
+            let error = topic_name_error(name).unwrap();
             assert!(error.contains("249") && !error.contains('\0'), "{error}");
         }
     }

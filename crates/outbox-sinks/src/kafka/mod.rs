@@ -31,7 +31,7 @@ use crate::{Answer, Message, Progress, Report, Scope, Sink};
 
 /// How topics that do not exist are made; -1 leaves a number to the brokers.
 #[derive(Clone, Copy, Debug)]
-struct Creation {
+struct NewTopicSettings {
     partitions: i32,
     replication_factor: i32,
 }
@@ -41,12 +41,12 @@ struct Creation {
 struct Topic {
     partitions: usize,
     /// It did not do as it should since, and is looked up again before it is used.
-    is_doubtful: bool,
+    is_stale: bool,
 }
 
 /// How messages become records.
 #[derive(Clone, Copy, Debug)]
-struct Records {
+struct RecordSettings {
     partitioner: Partitioner,
     batch_size: usize,
     max_message_bytes: u32,
@@ -55,21 +55,25 @@ struct Records {
 /// Delivers to Kafka.
 struct Kafka {
     pool: Pool,
-    records: Records,
-    creation: Option<Creation>,
+    records: RecordSettings,
+    creation: Option<NewTopicSettings>,
     topics: Mutex<HashMap<String, Topic>>,
     /// What the first check found in the brokers' and topics' settings.
-    findings: Mutex<Option<String>>,
+    warnings: Mutex<Option<String>>,
 }
 
 impl Kafka {
-    fn new(config: Renewed<ClientConfig>, records: Records, creation: Option<Creation>) -> Self {
+    fn new(
+        config: Renewed<ClientConfig>,
+        records: RecordSettings,
+        creation: Option<NewTopicSettings>,
+    ) -> Self {
         Self {
             pool: Pool::new(config),
             records,
             creation,
             topics: Mutex::new(HashMap::new()),
-            findings: Mutex::new(None),
+            warnings: Mutex::new(None),
         }
     }
 
@@ -106,7 +110,7 @@ impl Sink for Kafka {
     }
 
     async fn check(&self, deadline: Instant) -> Result<String, String> {
-        Ok(check::check(&self.pool, &self.findings, deadline).await?)
+        Ok(check::check(&self.pool, &self.warnings, deadline).await?)
     }
 
     async fn reach(&self, deadline: Instant) -> Result<(), String> {
@@ -117,10 +121,11 @@ impl Sink for Kafka {
         if self.creation.is_some() {
             return Ok(None);
         }
-        let mut producer = self.pool.lend("", deadline.saturating_duration_since(Instant::now()))?;
+        let mut producer = self.pool.checkout("", deadline.saturating_duration_since(Instant::now()))?;
         let config = self.pool.config();
-        let found = check::find(&mut producer, &config, None, destination, Instant::now(), deadline).await;
-        found.map_err(|complaint| complaint.error)?;
+        let found =
+            check::look_up_topic(&mut producer, &config, None, destination, Instant::now(), deadline).await;
+        found.map_err(|send_error| send_error.error)?;
         let warning = match check::is_compacted(&config, destination, deadline).await {
             true => {
                 "; it is compacted, where events of different types with one id delete each other: give each type \

@@ -17,7 +17,7 @@ pub struct Properties(BTreeMap<String, String>);
 #[serde(untagged)]
 enum Value {
     Text(String),
-    Switch(bool),
+    Bool(bool),
     Integer(i64),
     Number(f64),
 }
@@ -27,7 +27,7 @@ impl<'de> Deserialize<'de> for Properties {
         let values = BTreeMap::<String, Value>::deserialize(deserializer)?;
         let text = |value| match value {
             Value::Text(text) => text,
-            Value::Switch(on) => on.to_string(),
+            Value::Bool(on) => on.to_string(),
             Value::Integer(number) => number.to_string(),
             Value::Number(number) => number.to_string(),
         };
@@ -48,7 +48,7 @@ impl fmt::Debug for Properties {
 }
 
 /// Properties that have an option of their own, which is named.
-const OWN_OPTION: &[(&str, &str)] = &[
+const DEDICATED_OPTIONS: &[(&str, &str)] = &[
     ("bootstrap.servers", "brokers"),
     ("metadata.broker.list", "brokers"),
     ("client.id", "client_id"),
@@ -75,7 +75,7 @@ const OWN_OPTION: &[(&str, &str)] = &[
 
 /// Two names for one property: how to log in. It has an option of its own for all but these values.
 const MECHANISM: &[&str] = &["sasl.mechanism", "sasl.mechanisms"];
-pub(super) const TOKEN: &str = "OAUTHBEARER";
+pub(super) const OAUTHBEARER: &str = "OAUTHBEARER";
 pub(super) const KERBEROS: &str = "GSSAPI";
 
 /// Properties that follow from a queue's `publish_timeout`, and why nothing else may set them.
@@ -123,7 +123,7 @@ impl Properties {
     }
 
     /// Those that are handed on as they are. How to log in is not: librdkafka knows it in capitals only.
-    pub(super) fn others(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub(super) fn passthrough(&self) -> impl Iterator<Item = (&str, &str)> {
         self.iter().filter(|(name, _)| !MECHANISM.contains(name))
     }
 
@@ -139,12 +139,12 @@ impl Properties {
     /// Refuses what has an option of its own and, unless allowed, what would break no loss or order.
     pub(super) fn check(&self, allow_unsafe: bool) -> Result<(), OptionError> {
         for (name, value) in self.iter() {
-            if let Some((_, option)) = OWN_OPTION.iter().find(|(own, _)| *own == name) {
+            if let Some((_, option)) = DEDICATED_OPTIONS.iter().find(|(own, _)| *own == name) {
                 return Err(format!("the property `{name}` is set by the option `{option}`; use that").into());
             }
             if MECHANISM.contains(&name) && login(value).is_none() {
                 return Err(format!(
-                    "the property `{name}` can be \"{TOKEN}\" or \"{KERBEROS}\"; for PLAIN and SCRAM use the option `sasl_mechanism`"
+                    "the property `{name}` can be \"{OAUTHBEARER}\" or \"{KERBEROS}\"; for PLAIN and SCRAM use the option `sasl_mechanism`"
                 )
                 .into());
             }
@@ -167,7 +167,7 @@ impl Properties {
 }
 
 fn login(mechanism: &str) -> Option<&'static str> {
-    [TOKEN, KERBEROS].into_iter().find(|known| mechanism.eq_ignore_ascii_case(known))
+    [OAUTHBEARER, KERBEROS].into_iter().find(|known| mechanism.eq_ignore_ascii_case(known))
 }
 
 fn unsafe_because(name: &str, value: &str) -> Option<&'static str> {

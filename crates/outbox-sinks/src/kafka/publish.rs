@@ -5,8 +5,8 @@ use std::time::Duration;
 use rdkafka::types::RDKafkaErrorCode as Code;
 use tokio::time::{Instant, timeout_at};
 
-use super::connection::{Event, Lent};
-use super::schedule::{Ending, Run, fatal_complaint};
+use super::connection::{Event, PooledProducer};
+use super::schedule::{ProducerErrors, Schedule, fatal_send_error};
 use super::{Kafka, Topic, check};
 use crate::{ErrorKind, Message, Progress, Report};
 
@@ -14,63 +14,70 @@ use crate::{ErrorKind, Message, Progress, Report};
 const PURGE_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// How long a topic that was there before may be unknown to the broker that is asked, which may have just started.
-const PATIENCE: Duration = Duration::from_secs(2);
+const UNKNOWN_TOPIC_GRACE_PERIOD: Duration = Duration::from_secs(2);
 
 impl Kafka {
     pub(super) async fn send_all(&self, batch: &[Message<'_>], progress: &Progress) -> Vec<Report> {
         let began = Instant::now();
-        let mut run = Run::new(batch, self.records, began);
+        let mut schedule = Schedule::new(batch, self.records, began);
         let left = progress.deadline().saturating_duration_since(began);
         let Some(first) = batch.first().filter(|_| !progress.is_over()) else {
-            return run.reports(&Ending::default());
+            return schedule.reports(&ProducerErrors::default());
         };
-        let mut producer = match self.pool.lend(first.queue, left) {
+        let mut producer = match self.pool.checkout(first.queue, left) {
             Ok(producer) => producer,
             Err(error) => {
-                run.refuse_all(&error.into());
-                return run.reports(&Ending::default());
+                schedule.refuse_all(&error.into());
+                return schedule.reports(&ProducerErrors::default());
             }
         };
         let end = producer.end(progress.deadline());
-        self.look_up_topics(&mut run, &mut producer, end).await;
-        let fatal = send(&mut run, &mut producer, progress, end).await;
-        self.doubt(&run);
-        run.reports(&Ending { fatal, trouble: producer.trouble() })
+        self.look_up_topics(&mut schedule, &mut producer, end).await;
+        let fatal = send(&mut schedule, &mut producer, progress, end).await;
+        self.mark_stale_topics(&schedule);
+        schedule.reports(&ProducerErrors { fatal, last_error: producer.last_error() })
     }
 
     /// Looks up each topic that has not proved itself, so that one that does not exist is known before anything waits
     /// for it.
-    async fn look_up_topics(&self, run: &mut Run<'_>, producer: &mut Lent<'_>, end: Instant) {
-        for topic in run.topics() {
+    async fn look_up_topics(
+        &self,
+        schedule: &mut Schedule<'_>,
+        producer: &mut PooledProducer<'_>,
+        end: Instant,
+    ) {
+        for topic in schedule.topics() {
             let known = self.topics().get(topic).copied();
-            if known.is_some_and(|known| !known.is_doubtful) {
+            if known.is_some_and(|known| !known.is_stale) {
                 continue;
             }
             let now = Instant::now();
             // The other topics of the batch need time too.
-            let patience = PATIENCE.min(end.saturating_duration_since(now) / 4);
-            let believe = if known.is_some() { now + patience } else { now };
-            match check::find(producer, &self.pool.config(), self.creation, topic, believe, end).await {
+            let grace_period = UNKNOWN_TOPIC_GRACE_PERIOD.min(end.saturating_duration_since(now) / 4);
+            let retry_until = if known.is_some() { now + grace_period } else { now };
+            match check::look_up_topic(producer, &self.pool.config(), self.creation, topic, retry_until, end)
+                .await
+            {
                 Ok(partitions) => {
                     // One that was just created may have none yet.
-                    let found = Topic { partitions, is_doubtful: partitions == 0 };
+                    let found = Topic { partitions, is_stale: partitions == 0 };
                     self.topics().insert(topic.to_owned(), found);
                 }
-                Err(complaint) => {
-                    if complaint.about == ErrorKind::Place {
+                Err(send_error) => {
+                    if send_error.about == ErrorKind::Place {
                         self.topics().remove(topic);
                     }
-                    run.refuse_topic(topic, &complaint);
+                    schedule.refuse_topic(topic, &send_error);
                 }
             }
         }
     }
 
-    fn doubt(&self, run: &Run<'_>) {
+    fn mark_stale_topics(&self, schedule: &Schedule<'_>) {
         let mut topics = self.topics();
-        for topic in run.doubtful_topics() {
+        for topic in schedule.stale_topics() {
             if let Some(topic) = topics.get_mut(topic) {
-                topic.is_doubtful = true;
+                topic.is_stale = true;
             }
         }
     }
@@ -79,41 +86,46 @@ impl Kafka {
 /// Sends what may be sent until everything is answered, the time is over or the producer fails; then nothing is in
 /// flight any more. Says why the producer failed.
 async fn send(
-    run: &mut Run<'_>,
-    producer: &mut Lent<'_>,
+    schedule: &mut Schedule<'_>,
+    producer: &mut PooledProducer<'_>,
     progress: &Progress,
     end: Instant,
 ) -> Option<String> {
     loop {
-        let in_time = hand_over(run, producer, progress, end);
+        let in_time = enqueue_ready(schedule, producer, progress, end);
         if in_time && producer.outstanding() == 0 {
             return None;
         }
         let event = if in_time { timeout_at(end, producer.event()).await.ok() } else { None };
         let fatal = match event {
             Some(Event::Report(report)) => {
-                if let Some((index, report)) = run.report(report) {
+                if let Some((index, report)) = schedule.report(report) {
                     progress.accepted(index, report);
                 }
                 None
             }
-            Some(Event::Denied(_)) => None,
+            Some(Event::AuthFailed(_)) => None,
             Some(Event::Fatal(error)) => Some(error),
             None => {
-                purge(run, producer).await;
+                purge(schedule, producer).await;
                 return None;
             }
         };
         if fatal.is_some() {
-            producer.spend();
-            purge(run, producer).await;
+            producer.retire();
+            purge(schedule, producer).await;
             return fatal;
         }
     }
 }
 
 /// Puts into the producer's queue what may be sent; false when the time is over.
-fn hand_over(run: &mut Run<'_>, producer: &mut Lent<'_>, progress: &Progress, end: Instant) -> bool {
+fn enqueue_ready(
+    schedule: &mut Schedule<'_>,
+    producer: &mut PooledProducer<'_>,
+    progress: &Progress,
+    end: Instant,
+) -> bool {
     loop {
         let now = Instant::now();
         if now >= end {
@@ -123,30 +135,30 @@ fn hand_over(run: &mut Run<'_>, producer: &mut Lent<'_>, progress: &Progress, en
             // What is under way is still waited for.
             return true;
         }
-        let Some((index, topic, message)) = run.next() else { return true };
+        let Some((index, topic, message)) = schedule.next() else { return true };
         match producer.send(index, topic, message) {
-            Ok(()) => run.sent(index, now),
+            Ok(()) => schedule.sent(index, now),
             Err(Code::QueueFull) if producer.outstanding() > 0 => {
-                run.put_back(index);
+                schedule.requeue(index);
                 return true;
             }
             Err(Code::Fatal) => {
-                producer.spend();
-                run.reject(index, fatal_complaint(&producer.fatal()));
+                producer.retire();
+                schedule.reject(index, fatal_send_error(&producer.fatal()));
             }
             Err(code) => {
                 // It takes this topic for missing, or takes nothing at all: the next one will see for itself.
                 if code != Code::MessageSizeTooLarge {
-                    producer.spend();
+                    producer.retire();
                 }
-                run.not_taken(index, code);
+                schedule.enqueue_failed(index, code);
             }
         }
     }
 }
 
 /// Takes everything back and waits for each report, so that nothing of this batch is delivered behind a later one.
-async fn purge(run: &mut Run<'_>, producer: &mut Lent<'_>) {
+async fn purge(schedule: &mut Schedule<'_>, producer: &mut PooledProducer<'_>) {
     if producer.outstanding() == 0 {
         return;
     }
@@ -155,11 +167,11 @@ async fn purge(run: &mut Run<'_>, producer: &mut Lent<'_>) {
     while producer.outstanding() > 0 {
         match timeout_at(end, producer.event()).await {
             Ok(Event::Report(report)) => {
-                run.report(report);
+                schedule.report(report);
             }
             Ok(_) => {}
             Err(_) => break,
         }
     }
-    run.give_up();
+    schedule.time_out_pending();
 }

@@ -5,9 +5,9 @@ use std::collections::{HashMap, HashSet, VecDeque};
 use rdkafka::types::RDKafkaErrorCode as Code;
 use tokio::time::Instant;
 
-use super::Records;
+use super::RecordSettings;
 use super::connection::Delivery;
-use super::errors::{about, is_about_a_batch, is_silence};
+use super::errors::{error_kind, is_batch_error, is_unacknowledged};
 use crate::{ErrorKind, Message, Report, Scope, SendError, SendResult};
 
 /// What a message weighs on the wire beyond its bytes, at most: its own fields, and those of a header.
@@ -20,37 +20,37 @@ const HEADER_OVERHEAD: usize = 10;
 /// which a broker may refuse for its size, is answered before the next of its key is sent; and a message that was
 /// refused for its size or its content in the company of others is tried again alone, because a broker refuses batches,
 /// not messages.
-pub(super) struct Run<'m> {
+pub(super) struct Schedule<'m> {
     batch: &'m [Message<'m>],
-    records: Records,
+    records: RecordSettings,
     key_of: Vec<usize>,
     /// Whether the next message of the key has another topic: one that takes it would get it again each time the first one refuses.
-    goes_elsewhere_next: Vec<bool>,
-    keys: Vec<Key>,
+    next_changes_topic: Vec<bool>,
+    keys: Vec<KeyState>,
     ready: VecDeque<usize>,
     /// Refused in company.
     suspects: VecDeque<usize>,
     /// The suspect that is on its way.
-    alone: Option<usize>,
-    courses: Vec<Course>,
+    isolated: Option<usize>,
+    states: Vec<MessageState>,
     /// Those that their key waits for.
     holds: Vec<bool>,
     outstanding: usize,
 }
 
 #[derive(Default)]
-struct Key {
+struct KeyState {
     holds: usize,
     stopped: bool,
     /// One was refused in company: what else the key gets may have to be sent again.
-    is_mixed_up: bool,
+    may_be_reordered: bool,
     waiting: VecDeque<usize>,
 }
 
 /// How a message fared so far.
 #[derive(Clone, Debug)]
-struct Course {
-    fate: Fate,
+struct MessageState {
+    status: Status,
     /// When it was handed to the producer last.
     sent: Instant,
     /// Negative until the producer names one.
@@ -58,35 +58,35 @@ struct Course {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-enum Fate {
+enum Status {
     Unsent,
     Sent,
     Accepted { offset: i64 },
-    Silent,
+    TimedOut,
     Refused(SendError),
 }
 
 /// How a publish ended, as far as silent messages are concerned.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Ending {
+pub(super) struct ProducerErrors {
     /// Why the producer takes nothing more.
     pub(super) fatal: Option<String>,
     /// What went wrong last.
-    pub(super) trouble: Option<String>,
+    pub(super) last_error: Option<String>,
 }
 
-fn goes_elsewhere_next(batch: &[Message<'_>], key_of: &[usize]) -> Vec<bool> {
+fn next_changes_topic(batch: &[Message<'_>], key_of: &[usize]) -> Vec<bool> {
     let mut next: HashMap<usize, usize> = HashMap::new();
-    let mut goes = vec![false; batch.len()];
+    let mut changes = vec![false; batch.len()];
     for index in (0..batch.len()).rev() {
         let next = next.insert(key_of[index], index);
-        goes[index] = next.is_some_and(|next| batch[next].destination != batch[index].destination);
+        changes[index] = next.is_some_and(|next| batch[next].destination != batch[index].destination);
     }
-    goes
+    changes
 }
 
-impl<'m> Run<'m> {
-    pub(super) fn new(batch: &'m [Message<'m>], records: Records, began: Instant) -> Self {
+impl<'m> Schedule<'m> {
+    pub(super) fn new(batch: &'m [Message<'m>], records: RecordSettings, began: Instant) -> Self {
         let mut numbers: HashMap<(&str, &str), usize> = HashMap::new();
         let mut key_of = Vec::with_capacity(batch.len());
         for message in batch {
@@ -97,13 +97,13 @@ impl<'m> Run<'m> {
         Self {
             batch,
             records,
-            goes_elsewhere_next: goes_elsewhere_next(batch, &key_of),
+            next_changes_topic: next_changes_topic(batch, &key_of),
             key_of,
-            keys: numbers.iter().map(|_| Key::default()).collect(),
+            keys: numbers.iter().map(|_| KeyState::default()).collect(),
             ready: (0..batch.len()).collect(),
             suspects: VecDeque::new(),
-            alone: None,
-            courses: vec![Course { fate: Fate::Unsent, sent: began, partition: -1 }; batch.len()],
+            isolated: None,
+            states: vec![MessageState { status: Status::Unsent, sent: began, partition: -1 }; batch.len()],
             holds: vec![false; batch.len()],
             outstanding: 0,
         }
@@ -124,18 +124,18 @@ impl<'m> Run<'m> {
     }
 
     /// The same complaint about every message of a topic, none of which is sent.
-    pub(super) fn refuse_topic(&mut self, topic: &str, complaint: &SendError) {
+    pub(super) fn refuse_topic(&mut self, topic: &str, send_error: &SendError) {
         for index in 0..self.batch.len() {
             if self.batch[index].destination.as_deref() == Some(topic) {
-                self.refuse(index, complaint.clone());
+                self.refuse(index, send_error.clone());
             }
         }
     }
 
     /// The same complaint about every message of the batch.
-    pub(super) fn refuse_all(&mut self, complaint: &SendError) {
+    pub(super) fn refuse_all(&mut self, send_error: &SendError) {
         for index in 0..self.batch.len() {
-            self.refuse(index, complaint.clone());
+            self.refuse(index, send_error.clone());
         }
     }
 
@@ -153,12 +153,12 @@ impl<'m> Run<'m> {
     }
 
     fn next_index(&mut self) -> Option<usize> {
-        if self.alone.is_some() {
+        if self.isolated.is_some() {
             return None;
         }
         while let Some(index) = self.ready.pop_front() {
             let key = &mut self.keys[self.key_of[index]];
-            if key.stopped || self.courses[index].fate != Fate::Unsent {
+            if key.stopped || self.states[index].status != Status::Unsent {
                 continue;
             }
             if key.holds == 0 {
@@ -171,7 +171,7 @@ impl<'m> Run<'m> {
         }
         while let Some(index) = self.suspects.pop_front() {
             if !self.keys[self.key_of[index]].stopped {
-                self.alone = Some(index);
+                self.isolated = Some(index);
                 return Some(index);
             }
         }
@@ -180,17 +180,17 @@ impl<'m> Run<'m> {
 
     /// The message is in the producer's queue.
     pub(super) fn sent(&mut self, index: usize, at: Instant) {
-        self.courses[index] = Course { fate: Fate::Sent, sent: at, partition: -1 };
+        self.states[index] = MessageState { status: Status::Sent, sent: at, partition: -1 };
         self.outstanding += 1;
-        let is_large = self.weight(index) + self.overhead(index) > self.records.batch_size;
-        if is_large || self.goes_elsewhere_next[index] {
+        let is_large = self.size(index) + self.overhead(index) > self.records.batch_size;
+        if is_large || self.next_changes_topic[index] {
             self.hold(index);
         }
     }
 
     /// The producer's queue is full: the message is next again.
-    pub(super) fn put_back(&mut self, index: usize) {
-        if self.alone.take().is_some() {
+    pub(super) fn requeue(&mut self, index: usize) {
+        if self.isolated.take().is_some() {
             self.suspects.push_front(index);
         } else {
             self.ready.push_front(index);
@@ -198,84 +198,82 @@ impl<'m> Run<'m> {
     }
 
     /// The producer did not take the message.
-    pub(super) fn not_taken(&mut self, index: usize, code: Code) {
+    pub(super) fn enqueue_failed(&mut self, index: usize, code: Code) {
         let refused = match code {
             Code::MessageSizeTooLarge => {
                 let error = format!(
                     "the message has {} bytes with its headers, more than `max_message_bytes` = {}; make it smaller, \
                      or raise that option and the topic's `max.message.bytes`",
-                    self.weight(index),
+                    self.size(index),
                     self.records.max_message_bytes
                 );
                 SendError::new(ErrorKind::Message, error)
             }
-            code => self.refused(index, code),
+            code => self.describe_error(index, code),
         };
         self.reject(index, refused);
     }
 
     /// The message was not sent, for this reason.
-    pub(super) fn reject(&mut self, index: usize, complaint: SendError) {
-        if self.alone == Some(index) {
-            self.alone = None;
+    pub(super) fn reject(&mut self, index: usize, send_error: SendError) {
+        if self.isolated == Some(index) {
+            self.isolated = None;
         }
-        self.refuse(index, complaint);
+        self.refuse(index, send_error);
     }
 
     /// What the producer says about a message that was sent. Tells of one that was accepted and need not be sent again whatever
     /// becomes of those behind it.
     pub(super) fn report(&mut self, delivery: Delivery) -> Option<(usize, Report)> {
         let Delivery { index, partition, outcome } = delivery;
-        let course = self.courses.get_mut(index).filter(|course| course.fate == Fate::Sent)?;
-        course.partition = partition;
+        let state = self.states.get_mut(index).filter(|state| state.status == Status::Sent)?;
+        state.partition = partition;
         self.outstanding -= 1;
-        let alone = self.alone == Some(index);
-        if alone {
-            self.alone = None;
+        let isolated = self.isolated == Some(index);
+        if isolated {
+            self.isolated = None;
         }
         match outcome {
             Ok(offset) => {
-                course.fate = Fate::Accepted { offset };
-                let sent = course.sent;
+                state.status = Status::Accepted { offset };
+                let sent = state.sent;
                 self.release(index);
-                if offset >= 0 && !self.keys[self.key_of[index]].is_mixed_up {
+                if offset >= 0 && !self.keys[self.key_of[index]].may_be_reordered {
                     let topic = self.batch[index].destination.as_deref().unwrap_or_default();
-                    let seen = SendResult::Accepted { receipt: Some(receipt(topic, partition, offset)) };
-                    return Some((index, Report::new(seen, sent).at(Scope::Partition(partition))));
+                    let result = SendResult::Accepted { receipt: Some(receipt(topic, partition, offset)) };
+                    return Some((index, Report::new(result, sent).at(Scope::Partition(partition))));
                 }
             }
-            Err(code) if is_silence(code) => {
-                course.fate = Fate::Silent;
+            Err(code) if is_unacknowledged(code) => {
+                state.status = Status::TimedOut;
                 self.stop(index);
             }
-            Err(code)
-                if is_about_a_batch(code) && !alone && self.weight(index) <= self.records.batch_size =>
-            {
-                self.courses[index].fate = Fate::Unsent;
-                self.keys[self.key_of[index]].is_mixed_up = true;
+            Err(code) if is_batch_error(code) && !isolated && self.size(index) <= self.records.batch_size => {
+                self.states[index].status = Status::Unsent;
+                self.keys[self.key_of[index]].may_be_reordered = true;
                 self.hold(index);
                 self.suspects.push_back(index);
             }
             Err(code) => {
-                let complaint = self.refused(index, code);
+                let send_error = self.describe_error(index, code);
                 // Suspects that would meet with the same are not sent.
-                match complaint.about {
+                match send_error.about {
                     ErrorKind::Sink => self.suspects.clear(),
-                    ErrorKind::Place => self.refuse_suspects(index, &complaint),
+                    ErrorKind::Place => self.refuse_suspects(index, &send_error),
                     _ => {}
                 }
-                self.refuse(index, complaint);
+                self.refuse(index, send_error);
             }
         }
         None
     }
 
     /// The same complaint about the suspects of this message's topic.
-    fn refuse_suspects(&mut self, index: usize, complaint: &SendError) {
+    fn refuse_suspects(&mut self, index: usize, send_error: &SendError) {
         let batch = self.batch;
         for suspect in std::mem::take(&mut self.suspects) {
             if batch[suspect].destination == batch[index].destination {
-                self.refuse(suspect, complaint.clone());
+                self.refuse(suspect, send_error.clone());
             } else {
                 self.suspects.push_back(suspect);
             }
@@ -283,61 +281,61 @@ impl<'m> Run<'m> {
     }
 
     /// Those of which nothing was heard at all are silent.
-    pub(super) fn give_up(&mut self) {
+    pub(super) fn time_out_pending(&mut self) {
         for index in 0..self.batch.len() {
-            if self.courses[index].fate == Fate::Sent {
-                self.courses[index].fate = Fate::Silent;
+            if self.states[index].status == Status::Sent {
+                self.states[index].status = Status::TimedOut;
                 self.stop(index);
             }
         }
     }
 
     /// Topics that did not do as they should: they are looked up again next time.
-    pub(super) fn doubtful_topics(&self) -> impl Iterator<Item = &'m str> {
-        let doubtful = |course: &Course| match &course.fate {
-            Fate::Silent => true,
-            Fate::Refused(complaint) => complaint.about == ErrorKind::Place,
+    pub(super) fn stale_topics(&self) -> impl Iterator<Item = &'m str> {
+        let doubtful = |state: &MessageState| match &state.status {
+            Status::TimedOut => true,
+            Status::Refused(send_error) => send_error.about == ErrorKind::Place,
             _ => false,
         };
         let batch = self.batch;
-        let indices = self.courses.iter().enumerate().filter(move |(_, course)| doubtful(course));
+        let indices = self.states.iter().enumerate().filter(move |(_, state)| doubtful(state));
         indices.filter_map(|(index, _)| batch[index].destination.as_deref())
     }
 
     /// One report a message.
-    pub(super) fn reports(self, ending: &Ending) -> Vec<Report> {
-        let taken = Taken::new(self.batch, &self.courses);
+    pub(super) fn reports(self, producer_errors: &ProducerErrors) -> Vec<Report> {
+        let accepted = AcceptedRecords::new(self.batch, &self.states);
         let mut gaps = vec![false; self.keys.len()];
         let mut latest = vec![None; self.keys.len()];
         let mut reports = Vec::with_capacity(self.batch.len());
-        for (index, course) in self.courses.into_iter().enumerate() {
+        for (index, state) in self.states.into_iter().enumerate() {
             let topic = self.batch[index].destination.as_deref().unwrap_or_default();
             let gap = &mut gaps[self.key_of[index]];
-            let Course { fate, sent, partition } = course;
-            let seen = match fate {
+            let MessageState { status, sent, partition } = state;
+            let result = match status {
                 // It overtook one of its key that may be sent again: so will it, in its place.
-                Fate::Accepted { .. } if *gap => SendResult::Unsent,
-                Fate::Accepted { offset } if offset < 0 && taken.is_doubtful(topic, partition, sent) => {
+                Status::Accepted { .. } if *gap => SendResult::Unsent,
+                Status::Accepted { offset } if offset < 0 && accepted.may_be_lost(topic, partition, sent) => {
                     SendResult::Unsent
                 }
-                Fate::Accepted { offset } => {
+                Status::Accepted { offset } => {
                     SendResult::Accepted { receipt: Some(receipt(topic, partition, offset)) }
                 }
-                Fate::Unsent | Fate::Sent => SendResult::Unsent,
-                Fate::Refused(complaint) => SendResult::Refused(taken.judge(topic, complaint)),
-                Fate::Silent => silence(ending),
+                Status::Unsent | Status::Sent => SendResult::Unsent,
+                Status::Refused(send_error) => SendResult::Refused(accepted.reclassify(topic, send_error)),
+                Status::TimedOut => timeout_result(producer_errors),
             };
             // One before it was refused in company and sent again alone: it is behind this one now.
-            let is_overtaken = seen.is_accepted() && latest[self.key_of[index]] > Some(sent);
-            let seen = if is_overtaken { SendResult::Unsent } else { seen };
+            let is_overtaken = result.is_accepted() && latest[self.key_of[index]] > Some(sent);
+            let result = if is_overtaken { SendResult::Unsent } else { result };
             latest[self.key_of[index]] = latest[self.key_of[index]].max(Some(sent));
-            *gap |= !seen.is_accepted();
-            let place = match &seen {
-                SendResult::Refused(complaint) if complaint.about == ErrorKind::Place => Scope::Destination,
+            *gap |= !result.is_accepted();
+            let scope = match &result {
+                SendResult::Refused(send_error) if send_error.about == ErrorKind::Place => Scope::Destination,
                 _ if partition < 0 => Scope::Destination,
                 _ => Scope::Partition(partition),
             };
-            reports.push(Report::new(seen, sent).at(place));
+            reports.push(Report::new(result, sent).at(scope));
         }
         reports
     }
@@ -347,8 +345,8 @@ impl<'m> Run<'m> {
         self.keys[self.key_of[index]].stopped = true;
     }
 
-    fn refuse(&mut self, index: usize, complaint: SendError) {
-        self.courses[index].fate = Fate::Refused(complaint);
+    fn refuse(&mut self, index: usize, send_error: SendError) {
+        self.states[index].status = Status::Refused(send_error);
         self.stop(index);
     }
 
@@ -371,13 +369,13 @@ impl<'m> Run<'m> {
         }
     }
 
-    fn refused(&self, index: usize, code: Code) -> SendError {
+    fn describe_error(&self, index: usize, code: Code) -> SendError {
         let topic = self.batch[index].destination.as_deref().unwrap_or_default();
         let error = match code {
             Code::MessageSizeTooLarge | Code::MessageBatchTooLarge => format!(
                 "the message has {} bytes with its headers, more than the topic {topic} takes; make it smaller, or raise \
                  the topic's `max.message.bytes` ({code})",
-                self.weight(index)
+                self.size(index)
             ),
             Code::InvalidTimestamp => format!(
                 "the topic {topic} does not take the time of the records, which is the database's; is that clock right, and \
@@ -388,11 +386,11 @@ impl<'m> Run<'m> {
             }
             code => format!("topic {topic}: {code}"),
         };
-        SendError::new(about(code), error)
+        SendError::new(error_kind(code), error)
     }
 
     /// Bytes of key, headers and body.
-    fn weight(&self, index: usize) -> usize {
+    fn size(&self, index: usize) -> usize {
         let message = &self.batch[index];
         let headers: usize = message.headers.iter().map(|(name, value)| name.len() + value.len()).sum();
         message.body.as_ref().map_or(0, bytes::Bytes::len) + message.event.aggregate_id.len() + headers
@@ -405,28 +403,28 @@ impl<'m> Run<'m> {
 
 /// What the topics of a batch took.
 #[derive(Default)]
-struct Taken<'m> {
+struct AcceptedRecords<'m> {
     /// When the last message whose offset is known was sent, by topic and partition.
     written: HashMap<(&'m str, i32), Instant>,
     /// Topics that took more than tombstones.
-    contents: HashSet<&'m str>,
+    topics_with_payloads: HashSet<&'m str>,
 }
 
-impl<'m> Taken<'m> {
-    fn new(batch: &'m [Message<'m>], courses: &[Course]) -> Self {
-        let mut taken = Self::default();
-        for (message, course) in batch.iter().zip(courses) {
-            let Fate::Accepted { offset } = course.fate else { continue };
+impl<'m> AcceptedRecords<'m> {
+    fn new(batch: &'m [Message<'m>], states: &[MessageState]) -> Self {
+        let mut accepted = Self::default();
+        for (message, state) in batch.iter().zip(states) {
+            let Status::Accepted { offset } = state.status else { continue };
             let topic = message.destination.as_deref().unwrap_or_default();
             if message.body.is_some() {
-                taken.contents.insert(topic);
+                accepted.topics_with_payloads.insert(topic);
             }
             if offset >= 0 {
-                let last = taken.written.entry((topic, course.partition)).or_insert(course.sent);
-                *last = course.sent.max(*last);
+                let last = accepted.written.entry((topic, state.partition)).or_insert(state.sent);
+                *last = state.sent.max(*last);
             }
         }
-        taken
+        accepted
     }
 
     /// Whether a message without an offset may never have been written.
@@ -434,13 +432,13 @@ impl<'m> Taken<'m> {
     /// When a request succeeds, librdkafka reports all before it as delivered that still waits to be sent again. Mostly the
     /// broker had it. But from a producer that is new to it a partition takes any request as the first, also one that
     /// overtook another.
-    fn is_doubtful(&self, topic: &str, partition: i32, sent: Instant) -> bool {
+    fn may_be_lost(&self, topic: &str, partition: i32, sent: Instant) -> bool {
         self.written.get(&(topic, partition)).is_some_and(|written| *written >= sent)
     }
 
     /// A topic that takes no contents at all is not the fault of any.
-    fn judge(&self, topic: &str, refused: SendError) -> SendError {
-        if refused.about != ErrorKind::Content || self.contents.contains(topic) {
+    fn reclassify(&self, topic: &str, refused: SendError) -> SendError {
+        if refused.about != ErrorKind::Content || self.topics_with_payloads.contains(topic) {
             return refused;
         }
         let error = format!("{}, as all others here; does the topic want registered schemas?", refused.error);
@@ -454,16 +452,16 @@ fn receipt(topic: &str, partition: i32, offset: i64) -> String {
 }
 
 /// The producer failed: whatever it had is the sink's to answer for.
-pub(super) fn fatal_complaint(error: &str) -> SendError {
+pub(super) fn fatal_send_error(error: &str) -> SendError {
     SendError::new(ErrorKind::Sink, format!("{error}; the next batch gets a new producer"))
 }
 
-fn silence(ending: &Ending) -> SendResult {
-    if let Some(fatal) = &ending.fatal {
-        return SendResult::Refused(fatal_complaint(fatal));
+fn timeout_result(producer_errors: &ProducerErrors) -> SendResult {
+    if let Some(fatal) = &producer_errors.fatal {
+        return SendResult::Refused(fatal_send_error(fatal));
     }
-    let error = match &ending.trouble {
-        Some(trouble) => format!("no answer before the deadline; last error: {trouble}"),
+    let error = match &producer_errors.last_error {
+        Some(last_error) => format!("no answer before the deadline; last error: {last_error}"),
         None => "no answer before the deadline".to_owned(),
     };
     SendResult::Silent { error }

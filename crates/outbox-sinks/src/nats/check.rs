@@ -10,19 +10,19 @@ use super::publish::LOOKUP_TIMEOUT;
 use crate::error::Unreachable;
 
 /// Streams that are named in one line.
-const NAMED: usize = 5;
+const MAX_LISTED_STREAMS: usize = 5;
 
 /// What the servers told of themselves.
 #[derive(Debug)]
-pub(super) struct Found {
+pub(super) struct ServerReport {
     version: String,
-    streams: List,
+    streams: StreamList,
 }
 
 /// The first page of the account's streams. Of their settings only what matters here is read, so that servers of
 /// other versions are understood.
 #[derive(Debug, Deserialize)]
-struct List {
+struct StreamList {
     total: usize,
     #[serde(default)]
     streams: Option<Vec<Stream>>,
@@ -30,11 +30,11 @@ struct List {
 
 #[derive(Debug, Deserialize)]
 struct Stream {
-    config: Settings,
+    config: StreamSettings,
 }
 
 #[derive(Debug, Deserialize)]
-struct Settings {
+struct StreamSettings {
     name: String,
     storage: String,
     num_replicas: usize,
@@ -43,34 +43,36 @@ struct Settings {
 }
 
 /// Asks them.
-pub(super) async fn look(connection: &Connection) -> Result<Found, Unreachable> {
+pub(super) async fn inspect(connection: &Connection) -> Result<ServerReport, Unreachable> {
     let unusable =
         |error: String| format!("JetStream cannot be used: {error}; is it enabled for this account?");
     let listed = connection.jetstream.request("STREAM.LIST", &json!({ "offset": 0 })).await;
     match listed.map_err(|error| unusable(error.to_string()))? {
-        Response::Ok(streams) => Ok(Found { version: connection.client.server_info().version, streams }),
+        Response::Ok(streams) => {
+            Ok(ServerReport { version: connection.client.server_info().version, streams })
+        }
         Response::Err { error } => Err(unusable(error.to_string()).into()),
     }
 }
 
 /// Whether this stream, which takes the subject, is set to acknowledge nothing; no where that cannot be asked.
-pub(super) async fn is_mute(connection: &Connection, stream: &str, subject: &str) -> bool {
-    let question = json!({ "offset": 0, "subject": subject });
-    let listed = timeout(LOOKUP_TIMEOUT, connection.jetstream.request("STREAM.LIST", &question)).await;
-    let Ok(Ok(Response::Ok(List { streams, .. }))) = listed else { return false };
+pub(super) async fn is_no_ack(connection: &Connection, stream: &str, subject: &str) -> bool {
+    let query = json!({ "offset": 0, "subject": subject });
+    let listed = timeout(LOOKUP_TIMEOUT, connection.jetstream.request("STREAM.LIST", &query)).await;
+    let Ok(Ok(Response::Ok(StreamList { streams, .. }))) = listed else { return false };
     streams.into_iter().flatten().any(|found| found.config.name == stream && found.config.no_ack)
 }
 
-impl Found {
+impl ServerReport {
     /// One line: what they are and what of it weakens durability.
     pub(super) fn describe(&self, address: &str) -> String {
         let mut line =
             format!("NATS {} at {address}, JetStream with {} streams", self.version, self.streams.total);
-        let memory = self.named(|stream| stream.storage == "memory");
-        let single = self.named(|stream| stream.storage != "memory" && stream.num_replicas < 2);
-        let mute = self.named(|stream| stream.no_ack);
-        if !mute.is_empty() {
-            line += &format!("; set to `no_ack`, nothing counts as delivered there: {mute}");
+        let memory = self.stream_names(|stream| stream.storage == "memory");
+        let single = self.stream_names(|stream| stream.storage != "memory" && stream.num_replicas < 2);
+        let no_ack = self.stream_names(|stream| stream.no_ack);
+        if !no_ack.is_empty() {
+            line += &format!("; set to `no_ack`, nothing counts as delivered there: {no_ack}");
         }
         if !memory.is_empty() {
             line += &format!("; in memory, a restart loses them: {memory}");
@@ -83,13 +85,13 @@ impl Found {
         line
     }
 
-    fn named(&self, is_it: impl Fn(&Settings) -> bool) -> String {
+    fn stream_names(&self, predicate: impl Fn(&StreamSettings) -> bool) -> String {
         let streams = self.streams.streams.iter().flatten().map(|stream| &stream.config);
         let mut names: Vec<&str> =
-            streams.filter(|stream| is_it(stream)).map(|stream| stream.name.as_str()).collect();
+            streams.filter(|stream| predicate(stream)).map(|stream| stream.name.as_str()).collect();
         names.sort_unstable();
-        let more = names.len().saturating_sub(NAMED);
-        names.truncate(NAMED);
+        let more = names.len().saturating_sub(MAX_LISTED_STREAMS);
+        names.truncate(MAX_LISTED_STREAMS);
         let named = names.join(", ");
         if more > 0 { format!("{named} and {more} more") } else { named }
     }
@@ -100,15 +102,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_weakens_durability_is_said() {
+    fn durability_risks_are_reported() {
         let stream = |name: &str, storage: &str, replicas: u32| json!({"config": {"name": name, "storage": storage, "num_replicas": replicas, "retention": "limits"}});
         let mut streams = vec![stream("SAFE", "file", 3), stream("MEMORY", "memory", 3)];
-        let mut mute = stream("MUTE", "file", 3);
-        mute["config"]["no_ack"] = true.into();
-        streams.push(mute);
+        let mut no_ack = stream("MUTE", "file", 3);
+        no_ack["config"]["no_ack"] = true.into();
+        streams.push(no_ack);
         streams.extend((0..7).map(|n| stream(&format!("S{n}"), "file", 1)));
         let streams = serde_json::from_value(json!({"total": 10, "offset": 0, "streams": streams})).unwrap();
-        let line = Found { version: "2.11.0".to_owned(), streams }.describe("h:4222");
+        let line = ServerReport { version: "2.11.0".to_owned(), streams }.describe("h:4222");
         assert!(
             line.starts_with("NATS 2.11.0 at h:4222, JetStream with 10 streams; set to `no_ack`"),
             "{line}"

@@ -10,7 +10,7 @@ use rustls::{ClientConfig, RootCertStore};
 use serde::{Deserialize, Serialize};
 
 use super::JetStream;
-use super::connection::{Access, Servers};
+use super::connection::{ConnectSettings, Servers};
 use super::publish::NewStream;
 use crate::error::OptionError;
 use crate::options::{self, TlsFiles, TlsPem, cannot_be_read, decoded};
@@ -23,7 +23,7 @@ use crate::{Sink, install_crypto_provider};
 const ACK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What to do where servers want a login and there is none.
-const NO_LOGIN: &str =
+const NO_CREDENTIALS_HINT: &str =
     "set `username` and `password`, `token` or `credentials_file`, or `cert_file` for a user that they know";
 
 /// Options of the nats sink.
@@ -92,23 +92,23 @@ impl Config {
     /// One line that names the sink and says what is allowed.
     pub fn build(&self, name: &str) -> Result<Arc<dyn Sink>, String> {
         install_crypto_provider();
-        let access = Renewed::new(name, self, Self::access)?;
-        let servers = Servers { access, domain: self.domain.clone() };
+        let settings = Renewed::new(name, self, Self::settings)?;
+        let servers = Servers { settings, domain: self.domain.clone() };
         let create = self.new_stream(name)?;
         let (pool, ack_timeout) = (Pool::new(servers), self.ack_timeout);
-        Ok(Arc::new(JetStream { pool, ack_timeout, create, mute: Mutex::default() }))
+        Ok(Arc::new(JetStream { pool, ack_timeout, create, no_ack: Mutex::default() }))
     }
 
     fn tls_files(&self) -> TlsFiles<'_> {
         TlsFiles::new(&self.ca_file, &self.cert_file, &self.key_file)
     }
 
-    fn access(&self, name: &str) -> Result<Access, OptionError> {
+    fn settings(&self, name: &str) -> Result<ConnectSettings, OptionError> {
         let addresses = self.addresses(name)?;
         let files = self.tls_files();
         let pem = files.read(name)?;
         files.need(name, addresses.iter().any(ServerAddr::tls_required), "tls://")?;
-        let (mut options, remedy) = self.login(name, &addresses)?;
+        let (mut options, auth_hint) = self.login(name, &addresses)?;
         if addresses.iter().any(is_tls_first) {
             options = options.tls_first();
         }
@@ -117,11 +117,11 @@ impl Config {
                 format!("sinks.{name}: `ca_file`, `cert_file` or `key_file` cannot be used: {error}")
             })?);
         }
-        Ok(Access { addresses, options, remedy })
+        Ok(ConnectSettings { addresses, options, auth_hint })
     }
 
     fn addresses(&self, name: &str) -> Result<Vec<ServerAddr>, OptionError> {
-        let refused = || {
+        let invalid = || {
             format!(
                 "sinks.{name}: `url` = \"{}\" cannot be used; allowed are nats://host:port and tls://host:port, several with commas between them",
                 self.url
@@ -130,7 +130,7 @@ impl Config {
         let parse =
             |url: &str| url.trim().parse::<ServerAddr>().ok().filter(|address| !address.is_websocket());
         let addresses: Option<Vec<_>> = self.url.expose().split(',').map(parse).collect();
-        Ok(addresses.ok_or_else(refused)?)
+        Ok(addresses.ok_or_else(invalid)?)
     }
 
     /// How to log in, and what to say if that is refused. The URL's login counts where there is no other.
@@ -141,7 +141,7 @@ impl Config {
         match (&self.username, &self.password, &self.token, &self.credentials_file) {
             (None, None, None, None) => {
                 let Some(address) = addresses.iter().find(|address| address.has_user_pass()) else {
-                    return Ok((options, NO_LOGIN.to_owned()));
+                    return Ok((options, NO_CREDENTIALS_HINT.to_owned()));
                 };
                 let user = decoded(address.username().unwrap_or_default());
                 let options = match address.password() {
@@ -160,8 +160,8 @@ impl Config {
                 let credentials = secret::read(path)
                     .map_err(|error| cannot_be_read(name, "`credentials_file` =", path, &error))?;
                 if let Ok(pair) = KeyPair::from_seed(&credentials) {
-                    let remedy = format!("the servers must know the nkey {}", pair.public_key());
-                    return Ok((options.nkey(credentials), remedy));
+                    let auth_hint = format!("the servers must know the nkey {}", pair.public_key());
+                    return Ok((options.nkey(credentials), auth_hint));
                 }
                 let options = options.credentials(&credentials).map_err(|_| {
                     format!(
@@ -287,30 +287,30 @@ mod tests {
             let session = ServerConnection::new(Arc::new(config)).unwrap();
             let mut stream = StreamOwned::new(session, listener.accept().unwrap().0);
             stream.write_all(b"INFO {\"max_payload\":1000,\"headers\":true}\r\n").unwrap();
-            let mut said = Vec::new();
-            while !said.ends_with(b"PING\r\n") {
+            let mut received = Vec::new();
+            while !received.ends_with(b"PING\r\n") {
                 let mut byte = [0];
                 stream.read_exact(&mut byte).unwrap();
-                said.extend(byte);
+                received.extend(byte);
             }
             stream.write_all(b"PONG\r\n").unwrap();
             // Until the client is gone.
-            let _ = stream.read_to_end(&mut said);
+            let _ = stream.read_to_end(&mut received);
         });
         port
     }
 
     #[tokio::test]
-    async fn tls_may_come_before_the_first_word() {
-        let made = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();
-        let key = PrivateKeyDer::try_from(made.signing_key.serialize_der()).unwrap();
-        let port = tls_first(made.cert.der().clone(), key);
+    async fn connects_with_a_tls_first_handshake() {
+        let generated = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();
+        let key = PrivateKeyDer::try_from(generated.signing_key.serialize_der()).unwrap();
+        let port = tls_first(generated.cert.der().clone(), key);
         let ca = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(&ca, made.cert.pem()).unwrap();
+        std::fs::write(&ca, generated.cert.pem()).unwrap();
         let json = format!(r#"{{"url":"tls://localhost:{port}?tls_first=true","ca_file":{:?}}}"#, ca.path());
         let config: Config = serde_json::from_str(&json).unwrap();
-        let access = Renewed::new("orders", &config, Config::access).unwrap();
-        let connected = Servers { access, domain: None }.connect().await;
+        let settings = Renewed::new("orders", &config, Config::settings).unwrap();
+        let connected = Servers { settings, domain: None }.connect().await;
         assert!(connected.is_ok(), "{:?}", connected.err());
     }
 }

@@ -25,23 +25,23 @@ const PING_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The client reconnects by itself and sends what it had kept. A sink answers for each message instead and connects
 /// anew, so the client waits until it is dropped.
-const NEVER: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+const RECONNECT_DELAY: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// How servers say that a user may not publish to a subject.
-const DENIED: &str = "permissions violation for publish to ";
+const PUBLISH_DENIED_PREFIX: &str = "permissions violation for publish to ";
 
 /// Where to connect to, and as whom.
-pub(super) struct Access {
+pub(super) struct ConnectSettings {
     pub(super) addresses: Vec<ServerAddr>,
     /// The login, and certificates that are not the system's.
     pub(super) options: ConnectOptions,
     /// What to say to a login that is refused.
-    pub(super) remedy: String,
+    pub(super) auth_hint: String,
 }
 
 /// How to connect.
 pub(super) struct Servers {
-    pub(super) access: Renewed<Access>,
+    pub(super) settings: Renewed<ConnectSettings>,
     pub(super) domain: Option<String>,
 }
 
@@ -49,15 +49,15 @@ pub(super) struct Servers {
 pub(super) struct Connection {
     pub(super) client: Client,
     pub(super) jetstream: Context,
-    said: watch::Receiver<Said>,
+    events: watch::Receiver<ServerEvents>,
     /// Requests without an answer, those that were given up included.
     unanswered: AtomicUsize,
-    _own: OwnRuntime,
+    _runtime: ClientRuntime,
 }
 
 /// What the server said that is no answer to a request.
 #[derive(Debug, Default)]
-struct Said {
+struct ServerEvents {
     denied: HashSet<String>,
     last_error: Option<String>,
     lost: bool,
@@ -65,9 +65,9 @@ struct Said {
 
 /// Why a request has no answer.
 #[derive(Debug)]
-pub(super) enum Silent {
+pub(super) enum RequestError {
     /// Nobody listens to the subject.
-    NobodyThere,
+    NoResponders,
     /// The user may not publish to it.
     Denied,
     TooLarge(String),
@@ -76,9 +76,9 @@ pub(super) enum Silent {
 
 /// The client's tasks write what they were given even after the client is gone. They run on a runtime of their own,
 /// and end with it.
-struct OwnRuntime(Option<Runtime>);
+struct ClientRuntime(Option<Runtime>);
 
-impl Drop for OwnRuntime {
+impl Drop for ClientRuntime {
     fn drop(&mut self) {
         if let Some(runtime) = self.0.take() {
             runtime.shutdown_background();
@@ -92,23 +92,26 @@ impl Connector for Servers {
 
     fn address(&self) -> String {
         let shown = |address: &ServerAddr| format!("{}:{}", address.host(), address.port());
-        self.access.get().addresses.iter().map(shown).collect::<Vec<_>>().join(",")
+        self.settings.get().addresses.iter().map(shown).collect::<Vec<_>>().join(",")
     }
 
     async fn connect(&self) -> Result<Connection, Unreachable> {
         let runtime = Builder::new_multi_thread().worker_threads(1).thread_name("nats").enable_all().build();
-        let own = OwnRuntime(Some(runtime.map_err(|error| format!("no thread for the client: {error}"))?));
-        let (say, said) = watch::channel(Said::default());
+        let client_runtime =
+            ClientRuntime(Some(runtime.map_err(|error| format!("no thread for the client: {error}"))?));
+        let (events_sender, events) = watch::channel(ServerEvents::default());
         let was_connected = Arc::new(AtomicBool::new(false));
-        let access = self.access.get();
-        let options = own_way(access.options.clone(), Arc::clone(&was_connected), Arc::new(say));
-        let addresses = access.addresses.clone();
+        let settings = self.settings.get();
+        let options =
+            with_sink_options(settings.options.clone(), Arc::clone(&was_connected), Arc::new(events_sender));
+        let addresses = settings.addresses.clone();
         let connect = async move { options.connect(addresses).await };
-        let connecting = own.0.as_ref().map(|runtime| runtime.spawn(connect)).ok_or("no runtime")?;
+        let connecting =
+            client_runtime.0.as_ref().map(|runtime| runtime.spawn(connect)).ok_or("no runtime")?;
         let connected = connecting.await.map_err(|error| error.to_string())?;
         let client = connected.map_err(|error| match error.kind() {
             ConnectErrorKind::AuthorizationViolation | ConnectErrorKind::Authentication => {
-                format!("the login was refused: {} (authorization violation)", access.remedy)
+                format!("the login was refused: {} (authorization violation)", settings.auth_hint)
             }
             _ => describe(&error.to_string()),
         })?;
@@ -117,7 +120,13 @@ impl Connector for Servers {
             Some(domain) => jetstream::with_domain(client.clone(), domain),
             None => jetstream::new(client.clone()),
         };
-        Ok(Connection { client, jetstream, said, unanswered: AtomicUsize::new(0), _own: own })
+        Ok(Connection {
+            client,
+            jetstream,
+            events,
+            unanswered: AtomicUsize::new(0),
+            _runtime: client_runtime,
+        })
     }
 
     async fn is_alive(&self, connection: &mut Connection, _idle: Duration) -> bool {
@@ -126,23 +135,21 @@ impl Connector for Servers {
 }
 
 /// The options with how a sink connects: it alone decides when.
-fn own_way(
+fn with_sink_options(
     options: ConnectOptions,
     was_connected: Arc<AtomicBool>,
-    say: Arc<watch::Sender<Said>>,
+    events_sender: Arc<watch::Sender<ServerEvents>>,
 ) -> ConnectOptions {
     options
         .name("outbox")
         .ping_interval(PING_INTERVAL)
         .request_timeout(None)
         .ignore_discovered_servers()
-        .reconnect_delay_callback(
-            move |_| {
-                if was_connected.load(Ordering::Acquire) { NEVER } else { Duration::ZERO }
-            },
-        )
+        .reconnect_delay_callback(move |_| {
+            if was_connected.load(Ordering::Acquire) { RECONNECT_DELAY } else { Duration::ZERO }
+        })
         .event_callback(move |event| {
-            say.send_modify(|said| said.hear(event));
+            events_sender.send_modify(|events| events.record(event));
             std::future::ready(())
         })
 }
@@ -156,8 +163,8 @@ fn describe(error: &str) -> String {
     format!("{error}{hint}")
 }
 
-impl Said {
-    fn hear(&mut self, event: Event) {
+impl ServerEvents {
+    fn record(&mut self, event: Event) {
         match event {
             Event::Disconnected | Event::Closed => self.lost = true,
             Event::ServerError(ServerError::Other(error)) => match denied_subject(&error) {
@@ -174,14 +181,16 @@ impl Said {
 
 /// The subject in `Permissions Violation for Publish to "subject"`.
 fn denied_subject(error: &str) -> Option<&str> {
-    let start = error.get(..DENIED.len()).filter(|start| start.eq_ignore_ascii_case(DENIED))?;
+    let start = error
+        .get(..PUBLISH_DENIED_PREFIX.len())
+        .filter(|start| start.eq_ignore_ascii_case(PUBLISH_DENIED_PREFIX))?;
     Some(error[start.len()..].trim().trim_matches('"'))
 }
 
 impl Connection {
     /// Whether it can be used.
     pub(super) fn is_connected(&self) -> bool {
-        self.client.connection_state() == State::Connected && !self.said.borrow().lost
+        self.client.connection_state() == State::Connected && !self.events.borrow().lost
     }
 
     /// Whether it owes no answer.
@@ -196,13 +205,13 @@ impl Connection {
         subject: &str,
         headers: HeaderMap,
         payload: Bytes,
-    ) -> Result<Bytes, Silent> {
+    ) -> Result<Bytes, RequestError> {
         let request = Request::new().headers(headers).payload(payload);
         self.unanswered.fetch_add(1, Ordering::AcqRel);
         let answered = tokio::select! {
             biased;
             answer = self.client.send_request(subject.to_owned(), request) => answer,
-            silent = self.unheard(subject) => return Err(silent),
+            error = self.wait_for_failure(subject) => return Err(error),
         };
         let error = match answered {
             Ok(message) => {
@@ -214,26 +223,26 @@ impl Connection {
         match error.kind() {
             RequestErrorKind::NoResponders => {
                 self.unanswered.fetch_sub(1, Ordering::AcqRel);
-                Err(Silent::NobodyThere)
+                Err(RequestError::NoResponders)
             }
             RequestErrorKind::MaxPayloadExceeded => {
                 self.unanswered.fetch_sub(1, Ordering::AcqRel);
-                Err(Silent::TooLarge(error.to_string()))
+                Err(RequestError::TooLarge(error.to_string()))
             }
-            _ => Err(Silent::Lost(error.to_string())),
+            _ => Err(RequestError::Lost(error.to_string())),
         }
     }
 
     /// Waits until the server says that there will be no answer.
-    async fn unheard(&self, subject: &str) -> Silent {
-        let mut said = self.said.clone();
-        let heard = said.wait_for(|said| said.lost || said.denied.contains(subject)).await;
-        match heard {
-            Ok(said) if said.denied.contains(subject) => Silent::Denied,
-            Ok(said) => {
-                Silent::Lost(said.last_error.clone().unwrap_or_else(|| "closed by the server".to_owned()))
-            }
-            Err(_) => Silent::Lost("closed".to_owned()),
+    async fn wait_for_failure(&self, subject: &str) -> RequestError {
+        let mut events = self.events.clone();
+        let changed = events.wait_for(|events| events.lost || events.denied.contains(subject)).await;
+        match changed {
+            Ok(events) if events.denied.contains(subject) => RequestError::Denied,
+            Ok(events) => RequestError::Lost(
+                events.last_error.clone().unwrap_or_else(|| "closed by the server".to_owned()),
+            ),
+            Err(_) => RequestError::Lost("closed".to_owned()),
         }
     }
 }
@@ -244,14 +253,14 @@ mod tests {
 
     #[test]
     fn the_subject_of_a_violation_is_found() {
-        let mut said = Said::default();
+        let mut events = ServerEvents::default();
         for error in [
             "Permissions Violation for Publish to \"orders.created\"",
             "Permissions Violation for Subscription to \"x\"",
         ] {
-            said.hear(Event::ServerError(ServerError::Other(error.to_owned())));
+            events.record(Event::ServerError(ServerError::Other(error.to_owned())));
         }
-        assert_eq!(said.denied, HashSet::from(["orders.created".to_owned()]));
-        assert!(said.last_error.unwrap().contains("Subscription") && !said.lost);
+        assert_eq!(events.denied, HashSet::from(["orders.created".to_owned()]));
+        assert!(events.last_error.unwrap().contains("Subscription") && !events.lost);
     }
 }

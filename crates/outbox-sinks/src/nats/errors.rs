@@ -31,15 +31,15 @@ pub(super) fn answer(subject: &str, payload: &[u8]) -> Answer {
 }
 
 /// Codes that say it of one message.
-const MESSAGE: &[ErrorCode] =
+const MESSAGE_ERRORS: &[ErrorCode] =
     &[ErrorCode::STREAM_MESSAGE_EXCEEDS_MAXIMUM, ErrorCode::STREAM_HEADER_EXCEEDS_MAXIMUM];
 
 /// Codes that say it of one stream.
-const DESTINATION: &[ErrorCode] =
+const DESTINATION_ERRORS: &[ErrorCode] =
     &[ErrorCode::STREAM_NOT_FOUND, ErrorCode::STREAM_OFFLINE, ErrorCode::STREAM_SEALED];
 
 /// Codes that say it of the servers, or of the account: no room, no leader, not enabled, another copy in process.
-const SINK: &[ErrorCode] = &[
+const SINK_ERRORS: &[ErrorCode] = &[
     ErrorCode::ACCOUNT_RESOURCES_EXCEEDED,
     ErrorCode::CLUSTER_NOT_LEADER,
     ErrorCode::INSUFFICIENT_RESOURCES,
@@ -56,9 +56,9 @@ const DUPLICATE_IN_PROCESS: ErrorCode = ErrorCode(10158);
 
 fn cause(status: usize, code: ErrorCode, text: &str) -> Cause {
     match code {
-        code if MESSAGE.contains(&code) => Cause::Message,
-        code if DESTINATION.contains(&code) => Cause::Destination,
-        code if SINK.contains(&code) => Cause::Sink,
+        code if MESSAGE_ERRORS.contains(&code) => Cause::Message,
+        code if DESTINATION_ERRORS.contains(&code) => Cause::Destination,
+        code if SINK_ERRORS.contains(&code) => Cause::Sink,
         // "maximum messages exceeded", "maximum bytes exceeded": the stream is full and discards what is new.
         ErrorCode::STREAM_STORE_FAILED if text.starts_with("maximum ") => Cause::Destination,
         ErrorCode::STREAM_STORE_FAILED if text.starts_with("message too large") => Cause::Message,

@@ -13,10 +13,10 @@ use crate::{Header, Message};
 const MESSAGE_ID: &str = "Nats-Msg-Id";
 
 /// The server acts upon headers that begin so.
-const RESERVED: &str = "nats-";
+const RESERVED_PREFIX: &str = "nats-";
 
 /// What most messages have: these names need neither a check nor a copy.
-static USUAL: [HeaderName; 8] = [
+static COMMON_HEADERS: [HeaderName; 8] = [
     HeaderName::from_static("outbox-id"),
     HeaderName::from_static("outbox-seq"),
     HeaderName::from_static("outbox-queue"),
@@ -29,11 +29,11 @@ static USUAL: [HeaderName; 8] = [
 
 /// Longest subject in bytes: a server closes the connection over a longer line (`max_control_line`, 4 KiB), and nobody
 /// could tell which message is to blame.
-const SUBJECT_BYTES: usize = 2048;
+const MAX_SUBJECT_BYTES: usize = 2048;
 
 /// Most bytes of subject, headers and body together. A stream takes a stored message of more than 32 MiB for damaged; older
 /// servers acknowledge it all the same, and nobody ever gets it.
-const STORED_BYTES: usize = (32 << 20) - 1024;
+const MAX_STORED_BYTES: usize = (32 << 20) - 1024;
 
 /// Headers of the message, its id among them.
 ///
@@ -54,7 +54,8 @@ pub(super) fn headers(message: &Message<'_>) -> Result<HeaderMap, Unsendable> {
             }
             Header::Other(name) => (name.into(), value.into()),
         };
-        if name.get(..RESERVED.len()).is_some_and(|start| start.eq_ignore_ascii_case(RESERVED)) {
+        if name.get(..RESERVED_PREFIX.len()).is_some_and(|start| start.eq_ignore_ascii_case(RESERVED_PREFIX))
+        {
             return Err(format!(
                 "header `{name}`: what begins with Nats- is an order to the server; rename it"
             )
@@ -71,27 +72,27 @@ pub(super) fn too_large(subject: &str, headers: &HeaderMap, body: &[u8]) -> Opti
         |name: &HeaderName, value: &HeaderValue| AsRef::<str>::as_ref(name).len() + value.as_str().len() + 4;
     let lines = headers.iter().flat_map(|(name, values)| values.iter().map(move |value| line(name, value)));
     let size = subject.len() + lines.sum::<usize>() + body.len();
-    (size > STORED_BYTES).then(|| {
+    (size > MAX_STORED_BYTES).then(|| {
         format!(
-            "too large: with its headers it has {size} bytes, and a JetStream stream keeps {STORED_BYTES}"
+            "too large: with its headers it has {size} bytes, and a JetStream stream keeps {MAX_STORED_BYTES}"
         )
     })
 }
 
 fn header_name(name: &str) -> Result<HeaderName, Unsendable> {
-    if let Some(usual) = USUAL.iter().find(|usual| AsRef::<str>::as_ref(*usual) == name) {
-        return Ok(usual.clone());
+    if let Some(common) = COMMON_HEADERS.iter().find(|common| AsRef::<str>::as_ref(*common) == name) {
+        return Ok(common.clone());
     }
-    let refused = |_| format!("header `{}`: a name is of printable ASCII without `:`", name.escape_debug());
+    let invalid = |_| format!("header `{}`: a name is of printable ASCII without `:`", name.escape_debug());
     if name.is_empty() {
         return Err("a header has no name".into());
     }
-    Ok(HeaderName::from_str(name).map_err(refused)?)
+    Ok(HeaderName::from_str(name).map_err(invalid)?)
 }
 
 fn header_value(name: &str, value: &str) -> Result<HeaderValue, Unsendable> {
-    let refused = |_| format!("header `{name}`: its value holds a line break (CR or LF)");
-    Ok(HeaderValue::from_str(value).map_err(refused)?)
+    let invalid = |_| format!("header `{name}`: its value holds a line break (CR or LF)");
+    Ok(HeaderValue::from_str(value).map_err(invalid)?)
 }
 
 /// Where it goes.
@@ -101,18 +102,18 @@ fn header_value(name: &str, value: &str) -> Result<HeaderValue, Unsendable> {
 pub(super) fn subject<'m>(message: &'m Message<'_>) -> Result<&'m str, Unsendable> {
     let subject = message.destination.as_deref().unwrap_or_default();
     let shown = || subject.chars().take(100).collect::<String>();
-    let refused = |why: &str| Err(format!("subject \"{}\": {why}", shown().escape_debug()).into());
-    if subject.len() > SUBJECT_BYTES {
-        return refused("longer than 2048 bytes");
+    let invalid = |why: &str| Err(format!("subject \"{}\": {why}", shown().escape_debug()).into());
+    if subject.len() > MAX_SUBJECT_BYTES {
+        return invalid("longer than 2048 bytes");
     }
     if subject.contains(|c: char| c.is_whitespace() || c.is_control()) {
-        return refused("may hold no white space");
+        return invalid("may hold no white space");
     }
     if subject.split('.').any(|token| token.is_empty() || token == "*" || token == ">") {
-        return refused("must be of names with dots between them, without wildcards");
+        return invalid("must be of names with dots between them, without wildcards");
     }
     if subject.starts_with("$JS.") || subject.starts_with("$SYS.") {
-        return refused("belongs to the server");
+        return invalid("belongs to the server");
     }
     Ok(subject)
 }
@@ -163,7 +164,7 @@ mod tests {
     fn what_a_stream_would_lose_is_too_large() {
         let event = event();
         let headers = headers(&message(&event, "a", &[("tenant", &"x".repeat(2000))])).unwrap();
-        let body = vec![0; STORED_BYTES];
+        let body = vec![0; MAX_STORED_BYTES];
         assert_eq!(too_large("a", &headers, &body[3000..]), None);
         let error = too_large("a", &headers, &body[1000..]).expect("the headers count too");
         assert!(error.starts_with("too large"), "{error}");
@@ -189,7 +190,7 @@ mod tests {
     #[test]
     fn subjects_that_nobody_could_publish_to() {
         let event = event();
-        let long = "a".repeat(SUBJECT_BYTES + 1);
+        let long = "a".repeat(MAX_SUBJECT_BYTES + 1);
         for bad in
             ["", "a b", "a..b", ".a", "a.", "a.*", "a.>", "a\r\nPUB b", "$JS.API.STREAM.DELETE.A", &long]
         {

@@ -29,7 +29,7 @@ struct JetStream {
     ack_timeout: Duration,
     create: Option<publish::NewStream>,
     /// Subjects whose streams acknowledge nothing.
-    mute: Mutex<HashSet<String>>,
+    no_ack: Mutex<HashSet<String>>,
 }
 
 #[async_trait]
@@ -53,7 +53,7 @@ impl Sink for JetStream {
     async fn check(&self, deadline: Instant) -> Result<String, String> {
         let connection = self.pool.get(deadline).await?;
         let address = self.pool.address();
-        let found = timeout_at(deadline, check::look(&connection)).await;
+        let found = timeout_at(deadline, check::inspect(&connection)).await;
         let found = found.map_err(|_| format!("{address}: JetStream does not answer"))?;
         let found = found.map_err(|error| format!("{address}: {error}"))?;
         Ok(found.describe(&address))
@@ -65,7 +65,7 @@ impl Sink for JetStream {
 
     async fn look_up(&self, destination: &str, deadline: Instant) -> Result<Option<String>, String> {
         let connection = self.pool.get(deadline).await?;
-        let found = timeout_at(deadline, self.publishing(&connection).find(destination)).await;
+        let found = timeout_at(deadline, self.publisher(&connection).find(destination)).await;
         let found = found.map_err(|_| format!("subject `{destination}`: no answer"))?;
         connection.give_back();
         Ok(found?)

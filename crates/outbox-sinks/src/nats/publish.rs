@@ -14,7 +14,7 @@ use serde::Deserialize;
 use serde_json::json;
 use tokio::time::{Instant, timeout};
 
-use super::connection::{Connection, Silent};
+use super::connection::{Connection, RequestError};
 use super::{JetStream, check, errors, message};
 use crate::batch::{Published, publish_telling};
 use crate::error::Unreachable;
@@ -24,7 +24,7 @@ use crate::{Answer, Cause, Message, Progress};
 pub(super) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Messages of a batch that wait for their acknowledgement at once.
-const IN_FLIGHT: usize = 512;
+const MAX_IN_FLIGHT: usize = 512;
 
 /// A stream to make where a subject has none.
 #[derive(Clone, Debug)]
@@ -37,17 +37,17 @@ pub(super) struct NewStream {
 }
 
 /// How the messages of a batch are published.
-pub(super) struct Publishing<'a> {
+pub(super) struct Publisher<'a> {
     pub(super) connection: &'a Connection,
     pub(super) ack_timeout: Duration,
     pub(super) create: Option<&'a NewStream>,
     /// Subjects whose streams were seen to acknowledge nothing.
-    pub(super) mute: &'a Mutex<HashSet<String>>,
+    pub(super) no_ack: &'a Mutex<HashSet<String>>,
 }
 
 /// The streams that take a subject.
 #[derive(Debug, Deserialize)]
-struct Names {
+struct StreamNames {
     #[serde(default)]
     streams: Option<Vec<String>>,
 }
@@ -56,8 +56,8 @@ struct Names {
 enum Lookup {
     Stream(String),
     /// One that is set to acknowledge nothing.
-    Mute(String),
-    Nothing,
+    NoAck(String),
+    NoStream,
     NoJetStream(String),
     Unknown(String),
 }
@@ -68,38 +68,38 @@ impl JetStream {
             Ok(connection) => connection,
             Err(error) => return Published::at_once(Instant::now(), vec![error.into(); batch.len()]),
         };
-        let publishing = self.publishing(&connection);
-        let send = |message| publishing.send(message);
-        let published = publish_telling(batch, progress, IN_FLIGHT, send).await;
+        let publisher = self.publisher(&connection);
+        let send = |message| publisher.send(message);
+        let published = publish_telling(batch, progress, MAX_IN_FLIGHT, send).await;
         let is_idle = connection.is_idle();
         connection.end(&published.answers, is_idle);
         published
     }
 
-    pub(super) fn publishing<'a>(&'a self, connection: &'a Connection) -> Publishing<'a> {
-        Publishing {
+    pub(super) fn publisher<'a>(&'a self, connection: &'a Connection) -> Publisher<'a> {
+        Publisher {
             connection,
             ack_timeout: self.ack_timeout,
             create: self.create.as_ref(),
-            mute: &self.mute,
+            no_ack: &self.no_ack,
         }
     }
 }
 
-impl Publishing<'_> {
+impl Publisher<'_> {
     /// Sends one message and waits for its answer.
     ///
     /// As many of these futures are in memory as messages are in flight, so what is rare is kept out of them, in boxes.
     pub(super) async fn send(&self, message: &Message<'_>) -> Answer {
         match self.request(message).await {
             Ok(answer) => answer,
-            Err((subject, Silent::NobodyThere)) => Box::pin(self.send_again(message, subject)).await,
-            Err((subject, silent)) => unanswered(subject, silent),
+            Err((subject, RequestError::NoResponders)) => Box::pin(self.send_again(message, subject)).await,
+            Err((subject, error)) => request_failure(subject, error),
         }
     }
 
     /// The answer, or the subject and why there is none.
-    async fn request<'m>(&self, message: &'m Message<'_>) -> Result<Answer, (&'m str, Silent)> {
+    async fn request<'m>(&self, message: &'m Message<'_>) -> Result<Answer, (&'m str, RequestError)> {
         let checked = message::subject(message).and_then(|subject| Ok((subject, message::headers(message)?)));
         let (subject, headers) = match checked {
             Ok(checked) => checked,
@@ -109,7 +109,7 @@ impl Publishing<'_> {
         if let Some(error) = message::too_large(subject, &headers, &body) {
             return Ok(Answer::refused(Cause::Message, error));
         }
-        self.ask(subject, headers, body).await.map_err(|silent| (subject, silent))
+        self.send_and_wait(subject, headers, body).await.map_err(|error| (subject, error))
     }
 
     /// Nobody listened to the subject: where a stream takes it after all, or can be made, the message is sent again.
@@ -117,31 +117,31 @@ impl Publishing<'_> {
         match (self.look_up(subject).await, self.create) {
             // Made since, by another message of the batch or by an operator.
             (Lookup::Stream(_), _) => {}
-            (Lookup::Nothing, Some(new)) => {
+            (Lookup::NoStream, Some(new)) => {
                 if let Err(answer) = self.create_stream(subject, new).await {
                     return answer;
                 }
             }
-            (found, _) => return nobody(subject, found),
+            (found, _) => return lookup_failure(subject, found),
         }
         match self.request(message).await {
             Ok(answer) => answer,
-            Err((_, Silent::NobodyThere)) => match (self.look_up(subject).await, self.create) {
-                (Lookup::Nothing, Some(new)) => new.takes_others(subject),
-                (found, _) => nobody(subject, found),
+            Err((_, RequestError::NoResponders)) => match (self.look_up(subject).await, self.create) {
+                (Lookup::NoStream, Some(new)) => new.subject_mismatch(subject),
+                (found, _) => lookup_failure(subject, found),
             },
-            Err((_, silent)) => unanswered(subject, silent),
+            Err((_, error)) => request_failure(subject, error),
         }
     }
 
     /// Whether a stream takes a subject, or will; nothing where that cannot be asked.
     pub(super) async fn find(&self, subject: &str) -> Result<Option<String>, Unreachable> {
-        let answer = match (self.look_closer(subject).await, self.create) {
+        let answer = match (self.look_up_with_ack_check(subject).await, self.create) {
             (Lookup::Stream(stream), _) => {
                 return Ok(Some(format!("stream `{stream}` takes subject `{subject}`")));
             }
-            (Lookup::Nothing, Some(_)) | (Lookup::Unknown(_), _) => return Ok(None),
-            (found, _) => nobody(subject, found),
+            (Lookup::NoStream, Some(_)) | (Lookup::Unknown(_), _) => return Ok(None),
+            (found, _) => lookup_failure(subject, found),
         };
         match answer {
             Answer::Refused(refusal) => Err(refusal.error.into()),
@@ -150,50 +150,55 @@ impl Publishing<'_> {
     }
 
     /// Waits for the answer. When it is late and no stream would give one, nobody waits for it any longer.
-    async fn ask(&self, subject: &str, headers: HeaderMap, body: Bytes) -> Result<Answer, Silent> {
+    async fn send_and_wait(
+        &self,
+        subject: &str,
+        headers: HeaderMap,
+        body: Bytes,
+    ) -> Result<Answer, RequestError> {
         // Each try would be stored once more.
-        if self.is_mute(subject)
-            && let found @ Lookup::Mute(_) = Box::pin(self.look_closer(subject)).await
+        if self.is_no_ack(subject)
+            && let found @ Lookup::NoAck(_) = Box::pin(self.look_up_with_ack_check(subject)).await
         {
-            return Ok(nobody(subject, found));
+            return Ok(lookup_failure(subject, found));
         }
         let mut request = pin!(self.connection.request(subject, headers, body));
         let answered = match timeout(self.ack_timeout, &mut request).await {
             Ok(answered) => answered,
-            Err(_) => match Box::pin(self.look_closer(subject)).await {
-                found @ (Lookup::Nothing | Lookup::Mute(_)) => return Ok(nobody(subject, found)),
+            Err(_) => match Box::pin(self.look_up_with_ack_check(subject)).await {
+                found @ (Lookup::NoStream | Lookup::NoAck(_)) => return Ok(lookup_failure(subject, found)),
                 _ => request.await,
             },
         };
         answered.map(|payload| errors::answer(subject, &payload))
     }
 
-    fn is_mute(&self, subject: &str) -> bool {
-        self.mute.lock().contains(subject)
+    fn is_no_ack(&self, subject: &str) -> bool {
+        self.no_ack.lock().contains(subject)
     }
 
     /// Also whether the stream would answer.
-    async fn look_closer(&self, subject: &str) -> Lookup {
+    async fn look_up_with_ack_check(&self, subject: &str) -> Lookup {
         let found = match self.look_up(subject).await {
-            Lookup::Stream(stream) if check::is_mute(self.connection, &stream, subject).await => {
-                Lookup::Mute(stream)
+            Lookup::Stream(stream) if check::is_no_ack(self.connection, &stream, subject).await => {
+                Lookup::NoAck(stream)
             }
             found => found,
         };
-        let mut mute = self.mute.lock();
+        let mut no_ack = self.no_ack.lock();
         match &found {
-            Lookup::Mute(_) => mute.insert(subject.to_owned()),
-            _ => mute.remove(subject),
+            Lookup::NoAck(_) => no_ack.insert(subject.to_owned()),
+            _ => no_ack.remove(subject),
         };
         found
     }
 
     async fn look_up(&self, subject: &str) -> Lookup {
-        let question = json!({ "subject": subject });
-        let asked = self.connection.jetstream.request("STREAM.NAMES", &question);
-        match timeout(LOOKUP_TIMEOUT, asked).await {
-            Ok(Ok(Response::Ok(Names { streams }))) => {
-                streams.and_then(|names| names.into_iter().next()).map_or(Lookup::Nothing, Lookup::Stream)
+        let query = json!({ "subject": subject });
+        let request = self.connection.jetstream.request("STREAM.NAMES", &query);
+        match timeout(LOOKUP_TIMEOUT, request).await {
+            Ok(Ok(Response::Ok(StreamNames { streams }))) => {
+                streams.and_then(|names| names.into_iter().next()).map_or(Lookup::NoStream, Lookup::Stream)
             }
             Ok(Ok(Response::Err { error })) => Lookup::NoJetStream(error.to_string()),
             Ok(Err(error)) if error.kind() == RequestErrorKind::NoResponders => {
@@ -231,7 +236,7 @@ impl Publishing<'_> {
 
 impl NewStream {
     /// It was made for a subject, and does not take it.
-    fn takes_others(&self, subject: &str) -> Answer {
+    fn subject_mismatch(&self, subject: &str) -> Answer {
         let (name, subjects) = (&self.name, self.subjects.join(", "));
         Answer::refused(
             Cause::Destination,
@@ -242,19 +247,19 @@ impl NewStream {
     }
 }
 
-fn nobody(subject: &str, found: Lookup) -> Answer {
+fn lookup_failure(subject: &str, found: Lookup) -> Answer {
     let (cause, error) = match found {
         Lookup::Stream(stream) => (
             Cause::Destination,
             format!("stream `{stream}` takes subject `{subject}`, but does not answer; has it a leader?"),
         ),
-        Lookup::Mute(stream) => (
+        Lookup::NoAck(stream) => (
             Cause::Destination,
             format!(
                 "stream `{stream}` takes subject `{subject}`, but is set to `no_ack`: nobody can know what it has stored; turn that off (nats stream edit {stream} --ack)"
             ),
         ),
-        Lookup::Nothing => (
+        Lookup::NoStream => (
             Cause::Destination,
             format!(
                 "no stream takes subject `{subject}`; make one (nats stream add), or set `create = true`"
@@ -268,14 +273,16 @@ fn nobody(subject: &str, found: Lookup) -> Answer {
     Answer::refused(cause, error)
 }
 
-fn unanswered(subject: &str, silent: Silent) -> Answer {
-    match silent {
-        Silent::NobodyThere => nobody(subject, Lookup::Unknown("not looked up".to_owned())),
-        Silent::Denied => {
+fn request_failure(subject: &str, error: RequestError) -> Answer {
+    match error {
+        RequestError::NoResponders => lookup_failure(subject, Lookup::Unknown("not looked up".to_owned())),
+        RequestError::Denied => {
             Answer::refused(Cause::Destination, format!("this user may not publish to subject `{subject}`"))
         }
-        Silent::TooLarge(error) => Answer::refused(Cause::Message, format!("too large: {error}")),
-        Silent::Lost(error) => Answer::refused(Cause::Sink, format!("the connection was lost: {error}")),
+        RequestError::TooLarge(error) => Answer::refused(Cause::Message, format!("too large: {error}")),
+        RequestError::Lost(error) => {
+            Answer::refused(Cause::Sink, format!("the connection was lost: {error}"))
+        }
     }
 }
 

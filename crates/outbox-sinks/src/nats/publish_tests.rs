@@ -42,7 +42,7 @@ async fn sink(more: serde_json::Value) -> (Arc<dyn Sink>, TcpListener) {
 }
 
 /// A connection to a server of the test's own, as far as the first batch.
-async fn greeted(listener: &TcpListener) -> BufReader<TcpStream> {
+async fn accept_client(listener: &TcpListener) -> BufReader<TcpStream> {
     let (stream, _) = listener.accept().await.expect("a connection");
     let mut server = BufReader::new(stream);
     let info = json!({"server_id": "s", "server_name": "s", "version": "2.9.0", "go": "", "host": "h", "port": 1,
@@ -89,7 +89,7 @@ async fn at_the_deadline_nothing_is_left_to_be_sent() {
     let (events, body) = (events(BODIES), Bytes::from(vec![b'x'; BODY_BYTES]));
     let batch = messages(&events, &body);
     let publish = sink.publish(&batch, Instant::now() + Duration::from_secs(1));
-    let (answers, server) = tokio::join!(publish, greeted(&listener));
+    let (answers, server) = tokio::join!(publish, accept_client(&listener));
     let silent =
         |answer: &Answer| matches!(answer, Answer::Refused(Refusal { cause: Cause::Sink, silent: true, .. }));
     assert!(answers.iter().all(silent), "{answers:?}");
@@ -104,7 +104,7 @@ async fn a_batch_that_is_dropped_leaves_nothing_to_be_sent() {
     let batch = messages(&events, &body);
     let mut publish = Box::pin(sink.publish(&batch, Instant::now() + Duration::from_secs(30)));
     let server = tokio::select! {
-        server = greeted(&listener) => server,
+        server = accept_client(&listener) => server,
         _ = &mut publish => panic!("answered before it was asked"),
     };
     // Until the sockets are full.
@@ -120,7 +120,7 @@ async fn a_connection_that_is_lost_answers_at_once_and_is_the_sinks_fault() {
     let events = events(3);
     let batch = messages(&events, &Bytes::from_static(b"x"));
     let server = async {
-        let mut server = greeted(&listener).await;
+        let mut server = accept_client(&listener).await;
         line(&mut server, "HPUB orders").await;
     };
     let (answers, ()) = tokio::join!(sink.publish(&batch, Instant::now() + Duration::from_secs(30)), server);
@@ -130,13 +130,13 @@ async fn a_connection_that_is_lost_answers_at_once_and_is_the_sinks_fault() {
 
 /// A server that is cut off from its cluster still answers; the next connection may lead to a better one.
 #[tokio::test]
-async fn a_server_that_can_store_nothing_is_left() {
+async fn reconnects_when_jetstream_is_unavailable() {
     let (sink, listener) = sink(json!({})).await;
     let events = events(1);
     let batch = messages(&events, &Bytes::from_static(b"x"));
     for _ in 0..2 {
         let server = async {
-            let mut server = greeted(&listener).await;
+            let mut server = accept_client(&listener).await;
             let error = r#"{"error":{"code":503,"err_code":10008,"description":"unavailable"},"seq":0}"#;
             answer(&mut server, "HPUB orders", error).await;
             server
@@ -157,7 +157,7 @@ async fn a_subject_without_a_stream_is_told_from_a_silent_server() {
     let events = events(1);
     let batch = messages(&events, &Bytes::from_static(b"x"));
     let server = async {
-        let mut server = greeted(&listener).await;
+        let mut server = accept_client(&listener).await;
         let none = r#"{"total":0,"offset":0,"limit":1024,"streams":null}"#;
         answer(&mut server, "PUB $JS.API.STREAM.NAMES", none).await;
         server

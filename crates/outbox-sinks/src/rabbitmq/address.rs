@@ -8,7 +8,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_e
 use crate::error::Unsendable;
 
 /// The longest name AMQP 0.9.1 can carry.
-pub(super) const LONGEST_NAME: usize = 255;
+pub(super) const MAX_NAME_BYTES: usize = 255;
 
 /// What is encoded in a name.
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
@@ -40,10 +40,10 @@ impl Address {
             ).into());
         }
         for (what, name) in [("exchange", &exchange), ("routing key", &routing_key)] {
-            if name.len() > LONGEST_NAME {
+            if name.len() > MAX_NAME_BYTES {
                 let bytes = name.len();
                 return Err(format!(
-                    "the {what} has {bytes} bytes and AMQP allows {LONGEST_NAME}; shorten the destination"
+                    "the {what} has {bytes} bytes and AMQP allows {MAX_NAME_BYTES}; shorten the destination"
                 )
                 .into());
             }

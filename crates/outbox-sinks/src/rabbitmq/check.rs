@@ -10,12 +10,12 @@ use super::{BLOCKED, RabbitMq};
 use crate::error::Unreachable;
 
 /// Where messages go to, by its name.
-pub(super) enum Place<'a> {
+pub(super) enum Target<'a> {
     Exchange(&'a str),
     Queue(&'a str),
 }
 
-impl fmt::Display for Place<'_> {
+impl fmt::Display for Target<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Exchange(name) => write!(f, "exchange `{name}`"),
@@ -26,7 +26,7 @@ impl fmt::Display for Place<'_> {
 
 impl RabbitMq {
     /// What of the destination can be seen from here.
-    pub(super) async fn look(&self, link: &Link) -> Result<String, Unreachable> {
+    pub(super) async fn inspect(&self, link: &Link) -> Result<String, Unreachable> {
         let exchange = &self.config.exchange;
         if link.is_blocked() {
             return Err(BLOCKED.into());
@@ -34,14 +34,15 @@ impl RabbitMq {
         if exchange.is_empty() {
             return Ok("answers; publishes to queues by name, through the default exchange".to_owned());
         }
-        let place = Place::Exchange(exchange);
-        let found = place.find(link, self.config.create).await?;
-        let weakness = self.weakness.get_or_init(|| place.weakness(link)).await;
-        Ok(format!("answers; {found}{weakness}"))
+        let target = Target::Exchange(exchange);
+        let found = target.find(link, self.config.create).await?;
+        let durability_warning =
+            self.durability_warning.get_or_init(|| target.durability_warning(link)).await;
+        Ok(format!("answers; {found}{durability_warning}"))
     }
 }
 
-impl Place<'_> {
+impl Target<'_> {
     /// Whether it is there, or will be.
     ///
     /// # Errors
@@ -67,23 +68,23 @@ impl Place<'_> {
     ///
     /// RabbitMQ tells nobody whether something is durable, but it refuses to declare as durable what is there and is
     /// not. Each refusal is a line in its log.
-    pub(super) async fn weakness(&self, link: &Link) -> &'static str {
-        let (refused, weakness) = match self {
+    pub(super) async fn durability_warning(&self, link: &Link) -> &'static str {
+        let (refused, durability_warning) = match self {
             Self::Queue(name) => (
-                link.misdeclare_queue(name).await,
+                link.probe_queue_durability(name).await,
                 ", but not durable: a restart of RabbitMQ loses it with its messages",
             ),
             Self::Exchange(name) => {
-                let mut refused = link.misdeclare_exchange(name, ExchangeKind::Direct).await;
+                let mut refused = link.probe_exchange_durability(name, ExchangeKind::Direct).await;
                 // Types are compared first.
                 if let Some(kind) = refused.as_ref().err().and_then(current_type) {
-                    refused = link.misdeclare_exchange(name, ExchangeKind::Custom(kind)).await;
+                    refused = link.probe_exchange_durability(name, ExchangeKind::Custom(kind)).await;
                 }
                 (refused, ", but not durable: a restart of RabbitMQ loses it with its bindings")
             }
         };
         match refused {
-            Err(error) if describe(&error).contains("inequivalent arg 'durable'") => weakness,
+            Err(error) if describe(&error).contains("inequivalent arg 'durable'") => durability_warning,
             _ => "",
         }
     }

@@ -10,7 +10,7 @@ use tokio::sync::OnceCell;
 
 use super::RabbitMq;
 use super::address;
-use super::connection::{Access, Endpoint};
+use super::connection::{ConnectSettings, Endpoint};
 use crate::Sink;
 use crate::error::OptionError;
 use crate::options::{TlsFiles, lenient};
@@ -99,43 +99,43 @@ impl Config {
     /// # Errors
     /// One line that names the sink: what is wrong with which option.
     pub fn build(&self, name: &str) -> Result<Arc<dyn Sink>, String> {
-        Ok(Arc::new(self.connected(name)?))
+        Ok(Arc::new(self.build_sink(name)?))
     }
 
-    fn connected(&self, name: &str) -> Result<RabbitMq, OptionError> {
-        let wrong = |what: &str| Err(format!("sinks.{name}: {what}").into());
-        let access = Renewed::new(name, self, Self::access)?;
-        if self.exchange.len() > address::LONGEST_NAME {
-            return wrong("`exchange` is longer than 255 bytes");
+    fn build_sink(&self, name: &str) -> Result<RabbitMq, OptionError> {
+        let invalid = |problem: &str| Err(format!("sinks.{name}: {problem}").into());
+        let settings = Renewed::new(name, self, Self::settings)?;
+        if self.exchange.len() > address::MAX_NAME_BYTES {
+            return invalid("`exchange` is longer than 255 bytes");
         }
         if self.max_in_flight == 0 {
-            return wrong("`max_in_flight` must be at least 1");
+            return invalid("`max_in_flight` must be at least 1");
         }
         if self.connection_timeout.is_zero() {
-            return wrong("`connection_timeout` must be longer than 0");
+            return invalid("`connection_timeout` must be longer than 0");
         }
         if !["classic", "quorum", "stream"].contains(&self.queue_type.as_str()) {
             let kind = &self.queue_type;
-            return wrong(&format!("`queue_type` = \"{kind}\"; use classic, quorum or stream"));
+            return invalid(&format!("`queue_type` = \"{kind}\"; use classic, quorum or stream"));
         }
         let endpoint =
-            Endpoint { access, timeout: self.connection_timeout, name: format!("outbox sink {name}") };
-        Ok(RabbitMq { pool: Pool::new(endpoint), config: self.clone(), weakness: OnceCell::new() })
+            Endpoint { settings, timeout: self.connection_timeout, name: format!("outbox sink {name}") };
+        Ok(RabbitMq { pool: Pool::new(endpoint), config: self.clone(), durability_warning: OnceCell::new() })
     }
 
     fn tls_files(&self) -> TlsFiles<'_> {
         TlsFiles::new(&self.ca_file, &self.cert_file, &self.key_file)
     }
 
-    fn access(&self, name: &str) -> Result<Access, OptionError> {
-        let uri = self.uri().map_err(|what| format!("sinks.{name}: {what}"))?;
+    fn settings(&self, name: &str) -> Result<ConnectSettings, OptionError> {
+        let uri = self.uri().map_err(|problem| format!("sinks.{name}: {problem}"))?;
         let encrypted = uri.scheme == AMQPScheme::AMQPS;
         self.tls_files().need(name, encrypted, "amqps://")?;
         let tls = encrypted.then(|| self.tls(name)).transpose()?;
-        let is_certificate_alone = self.cert_file.is_some()
+        let has_only_certificate = self.cert_file.is_some()
             && uri.authority.userinfo.username == "guest"
             && uri.query.auth_mechanism.is_none();
-        Ok(Access { uri, tls, is_certificate_alone })
+        Ok(ConnectSettings { uri, tls, has_only_certificate })
     }
 
     /// Trusts the public authorities, the system's, and who is in `ca_file`.
@@ -162,8 +162,8 @@ impl Config {
         if uri.vhost.is_empty() {
             return Err("`url` ends with `/`, which means a virtual host without a name; leave the `/` out for the default one, or write `/%2F`".into());
         }
-        let place = text.rsplit_once('@').map_or(text, |(_, place)| place);
-        if let Some((address, _)) = place.split_once('[').and_then(|(_, rest)| rest.split_once(']')) {
+        let host_part = text.rsplit_once('@').map_or(text, |(_, host_part)| host_part);
+        if let Some((address, _)) = host_part.split_once('[').and_then(|(_, rest)| rest.split_once(']')) {
             address.clone_into(&mut uri.authority.host);
         }
         if let Some(username) = &self.username {

@@ -7,11 +7,11 @@ fn config(json: &str) -> Config {
 }
 
 #[test]
-fn little_is_needed_and_nothing_is_shown_that_is_secret() {
+fn a_minimal_config_builds_and_redacts_secrets() {
     let config = config(r#"{"url":"amqp://app:hunter2@broker/orders","max_in_flight":"64","create":"true"}"#);
     assert!(config.create && config.max_in_flight == 64 && config.exchange.is_empty());
-    let sink = config.connected("orders").unwrap();
-    let uri = &sink.pool.connector.access.get().uri;
+    let sink = config.build_sink("orders").unwrap();
+    let uri = &sink.pool.connector.settings.get().uri;
     assert_eq!(
         (uri.authority.host.as_str(), uri.authority.port, uri.vhost.as_str()),
         ("broker", 5672, "orders")
@@ -54,7 +54,7 @@ fn what_cannot_work_is_refused_before_it_starts() {
 #[tokio::test]
 async fn a_server_that_is_not_there_is_down() {
     // Nothing listens on port 1.
-    let sink = config(r#"{"url":"amqp://127.0.0.1:1"}"#).connected("orders").unwrap();
+    let sink = config(r#"{"url":"amqp://127.0.0.1:1"}"#).build_sink("orders").unwrap();
     let deadline = Instant::now() + Duration::from_secs(5);
     let error = sink.pool.get(deadline).await.err().unwrap();
     assert!(error.contains("127.0.0.1:1") && error.contains("cannot connect"), "{error}");

@@ -20,29 +20,29 @@ use tokio::time::{Instant, timeout};
 use super::address::Address;
 use super::errors::describe;
 use super::message::Outgoing;
-use super::shared_channel::{Outcome, Volley};
+use super::shared_channel::{Outcome, SharedChannel};
 use crate::error::Unreachable;
 use crate::pool::{Connector, OtherScheme};
 use crate::reload::Renewed;
 
 /// How long a polite goodbye may take.
-const GOODBYE: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Bytes of a body that is smaller than anybody's `max_message_size`.
-const SMALL: usize = 16 << 10;
+const SAFE_BODY_BYTES: usize = 16 << 10;
 
 /// Where to connect to, and as whom.
-pub(super) struct Access {
+pub(super) struct ConnectSettings {
     pub(super) uri: AMQPUri,
     /// With `amqps://`.
     pub(super) tls: Option<RustlsConnector>,
     /// There is a client's certificate, and nobody to log in as but the default user.
-    pub(super) is_certificate_alone: bool,
+    pub(super) has_only_certificate: bool,
 }
 
 /// What it takes to connect.
 pub(super) struct Endpoint {
-    pub(super) access: Renewed<Access>,
+    pub(super) settings: Renewed<ConnectSettings>,
     pub(super) timeout: Duration,
     /// What the server shows as the connection's name.
     pub(super) name: String,
@@ -54,7 +54,7 @@ impl Connector for Endpoint {
 
     /// Host, port and virtual host.
     fn address(&self) -> String {
-        let AMQPUri { authority, vhost, .. } = &self.access.get().uri;
+        let AMQPUri { authority, vhost, .. } = &self.settings.get().uri;
         format!("RabbitMQ at {}:{}, virtual host {vhost}", authority.host, authority.port)
     }
 
@@ -63,7 +63,7 @@ impl Connector for Endpoint {
     }
 
     fn other_scheme(&self) -> Option<OtherScheme> {
-        Some(match self.access.get().tls {
+        Some(match self.settings.get().tls {
             Some(_) => OtherScheme::Plain("amqp://"),
             None => OtherScheme::Tls("amqps://"),
         })
@@ -71,17 +71,17 @@ impl Connector for Endpoint {
 
     /// Connects and logs in.
     async fn connect(&self) -> Result<Link, Unreachable> {
-        let cut = CutWhenDropped::default();
-        let access = self.access.get();
-        let opened = self.open(&access, cut.0.clone()).await;
-        let connection = opened.map_err(|error| describe_connect(&error, &access))?;
+        let abort = AbortOnDrop::default();
+        let settings = self.settings.get();
+        let opened = self.open(&settings, abort.0.clone()).await;
+        let connection = opened.map_err(|error| describe_connect(&error, &settings))?;
         Ok(Link {
             connection,
-            _cut: cut,
+            _abort: abort,
             channels: Mutex::default(),
             shared: tokio::sync::Mutex::default(),
             exchanges: Mutex::default(),
-            largest: AtomicUsize::new(SMALL),
+            largest_body: AtomicUsize::new(SAFE_BODY_BYTES),
         })
     }
 
@@ -91,13 +91,13 @@ impl Connector for Endpoint {
 }
 
 impl Endpoint {
-    async fn open(&self, access: &Access, socket: Socket) -> lapin::Result<Connection> {
+    async fn open(&self, settings: &ConnectSettings, socket: Socket) -> lapin::Result<Connection> {
         let runtime = lapin::runtime::default_runtime()?;
-        let (tls, patience) = (access.tls.clone(), self.timeout);
+        let (tls, connect_timeout) = (settings.tls.clone(), self.timeout);
         let properties =
             ConnectionProperties::default().with_connection_name(LongString::from(self.name.as_str()));
         Connection::connector(
-            access.uri.clone(),
+            settings.uri.clone(),
             runtime,
             async move |uri: AMQPUri, runtime| {
                 let connect = async {
@@ -115,7 +115,7 @@ impl Endpoint {
                         Some(tls) => stream.into_rustls(tls, host).await,
                     }
                 };
-                let connected = timeout(patience, connect).await;
+                let connected = timeout(connect_timeout, connect).await;
                 Ok(connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))?)
             },
             properties,
@@ -125,17 +125,17 @@ impl Endpoint {
 }
 
 /// Over TLS a server that misses the client's certificate says so and closes; its word may be lost with the connection.
-fn describe_connect(error: &lapin::Error, access: &Access) -> String {
+fn describe_connect(error: &lapin::Error, settings: &ConnectSettings) -> String {
     match error.kind() {
         lapin::ErrorKind::IOError(error)
-            if access.tls.is_some() && error.kind() == io::ErrorKind::ConnectionReset =>
+            if settings.tls.is_some() && error.kind() == io::ErrorKind::ConnectionReset =>
         {
             format!(
                 "cannot connect: {error}; if the server wants a client's certificate, see `cert_file` and `key_file`"
             )
         }
         lapin::ErrorKind::IOError(error) => format!("cannot connect: {error}"),
-        lapin::ErrorKind::ProtocolError(_) if access.is_certificate_alone => format!(
+        lapin::ErrorKind::ProtocolError(_) if settings.has_only_certificate => format!(
             "{}; to log in by the certificate, end `url` with ?auth_mechanism=external",
             describe(error)
         ),
@@ -146,28 +146,28 @@ fn describe_connect(error: &lapin::Error, access: &Access) -> String {
 /// The TCP connection under a connection, to end it at once and for certain: what lies in a buffer, the client's or
 /// the kernel's, is never sent. A polite close would send it first.
 #[derive(Clone, Default)]
-struct Socket(Arc<Mutex<Cut>>);
+struct Socket(Arc<Mutex<SocketState>>);
 
 #[derive(Default)]
-enum Cut {
+enum SocketState {
     #[default]
-    NotYet,
+    Connecting,
     Open(TcpStream),
-    Done,
+    Aborted,
 }
 
 impl Socket {
     fn put(&self, stream: TcpStream) -> io::Result<()> {
         let mut state = self.0.lock();
-        if matches!(*state, Cut::Done) {
+        if matches!(*state, SocketState::Aborted) {
             return Err(io::ErrorKind::ConnectionAborted.into());
         }
-        *state = Cut::Open(stream);
+        *state = SocketState::Open(stream);
         Ok(())
     }
 
-    fn cut(&self) {
-        if let Cut::Open(stream) = std::mem::replace(&mut *self.0.lock(), Cut::Done) {
+    fn abort(&self) {
+        if let SocketState::Open(stream) = std::mem::replace(&mut *self.0.lock(), SocketState::Aborted) {
             // Fails when it is closed already.
             let _ = stream.shutdown(Shutdown::Both);
         }
@@ -176,27 +176,27 @@ impl Socket {
 
 /// Also of a connection that was not made in time.
 #[derive(Default)]
-struct CutWhenDropped(Socket);
+struct AbortOnDrop(Socket);
 
-impl Drop for CutWhenDropped {
+impl Drop for AbortOnDrop {
     fn drop(&mut self) {
-        self.0.cut();
+        self.0.abort();
     }
 }
 
 /// A connection in use by one batch at a time. Dropped, it is cut: nothing that it was given is sent afterwards.
 pub(super) struct Link {
     connection: Connection,
-    _cut: CutWhenDropped,
+    _abort: AbortOnDrop,
     /// Channels with nothing in flight.
     channels: Mutex<Vec<Channel>>,
     /// Those that messages to one address share, so that a queue that does not answer holds up no other's. Locked while a
     /// channel is made, or each message would make its own.
-    shared: tokio::sync::Mutex<HashMap<Address, Arc<Volley>>>,
+    shared: tokio::sync::Mutex<HashMap<Address, Arc<SharedChannel>>>,
     /// Exchanges that have taken a message.
     exchanges: Mutex<HashSet<String>>,
     /// Bytes of the largest body that was no reason for an error.
-    largest: AtomicUsize,
+    largest_body: AtomicUsize,
 }
 
 impl Link {
@@ -223,29 +223,29 @@ impl Link {
         }
     }
 
-    /// Publishes a message and waits for the verdict. From `patience` on, what is known is judged without the others.
+    /// Publishes a message and waits for the verdict. From `resolve_by` on, what is known is judged without the others.
     ///
     /// An error closes the channel for all that are on it. So a message shares one only when nothing is wrong with it, no
     /// larger than others that were taken, on its way to an exchange that has taken some, and is sent again on a channel of
     /// its own when that fails all the same.
-    pub(super) async fn publish(&self, message: &Outgoing, patience: Instant) -> Outcome {
+    pub(super) async fn publish(&self, message: &Outgoing, resolve_by: Instant) -> Outcome {
         let exchange = &message.address.exchange;
         // The nameless one is always there.
         let known = exchange.is_empty() || self.exchanges.lock().contains(exchange);
-        let fits = message.body.len() <= self.largest.load(Ordering::Relaxed);
-        if known && fits && !message.doubtful {
-            match self.publish_on(self.shared(&message.address).await, message, patience).await {
+        let fits = message.body.len() <= self.largest_body.load(Ordering::Relaxed);
+        if known && fits && !message.expects_rejection {
+            match self.publish_on(self.shared(&message.address).await, message, resolve_by).await {
                 Outcome::Failed(_) if self.is_open() => {
                     self.exchanges.lock().remove(exchange);
-                    self.largest.store(SMALL, Ordering::Relaxed);
+                    self.largest_body.store(SAFE_BODY_BYTES, Ordering::Relaxed);
                 }
                 outcome => return outcome,
             }
         }
-        let own = self.channel().await.map(|channel| Arc::new(Volley::new(channel)));
-        let outcome = self.publish_on(own, message, patience).await;
-        if !matches!(outcome, Outcome::Failed(_) | Outcome::Mixed) {
-            self.largest.fetch_max(message.body.len(), Ordering::Relaxed);
+        let own = self.channel().await.map(|channel| Arc::new(SharedChannel::new(channel)));
+        let outcome = self.publish_on(own, message, resolve_by).await;
+        if !matches!(outcome, Outcome::Failed(_) | Outcome::Unmatched) {
+            self.largest_body.fetch_max(message.body.len(), Ordering::Relaxed);
             if !exchange.is_empty() {
                 self.exchanges.lock().insert(exchange.clone());
             }
@@ -255,34 +255,34 @@ impl Link {
 
     async fn publish_on(
         &self,
-        volley: lapin::Result<Arc<Volley>>,
+        shared_channel: lapin::Result<Arc<SharedChannel>>,
         message: &Outgoing,
-        patience: Instant,
+        resolve_by: Instant,
     ) -> Outcome {
-        let volley = match volley {
-            Ok(volley) => volley,
+        let shared_channel = match shared_channel {
+            Ok(shared_channel) => shared_channel,
             Err(error) => return Outcome::Failed(error),
         };
-        let confirmed = volley.send(message).await;
-        if volley.land(&confirmed) {
-            self.channels.lock().push(volley.channel.clone());
+        let confirmed = shared_channel.send(message).await;
+        if shared_channel.record_confirm(&confirmed) {
+            self.channels.lock().push(shared_channel.channel.clone());
             let mut shared = self.shared.lock().await;
-            if shared.get(&message.address).is_some_and(|known| Arc::ptr_eq(known, &volley)) {
+            if shared.get(&message.address).is_some_and(|known| Arc::ptr_eq(known, &shared_channel)) {
                 shared.remove(&message.address);
             }
         }
-        volley.judge(message, confirmed, patience).await
+        shared_channel.resolve(message, confirmed, resolve_by).await
     }
 
     /// A place on a channel that others use too.
-    async fn shared(&self, address: &Address) -> lapin::Result<Arc<Volley>> {
+    async fn shared(&self, address: &Address) -> lapin::Result<Arc<SharedChannel>> {
         let mut shared = self.shared.lock().await;
-        if let Some(volley) = shared.get(address).filter(|volley| volley.join()) {
-            return Ok(Arc::clone(volley));
+        if let Some(shared_channel) = shared.get(address).filter(|shared_channel| shared_channel.join()) {
+            return Ok(Arc::clone(shared_channel));
         }
-        let volley = Arc::new(Volley::new(self.channel().await?));
-        shared.insert(address.clone(), Arc::clone(&volley));
-        Ok(volley)
+        let shared_channel = Arc::new(SharedChannel::new(self.channel().await?));
+        shared.insert(address.clone(), Arc::clone(&shared_channel));
+        Ok(shared_channel)
     }
 
     async fn channel(&self) -> lapin::Result<Channel> {
@@ -331,7 +331,11 @@ impl Link {
 
     /// Declares an exchange as durable in a way that is always refused, so that it is never made: for what it is not,
     /// where it is there, or else for an alternate exchange that is a number.
-    pub(super) async fn misdeclare_exchange(&self, name: &str, kind: ExchangeKind) -> lapin::Result<()> {
+    pub(super) async fn probe_exchange_durability(
+        &self,
+        name: &str,
+        kind: ExchangeKind,
+    ) -> lapin::Result<()> {
         let options = ExchangeDeclareOptions { durable: true, ..ExchangeDeclareOptions::default() };
         let mut arguments = FieldTable::default();
         arguments.insert("alternate-exchange".into(), AMQPValue::LongInt(1));
@@ -340,7 +344,7 @@ impl Link {
     }
 
     /// The same for a queue, with a length that none can have.
-    pub(super) async fn misdeclare_queue(&self, name: &str) -> lapin::Result<()> {
+    pub(super) async fn probe_queue_durability(&self, name: &str) -> lapin::Result<()> {
         let options = QueueDeclareOptions { durable: true, ..QueueDeclareOptions::default() };
         let mut arguments = FieldTable::default();
         arguments.insert("x-max-length".into(), AMQPValue::LongInt(-1));
@@ -351,6 +355,6 @@ impl Link {
     /// Says goodbye; nothing is in flight.
     pub(super) async fn close(self) {
         // A server that does not answer is left without.
-        let _ = timeout(GOODBYE, self.connection.close(200, "OK".into())).await;
+        let _ = timeout(CLOSE_TIMEOUT, self.connection.close(200, "OK".into())).await;
     }
 }

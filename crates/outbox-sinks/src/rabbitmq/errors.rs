@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn blame_goes_where_it_belongs() {
+    fn reply_codes_map_to_causes() {
         let address = Address::parse("created", "orders").unwrap();
         for (code, expected) in [
             (404, Cause::Destination),
@@ -87,8 +87,8 @@ mod tests {
             let error = closed(code, "SOMETHING - happened");
             let Answer::Refused(refusal) = answer(&address, &error) else { panic!("{code}") };
             assert_eq!(refusal.cause, expected, "{code}");
-            let said = format!("RabbitMQ answered {code} SOMETHING - happened");
-            assert!(refusal.error.ends_with(&said), "{}", refusal.error);
+            let suffix = format!("RabbitMQ answered {code} SOMETHING - happened");
+            assert!(refusal.error.ends_with(&suffix), "{}", refusal.error);
             assert_eq!(refusal.error.starts_with("/exchanges/orders/"), expected != Cause::Sink);
         }
         let lost = lapin::Error::from(std::io::Error::from(std::io::ErrorKind::ConnectionReset));

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use lapin::BasicProperties;
 use lapin::types::{AMQPValue, FieldTable, LongString, ShortString};
 
-use super::address::{Address, LONGEST_NAME};
+use super::address::{Address, MAX_NAME_BYTES};
 use crate::error::Unsendable;
 use crate::{Header, Message};
 
@@ -20,10 +20,10 @@ const CLOUDEVENTS_PREFIX: &str = "cloudEvents_";
 const FRAME_OVERHEAD: usize = 8;
 
 /// Everything in a content header but content type, type and headers: class, size, flags, message id, and so on.
-const FIXED_PROPERTIES: usize = 96;
+const FIXED_PROPERTIES_BYTES: usize = 96;
 
 /// Headers that name further routing keys.
-const COPIES: [&str; 2] = ["CC", "BCC"];
+const ROUTING_HEADERS: [&str; 2] = ["CC", "BCC"];
 
 /// Survives a restart of the broker, in a queue that does.
 const PERSISTENT: u8 = 2;
@@ -37,7 +37,7 @@ pub(super) struct Outgoing {
     pub(super) properties: BasicProperties,
     pub(super) body: Bytes,
     /// RabbitMQ refuses it by an error: it acts upon one of its headers, and wants an array there.
-    pub(super) doubtful: bool,
+    pub(super) expects_rejection: bool,
 }
 
 impl Outgoing {
@@ -54,7 +54,7 @@ impl Outgoing {
             .with_delivery_mode(PERSISTENT)
             .with_message_id(message_id.clone())
             .with_timestamp(seconds);
-        let mut size = FRAME_OVERHEAD + FIXED_PROPERTIES;
+        let mut size = FRAME_OVERHEAD + FIXED_PROPERTIES_BYTES;
         if let Some(kind) =
             message.event.event_type.as_deref().and_then(|kind| ShortString::try_new(kind).ok())
         {
@@ -85,8 +85,14 @@ impl Outgoing {
             ).into());
         }
         let body = message.body.clone().unwrap_or_default();
-        let doubtful = COPIES.iter().any(|name| headers.contains_key(name));
-        Ok(Self { address, message_id, properties: properties.with_headers(headers), body, doubtful })
+        let expects_rejection = ROUTING_HEADERS.iter().any(|name| headers.contains_key(name));
+        Ok(Self {
+            address,
+            message_id,
+            properties: properties.with_headers(headers),
+            body,
+            expects_rejection,
+        })
     }
 }
 
@@ -96,6 +102,6 @@ fn text(value: &str) -> AMQPValue {
 
 fn short(what: &str, value: &str) -> Result<ShortString, Unsendable> {
     Ok(ShortString::try_new(value).map_err(|_| {
-        format!("a {what} has {} bytes, and AMQP allows {LONGEST_NAME}; shorten it", value.len())
+        format!("a {what} has {} bytes, and AMQP allows {MAX_NAME_BYTES}; shorten it", value.len())
     })?)
 }

@@ -12,8 +12,8 @@ mod connection;
 mod errors;
 mod message;
 mod publish;
+mod server_version;
 mod shared_channel;
-mod start;
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
@@ -23,7 +23,7 @@ use tokio::time::{Instant, timeout_at};
 pub use self::config::Config;
 
 use self::address::Address;
-use self::check::Place;
+use self::check::Target;
 use self::connection::{Endpoint, Link};
 use crate::pool::Pool;
 use crate::{Answer, Message, Progress, Report, Sink};
@@ -35,7 +35,7 @@ struct RabbitMq {
     pool: Pool<Endpoint>,
     config: Config,
     /// What the first check found wrong with the exchange.
-    weakness: OnceCell<&'static str>,
+    durability_warning: OnceCell<&'static str>,
 }
 
 #[async_trait]
@@ -57,15 +57,15 @@ impl Sink for RabbitMq {
     }
 
     async fn check(&self, deadline: Instant) -> Result<String, String> {
-        let place = self.pool.address();
+        let target = self.pool.address();
         let link = self.pool.get(deadline).await?;
-        let Ok(found) = timeout_at(deadline, self.look(&link)).await else {
-            return Err(format!("{place}: no answer"));
+        let Ok(found) = timeout_at(deadline, self.inspect(&link)).await else {
+            return Err(format!("{target}: no answer"));
         };
         link.give_back();
-        let version = start::version(&self.pool.connector.access.get().uri, deadline).await;
+        let version = server_version::version(&self.pool.connector.settings.get().uri, deadline).await;
         let version = version.map(|version| format!(" (version {version})")).unwrap_or_default();
-        found.map(|found| format!("{place}{version}: {found}")).map_err(|error| format!("{place}: {error}"))
+        found.map(|found| format!("{target}{version}: {found}")).map_err(|error| format!("{target}: {error}"))
     }
 
     async fn reach(&self, deadline: Instant) -> Result<(), String> {
@@ -74,16 +74,16 @@ impl Sink for RabbitMq {
 
     async fn look_up(&self, destination: &str, deadline: Instant) -> Result<Option<String>, String> {
         let address = Address::parse(destination, &self.config.exchange)?;
-        let place = match address.is_queue() {
-            true => Place::Queue(&address.routing_key),
-            false => Place::Exchange(&address.exchange),
+        let target = match address.is_queue() {
+            true => Target::Queue(&address.routing_key),
+            false => Target::Exchange(&address.exchange),
         };
         let link = self.pool.get(deadline).await?;
-        let look = async {
-            let found = place.find(&link, self.config.create).await?;
-            Ok(Some(format!("{found}{}", place.weakness(&link).await)))
+        let inspect = async {
+            let found = target.find(&link, self.config.create).await?;
+            Ok(Some(format!("{found}{}", target.durability_warning(&link).await)))
         };
-        let found = timeout_at(deadline, look).await.map_err(|_| format!("{place}: no answer"))?;
+        let found = timeout_at(deadline, inspect).await.map_err(|_| format!("{target}: no answer"))?;
         link.give_back();
         found
     }

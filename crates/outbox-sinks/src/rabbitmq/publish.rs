@@ -15,7 +15,7 @@ use crate::batch::{Published, publish_telling};
 use crate::{Answer, Cause, Message, Progress, Refusal};
 
 /// How long before the deadline those who share a channel are judged without whoever is still silent.
-const JUDGED_BEFORE: Duration = Duration::from_millis(50);
+const RESOLVE_MARGIN: Duration = Duration::from_millis(50);
 
 impl RabbitMq {
     pub(super) async fn send_all(&self, batch: &[Message<'_>], progress: &Progress) -> Published {
@@ -31,31 +31,38 @@ impl RabbitMq {
             link.give_back();
             return all(BLOCKED);
         }
-        let (routed, concurrency) = (Routed::default(), self.config.max_in_flight.min(link.channel_limit()));
-        let patience = deadline.checked_sub(JUDGED_BEFORE).unwrap_or(deadline);
-        let send = |message| self.send(&link, message, patience, &routed);
+        let (routed, concurrency) =
+            (RoutingLog::default(), self.config.max_in_flight.min(link.channel_limit()));
+        let resolve_by = deadline.checked_sub(RESOLVE_MARGIN).unwrap_or(deadline);
+        let send = |message| self.send(&link, message, resolve_by, &routed);
         let mut published = publish_telling(batch, progress, concurrency, send).await;
-        routed.judge(batch, &mut published.answers);
+        routed.reclassify(batch, &mut published.answers);
         // What is silent may still lie in a buffer: its connection goes with it.
-        let any_silent = explain_silence(&mut published.answers, link.is_blocked());
-        link.end(&published.answers, !any_silent);
+        let any_timed_out = explain_timeouts(&mut published.answers, link.is_blocked());
+        link.end(&published.answers, !any_timed_out);
         published
     }
 
-    async fn send(&self, link: &Link, message: &Message<'_>, patience: Instant, routed: &Routed) -> Answer {
+    async fn send(
+        &self,
+        link: &Link,
+        message: &Message<'_>,
+        resolve_by: Instant,
+        routed: &RoutingLog,
+    ) -> Answer {
         let outgoing = match Outgoing::new(message, &self.config.exchange, link.frame_max()) {
             Ok(outgoing) => outgoing,
             Err(error) => return error.into(),
         };
-        let mut outcome = link.publish(&outgoing, patience).await;
+        let mut outcome = link.publish(&outgoing, resolve_by).await;
         if self.config.create && is_missing(&outgoing, &outcome) {
             if let Err(error) = self.declare(link, &outgoing).await {
                 let error = format!("{} cannot be created: {}", outgoing.address, errors::describe(&error));
                 return Answer::refused(Cause::Destination, error);
             }
-            outcome = link.publish(&outgoing, patience).await;
+            outcome = link.publish(&outgoing, resolve_by).await;
         }
-        routed.note(&outgoing, &outcome);
+        routed.record(&outgoing, &outcome);
         answer(&outgoing, outcome)
     }
 
@@ -108,7 +115,7 @@ fn answer(outgoing: &Outgoing, outcome: Outcome) -> Answer {
                 "{address} is unroutable ({reason}): no queue is bound for it, or its node is down; bind one"
             ),
         ),
-        Outcome::Mixed => {
+        Outcome::Unmatched => {
             Answer::refused(Cause::Sink, "RabbitMQ's answer was about another message than the one sent")
         }
         Outcome::Failed(error) => errors::answer(address, &error),
@@ -118,7 +125,7 @@ fn answer(outgoing: &Outgoing, outcome: Outcome) -> Answer {
 /// Which exchanges routed something of a batch, and which messages came back from them: that nobody wants a message may be
 /// about itself only while its exchange routes others.
 #[derive(Debug, Default)]
-struct Routed(Mutex<Routes>);
+struct RoutingLog(Mutex<Routes>);
 
 #[derive(Debug, Default)]
 struct Routes {
@@ -128,8 +135,8 @@ struct Routes {
     returned: HashMap<String, String>,
 }
 
-impl Routed {
-    fn note(&self, outgoing: &Outgoing, outcome: &Outcome) {
+impl RoutingLog {
+    fn record(&self, outgoing: &Outgoing, outcome: &Outcome) {
         let exchange = &outgoing.address.exchange;
         let mut routes = self.0.lock();
         match outcome {
@@ -141,11 +148,11 @@ impl Routed {
             Outcome::Returned { .. } => {
                 routes.returned.insert(outgoing.message_id.to_string(), exchange.clone());
             }
-            Outcome::Mixed | Outcome::Failed(_) => {}
+            Outcome::Unmatched | Outcome::Failed(_) => {}
         }
     }
 
-    fn judge(self, batch: &[Message<'_>], answers: &mut [Answer]) {
+    fn reclassify(self, batch: &[Message<'_>], answers: &mut [Answer]) {
         let Routes { exchanges, returned } = self.0.into_inner();
         for (message, answer) in batch.iter().zip(answers) {
             let Answer::Refused(refusal) = answer else { continue };
@@ -158,7 +165,7 @@ impl Routed {
 }
 
 /// Whether anything is silent. Where the connection is blocked that says why, and that it is about all of them.
-fn explain_silence(answers: &mut [Answer], blocked: bool) -> bool {
+fn explain_timeouts(answers: &mut [Answer], blocked: bool) -> bool {
     let mut any = false;
     for answer in answers {
         if let Answer::Refused(refusal) = answer

@@ -7,18 +7,18 @@ use crate::error::Unreachable;
 
 /// What a server told of itself.
 #[derive(Debug, Default)]
-pub(super) struct Found {
+pub(super) struct ServerReport {
     info: String,
     /// `None`: it does not say.
     appendfsync: Option<String>,
 }
 
 /// Asks it.
-pub(super) async fn look(connection: &Pooled<'_>) -> Result<Found, Unreachable> {
-    let mut questions = pipe();
-    questions.cmd("INFO").cmd("CONFIG").arg("GET").arg("appendfsync");
-    let answers = connection.ask(&questions).await.map_err(|error| describe(&error))?;
-    Ok(Found {
+pub(super) async fn inspect(connection: &Pooled<'_>) -> Result<ServerReport, Unreachable> {
+    let mut queries = pipe();
+    queries.cmd("INFO").cmd("CONFIG").arg("GET").arg("appendfsync");
+    let answers = connection.execute(&queries).await.map_err(|error| describe(&error))?;
+    Ok(ServerReport {
         info: answers.first().and_then(text_of).unwrap_or_default(),
         appendfsync: answers.get(1).and_then(setting_of),
     })
@@ -26,9 +26,9 @@ pub(super) async fn look(connection: &Pooled<'_>) -> Result<Found, Unreachable> 
 
 /// Whether a stream is there; nothing where the user may not ask.
 pub(super) async fn find(connection: &Pooled<'_>, stream: &str) -> Result<Option<String>, Unreachable> {
-    let mut question = pipe();
-    question.cmd("TYPE").arg(stream);
-    let answers = connection.ask(&question).await.map_err(|error| describe(&error))?;
+    let mut query = pipe();
+    query.cmd("TYPE").arg(stream);
+    let answers = connection.execute(&query).await.map_err(|error| describe(&error))?;
     let kind = answers.first().filter(|answer| !matches!(answer, Value::ServerError(_))).and_then(text_of);
     match kind.as_deref() {
         None => Ok(None),
@@ -38,7 +38,7 @@ pub(super) async fn find(connection: &Pooled<'_>, stream: &str) -> Result<Option
     }
 }
 
-impl Found {
+impl ServerReport {
     fn get(&self, name: &str) -> Option<&str> {
         self.info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).map(str::trim)
     }
@@ -128,13 +128,13 @@ impl Found {
 mod tests {
     use super::*;
 
-    fn found(info: &str, appendfsync: Option<&str>) -> Found {
+    fn found(info: &str, appendfsync: Option<&str>) -> ServerReport {
         let info = format!("redis_version:7.2.4\r\nrole:master\r\nconnected_slaves:1\r\n{info}");
-        Found { info, appendfsync: appendfsync.map(str::to_owned) }
+        ServerReport { info, appendfsync: appendfsync.map(str::to_owned) }
     }
 
     #[test]
-    fn what_weakens_durability_is_said() {
+    fn durability_risks_are_reported() {
         let aof = "aof_enabled:1\r\n";
         for (info, appendfsync, expected) in [
             ("aof_enabled:0\r\n", Some("always"), "appendonly no: a crash loses"),
@@ -162,7 +162,7 @@ mod tests {
             [("7.4.1", "everysec", true), ("7.4.1", "always", false), ("7.4.3", "everysec", false)]
         {
             let info = format!("redis_version:{version}\r\nrole:master\r\naof_enabled:1\r\n");
-            let found = Found { info, appendfsync: Some(appendfsync.to_owned()) };
+            let found = ServerReport { info, appendfsync: Some(appendfsync.to_owned()) };
             let line = found.describe("h:1", 0, true).unwrap();
             assert_eq!(line.contains("before it is"), early, "{line}");
         }
@@ -170,12 +170,13 @@ mod tests {
 
     #[test]
     fn what_keeps_events_away_is_an_error() {
-        let replica = Found { info: "redis_version:7.0.1\r\nrole:slave\r\n".to_owned(), appendfsync: None };
+        let replica =
+            ServerReport { info: "redis_version:7.0.1\r\nrole:slave\r\n".to_owned(), appendfsync: None };
         assert!(replica.describe("h:1", 0, false).unwrap_err().contains("replica"));
         assert!(found("", None).describe("h:1", 2, false).unwrap_err().contains("`wait_replicas` = 2"));
         assert!(found("aof_enabled:0\r\n", None).describe("h:1", 0, true).unwrap_err().contains("wait_aof"));
         let error = found("aof_enabled:1\r\n", Some("no")).describe("h:1", 0, true).unwrap_err();
         assert!(error.contains("appendfsync no") && error.contains("always"), "{error}");
-        assert!(Found::default().describe("h:1", 0, false).unwrap().contains("unknown"));
+        assert!(ServerReport::default().describe("h:1", 0, false).unwrap().contains("unknown"));
     }
 }

@@ -77,18 +77,18 @@ impl Config {
     /// # Errors
     /// One line that names the sink and says what is allowed.
     pub fn build(&self, name: &str) -> Result<Arc<dyn Sink>, String> {
-        let needs = |what: &str| Err(format!("sinks.{name}: {what}"));
+        let invalid = |problem: &str| Err(format!("sinks.{name}: {problem}"));
         match (self.max_length, self.max_length_exact) {
             (Some(0), _) => {
-                return needs("`max_length` = 0 would keep nothing; leave it out to keep everything");
+                return invalid("`max_length` = 0 would keep nothing; leave it out to keep everything");
             }
             (None, true) => {
-                return needs("`max_length_exact` needs `max_length`, the number of entries to keep");
+                return invalid("`max_length_exact` needs `max_length`, the number of entries to keep");
             }
             _ => {}
         }
         if self.wait_timeout < Duration::from_millis(1) {
-            return needs("`wait_timeout` must be at least 1ms");
+            return invalid("`wait_timeout` must be at least 1ms");
         }
         let client = Renewed::new(name, self, Self::client)?;
         Ok(Arc::new(Streams {
@@ -104,18 +104,18 @@ impl Config {
     }
 
     fn client(&self, name: &str) -> Result<Client, OptionError> {
-        let refused = |error: ::redis::RedisError| {
+        let invalid_url = |error: ::redis::RedisError| {
             format!(
                 "sinks.{name}: `url` = \"{}\" cannot be used: {error}; allowed are redis://host:port/db, rediss://host:port/db, unix:///path?db=0",
                 self.url
             )
         };
-        let info = self.url.expose().into_connection_info().map_err(refused)?;
+        let info = self.url.expose().into_connection_info().map_err(invalid_url)?;
         let info = self.log_in(name, info)?;
         let files = self.tls_files();
         let ConnectionAddr::TcpTls { insecure, .. } = info.addr() else {
             files.need(name, false, "rediss://")?;
-            return Ok(Client::open(info).map_err(refused)?);
+            return Ok(Client::open(info).map_err(invalid_url)?);
         };
         if *insecure {
             return Err(format!(
@@ -150,15 +150,15 @@ impl Config {
         if !self.create {
             requirements.push(Requirement {
                 version: (6, 2),
-                what: "NOMKSTREAM, without which XADD makes every stream",
-                instead: "`create = true`",
+                feature: "NOMKSTREAM, without which XADD makes every stream",
+                workaround: "`create = true`",
             });
         }
         if self.wait_aof {
             requirements.push(Requirement {
                 version: (7, 2),
-                what: "WAITAOF",
-                instead: "`wait_aof = false`",
+                feature: "WAITAOF",
+                workaround: "`wait_aof = false`",
             });
         }
         requirements

@@ -15,10 +15,10 @@ use crate::pool::{self, Connector, OtherScheme};
 use crate::reload::Renewed;
 
 /// A connection that was idle for so long is asked whether it still is one.
-const FRESH: Duration = Duration::from_secs(1);
+const PING_AFTER_IDLE: Duration = Duration::from_secs(1);
 
 /// Commands that wait for the writer of a connection.
-const QUEUE: usize = 256;
+const COMMAND_QUEUE_CAPACITY: usize = 256;
 
 /// Redis' own default for the longest string, used where it does not say.
 const MAX_BULK_LENGTH: u64 = 512 << 20;
@@ -30,8 +30,8 @@ pub(super) type Version = (u32, u32);
 #[derive(Clone, Debug)]
 pub(super) struct Requirement {
     pub(super) version: Version,
-    pub(super) what: &'static str,
-    pub(super) instead: &'static str,
+    pub(super) feature: &'static str,
+    pub(super) workaround: &'static str,
 }
 
 /// How to connect.
@@ -44,7 +44,7 @@ pub(super) struct Server {
 pub(super) struct Connection {
     commands: MultiplexedConnection,
     /// The longest string that the server takes, in bytes.
-    pub(super) max_value: u64,
+    pub(super) max_value_bytes: u64,
 }
 
 /// A connection for one batch.
@@ -72,12 +72,12 @@ impl Connector for Server {
         let config = AsyncConnectionConfig::new()
             .set_response_timeout(None)
             .set_connection_timeout(None)
-            .set_pipeline_buffer_size(QUEUE);
+            .set_pipeline_buffer_size(COMMAND_QUEUE_CAPACITY);
         let connected = self.client.get().get_multiplexed_async_connection_with_config(&config).await;
         let mut commands = connected.map_err(|error| describe(&error))?;
-        let mut questions = pipe();
-        questions.cmd("INFO").arg("server").cmd("CONFIG").arg("GET").arg("proto-max-bulk-len");
-        let answers = ask(&mut commands, &questions).await.map_err(|error| describe(&error))?;
+        let mut queries = pipe();
+        queries.cmd("INFO").arg("server").cmd("CONFIG").arg("GET").arg("proto-max-bulk-len");
+        let answers = execute(&mut commands, &queries).await.map_err(|error| describe(&error))?;
         if let Some(Value::ServerError(error)) = answers.first()
             && error.code() != "NOPERM"
         {
@@ -93,11 +93,11 @@ impl Connector for Server {
             requirement.check(version)?;
         }
         let limit = answers.get(1).and_then(setting_of).and_then(|text| text.parse().ok());
-        Ok(Connection { commands, max_value: limit.unwrap_or(MAX_BULK_LENGTH) })
+        Ok(Connection { commands, max_value_bytes: limit.unwrap_or(MAX_BULK_LENGTH) })
     }
 
     async fn is_alive(&self, connection: &mut Connection, idle: Duration) -> bool {
-        idle < FRESH || connection.commands.send_packed_command(&cmd("PING")).await.is_ok()
+        idle < PING_AFTER_IDLE || connection.commands.send_packed_command(&cmd("PING")).await.is_ok()
     }
 }
 
@@ -106,12 +106,12 @@ impl Connection {
     ///
     /// # Errors
     /// When the connection is lost.
-    pub(super) async fn ask(&self, commands: &Pipeline) -> RedisResult<Vec<Value>> {
-        ask(&mut self.commands.clone(), commands).await
+    pub(super) async fn execute(&self, commands: &Pipeline) -> RedisResult<Vec<Value>> {
+        execute(&mut self.commands.clone(), commands).await
     }
 }
 
-async fn ask(connection: &mut MultiplexedConnection, commands: &Pipeline) -> RedisResult<Vec<Value>> {
+async fn execute(connection: &mut MultiplexedConnection, commands: &Pipeline) -> RedisResult<Vec<Value>> {
     connection.send_packed_commands(commands, 0, commands.len()).await
 }
 
@@ -119,9 +119,9 @@ impl Requirement {
     /// A server that does not tell its version gets the benefit of the doubt.
     fn check(&self, version: Option<Version>) -> Result<(), Unreachable> {
         let Some(found) = version.filter(|found| *found < self.version) else { return Ok(()) };
-        let Self { version: needed, what, instead } = self;
+        let Self { version: needed, feature, workaround } = self;
         Err(format!(
-            "Redis {}.{} has no {what}; use {}.{} or newer, or {instead}",
+            "Redis {}.{} has no {feature}; use {}.{} or newer, or {workaround}",
             found.0, found.1, needed.0, needed.1
         )
         .into())
@@ -172,7 +172,7 @@ mod tests {
 
     #[test]
     fn a_server_that_is_too_old_is_told_apart_from_one_that_does_not_say() {
-        let needs = Requirement { version: (7, 2), what: "WAITAOF", instead: "`wait_aof = false`" };
+        let needs = Requirement { version: (7, 2), feature: "WAITAOF", workaround: "`wait_aof = false`" };
         assert_eq!(version("# Server\r\nredis_version:7.0.15\r\nredis_mode:standalone\r\n"), Some((7, 0)));
         let error = needs.check(Some((7, 0))).unwrap_err();
         assert_eq!(&*error, "Redis 7.0 has no WAITAOF; use 7.2 or newer, or `wait_aof = false`");

@@ -5,7 +5,7 @@ use ::redis::ServerError;
 use crate::{Answer, Cause};
 
 /// What Redis says of itself, whatever the command: it is not the one to write to, or cannot write now.
-const SINK: &[&str] = &[
+const SINK_ERRORS: &[&str] = &[
     "BUSY",
     "CLUSTERDOWN",
     "LOADING",
@@ -19,15 +19,15 @@ const SINK: &[&str] = &[
 ];
 
 /// What it says of one stream. `MOVED`, `ASK`, `TRYAGAIN`: another node of a cluster has it.
-const DESTINATION: &[&str] = &["ASK", "CROSSSLOT", "MOVED", "TRYAGAIN", "WRONGTYPE"];
+const DESTINATION_ERRORS: &[&str] = &["ASK", "CROSSSLOT", "MOVED", "TRYAGAIN", "WRONGTYPE"];
 
 /// How a transaction says why it was not run.
-const DISCARDED: &str = "Transaction discarded because of: ";
+const DISCARDED_PREFIX: &str = "Transaction discarded because of: ";
 
 /// The answer to a message whose `XADD`, or transaction, ended in this error.
 pub(super) fn refused(stream: &str, error: &ServerError) -> Answer {
     let text = text(error);
-    let text = text.split_once(DISCARDED).map_or(text.as_str(), |(_, reason)| reason);
+    let text = text.split_once(DISCARDED_PREFIX).map_or(text.as_str(), |(_, reason)| reason);
     let (code, details) = text.split_once(' ').unwrap_or((text, ""));
     let cause = cause(code, details);
     let error = match (cause, code) {
@@ -47,8 +47,8 @@ fn cause(code: &str, details: &str) -> Cause {
     match code {
         "NOPERM" if details.contains("command") => Cause::Sink,
         "NOPERM" => Cause::Destination,
-        code if SINK.contains(&code) => Cause::Sink,
-        code if DESTINATION.contains(&code) => Cause::Destination,
+        code if SINK_ERRORS.contains(&code) => Cause::Sink,
+        code if DESTINATION_ERRORS.contains(&code) => Cause::Destination,
         _ if details.starts_with("Elements are too large") => Cause::Message,
         _ => Cause::Unclear,
     }

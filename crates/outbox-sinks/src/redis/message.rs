@@ -8,7 +8,7 @@ use crate::Message;
 const PAYLOAD: &str = "payload";
 
 /// What an entry needs beside names and values, about.
-const OVERHEAD: usize = 160;
+const ENTRY_OVERHEAD_BYTES: usize = 160;
 
 /// How far a stream is cut with each entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,13 +17,13 @@ pub(super) struct Trim {
     pub(super) exact: bool,
 }
 
-/// Why a message can never be an entry, if so. `max_value` is the longest string that the server takes, in bytes: a
+/// Why a message can never be an entry, if so. `max_value_bytes` is the longest string that the server takes, in bytes: a
 /// longer one makes it close the connection, so that nobody could tell which message is to blame.
-pub(super) fn unsendable(message: &Message<'_>, max_value: u64) -> Option<String> {
+pub(super) fn unsendable(message: &Message<'_>, max_value_bytes: u64) -> Option<String> {
     if message.destination.is_none() {
         return Some("no destination: name the stream".to_owned());
     }
-    let too_long = |length: usize| length as u64 > max_value;
+    let too_long = |length: usize| length as u64 > max_value_bytes;
     for (name, value) in &message.headers {
         if name == PAYLOAD {
             return Some(format!(
@@ -32,20 +32,22 @@ pub(super) fn unsendable(message: &Message<'_>, max_value: u64) -> Option<String
         }
         if too_long(name.len().max(value.len())) {
             return Some(format!(
-                "header `{name:.100}` is longer than the server's proto-max-bulk-len of {max_value} bytes"
+                "header `{name:.100}` is longer than the server's proto-max-bulk-len of {max_value_bytes} bytes"
             ));
         }
     }
     let length = message.body.as_ref().map_or(0, bytes::Bytes::len);
     too_long(length).then(|| {
-        format!("too large: the payload has {length} bytes, the server's proto-max-bulk-len is {max_value}")
+        format!(
+            "too large: the payload has {length} bytes, the server's proto-max-bulk-len is {max_value_bytes}"
+        )
     })
 }
 
 /// Bytes of an entry on the wire, about.
 pub(super) fn size(message: &Message<'_>) -> usize {
     let headers: usize = message.headers.iter().map(|(name, value)| name.len() + value.len() + 16).sum();
-    OVERHEAD + headers + message.body.as_ref().map_or(0, bytes::Bytes::len)
+    ENTRY_OVERHEAD_BYTES + headers + message.body.as_ref().map_or(0, bytes::Bytes::len)
 }
 
 /// `XADD stream [NOMKSTREAM] [MAXLEN [~] n] * field value …`

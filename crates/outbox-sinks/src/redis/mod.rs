@@ -46,7 +46,7 @@ impl Sink for Streams {
     async fn check(&self, deadline: Instant) -> Result<String, String> {
         let connection = self.pool.get(deadline).await?;
         let address = self.pool.address();
-        let found = timeout_at(deadline, check::look(&connection)).await;
+        let found = timeout_at(deadline, check::inspect(&connection)).await;
         let found = found.map_err(|_| format!("{address} does not answer"))?;
         let found = found.map_err(|error| format!("{address}: {error}"))?;
         let (replicas, aof) = self.confirmation.as_ref().map_or((0, false), |wait| (wait.replicas, wait.aof));

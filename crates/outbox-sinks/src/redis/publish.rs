@@ -16,21 +16,21 @@ use crate::error::Unreachable;
 use crate::{Answer, Cause, Message};
 
 /// Most entries of one transaction: the server does nothing else meanwhile.
-const SEGMENT_ENTRIES: usize = 128;
+const MAX_SEGMENT_ENTRIES: usize = 128;
 
 /// The same in bytes, about; a single entry may be larger.
-const SEGMENT_BYTES: usize = 1 << 20;
+const MAX_SEGMENT_BYTES: usize = 1 << 20;
 
 /// Redis reads about 20 kB of a connection, runs the commands in them and, with `appendfsync always`, flushes before it
 /// reads on. What comes over several connections shares a flush; a smaller part than this is not worth one of its own.
-const CONNECTION_BYTES: usize = 32 << 10;
+const MIN_BYTES_PER_CONNECTION: usize = 32 << 10;
 
 /// What is handed to the client at once, about: it has a channel, a wake-up and a list of answers for each. All of it is sent
 /// again when the connection is lost before its last answer, so it is no more than the server reads at once.
-const PARCEL_BYTES: usize = 16 << 10;
+const MAX_PIPELINE_BYTES: usize = 16 << 10;
 
 /// Most connections of one batch.
-const MOST_CONNECTIONS: usize = 8;
+const MAX_CONNECTIONS: usize = 8;
 
 impl Streams {
     pub(super) async fn send_all(&self, batch: &[Message<'_>], deadline: Instant) -> Vec<Answer> {
@@ -38,12 +38,12 @@ impl Streams {
             Ok(connections) => connections,
             Err(error) => return vec![error.into(); batch.len()],
         };
-        let shares = share(batch, connections[0].max_value, connections.len());
+        let shares = distribute_keys(batch, connections[0].max_value_bytes, connections.len());
         let parts = connections
             .iter()
             .zip(shares)
             .map(|(connection, keys)| self.add(connection, batch, keys, deadline));
-        let sent = Sent::together(batch.len(), join_all(parts).await);
+        let sent = BatchResult::merge(batch.len(), join_all(parts).await);
         // An answer that is still to come would be taken for the next batch's.
         for connection in connections {
             connection.end(&sent.answers, sent.all_answered);
@@ -67,11 +67,11 @@ impl Streams {
         &self,
         connection: &Pooled<'_>,
         batch: &[Message<'_>],
-        keys: Keys,
+        keys: SegmentsByKey,
         deadline: Instant,
-    ) -> Sent {
-        let adding = Adding { connection, trim: self.trim, create: self.create, deadline };
-        let sent = adding.send(batch, keys).await;
+    ) -> BatchResult {
+        let appender = Appender { connection, trim: self.trim, create: self.create, deadline };
+        let sent = appender.send(batch, keys).await;
         match &self.confirmation {
             Some(confirmation) => confirmation.confirm(connection, sent, deadline).await,
             None => sent,
@@ -80,7 +80,7 @@ impl Streams {
 }
 
 /// How a part of a batch is to be added.
-pub(super) struct Adding<'a> {
+pub(super) struct Appender<'a> {
     pub(super) connection: &'a Pooled<'a>,
     pub(super) trim: Option<Trim>,
     pub(super) create: bool,
@@ -88,14 +88,14 @@ pub(super) struct Adding<'a> {
 }
 
 /// What became of a batch, or of a part of it: the rest is unsent.
-pub(super) struct Sent {
+pub(super) struct BatchResult {
     pub(super) answers: Vec<Answer>,
     /// The connections owe no answer.
     pub(super) all_answered: bool,
 }
 
 /// The segments of each key that goes over a connection.
-pub(super) type Keys = Vec<Vec<Segment>>;
+pub(super) type SegmentsByKey = Vec<Vec<Segment>>;
 
 /// Messages of one key and one stream that go together, or one that cannot go at all, with why.
 #[derive(Debug, PartialEq, Eq)]
@@ -107,12 +107,12 @@ pub(super) struct Segment {
 /// The answers to a part of a batch, with their places in it, and whether the connection owes no other.
 type Answers = (Vec<(usize, Answer)>, bool);
 
-impl Adding<'_> {
+impl Appender<'_> {
     /// Keys side by side, the segments of one key one after the other.
-    pub(super) async fn send(&self, batch: &[Message<'_>], keys: Keys) -> Sent {
-        let mut sent = Sent::nothing(batch.len());
+    pub(super) async fn send(&self, batch: &[Message<'_>], keys: SegmentsByKey) -> BatchResult {
+        let mut sent = BatchResult::unsent(batch.len());
         let mut running: FuturesUnordered<_> =
-            parcels(batch, keys).into_iter().map(|keys| self.send_parcel(batch, keys)).collect();
+            pipelines(batch, keys).into_iter().map(|keys| self.send_pipeline(batch, keys)).collect();
         while let Some((answers, answered)) = running.next().await {
             sent.all_answered &= answered;
             for (index, answer) in answers {
@@ -123,7 +123,7 @@ impl Adding<'_> {
     }
 
     /// The first segment of each key at once, then the next one of each key that was accepted so far.
-    async fn send_parcel(&self, batch: &[Message<'_>], keys: Keys) -> Answers {
+    async fn send_pipeline(&self, batch: &[Message<'_>], keys: SegmentsByKey) -> Answers {
         let mut answers = Vec::new();
         let mut keys: Vec<_> = keys.into_iter().map(Vec::into_iter).collect();
         while Instant::now() < self.deadline {
@@ -140,7 +140,7 @@ impl Adding<'_> {
             if sent.is_empty() {
                 break;
             }
-            let values = match self.ask(batch, sent.iter().map(|(segment, _)| segment)).await {
+            let values = match self.execute(batch, sent.iter().map(|(segment, _)| segment)).await {
                 Ok(values) => values,
                 Err(answer) => {
                     let messages = sent.into_iter().flat_map(|(segment, _)| segment.messages);
@@ -152,11 +152,11 @@ impl Adding<'_> {
             for (segment, key) in sent {
                 let (own, others) = values.split_at(segment.commands().min(values.len()));
                 values = others;
-                let came = segment.answers(batch, own);
-                if came.iter().all(Answer::is_acked) {
+                let results = segment.answers(batch, own);
+                if results.iter().all(Answer::is_acked) {
                     keys.push(key);
                 }
-                answers.extend(segment.messages.into_iter().zip(came));
+                answers.extend(segment.messages.into_iter().zip(results));
             }
         }
         (answers, true)
@@ -166,7 +166,7 @@ impl Adding<'_> {
     ///
     /// # Errors
     /// What all of the messages get when it does not answer.
-    async fn ask(
+    async fn execute(
         &self,
         batch: &[Message<'_>],
         segments: impl Iterator<Item = &Segment>,
@@ -183,7 +183,7 @@ impl Adding<'_> {
                 commands.add_command(cmd("EXEC"));
             }
         }
-        match timeout_at(self.deadline, self.connection.ask(&commands)).await {
+        match timeout_at(self.deadline, self.connection.execute(&commands)).await {
             Ok(answered) => answered.map_err(|error| lost(&error)),
             Err(_) => Err(Answer::silence(Cause::Sink)),
         }
@@ -212,32 +212,32 @@ impl Segment {
 }
 
 /// Keys whose first segments are sent as one.
-fn parcels(batch: &[Message<'_>], keys: Keys) -> Vec<Keys> {
-    let mut parcels: Vec<Keys> = Vec::new();
+fn pipelines(batch: &[Message<'_>], keys: SegmentsByKey) -> Vec<SegmentsByKey> {
+    let mut pipelines: Vec<SegmentsByKey> = Vec::new();
     let mut room = 0;
     for key in keys {
         let first = key.first().map_or(&[][..], |segment| &segment.messages);
         let bytes: usize = first.iter().map(|index| message::size(&batch[*index])).sum();
-        match parcels.last_mut().filter(|_| bytes <= room) {
-            Some(parcel) => parcel.push(key),
+        match pipelines.last_mut().filter(|_| bytes <= room) {
+            Some(pipeline) => pipeline.push(key),
             None => {
-                parcels.push(vec![key]);
-                room = PARCEL_BYTES;
+                pipelines.push(vec![key]);
+                room = MAX_PIPELINE_BYTES;
             }
         }
         room = room.saturating_sub(bytes);
     }
-    parcels
+    pipelines
 }
 
-impl Sent {
-    fn nothing(messages: usize) -> Self {
+impl BatchResult {
+    fn unsent(messages: usize) -> Self {
         Self { answers: vec![Answer::Unsent; messages], all_answered: true }
     }
 
     /// What became of a batch whose parts ended so.
-    pub(super) fn together(messages: usize, parts: Vec<Self>) -> Self {
-        let mut sent = Self::nothing(messages);
+    pub(super) fn merge(messages: usize, parts: Vec<Self>) -> Self {
+        let mut sent = Self::unsent(messages);
         for part in parts {
             sent.all_answered &= part.all_answered;
             for (answer, of_part) in sent.answers.iter_mut().zip(part.answers) {
@@ -253,14 +253,18 @@ impl Sent {
 /// How many connections a batch is worth.
 pub(super) fn connections(batch: &[Message<'_>]) -> usize {
     let bytes: usize = batch.iter().map(message::size).sum();
-    (bytes / CONNECTION_BYTES).min(MOST_CONNECTIONS).min(batch.len()).max(1)
+    (bytes / MIN_BYTES_PER_CONNECTION).min(MAX_CONNECTIONS).min(batch.len()).max(1)
 }
 
 /// What goes over each of so many connections: a key keeps to one.
-pub(super) fn share(batch: &[Message<'_>], max_value: u64, connections: usize) -> Vec<Keys> {
-    let mut shares: Vec<Keys> = (0..connections).map(|_| Vec::new()).collect();
-    for (place, key) in segments_by_key(batch, max_value).into_iter().enumerate() {
-        shares[place % connections].push(key);
+pub(super) fn distribute_keys(
+    batch: &[Message<'_>],
+    max_value_bytes: u64,
+    connections: usize,
+) -> Vec<SegmentsByKey> {
+    let mut shares: Vec<SegmentsByKey> = (0..connections).map(|_| Vec::new()).collect();
+    for (position, key) in segments_by_key(batch, max_value_bytes).into_iter().enumerate() {
+        shares[position % connections].push(key);
     }
     shares
 }
@@ -271,23 +275,23 @@ fn lost(error: &RedisError) -> Answer {
 
 /// Lists of segments, one list a key, in the batch's order. A new segment begins where the stream changes, so that
 /// what goes to the next stream waits for what goes to the one before.
-fn segments_by_key(batch: &[Message<'_>], max_value: u64) -> Keys {
-    let mut places: HashMap<(&str, &str), usize> = HashMap::new();
+fn segments_by_key(batch: &[Message<'_>], max_value_bytes: u64) -> SegmentsByKey {
+    let mut positions: HashMap<(&str, &str), usize> = HashMap::new();
     let mut keys: Vec<(Vec<Segment>, usize)> = Vec::new();
     for (index, message) in batch.iter().enumerate() {
         let key = message.event.key();
-        let place = *places.entry(key).or_insert_with(|| {
+        let position = *positions.entry(key).or_insert_with(|| {
             keys.push((Vec::new(), 0));
             keys.len() - 1
         });
-        let (segments, bytes) = &mut keys[place];
-        let unsendable = message::unsendable(message, max_value);
+        let (segments, bytes) = &mut keys[position];
+        let unsendable = message::unsendable(message, max_value_bytes);
         let size = message::size(message);
         let fits = |last: &&mut Segment| {
             unsendable.is_none()
                 && last.unsendable.is_none()
-                && last.messages.len() < SEGMENT_ENTRIES
-                && *bytes + size <= SEGMENT_BYTES
+                && last.messages.len() < MAX_SEGMENT_ENTRIES
+                && *bytes + size <= MAX_SEGMENT_BYTES
                 && batch[last.messages[0]].destination == message.destination
         };
         if let Some(last) = segments.last_mut().filter(fits) {
@@ -367,23 +371,28 @@ pub(super) struct Confirmation {
 
 impl Confirmation {
     /// Waits for it. What is not confirmed counts as not delivered, though it may be.
-    pub(super) async fn confirm(&self, connection: &Pooled<'_>, sent: Sent, deadline: Instant) -> Sent {
+    pub(super) async fn confirm(
+        &self,
+        connection: &Pooled<'_>,
+        sent: BatchResult,
+        deadline: Instant,
+    ) -> BatchResult {
         if !sent.answers.iter().any(Answer::is_acked) {
             return sent;
         }
         let (refused, answered) = match sent.all_answered {
-            true => self.ask(connection, deadline).await,
+            true => self.execute(connection, deadline).await,
             false => (Some("the connection was lost before replicas confirmed".to_owned()), false),
         };
-        let Some(error) = refused else { return Sent { all_answered: answered, ..sent } };
+        let Some(error) = refused else { return BatchResult { all_answered: answered, ..sent } };
         let unconfirmed = |answer: Answer| {
             if answer.is_acked() { Answer::refused(Cause::Sink, error.as_str()) } else { answer }
         };
-        Sent { answers: sent.answers.into_iter().map(unconfirmed).collect(), all_answered: answered }
+        BatchResult { answers: sent.answers.into_iter().map(unconfirmed).collect(), all_answered: answered }
     }
 
     /// Why it is not confirmed, if so; and whether the server has answered.
-    async fn ask(&self, connection: &Pooled<'_>, deadline: Instant) -> (Option<String>, bool) {
+    async fn execute(&self, connection: &Pooled<'_>, deadline: Instant) -> (Option<String>, bool) {
         let left = deadline.saturating_duration_since(Instant::now());
         // 0 would be for ever.
         let timeout_ms = u64::try_from(self.timeout.min(left).as_millis()).unwrap_or(u64::MAX).max(1);
@@ -394,7 +403,7 @@ impl Confirmation {
         wait.arg(self.replicas).arg(timeout_ms);
         let mut commands = pipe();
         commands.add_command(wait);
-        match timeout_at(deadline, connection.ask(&commands)).await {
+        match timeout_at(deadline, connection.execute(&commands)).await {
             Err(_) => (Some("nothing was confirmed before the deadline".to_owned()), false),
             Ok(Err(error)) => (Some(format!("the connection was lost: {}", describe(&error))), false),
             Ok(Ok(values)) => (self.shortfall(values.first()), true),

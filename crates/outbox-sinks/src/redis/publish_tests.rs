@@ -26,9 +26,9 @@ fn message<'a>(event: &'a Event, stream: &'a str, body: &Bytes) -> Message<'a> {
 }
 
 /// A connection to a server of the test's own.
-struct Fake(BufReader<TcpStream>);
+struct FakeServer(BufReader<TcpStream>);
 
-impl Fake {
+impl FakeServer {
     /// The words of the next command; panics when none comes.
     async fn command(&mut self) -> Option<Vec<String>> {
         let end = Instant::now() + Duration::from_secs(20);
@@ -59,7 +59,7 @@ impl Fake {
     }
 
     /// Answers what a client asks before its first batch.
-    async fn greet(&mut self) {
+    async fn handshake(&mut self) {
         while let Some(words) = self.command().await {
             match words[0].as_str() {
                 "INFO" => self.answer(&["+redis_version:7.2.4"]).await,
@@ -82,10 +82,10 @@ async fn sink_with(mut options: serde_json::Value) -> (Arc<dyn Sink>, TcpListene
     (config.build("orders").expect("a sink"), listener)
 }
 
-async fn greeted(listener: &TcpListener) -> Fake {
+async fn accept_client(listener: &TcpListener) -> FakeServer {
     let (stream, _) = listener.accept().await.expect("a connection");
-    let mut fake = Fake(BufReader::new(stream));
-    fake.greet().await;
+    let mut fake = FakeServer(BufReader::new(stream));
+    fake.handshake().await;
     fake
 }
 
@@ -100,7 +100,7 @@ async fn a_run_of_one_key_is_one_transaction_and_none_of_it_overtakes() {
     let batch: Vec<_> =
         [&hot, &hot, &other, &hot].iter().map(|event| message(event, "orders", &body)).collect();
     let server = async {
-        let mut fake = greeted(&listener).await;
+        let mut fake = accept_client(&listener).await;
         let mut names = Vec::new();
         for _ in 0..6 {
             names.push(fake.command().await.expect("a command").swap_remove(0));
@@ -127,7 +127,7 @@ async fn the_next_stream_of_a_key_waits_for_the_one_before() {
     let (hot, body) = (event("hot"), Bytes::from_static(b"x"));
     let batch = [message(&hot, "missing", &body), message(&hot, "orders", &body)];
     let server = async {
-        let mut fake = greeted(&listener).await;
+        let mut fake = accept_client(&listener).await;
         fake.command().await.expect("an XADD");
         fake.answer(&["$-1"]).await;
         fake
@@ -165,7 +165,7 @@ async fn of_keys_that_are_sent_together_each_goes_on_by_itself() {
         to(&taken, "orders"),
     ];
     let server = async {
-        let mut fake = greeted(&listener).await;
+        let mut fake = accept_client(&listener).await;
         let mut streams = Vec::new();
         for answers in [["$-1", "$3", "7-0"].as_slice(), &["$3", "8-0"]] {
             for _ in answers.iter().filter(|answer| answer.starts_with('$')) {
@@ -194,7 +194,7 @@ async fn a_batch_counts_once_its_file_is_flushed() {
     let batch = [message(&hot, "orders", &body)];
     let server = async {
         for (flushed, replicas) in [(":0", ":1"), (":1", ":0"), (":1", ":1")] {
-            let mut fake = greeted(&listener).await;
+            let mut fake = accept_client(&listener).await;
             fake.command().await.expect("an XADD");
             fake.answer(&["$3", "7-0"]).await;
             let words = fake.command().await.expect("a WAITAOF");
@@ -221,7 +221,7 @@ async fn a_batch_counts_once_its_file_is_flushed() {
 /// Four keys in turn, enough for two connections.
 fn two_connections_worth() -> (Vec<Event>, Bytes) {
     let events = (0..16).map(|n| event(&format!("k{}", n % 4))).collect();
-    (events, Bytes::from(vec![b'x'; CONNECTION_BYTES / 7]))
+    (events, Bytes::from(vec![b'x'; MIN_BYTES_PER_CONNECTION / 7]))
 }
 
 #[test]
@@ -229,16 +229,17 @@ fn a_key_keeps_to_one_connection() {
     let (events, body) = two_connections_worth();
     let batch: Vec<_> = events.iter().map(|event| message(event, "orders", &body)).collect();
     assert_eq!((connections(&batch), connections(&batch[..1])), (2, 1));
-    let large = Bytes::from(vec![b'x'; 10 * CONNECTION_BYTES]);
+    let large = Bytes::from(vec![b'x'; 10 * MIN_BYTES_PER_CONNECTION]);
     assert_eq!(connections(&[message(&events[0], "orders", &large)]), 1);
-    let places = |keys: Keys| keys.into_iter().flatten().map(|segment| segment.messages).collect::<Vec<_>>();
-    let shares: Vec<_> = share(&batch, u64::MAX, 2).into_iter().map(places).collect();
+    let positions =
+        |keys: SegmentsByKey| keys.into_iter().flatten().map(|segment| segment.messages).collect::<Vec<_>>();
+    let shares: Vec<_> = distribute_keys(&batch, u64::MAX, 2).into_iter().map(positions).collect();
     let key = |first: usize| (first..16).step_by(4).collect::<Vec<_>>();
     assert_eq!(shares, [[key(0), key(2)], [key(1), key(3)]]);
 }
 
 /// Answers `MULTI`, four `XADD`s and `EXEC`; the entries' ids begin with the number.
-async fn add_four_of_a_key(fake: &mut Fake, number: u32) {
+async fn add_four_of_a_key(fake: &mut FakeServer, number: u32) {
     for _ in 0..6 {
         fake.command().await.expect("a command");
     }
@@ -254,7 +255,7 @@ async fn each_event_has_the_answer_of_its_connection() {
     let (events, body) = two_connections_worth();
     let batch: Vec<_> = events.iter().map(|event| message(event, "orders", &body)).collect();
     let server = async {
-        let mut fakes = [greeted(&listener).await, greeted(&listener).await];
+        let mut fakes = [accept_client(&listener).await, accept_client(&listener).await];
         for (fake, number) in fakes.iter_mut().zip(1..) {
             add_four_of_a_key(fake, number).await;
             add_four_of_a_key(fake, number).await;
@@ -268,12 +269,12 @@ async fn each_event_has_the_answer_of_its_connection() {
 }
 
 #[tokio::test]
-async fn a_batch_does_with_the_one_connection_that_it_gets() {
+async fn a_batch_falls_back_to_one_connection() {
     let (sink, listener) = sink().await;
     let (events, body) = two_connections_worth();
     let batch: Vec<_> = events.iter().map(|event| message(event, "orders", &body)).collect();
     let server = async {
-        let mut fake = greeted(&listener).await;
+        let mut fake = accept_client(&listener).await;
         drop(listener.accept().await.expect("an attempt to get another"));
         for _ in 0..4 {
             add_four_of_a_key(&mut fake, 1).await;
@@ -285,7 +286,7 @@ async fn a_batch_does_with_the_one_connection_that_it_gets() {
 
 /// Bytes that arrive after the batch was given up, to the end of the connection. The server reads nothing before.
 /// Panics when the connection does not end: what the client still has would be sent on it.
-async fn arrives(mut fake: Fake, given_up: impl Future<Output = ()>) -> usize {
+async fn bytes_after_cancel(mut fake: FakeServer, given_up: impl Future<Output = ()>) -> usize {
     given_up.await;
     let mut rest = Vec::new();
     // A connection that is cut off may end in an error; what came before counts.
@@ -309,7 +310,9 @@ async fn at_the_deadline_nothing_is_left_to_be_sent() {
         done.send(()).expect("a listener");
         answers
     };
-    let server = async { arrives(greeted(&listener).await, async { given_up.await.expect("done") }).await };
+    let server = async {
+        bytes_after_cancel(accept_client(&listener).await, async { given_up.await.expect("done") }).await
+    };
     let (answers, bytes) = tokio::join!(publish, server);
     let silent =
         |answer: &Answer| matches!(answer, Answer::Refused(Refusal { cause: Cause::Sink, silent: true, .. }));
@@ -327,12 +330,12 @@ async fn a_batch_that_is_dropped_leaves_nothing_to_be_sent() {
     let batch: Vec<_> = events.iter().map(|event| message(event, "orders", &body)).collect();
     let mut publish = Box::pin(sink.publish(&batch, soon()));
     let fake = tokio::select! {
-        fake = greeted(&listener) => fake,
+        fake = accept_client(&listener) => fake,
         _ = &mut publish => panic!("answered before it was asked"),
     };
     // Until the sockets are full.
     let _ = timeout_at(Instant::now() + Duration::from_millis(500), &mut publish).await;
     drop(publish);
-    let bytes = arrives(fake, std::future::ready(())).await;
+    let bytes = bytes_after_cancel(fake, std::future::ready(())).await;
     assert!(bytes > 0 && bytes < BODIES * BODY_BYTES, "{bytes} bytes arrived");
 }

@@ -231,7 +231,7 @@ async fn a_cluster_that_lets_nobody_produce_is_down() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_login_that_is_refused_is_a_matter_of_the_sink() {
-    let (broker, _) = unwelcoming_broker();
+    let (broker, _) = rejecting_broker();
     let sink = sink_with(&format!(
         r#"{{"type":"kafka","brokers":"{broker}","sasl_mechanism":"PLAIN","sasl_username":"u","sasl_password":"hunter2"}}"#
     ));
@@ -252,7 +252,7 @@ async fn a_login_that_is_refused_is_a_matter_of_the_sink() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rotated_password_is_used_by_the_next_batch() {
-    let ((broker, _), file) = (unwelcoming_broker(), tempfile::NamedTempFile::new().unwrap());
+    let ((broker, _), file) = (rejecting_broker(), tempfile::NamedTempFile::new().unwrap());
     std::fs::write(&file, "first").unwrap();
     let sink = sink_with(&format!(
         r#"{{"type":"kafka","brokers":"{broker}","sasl_mechanism":"PLAIN","sasl_username":"u","sasl_password":{{"text":"first","file":{:?}}}}}"#,
@@ -268,7 +268,7 @@ async fn a_rotated_password_is_used_by_the_next_batch() {
 
 /// A broker that knows SASL PLAIN and no password, and sends everybody to a port where nobody listens. Speaks the requests
 /// that come first. Its address and that port.
-fn unwelcoming_broker() -> (String, u16) {
+fn rejecting_broker() -> (String, u16) {
     const METADATA: u16 = 3;
     const API_VERSIONS: u16 = 18;
     const SASL_HANDSHAKE: u16 = 17;
@@ -276,8 +276,8 @@ fn unwelcoming_broker() -> (String, u16) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     // The near end of a connection: while it lasts nobody can listen there.
-    let nobody = TcpStream::connect(&address).unwrap();
-    let port = nobody.local_addr().unwrap().port();
+    let reserved = TcpStream::connect(&address).unwrap();
+    let port = reserved.local_addr().unwrap().port();
     let serve = move |mut stream: TcpStream| -> std::io::Result<()> {
         loop {
             let mut length = [0; 4];
@@ -319,7 +319,7 @@ fn unwelcoming_broker() -> (String, u16) {
         }
     };
     std::thread::spawn(move || {
-        let _nobody = nobody;
+        let _reserved = reserved;
         for stream in listener.incoming().flatten() {
             // The client hangs up when it has its answer.
             std::thread::spawn(move || serve(stream));

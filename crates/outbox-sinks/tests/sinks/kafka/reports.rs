@@ -4,19 +4,19 @@ use outbox_sinks::{ErrorKind, Progress, Report, Scope, SendResult};
 
 use super::*;
 
-/// A sink whose producer puts so few bytes into a request that each of `run_of_size`'s messages has one to itself.
+/// A sink whose producer puts so few bytes into a request that each of `padded_events`'s messages has one to itself.
 fn request_by_request(mock: &Mock) -> Arc<dyn Sink> {
     let brokers = mock.cluster.bootstrap_servers();
     sink_with(&format!(r#"{{"type":"kafka","brokers":"{brokers}","batch_size":900}}"#))
 }
 
 /// Events whose bodies begin with their numbers.
-fn run_of_size(keys: &[&str]) -> Vec<Event> {
+fn padded_events(keys: &[&str]) -> Vec<Event> {
     let body = |number: usize| -> &'static str { String::leak(format!("{number:0<600}")) };
     keys.iter().zip(1..).map(|(key, number)| event(number as i64, key, body(number))).collect()
 }
 
-fn abouts(reports: &[Report]) -> Vec<Option<ErrorKind>> {
+fn error_kinds(reports: &[Report]) -> Vec<Option<ErrorKind>> {
     let about = |report: &Report| match &report.seen {
         SendResult::Refused(complaint) => Some(complaint.about),
         _ => None,
@@ -30,7 +30,7 @@ fn abouts(reports: &[Report]) -> Vec<Option<ErrorKind>> {
 async fn what_is_reported_as_accepted_is_in_the_log() {
     let mock = Mock::new(1);
     let sink = request_by_request(&mock);
-    let events = run_of_size(&["a", "b", "c", "d", "e"]);
+    let events = padded_events(&["a", "b", "c", "d", "e"]);
     mock.cluster.broker_round_trip_time(-1, Duration::from_millis(200)).unwrap();
     mock.fail(RDKafkaApiKey::Produce, &[RDKafkaRespErr::RD_KAFKA_RESP_ERR_NOT_LEADER_FOR_PARTITION]);
     let reports = sink.deliver(&to(TOPIC, &events), &Progress::new(soon())).await;
@@ -53,8 +53,8 @@ async fn what_overtook_a_refused_message_of_its_key_is_not_reported_as_accepted(
         (RDKafkaRespErr::RD_KAFKA_RESP_ERR_INVALID_RECORD, RDKafkaRespErr::RD_KAFKA_RESP_ERR_NO_ERROR);
     // The first is then tried alone.
     mock.fail(RDKafkaApiKey::Produce, &[refused, taken, taken, refused]);
-    let reports = sink.deliver(&to(TOPIC, &run_of_size(&["a", "a", "b"])), &Progress::new(soon())).await;
-    assert_eq!(abouts(&reports), [Some(ErrorKind::Content), None, None], "{reports:?}");
+    let reports = sink.deliver(&to(TOPIC, &padded_events(&["a", "a", "b"])), &Progress::new(soon())).await;
+    assert_eq!(error_kinds(&reports), [Some(ErrorKind::Content), None, None], "{reports:?}");
     assert_eq!(reports[1].seen, SendResult::Unsent);
     assert!(reports[2].seen.is_accepted(), "{reports:?}");
     mock.cluster.broker_round_trip_time(-1, Duration::ZERO).unwrap();
@@ -68,11 +68,11 @@ async fn a_topic_that_takes_no_record_at_all_is_to_blame_itself() {
     mock.fail(RDKafkaApiKey::Produce, &[RDKafkaRespErr::RD_KAFKA_RESP_ERR_INVALID_RECORD; 4]);
     let events = [event(1, "a", "1"), event(2, "b", "2"), event(3, "c", "3")];
     let reports = mock.sink.deliver(&to(TOPIC, &events), &Progress::new(soon())).await;
-    assert_eq!(abouts(&reports), [Some(ErrorKind::Place); 3], "{reports:?}");
+    assert_eq!(error_kinds(&reports), [Some(ErrorKind::Place); 3], "{reports:?}");
     // The batch, and the first alone.
     mock.fail(RDKafkaApiKey::Produce, &[RDKafkaRespErr::RD_KAFKA_RESP_ERR_INVALID_RECORD; 2]);
     let reports = mock.sink.deliver(&to(TOPIC, &events), &Progress::new(soon())).await;
-    assert_eq!(abouts(&reports), [Some(ErrorKind::Content), None, None], "{reports:?}");
+    assert_eq!(error_kinds(&reports), [Some(ErrorKind::Content), None, None], "{reports:?}");
     assert!(reports[1].seen.is_accepted() && reports[2].seen.is_accepted(), "{reports:?}");
 }
 
@@ -84,7 +84,7 @@ async fn a_topic_that_was_there_is_asked_for_a_while_before_it_is_missing() {
     let events = run_of("a", 1..2);
     mock.fail(RDKafkaApiKey::Produce, &[RDKafkaRespErr::RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED]);
     assert_eq!(
-        abouts(&mock.sink.deliver(&to(TOPIC, &events), &Progress::new(soon())).await),
+        error_kinds(&mock.sink.deliver(&to(TOPIC, &events), &Progress::new(soon())).await),
         [Some(ErrorKind::Place)]
     );
     mock.cluster.topic_error(TOPIC, RDKafkaRespErr::RD_KAFKA_RESP_ERR_UNKNOWN_TOPIC_OR_PART).unwrap();
@@ -175,7 +175,7 @@ async fn a_silent_broker_is_given_up_within_the_batch() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_check_names_advertised_addresses_that_lead_nowhere() {
-    let (broker, port) = unwelcoming_broker();
+    let (broker, port) = rejecting_broker();
     let (sink, expected) = (sink(&broker), format!("broker 7 at 127.0.0.1:{port} "));
     for error in [sink.check(after(10_000)).await.unwrap_err(), sink.reach(after(10_000)).await.unwrap_err()]
     {

@@ -6,28 +6,28 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 
 /// AMQP 0.9.1's greeting.
-const GREETING: &[u8] = b"AMQP\x00\x00\x09\x01";
+const PROTOCOL_HEADER: &[u8] = b"AMQP\x00\x00\x09\x01";
 
 /// Larger than any server's introduction.
-const MOST: usize = 64 * 1024;
+const MAX_FRAME_BYTES: usize = 64 * 1024;
 
 /// The server's version; `None` over TLS, where it would take another handshake, and where it does not say.
 pub(super) async fn version(uri: &AMQPUri, deadline: Instant) -> Option<String> {
     if uri.scheme == AMQPScheme::AMQPS {
         return None;
     }
-    let frame = timeout_at(deadline, introduction(uri)).await.ok()?.ok()?;
+    let frame = timeout_at(deadline, read_start_frame(uri)).await.ok()?.ok()?;
     find(&frame, b"\x07versionS")
 }
 
-/// The payload of the first frame: `connection.start`.
-async fn introduction(uri: &AMQPUri) -> std::io::Result<Vec<u8>> {
+/// The payload of the first frame: `connection.server_version`.
+async fn read_start_frame(uri: &AMQPUri) -> std::io::Result<Vec<u8>> {
     let mut stream = TcpStream::connect((uri.authority.host.as_str(), uri.authority.port)).await?;
-    stream.write_all(GREETING).await?;
+    stream.write_all(PROTOCOL_HEADER).await?;
     let mut head = [0; 7];
     stream.read_exact(&mut head).await?;
     let [_, _, _, size @ ..] = head;
-    let size = usize::try_from(u32::from_be_bytes(size)).unwrap_or(MOST).min(MOST);
+    let size = usize::try_from(u32::from_be_bytes(size)).unwrap_or(MAX_FRAME_BYTES).min(MAX_FRAME_BYTES);
     let mut payload = vec![0; size];
     stream.read_exact(&mut payload).await?;
     Ok(payload)
