@@ -5,8 +5,7 @@ use serde::Deserialize;
 use serde_json::json;
 use tokio::time::timeout;
 
-use super::connection::Connection;
-use super::publish::LOOKUP_TIMEOUT;
+use super::connection::{Connection, LOOKUP_TIMEOUT};
 use crate::error::Unreachable;
 
 /// Streams that are named in one line.

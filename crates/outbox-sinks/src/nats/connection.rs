@@ -27,6 +27,10 @@ const PING_INTERVAL: Duration = Duration::from_secs(5);
 /// anew, so the client waits until it is dropped.
 const RECONNECT_DELAY: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
+/// Timeout for stream lookups and creation. It is short because they only happen after a send has failed or
+/// stalled.
+pub(super) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// How servers say that a user may not publish to a subject.
 const PUBLISH_DENIED_PREFIX: &str = "permissions violation for publish to ";
 

@@ -14,14 +14,11 @@ use serde::Deserialize;
 use serde_json::json;
 use tokio::time::{Instant, timeout};
 
-use super::connection::{Connection, RequestError};
+use super::connection::{Connection, LOOKUP_TIMEOUT, RequestError};
 use super::{JetStream, check, errors, message};
 use crate::batch::{Published, publish_telling};
 use crate::error::Unreachable;
 use crate::{Answer, Cause, Message, Progress};
-
-/// How long a question about streams may take: it is asked when something is wrong already.
-pub(super) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Messages of a batch that wait for their acknowledgement at once.
 const MAX_IN_FLIGHT: usize = 512;
