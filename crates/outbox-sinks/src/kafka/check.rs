@@ -83,12 +83,10 @@ pub(super) async fn look_up_topic(
 fn topic_error(topic: &str, code: Code) -> SendError {
     let error = match code {
         Code::UnknownTopicOrPartition | Code::UnknownTopic => {
-            format!(
-                "the topic {topic} does not exist; create it, or let the relay do so with `create = true`"
-            )
+            format!("topic {topic} does not exist; create it, or set `create = true`")
         }
         Code::TopicAuthorizationFailed => {
-            format!("no permission on the topic {topic}; allow DESCRIBE and WRITE ({code})")
+            format!("no permission to access topic {topic}; grant DESCRIBE and WRITE ({code})")
         }
         code => format!("topic {topic}: {code}"),
     };
@@ -103,7 +101,7 @@ async fn fetch_metadata(
 ) -> Result<Metadata, Unreachable> {
     let left = end.saturating_duration_since(Instant::now());
     if left.is_zero() {
-        return Err("no broker answered before the deadline".into());
+        return Err("no broker responded before the deadline".into());
     }
     let response = producer.metadata(topic, left);
     let denied = async {
@@ -116,13 +114,13 @@ async fn fetch_metadata(
     let response = tokio::select! {
         response = response => response,
         error = denied => return Err(error.into()),
-        () = tokio::time::sleep_until(end) => return Err(no_broker_error(producer, "no answer before the deadline").into()),
+        () = tokio::time::sleep_until(end) => return Err(no_broker_error(producer, "no response before the deadline").into()),
     };
     match response {
         Ok(Ok(metadata)) => Ok(metadata),
         Ok(Err(KafkaError::MetadataFetch(code))) => Err(no_broker_error(producer, &code.to_string()).into()),
         Ok(Err(error)) => Err(no_broker_error(producer, &error.to_string()).into()),
-        Err(_) => Err("the machine has no thread left to ask a broker".into()),
+        Err(_) => Err("cannot fetch Kafka metadata: failed to spawn a thread".into()),
     }
 }
 
@@ -153,7 +151,7 @@ impl Admin {
     }
 
     fn client(&self) -> &AdminClient<QuietContext> {
-        self.0.as_ref().expect("held until dropped")
+        self.0.as_ref().expect("the client is only taken on drop")
     }
 }
 
@@ -170,9 +168,8 @@ async fn create(
     topic: &str,
     end: Instant,
 ) -> Result<(), SendError> {
-    let sink_is_down = |error: Unreachable| {
-        SendError::new(ErrorKind::Sink, format!("topic {topic} cannot be created: {error}"))
-    };
+    let sink_is_down =
+        |error: Unreachable| SendError::new(ErrorKind::Sink, format!("cannot create topic {topic}: {error}"));
     let admin = Admin::new(config).map_err(sink_is_down)?;
     let left = end.saturating_duration_since(Instant::now());
     let options =
@@ -181,7 +178,7 @@ async fn create(
     let new = NewTopic::new(topic, creation.partitions, replication);
     let created = timeout_at(end, admin.client().create_topics([&new], &options)).await;
     let results = match created {
-        Err(_) => return Err(sink_is_down("no answer before the deadline".into())),
+        Err(_) => return Err(sink_is_down("no response before the deadline".into())),
         Ok(Err(error)) => return Err(sink_is_down(error.to_string().into())),
         Ok(Ok(results)) => results,
     };
@@ -195,7 +192,7 @@ async fn create(
                     _ => ErrorKind::Place,
                 };
                 let error =
-                    format!("the topic {topic} does not exist and cannot be created: {code}; create it");
+                    format!("topic {topic} does not exist and cannot be created: {code}; create it manually");
                 return Err(SendError::new(kind, error));
             }
         }
@@ -254,8 +251,8 @@ pub(super) async fn reach(pool: &Pool, deadline: Instant) -> Result<(), Unreacha
 /// Clients go to the addresses that brokers tell, whoever answers first.
 fn advertised_address_error(unreachable: &[String]) -> String {
     format!(
-        "clients are sent to addresses that cannot be reached from here: {}; correct the brokers' \
-         `advertised.listeners`, or the way there",
+        "cannot reach the advertised broker addresses: {}; check `advertised.listeners` on the brokers and \
+         the network route to them",
         unreachable.join(", ")
     )
 }
@@ -294,7 +291,7 @@ impl Broker {
         let error = match timeout(left / 2, TcpStream::connect((host.as_str(), *port))).await {
             Ok(Ok(_)) => return Ok(()),
             Ok(Err(error)) => error.to_string(),
-            Err(_) => "no answer".to_owned(),
+            Err(_) => "timed out".to_owned(),
         };
         Err(format!("broker {id} at {host}:{port} ({error})"))
     }
@@ -349,7 +346,7 @@ async fn describe(
     let left = deadline.saturating_duration_since(Instant::now()) / 2;
     let options = AdminOptions::new().request_timeout(Some(left));
     let described = timeout_at(deadline, admin.client().describe_configs(resources, &options)).await;
-    let results = described.map_err(|_| "no answer".to_owned())?.map_err(|error| error.to_string())?;
+    let results = described.map_err(|_| "timed out".to_owned())?.map_err(|error| error.to_string())?;
     Ok(results.into_iter().collect::<Result<_, Code>>().map_err(|code| code.to_string())?)
 }
 

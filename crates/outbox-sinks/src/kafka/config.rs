@@ -264,24 +264,24 @@ impl Config {
 
     fn check_ranges(&self) -> Result<(), OptionError> {
         if self.brokers.split(',').any(|broker| broker.trim().is_empty()) {
-            return Err("`brokers` names no broker; write `brokers = \"host:9092,other:9092\"`"
+            return Err("`brokers` is empty or has an empty entry; use `brokers = \"host:9092,other:9092\"`"
                 .to_owned()
                 .into());
         }
         if !(1000..=1_000_000_000).contains(&self.max_message_bytes) {
-            return Err("`max_message_bytes` must lie between 1000 and 1000000000".into());
+            return Err("`max_message_bytes` must be between 1000 and 1000000000".into());
         }
         if !(1..=1_000_000_000).contains(&self.batch_size) {
-            return Err("`batch_size` must lie between 1 and 1000000000 bytes".into());
+            return Err("`batch_size` must be between 1 and 1000000000 bytes".into());
         }
         if self.linger > Duration::from_secs(1) {
-            return Err("`linger` must be 1s or less: it is added to every batch".into());
+            return Err("`linger` must be 1s or less, because it delays every batch".into());
         }
         for (option, value) in
             [("request_timeout", self.request_timeout), ("connect_timeout", self.connect_timeout)]
         {
             if !(Duration::from_secs(1)..=Duration::from_secs(300)).contains(&value) {
-                return Err(format!("`{option}` must lie between 1s and 300s").into());
+                return Err(format!("`{option}` must be between 1s and 300s").into());
             }
         }
         for (option, value) in
@@ -294,7 +294,7 @@ impl Config {
                 .into());
             }
             if value.is_some_and(|value| value == 0 || value > i16::MAX as u32) {
-                return Err(format!("`{option}` must lie between 1 and 32767").into());
+                return Err(format!("`{option}` must be between 1 and 32767").into());
             }
         }
         Ok(())
@@ -369,16 +369,17 @@ impl Config {
         let mechanism = match (self.sasl_mechanism, self.properties.login()) {
             (Some(_), Some(_)) => {
                 return Err(
-                    "`sasl_mechanism` and the property `sasl.mechanism` are two logins; leave one out".into(),
+                    "`sasl_mechanism` and the property `sasl.mechanism` are both set; remove one".into()
                 );
             }
             (option, property) => option.map(SaslMechanism::as_str).or(property),
         };
         if let Some(name) = mechanism {
             if let Some(feature) = missing_feature(name) {
-                return Err(
-                    format!("the login {name} needs a build with the cargo feature `{feature}`").into()
-                );
+                return Err(format!(
+                    "SASL mechanism {name} needs a build with the cargo feature `{feature}`"
+                )
+                .into());
             }
             client.set("sasl.mechanism", name);
         }
@@ -387,7 +388,8 @@ impl Config {
             (Some(KERBEROS), None, None) => kerberos::set(client, &self.properties)?,
             (Some(KERBEROS), ..) => {
                 return Err(format!(
-                    "{KERBEROS} knows no `sasl_username` and `sasl_password`; leave them out, and set \"sasl.kerberos.principal\" and \"sasl.kerberos.keytab\" in `properties`"
+                    "{KERBEROS} does not use `sasl_username` or `sasl_password`; remove them, and set \
+                     \"sasl.kerberos.principal\" and \"sasl.kerberos.keytab\" in `properties`"
                 )
                 .into());
             }
@@ -404,7 +406,9 @@ impl Config {
             }
             _ => {
                 return Err(format!(
-                    "a login is `sasl_username`, `sasl_password` and `sasl_mechanism`, or in its place \"sasl.mechanism\" = \"{OAUTHBEARER}\" or \"{KERBEROS}\" in `properties`; set all three or none"
+                    "incomplete SASL settings: set all of `sasl_username`, `sasl_password` and \
+                     `sasl_mechanism`, or none; for {OAUTHBEARER} or {KERBEROS}, set \"sasl.mechanism\" in \
+                     `properties` instead of `sasl_mechanism`"
                 )
                 .into());
             }

@@ -99,7 +99,7 @@ fn what_cannot_be_used_says_what_is_allowed() {
         (r#"{"brokers":"a","properties":{"sasl.mechanisms":"NTLM"}}"#, "OAUTHBEARER"),
         (
             r#"{"brokers":"a","sasl_mechanism":"PLAIN","properties":{"sasl.mechanism":"OAUTHBEARER"}}"#,
-            "two logins",
+            "are both set",
         ),
     ] {
         let error = refused(json);
@@ -165,16 +165,16 @@ fn kerberos_needs_a_keytab_that_is_there_and_a_name_in_it() {
     for (json, expected) in [
         (login(r#","sasl.kerberos.keytab":"/nowhere""#), "/nowhere, which cannot be read"),
         (login(&named), "`sasl.kerberos.principal`"),
-        (login("").replacen('}', r#"},"sasl_username":"u","sasl_password":"p""#, 1), "leave them out"),
+        (login("").replacen('}', r#"},"sasl_username":"u","sasl_password":"p""#, 1), "remove them"),
     ] {
         let error = refused(&json);
         assert!(error.contains(expected), "{error}");
     }
     let client =
         config(&login(&format!(r#"{named},"sasl.kerberos.principal":"relay""#))).client_config().unwrap();
-    assert_eq!(client.get("sasl.mechanism"), Some("GSSAPI"), "librdkafka knows it in capitals only");
+    assert_eq!(client.get("sasl.mechanism"), Some("GSSAPI"), "librdkafka requires upper case");
     assert_eq!(client.get("security.protocol"), Some("sasl_plaintext"));
     assert_eq!(client.get("sasl.kerberos.min.time.before.relogin"), None);
     let bare = config(&login("")).client_config().unwrap();
-    assert_eq!(bare.get("sasl.kerberos.min.time.before.relogin"), Some("0"), "no `kinit`");
+    assert_eq!(bare.get("sasl.kerberos.min.time.before.relogin"), Some("0"), "`kinit` must be disabled");
 }

@@ -188,7 +188,7 @@ impl Producer {
     /// The next thing that the producer says. Cancel-safe.
     pub(super) async fn event(&mut self) -> Event {
         let event = self.events.recv().await;
-        self.track(event).unwrap_or_else(|| Event::Fatal("the producer is gone".to_owned()))
+        self.track(event).unwrap_or_else(|| Event::Fatal("the producer has shut down".to_owned()))
     }
 
     /// The same for what it has said already.
@@ -277,7 +277,7 @@ impl Pool {
                 let delivery_timeout = left
                     + (left / TIMEOUT_MARGIN_DIVISOR).clamp(Duration::from_millis(1), MAX_TIMEOUT_MARGIN);
                 Producer::new(config, delivery_timeout)
-                    .map_err(|error| format!("no Kafka producer can be made: {error}"))?
+                    .map_err(|error| format!("cannot create a Kafka producer: {error}"))?
             }
         };
         Ok(PooledProducer { pool: self, queue, producer: Some(producer) })
@@ -335,13 +335,13 @@ impl Deref for PooledProducer<'_> {
     type Target = Producer;
 
     fn deref(&self) -> &Producer {
-        self.producer.as_ref().expect("held until dropped")
+        self.producer.as_ref().expect("the producer is only taken on drop")
     }
 }
 
 impl DerefMut for PooledProducer<'_> {
     fn deref_mut(&mut self) -> &mut Producer {
-        self.producer.as_mut().expect("held until dropped")
+        self.producer.as_mut().expect("the producer is only taken on drop")
     }
 }
 

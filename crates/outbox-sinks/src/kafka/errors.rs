@@ -90,8 +90,8 @@ pub(super) fn topic_name_error(topic: &str) -> Option<String> {
     (!good).then(|| {
         let shown: String = topic.chars().take(100).map(|c| if c.is_control() { '?' } else { c }).collect();
         format!(
-            "`{shown}` cannot be the name of a topic: up to 249 letters, digits, dots, underscores and hyphens; \
-             correct the destination"
+            "invalid topic name `{shown}`: use 1 to 249 letters, digits, dots, underscores or hyphens in \
+             the destination"
         )
     })
 }

@@ -21,11 +21,13 @@ pub(super) fn set(client: &mut ClientConfig, properties: &Properties) -> Result<
         return Ok(());
     };
     if let Err(error) = File::open(keytab) {
-        return Err(format!("the property `{KEYTAB}` names {keytab}, which cannot be read: {error}").into());
+        return Err(
+            format!("the property `{KEYTAB}` points to {keytab}, which cannot be read: {error}").into()
+        );
     }
     if properties.get(PRINCIPAL).is_none() {
         return Err(format!(
-            "`{KEYTAB}` needs `{PRINCIPAL}` beside it: who of those in {keytab} logs in; `klist -k {keytab}` lists them"
+            "`{KEYTAB}` requires `{PRINCIPAL}`; run `klist -k {keytab}` to list the available principals"
         )
         .into());
     }
@@ -39,10 +41,10 @@ pub(super) fn hint(config: &ClientConfig) -> Option<String> {
     }
     Some(match (config.get(KEYTAB), config.get(PRINCIPAL)) {
         (Some(keytab), Some(principal)) => {
-            format!("; where the relay runs, `kinit -k -t {keytab} {principal}` must get a ticket")
+            format!("; check that `kinit -k -t {keytab} {principal}` succeeds on the relay's host")
         }
         _ => {
-            format!("; set `{KEYTAB}`, or have a ticket in KRB5CCNAME or a keytab in KRB5_CLIENT_KTNAME")
+            format!("; set `{KEYTAB}`, or provide a ticket in KRB5CCNAME or a keytab in KRB5_CLIENT_KTNAME")
         }
     })
 }

@@ -128,12 +128,12 @@ impl Sink for Kafka {
         found.map_err(|send_error| send_error.error)?;
         let warning = match check::is_compacted(&config, destination, deadline).await {
             true => {
-                "; it is compacted, where events of different types with one id delete each other: give each type \
-                 a topic of its own"
+                "; it is compacted, so events of different aggregate types with the same ID overwrite each \
+                 other: use a separate topic for each type"
             }
             false => "",
         };
-        Ok(Some(format!("topic {destination} is there{warning}")))
+        Ok(Some(format!("topic {destination} exists{warning}")))
     }
 
     async fn close(&self) {

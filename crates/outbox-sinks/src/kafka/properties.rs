@@ -83,24 +83,24 @@ const DERIVED: &[&str] = &["delivery.timeout.ms", "message.timeout.ms"];
 
 /// Properties that can lose messages, their order or their acknowledgements, with what they would do.
 const UNSAFE: &[(&str, &str)] = &[
-    ("acks", "with less than all replicas an acknowledged message can be lost"),
-    ("request.required.acks", "with less than all replicas an acknowledged message can be lost"),
-    ("enable.idempotence", "without it retries duplicate messages and change their order"),
-    ("retries", "a message that is given up before its deadline is overtaken by the next of its key"),
+    ("acks", "a message can be lost unless all in-sync replicas acknowledge it"),
+    ("request.required.acks", "a message can be lost unless all in-sync replicas acknowledge it"),
+    ("enable.idempotence", "without idempotence, retries can duplicate and reorder messages"),
+    ("retries", "a message that runs out of retries is overtaken by later ones with the same key"),
     (
         "message.send.max.retries",
-        "a message that is given up before its deadline is overtaken by the next of its key",
+        "a message that runs out of retries is overtaken by later ones with the same key",
     ),
-    ("enable.gapless.guarantee", "every refused message would end the producer"),
-    ("transactional.id", "the relay commits no transactions, so that consumers would never see a message"),
-    ("queuing.strategy", "anything but first in, first out changes the order of a key"),
+    ("enable.gapless.guarantee", "every rejected message would be a fatal producer error"),
+    ("transactional.id", "the relay does not commit Kafka transactions, so consumers would see no messages"),
+    ("queuing.strategy", "any strategy other than FIFO reorders messages"),
     ("delivery.report.only.error", "acknowledgements would never arrive"),
     (
         "allow.auto.create.topics",
-        "a misspelt destination would become a topic; `create = true` makes topics on purpose",
+        "a misspelt destination would create a topic (use `create = true` if you want that)",
     ),
-    ("plugin.library.paths", "plugins may change anything"),
-    ("test.mock.num.brokers", "messages would go to a broker in memory"),
+    ("plugin.library.paths", "plugins can change the producer's delivery guarantees"),
+    ("test.mock.num.brokers", "messages would go to an in-memory mock broker"),
 ];
 
 /// Properties that the relay sets, by their other names: of two names for one librdkafka heeds the one that is set last.
@@ -140,7 +140,9 @@ impl Properties {
     pub(super) fn check(&self, allow_unsafe: bool) -> Result<(), OptionError> {
         for (name, value) in self.iter() {
             if let Some((_, option)) = DEDICATED_OPTIONS.iter().find(|(own, _)| *own == name) {
-                return Err(format!("the property `{name}` is set by the option `{option}`; use that").into());
+                return Err(
+                    format!("the property `{name}` cannot be set directly; use `{option}` instead").into()
+                );
             }
             if MECHANISM.contains(&name) && login(value).is_none() {
                 return Err(format!(
@@ -150,16 +152,20 @@ impl Properties {
             }
             if DERIVED.contains(&name) {
                 return Err(format!(
-                    "the property `{name}` follows from each queue's `publish_timeout`, so that it lies between it and the lease; leave it out"
-                ).into());
+                    "the property `{name}` is derived from each queue's `publish_timeout` and must stay \
+                     between that and the lease; remove it"
+                )
+                .into());
             }
             if allow_unsafe {
                 continue;
             }
             if let Some(why) = unsafe_because(name, value) {
                 return Err(format!(
-                    "the property `{name}` is refused: {why}; leave it out, or set `allow_unsafe = true` to lose messages on purpose"
-                ).into());
+                    "the property `{name}` is unsafe: {why}; remove it, or set `allow_unsafe = true` to \
+                     accept the risk of losing messages"
+                )
+                .into());
             }
         }
         Ok(())
@@ -173,7 +179,8 @@ fn login(mechanism: &str) -> Option<&'static str> {
 fn unsafe_because(name: &str, value: &str) -> Option<&'static str> {
     if IN_FLIGHT.contains(&name) {
         let fits = value.parse().is_ok_and(|requests: u32| (1..=5).contains(&requests));
-        return (!fits).then_some("an idempotent producer keeps order with 1 to 5 requests in flight");
+        return (!fits)
+            .then_some("an idempotent producer only preserves order with 1 to 5 requests in flight");
     }
     UNSAFE.iter().find(|(property, _)| *property == name).map(|(_, why)| *why)
 }

@@ -146,7 +146,10 @@ impl<'m> Schedule<'m> {
         match message.destination.as_deref() {
             Some(topic) => Some((index, topic, message)),
             None => {
-                self.refuse(index, SendError::new(ErrorKind::Message, "no destination: it names the topic"));
+                self.refuse(
+                    index,
+                    SendError::new(ErrorKind::Message, "no destination: set it to a topic name"),
+                );
                 self.next()
             }
         }
@@ -202,8 +205,8 @@ impl<'m> Schedule<'m> {
         let refused = match code {
             Code::MessageSizeTooLarge => {
                 let error = format!(
-                    "the message has {} bytes with its headers, more than `max_message_bytes` = {}; make it smaller, \
-                     or raise that option and the topic's `max.message.bytes`",
+                    "the message is {} bytes including headers, which exceeds `max_message_bytes` = {}; \
+                     make it smaller, or raise that option and the topic's `max.message.bytes`",
                     self.size(index),
                     self.records.max_message_bytes
                 );
@@ -373,16 +376,16 @@ impl<'m> Schedule<'m> {
         let topic = self.batch[index].destination.as_deref().unwrap_or_default();
         let error = match code {
             Code::MessageSizeTooLarge | Code::MessageBatchTooLarge => format!(
-                "the message has {} bytes with its headers, more than the topic {topic} takes; make it smaller, or raise \
-                 the topic's `max.message.bytes` ({code})",
+                "the message is {} bytes including headers, which exceeds the limit of topic {topic}; make \
+                 it smaller, or raise the topic's `max.message.bytes` ({code})",
                 self.size(index)
             ),
             Code::InvalidTimestamp => format!(
-                "the topic {topic} does not take the time of the records, which is the database's; is that clock right, and \
-                 are the topic's `message.timestamp.before.max.ms` and `message.timestamp.after.max.ms` wide enough? ({code})"
+                "topic {topic} rejected the record timestamp; check the database clock and the topic's \
+                 `message.timestamp.before.max.ms` and `message.timestamp.after.max.ms` ({code})"
             ),
             Code::TopicAuthorizationFailed => {
-                format!("no permission to write to the topic {topic}; allow WRITE and DESCRIBE ({code})")
+                format!("no permission to write to topic {topic}; grant WRITE and DESCRIBE ({code})")
             }
             code => format!("topic {topic}: {code}"),
         };
@@ -441,7 +444,11 @@ impl<'m> AcceptedRecords<'m> {
         if refused.about != ErrorKind::Content || self.topics_with_payloads.contains(topic) {
             return refused;
         }
-        let error = format!("{}, as all others here; does the topic want registered schemas?", refused.error);
+        let error = format!(
+            "{}; the topic accepted no record with a payload in this batch. Check whether it enforces \
+             schema validation",
+            refused.error
+        );
         SendError::new(ErrorKind::Place, error)
     }
 }
@@ -453,7 +460,7 @@ fn receipt(topic: &str, partition: i32, offset: i64) -> String {
 
 /// The producer failed: whatever it had is the sink's to answer for.
 pub(super) fn fatal_send_error(error: &str) -> SendError {
-    SendError::new(ErrorKind::Sink, format!("{error}; the next batch gets a new producer"))
+    SendError::new(ErrorKind::Sink, format!("{error}; the next batch will use a new producer"))
 }
 
 fn timeout_result(producer_errors: &ProducerErrors) -> SendResult {
@@ -461,8 +468,8 @@ fn timeout_result(producer_errors: &ProducerErrors) -> SendResult {
         return SendResult::Refused(fatal_send_error(fatal));
     }
     let error = match &producer_errors.last_error {
-        Some(last_error) => format!("no answer before the deadline; last error: {last_error}"),
-        None => "no answer before the deadline".to_owned(),
+        Some(last_error) => format!("no response before the deadline; last error: {last_error}"),
+        None => "no response before the deadline".to_owned(),
     };
     SendResult::Silent { error }
 }

@@ -103,8 +103,8 @@ fn what_overtook_one_of_its_key_is_not_reported() {
     report(&mut schedule, 1, 0, Ok(1));
     report(&mut schedule, 2, 0, Ok(2));
     let reports = schedule.reports(&ProducerErrors::default());
-    assert_eq!(reports[1].seen, SendResult::Unsent, "it is sent again behind the one it overtook");
-    assert!(reports[2].seen.is_accepted(), "another key");
+    assert_eq!(reports[1].seen, SendResult::Unsent, "must be resent after the message it overtook");
+    assert!(reports[2].seen.is_accepted(), "other keys must be unaffected");
 }
 
 /// Where FAILED rows block their key, what overtook one must come again behind it.
@@ -169,7 +169,7 @@ fn invalid_records_are_topic_errors_if_only_tombstones_are_accepted() {
         send_all(&mut schedule);
         report(&mut schedule, 0, 0, Ok(1));
         report(&mut schedule, 1, 0, Err(Code::InvalidRecord));
-        assert_eq!(send_all(&mut schedule), [1], "refused in company it is tried alone");
+        assert_eq!(send_all(&mut schedule), [1], "the rejected message must be resent individually");
         report(&mut schedule, 1, 0, Err(Code::InvalidRecord));
         assert_eq!(error_kind(&schedule.reports(&ProducerErrors::default())[1]), Some(expected));
     }
@@ -205,7 +205,7 @@ fn a_large_message_holds_its_key_until_acknowledged() {
     let mut schedule = start(&batch);
     send_all(&mut schedule);
     report(&mut schedule, 0, 0, Err(Code::MessageSizeTooLarge));
-    assert_eq!(send_all(&mut schedule), [0; 0], "the rest of the key waits for a verdict");
+    assert_eq!(send_all(&mut schedule), [0; 0], "later messages with the same key must not be sent");
     report(&mut schedule, 1, 0, Ok(0));
     let reports = schedule.reports(&ProducerErrors::default());
     assert_eq!(error_kind(&reports[0]), Some(ErrorKind::Message));

@@ -43,8 +43,9 @@ struct StreamSettings {
 
 /// Asks them.
 pub(super) async fn inspect(connection: &Connection) -> Result<ServerReport, Unreachable> {
-    let unusable =
-        |error: String| format!("JetStream cannot be used: {error}; is it enabled for this account?");
+    let unusable = |error: String| {
+        format!("JetStream cannot be used: {error}; check that it is enabled for this account")
+    };
     let listed = connection.jetstream.request("STREAM.LIST", &json!({ "offset": 0 })).await;
     match listed.map_err(|error| unusable(error.to_string()))? {
         Response::Ok(streams) => {
@@ -71,14 +72,15 @@ impl ServerReport {
         let single = self.stream_names(|stream| stream.storage != "memory" && stream.num_replicas < 2);
         let no_ack = self.stream_names(|stream| stream.no_ack);
         if !no_ack.is_empty() {
-            line += &format!("; set to `no_ack`, nothing counts as delivered there: {no_ack}");
+            line += &format!("; streams with `no_ack` (delivery cannot be confirmed): {no_ack}");
         }
         if !memory.is_empty() {
-            line += &format!("; in memory, a restart loses them: {memory}");
+            line += &format!("; streams in memory (lost on restart): {memory}");
         }
         if !single.is_empty() {
             line += &format!(
-                "; one replica, a power cut can lose what was acknowledged since the last sync_interval: {single}"
+                "; streams with one replica (a power failure can lose acknowledged events from the last \
+                 sync_interval): {single}"
             );
         }
         line
@@ -111,12 +113,12 @@ mod tests {
         let streams = serde_json::from_value(json!({"total": 10, "offset": 0, "streams": streams})).unwrap();
         let line = ServerReport { version: "2.11.0".to_owned(), streams }.describe("h:4222");
         assert!(
-            line.starts_with("NATS 2.11.0 at h:4222, JetStream with 10 streams; set to `no_ack`"),
+            line.starts_with("NATS 2.11.0 at h:4222, JetStream with 10 streams; streams with `no_ack`"),
             "{line}"
         );
-        assert!(line.contains("delivered there: MUTE; in memory"), "{line}");
+        assert!(line.contains("cannot be confirmed): MUTE; streams in memory"), "{line}");
         assert!(
-            line.contains("loses them: MEMORY;") && line.ends_with("S0, S1, S2, S3, S4 and 2 more"),
+            line.contains("(lost on restart): MEMORY;") && line.ends_with("S0, S1, S2, S3, S4 and 2 more"),
             "{line}"
         );
         assert!(!line.contains("SAFE"), "{line}");

@@ -24,7 +24,7 @@ const ACK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What to do where servers want a login and there is none.
 const NO_CREDENTIALS_HINT: &str =
-    "set `username` and `password`, `token` or `credentials_file`, or `cert_file` for a user that they know";
+    "set `username` and `password`, `token`, `credentials_file`, or the `cert_file` of a known user";
 
 /// Options of the nats sink.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
@@ -123,7 +123,8 @@ impl Config {
     fn addresses(&self, name: &str) -> Result<Vec<ServerAddr>, OptionError> {
         let invalid = || {
             format!(
-                "sinks.{name}: `url` = \"{}\" cannot be used; allowed are nats://host:port and tls://host:port, several with commas between them",
+                "sinks.{name}: `url` = \"{}\" is invalid; use nats://host:port or tls://host:port, and \
+                 separate multiple servers with commas",
                 self.url
             )
         };
@@ -149,7 +150,7 @@ impl Config {
                     // As NATS' own tools read it.
                     None => options.token(user),
                 };
-                Ok((options, check("the one in `url`")))
+                Ok((options, check("the credentials in `url`")))
             }
             (Some(user), Some(password), None, None) => {
                 let options = options.user_and_password(user.clone(), expose(password));
@@ -160,19 +161,22 @@ impl Config {
                 let credentials = secret::read(path)
                     .map_err(|error| cannot_be_read(name, "`credentials_file` =", path, &error))?;
                 if let Ok(pair) = KeyPair::from_seed(&credentials) {
-                    let auth_hint = format!("the servers must know the nkey {}", pair.public_key());
+                    let auth_hint =
+                        format!("check that the server is configured with the nkey {}", pair.public_key());
                     return Ok((options.nkey(credentials), auth_hint));
                 }
                 let options = options.credentials(&credentials).map_err(|_| {
                     format!(
-                        "sinks.{name}: `credentials_file` = \"{}\" holds neither a JWT with its seed, as `nsc generate creds` writes them, nor a seed alone, which begins with SU",
+                        "sinks.{name}: `credentials_file` = \"{}\" is invalid; it must contain either a JWT \
+                         and seed from `nsc generate creds`, or an nkey seed starting with SU",
                         path.display()
                     )
                 })?;
                 Ok((options, check("`credentials_file`: its user may be unknown, revoked or expired")))
             }
             _ => Err(format!(
-                "sinks.{name}: log in by one of: `username` and `password`, `token`, `credentials_file`"
+                "sinks.{name}: authenticate with exactly one of: `username` and `password`, `token`, \
+                 `credentials_file`"
             )
             .into()),
         }
@@ -183,8 +187,10 @@ impl Config {
             (true, Some(stream), Some(subjects)) => (stream, subjects),
             (true, ..) => {
                 return Err(format!(
-                    "sinks.{name}: `create` needs `stream`, its name, and `subjects`, what it takes: `subjects = \"orders.>\"`"
-                ).into());
+                    "sinks.{name}: `create = true` requires `stream` and `subjects`, for example `stream = \
+                     \"ORDERS\"` and `subjects = \"orders.>\"`"
+                )
+                .into());
             }
             (false, None, None) => return Ok(None),
             (false, ..) => {
@@ -193,7 +199,8 @@ impl Config {
         };
         if stream.is_empty() || stream.contains(|c: char| c.is_whitespace() || ".*>/\\".contains(c)) {
             return Err(format!(
-                "sinks.{name}: `stream` = \"{stream}\" may hold no white space and none of . * > / \\"
+                "sinks.{name}: `stream` = \"{stream}\" must not be empty or contain white space or any of . \
+                 * > / \\"
             )
             .into());
         }

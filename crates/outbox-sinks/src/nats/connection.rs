@@ -101,8 +101,9 @@ impl Connector for Servers {
 
     async fn connect(&self) -> Result<Connection, Unreachable> {
         let runtime = Builder::new_multi_thread().worker_threads(1).thread_name("nats").enable_all().build();
-        let client_runtime =
-            ClientRuntime(Some(runtime.map_err(|error| format!("no thread for the client: {error}"))?));
+        let client_runtime = ClientRuntime(Some(
+            runtime.map_err(|error| format!("cannot start the NATS client thread: {error}"))?,
+        ));
         let (events_sender, events) = watch::channel(ServerEvents::default());
         let was_connected = Arc::new(AtomicBool::new(false));
         let settings = self.settings.get();
@@ -110,8 +111,11 @@ impl Connector for Servers {
             with_sink_options(settings.options.clone(), Arc::clone(&was_connected), Arc::new(events_sender));
         let addresses = settings.addresses.clone();
         let connect = async move { options.connect(addresses).await };
-        let connecting =
-            client_runtime.0.as_ref().map(|runtime| runtime.spawn(connect)).ok_or("no runtime")?;
+        let connecting = client_runtime
+            .0
+            .as_ref()
+            .map(|runtime| runtime.spawn(connect))
+            .ok_or("the NATS client runtime has shut down")?;
         let connected = connecting.await.map_err(|error| error.to_string())?;
         let client = connected.map_err(|error| match error.kind() {
             ConnectErrorKind::AuthorizationViolation | ConnectErrorKind::Authentication => {

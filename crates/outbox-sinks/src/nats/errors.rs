@@ -25,7 +25,7 @@ pub(super) fn answer(subject: &str, payload: &[u8]) -> Answer {
         }
         _ => Answer::refused(
             Cause::Unclear,
-            format!("subject `{subject}`: answered by something that is no stream"),
+            format!("subject `{subject}`: the response is not a JetStream acknowledgement"),
         ),
     }
 }

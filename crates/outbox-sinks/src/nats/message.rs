@@ -57,7 +57,7 @@ pub(super) fn headers(message: &Message<'_>) -> Result<HeaderMap, Unsendable> {
         if name.get(..RESERVED_PREFIX.len()).is_some_and(|start| start.eq_ignore_ascii_case(RESERVED_PREFIX))
         {
             return Err(format!(
-                "header `{name}`: what begins with Nats- is an order to the server; rename it"
+                "header `{name}`: the Nats- prefix is reserved for the server; rename the header"
             )
             .into());
         }
@@ -74,7 +74,8 @@ pub(super) fn too_large(subject: &str, headers: &HeaderMap, body: &[u8]) -> Opti
     let size = subject.len() + lines.sum::<usize>() + body.len();
     (size > MAX_STORED_BYTES).then(|| {
         format!(
-            "too large: with its headers it has {size} bytes, and a JetStream stream keeps {MAX_STORED_BYTES}"
+            "too large: the message is {size} bytes including headers, and the JetStream limit is \
+             {MAX_STORED_BYTES}"
         )
     })
 }
@@ -83,7 +84,7 @@ fn header_name(name: &str) -> Result<HeaderName, Unsendable> {
     if let Some(common) = COMMON_HEADERS.iter().find(|common| AsRef::<str>::as_ref(*common) == name) {
         return Ok(common.clone());
     }
-    let invalid = |_| format!("header `{}`: a name is of printable ASCII without `:`", name.escape_debug());
+    let invalid = |_| format!("header `{}`: names must be printable ASCII without `:`", name.escape_debug());
     if name.is_empty() {
         return Err("a header has no name".into());
     }
@@ -91,7 +92,7 @@ fn header_name(name: &str) -> Result<HeaderName, Unsendable> {
 }
 
 fn header_value(name: &str, value: &str) -> Result<HeaderValue, Unsendable> {
-    let invalid = |_| format!("header `{name}`: its value holds a line break (CR or LF)");
+    let invalid = |_| format!("header `{name}`: its value contains a line break (CR or LF)");
     Ok(HeaderValue::from_str(value).map_err(invalid)?)
 }
 
@@ -107,13 +108,13 @@ pub(super) fn subject<'m>(message: &'m Message<'_>) -> Result<&'m str, Unsendabl
         return invalid("longer than 2048 bytes");
     }
     if subject.contains(|c: char| c.is_whitespace() || c.is_control()) {
-        return invalid("may hold no white space");
+        return invalid("must not contain white space or control characters");
     }
     if subject.split('.').any(|token| token.is_empty() || token == "*" || token == ">") {
-        return invalid("must be of names with dots between them, without wildcards");
+        return invalid("must consist of non-empty, dot-separated tokens without wildcards");
     }
     if subject.starts_with("$JS.") || subject.starts_with("$SYS.") {
-        return invalid("belongs to the server");
+        return invalid("the $JS. and $SYS. prefixes are reserved for the server");
     }
     Ok(subject)
 }
@@ -145,7 +146,7 @@ mod tests {
     fn a_header_that_cannot_be_one_is_named() {
         let event = event();
         for (name, value, expected) in [
-            ("tenant", "a\r\nb", "header `tenant`: its value holds a line break"),
+            ("tenant", "a\r\nb", "header `tenant`: its value contains a line break"),
             ("tenant", "a\nb", "line break"),
             ("ten\r\nant", "a", "header `ten\\r\\nant`"),
             ("ten:ant", "a", "header `ten:ant`"),
@@ -166,7 +167,7 @@ mod tests {
         let headers = headers(&message(&event, "a", &[("tenant", &"x".repeat(2000))])).unwrap();
         let body = vec![0; MAX_STORED_BYTES];
         assert_eq!(too_large("a", &headers, &body[3000..]), None);
-        let error = too_large("a", &headers, &body[1000..]).expect("the headers count too");
+        let error = too_large("a", &headers, &body[1000..]).expect("headers count toward the limit");
         assert!(error.starts_with("too large"), "{error}");
     }
 

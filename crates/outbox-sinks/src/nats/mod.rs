@@ -54,7 +54,7 @@ impl Sink for JetStream {
         let connection = self.pool.get(deadline).await?;
         let address = self.pool.address();
         let found = timeout_at(deadline, check::inspect(&connection)).await;
-        let found = found.map_err(|_| format!("{address}: JetStream does not answer"))?;
+        let found = found.map_err(|_| format!("{address}: timed out waiting for JetStream"))?;
         let found = found.map_err(|error| format!("{address}: {error}"))?;
         Ok(found.describe(&address))
     }
@@ -66,7 +66,7 @@ impl Sink for JetStream {
     async fn look_up(&self, destination: &str, deadline: Instant) -> Result<Option<String>, String> {
         let connection = self.pool.get(deadline).await?;
         let found = timeout_at(deadline, self.publisher(&connection).find(destination)).await;
-        let found = found.map_err(|_| format!("subject `{destination}`: no answer"))?;
+        let found = found.map_err(|_| format!("subject `{destination}`: the stream lookup timed out"))?;
         connection.give_back();
         Ok(found?)
     }

@@ -135,7 +135,7 @@ impl Publisher<'_> {
     pub(super) async fn find(&self, subject: &str) -> Result<Option<String>, Unreachable> {
         let answer = match (self.look_up_with_ack_check(subject).await, self.create) {
             (Lookup::Stream(stream), _) => {
-                return Ok(Some(format!("stream `{stream}` takes subject `{subject}`")));
+                return Ok(Some(format!("stream `{stream}` captures subject `{subject}`")));
             }
             (Lookup::NoStream, Some(_)) | (Lookup::Unknown(_), _) => return Ok(None),
             (found, _) => lookup_failure(subject, found),
@@ -199,10 +199,10 @@ impl Publisher<'_> {
             }
             Ok(Ok(Response::Err { error })) => Lookup::NoJetStream(error.to_string()),
             Ok(Err(error)) if error.kind() == RequestErrorKind::NoResponders => {
-                Lookup::NoJetStream("JetStream does not answer; is it enabled?".to_owned())
+                Lookup::NoJetStream("JetStream is not responding; check that it is enabled".to_owned())
             }
             Ok(Err(error)) => Lookup::Unknown(error.to_string()),
-            Err(_) => Lookup::Unknown("the question for its stream was not answered".to_owned()),
+            Err(_) => Lookup::Unknown("the stream lookup timed out".to_owned()),
         }
     }
 
@@ -218,7 +218,7 @@ impl Publisher<'_> {
             Answer::refused(
                 Cause::Destination,
                 format!(
-                    "no stream takes subject `{subject}`, and stream `{}` cannot be made: {error}",
+                    "no stream captures subject `{subject}`, and stream `{}` cannot be created: {error}",
                     new.name
                 ),
             )
@@ -226,7 +226,7 @@ impl Publisher<'_> {
         match timeout(LOOKUP_TIMEOUT, self.connection.jetstream.create_stream(config)).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(error)) => Err(refused(error.to_string())),
-            Err(_) => Err(refused("no answer".to_owned())),
+            Err(_) => Err(refused("timed out".to_owned())),
         }
     }
 }
@@ -238,7 +238,8 @@ impl NewStream {
         Answer::refused(
             Cause::Destination,
             format!(
-                "no stream takes subject `{subject}`, not even the new `{name}` with `subjects` = \"{subjects}\"; a wildcard stands for whole names between dots, as in orders.* or orders.>"
+                "no stream captures subject `{subject}`: it does not match `subjects` = \"{subjects}\" of \
+                 the new stream `{name}`; a wildcard must be a whole token, as in orders.* or orders.>"
             ),
         )
     }
@@ -248,31 +249,39 @@ fn lookup_failure(subject: &str, found: Lookup) -> Answer {
     let (cause, error) = match found {
         Lookup::Stream(stream) => (
             Cause::Destination,
-            format!("stream `{stream}` takes subject `{subject}`, but does not answer; has it a leader?"),
+            format!(
+                "stream `{stream}` captures subject `{subject}` but is not responding; check that it has a \
+                 leader"
+            ),
         ),
         Lookup::NoAck(stream) => (
             Cause::Destination,
             format!(
-                "stream `{stream}` takes subject `{subject}`, but is set to `no_ack`: nobody can know what it has stored; turn that off (nats stream edit {stream} --ack)"
+                "stream `{stream}` captures subject `{subject}` but has `no_ack` set, so delivery cannot be \
+                 confirmed; enable acknowledgements (nats stream edit {stream} --ack)"
             ),
         ),
         Lookup::NoStream => (
             Cause::Destination,
             format!(
-                "no stream takes subject `{subject}`; make one (nats stream add), or set `create = true`"
+                "no stream captures subject `{subject}`; create one (nats stream add), or set `create = \
+                 true`"
             ),
         ),
         Lookup::NoJetStream(error) => (Cause::Sink, error),
-        Lookup::Unknown(error) => {
-            (Cause::Destination, format!("nobody listens to subject `{subject}`; has it a stream? ({error})"))
-        }
+        Lookup::Unknown(error) => (
+            Cause::Destination,
+            format!("no responders for subject `{subject}`; check that a stream captures it ({error})"),
+        ),
     };
     Answer::refused(cause, error)
 }
 
 fn request_failure(subject: &str, error: RequestError) -> Answer {
     match error {
-        RequestError::NoResponders => lookup_failure(subject, Lookup::Unknown("not looked up".to_owned())),
+        RequestError::NoResponders => {
+            lookup_failure(subject, Lookup::Unknown("the stream was not looked up".to_owned()))
+        }
         RequestError::Denied => {
             Answer::refused(Cause::Destination, format!("this user may not publish to subject `{subject}`"))
         }

@@ -32,24 +32,25 @@ fn messages<'a>(events: &'a [Event], body: &Bytes) -> Vec<Message<'a>> {
 
 /// A sink, and where its connection will come from.
 async fn sink(more: serde_json::Value) -> (Arc<dyn Sink>, TcpListener) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let mut options = json!({ "url": format!("nats://{}", listener.local_addr().expect("an address")) });
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind a local port");
+    let mut options =
+        json!({ "url": format!("nats://{}", listener.local_addr().expect("get the local address")) });
     if let (Some(options), serde_json::Value::Object(more)) = (options.as_object_mut(), more) {
         options.extend(more);
     }
-    let config: crate::nats::Config = serde_json::from_value(options).expect("options");
-    (config.build("orders").expect("a sink"), listener)
+    let config: crate::nats::Config = serde_json::from_value(options).expect("parse the options");
+    (config.build("orders").expect("build the sink"), listener)
 }
 
 /// A connection to a server of the test's own, as far as the first batch.
 async fn accept_client(listener: &TcpListener) -> BufReader<TcpStream> {
-    let (stream, _) = listener.accept().await.expect("a connection");
+    let (stream, _) = listener.accept().await.expect("accept a connection");
     let mut server = BufReader::new(stream);
     let info = json!({"server_id": "s", "server_name": "s", "version": "2.9.0", "go": "", "host": "h", "port": 1,
         "headers": true, "max_payload": 2 * BODY_BYTES, "proto": 1, "client_id": 1});
-    server.get_mut().write_all(format!("INFO {info}\r\n").as_bytes()).await.expect("written");
+    server.get_mut().write_all(format!("INFO {info}\r\n").as_bytes()).await.expect("write to the client");
     line(&mut server, "PING").await;
-    server.get_mut().write_all(b"PONG\r\n").await.expect("written");
+    server.get_mut().write_all(b"PONG\r\n").await.expect("write to the client");
     server
 }
 
@@ -57,8 +58,8 @@ async fn accept_client(listener: &TcpListener) -> BufReader<TcpStream> {
 async fn line(server: &mut BufReader<TcpStream>, start: &str) -> String {
     loop {
         let mut line = String::new();
-        let length = server.read_line(&mut line).await.expect("a line");
-        assert!(length > 0, "the end instead of {start}");
+        let length = server.read_line(&mut line).await.expect("read a line");
+        assert!(length > 0, "the connection closed while waiting for {start}");
         if line.starts_with(start) {
             return line;
         }
@@ -68,11 +69,11 @@ async fn line(server: &mut BufReader<TcpStream>, start: &str) -> String {
 /// Waits for the first request that begins so, and answers it.
 async fn answer(server: &mut BufReader<TcpStream>, start: &str, answer: &str) {
     let sub = line(server, "SUB ").await;
-    let sid = sub.split_whitespace().next_back().expect("a subscription");
+    let sid = sub.split_whitespace().next_back().expect("SUB has a subscription ID");
     let request = line(server, start).await;
-    let reply = request.split_whitespace().nth(2).expect("a reply subject");
+    let reply = request.split_whitespace().nth(2).expect("the request has a reply subject");
     let message = format!("MSG {reply} {sid} {}\r\n{answer}\r\n", answer.len());
-    server.get_mut().write_all(message.as_bytes()).await.expect("written");
+    server.get_mut().write_all(message.as_bytes()).await.expect("write to the client");
 }
 
 /// Bytes that arrive from now on, to the end of the connection.
@@ -105,7 +106,7 @@ async fn a_batch_that_is_dropped_leaves_nothing_to_be_sent() {
     let mut publish = Box::pin(sink.publish(&batch, Instant::now() + Duration::from_secs(30)));
     let server = tokio::select! {
         server = accept_client(&listener) => server,
-        _ = &mut publish => panic!("answered before it was asked"),
+        _ = &mut publish => panic!("publish returned before the handshake finished"),
     };
     // Until the sockets are full.
     let _ = timeout_at(Instant::now() + Duration::from_millis(500), &mut publish).await;
@@ -165,7 +166,7 @@ async fn a_subject_without_a_stream_is_told_from_a_silent_server() {
     let (answers, _server) =
         tokio::join!(sink.publish(&batch, Instant::now() + Duration::from_secs(30)), server);
     assert!(
-        matches!(&answers[0], Answer::Refused(Refusal { cause: Cause::Destination, error, .. }) if error.contains("no stream takes")),
+        matches!(&answers[0], Answer::Refused(Refusal { cause: Cause::Destination, error, .. }) if error.contains("no stream captures")),
         "{answers:?}"
     );
 }

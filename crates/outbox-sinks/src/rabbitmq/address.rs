@@ -36,14 +36,17 @@ impl Address {
         };
         if exchange.is_empty() && destination.starts_with("/exchanges/") {
             return Err(format!(
-                "destination `{destination}` names no exchange; write /exchanges/EXCHANGE/ROUTING-KEY, or /queues/QUEUE for the default one"
-            ).into());
+                "destination `{destination}` has no exchange name; use /exchanges/EXCHANGE/ROUTING-KEY, or \
+                 /queues/QUEUE for the default exchange"
+            )
+            .into());
         }
         for (what, name) in [("exchange", &exchange), ("routing key", &routing_key)] {
             if name.len() > MAX_NAME_BYTES {
                 let bytes = name.len();
                 return Err(format!(
-                    "the {what} has {bytes} bytes and AMQP allows {MAX_NAME_BYTES}; shorten the destination"
+                    "the {what} is {bytes} bytes, but AMQP allows at most {MAX_NAME_BYTES}; shorten the \
+                     destination"
                 )
                 .into());
             }
@@ -71,7 +74,8 @@ fn segment(destination: &str, text: &str) -> Result<String, Unsendable> {
     let decoded = percent_decoded(text).filter(|_| !text.contains('/'));
     Ok(decoded.ok_or_else(|| {
         format!(
-            "destination `{destination}` is no address: `/` in a name is written %2F, and a %, %25; write /exchanges/EXCHANGE/ROUTING-KEY or /queues/QUEUE"
+            "destination `{destination}` is not a valid address; use /exchanges/EXCHANGE/ROUTING-KEY or \
+             /queues/QUEUE, and encode `/` in a name as %2F and `%` as %25"
         )
     })?)
 }

@@ -32,13 +32,13 @@ impl RabbitMq {
             return Err(BLOCKED.into());
         }
         if exchange.is_empty() {
-            return Ok("answers; publishes to queues by name, through the default exchange".to_owned());
+            return Ok("connected; publishes to queues by name, through the default exchange".to_owned());
         }
         let target = Target::Exchange(exchange);
         let found = target.find(link, self.config.create).await?;
         let durability_warning =
             self.durability_warning.get_or_init(|| target.durability_warning(link)).await;
-        Ok(format!("answers; {found}{durability_warning}"))
+        Ok(format!("connected; {found}{durability_warning}"))
     }
 }
 
@@ -53,12 +53,10 @@ impl Target<'_> {
             Self::Queue(name) => link.queue_exists(name).await,
         };
         match found {
-            Ok(()) => Ok(format!("{self} is there")),
-            Err(error) if is_missing(&error) && create => {
-                Ok(format!("{self} will be made with the first message"))
-            }
+            Ok(()) => Ok(format!("{self} exists")),
+            Err(error) if is_missing(&error) && create => Ok(format!("{self} will be created on first use")),
             Err(error) if is_missing(&error) => {
-                Err(format!("{self} does not exist; declare it, durable, or set `create = true`").into())
+                Err(format!("{self} does not exist; declare it as durable, or set `create = true`").into())
             }
             Err(error) => Err(format!("{self}: {}", describe(&error)).into()),
         }
@@ -72,7 +70,7 @@ impl Target<'_> {
         let (refused, durability_warning) = match self {
             Self::Queue(name) => (
                 link.probe_queue_durability(name).await,
-                ", but not durable: a restart of RabbitMQ loses it with its messages",
+                ", but is not durable: the queue and its messages are lost when RabbitMQ restarts",
             ),
             Self::Exchange(name) => {
                 let mut refused = link.probe_exchange_durability(name, ExchangeKind::Direct).await;
@@ -80,7 +78,10 @@ impl Target<'_> {
                 if let Some(kind) = refused.as_ref().err().and_then(current_type) {
                     refused = link.probe_exchange_durability(name, ExchangeKind::Custom(kind)).await;
                 }
-                (refused, ", but not durable: a restart of RabbitMQ loses it with its bindings")
+                (
+                    refused,
+                    ", but is not durable: the exchange and its bindings are lost when RabbitMQ restarts",
+                )
             }
         };
         match refused {

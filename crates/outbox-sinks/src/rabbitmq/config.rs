@@ -116,7 +116,7 @@ impl Config {
         }
         if !["classic", "quorum", "stream"].contains(&self.queue_type.as_str()) {
             let kind = &self.queue_type;
-            return invalid(&format!("`queue_type` = \"{kind}\"; use classic, quorum or stream"));
+            return invalid(&format!("`queue_type` = \"{kind}\" is invalid; use classic, quorum or stream"));
         }
         let endpoint =
             Endpoint { settings, timeout: self.connection_timeout, name: format!("outbox sink {name}") };
@@ -157,10 +157,16 @@ impl Config {
     fn uri(&self) -> Result<AMQPUri, OptionError> {
         let text = self.url.expose();
         let mut uri: AMQPUri = text.parse().map_err(|_| {
-            "`url` is no AMQP URL; write amqp://user:password@host:5672/vhost (amqps:// with TLS) and percent-encode what is special in a name".to_owned()
+            "`url` is not a valid AMQP URL; use amqp://user:password@host:5672/vhost (amqps:// for TLS) and \
+             percent-encode special characters"
+                .to_owned()
         })?;
         if uri.vhost.is_empty() {
-            return Err("`url` ends with `/`, which means a virtual host without a name; leave the `/` out for the default one, or write `/%2F`".into());
+            return Err(
+                "`url` ends with `/`, which selects an empty virtual host name; for the default virtual \
+                 host, remove the `/` or use `/%2F`"
+                    .into(),
+            );
         }
         let host_part = text.rsplit_once('@').map_or(text, |(_, host_part)| host_part);
         if let Some((address, _)) = host_part.split_once('[').and_then(|(_, rest)| rest.split_once(']')) {
@@ -174,7 +180,7 @@ impl Config {
         }
         let heartbeat = u16::try_from(self.heartbeat.as_secs()).ok().filter(|seconds| *seconds > 0);
         uri.query.heartbeat =
-            Some(heartbeat.ok_or("`heartbeat` is in whole seconds, from 1s to 18h".to_owned())?);
+            Some(heartbeat.ok_or("`heartbeat` must be between 1s and 18h, in whole seconds".to_owned())?);
         Ok(uri)
     }
 }

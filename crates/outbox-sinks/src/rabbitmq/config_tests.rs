@@ -33,8 +33,8 @@ fn user_and_password_may_stand_apart() {
 #[test]
 fn what_cannot_work_is_refused_before_it_starts() {
     for (json, expected) in [
-        (r#"{"url":"http://broker"}"#, "`url` is no AMQP URL"),
-        (r#"{"url":"broker:hunter2"}"#, "`url` is no AMQP URL"),
+        (r#"{"url":"http://broker"}"#, "`url` is not a valid AMQP URL"),
+        (r#"{"url":"broker:hunter2"}"#, "`url` is not a valid AMQP URL"),
         (r#"{"url":"amqp://broker/"}"#, "`/%2F`"),
         (r#"{"url":"amqp://broker","max_in_flight":0}"#, "`max_in_flight`"),
         (r#"{"url":"amqp://broker","queue_type":"lazy"}"#, "classic, quorum or stream"),

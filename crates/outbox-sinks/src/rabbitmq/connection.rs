@@ -131,12 +131,13 @@ fn describe_connect(error: &lapin::Error, settings: &ConnectSettings) -> String 
             if settings.tls.is_some() && error.kind() == io::ErrorKind::ConnectionReset =>
         {
             format!(
-                "cannot connect: {error}; if the server wants a client's certificate, see `cert_file` and `key_file`"
+                "cannot connect: {error}; if the server requires a client certificate, set `cert_file` and \
+                 `key_file`"
             )
         }
         lapin::ErrorKind::IOError(error) => format!("cannot connect: {error}"),
         lapin::ErrorKind::ProtocolError(_) if settings.has_only_certificate => format!(
-            "{}; to log in by the certificate, end `url` with ?auth_mechanism=external",
+            "{}; to authenticate with the client certificate, add ?auth_mechanism=external to `url`",
             describe(error)
         ),
         _ => describe(error),

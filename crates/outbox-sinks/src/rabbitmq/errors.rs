@@ -50,13 +50,13 @@ pub(super) fn describe(error: &lapin::Error) -> String {
     match error.kind() {
         ErrorKind::ProtocolError(error) => {
             let (code, text) = (error.get_id(), error.get_message().as_str());
-            format!("RabbitMQ answered {code} {text}")
+            format!("RabbitMQ returned {code} {text}")
         }
-        ErrorKind::IOError(error) => format!("the connection to RabbitMQ is lost: {error}"),
+        ErrorKind::IOError(error) => format!("the connection to RabbitMQ was lost: {error}"),
         ErrorKind::InvalidChannelState(..) | ErrorKind::InvalidConnectionState(_) => {
-            "the connection to RabbitMQ is lost".to_owned()
+            "the connection to RabbitMQ was lost".to_owned()
         }
-        _ => format!("the connection to RabbitMQ is lost: {error}"),
+        _ => format!("the connection to RabbitMQ was lost: {error}"),
     }
 }
 
@@ -87,7 +87,7 @@ mod tests {
             let error = closed(code, "SOMETHING - happened");
             let Answer::Refused(refusal) = answer(&address, &error) else { panic!("{code}") };
             assert_eq!(refusal.cause, expected, "{code}");
-            let suffix = format!("RabbitMQ answered {code} SOMETHING - happened");
+            let suffix = format!("RabbitMQ returned {code} SOMETHING - happened");
             assert!(refusal.error.ends_with(&suffix), "{}", refusal.error);
             assert_eq!(refusal.error.starts_with("/exchanges/orders/"), expected != Cause::Sink);
         }

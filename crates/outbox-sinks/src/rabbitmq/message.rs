@@ -81,8 +81,10 @@ impl Outgoing {
         }
         if size > frame_max {
             return Err(format!(
-                "the headers take about {size} bytes, and RabbitMQ's frame_max allows {frame_max}; put less into them"
-            ).into());
+                "the headers are about {size} bytes, but RabbitMQ's frame_max is {frame_max}; make them \
+                 smaller"
+            )
+            .into());
         }
         let body = message.body.clone().unwrap_or_default();
         let expects_rejection = ROUTING_HEADERS.iter().any(|name| headers.contains_key(name));
@@ -102,6 +104,6 @@ fn text(value: &str) -> AMQPValue {
 
 fn short(what: &str, value: &str) -> Result<ShortString, Unsendable> {
     Ok(ShortString::try_new(value).map_err(|_| {
-        format!("a {what} has {} bytes, and AMQP allows {MAX_NAME_BYTES}; shorten it", value.len())
+        format!("a {what} is {} bytes, but AMQP allows at most {MAX_NAME_BYTES}; shorten it", value.len())
     })?)
 }

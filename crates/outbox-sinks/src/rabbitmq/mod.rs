@@ -28,7 +28,7 @@ use self::connection::{Endpoint, Link};
 use crate::pool::Pool;
 use crate::{Answer, Message, Progress, Report, Sink};
 
-const BLOCKED: &str = "RabbitMQ takes no messages from publishers: its memory or disk alarm is on";
+const BLOCKED: &str = "RabbitMQ is blocking publishers because of a memory or disk alarm";
 
 /// Publishes to RabbitMQ.
 struct RabbitMq {
@@ -60,7 +60,7 @@ impl Sink for RabbitMq {
         let target = self.pool.address();
         let link = self.pool.get(deadline).await?;
         let Ok(found) = timeout_at(deadline, self.inspect(&link)).await else {
-            return Err(format!("{target}: no answer"));
+            return Err(format!("{target}: the check timed out"));
         };
         link.give_back();
         let version = server_version::version(&self.pool.connector.settings.get().uri, deadline).await;
@@ -83,7 +83,8 @@ impl Sink for RabbitMq {
             let found = target.find(&link, self.config.create).await?;
             Ok(Some(format!("{found}{}", target.durability_warning(&link).await)))
         };
-        let found = timeout_at(deadline, inspect).await.map_err(|_| format!("{target}: no answer"))?;
+        let found =
+            timeout_at(deadline, inspect).await.map_err(|_| format!("{target}: the lookup timed out"))?;
         link.give_back();
         found
     }

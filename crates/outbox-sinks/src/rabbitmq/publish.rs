@@ -99,24 +99,27 @@ fn answer(outgoing: &Outgoing, outcome: Outcome) -> Answer {
         Outcome::Nacked => Answer::refused(
             Cause::Destination,
             format!(
-                "a queue behind {address} takes nothing (nack): it is full, or its nodes are away; make room, or bring them back"
+                "a queue for {address} rejected the message (nack); check whether the queue is full or its \
+                 nodes are down"
             ),
         ),
         Outcome::Returned { reason } if address.is_queue() => Answer::refused(
             Cause::Destination,
             format!(
-                "{address} is unroutable ({reason}): there is no such queue, or its node is down; declare it, durable, or set `create = true`"
+                "{address} is unroutable ({reason}): the queue does not exist, or its node is down; declare \
+                 it as durable, or set `create = true`"
             ),
         ),
         // Until it is known what became of the others. A queue whose node is restarted is away for a while too.
         Outcome::Returned { reason } => Answer::refused(
             Cause::Unclear,
             format!(
-                "{address} is unroutable ({reason}): no queue is bound for it, or its node is down; bind one"
+                "{address} is unroutable ({reason}): no queue is bound to this routing key, or the queue's \
+                 node is down; bind a queue"
             ),
         ),
         Outcome::Unmatched => {
-            Answer::refused(Cause::Sink, "RabbitMQ's answer was about another message than the one sent")
+            Answer::refused(Cause::Sink, "cannot match RabbitMQ's response to the published message")
         }
         Outcome::Failed(error) => errors::answer(address, &error),
     }

@@ -204,9 +204,9 @@ mod tests {
     fn a_confirm_without_a_return_is_final_while_others_are_pending() {
         let mut confirms = confirms(&[acked(Some("b")), acked(None), acked(Some("d"))]);
         confirms.reserve_slot();
-        assert!(confirms.is_certain("b", &acked(None)), "it is known to have come back");
+        assert!(confirms.is_certain("b", &acked(None)), "the return of b was already recorded");
         assert!(confirms.is_certain("c", &acked(None)));
-        assert!(!confirms.is_certain("a", &acked(Some("b"))), "its own return may have been behind that one");
+        assert!(!confirms.is_certain("a", &acked(Some("b"))), "a return for a may still be queued");
         assert!(matches!(confirms.outcome("c", acked(None)), Outcome::Acked));
     }
 
@@ -216,7 +216,7 @@ mod tests {
         let confirms = confirms(&[acked(Some("b")), acked(None), gone()]);
         assert!(
             matches!(confirms.outcome("a", acked(Some("b"))), Outcome::Failed(_)),
-            "its return may be lost"
+            "a return for this message may have been lost"
         );
         assert!(matches!(confirms.outcome("b", acked(None)), Outcome::Returned { .. }));
         assert!(matches!(confirms.outcome("c", gone()), Outcome::Failed(_)));

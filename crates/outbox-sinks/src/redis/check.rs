@@ -32,9 +32,9 @@ pub(super) async fn find(connection: &Pooled<'_>, stream: &str) -> Result<Option
     let kind = answers.first().filter(|answer| !matches!(answer, Value::ServerError(_))).and_then(text_of);
     match kind.as_deref() {
         None => Ok(None),
-        Some("stream") => Ok(Some(format!("stream `{stream}` is there"))),
+        Some("stream") => Ok(Some(format!("stream `{stream}` exists"))),
         Some("none") => Err(super::publish::missing(stream).into()),
-        Some(kind) => Err(format!("`{stream}` is no stream but a {kind}").into()),
+        Some(kind) => Err(format!("`{stream}` is not a stream: its type is {kind}").into()),
     }
 }
 
@@ -55,33 +55,40 @@ impl ServerReport {
     ) -> Result<String, Unreachable> {
         let Some((major, minor)) = version(&self.info) else {
             return Ok(format!(
-                "answers at {address}; this user may not run INFO, so its durability is unknown"
+                "connected to {address}; durability is unknown because this user may not run INFO"
             ));
         };
         let role = self.get("role").unwrap_or("unknown");
         if role == "slave" {
-            return Err(format!("{address} is a replica, which takes no writes; name its master").into());
+            return Err(format!(
+                "{address} is a replica and does not accept writes; point `url` at the master"
+            )
+            .into());
         }
         let replicas: u32 = self.get("connected_slaves").and_then(|count| count.parse().ok()).unwrap_or(0);
         if replicas < wait_replicas {
             return Err(format!(
-                "{address} has {replicas} replicas and `wait_replicas` = {wait_replicas}: nothing would count as delivered"
-            ).into());
+                "{address} has {replicas} replicas but `wait_replicas` = {wait_replicas}, so no delivery \
+                 can be confirmed"
+            )
+            .into());
         }
         let aof = self.get("aof_enabled") == Some("1");
         if wait_aof && !aof {
-            return Err(format!("{address} has appendonly no, and `wait_aof` needs it").into());
+            return Err(format!("{address} has appendonly no, but `wait_aof` requires appendonly yes").into());
         }
         if wait_aof && self.appendfsync.as_deref() == Some("no") {
             return Err(format!(
-                "{address} has appendfsync no, so the flush that `wait_aof` waits for never comes; set it to always, or everysec"
-            ).into());
+                "{address} has appendfsync no, so `wait_aof` would always time out; set appendfsync to \
+                 always or everysec"
+            )
+            .into());
         }
         let mut line = format!("Redis {major}.{minor} at {address}, {role} with {replicas} replicas; ");
         line.push_str(self.persistence(aof, wait_aof));
         line.push_str(self.eviction());
         if self.get("cluster_enabled") == Some("1") {
-            line.push_str("; a node of a cluster: only streams in its own slots can be written");
+            line.push_str("; cluster node: only streams in this node's hash slots are writable");
         }
         Ok(line)
     }
@@ -89,13 +96,15 @@ impl ServerReport {
     fn persistence(&self, aof: bool, wait_aof: bool) -> &'static str {
         match (aof, self.appendfsync.as_deref()) {
             (false, _) => {
-                "appendonly no: a crash loses what came after the last snapshot (set appendonly yes and appendfsync always)"
+                "appendonly no: a crash loses all events since the last snapshot (set appendonly yes and \
+                 appendfsync always)"
             }
             (true, Some("always")) => "appendonly yes, appendfsync always",
             (true, _) if wait_aof && self.confirms_early() => {
-                "this version says that its file is flushed before it is: a crash can lose the last second of acknowledged events (update to 7.4.3, or set appendfsync always)"
+                "this Redis version confirms a flush before it is complete: a crash can lose the last \
+                 second of acknowledged events (upgrade to 7.4.3, or set appendfsync always)"
             }
-            (true, _) if wait_aof => "appendonly yes, and each batch waits for it to be flushed",
+            (true, _) if wait_aof => "appendonly yes, and each batch waits for the flush to disk",
             (true, Some("no")) => {
                 "appendonly yes, appendfsync no: a crash can lose acknowledged events (set it to always)"
             }
@@ -103,7 +112,7 @@ impl ServerReport {
                 "appendonly yes, appendfsync everysec: a crash can lose the last second of acknowledged events (set it to always, or `wait_aof = true`)"
             }
             (true, None) => {
-                "appendonly yes; CONFIG GET is refused, so appendfsync is unknown (it should be always)"
+                "appendonly yes; CONFIG GET was rejected, so appendfsync is unknown (recommended: always)"
             }
         }
     }

@@ -106,7 +106,8 @@ impl Config {
     fn client(&self, name: &str) -> Result<Client, OptionError> {
         let invalid_url = |error: ::redis::RedisError| {
             format!(
-                "sinks.{name}: `url` = \"{}\" cannot be used: {error}; allowed are redis://host:port/db, rediss://host:port/db, unix:///path?db=0",
+                "sinks.{name}: `url` = \"{}\" is invalid: {error}; use redis://host:port/db, \
+                 rediss://host:port/db or unix:///path?db=0",
                 self.url
             )
         };
@@ -119,8 +120,10 @@ impl Config {
         };
         if *insecure {
             return Err(format!(
-                "sinks.{name}: `url` ends in #insecure, which is not supported; name the authority in `ca_file`"
-            ).into());
+                "sinks.{name}: `url` ends in #insecure, which is not supported; set `ca_file` to the \
+                 server's CA certificate"
+            )
+            .into());
         }
         install_crypto_provider();
         let pem = files.read(name)?;
@@ -140,7 +143,7 @@ impl Config {
             login = login.set_password(password.expose());
         }
         if login.username().is_some() && login.password().is_none() {
-            return Err(format!("sinks.{name}: a user needs `password`, or `password_file`").into());
+            return Err(format!("sinks.{name}: a username requires `password` or `password_file`").into());
         }
         Ok(info.set_tcp_settings(tcp).set_redis_settings(login))
     }
@@ -150,7 +153,7 @@ impl Config {
         if !self.create {
             requirements.push(Requirement {
                 version: (6, 2),
-                feature: "NOMKSTREAM, without which XADD makes every stream",
+                feature: "NOMKSTREAM, which stops XADD from creating missing streams",
                 workaround: "`create = true`",
             });
         }

@@ -82,7 +82,7 @@ impl Connector for Server {
             && error.code() != "NOPERM"
         {
             let hint = if error.code() == "NOAUTH" {
-                "; it wants a login: set `password`, and `username` where it is not `default`"
+                "; set `password`, and also `username` unless the user is `default`"
             } else {
                 ""
             };
@@ -121,7 +121,7 @@ impl Requirement {
         let Some(found) = version.filter(|found| *found < self.version) else { return Ok(()) };
         let Self { version: needed, feature, workaround } = self;
         Err(format!(
-            "Redis {}.{} has no {feature}; use {}.{} or newer, or {workaround}",
+            "Redis {}.{} does not support {feature}; use {}.{} or newer, or set {workaround}",
             found.0, found.1, needed.0, needed.1
         )
         .into())
@@ -134,7 +134,7 @@ pub(super) fn describe(error: &RedisError) -> String {
         Ok(error) => errors::text(&error),
         Err(error) if error.kind() == ErrorKind::AuthenticationFailed => match error.detail() {
             Some(detail) => format!("the login was refused: {detail}"),
-            None => "the login was refused: user or password is wrong".to_owned(),
+            None => "the login was refused: wrong username or password".to_owned(),
         },
         Err(error) => error.detail().map_or_else(|| error.to_string(), str::to_owned),
     }
@@ -175,7 +175,10 @@ mod tests {
         let needs = Requirement { version: (7, 2), feature: "WAITAOF", workaround: "`wait_aof = false`" };
         assert_eq!(version("# Server\r\nredis_version:7.0.15\r\nredis_mode:standalone\r\n"), Some((7, 0)));
         let error = needs.check(Some((7, 0))).unwrap_err();
-        assert_eq!(&*error, "Redis 7.0 has no WAITAOF; use 7.2 or newer, or `wait_aof = false`");
+        assert_eq!(
+            &*error,
+            "Redis 7.0 does not support WAITAOF; use 7.2 or newer, or set `wait_aof = false`"
+        );
         for enough in [None, Some((7, 2)), Some((8, 0))] {
             assert_eq!(needs.check(enough), Ok(()));
         }

@@ -33,10 +33,11 @@ pub(super) fn refused(stream: &str, error: &ServerError) -> Answer {
     let error = match (cause, code) {
         (Cause::Destination, "MOVED" | "ASK" | "TRYAGAIN" | "CROSSSLOT") => {
             format!(
-                "stream `{stream}`: {text}; another node of the cluster has it, and this sink writes to one node"
+                "stream `{stream}`: {text}; the stream is on another cluster node, and this sink only \
+                 writes to one node"
             )
         }
-        (Cause::Destination, "WRONGTYPE") => format!("`{stream}` is no stream: {text}"),
+        (Cause::Destination, "WRONGTYPE") => format!("`{stream}` is not a stream: {text}"),
         (Cause::Sink, _) => text.to_owned(),
         _ => format!("stream `{stream}`: {text}"),
     };

@@ -21,13 +21,13 @@ pub(super) struct Trim {
 /// longer one makes it close the connection, so that nobody could tell which message is to blame.
 pub(super) fn unsendable(message: &Message<'_>, max_value_bytes: u64) -> Option<String> {
     if message.destination.is_none() {
-        return Some("no destination: name the stream".to_owned());
+        return Some("no destination: set it to a stream name".to_owned());
     }
     let too_long = |length: usize| length as u64 > max_value_bytes;
     for (name, value) in &message.headers {
         if name == PAYLOAD {
             return Some(format!(
-                "header `{PAYLOAD}` is the field that carries the payload; rename the header"
+                "header `{PAYLOAD}` conflicts with the field that holds the payload; rename the header"
             ));
         }
         if too_long(name.len().max(value.len())) {
@@ -39,7 +39,8 @@ pub(super) fn unsendable(message: &Message<'_>, max_value_bytes: u64) -> Option<
     let length = message.body.as_ref().map_or(0, bytes::Bytes::len);
     too_long(length).then(|| {
         format!(
-            "too large: the payload has {length} bytes, the server's proto-max-bulk-len is {max_value_bytes}"
+            "too large: the payload is {length} bytes, but the server's proto-max-bulk-len is \
+             {max_value_bytes}"
         )
     })
 }

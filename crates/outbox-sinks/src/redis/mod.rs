@@ -47,7 +47,7 @@ impl Sink for Streams {
         let connection = self.pool.get(deadline).await?;
         let address = self.pool.address();
         let found = timeout_at(deadline, check::inspect(&connection)).await;
-        let found = found.map_err(|_| format!("{address} does not answer"))?;
+        let found = found.map_err(|_| format!("{address}: the check timed out"))?;
         let found = found.map_err(|error| format!("{address}: {error}"))?;
         let (replicas, aof) = self.confirmation.as_ref().map_or((0, false), |wait| (wait.replicas, wait.aof));
         let described = found.describe(&address, replicas, aof);
@@ -69,7 +69,7 @@ impl Sink for Streams {
         }
         let connection = self.pool.get(deadline).await?;
         let found = timeout_at(deadline, check::find(&connection, destination)).await;
-        let found = found.map_err(|_| format!("stream `{destination}`: no answer"))?;
+        let found = found.map_err(|_| format!("stream `{destination}`: the lookup timed out"))?;
         connection.give_back();
         Ok(found?)
     }

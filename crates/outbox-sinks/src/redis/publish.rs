@@ -323,7 +323,7 @@ fn entry_answer(stream: &str, value: &Value) -> Answer {
         }
         Value::Nil => Answer::refused(Cause::Destination, missing(stream)),
         Value::ServerError(error) => errors::refused(stream, error),
-        _ => Answer::refused(Cause::Unclear, format!("stream `{stream}`: not an answer to XADD")),
+        _ => Answer::refused(Cause::Unclear, format!("stream `{stream}`: unexpected reply to XADD")),
     }
 }
 
@@ -337,7 +337,7 @@ fn transaction_answers(stream: &str, values: &[Value], count: usize) -> Vec<Answ
             }
             (queued, executed)
         }
-        _ => return first_refused(Answer::refused(Cause::Unclear, "not an answer to a transaction"), count),
+        _ => return first_refused(Answer::refused(Cause::Unclear, "unexpected reply to MULTI/EXEC"), count),
     };
     if let Value::Array(entries) = executed
         && entries.len() == count
@@ -404,7 +404,7 @@ impl Confirmation {
         let mut commands = pipe();
         commands.add_command(wait);
         match timeout_at(deadline, connection.execute(&commands)).await {
-            Err(_) => (Some("nothing was confirmed before the deadline".to_owned()), false),
+            Err(_) => (Some("Redis did not confirm the batch before the deadline".to_owned()), false),
             Ok(Err(error)) => (Some(format!("the connection was lost: {}", describe(&error))), false),
             Ok(Ok(values)) => (self.shortfall(values.first()), true),
         }

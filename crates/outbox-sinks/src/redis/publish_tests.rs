@@ -32,7 +32,7 @@ impl FakeServer {
     /// The words of the next command; panics when none comes.
     async fn command(&mut self) -> Option<Vec<String>> {
         let end = Instant::now() + Duration::from_secs(20);
-        timeout_at(end, self.next_command()).await.expect("another command is waited for in vain")
+        timeout_at(end, self.next_command()).await.expect("timed out waiting for a command")
     }
 
     async fn next_command(&mut self) -> Option<Vec<String>> {
@@ -54,7 +54,7 @@ impl FakeServer {
 
     async fn answer(&mut self, lines: &[&str]) {
         for line in lines {
-            self.0.get_mut().write_all(format!("{line}\r\n").as_bytes()).await.expect("written");
+            self.0.get_mut().write_all(format!("{line}\r\n").as_bytes()).await.expect("write to the client");
         }
     }
 
@@ -76,14 +76,14 @@ async fn sink() -> (Arc<dyn Sink>, TcpListener) {
 }
 
 async fn sink_with(mut options: serde_json::Value) -> (Arc<dyn Sink>, TcpListener) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    options["url"] = format!("redis://{}", listener.local_addr().expect("an address")).into();
-    let config: crate::redis::Config = serde_json::from_value(options).expect("options");
-    (config.build("orders").expect("a sink"), listener)
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind a local port");
+    options["url"] = format!("redis://{}", listener.local_addr().expect("get the local address")).into();
+    let config: crate::redis::Config = serde_json::from_value(options).expect("parse the options");
+    (config.build("orders").expect("build the sink"), listener)
 }
 
 async fn accept_client(listener: &TcpListener) -> FakeServer {
-    let (stream, _) = listener.accept().await.expect("a connection");
+    let (stream, _) = listener.accept().await.expect("accept a connection");
     let mut fake = FakeServer(BufReader::new(stream));
     fake.handshake().await;
     fake
@@ -103,7 +103,7 @@ async fn a_run_of_one_key_is_one_transaction_and_none_of_it_overtakes() {
         let mut fake = accept_client(&listener).await;
         let mut names = Vec::new();
         for _ in 0..6 {
-            names.push(fake.command().await.expect("a command").swap_remove(0));
+            names.push(fake.command().await.expect("read a command").swap_remove(0));
         }
         // Memory ran out for one entry and was there again for the next.
         fake.answer(&["+OK", "+QUEUED", "-OOM command not allowed", "+QUEUED"]).await;
@@ -128,7 +128,7 @@ async fn the_next_stream_of_a_key_waits_for_the_one_before() {
     let batch = [message(&hot, "missing", &body), message(&hot, "orders", &body)];
     let server = async {
         let mut fake = accept_client(&listener).await;
-        fake.command().await.expect("an XADD");
+        fake.command().await.expect("read XADD");
         fake.answer(&["$-1"]).await;
         fake
     };
@@ -141,7 +141,7 @@ async fn the_next_stream_of_a_key_waits_for_the_one_before() {
     // Everything was answered, so the connection serves the next batch.
     let server = async {
         let mut fake = fake;
-        let words = fake.command().await.expect("an XADD");
+        let words = fake.command().await.expect("read XADD");
         assert_eq!(words[..4], ["XADD", "orders", "NOMKSTREAM", "*"]);
         fake.answer(&["$3", "8-0"]).await;
     };
@@ -169,7 +169,7 @@ async fn of_keys_that_are_sent_together_each_goes_on_by_itself() {
         let mut streams = Vec::new();
         for answers in [["$-1", "$3", "7-0"].as_slice(), &["$3", "8-0"]] {
             for _ in answers.iter().filter(|answer| answer.starts_with('$')) {
-                streams.push(fake.command().await.expect("an XADD").swap_remove(1));
+                streams.push(fake.command().await.expect("read XADD").swap_remove(1));
             }
             fake.answer(answers).await;
         }
@@ -179,7 +179,7 @@ async fn of_keys_that_are_sent_together_each_goes_on_by_itself() {
     assert_eq!(streams, ["missing", "orders", "returns"]);
     let causes = answers.iter().map(|answer| match answer {
         Answer::Refused(refusal) => refusal.cause.as_str(),
-        Answer::Acked { receipt } => receipt.as_deref().expect("a receipt"),
+        Answer::Acked { receipt } => receipt.as_deref().expect("the ack has a receipt"),
         Answer::Unsent => "unsent",
     });
     let expected = ["destination", "orders@7-0", "unsent", "returns@8-0", "message", "unsent"];
@@ -195,9 +195,9 @@ async fn a_batch_counts_once_its_file_is_flushed() {
     let server = async {
         for (flushed, replicas) in [(":0", ":1"), (":1", ":0"), (":1", ":1")] {
             let mut fake = accept_client(&listener).await;
-            fake.command().await.expect("an XADD");
+            fake.command().await.expect("read XADD");
             fake.answer(&["$3", "7-0"]).await;
-            let words = fake.command().await.expect("a WAITAOF");
+            let words = fake.command().await.expect("read WAITAOF");
             assert_eq!(words, ["WAITAOF", "1", "1", "5000"]);
             fake.answer(&["*2", flushed, replicas]).await;
         }
@@ -241,7 +241,7 @@ fn a_key_keeps_to_one_connection() {
 /// Answers `MULTI`, four `XADD`s and `EXEC`; the entries' ids begin with the number.
 async fn add_four_of_a_key(fake: &mut FakeServer, number: u32) {
     for _ in 0..6 {
-        fake.command().await.expect("a command");
+        fake.command().await.expect("read a command");
     }
     fake.answer(&["+OK", "+QUEUED", "+QUEUED", "+QUEUED", "+QUEUED", "*4"]).await;
     for entry in 0..4 {
@@ -275,7 +275,7 @@ async fn a_batch_falls_back_to_one_connection() {
     let batch: Vec<_> = events.iter().map(|event| message(event, "orders", &body)).collect();
     let server = async {
         let mut fake = accept_client(&listener).await;
-        drop(listener.accept().await.expect("an attempt to get another"));
+        drop(listener.accept().await.expect("accept the second connection"));
         for _ in 0..4 {
             add_four_of_a_key(&mut fake, 1).await;
         }
@@ -307,11 +307,14 @@ async fn at_the_deadline_nothing_is_left_to_be_sent() {
     let (done, given_up) = tokio::sync::oneshot::channel();
     let publish = async {
         let answers = sink.publish(&batch, Instant::now() + Duration::from_secs(1)).await;
-        done.send(()).expect("a listener");
+        done.send(()).expect("the receiver is alive");
         answers
     };
     let server = async {
-        bytes_after_cancel(accept_client(&listener).await, async { given_up.await.expect("done") }).await
+        bytes_after_cancel(accept_client(&listener).await, async {
+            given_up.await.expect("the publish finishes")
+        })
+        .await
     };
     let (answers, bytes) = tokio::join!(publish, server);
     let silent =
@@ -331,7 +334,7 @@ async fn a_batch_that_is_dropped_leaves_nothing_to_be_sent() {
     let mut publish = Box::pin(sink.publish(&batch, soon()));
     let fake = tokio::select! {
         fake = accept_client(&listener) => fake,
-        _ = &mut publish => panic!("answered before it was asked"),
+        _ = &mut publish => panic!("publish returned before the handshake finished"),
     };
     // Until the sockets are full.
     let _ = timeout_at(Instant::now() + Duration::from_millis(500), &mut publish).await;

@@ -72,11 +72,12 @@ impl Mock {
         let text = |bytes: Option<&[u8]>| String::from_utf8(bytes.unwrap().to_vec()).unwrap();
         let mut records = Vec::new();
         while (records.len() as i64) < end {
-            let message = match consumer.poll(Duration::from_secs(30)).expect("the log goes on") {
-                // It connects again.
-                Err(KafkaError::MessageConsumption(Code::AllBrokersDown)) => continue,
-                message => message.unwrap(),
-            };
+            let message =
+                match consumer.poll(Duration::from_secs(30)).expect("timed out before the end of the log") {
+                    // It connects again.
+                    Err(KafkaError::MessageConsumption(Code::AllBrokersDown)) => continue,
+                    message => message.unwrap(),
+                };
             records.push((text(message.key()), text(message.payload())));
         }
         records
@@ -191,7 +192,7 @@ async fn a_topic_that_may_not_be_written_to_is_a_matter_of_the_destination() {
 
     mock.cluster.topic_error(TOPIC, RDKafkaRespErr::RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED).unwrap();
     let answers = mock.publish(&run_of("a", 1..2), soon()).await;
-    assert_eq!(causes(&answers), [Some(Cause::Destination)], "seen when the topic is looked up: {answers:?}");
+    assert_eq!(causes(&answers), [Some(Cause::Destination)], "the topic lookup must fail: {answers:?}");
     mock.cluster.topic_error(TOPIC, RDKafkaRespErr::RD_KAFKA_RESP_ERR_NO_ERROR).unwrap();
     assert!(mock.publish(&run_of("a", 1..2), soon()).await[0].is_acked());
 }
@@ -209,7 +210,7 @@ async fn an_unknown_topic_is_noticed_at_once_and_costs_only_its_own() {
     assert_eq!(causes(&answers), [Some(Cause::Destination), Some(Cause::Message), None]);
     assert!(refusal(&answers[0]).error.contains("missing does not exist"), "{answers:?}");
     assert!(answers[2].is_acked());
-    assert!(began.elapsed() < Duration::from_secs(30), "it waited for the deadline");
+    assert!(began.elapsed() < Duration::from_secs(30), "must fail before the deadline");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -225,8 +226,8 @@ async fn a_cluster_that_lets_nobody_produce_is_down() {
     let answers = mock.publish(&events, soon()).await;
     assert_eq!(causes(&answers), [Some(Cause::Sink); 2], "{answers:?}");
     assert!(refusal(&answers[0]).error.contains("authorization"), "{answers:?}");
-    assert!(began.elapsed() < Duration::from_secs(30), "it waited for the deadline");
-    assert!(mock.publish(&events, soon()).await.iter().all(Answer::is_acked), "it went on");
+    assert!(began.elapsed() < Duration::from_secs(30), "must fail before the deadline");
+    assert!(mock.publish(&events, soon()).await.iter().all(Answer::is_acked), "the sink must recover");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -244,7 +245,7 @@ async fn a_login_that_is_refused_is_a_matter_of_the_sink() {
         error.contains("SASL") && error.contains("wrong password") && !error.contains("hunter2"),
         "{error}"
     );
-    assert!(began.elapsed() < Duration::from_secs(30), "it waited for the deadline");
+    assert!(began.elapsed() < Duration::from_secs(30), "must fail before the deadline");
     for error in [sink.check(soon()).await.unwrap_err(), sink.reach(soon()).await.unwrap_err()] {
         assert!(error.contains("wrong password"), "{error}");
     }
@@ -312,7 +313,7 @@ fn rejecting_broker() -> (String, u16) {
                     body.extend(b"\0\x3a\0\x0ethe second one\0\0\0\0");
                 }
                 (SASL_AUTHENTICATE, _) => body.extend(b"\0\x3a\0\x0ewrong password\0\0\0\0"),
-                (other, _) => panic!("request {other} before a login"),
+                (other, _) => panic!("unexpected request {other} before authentication"),
             }
             stream.write_all(&(body.len() as u32).to_be_bytes())?;
             stream.write_all(&body)?;
@@ -337,7 +338,7 @@ async fn a_fatal_error_makes_a_new_producer_and_the_sink_goes_on() {
     let began = Instant::now();
     let answers = mock.publish(&events, soon()).await;
     assert_eq!(causes(&answers)[0], Some(Cause::Sink), "{answers:?}");
-    assert!(began.elapsed() < Duration::from_secs(30), "it waited for the deadline");
+    assert!(began.elapsed() < Duration::from_secs(30), "must fail before the deadline");
     for _ in 0..3 {
         let answers = mock.publish(&events, soon()).await;
         assert!(answers.iter().all(Answer::is_acked), "{answers:?}");

@@ -20,7 +20,7 @@ async fn a_slow_broker_past_the_deadline_keeps_the_order_of_a_key() {
         assert!(began.elapsed() < Duration::from_millis(2000), "past its deadline: {:?}", began.elapsed());
         // As the relay does: what was acknowledged up to the first that was not is settled.
         let acked = answers.iter().take_while(|answer| answer.is_acked()).count();
-        assert!(!answers[acked..].iter().any(Answer::is_acked), "acknowledged behind a gap: {answers:?}");
+        assert!(!answers[acked..].iter().any(Answer::is_acked), "acknowledged after a gap: {answers:?}");
         next += acked as i64;
         mock.cluster.broker_round_trip_time(-1, Duration::ZERO).unwrap();
         let answers = mock.publish(&run_of("a", next..end), soon()).await;
@@ -66,7 +66,9 @@ async fn librdkafka_alone_puts_later_messages_first() {
         .unwrap();
     let send = |number: i64| {
         let body = number.to_string();
-        producer.send_result(FutureRecord::to(TOPIC).key("a").payload(&body)).expect("room in its queue")
+        producer
+            .send_result(FutureRecord::to(TOPIC).key("a").payload(&body))
+            .expect("the producer queue is full")
     };
     mock.fail(RDKafkaApiKey::Produce, &REFUSALS);
     let (mut first, mut later) = (send(1), Vec::new());

@@ -40,7 +40,10 @@ async fn what_is_reported_as_accepted_is_in_the_log() {
         let body = std::str::from_utf8(event.payload.bytes().unwrap()).unwrap();
         assert!(!report.seen.is_accepted() || log.iter().any(|written| written == body), "{reports:?}");
     }
-    assert!(reports.iter().any(|report| report.seen == SendResult::Unsent), "nothing was lost: {reports:?}");
+    assert!(
+        reports.iter().any(|report| report.seen == SendResult::Unsent),
+        "expected an unsent message: {reports:?}"
+    );
 }
 
 /// Where FAILED rows block their key, what follows the refused one must not be settled before it.
@@ -58,7 +61,7 @@ async fn what_overtook_a_refused_message_of_its_key_is_not_reported_as_accepted(
     assert_eq!(reports[1].seen, SendResult::Unsent);
     assert!(reports[2].seen.is_accepted(), "{reports:?}");
     mock.cluster.broker_round_trip_time(-1, Duration::ZERO).unwrap();
-    assert_eq!(mock.log().len(), 2, "the second of the key was not under way");
+    assert_eq!(mock.log().len(), 2, "the second message must have reached the broker");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -94,7 +97,7 @@ async fn a_topic_that_was_there_is_asked_for_a_while_before_it_is_missing() {
         matches!(&reports[0].seen, SendResult::Refused(it) if it.error.contains("does not exist")),
         "{reports:?}"
     );
-    assert!(began.elapsed() >= Duration::from_secs(2), "it was given up after {:?}", began.elapsed());
+    assert!(began.elapsed() >= Duration::from_secs(2), "the lookup stopped after only {:?}", began.elapsed());
     mock.cluster.topic_error(TOPIC, RDKafkaRespErr::RD_KAFKA_RESP_ERR_NO_ERROR).unwrap();
     assert!(mock.sink.deliver(&to(TOPIC, &events), &Progress::new(soon())).await[0].seen.is_accepted());
 }
@@ -142,7 +145,7 @@ async fn a_place_is_the_partition_that_librdkafka_chooses() {
     for partitioner in ["murmur2", "consistent", "fnv1a"] {
         let sink =
             sink_with(&format!(r#"{{"type":"kafka","brokers":"{brokers}","partitioner":"{partitioner}"}}"#));
-        assert_eq!(sink.place(&batch[0]), Scope::Destination, "not known before the topic was looked up");
+        assert_eq!(sink.place(&batch[0]), Scope::Destination, "the partition is unknown before the lookup");
         let reports = sink.deliver(&batch, &Progress::new(soon())).await;
         for (message, report) in batch.iter().zip(&reports) {
             // An empty key is given to any partition by the others.
