@@ -1,4 +1,4 @@
-//! What the brokers say about themselves and their topics.
+//! Kafka metadata requests: topic lookup and creation, connectivity checks, and configuration warnings.
 
 use std::thread;
 use std::time::Duration;
@@ -29,18 +29,20 @@ use crate::{ErrorKind, SendError};
 /// How long a broker may take to create a topic.
 const CREATE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Pause between two looks for a topic that was just created.
+/// Interval between metadata requests while waiting for a newly created topic to appear.
 const NEW_TOPIC_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The same for a topic that was there before.
+/// Interval between metadata requests when a previously known topic is reported as missing.
 const KNOWN_TOPIC_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Topics whose settings a check looks at, and that it names.
+/// How many topics have their settings checked, and how many topic names a warning lists.
 const MAX_CHECKED_TOPICS: usize = 100;
 const MAX_LISTED_TOPICS: usize = 3;
 
-/// How many partitions the topic has; makes it when asked to. That it is missing is not believed before `retry_until`. What is wrong
-/// otherwise holds for each message to it.
+/// Returns the topic's partition count, creating the topic if it is missing and `creation` is set.
+///
+/// If a broker reports the topic as missing, the lookup is repeated until `retry_until`. A returned error
+/// applies to every message for this topic.
 pub(super) async fn look_up_topic(
     producer: &mut PooledProducer<'_>,
     config: &ClientConfig,
@@ -73,7 +75,7 @@ pub(super) async fn look_up_topic(
                 }
                 sleep(NEW_TOPIC_POLL_INTERVAL).await;
             }
-            // It exists: whether it can be written to will show.
+            // The topic exists. Sending will reveal whether it is writable.
             (Some(Code::LeaderNotAvailable | Code::ReplicaNotAvailable), _) => return Ok(partitions),
             (Some(code), _) => return Err(topic_error(topic, code)),
         }
@@ -93,7 +95,7 @@ fn topic_error(topic: &str, code: Code) -> SendError {
     SendError::new(error_kind(code), error)
 }
 
-/// Metadata of one topic, or of all.
+/// Fetches metadata for `topic`, or for all topics if it is `None`.
 async fn fetch_metadata(
     producer: &mut PooledProducer<'_>,
     topic: Option<&str>,
@@ -131,7 +133,7 @@ fn no_broker_error(producer: &PooledProducer<'_>, error: &str) -> String {
     }
 }
 
-/// Says nothing: what goes wrong is in the answers.
+/// A client context that discards librdkafka's logs and errors. Each request returns its own error.
 struct QuietContext;
 
 impl ClientContext for QuietContext {
@@ -140,7 +142,8 @@ impl ClientContext for QuietContext {
     fn error(&self, _error: KafkaError, _reason: &str) {}
 }
 
-/// An admin client that is ended on a thread of its own: it joins another.
+/// An admin client that is dropped on a separate thread, because dropping it blocks until its background
+/// thread exits.
 struct Admin(Option<AdminClient<QuietContext>>);
 
 impl Admin {
@@ -187,7 +190,8 @@ async fn create(
             Ok(_) | Err((_, Code::TopicAlreadyExists)) => {}
             Err((_, code)) => {
                 let kind = match error_kind(code) {
-                    // Whatever it is, waiting for it is all that helps.
+                    // Keep sink-wide failures as sink errors. Any other failure, including a missing
+                    // permission to create topics, only makes this topic's events wait.
                     ErrorKind::Sink if code != Code::ClusterAuthorizationFailed => ErrorKind::Sink,
                     _ => ErrorKind::Place,
                 };
@@ -200,7 +204,7 @@ async fn create(
     Ok(())
 }
 
-/// Is the cluster there, and do its settings keep what it acknowledges?
+/// Checks that the cluster is reachable and returns a one-line summary with any configuration warnings.
 pub(super) async fn check(
     pool: &Pool,
     warnings: &Mutex<Option<String>>,
@@ -219,7 +223,7 @@ pub(super) async fn check(
             let unreachable: Vec<String> = tried.into_iter().filter_map(Result::err).collect();
             if !unreachable.is_empty() {
                 let error = advertised_address_error(&unreachable);
-                // One of several may just be starting.
+                // Fail only if no broker is reachable, because a single broker may still be starting.
                 return if unreachable.len() == cluster.brokers.len() {
                     Err(error.into())
                 } else {
@@ -233,7 +237,9 @@ pub(super) async fn check(
     Ok(if found.is_empty() { line } else { format!("{line}; {found}") })
 }
 
-/// Whether a broker that records go to can be connected to: whom `brokers` names may be there, and send clients elsewhere.
+/// Checks that at least one broker is reachable at its advertised address.
+///
+/// Reaching a bootstrap broker is not enough, because records are sent to the advertised addresses.
 pub(super) async fn reach(pool: &Pool, deadline: Instant) -> Result<(), Unreachable> {
     let mut producer = pool.checkout("", deadline.saturating_duration_since(Instant::now()))?;
     let brokers = Cluster::new(&fetch_metadata(&mut producer, None, deadline).await?).brokers;
@@ -248,7 +254,7 @@ pub(super) async fn reach(pool: &Pool, deadline: Instant) -> Result<(), Unreacha
     if unreachable.is_empty() { Ok(()) } else { Err(advertised_address_error(&unreachable).into()) }
 }
 
-/// Clients go to the addresses that brokers tell, whoever answers first.
+/// Builds the error message for brokers whose advertised addresses are unreachable.
 fn advertised_address_error(unreachable: &[String]) -> String {
     format!(
         "cannot reach the advertised broker addresses: {}; check `advertised.listeners` on the brokers and \
@@ -257,21 +263,21 @@ fn advertised_address_error(unreachable: &[String]) -> String {
     )
 }
 
-/// Whether the topic keeps only the last record of each key; false where that cannot be read.
+/// Returns whether the topic uses log compaction, or `false` if its settings cannot be read.
 pub(super) async fn is_compacted(config: &ClientConfig, topic: &str, deadline: Instant) -> bool {
     let described = describe(config, &[ResourceSpecifier::Topic(topic)], deadline).await.unwrap_or_default();
     let policy = described.first().and_then(|topic| topic.get("cleanup.policy")?.value.as_deref());
     policy.is_some_and(|policy| policy.contains("compact"))
 }
 
-/// What a check needs of the metadata.
+/// The parts of the cluster metadata that the checks use.
 struct Cluster {
     brokers: Vec<Broker>,
-    /// Topics of applications by name, each with the fewest replicas that a partition has.
+    /// Each topic's name and the lowest replica count among its partitions. Excludes internal topics.
     topics: Vec<(String, usize)>,
 }
 
-/// A broker, with the address that it tells its clients.
+/// A broker and its advertised address.
 struct Broker {
     id: i32,
     host: String,
@@ -284,7 +290,8 @@ impl Broker {
         Self { id: broker.id(), host: broker.host().to_owned(), port }
     }
 
-    /// Says why it cannot be connected to, if so. Leaves time for what follows.
+    /// Tests a TCP connection to the broker. Uses at most half of the remaining time, to leave time for the
+    /// other checks.
     async fn connect(&self, deadline: Instant) -> Result<(), String> {
         let Self { id, host, port } = self;
         let left = deadline.saturating_duration_since(Instant::now());
@@ -309,7 +316,8 @@ impl Cluster {
     }
 }
 
-/// Settings under which a message that was acknowledged can still be lost; empty when there are none.
+/// Describes settings that can lose or reorder acknowledged messages. Returns an empty string if there are
+/// none.
 async fn config_warnings(config: &ClientConfig, cluster: &Cluster, deadline: Instant) -> String {
     let mut found = Vec::new();
     let single: Vec<&str> =
@@ -377,8 +385,10 @@ fn durability_warnings(described: &[ConfigResource]) -> Vec<String> {
     found
 }
 
-/// Topics that refuse what the producer puts together: what is refused is sent again one by one, and a later batch that
-/// was smaller is there before it.
+/// Warns about topics whose `max.message.bytes` is below the producer's batch size.
+///
+/// Such a topic rejects a full batch. The messages are then resent individually, but a later, smaller batch
+/// may already have been written ahead of them.
 fn ordering_warning(described: &[ConfigResource], batch_size: usize) -> Option<String> {
     let limit = |resource: &ConfigResource| -> Option<usize> {
         resource.get("max.message.bytes")?.value.as_deref()?.parse().ok()
@@ -398,7 +408,7 @@ fn ordering_warning(described: &[ConfigResource], batch_size: usize) -> Option<S
     })
 }
 
-/// The first few names, and how many more there are.
+/// Joins the first few names and appends a count of the rest.
 fn abbreviate_list(names: &[&str]) -> String {
     let shown = names[..names.len().min(MAX_LISTED_TOPICS)].join(", ");
     match names.len().saturating_sub(MAX_LISTED_TOPICS) {

@@ -1,4 +1,4 @@
-//! The options of a kafka sink, and the librdkafka properties that they become.
+//! Kafka sink options and their translation to librdkafka properties.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,82 +16,84 @@ use crate::options::{TlsFiles, TlsPem, lenient, lenient_option};
 use crate::reload::{Renewable, Renewed};
 use crate::secret::Secret;
 
-/// What a queue may hold locally, in KiB: several times a claim's default of bytes.
+/// Capacity of a producer's local queue in KiB. This is several times the default byte limit of a claim.
 const LOCAL_QUEUE_KIB: u32 = 64 * 1024;
 
-/// How much later than a broker gives up on its replicas the relay gives up on the broker.
+/// Added to `request_timeout` to get the socket timeout, so that a broker has time to report that its
+/// replicas timed out.
 const SOCKET_TIMEOUT_MARGIN: Duration = Duration::from_secs(1);
 
-/// The longest `socket.timeout.ms`.
+/// The maximum `socket.timeout.ms` that librdkafka accepts.
 const MAX_SOCKET_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Options of the kafka sink.
+/// Options for the Kafka sink.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
-    /// The brokers to ask first, `host:port` each, separated by commas.
+    /// The bootstrap brokers, as a comma-separated list of `host:port`.
     pub brokers: String,
-    /// How the relay calls itself in the brokers' logs and quotas.
+    /// The client ID used in broker logs and quotas.
     #[serde(default = "default_client_id")]
     pub client_id: String,
-    /// How batches are compressed.
+    /// The compression codec for producer batches.
     #[serde(default)]
     pub compression: Compression,
-    /// How long a message waits for company before it is sent.
+    /// How long the producer waits for more messages before it sends a batch.
     #[serde(default = "default_linger", with = "humantime_serde")]
     pub linger: Duration,
-    /// Bytes of a batch of messages. Keep it below the smallest `max.message.bytes` of any topic.
+    /// Maximum size of a producer batch in bytes. Keep it below the `max.message.bytes` of every topic.
     #[serde(default = "default_batch_size", deserialize_with = "lenient")]
     pub batch_size: u32,
-    /// Bytes of the largest message that is sent at all; larger ones are FAILED without asking a broker.
+    /// Maximum message size in bytes. Larger messages become dead letters without being sent.
     #[serde(default = "default_max_message_bytes", deserialize_with = "lenient")]
     pub max_message_bytes: u32,
-    /// Which partition a key goes to.
+    /// The hash function that maps record keys to partitions.
     #[serde(default)]
     pub partitioner: Partitioner,
-    /// How long a broker may wait for its replicas. A second later it is given up, and the request sent again.
+    /// How long a broker may wait for its replicas. If the broker has not responded one second after that,
+    /// the request is retried.
     #[serde(default = "default_request_timeout", with = "humantime_serde")]
     pub request_timeout: Duration,
-    /// How long a connection may take, TLS and SASL included.
+    /// Timeout for establishing a connection, including the TLS and SASL handshakes.
     #[serde(default = "default_connect_timeout", with = "humantime_serde")]
     pub connect_timeout: Duration,
-    /// Talk TLS to the brokers. Needs a build with the cargo feature `kafka-tls`.
+    /// Whether to connect with TLS. Requires the cargo feature `kafka-tls`.
     #[serde(default, deserialize_with = "lenient")]
     pub tls: bool,
-    /// PEM file of the authority that signed the brokers' certificates.
+    /// PEM file with the CA certificates used to verify the brokers.
     #[serde(default)]
     pub ca_file: Option<PathBuf>,
-    /// PEM file of the client's certificate …
+    /// PEM file with the client certificate.
     #[serde(default)]
     pub cert_file: Option<PathBuf>,
-    /// … and of its key.
+    /// PEM file with the client's private key.
     #[serde(default)]
     pub key_file: Option<PathBuf>,
-    /// What the key is encrypted with.
+    /// The passphrase for an encrypted `key_file`.
     #[serde(default)]
     pub key_password: Option<Secret>,
-    /// How to log in.
+    /// The SASL authentication mechanism.
     #[serde(default)]
     pub sasl_mechanism: Option<SaslMechanism>,
-    /// Who logs in.
+    /// The SASL username, or the client ID for OAUTHBEARER.
     #[serde(default)]
     pub sasl_username: Option<String>,
-    /// With what.
+    /// The SASL password, or the client secret for OAUTHBEARER.
     #[serde(default)]
     pub sasl_password: Option<Secret>,
-    /// Create topics that do not exist.
+    /// Whether to create missing topics.
     #[serde(default, deserialize_with = "lenient")]
     pub create: bool,
-    /// Partitions of a created topic; the brokers' default when left out.
+    /// Partition count for topics that the relay creates. Defaults to the broker setting.
     #[serde(default, deserialize_with = "lenient_option")]
     pub partitions: Option<u32>,
-    /// Replicas of a created topic; the brokers' default when left out.
+    /// Replication factor for topics that the relay creates. Defaults to the broker setting.
     #[serde(default, deserialize_with = "lenient_option")]
     pub replication_factor: Option<u32>,
-    /// Further properties of librdkafka, as they are.
+    /// Additional properties to pass to librdkafka.
     #[serde(default)]
     pub properties: Properties,
-    /// Accept properties that can lose messages or their order.
+    /// Whether to allow properties that can lose or reorder messages.
     #[serde(default, deserialize_with = "lenient")]
     pub allow_unsafe: bool,
 }
@@ -104,18 +106,20 @@ fn default_linger() -> Duration {
     Duration::from_millis(1)
 }
 
-/// A relay's batch in one request a partition: librdkafka sends the next one only after the answer, and until then asks
-/// for it without a pause, which takes a third of a core. Half of what a topic takes by default.
+/// Returns about half of Kafka's default `max.message.bytes`.
+///
+/// This lets a relay batch fit in one request per partition. When more requests are needed, librdkafka
+/// busy-polls until the previous response arrives, which uses a third of a CPU core.
 fn default_batch_size() -> u32 {
     512 * 1024
 }
 
-/// What a broker accepts by default.
+/// Returns the default message size limit of a Kafka broker.
 fn default_max_message_bytes() -> u32 {
     1_048_588
 }
 
-/// Less than a batch has by default, so that a broker that hangs is left for another one in time.
+/// Returns a timeout below the default `publish_timeout`, which leaves time to fail over from a hung broker.
 fn default_request_timeout() -> Duration {
     Duration::from_secs(10)
 }
@@ -124,11 +128,11 @@ fn default_connect_timeout() -> Duration {
     Duration::from_secs(10)
 }
 
-/// How batches are compressed.
+/// The compression codec for producer batches.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Compression {
-    /// Not at all.
+    /// No compression.
     #[default]
     None,
     /// gzip
@@ -153,16 +157,18 @@ impl Compression {
     }
 }
 
-/// Which partition a key goes to. Those that spread a key over partitions are not among them.
+/// The hash function that maps record keys to partitions.
+///
+/// Partitioners that spread one key over several partitions are not supported, because they break ordering.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Partitioner {
-    /// As Java clients do, so that their topics and ours are co-partitioned.
+    /// MurmurHash2. Matches the Java client, so topics are co-partitioned with those of Java producers.
     #[default]
     Murmur2,
-    /// As librdkafka's other clients do by default (CRC32).
+    /// CRC32. Matches the default of other librdkafka clients.
     Consistent,
-    /// As Go's Sarama does.
+    /// FNV-1a. Matches the Sarama client for Go.
     Fnv1a,
 }
 
@@ -176,10 +182,10 @@ impl Partitioner {
     }
 }
 
-/// How to log in.
+/// A SASL mechanism that authenticates with a username and password.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub enum SaslMechanism {
-    /// Name and password as they are.
+    /// Sends the username and password without hashing them.
     #[serde(rename = "PLAIN")]
     Plain,
     /// SCRAM with SHA-256. Needs a build with the cargo feature `kafka-tls`.
@@ -211,10 +217,10 @@ impl Renewable for Config {
 }
 
 impl Config {
-    /// Makes the sink; it connects with the first batch.
+    /// Builds the sink. It does not connect until it is first used.
     ///
     /// # Errors
-    /// One line that names the sink: an option that cannot be used, a property that would lose messages.
+    /// Returns a one-line message that identifies the sink and the invalid option.
     pub fn build(&self, name: &str) -> Result<Arc<dyn Sink>, String> {
         let client = Renewed::new(name, self, Self::client)?;
         let creation = self.create.then(|| NewTopicSettings {
@@ -253,7 +259,7 @@ impl Config {
         }
         match client.create_native_config() {
             Ok(_) => Ok(client),
-            // The value may be a secret.
+            // Omit the property's value, which may be a secret.
             Err(KafkaError::ClientConfig(_, description, property, _)) => Err(format!(
                 "the property `{property}` cannot be used: {description}; see librdkafka's CONFIGURATION.md"
             )
@@ -306,7 +312,8 @@ impl Config {
             .set("enable.idempotence", "true")
             .set("max.in.flight.requests.per.connection", "5")
             .set("allow.auto.create.topics", "false")
-            // A topic is looked up before anything is sent to it, so one that then is not there was deleted.
+            // Topics are looked up before use, so an unknown topic has been deleted. There is no need to wait
+            // long for its metadata to propagate.
             .set("topic.metadata.propagation.max.ms", "5000")
             .set(
                 "queue.buffering.max.kbytes",
@@ -324,7 +331,8 @@ impl Config {
             .set("bootstrap.servers", &self.brokers)
             .set("client.id", &self.client_id)
             .set("request.timeout.ms", millis(self.request_timeout))
-            // The former is for the brokers, while they wait for replicas. This is for one that does not answer at all.
+            // `request.timeout.ms` is enforced by the broker. This timeout covers a broker that never
+            // responds.
             .set(
                 "socket.timeout.ms",
                 millis((self.request_timeout + SOCKET_TIMEOUT_MARGIN).min(MAX_SOCKET_TIMEOUT)),
@@ -333,7 +341,8 @@ impl Config {
             .set("socket.keepalive.enable", "true")
             .set("socket.nagle.disable", "true")
             .set("reconnect.backoff.ms", "100")
-            // With librdkafka's ten seconds an outage of one second could outlive a publish.
+            // With librdkafka's default of 10 s, a 1 s outage could delay reconnection past the publish
+            // deadline.
             .set("reconnect.backoff.max.ms", "1000")
             .set("log.connection.close", "false");
     }
@@ -348,7 +357,7 @@ impl Config {
                 .into());
         }
         if self.tls && self.ca_file.is_none() {
-            // The OpenSSL that is built in does not know where this system keeps its authorities.
+            // The bundled OpenSSL does not know where this system stores its CA certificates.
             client.set("ssl.ca.location", "probe");
         }
         if let Some(password) = &self.key_password {
@@ -364,7 +373,7 @@ impl Config {
         Ok(())
     }
 
-    /// Returns whether there is one.
+    /// Sets the SASL properties and returns whether SASL is enabled.
     fn set_login(&self, client: &mut ClientConfig) -> Result<bool, OptionError> {
         let mechanism = match (self.sasl_mechanism, self.properties.login()) {
             (Some(_), Some(_)) => {
@@ -399,7 +408,7 @@ impl Config {
                     .set("sasl.oauthbearer.client.id", id)
                     .set("sasl.oauthbearer.client.secret", secret.expose());
             }
-            // All of it stands among the properties.
+            // OAUTHBEARER is configured entirely through `properties`.
             (Some(OAUTHBEARER), None, None) => {}
             (Some(_), Some(username), Some(password)) => {
                 client.set("sasl.username", username).set("sasl.password", password.expose());
@@ -417,7 +426,7 @@ impl Config {
     }
 }
 
-/// What this build lacks for a login.
+/// Returns the cargo feature that `mechanism` requires, if this build lacks it.
 fn missing_feature(mechanism: &str) -> Option<&'static str> {
     match mechanism {
         "PLAIN" => None,

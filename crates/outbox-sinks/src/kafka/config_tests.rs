@@ -1,3 +1,5 @@
+//! Tests for Kafka option validation and the resulting librdkafka properties.
+
 use super::*;
 
 fn config(json: &str) -> Config {
@@ -57,7 +59,7 @@ fn properties_that_lose_messages_are_refused_by_name() {
     assert_eq!((client.get("acks"), client.get("retries")), (Some("1"), Some("0")));
 }
 
-/// librdkafka heeds the last of two names for one property, and nobody knows which is set last.
+/// If a property is set under two names, librdkafka uses the one set last, and that order is unspecified.
 #[test]
 fn aliases_override_properties_set_by_the_relay() {
     for (alias, name) in [

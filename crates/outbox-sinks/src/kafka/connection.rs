@@ -1,7 +1,8 @@
-//! Producers, each lent to one publish at a time.
+//! A pool of Kafka producers.
 //!
-//! A publish has a producer to itself, so that what it purges at its deadline is its own and nobody else's, and so
-//! that "nothing in flight" is a fact and not a guess when it returns. Two publishes at once mean two producers.
+//! Each batch has exclusive use of a producer, so concurrent batches use separate producers. A batch can
+//! therefore purge its producer at the deadline without affecting other batches, and can be sure that nothing
+//! is in flight when it returns.
 
 use std::collections::HashMap;
 use std::ops::{Deref, DerefMut};
@@ -28,43 +29,43 @@ use crate::error::Unreachable;
 use crate::options::tls_hint;
 use crate::reload::Renewed;
 
-/// Idle producers that a queue keeps; it has two batches in flight.
+/// Maximum idle producers per queue. A queue normally has two batches in flight.
 const MAX_IDLE: usize = 2;
 
-/// How much longer than the publish librdkafka keeps a message, as a share of it. A relay keeps at least a tenth
-/// between `publish_timeout` and `lease`, up to 5 s: half of that is left.
+/// librdkafka's delivery timeout exceeds the publish timeout by 1/20 of it, up to 2.5 s. That is half of the
+/// gap that the relay requires between `publish_timeout` and `lease` (a tenth, up to 5 s).
 const TIMEOUT_MARGIN_DIVISOR: u32 = 20;
 const MAX_TIMEOUT_MARGIN: Duration = Duration::from_millis(2500);
 
-/// How long the end of idle producers may take.
+/// Timeout for closing the idle producers.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What became of one message.
+/// The delivery report for one message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Delivery {
-    /// Its index in the batch.
+    /// The message's index in the batch.
     pub(super) index: usize,
-    /// Negative when it never got one.
+    /// Negative if no partition was assigned.
     pub(super) partition: i32,
-    /// Its offset, or why there is none.
+    /// The record's offset, or the error code if delivery failed.
     pub(super) outcome: Result<i64, Code>,
 }
 
-/// What a producer says.
+/// A notification from the producer.
 #[derive(Debug)]
 pub(super) enum Event {
     Report(Delivery),
-    /// The brokers do not let us in.
+    /// SASL authentication or the TLS handshake failed.
     AuthFailed(String),
-    /// The producer takes nothing more.
+    /// The producer hit a fatal error and cannot send any more messages.
     Fatal(String),
 }
 
-/// Hands on what librdkafka says, from its thread to the publish.
+/// Forwards librdkafka callbacks from its polling thread to the publishing task.
 pub(super) struct Listener {
     events: mpsc::UnboundedSender<Event>,
     last_error: Mutex<Option<String>>,
-    /// What to try when the login fails.
+    /// Advice to append to authentication errors.
     login_hint: Option<String>,
 }
 
@@ -74,7 +75,7 @@ impl Listener {
     }
 
     fn emit(&self, event: Event) {
-        // Nobody listens to a producer that is being dropped.
+        // Sending fails only while the producer is being dropped.
         let _ = self.events.send(event);
     }
 }
@@ -94,7 +95,7 @@ impl ClientContext for Listener {
             Some(code) if is_auth_error(code) => self.emit(Event::AuthFailed(reason.clone())),
             _ => {}
         }
-        // That all are down says less than why the last one is.
+        // Keep the previous error, which is more specific than "all brokers are down".
         if !matches!(error.rdkafka_error_code(), Some(Code::AllBrokersDown)) {
             *self.last_error() = Some(reason);
         }
@@ -114,17 +115,18 @@ impl ProducerContext for Listener {
     }
 }
 
-/// A producer with nobody else's messages.
+/// A producer that handles one batch at a time.
 pub(super) struct Producer {
     client: ThreadedProducer<Listener>,
-    /// librdkafka reads no file, and logs in as long as it lives with what it was given.
+    /// The configuration that this producer was created with. librdkafka never reloads credentials, so the
+    /// producer is replaced when they change.
     config: Arc<ClientConfig>,
     events: mpsc::UnboundedReceiver<Event>,
-    /// How long librdkafka keeps a message: longer than the publish, so that it never gives up one of a key and goes
-    /// on with the next.
+    /// librdkafka's `delivery.timeout.ms`. It exceeds the publish timeout, so that librdkafka never expires a
+    /// message and then delivers a later one with the same key.
     delivery_timeout: Duration,
     outstanding: usize,
-    /// Not to be used again.
+    /// Whether the producer must be closed instead of reused.
     retired: bool,
 }
 
@@ -144,22 +146,22 @@ impl Producer {
             && self.client.client().fatal_error().is_none()
     }
 
-    /// Messages without a report.
+    /// Returns the number of messages awaiting a delivery report.
     pub(super) fn outstanding(&self) -> usize {
         self.outstanding
     }
 
-    /// It ends with this publish.
+    /// Marks the producer to be closed after the current batch.
     pub(super) fn retire(&mut self) {
         self.retired = true;
     }
 
-    /// What went wrong last since the producer was lent.
+    /// Returns the most recent client error since the producer was checked out.
     pub(super) fn last_error(&self) -> Option<String> {
         self.client.client().context().last_error().clone()
     }
 
-    /// Why it takes nothing more.
+    /// Describes the producer's fatal error.
     pub(super) fn fatal(&self) -> String {
         match self.client.client().fatal_error() {
             Some((code, reason)) => format!("Fatal error: {code}: {reason}"),
@@ -185,13 +187,13 @@ impl Producer {
         }
     }
 
-    /// The next thing that the producer says. Cancel-safe.
+    /// Waits for the next producer event. This method is cancel-safe.
     pub(super) async fn event(&mut self) -> Event {
         let event = self.events.recv().await;
         self.track(event).unwrap_or_else(|| Event::Fatal("the producer has shut down".to_owned()))
     }
 
-    /// The same for what it has said already.
+    /// Returns the next producer event if one is already queued.
     pub(super) fn try_event(&mut self) -> Option<Event> {
         let event = self.events.try_recv().ok();
         self.track(event)
@@ -204,13 +206,14 @@ impl Producer {
         event
     }
 
-    /// Takes back what waits and gives up what was sent: each of them gets its report.
+    /// Purges queued and in-flight messages and retires the producer. Each purged message still gets a
+    /// delivery report.
     pub(super) fn purge(&mut self) {
         self.retired = true;
         self.client.purge(PurgeConfig::default().queue().inflight().non_blocking());
     }
 
-    /// Asks the brokers about a topic, or about all of them. The answer comes within `timeout`.
+    /// Fetches metadata for one topic or all topics. The result arrives within `timeout`.
     pub(super) fn metadata(
         &self,
         topic: Option<&str>,
@@ -218,24 +221,24 @@ impl Producer {
     ) -> oneshot::Receiver<KafkaResult<Metadata>> {
         let (sender, receiver) = oneshot::channel();
         let (client, topic) = (self.client.clone(), topic.map(str::to_owned));
-        // A thread of its own: a runtime waits for its blocking tasks when it ends, however long they take.
+        // Use a dedicated thread, because runtime shutdown waits indefinitely for `spawn_blocking` tasks.
         let fetch = move || {
             let metadata = client.client().fetch_metadata(topic.as_deref(), timeout);
-            // The publish may be over.
+            // The caller may have stopped waiting.
             let _ = sender.send(metadata);
         };
-        // Without a thread the sender is dropped, which the receiver sees.
+        // If spawning fails, the sender is dropped and the receiver gets an error.
         let _ = thread::Builder::new().name("kafka-metadata".to_owned()).spawn(fetch);
         receiver
     }
 
-    /// Ends the producer on a thread of its own: it joins others.
+    /// Drops the producer on a separate thread, because dropping it blocks until its background threads exit.
     fn close(self) {
         let _ = thread::Builder::new().name("kafka-end".to_owned()).spawn(move || drop(self));
     }
 }
 
-/// Producers that nobody uses, for each queue its own: they differ in how long they keep a message.
+/// Idle producers, grouped by queue because the delivery timeout depends on the queue's settings.
 pub(super) struct Pool {
     config: Renewed<ClientConfig>,
     /// `None` once closed.
@@ -255,7 +258,7 @@ impl Pool {
         self.idle.lock()
     }
 
-    /// A producer for a publish that has this long.
+    /// Returns an idle or new producer for a batch whose deadline is `left` from now.
     pub(super) fn checkout<'p>(
         &'p self,
         queue: &'p str,
@@ -265,7 +268,7 @@ impl Pool {
         let idle = self.idle().as_mut().and_then(|idle| idle.get_mut(queue)?.pop());
         let producer = match idle {
             Some(mut producer) if producer.is_usable_for(left) && Arc::ptr_eq(&producer.config, &config) => {
-                // What it said since it was last used is old news.
+                // Discard events and errors that occurred while the producer was idle.
                 while producer.try_event().is_some() {}
                 *producer.client.client().context().last_error() = None;
                 producer
@@ -298,26 +301,28 @@ impl Pool {
         surplus.close();
     }
 
-    /// Ends all that nobody uses, and those in use as they come back.
+    /// Closes all idle producers. Producers in use are closed when they are returned.
     pub(super) async fn close(&self) {
         let idle = self.idle().take();
         let producers: Vec<Producer> = idle.into_iter().flatten().flat_map(|(_, idle)| idle).collect();
         let (ended, end) = oneshot::channel::<()>();
         let end_all = move || {
             for producer in producers {
-                // Nothing is in flight in an idle producer: this returns at once.
+                // Returns immediately, because an idle producer has nothing in flight.
                 let _ = producer.client.flush(CLOSE_TIMEOUT);
             }
             drop(ended);
         };
         if thread::Builder::new().name("kafka-close".to_owned()).spawn(end_all).is_ok() {
-            // Either way nothing can be done about it.
+            // Closing is best effort, so a timeout is ignored.
             let _ = tokio::time::timeout(CLOSE_TIMEOUT, end).await;
         }
     }
 }
 
-/// A producer in use by one publish. Dropped with messages in flight it takes them back and ends the producer.
+/// A producer checked out of the pool for one batch.
+///
+/// If it is dropped with messages in flight, they are purged and the producer is closed.
 pub(super) struct PooledProducer<'p> {
     pool: &'p Pool,
     queue: &'p str,
@@ -325,7 +330,8 @@ pub(super) struct PooledProducer<'p> {
 }
 
 impl PooledProducer<'_> {
-    /// When the publish must end: at its deadline, and before librdkafka gives up the first message.
+    /// Returns the effective deadline: the earlier of `deadline` and the time at which librdkafka could start
+    /// expiring messages.
     pub(super) fn end(&self, deadline: Instant) -> Instant {
         deadline.min(Instant::now() + self.delivery_timeout)
     }
@@ -349,7 +355,8 @@ impl Drop for PooledProducer<'_> {
     fn drop(&mut self) {
         let Some(mut producer) = self.producer.take() else { return };
         if producer.outstanding > 0 && !producer.retired {
-            // The publish was dropped. Waits for librdkafka's threads: what they hold must not be sent any more.
+            // The publish future was cancelled. Use a blocking purge, so that librdkafka's threads cannot
+            // send these messages later.
             producer.client.purge(PurgeConfig::default().queue().inflight());
             producer.retire();
         }

@@ -1,10 +1,10 @@
-//! What an error of Kafka is about.
+//! Categorises Kafka error codes and validates topic names.
 
 use rdkafka::types::RDKafkaErrorCode as Code;
 
 use crate::ErrorKind;
 
-/// What an error code is about.
+/// Maps a Kafka error code to an [`ErrorKind`].
 pub(super) fn error_kind(code: Code) -> ErrorKind {
     match code {
         Code::MessageSizeTooLarge
@@ -57,7 +57,7 @@ pub(super) fn error_kind(code: Code) -> ErrorKind {
     }
 }
 
-/// Whether a broker says so of a whole batch of the producer, of which one message may be to blame.
+/// Returns whether brokers report this error for a whole producer batch, even if only one message caused it.
 pub(super) fn is_batch_error(code: Code) -> bool {
     matches!(
         code,
@@ -69,12 +69,12 @@ pub(super) fn is_batch_error(code: Code) -> bool {
     )
 }
 
-/// Whether the code says that nothing was heard of a message: it was purged, or librdkafka gave it up.
+/// Returns whether the code means that the message was purged or expired without a broker response.
 pub(super) fn is_unacknowledged(code: Code) -> bool {
     matches!(code, Code::PurgeQueue | Code::PurgeInflight | Code::MessageTimedOut)
 }
 
-/// Whether the code says that the brokers do not let us in.
+/// Returns whether the code is a SASL authentication or TLS failure.
 pub(super) fn is_auth_error(code: Code) -> bool {
     matches!(
         code,
@@ -82,7 +82,7 @@ pub(super) fn is_auth_error(code: Code) -> bool {
     )
 }
 
-/// What is wrong with a topic's name, which brokers would refuse.
+/// Returns an error message if `topic` is not a valid Kafka topic name.
 pub(super) fn topic_name_error(topic: &str) -> Option<String> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     let good =

@@ -1,4 +1,7 @@
-//! Login by Kerberos. librdkafka has `kinit` get the tickets; where no keytab is named they come from where Kerberos keeps them.
+//! Kerberos (GSSAPI) authentication.
+//!
+//! With a keytab, librdkafka runs `kinit` to obtain tickets. Otherwise tickets come from the Kerberos
+//! credential cache.
 
 use std::fs::File;
 
@@ -11,11 +14,12 @@ const KEYTAB: &str = "sasl.kerberos.keytab";
 const PRINCIPAL: &str = "sasl.kerberos.principal";
 const COMMAND: &str = "sasl.kerberos.kinit.cmd";
 
-/// Sets what follows from the properties, which are set besides.
+/// Validates the Kerberos properties and sets those derived from them. The caller applies `properties`
+/// itself.
 pub(super) fn set(client: &mut ClientConfig, properties: &Properties) -> Result<(), OptionError> {
     let Some(keytab) = properties.get(KEYTAB) else {
         if properties.get(COMMAND).is_none() {
-            // Nobody is to run `kinit`.
+            // Zero stops librdkafka from running `kinit`.
             client.set("sasl.kerberos.min.time.before.relogin", "0");
         }
         return Ok(());
@@ -34,7 +38,8 @@ pub(super) fn set(client: &mut ClientConfig, properties: &Properties) -> Result<
     Ok(())
 }
 
-/// What to try when such a login fails: the client library knows no more than that there is no ticket.
+/// Returns advice to append to Kerberos authentication errors, because librdkafka only reports that it has no
+/// ticket.
 pub(super) fn hint(config: &ClientConfig) -> Option<String> {
     if config.get("sasl.mechanism") != Some(KERBEROS) {
         return None;

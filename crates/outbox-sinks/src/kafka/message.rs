@@ -1,4 +1,4 @@
-//! A message as Kafka has it.
+//! Builds the timestamp and headers of a Kafka record.
 
 use rdkafka::message::{Header, OwnedHeaders};
 use time::OffsetDateTime;
@@ -6,12 +6,12 @@ use time::OffsetDateTime;
 use crate::Message;
 use crate::headers::CONTENT_TYPE;
 
-/// Since 1970, as Kafka counts.
+/// Converts `time` to milliseconds since the Unix epoch.
 pub(super) fn millis(time: OffsetDateTime) -> i64 {
     i64::try_from(time.unix_timestamp_nanos() / 1_000_000).unwrap_or_default()
 }
 
-/// The headers as they are, except that CloudEvents attributes are called `ce_…` on Kafka.
+/// Builds the record headers. CloudEvents attributes get the `ce_` prefix, and other headers are unchanged.
 pub(super) fn headers(message: &Message<'_>) -> OwnedHeaders {
     let empty = OwnedHeaders::new_with_capacity(message.headers.len());
     message.parts().fold(empty, |headers, (header, value)| {

@@ -1,8 +1,8 @@
-//! `type = "kafka"`: an idempotent producer, every delivery report awaited.
+//! The Kafka sink (`type = "kafka"`). It uses an idempotent producer and waits for every delivery report.
 //!
-//! librdkafka keeps the order of what it holds, but lets a message go on after the one before it was given up. So it is
-//! never left to give up on its own: at the deadline, and after a fatal error, everything is purged, every report
-//! awaited, and the producer replaced.
+//! librdkafka preserves the order of queued messages, but if one expires it still delivers the later ones.
+//! The sink therefore never lets librdkafka expire a message. At the deadline, or after a fatal error, it
+//! purges all messages, waits for their reports and replaces the producer.
 
 mod check;
 mod config;
@@ -29,22 +29,22 @@ use crate::classify::answers;
 use crate::reload::Renewed;
 use crate::{Answer, Message, Progress, Report, Scope, Sink};
 
-/// How topics that do not exist are made; -1 leaves a number to the brokers.
+/// Settings for topics that the sink creates. A value of -1 selects the broker default.
 #[derive(Clone, Copy, Debug)]
 struct NewTopicSettings {
     partitions: i32,
     replication_factor: i32,
 }
 
-/// What is known of a topic that was there when it was last looked up.
+/// Cached metadata for a topic that existed at its last lookup.
 #[derive(Clone, Copy, Debug)]
 struct Topic {
     partitions: usize,
-    /// It did not do as it should since, and is looked up again before it is used.
+    /// Whether to look the topic up again before use, for example after a timeout or a topic error.
     is_stale: bool,
 }
 
-/// How messages become records.
+/// The partitioner and size limits for records.
 #[derive(Clone, Copy, Debug)]
 struct RecordSettings {
     partitioner: Partitioner,
@@ -58,7 +58,7 @@ struct Kafka {
     records: RecordSettings,
     creation: Option<NewTopicSettings>,
     topics: Mutex<HashMap<String, Topic>>,
-    /// What the first check found in the brokers' and topics' settings.
+    /// Warnings about broker and topic settings, cached by the first check.
     warnings: Mutex<Option<String>>,
 }
 

@@ -1,4 +1,4 @@
-//! The partitions that librdkafka chooses for keys.
+//! Predicts which partition librdkafka will choose for a record key.
 
 use crc::{CRC_32_ISO_HDLC, Crc};
 
@@ -6,7 +6,7 @@ use super::Partitioner;
 
 const CRC32: Crc<u32> = Crc::<u32>::new(&CRC_32_ISO_HDLC);
 
-/// The partition that librdkafka will choose; `None` for a topic without any.
+/// Returns the partition for `key`, or `None` if the topic has no partitions.
 pub(super) fn of(partitioner: Partitioner, key: &str, partitions: usize) -> Option<i32> {
     let partitions = u32::try_from(partitions).ok().filter(|partitions| *partitions > 0)?;
     let key = key.as_bytes();
@@ -18,12 +18,12 @@ pub(super) fn of(partitioner: Partitioner, key: &str, partitions: usize) -> Opti
     i32::try_from(hash % partitions).ok()
 }
 
-/// The 32-bit hash of Fowler, Noll and Vo.
+/// Computes the 32-bit FNV-1a hash.
 fn fnv1a(bytes: &[u8]) -> u32 {
     bytes.iter().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193))
 }
 
-/// MurmurHash2 with the seed of Kafka's Java clients.
+/// Computes MurmurHash2 with the seed that Kafka's Java client uses.
 fn murmur2(bytes: &[u8]) -> u32 {
     const FACTOR: u32 = 0x5bd1_e995;
     let (words, rest) = bytes.as_chunks::<4>();
@@ -44,7 +44,7 @@ fn murmur2(bytes: &[u8]) -> u32 {
 mod tests {
     use super::*;
 
-    /// Those of librdkafka's own test of the hash.
+    /// The test vectors come from librdkafka's unit tests.
     #[test]
     fn keys_are_hashed_as_java_clients_do() {
         for (key, hash) in [

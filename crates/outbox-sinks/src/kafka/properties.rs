@@ -1,4 +1,4 @@
-//! Raw properties of librdkafka, and which of them the relay does not accept.
+//! Parses and validates the librdkafka properties in a sink's `properties` table.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,11 +8,11 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::error::OptionError;
 use crate::secret::redact;
 
-/// Properties by name. Shown without secrets.
+/// A map of librdkafka properties. Secrets are redacted in `Debug` and serialised output.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Properties(BTreeMap<String, String>);
 
-/// A value as it may be written in a configuration.
+/// The value types allowed in the `properties` table.
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum Value {
@@ -47,7 +47,7 @@ impl fmt::Debug for Properties {
     }
 }
 
-/// Properties that have an option of their own, which is named.
+/// Properties that must be set through a sink option, as `(property, option)` pairs.
 const DEDICATED_OPTIONS: &[(&str, &str)] = &[
     ("bootstrap.servers", "brokers"),
     ("metadata.broker.list", "brokers"),
@@ -73,15 +73,17 @@ const DEDICATED_OPTIONS: &[(&str, &str)] = &[
     ("sasl.password", "sasl_password"),
 ];
 
-/// Two names for one property: how to log in. It has an option of its own for all but these values.
+/// The two names of the SASL mechanism property. It accepts only the two values below. Other mechanisms are
+/// set with the `sasl_mechanism` option.
 const MECHANISM: &[&str] = &["sasl.mechanism", "sasl.mechanisms"];
 pub(super) const OAUTHBEARER: &str = "OAUTHBEARER";
 pub(super) const KERBEROS: &str = "GSSAPI";
 
-/// Properties that follow from a queue's `publish_timeout`, and why nothing else may set them.
+/// Properties that are derived from the queue's `publish_timeout` and cannot be overridden.
 const DERIVED: &[&str] = &["delivery.timeout.ms", "message.timeout.ms"];
 
-/// Properties that can lose messages, their order or their acknowledgements, with what they would do.
+/// Properties that can break durability, ordering or acknowledgements, each with the reason shown to the
+/// user.
 const UNSAFE: &[(&str, &str)] = &[
     ("acks", "a message can be lost unless all in-sync replicas acknowledge it"),
     ("request.required.acks", "a message can be lost unless all in-sync replicas acknowledge it"),
@@ -103,14 +105,15 @@ const UNSAFE: &[(&str, &str)] = &[
     ("test.mock.num.brokers", "messages would go to an in-memory mock broker"),
 ];
 
-/// Properties that the relay sets, by their other names: of two names for one librdkafka heeds the one that is set last.
+/// `(alias, canonical name)` pairs. Aliases are normalised because, if both names are set, librdkafka uses
+/// whichever happens to be applied last.
 const ALIASES: &[(&str, &str)] = &[
     ("request.required.acks", "acks"),
     ("message.send.max.retries", "retries"),
     ("max.in.flight", "max.in.flight.requests.per.connection"),
 ];
 
-/// The name under which the relay sets a property.
+/// Returns the canonical name of a property.
 pub(super) fn canonical(name: &str) -> &str {
     ALIASES.iter().find(|(alias, _)| *alias == name).map_or(name, |(_, canonical)| canonical)
 }
@@ -122,7 +125,8 @@ impl Properties {
         self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
-    /// Those that are handed on as they are. How to log in is not: librdkafka knows it in capitals only.
+    /// Returns the properties to pass to librdkafka unchanged. This excludes the SASL mechanism, which must
+    /// be converted to upper case.
     pub(super) fn passthrough(&self) -> impl Iterator<Item = (&str, &str)> {
         self.iter().filter(|(name, _)| !MECHANISM.contains(name))
     }
@@ -131,12 +135,13 @@ impl Properties {
         self.0.get(name).map(String::as_str)
     }
 
-    /// How they log in, if they do: with a token or by Kerberos.
+    /// Returns the SASL mechanism that the properties select (OAUTHBEARER or GSSAPI), if any.
     pub(super) fn login(&self) -> Option<&'static str> {
         self.iter().find(|(name, _)| MECHANISM.contains(name)).and_then(|(_, value)| login(value))
     }
 
-    /// Refuses what has an option of its own and, unless allowed, what would break no loss or order.
+    /// Rejects properties that the relay manages. Unless `allow_unsafe` is set, also rejects those that can
+    /// lose or reorder messages.
     pub(super) fn check(&self, allow_unsafe: bool) -> Result<(), OptionError> {
         for (name, value) in self.iter() {
             if let Some((_, option)) = DEDICATED_OPTIONS.iter().find(|(own, _)| *own == name) {

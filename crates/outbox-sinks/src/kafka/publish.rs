@@ -1,4 +1,4 @@
-//! A batch on its way.
+//! Publishes a batch to Kafka: looks up its topics, sends the messages and collects the delivery reports.
 
 use std::time::Duration;
 
@@ -10,10 +10,11 @@ use super::schedule::{ProducerErrors, Schedule, fatal_send_error};
 use super::{Kafka, Topic, check};
 use crate::{ErrorKind, Message, Progress, Report};
 
-/// How long the reports of purged messages may take.
+/// How long to wait for the delivery reports of purged messages.
 const PURGE_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// How long a topic that was there before may be unknown to the broker that is asked, which may have just started.
+/// How long to repeat the lookup when a previously known topic is reported as missing. A broker that has just
+/// started may not have its metadata yet.
 const UNKNOWN_TOPIC_GRACE_PERIOD: Duration = Duration::from_secs(2);
 
 impl Kafka {
@@ -38,8 +39,8 @@ impl Kafka {
         schedule.reports(&ProducerErrors { fatal, last_error: producer.last_error() })
     }
 
-    /// Looks up each topic that has not proved itself, so that one that does not exist is known before anything waits
-    /// for it.
+    /// Looks up topics that are uncached or stale, so that messages for a missing topic fail early instead of
+    /// timing out.
     async fn look_up_topics(
         &self,
         schedule: &mut Schedule<'_>,
@@ -52,14 +53,14 @@ impl Kafka {
                 continue;
             }
             let now = Instant::now();
-            // The other topics of the batch need time too.
+            // Leave time for the other topics in the batch.
             let grace_period = UNKNOWN_TOPIC_GRACE_PERIOD.min(end.saturating_duration_since(now) / 4);
             let retry_until = if known.is_some() { now + grace_period } else { now };
             match check::look_up_topic(producer, &self.pool.config(), self.creation, topic, retry_until, end)
                 .await
             {
                 Ok(partitions) => {
-                    // One that was just created may have none yet.
+                    // A newly created topic may have no partitions yet.
                     let found = Topic { partitions, is_stale: partitions == 0 };
                     self.topics().insert(topic.to_owned(), found);
                 }
@@ -83,8 +84,9 @@ impl Kafka {
     }
 }
 
-/// Sends what may be sent until everything is answered, the time is over or the producer fails; then nothing is in
-/// flight any more. Says why the producer failed.
+/// Sends messages until all have a delivery report, the deadline passes or the producer fails.
+///
+/// Nothing is in flight afterwards. Returns the producer's fatal error, if any.
 async fn send(
     schedule: &mut Schedule<'_>,
     producer: &mut PooledProducer<'_>,
@@ -119,7 +121,7 @@ async fn send(
     }
 }
 
-/// Puts into the producer's queue what may be sent; false when the time is over.
+/// Enqueues the messages that are ready to send. Returns `false` if the deadline has passed.
 fn enqueue_ready(
     schedule: &mut Schedule<'_>,
     producer: &mut PooledProducer<'_>,
@@ -132,7 +134,7 @@ fn enqueue_ready(
             return false;
         }
         if progress.is_over() {
-            // What is under way is still waited for.
+            // Stop sending, but keep waiting for messages that are in flight.
             return true;
         }
         let Some((index, topic, message)) = schedule.next() else { return true };
@@ -147,7 +149,8 @@ fn enqueue_ready(
                 schedule.reject(index, fatal_send_error(&producer.fatal()));
             }
             Err(code) => {
-                // It takes this topic for missing, or takes nothing at all: the next one will see for itself.
+                // This producer has cached the topic as missing or is unusable. Replace it, so that the next
+                // batch starts with fresh state.
                 if code != Code::MessageSizeTooLarge {
                     producer.retire();
                 }
@@ -157,7 +160,7 @@ fn enqueue_ready(
     }
 }
 
-/// Takes everything back and waits for each report, so that nothing of this batch is delivered behind a later one.
+/// Purges outstanding messages and waits for their reports, so that none is delivered after a later batch.
 async fn purge(schedule: &mut Schedule<'_>, producer: &mut PooledProducer<'_>) {
     if producer.outstanding() == 0 {
         return;

@@ -1,4 +1,6 @@
-//! One batch on its way: what may be sent next, and what the reports make of it. Pure; no client, no clock.
+//! Decides which message of a batch to send next, and turns Kafka delivery reports into results.
+//!
+//! This module performs no I/O and does not read the clock.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 
@@ -10,30 +12,34 @@ use super::connection::Delivery;
 use super::errors::{error_kind, is_batch_error, is_unacknowledged};
 use crate::{ErrorKind, Message, Report, Scope, SendError, SendResult};
 
-/// What a message weighs on the wire beyond its bytes, at most: its own fields, and those of a header.
+/// Upper bounds on the encoding overhead of a record and of each header, in bytes.
 const MESSAGE_OVERHEAD: usize = 128;
 const HEADER_OVERHEAD: usize = 10;
 
-/// A batch while it is published.
+/// The send state of one batch.
 ///
-/// Whole runs of a key are sent at once, in order. Two things stop a key for a while: a message larger than a batch,
-/// which a broker may refuse for its size, is answered before the next of its key is sent; and a message that was
-/// refused for its size or its content in the company of others is tried again alone, because a broker refuses batches,
-/// not messages.
+/// Messages with the same ordering key are normally sent in order without waiting for acknowledgements. In
+/// three cases a message *holds* its key, which means that later messages wait for its acknowledgement:
+///
+/// - The message is larger than a producer batch, so the broker may reject it for its size.
+/// - The next message with the same key goes to a different topic.
+/// - The message is a *suspect*: its producer batch was rejected for size or content. Brokers reject whole
+///   batches, so suspects are resent individually to find the one that caused the error.
 pub(super) struct Schedule<'m> {
     batch: &'m [Message<'m>],
     records: RecordSettings,
     key_of: Vec<usize>,
-    /// Whether the next message of the key has another topic: one that takes it would get it again each time the first one refuses.
+    /// For each message, whether the next one with the same key goes to a different topic. If both were sent
+    /// together, the second topic would get a duplicate every time the first rejected its message.
     next_changes_topic: Vec<bool>,
     keys: Vec<KeyState>,
     ready: VecDeque<usize>,
-    /// Refused in company.
+    /// Messages from rejected producer batches, waiting to be resent individually.
     suspects: VecDeque<usize>,
-    /// The suspect that is on its way.
+    /// The suspect that is currently in flight. Nothing else is sent until its report arrives.
     isolated: Option<usize>,
     states: Vec<MessageState>,
-    /// Those that their key waits for.
+    /// For each message, whether later messages with the same key are waiting for it.
     holds: Vec<bool>,
     outstanding: usize,
 }
@@ -42,18 +48,19 @@ pub(super) struct Schedule<'m> {
 struct KeyState {
     holds: usize,
     stopped: bool,
-    /// One was refused in company: what else the key gets may have to be sent again.
+    /// Set when a message with this key becomes a suspect. Later messages may have overtaken it and may need
+    /// to be resent.
     may_be_reordered: bool,
     waiting: VecDeque<usize>,
 }
 
-/// How a message fared so far.
+/// The delivery state of one message.
 #[derive(Clone, Debug)]
 struct MessageState {
     status: Status,
-    /// When it was handed to the producer last.
+    /// When the message was last passed to the producer.
     sent: Instant,
-    /// Negative until the producer names one.
+    /// Negative until a delivery report provides the partition.
     partition: i32,
 }
 
@@ -66,12 +73,12 @@ enum Status {
     Refused(SendError),
 }
 
-/// How a publish ended, as far as silent messages are concerned.
+/// The producer's errors at the end of a batch, used to explain unacknowledged messages.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct ProducerErrors {
-    /// Why the producer takes nothing more.
+    /// The fatal error that stopped the producer, if any.
     pub(super) fatal: Option<String>,
-    /// What went wrong last.
+    /// The most recent client error, if any.
     pub(super) last_error: Option<String>,
 }
 
@@ -109,7 +116,7 @@ impl<'m> Schedule<'m> {
         }
     }
 
-    /// Each topic once, in the order of the batch.
+    /// Returns the distinct topics of the batch in order of first use.
     pub(super) fn topics(&self) -> Vec<&'m str> {
         let mut topics: Vec<&str> = Vec::new();
         let mut last = None;
@@ -123,7 +130,7 @@ impl<'m> Schedule<'m> {
         topics
     }
 
-    /// The same complaint about every message of a topic, none of which is sent.
+    /// Fails every message for `topic` without sending it.
     pub(super) fn refuse_topic(&mut self, topic: &str, send_error: &SendError) {
         for index in 0..self.batch.len() {
             if self.batch[index].destination.as_deref() == Some(topic) {
@@ -132,14 +139,14 @@ impl<'m> Schedule<'m> {
         }
     }
 
-    /// The same complaint about every message of the batch.
+    /// Fails every message in the batch with the same error.
     pub(super) fn refuse_all(&mut self, send_error: &SendError) {
         for index in 0..self.batch.len() {
             self.refuse(index, send_error.clone());
         }
     }
 
-    /// The next message to send, with its topic.
+    /// Returns the next message to send, with its index and topic.
     pub(super) fn next(&mut self) -> Option<(usize, &'m str, &'m Message<'m>)> {
         let index = self.next_index()?;
         let message = &self.batch[index];
@@ -181,7 +188,7 @@ impl<'m> Schedule<'m> {
         None
     }
 
-    /// The message is in the producer's queue.
+    /// Records that the message was added to the producer's queue.
     pub(super) fn sent(&mut self, index: usize, at: Instant) {
         self.states[index] = MessageState { status: Status::Sent, sent: at, partition: -1 };
         self.outstanding += 1;
@@ -191,7 +198,7 @@ impl<'m> Schedule<'m> {
         }
     }
 
-    /// The producer's queue is full: the message is next again.
+    /// Makes the message the next to be sent. Used when the producer's queue is full.
     pub(super) fn requeue(&mut self, index: usize) {
         if self.isolated.take().is_some() {
             self.suspects.push_front(index);
@@ -200,7 +207,7 @@ impl<'m> Schedule<'m> {
         }
     }
 
-    /// The producer did not take the message.
+    /// Records that the producer rejected the message locally with `code`.
     pub(super) fn enqueue_failed(&mut self, index: usize, code: Code) {
         let refused = match code {
             Code::MessageSizeTooLarge => {
@@ -217,7 +224,7 @@ impl<'m> Schedule<'m> {
         self.reject(index, refused);
     }
 
-    /// The message was not sent, for this reason.
+    /// Fails a message that was scheduled but could not be sent.
     pub(super) fn reject(&mut self, index: usize, send_error: SendError) {
         if self.isolated == Some(index) {
             self.isolated = None;
@@ -225,8 +232,10 @@ impl<'m> Schedule<'m> {
         self.refuse(index, send_error);
     }
 
-    /// What the producer says about a message that was sent. Tells of one that was accepted and need not be sent again whatever
-    /// becomes of those behind it.
+    /// Records a delivery report.
+    ///
+    /// Returns the message's index and result if it was accepted and no later message can force it to be
+    /// resent.
     pub(super) fn report(&mut self, delivery: Delivery) -> Option<(usize, Report)> {
         let Delivery { index, partition, outcome } = delivery;
         let state = self.states.get_mut(index).filter(|state| state.status == Status::Sent)?;
@@ -259,7 +268,7 @@ impl<'m> Schedule<'m> {
             }
             Err(code) => {
                 let send_error = self.describe_error(index, code);
-                // Suspects that would meet with the same are not sent.
+                // Skip suspects that would fail with the same error.
                 match send_error.about {
                     ErrorKind::Sink => self.suspects.clear(),
                     ErrorKind::Place => self.refuse_suspects(index, &send_error),
@@ -271,7 +280,7 @@ impl<'m> Schedule<'m> {
         None
     }
 
-    /// The same complaint about the suspects of this message's topic.
+    /// Fails all suspects that have the same topic as the message at `index`.
     fn refuse_suspects(&mut self, index: usize, send_error: &SendError) {
         let batch = self.batch;
         for suspect in std::mem::take(&mut self.suspects) {
@@ -283,7 +292,7 @@ impl<'m> Schedule<'m> {
         }
     }
 
-    /// Those of which nothing was heard at all are silent.
+    /// Marks every message that still has no delivery report as timed out.
     pub(super) fn time_out_pending(&mut self) {
         for index in 0..self.batch.len() {
             if self.states[index].status == Status::Sent {
@@ -293,7 +302,7 @@ impl<'m> Schedule<'m> {
         }
     }
 
-    /// Topics that did not do as they should: they are looked up again next time.
+    /// Returns the topics that had a timeout or a topic error, and so need a new lookup.
     pub(super) fn stale_topics(&self) -> impl Iterator<Item = &'m str> {
         let doubtful = |state: &MessageState| match &state.status {
             Status::TimedOut => true,
@@ -305,7 +314,7 @@ impl<'m> Schedule<'m> {
         indices.filter_map(|(index, _)| batch[index].destination.as_deref())
     }
 
-    /// One report a message.
+    /// Returns the final report for each message, in batch order.
     pub(super) fn reports(self, producer_errors: &ProducerErrors) -> Vec<Report> {
         let accepted = AcceptedRecords::new(self.batch, &self.states);
         let mut gaps = vec![false; self.keys.len()];
@@ -316,7 +325,8 @@ impl<'m> Schedule<'m> {
             let gap = &mut gaps[self.key_of[index]];
             let MessageState { status, sent, partition } = state;
             let result = match status {
-                // It overtook one of its key that may be sent again: so will it, in its place.
+                // An earlier message with this key was not accepted. Report this one as unsent, so that both
+                // are resent in order.
                 Status::Accepted { .. } if *gap => SendResult::Unsent,
                 Status::Accepted { offset } if offset < 0 && accepted.may_be_lost(topic, partition, sent) => {
                     SendResult::Unsent
@@ -328,7 +338,8 @@ impl<'m> Schedule<'m> {
                 Status::Refused(send_error) => SendResult::Refused(accepted.reclassify(topic, send_error)),
                 Status::TimedOut => timeout_result(producer_errors),
             };
-            // One before it was refused in company and sent again alone: it is behind this one now.
+            // An earlier message with this key was resent after this one, so the two were written out of
+            // order.
             let is_overtaken = result.is_accepted() && latest[self.key_of[index]] > Some(sent);
             let result = if is_overtaken { SendResult::Unsent } else { result };
             latest[self.key_of[index]] = latest[self.key_of[index]].max(Some(sent));
@@ -343,7 +354,7 @@ impl<'m> Schedule<'m> {
         reports
     }
 
-    /// Its key goes no further in this batch.
+    /// Stops sending messages with this message's key for the rest of the batch.
     fn stop(&mut self, index: usize) {
         self.keys[self.key_of[index]].stopped = true;
     }
@@ -392,7 +403,7 @@ impl<'m> Schedule<'m> {
         SendError::new(error_kind(code), error)
     }
 
-    /// Bytes of key, headers and body.
+    /// Returns the combined size of the key, headers and body in bytes.
     fn size(&self, index: usize) -> usize {
         let message = &self.batch[index];
         let headers: usize = message.headers.iter().map(|(name, value)| name.len() + value.len()).sum();
@@ -404,12 +415,12 @@ impl<'m> Schedule<'m> {
     }
 }
 
-/// What the topics of a batch took.
+/// A summary of the accepted records in a batch.
 #[derive(Default)]
 struct AcceptedRecords<'m> {
-    /// When the last message whose offset is known was sent, by topic and partition.
+    /// For each topic and partition, the latest send time of a message that was acknowledged with an offset.
     written: HashMap<(&'m str, i32), Instant>,
-    /// Topics that took more than tombstones.
+    /// Topics that accepted at least one record other than a tombstone.
     topics_with_payloads: HashSet<&'m str>,
 }
 
@@ -430,16 +441,17 @@ impl<'m> AcceptedRecords<'m> {
         accepted
     }
 
-    /// Whether a message without an offset may never have been written.
+    /// Returns whether a message that was acknowledged without an offset may never have been written.
     ///
-    /// When a request succeeds, librdkafka reports all before it as delivered that still waits to be sent again. Mostly the
-    /// broker had it. But from a producer that is new to it a partition takes any request as the first, also one that
-    /// overtook another.
+    /// When a request succeeds, librdkafka also reports earlier messages that are awaiting a retry as
+    /// delivered. Usually the broker does have them. However, a partition accepts any sequence number from a
+    /// new producer, even if that request overtook an earlier one.
     fn may_be_lost(&self, topic: &str, partition: i32, sent: Instant) -> bool {
         self.written.get(&(topic, partition)).is_some_and(|written| *written >= sent)
     }
 
-    /// A topic that takes no contents at all is not the fault of any.
+    /// Turns a content error into a destination error if the topic accepted no record with a payload. In that
+    /// case the topic's configuration is the likely cause.
     fn reclassify(&self, topic: &str, refused: SendError) -> SendError {
         if refused.about != ErrorKind::Content || self.topics_with_payloads.contains(topic) {
             return refused;
@@ -454,11 +466,11 @@ impl<'m> AcceptedRecords<'m> {
 }
 
 fn receipt(topic: &str, partition: i32, offset: i64) -> String {
-    // A message that the broker had from an earlier try can be acknowledged without an offset.
+    // The offset can be missing if the broker already had the message from an earlier attempt.
     if offset < 0 { format!("{topic}/{partition}") } else { format!("{topic}/{partition}@{offset}") }
 }
 
-/// The producer failed: whatever it had is the sink's to answer for.
+/// Builds the sink error reported for messages affected by a fatal producer error.
 pub(super) fn fatal_send_error(error: &str) -> SendError {
     SendError::new(ErrorKind::Sink, format!("{error}; the next batch will use a new producer"))
 }

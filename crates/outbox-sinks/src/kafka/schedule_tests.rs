@@ -1,3 +1,5 @@
+//! Tests for send order and delivery report handling, without a Kafka client.
+
 use std::borrow::Cow;
 use std::time::Duration;
 
@@ -36,7 +38,7 @@ fn start<'m>(batch: &'m [Message<'m>]) -> Schedule<'m> {
     Schedule::new(batch, RECORDS, Instant::now())
 }
 
-/// Everything that may be sent now, sent, one after the other.
+/// Marks every ready message as sent, with increasing timestamps, and returns their indices.
 fn send_all(schedule: &mut Schedule<'_>) -> Vec<usize> {
     let mut sent = Vec::new();
     while let Some((index, _, _)) = schedule.next() {
@@ -107,7 +109,7 @@ fn what_overtook_one_of_its_key_is_not_reported() {
     assert!(reports[2].seen.is_accepted(), "other keys must be unaffected");
 }
 
-/// Where FAILED rows block their key, what overtook one must come again behind it.
+/// With `on_failed = "block"`, a message that overtook a dead letter must be resent after it.
 #[test]
 fn what_overtook_a_refused_message_is_not_reported_either() {
     let events = events(&["a", "a"], 10);
@@ -130,7 +132,8 @@ fn an_acknowledgement_without_an_offset_before_one_with_it_is_not_believed() {
     for (index, partition, offset) in [(0, 0, -1001), (1, 0, 5), (2, 0, 6), (3, 1, -1001)] {
         report(&mut schedule, index, partition, Ok(offset));
     }
-    // The second of the key comes again behind the first; the other partition has nothing that speaks against it.
+    // Both messages with key "a" must be resent. Partition 1 has no later write, so its acknowledgement is
+    // trusted.
     assert_eq!(
         results(schedule),
         [SendResult::Unsent, SendResult::Unsent, accepted("orders/0@6"), accepted("orders/1")]
@@ -258,7 +261,7 @@ fn an_invalid_timestamp_stops_resends_to_that_topic_only() {
     let mut schedule = start(&batch);
     send_all(&mut schedule);
     for index in 0..4 {
-        // What librdkafka makes of a batch with several refused records.
+        // librdkafka reports this code for a batch with several rejected records.
         report(&mut schedule, index, 0, Err(Code::InvalidRecord));
     }
     assert_eq!(send_all(&mut schedule), [0]);

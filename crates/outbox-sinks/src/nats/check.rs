@@ -1,4 +1,4 @@
-//! What `outbox check` says of the servers.
+//! Reads JetStream stream settings and reports durability risks for `outbox check`.
 
 use async_nats::jetstream::response::Response;
 use serde::Deserialize;
@@ -8,18 +8,18 @@ use tokio::time::timeout;
 use super::connection::{Connection, LOOKUP_TIMEOUT};
 use crate::error::Unreachable;
 
-/// Streams that are named in one line.
+/// Maximum number of stream names listed in a warning.
 const MAX_LISTED_STREAMS: usize = 5;
 
-/// What the servers told of themselves.
+/// The server's version and streams.
 #[derive(Debug)]
 pub(super) struct ServerReport {
     version: String,
     streams: StreamList,
 }
 
-/// The first page of the account's streams. Of their settings only what matters here is read, so that servers of
-/// other versions are understood.
+/// The first page of the account's streams. Only the required fields are parsed, for compatibility across
+/// server versions.
 #[derive(Debug, Deserialize)]
 struct StreamList {
     total: usize,
@@ -41,7 +41,7 @@ struct StreamSettings {
     no_ack: bool,
 }
 
-/// Asks them.
+/// Fetches the server's version and stream list.
 pub(super) async fn inspect(connection: &Connection) -> Result<ServerReport, Unreachable> {
     let unusable = |error: String| {
         format!("JetStream cannot be used: {error}; check that it is enabled for this account")
@@ -55,7 +55,7 @@ pub(super) async fn inspect(connection: &Connection) -> Result<ServerReport, Unr
     }
 }
 
-/// Whether this stream, which takes the subject, is set to acknowledge nothing; no where that cannot be asked.
+/// Returns whether `stream`, which captures `subject`, has `no_ack` set. Returns `false` if the lookup fails.
 pub(super) async fn is_no_ack(connection: &Connection, stream: &str, subject: &str) -> bool {
     let query = json!({ "offset": 0, "subject": subject });
     let listed = timeout(LOOKUP_TIMEOUT, connection.jetstream.request("STREAM.LIST", &query)).await;
@@ -64,7 +64,7 @@ pub(super) async fn is_no_ack(connection: &Connection, stream: &str, subject: &s
 }
 
 impl ServerReport {
-    /// One line: what they are and what of it weakens durability.
+    /// Returns a one-line summary of the server and its durability risks.
     pub(super) fn describe(&self, address: &str) -> String {
         let mut line =
             format!("NATS {} at {address}, JetStream with {} streams", self.version, self.streams.total);

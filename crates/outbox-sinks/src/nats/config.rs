@@ -1,3 +1,5 @@
+//! NATS sink options, including authentication, TLS and stream creation.
+
 use std::iter;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,50 +21,53 @@ use crate::reload::{Renewable, Renewed};
 use crate::secret::{self, Secret, SecretUrl};
 use crate::{Sink, install_crypto_provider};
 
-/// After so long without an answer it is looked up whether there is a stream at all.
+/// The default for `ack_timeout`.
 const ACK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What to do where servers want a login and there is none.
+/// The advice shown when the server requires authentication and no credentials are configured.
 const NO_CREDENTIALS_HINT: &str =
     "set `username` and `password`, `token`, `credentials_file`, or the `cert_file` of a known user";
 
-/// Options of the nats sink.
+/// Options for the NATS sink.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
-    /// `nats://host:port`, `tls://…`; several servers of a cluster with commas between them. `?tls_first=true` speaks TLS
-    /// before the server says anything: for servers with `handshake_first`.
+    /// Comma-separated server URLs: `nats://host:port` or `tls://host:port`.
+    ///
+    /// Add `?tls_first=true` for servers with `handshake_first`, which expect the TLS handshake before they
+    /// send their greeting.
     pub url: SecretUrl,
-    /// The user …
+    /// The username for password authentication.
     pub username: Option<String>,
-    /// … and the password.
+    /// The password for `username`.
     pub password: Option<Secret>,
-    /// A token, where the servers want one.
+    /// The token for token authentication.
     pub token: Option<Secret>,
-    /// A `.creds` file with the user's JWT and seed, or a file with the seed alone where the servers know its public key.
+    /// A `.creds` file with the user's JWT and seed, or a file with only a seed for NKey authentication.
     pub credentials_file: Option<PathBuf>,
-    /// PEM file with the authorities that signed the servers' certificates; otherwise the system's.
+    /// PEM file with the CA certificates used to verify the server. Defaults to the system CAs.
     pub ca_file: Option<PathBuf>,
-    /// PEM file with the client's certificate …
+    /// PEM file with the client certificate.
     pub cert_file: Option<PathBuf>,
-    /// … and its private key.
+    /// PEM file with the client's private key.
     pub key_file: Option<PathBuf>,
-    /// The JetStream domain, where it is not the servers' own.
+    /// The JetStream domain, if it differs from that of the connected server.
     pub domain: Option<String>,
-    /// After so long without an answer it is looked up whether there is a stream for the subject.
+    /// How long to wait for an acknowledgement before checking whether a stream captures the subject.
     #[serde(default = "ack_timeout", with = "humantime_serde")]
     pub ack_timeout: Duration,
-    /// Makes the stream `stream` when a subject has none. Otherwise its events wait.
+    /// Whether to create `stream` when no stream captures a subject. If `false`, events for that subject
+    /// wait.
     #[serde(default, deserialize_with = "options::lenient")]
     pub create: bool,
-    /// The stream to make.
+    /// The name of the stream to create.
     pub stream: Option<String>,
-    /// The subjects that it takes, with commas between them; wildcards are allowed.
+    /// Comma-separated subjects for the created stream. Wildcards are allowed.
     pub subjects: Option<String>,
-    /// On how many servers it is kept.
+    /// The replica count of the created stream.
     #[serde(default = "replicas", deserialize_with = "options::lenient")]
     pub replicas: usize,
-    /// How long it keeps a message; for ever without it.
+    /// How long the created stream retains messages. Unlimited by default.
     #[serde(default, with = "humantime_serde")]
     pub max_age: Option<Duration>,
 }
@@ -86,10 +91,10 @@ impl Renewable for Config {
 }
 
 impl Config {
-    /// Makes the sink; it connects with the first batch.
+    /// Builds the sink. It does not connect until it is first used.
     ///
     /// # Errors
-    /// One line that names the sink and says what is allowed.
+    /// Returns a one-line message that identifies the sink and the invalid option.
     pub fn build(&self, name: &str) -> Result<Arc<dyn Sink>, String> {
         install_crypto_provider();
         let settings = Renewed::new(name, self, Self::settings)?;
@@ -134,7 +139,8 @@ impl Config {
         Ok(addresses.ok_or_else(invalid)?)
     }
 
-    /// How to log in, and what to say if that is refused. The URL's login counts where there is no other.
+    /// Returns the authentication options and the advice to show if authentication fails. Credentials in the
+    /// URL are used only if no others are configured.
     fn login(&self, name: &str, addresses: &[ServerAddr]) -> Result<(ConnectOptions, String), OptionError> {
         let options = ConnectOptions::new();
         let expose = |secret: &Secret| secret.expose().to_owned();
@@ -147,7 +153,7 @@ impl Config {
                 let user = decoded(address.username().unwrap_or_default());
                 let options = match address.password() {
                     Some(password) => options.user_and_password(user, decoded(password)),
-                    // As NATS' own tools read it.
+                    // Like the NATS tools, treat a username without a password as a token.
                     None => options.token(user),
                 };
                 Ok((options, check("the credentials in `url`")))
@@ -221,7 +227,7 @@ fn is_tls_first(address: &ServerAddr) -> bool {
     url.query_pairs().any(|(name, value)| name == "tls_first" && value != "false")
 }
 
-/// Trusts who is in `ca_file`, or else whom the system trusts.
+/// Builds a TLS configuration that trusts the CAs in `ca_file`, or the system CAs if it is not set.
 fn tls(pem: &TlsPem) -> Result<ClientConfig, rustls::Error> {
     let mut trusted = RootCertStore::empty();
     trusted.add_parsable_certificates(match &pem.ca {
@@ -283,7 +289,7 @@ mod tests {
         }
     }
 
-    /// A server with `handshake_first`, for one client.
+    /// Starts a fake `handshake_first` server that accepts one client, and returns its port.
     fn tls_first(certificate: CertificateDer<'static>, key: PrivateKeyDer<'static>) -> u16 {
         crate::install_crypto_provider();
         let config = ServerConfig::builder().with_no_client_auth();
@@ -301,7 +307,7 @@ mod tests {
                 received.extend(byte);
             }
             stream.write_all(b"PONG\r\n").unwrap();
-            // Until the client is gone.
+            // Keep the connection open until the client disconnects.
             let _ = stream.read_to_end(&mut received);
         });
         port

@@ -1,4 +1,4 @@
-//! A connection that ends when it is dropped.
+//! NATS connections that never reconnect and that stop sending as soon as they are dropped.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -20,46 +20,47 @@ use crate::error::Unreachable;
 use crate::pool::Connector;
 use crate::reload::Renewed;
 
-/// How often an idle or silent server is asked whether it is there. The client gives up after the third silence.
+/// Interval between pings to an idle or unresponsive server. The client disconnects after the third missed
+/// reply.
 const PING_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The client reconnects by itself and sends what it had kept. A sink answers for each message instead and connects
-/// anew, so the client waits until it is dropped.
+/// A delay long enough to disable automatic reconnection, after which the client would send its buffered
+/// messages. The sink instead reports those messages as failed and opens a new connection.
 const RECONNECT_DELAY: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// Timeout for stream lookups and creation. It is short because they only happen after a send has failed or
 /// stalled.
 pub(super) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How servers say that a user may not publish to a subject.
+/// The prefix of the server error for a subject that the user may not publish to.
 const PUBLISH_DENIED_PREFIX: &str = "permissions violation for publish to ";
 
-/// Where to connect to, and as whom.
+/// Server addresses and credentials.
 pub(super) struct ConnectSettings {
     pub(super) addresses: Vec<ServerAddr>,
-    /// The login, and certificates that are not the system's.
+    /// The credentials and any custom TLS certificates.
     pub(super) options: ConnectOptions,
-    /// What to say to a login that is refused.
+    /// Advice to include in authentication errors.
     pub(super) auth_hint: String,
 }
 
-/// How to connect.
+/// Opens NATS connections for the pool.
 pub(super) struct Servers {
     pub(super) settings: Renewed<ConnectSettings>,
     pub(super) domain: Option<String>,
 }
 
-/// One connection.
+/// A connection to a NATS server.
 pub(super) struct Connection {
     pub(super) client: Client,
     pub(super) jetstream: Context,
     events: watch::Receiver<ServerEvents>,
-    /// Requests without an answer, those that were given up included.
+    /// The number of requests without a response, including cancelled ones.
     unanswered: AtomicUsize,
     _runtime: ClientRuntime,
 }
 
-/// What the server said that is no answer to a request.
+/// Errors and disconnects that the client reports separately from any request.
 #[derive(Debug, Default)]
 struct ServerEvents {
     denied: HashSet<String>,
@@ -67,19 +68,19 @@ struct ServerEvents {
     lost: bool,
 }
 
-/// Why a request has no answer.
+/// The reason that a request received no response.
 #[derive(Debug)]
 pub(super) enum RequestError {
-    /// Nobody listens to the subject.
+    /// No stream or subscriber listens on the subject.
     NoResponders,
-    /// The user may not publish to it.
+    /// The user lacks permission to publish to the subject.
     Denied,
     TooLarge(String),
     Lost(String),
 }
 
-/// The client's tasks write what they were given even after the client is gone. They run on a runtime of their own,
-/// and end with it.
+/// A dedicated runtime for the client's background tasks. These tasks keep writing buffered messages after
+/// the client is dropped, so the runtime is shut down to stop them.
 struct ClientRuntime(Option<Runtime>);
 
 impl Drop for ClientRuntime {
@@ -142,7 +143,8 @@ impl Connector for Servers {
     }
 }
 
-/// The options with how a sink connects: it alone decides when.
+/// Disables the client's reconnection, server discovery and request timeout, and forwards its events to
+/// `events_sender`.
 fn with_sink_options(
     options: ConnectOptions,
     was_connected: Arc<AtomicBool>,
@@ -162,7 +164,8 @@ fn with_sink_options(
         })
 }
 
-/// A server that wants TLS first hangs up on a client that waits for its first word.
+/// Formats a connection error. Adds a hint if the `INFO` greeting was missing, because a `handshake_first`
+/// server disconnects clients that wait for it.
 fn describe(error: &str) -> String {
     let hint = match error.contains("expected INFO") {
         true => "; if the server has `handshake_first`, add `?tls_first=true` to `url`",
@@ -187,7 +190,7 @@ impl ServerEvents {
     }
 }
 
-/// The subject in `Permissions Violation for Publish to "subject"`.
+/// Extracts the subject from `Permissions Violation for Publish to "subject"`.
 fn denied_subject(error: &str) -> Option<&str> {
     let start = error
         .get(..PUBLISH_DENIED_PREFIX.len())
@@ -196,18 +199,20 @@ fn denied_subject(error: &str) -> Option<&str> {
 }
 
 impl Connection {
-    /// Whether it can be used.
+    /// Returns whether the connection is still open.
     pub(super) fn is_connected(&self) -> bool {
         self.client.connection_state() == State::Connected && !self.events.borrow().lost
     }
 
-    /// Whether it owes no answer.
+    /// Returns whether the connection is open and has no outstanding requests.
     pub(super) fn is_idle(&self) -> bool {
         self.is_connected() && self.unanswered.load(Ordering::Acquire) == 0
     }
 
-    /// Sends a message and waits for its answer, however long that takes. Cancel-safe, but a connection whose request
-    /// was given up must not be used for another batch.
+    /// Sends a message and waits for the response, without a timeout.
+    ///
+    /// This method is cancel-safe, but after a cancellation the connection must not be reused for another
+    /// batch.
     pub(super) async fn request(
         &self,
         subject: &str,
@@ -241,7 +246,7 @@ impl Connection {
         }
     }
 
-    /// Waits until the server says that there will be no answer.
+    /// Waits until the connection is lost or the server denies publishing to `subject`.
     async fn wait_for_failure(&self, subject: &str) -> RequestError {
         let mut events = self.events.clone();
         let changed = events.wait_for(|events| events.lost || events.denied.contains(subject)).await;

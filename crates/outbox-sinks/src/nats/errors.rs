@@ -1,11 +1,12 @@
-//! Whose fault an error answer is.
+//! Parses JetStream publish responses and maps their error codes to causes.
 
 use async_nats::jetstream::{Error, ErrorCode};
 use serde::Deserialize;
 
 use crate::{Answer, Cause};
 
-/// What a stream answers: where the message is, or why it is not there. The client's own type for it tries one after the other.
+/// A publish response, with either a stream position or an error. Unlike the client's untagged response type,
+/// it is parsed in one pass.
 #[derive(Debug, Deserialize)]
 struct Reply {
     stream: Option<String>,
@@ -13,7 +14,8 @@ struct Reply {
     error: Option<Error>,
 }
 
-/// What the answer to a message means. A repetition is acknowledged with the place of the first.
+/// Converts a publish response to an [`Answer`]. A duplicate is acknowledged with the position of the
+/// original message.
 pub(super) fn answer(subject: &str, payload: &[u8]) -> Answer {
     match serde_json::from_slice(payload) {
         Ok(Reply { error: Some(error), .. }) => {
@@ -30,15 +32,16 @@ pub(super) fn answer(subject: &str, payload: &[u8]) -> Answer {
     }
 }
 
-/// Codes that say it of one message.
+/// Errors caused by one message.
 const MESSAGE_ERRORS: &[ErrorCode] =
     &[ErrorCode::STREAM_MESSAGE_EXCEEDS_MAXIMUM, ErrorCode::STREAM_HEADER_EXCEEDS_MAXIMUM];
 
-/// Codes that say it of one stream.
+/// Errors that affect one stream.
 const DESTINATION_ERRORS: &[ErrorCode] =
     &[ErrorCode::STREAM_NOT_FOUND, ErrorCode::STREAM_OFFLINE, ErrorCode::STREAM_SEALED];
 
-/// Codes that say it of the servers, or of the account: no room, no leader, not enabled, another copy in process.
+/// Errors treated as a sink outage: exhausted resources, no leader, JetStream disabled, or a duplicate still
+/// being stored.
 const SINK_ERRORS: &[ErrorCode] = &[
     ErrorCode::ACCOUNT_RESOURCES_EXCEEDED,
     ErrorCode::CLUSTER_NOT_LEADER,
@@ -51,7 +54,7 @@ const SINK_ERRORS: &[ErrorCode] = &[
     DUPLICATE_IN_PROCESS,
 ];
 
-/// An earlier copy of the message is being stored; its fate is known soon.
+/// The server is still storing an earlier copy of the message. This error is transient.
 const DUPLICATE_IN_PROCESS: ErrorCode = ErrorCode(10158);
 
 fn cause(status: usize, code: ErrorCode, text: &str) -> Cause {
@@ -59,7 +62,8 @@ fn cause(status: usize, code: ErrorCode, text: &str) -> Cause {
         code if MESSAGE_ERRORS.contains(&code) => Cause::Message,
         code if DESTINATION_ERRORS.contains(&code) => Cause::Destination,
         code if SINK_ERRORS.contains(&code) => Cause::Sink,
-        // "maximum messages exceeded", "maximum bytes exceeded": the stream is full and discards what is new.
+        // "maximum messages exceeded" or "maximum bytes exceeded": the stream is full and rejects new
+        // messages.
         ErrorCode::STREAM_STORE_FAILED if text.starts_with("maximum ") => Cause::Destination,
         ErrorCode::STREAM_STORE_FAILED if text.starts_with("message too large") => Cause::Message,
         ErrorCode::STREAM_STORE_FAILED => Cause::Sink,

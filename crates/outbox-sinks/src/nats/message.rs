@@ -1,4 +1,4 @@
-//! What of a message NATS can carry, and how.
+//! Builds NATS headers and validates subjects and message sizes.
 
 use std::borrow::Cow;
 use std::str::FromStr;
@@ -9,13 +9,13 @@ use crate::error::Unsendable;
 use crate::headers::{CONTENT_TYPE, attribute_value};
 use crate::{Header, Message};
 
-/// The header by which JetStream knows a repetition.
+/// The header that JetStream uses for deduplication.
 const MESSAGE_ID: &str = "Nats-Msg-Id";
 
-/// The server acts upon headers that begin so.
+/// Headers with this prefix control server behaviour.
 const RESERVED_PREFIX: &str = "nats-";
 
-/// What most messages have: these names need neither a check nor a copy.
+/// Header names that most messages have. Predefining them avoids validation and allocation.
 static COMMON_HEADERS: [HeaderName; 8] = [
     HeaderName::from_static("outbox-id"),
     HeaderName::from_static("outbox-seq"),
@@ -27,18 +27,18 @@ static COMMON_HEADERS: [HeaderName; 8] = [
     HeaderName::from_static(CONTENT_TYPE),
 ];
 
-/// Longest subject in bytes: a server closes the connection over a longer line (`max_control_line`, 4 KiB), and nobody
-/// could tell which message is to blame.
+/// Maximum subject length. The server closes the connection if a protocol line exceeds `max_control_line` (4
+/// KiB), without identifying the message that caused it.
 const MAX_SUBJECT_BYTES: usize = 2048;
 
-/// Most bytes of subject, headers and body together. A stream takes a stored message of more than 32 MiB for damaged; older
-/// servers acknowledge it all the same, and nobody ever gets it.
+/// Maximum combined size of the subject, headers and body. JetStream treats a stored message over 32 MiB as
+/// corrupt. Older servers acknowledge such a message but never deliver it.
 const MAX_STORED_BYTES: usize = (32 << 20) - 1024;
 
-/// Headers of the message, its id among them.
+/// Builds the message's headers, including `Nats-Msg-Id`.
 ///
 /// # Errors
-/// One line that names the header that cannot be one.
+/// Returns an error if a header is invalid or uses the reserved `Nats-` prefix.
 pub(super) fn headers(message: &Message<'_>) -> Result<HeaderMap, Unsendable> {
     let mut headers = HeaderMap::new();
     headers.insert(MESSAGE_ID, message.event.id.to_string());
@@ -66,7 +66,7 @@ pub(super) fn headers(message: &Message<'_>) -> Result<HeaderMap, Unsendable> {
     Ok(headers)
 }
 
-/// Why a stream cannot keep it, if so.
+/// Returns an error message if the message is too large for a stream to store.
 pub(super) fn too_large(subject: &str, headers: &HeaderMap, body: &[u8]) -> Option<String> {
     let line =
         |name: &HeaderName, value: &HeaderValue| AsRef::<str>::as_ref(name).len() + value.as_str().len() + 4;
@@ -96,10 +96,10 @@ fn header_value(name: &str, value: &str) -> Result<HeaderValue, Unsendable> {
     Ok(HeaderValue::from_str(value).map_err(invalid)?)
 }
 
-/// Where it goes.
+/// Returns the subject to publish the message to.
 ///
 /// # Errors
-/// One line: why nothing can be published there.
+/// Returns an error if the destination is not a valid subject or is reserved by the server.
 pub(super) fn subject<'m>(message: &'m Message<'_>) -> Result<&'m str, Unsendable> {
     let subject = message.destination.as_deref().unwrap_or_default();
     let shown = || subject.chars().take(100).collect::<String>();

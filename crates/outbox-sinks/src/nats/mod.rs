@@ -1,7 +1,9 @@
-//! `type = "nats"`: NATS JetStream, one message an event, each acknowledged by the stream that took it.
+//! The NATS JetStream sink (`type = "nats"`). Each event is one message, acknowledged by the stream that
+//! stores it.
 //!
-//! JetStream may refuse one message and take the next (a limit was reached, a leader has changed), so at most one
-//! message of a key is in flight. A repetition is told by its `Nats-Msg-Id`, the event's id.
+//! JetStream can reject one message and accept the next, for example at a stream limit or during a leader
+//! change. To preserve order, at most one message per ordering key is in flight. JetStream detects duplicates
+//! by the `Nats-Msg-Id` header, which is set to the event ID.
 
 mod check;
 mod config;
@@ -23,12 +25,12 @@ use crate::pool::Pool;
 use crate::{Answer, Message, Progress, Report, Sink};
 use connection::Servers;
 
-/// Publishes to streams.
+/// Publishes events to JetStream streams.
 struct JetStream {
     pool: Pool<Servers>,
     ack_timeout: Duration,
     create: Option<publish::NewStream>,
-    /// Subjects whose streams acknowledge nothing.
+    /// Subjects whose streams are known to have `no_ack` set.
     no_ack: Mutex<HashSet<String>>,
 }
 

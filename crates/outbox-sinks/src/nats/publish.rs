@@ -1,4 +1,4 @@
-//! A batch on its way, message by message.
+//! Publishes a batch to JetStream, and looks up or creates the stream when a message is not acknowledged.
 
 use std::collections::HashSet;
 use std::pin::pin;
@@ -20,39 +20,39 @@ use crate::batch::{Published, publish_telling};
 use crate::error::Unreachable;
 use crate::{Answer, Cause, Message, Progress};
 
-/// Messages of a batch that wait for their acknowledgement at once.
+/// Maximum number of unacknowledged messages per batch.
 const MAX_IN_FLIGHT: usize = 512;
 
-/// A stream to make where a subject has none.
+/// Settings for the stream to create when no stream captures a subject.
 #[derive(Clone, Debug)]
 pub(super) struct NewStream {
     pub(super) name: String,
     pub(super) subjects: Vec<String>,
     pub(super) replicas: usize,
-    /// 0: for ever.
+    /// Zero means unlimited retention.
     pub(super) max_age: Duration,
 }
 
-/// How the messages of a batch are published.
+/// Publishes the messages of one batch on one connection.
 pub(super) struct Publisher<'a> {
     pub(super) connection: &'a Connection,
     pub(super) ack_timeout: Duration,
     pub(super) create: Option<&'a NewStream>,
-    /// Subjects whose streams were seen to acknowledge nothing.
+    /// Subjects whose streams are known to have `no_ack` set.
     pub(super) no_ack: &'a Mutex<HashSet<String>>,
 }
 
-/// The streams that take a subject.
+/// The `STREAM.NAMES` response, which lists the streams that capture a subject.
 #[derive(Debug, Deserialize)]
 struct StreamNames {
     #[serde(default)]
     streams: Option<Vec<String>>,
 }
 
-/// What is behind a subject.
+/// The result of looking up the stream for a subject.
 enum Lookup {
     Stream(String),
-    /// One that is set to acknowledge nothing.
+    /// The stream exists but has `no_ack` set.
     NoAck(String),
     NoStream,
     NoJetStream(String),
@@ -84,9 +84,9 @@ impl JetStream {
 }
 
 impl Publisher<'_> {
-    /// Sends one message and waits for its answer.
+    /// Sends one message and waits for its acknowledgement.
     ///
-    /// As many of these futures are in memory as messages are in flight, so what is rare is kept out of them, in boxes.
+    /// One of these futures exists per in-flight message, so rare error paths are boxed to keep it small.
     pub(super) async fn send(&self, message: &Message<'_>) -> Answer {
         match self.request(message).await {
             Ok(answer) => answer,
@@ -95,7 +95,7 @@ impl Publisher<'_> {
         }
     }
 
-    /// The answer, or the subject and why there is none.
+    /// Validates and sends a message. If there is no response, returns the subject and the reason.
     async fn request<'m>(&self, message: &'m Message<'_>) -> Result<Answer, (&'m str, RequestError)> {
         let checked = message::subject(message).and_then(|subject| Ok((subject, message::headers(message)?)));
         let (subject, headers) = match checked {
@@ -109,10 +109,10 @@ impl Publisher<'_> {
         self.send_and_wait(subject, headers, body).await.map_err(|error| (subject, error))
     }
 
-    /// Nobody listened to the subject: where a stream takes it after all, or can be made, the message is sent again.
+    /// Handles a "no responders" error. Resends the message if a stream now exists or can be created.
     async fn send_again(&self, message: &Message<'_>, subject: &str) -> Answer {
         match (self.look_up(subject).await, self.create) {
-            // Made since, by another message of the batch or by an operator.
+            // An operator, or another send in this batch, has just created the stream.
             (Lookup::Stream(_), _) => {}
             (Lookup::NoStream, Some(new)) => {
                 if let Err(answer) = self.create_stream(subject, new).await {
@@ -131,7 +131,8 @@ impl Publisher<'_> {
         }
     }
 
-    /// Whether a stream takes a subject, or will; nothing where that cannot be asked.
+    /// Describes the stream that captures `subject`. Returns `None` if the lookup is inconclusive or the sink
+    /// will create the stream.
     pub(super) async fn find(&self, subject: &str) -> Result<Option<String>, Unreachable> {
         let answer = match (self.look_up_with_ack_check(subject).await, self.create) {
             (Lookup::Stream(stream), _) => {
@@ -146,14 +147,15 @@ impl Publisher<'_> {
         }
     }
 
-    /// Waits for the answer. When it is late and no stream would give one, nobody waits for it any longer.
+    /// Sends a request and waits for the response. After `ack_timeout`, stops waiting if the stream is
+    /// missing or has `no_ack` set.
     async fn send_and_wait(
         &self,
         subject: &str,
         headers: HeaderMap,
         body: Bytes,
     ) -> Result<Answer, RequestError> {
-        // Each try would be stored once more.
+        // Do not send to a `no_ack` stream, which would store another copy on every attempt.
         if self.is_no_ack(subject)
             && let found @ Lookup::NoAck(_) = Box::pin(self.look_up_with_ack_check(subject)).await
         {
@@ -174,7 +176,7 @@ impl Publisher<'_> {
         self.no_ack.lock().contains(subject)
     }
 
-    /// Also whether the stream would answer.
+    /// Looks up the stream for `subject`, checks its `no_ack` setting and caches that setting.
     async fn look_up_with_ack_check(&self, subject: &str) -> Lookup {
         let found = match self.look_up(subject).await {
             Lookup::Stream(stream) if check::is_no_ack(self.connection, &stream, subject).await => {
@@ -232,7 +234,7 @@ impl Publisher<'_> {
 }
 
 impl NewStream {
-    /// It was made for a subject, and does not take it.
+    /// Builds the error for a newly created stream whose subjects do not match `subject`.
     fn subject_mismatch(&self, subject: &str) -> Answer {
         let (name, subjects) = (&self.name, self.subjects.join(", "));
         Answer::refused(

@@ -1,3 +1,5 @@
+//! Tests NATS publishing against a fake server: timeouts, cancellation and lost connections.
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -30,7 +32,7 @@ fn messages<'a>(events: &'a [Event], body: &Bytes) -> Vec<Message<'a>> {
     events.iter().map(message).collect()
 }
 
-/// A sink, and where its connection will come from.
+/// Returns a sink and the listener that it will connect to.
 async fn sink(more: serde_json::Value) -> (Arc<dyn Sink>, TcpListener) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind a local port");
     let mut options =
@@ -42,7 +44,7 @@ async fn sink(more: serde_json::Value) -> (Arc<dyn Sink>, TcpListener) {
     (config.build("orders").expect("build the sink"), listener)
 }
 
-/// A connection to a server of the test's own, as far as the first batch.
+/// Accepts the sink's connection and completes the NATS handshake.
 async fn accept_client(listener: &TcpListener) -> BufReader<TcpStream> {
     let (stream, _) = listener.accept().await.expect("accept a connection");
     let mut server = BufReader::new(stream);
@@ -54,7 +56,7 @@ async fn accept_client(listener: &TcpListener) -> BufReader<TcpStream> {
     server
 }
 
-/// The next line that begins so.
+/// Returns the next line that begins with `start`.
 async fn line(server: &mut BufReader<TcpStream>, start: &str) -> String {
     loop {
         let mut line = String::new();
@@ -66,7 +68,7 @@ async fn line(server: &mut BufReader<TcpStream>, start: &str) -> String {
     }
 }
 
-/// Waits for the first request that begins so, and answers it.
+/// Waits for the first request that begins with `start` and replies to it.
 async fn answer(server: &mut BufReader<TcpStream>, start: &str, answer: &str) {
     let sub = line(server, "SUB ").await;
     let sid = sub.split_whitespace().next_back().expect("SUB has a subscription ID");
@@ -76,10 +78,10 @@ async fn answer(server: &mut BufReader<TcpStream>, start: &str, answer: &str) {
     server.get_mut().write_all(message.as_bytes()).await.expect("write to the client");
 }
 
-/// Bytes that arrive from now on, to the end of the connection.
+/// Reads until the connection closes and returns the number of bytes received.
 async fn rest(mut server: BufReader<TcpStream>) -> usize {
     let mut rest = Vec::new();
-    // A connection that is cut off may end in an error; what came before counts.
+    // An aborted connection may end with an error. Count the bytes received before it.
     let _ = timeout_at(Instant::now() + Duration::from_secs(10), server.read_to_end(&mut rest)).await;
     rest.len()
 }
@@ -108,7 +110,7 @@ async fn a_batch_that_is_dropped_leaves_nothing_to_be_sent() {
         server = accept_client(&listener) => server,
         _ = &mut publish => panic!("publish returned before the handshake finished"),
     };
-    // Until the sockets are full.
+    // Let the publish run until the socket buffers are full.
     let _ = timeout_at(Instant::now() + Duration::from_millis(500), &mut publish).await;
     drop(publish);
     let bytes = rest(server).await;
@@ -129,7 +131,7 @@ async fn a_connection_that_is_lost_answers_at_once_and_is_the_sinks_fault() {
     assert!(answers.iter().all(lost), "{answers:?}");
 }
 
-/// A server that is cut off from its cluster still answers; the next connection may lead to a better one.
+/// A server that is partitioned from its cluster still responds. Reconnecting may reach a healthy server.
 #[tokio::test]
 async fn reconnects_when_jetstream_is_unavailable() {
     let (sink, listener) = sink(json!({})).await;
@@ -151,7 +153,8 @@ async fn reconnects_when_jetstream_is_unavailable() {
     }
 }
 
-/// Where somebody who is no stream listens to the subject, nobody says that there is no stream.
+/// If a plain subscriber listens on the subject, the server sends no "no responders" error, so the sink must
+/// look up the stream.
 #[tokio::test]
 async fn a_subject_without_a_stream_is_told_from_a_silent_server() {
     let (sink, listener) = sink(json!({"ack_timeout": "50ms"})).await;

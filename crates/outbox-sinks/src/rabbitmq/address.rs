@@ -1,4 +1,4 @@
-//! Where a message goes: an exchange and a routing key, written as RabbitMQ's own target addresses.
+//! Parses and formats RabbitMQ target addresses, which consist of an exchange and a routing key.
 
 use std::fmt;
 
@@ -7,13 +7,13 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_e
 
 use crate::error::Unsendable;
 
-/// The longest name AMQP 0.9.1 can carry.
+/// The maximum length of an AMQP 0.9.1 short string.
 pub(super) const MAX_NAME_BYTES: usize = 255;
 
-/// What is encoded in a name.
+/// Characters that are percent-encoded in an address segment.
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
-/// An exchange, nameless for the default one, and a routing key.
+/// An exchange and a routing key. The default exchange has an empty name.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Address {
     pub(super) exchange: String,
@@ -21,10 +21,11 @@ pub(super) struct Address {
 }
 
 impl Address {
-    /// Reads a destination: `/exchanges/EXCHANGE/ROUTING-KEY`, `/queues/QUEUE`, or a routing key on `exchange`.
+    /// Parses a destination: `/exchanges/EXCHANGE/ROUTING-KEY`, `/queues/QUEUE`, or a routing key on
+    /// `exchange`.
     ///
     /// # Errors
-    /// One line that says what is wrong with it.
+    /// Returns an error if the address is malformed or a name is too long.
     pub(super) fn parse(destination: &str, exchange: &str) -> Result<Self, Unsendable> {
         let (exchange, routing_key) = if let Some(rest) = destination.strip_prefix("/exchanges/") {
             let (exchange, key) = rest.split_once('/').unwrap_or((rest, ""));
@@ -54,13 +55,13 @@ impl Address {
         Ok(Self { exchange, routing_key })
     }
 
-    /// Whether it is the default exchange, on which the routing key is a queue's name.
+    /// Returns whether this address uses the default exchange, where the routing key is a queue name.
     pub(super) fn is_queue(&self) -> bool {
         self.exchange.is_empty()
     }
 }
 
-/// The address that [`Address::parse`] reads back: a receipt.
+/// Formats the address for use as a receipt. [`Address::parse`] accepts the output.
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.is_queue() {

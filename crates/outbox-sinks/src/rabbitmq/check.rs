@@ -1,4 +1,4 @@
-//! What a publisher can see of exchanges and queues, for `outbox check`.
+//! Checks whether exchanges and queues exist and are durable, for `outbox check`.
 
 use std::fmt;
 
@@ -9,7 +9,7 @@ use super::errors::{describe, is_missing};
 use super::{BLOCKED, RabbitMq};
 use crate::error::Unreachable;
 
-/// Where messages go to, by its name.
+/// An exchange or queue to check.
 pub(super) enum Target<'a> {
     Exchange(&'a str),
     Queue(&'a str),
@@ -25,7 +25,7 @@ impl fmt::Display for Target<'_> {
 }
 
 impl RabbitMq {
-    /// What of the destination can be seen from here.
+    /// Checks that publishing is not blocked and describes the configured exchange.
     pub(super) async fn inspect(&self, link: &Link) -> Result<String, Unreachable> {
         let exchange = &self.config.exchange;
         if link.is_blocked() {
@@ -43,10 +43,10 @@ impl RabbitMq {
 }
 
 impl Target<'_> {
-    /// Whether it is there, or will be.
+    /// Reports whether the target exists or will be created on first use.
     ///
     /// # Errors
-    /// One line that says what to do.
+    /// Returns an error if the lookup fails, or if the target is missing and `create` is `false`.
     pub(super) async fn find(&self, link: &Link, create: bool) -> Result<String, Unreachable> {
         let found = match self {
             Self::Exchange(name) => link.exchange_exists(name).await,
@@ -62,10 +62,11 @@ impl Target<'_> {
         }
     }
 
-    /// What of it loses messages, to stand behind that it is there; nothing where the user may not ask.
+    /// Returns a warning to append to the result of [`Self::find`] if the target is not durable. Returns an
+    /// empty string if it is durable or the user lacks permission to check.
     ///
-    /// RabbitMQ tells nobody whether something is durable, but it refuses to declare as durable what is there and is
-    /// not. Each refusal is a line in its log.
+    /// AMQP cannot query durability, but RabbitMQ rejects a durable declaration of an existing transient
+    /// object with a specific error. Each rejection adds a line to the server log.
     pub(super) async fn durability_warning(&self, link: &Link) -> &'static str {
         let (refused, durability_warning) = match self {
             Self::Queue(name) => (
@@ -74,7 +75,7 @@ impl Target<'_> {
             ),
             Self::Exchange(name) => {
                 let mut refused = link.probe_exchange_durability(name, ExchangeKind::Direct).await;
-                // Types are compared first.
+                // RabbitMQ compares the exchange type before durability, so retry with the actual type.
                 if let Some(kind) = refused.as_ref().err().and_then(current_type) {
                     refused = link.probe_exchange_durability(name, ExchangeKind::Custom(kind)).await;
                 }
@@ -91,7 +92,8 @@ impl Target<'_> {
     }
 }
 
-/// `… inequivalent arg 'type' for exchange 'x' in vhost '/': received 'direct' but current is 'topic'`
+/// Extracts the actual exchange type from an error such as `inequivalent arg 'type' for exchange 'x' in vhost
+/// '/': received 'direct' but current is 'topic'`.
 fn current_type(error: &lapin::Error) -> Option<String> {
     let text = describe(error);
     let (_, current) = text.split_once("inequivalent arg 'type'")?.1.rsplit_once("current is '")?;

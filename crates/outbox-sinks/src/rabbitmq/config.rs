@@ -1,3 +1,5 @@
+//! RabbitMQ sink options and their validation.
+
 use std::iter;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,47 +20,47 @@ use crate::pool::Pool;
 use crate::reload::{Renewable, Renewed};
 use crate::secret::{Secret, SecretUrl};
 
-/// Options of the RabbitMQ sink.
+/// Options for the RabbitMQ sink.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
     /// `amqp://user:password@host:5672/vhost`, or `amqps://` with TLS.
     pub url: SecretUrl,
-    /// User, instead of the URL's.
+    /// Overrides the username in the URL.
     #[serde(default)]
     pub username: Option<String>,
-    /// Password, instead of the URL's.
+    /// Overrides the password in the URL.
     #[serde(default)]
     pub password: Option<Secret>,
-    /// The exchange that routing keys are published to. Empty, the default: the nameless one, on which the routing key
-    /// is a queue's name.
+    /// The exchange to publish to. If empty (the default), messages go to the default exchange, where the
+    /// routing key is a queue name.
     #[serde(default)]
     pub exchange: String,
-    /// Make an exchange, or on the nameless one a queue, that is not there.
+    /// Whether to create a missing exchange, or a missing queue when publishing to the default exchange.
     #[serde(default, deserialize_with = "lenient")]
     pub create: bool,
-    /// The type of exchanges that are made.
+    /// The type of the exchanges that the sink creates.
     #[serde(default = "topic")]
     pub exchange_type: String,
-    /// The type of queues that are made.
+    /// The type of the queues that the sink creates.
     #[serde(default = "quorum")]
     pub queue_type: String,
-    /// Messages in flight of a batch.
+    /// Maximum number of unconfirmed messages per batch.
     #[serde(default = "default_in_flight", deserialize_with = "lenient")]
     pub max_in_flight: usize,
-    /// How long connecting and logging in may take.
+    /// Timeout for connecting and authenticating.
     #[serde(default = "default_timeout", with = "humantime_serde")]
     pub connection_timeout: Duration,
-    /// Interval of heartbeats; a connection is given up after twice this without a sign of life.
+    /// The AMQP heartbeat interval. A connection is closed after two intervals without traffic.
     #[serde(default = "default_heartbeat", with = "humantime_serde")]
     pub heartbeat: Duration,
-    /// Who signed the server's certificate, in PEM.
+    /// PEM file with additional CA certificates used to verify the server.
     #[serde(default)]
     pub ca_file: Option<PathBuf>,
-    /// The client's certificate, in PEM.
+    /// PEM file with the client certificate.
     #[serde(default)]
     pub cert_file: Option<PathBuf>,
-    /// Its private key, in PEM.
+    /// PEM file with the client's private key.
     #[serde(default)]
     pub key_file: Option<PathBuf>,
 }
@@ -94,10 +96,10 @@ impl Renewable for Config {
 }
 
 impl Config {
-    /// Makes the sink; it connects with the first batch.
+    /// Builds the sink. It does not connect until it is first used.
     ///
     /// # Errors
-    /// One line that names the sink: what is wrong with which option.
+    /// Returns a one-line message that identifies the sink and the invalid option.
     pub fn build(&self, name: &str) -> Result<Arc<dyn Sink>, String> {
         Ok(Arc::new(self.build_sink(name)?))
     }
@@ -138,11 +140,11 @@ impl Config {
         Ok(ConnectSettings { uri, tls, has_only_certificate })
     }
 
-    /// Trusts the public authorities, the system's, and who is in `ca_file`.
+    /// Builds a TLS connector that trusts the bundled public CAs, the system CAs and those in `ca_file`.
     fn tls(&self, name: &str) -> Result<RustlsConnector, OptionError> {
         let pem = self.tls_files().read(name)?;
         let public = RustlsConnectorConfig::new_with_webpki_root_certs();
-        // Not every system has some.
+        // Some systems have no certificate store.
         let trusted = public.clone().with_native_certs().unwrap_or(public);
         let trusted = trusted.with_parsable_certificates(pem.authorities());
         let tls = match pem.identity() {

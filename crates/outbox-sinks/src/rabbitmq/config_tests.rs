@@ -1,3 +1,5 @@
+//! Tests for RabbitMQ option parsing and validation.
+
 use tokio::time::Instant;
 
 use super::*;

@@ -1,4 +1,4 @@
-//! One connection: how it is made, cut, and used for some messages at a time on each of its channels.
+//! Opens and aborts RabbitMQ connections, and assigns messages to their channels.
 
 use std::collections::{HashMap, HashSet};
 use std::io;
@@ -25,26 +25,26 @@ use crate::error::Unreachable;
 use crate::pool::{Connector, OtherScheme};
 use crate::reload::Renewed;
 
-/// How long a polite goodbye may take.
+/// Timeout for closing a connection gracefully.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Bytes of a body that is smaller than anybody's `max_message_size`.
+/// A body size that is assumed to be below any server's `max_message_size`.
 const SAFE_BODY_BYTES: usize = 16 << 10;
 
-/// Where to connect to, and as whom.
+/// The server address and credentials.
 pub(super) struct ConnectSettings {
     pub(super) uri: AMQPUri,
-    /// With `amqps://`.
+    /// Set for `amqps://` URLs.
     pub(super) tls: Option<RustlsConnector>,
-    /// There is a client's certificate, and nobody to log in as but the default user.
+    /// Whether a client certificate is configured without a username or an authentication mechanism.
     pub(super) has_only_certificate: bool,
 }
 
-/// What it takes to connect.
+/// Opens RabbitMQ connections for the pool.
 pub(super) struct Endpoint {
     pub(super) settings: Renewed<ConnectSettings>,
     pub(super) timeout: Duration,
-    /// What the server shows as the connection's name.
+    /// The connection name that the server displays.
     pub(super) name: String,
 }
 
@@ -52,7 +52,7 @@ pub(super) struct Endpoint {
 impl Connector for Endpoint {
     type Connection = Link;
 
-    /// Host, port and virtual host.
+    /// Returns the host, port and virtual host.
     fn address(&self) -> String {
         let AMQPUri { authority, vhost, .. } = &self.settings.get().uri;
         format!("RabbitMQ at {}:{}, virtual host {vhost}", authority.host, authority.port)
@@ -106,7 +106,7 @@ impl Endpoint {
                         tokio::net::lookup_host((host, uri.authority.port)).await?.collect();
                     let stream = AsyncTcpStream::connect(&runtime, addresses).await?;
                     if let AsyncTcpStream::Plain(plain) = &stream {
-                        // Whoever closes it throws away what was not sent yet.
+                        // With zero linger, closing the socket discards unsent data.
                         plain.get_ref().set_zero_linger()?;
                         socket.put(plain.get_ref().as_fd().try_clone_to_owned()?.into())?;
                     }
@@ -124,7 +124,10 @@ impl Endpoint {
     }
 }
 
-/// Over TLS a server that misses the client's certificate says so and closes; its word may be lost with the connection.
+/// Formats a connection error and adds advice about client certificates.
+///
+/// A server that requires a client certificate sends a TLS alert and disconnects. The alert can be lost, so
+/// that the client only sees a connection reset.
 fn describe_connect(error: &lapin::Error, settings: &ConnectSettings) -> String {
     match error.kind() {
         lapin::ErrorKind::IOError(error)
@@ -144,8 +147,8 @@ fn describe_connect(error: &lapin::Error, settings: &ConnectSettings) -> String 
     }
 }
 
-/// The TCP connection under a connection, to end it at once and for certain: what lies in a buffer, the client's or
-/// the kernel's, is never sent. A polite close would send it first.
+/// A handle for aborting the underlying TCP connection. Unlike a graceful close, aborting discards data
+/// buffered in the client or the kernel.
 #[derive(Clone, Default)]
 struct Socket(Arc<Mutex<SocketState>>);
 
@@ -169,13 +172,13 @@ impl Socket {
 
     fn abort(&self) {
         if let SocketState::Open(stream) = std::mem::replace(&mut *self.0.lock(), SocketState::Aborted) {
-            // Fails when it is closed already.
+            // This fails if the socket is already closed, which is harmless.
             let _ = stream.shutdown(Shutdown::Both);
         }
     }
 }
 
-/// Also of a connection that was not made in time.
+/// Aborts the socket on drop, including when the connection attempt times out.
 #[derive(Default)]
 struct AbortOnDrop(Socket);
 
@@ -185,38 +188,41 @@ impl Drop for AbortOnDrop {
     }
 }
 
-/// A connection in use by one batch at a time. Dropped, it is cut: nothing that it was given is sent afterwards.
+/// A connection used by one batch at a time. Dropping it aborts the socket, so that buffered messages are
+/// never sent later.
 pub(super) struct Link {
     connection: Connection,
     _abort: AbortOnDrop,
     /// Channels with nothing in flight.
     channels: Mutex<Vec<Channel>>,
-    /// Those that messages to one address share, so that a queue that does not answer holds up no other's. Locked while a
-    /// channel is made, or each message would make its own.
+    /// The current shared channel for each address. Addresses use separate channels, so that an unresponsive
+    /// queue does not delay others. The lock is held while a channel is opened, to stop concurrent messages
+    /// from each opening one.
     shared: tokio::sync::Mutex<HashMap<Address, Arc<SharedChannel>>>,
-    /// Exchanges that have taken a message.
+    /// Exchanges that have been published to without a channel error.
     exchanges: Mutex<HashSet<String>>,
-    /// Bytes of the largest body that was no reason for an error.
+    /// The size in bytes of the largest body published without a channel error.
     largest_body: AtomicUsize,
 }
 
 impl Link {
-    /// Whether it can be used.
+    /// Returns whether the connection is still open.
     pub(super) fn is_open(&self) -> bool {
         self.connection.status().connected()
     }
 
-    /// Whether the server takes nothing from publishers, out of memory or disk.
+    /// Returns whether the server has blocked publishing because of a memory or disk alarm.
     pub(super) fn is_blocked(&self) -> bool {
         self.connection.status().blocked()
     }
 
-    /// The largest frame.
+    /// Returns the negotiated maximum frame size in bytes.
     pub(super) fn frame_max(&self) -> usize {
         usize::try_from(self.connection.configuration().frame_max()).unwrap_or(usize::MAX)
     }
 
-    /// How many channels there may be, one of them set aside for declarations; 0 from the server means any number.
+    /// Returns how many channels can be used for publishing, reserving one for declarations. A `channel_max`
+    /// of 0 means unlimited.
     pub(super) fn channel_limit(&self) -> usize {
         match self.connection.configuration().channel_max() {
             0 => usize::MAX,
@@ -224,14 +230,16 @@ impl Link {
         }
     }
 
-    /// Publishes a message and waits for the verdict. From `resolve_by` on, what is known is judged without the others.
+    /// Publishes a message and waits for its outcome. After `resolve_by`, stops waiting for other messages on
+    /// the same channel.
     ///
-    /// An error closes the channel for all that are on it. So a message shares one only when nothing is wrong with it, no
-    /// larger than others that were taken, on its way to an exchange that has taken some, and is sent again on a channel of
-    /// its own when that fails all the same.
+    /// An error closes the channel and fails every message on it. A message therefore shares a channel only
+    /// if it is expected to succeed: its exchange has worked before, its size is known to be safe, and it has
+    /// no `CC` or `BCC` header. If the shared channel fails anyway, the message is resent on a dedicated
+    /// channel.
     pub(super) async fn publish(&self, message: &Outgoing, resolve_by: Instant) -> Outcome {
         let exchange = &message.address.exchange;
-        // The nameless one is always there.
+        // The default exchange always exists.
         let known = exchange.is_empty() || self.exchanges.lock().contains(exchange);
         let fits = message.body.len() <= self.largest_body.load(Ordering::Relaxed);
         if known && fits && !message.expects_rejection {
@@ -275,7 +283,7 @@ impl Link {
         shared_channel.resolve(message, confirmed, resolve_by).await
     }
 
-    /// A place on a channel that others use too.
+    /// Reserves a slot on the shared channel for `address`, starting a new one if necessary.
     async fn shared(&self, address: &Address) -> lapin::Result<Arc<SharedChannel>> {
         let mut shared = self.shared.lock().await;
         if let Some(shared_channel) = shared.get(address).filter(|shared_channel| shared_channel.join()) {
@@ -300,14 +308,14 @@ impl Link {
         Ok(channel)
     }
 
-    /// Makes a durable exchange, if it is not there.
+    /// Declares a durable exchange.
     pub(super) async fn declare_exchange(&self, name: &str, kind: ExchangeKind) -> lapin::Result<()> {
         let options = ExchangeDeclareOptions { durable: true, ..ExchangeDeclareOptions::default() };
         let channel = self.connection.create_channel().await?;
         channel.exchange_declare(name.into(), kind, options, FieldTable::default()).await
     }
 
-    /// Makes a durable queue, if it is not there.
+    /// Declares a durable queue.
     pub(super) async fn declare_queue(&self, name: &str, kind: &str) -> lapin::Result<()> {
         let options = QueueDeclareOptions { durable: true, ..QueueDeclareOptions::default() };
         let mut arguments = FieldTable::default();
@@ -316,22 +324,24 @@ impl Link {
         channel.queue_declare(name.into(), options, arguments).await.map(|_| ())
     }
 
-    /// Whether there is an exchange of this name.
+    /// Checks that the exchange exists, using a passive declaration.
     pub(super) async fn exchange_exists(&self, name: &str) -> lapin::Result<()> {
         let options = ExchangeDeclareOptions { passive: true, ..ExchangeDeclareOptions::default() };
         let channel = self.connection.create_channel().await?;
         channel.exchange_declare(name.into(), ExchangeKind::Direct, options, FieldTable::default()).await
     }
 
-    /// Whether there is a queue of this name.
+    /// Checks that the queue exists, using a passive declaration.
     pub(super) async fn queue_exists(&self, name: &str) -> lapin::Result<()> {
         let options = QueueDeclareOptions { passive: true, ..QueueDeclareOptions::default() };
         let channel = self.connection.create_channel().await?;
         channel.queue_declare(name.into(), options, FieldTable::default()).await.map(|_| ())
     }
 
-    /// Declares an exchange as durable in a way that is always refused, so that it is never made: for what it is not,
-    /// where it is there, or else for an alternate exchange that is a number.
+    /// Sends a durable exchange declaration that always fails, so that the caller can inspect the error.
+    ///
+    /// If the exchange exists, the error identifies the property that differs. Otherwise the invalid numeric
+    /// `alternate-exchange` prevents it from being created.
     pub(super) async fn probe_exchange_durability(
         &self,
         name: &str,
@@ -344,7 +354,7 @@ impl Link {
         channel.exchange_declare(name.into(), kind, options, arguments).await
     }
 
-    /// The same for a queue, with a length that none can have.
+    /// Works like [`Self::probe_exchange_durability`] for a queue, using an invalid `x-max-length`.
     pub(super) async fn probe_queue_durability(&self, name: &str) -> lapin::Result<()> {
         let options = QueueDeclareOptions { durable: true, ..QueueDeclareOptions::default() };
         let mut arguments = FieldTable::default();
@@ -353,9 +363,9 @@ impl Link {
         channel.queue_declare(name.into(), options, arguments).await.map(|_| ())
     }
 
-    /// Says goodbye; nothing is in flight.
+    /// Closes an idle connection gracefully.
     pub(super) async fn close(self) {
-        // A server that does not answer is left without.
+        // If the server does not respond, dropping `self` aborts the connection.
         let _ = timeout(CLOSE_TIMEOUT, self.connection.close(200, "OK".into())).await;
     }
 }

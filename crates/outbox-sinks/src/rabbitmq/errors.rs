@@ -1,4 +1,4 @@
-//! What RabbitMQ's errors say about whose fault they are.
+//! Maps RabbitMQ channel and connection errors to causes and error messages.
 
 use lapin::ErrorKind;
 use lapin::protocol::AMQPErrorKind;
@@ -11,8 +11,10 @@ const ACCESS_REFUSED: u16 = 403;
 const NOT_FOUND: u16 = 404;
 const PRECONDITION_FAILED: u16 = 406;
 
-/// The answer to a publish that closed its channel, or lost its connection. After an error on a shared channel each message is
-/// sent again alone, so this is about that message.
+/// Converts a channel or connection error to an [`Answer`].
+///
+/// A channel error can be attributed to this message, because messages are resent individually after a shared
+/// channel fails.
 pub(super) fn answer(address: &Address, error: &lapin::Error) -> Answer {
     match cause(error) {
         Cause::Sink => Answer::refused(Cause::Sink, describe(error)),
@@ -20,7 +22,7 @@ pub(super) fn answer(address: &Address, error: &lapin::Error) -> Answer {
     }
 }
 
-/// Whether the exchange is not there.
+/// Returns whether the error means that the exchange or queue does not exist.
 pub(super) fn is_missing(error: &lapin::Error) -> bool {
     closed_by(error) == Some(NOT_FOUND)
 }
@@ -28,14 +30,14 @@ pub(super) fn is_missing(error: &lapin::Error) -> bool {
 fn cause(error: &lapin::Error) -> Cause {
     match closed_by(error) {
         Some(NOT_FOUND | ACCESS_REFUSED) => Cause::Destination,
-        // Larger than max_message_size, a header that RabbitMQ reads itself and cannot.
+        // The message exceeds `max_message_size`, or a header that RabbitMQ interprets is invalid.
         Some(PRECONDITION_FAILED | CONTENT_TOO_LARGE) => Cause::Message,
         Some(_) => Cause::Unclear,
         None => Cause::Sink,
     }
 }
 
-/// The code with which the server closed the channel; `None` when it was not the channel alone.
+/// Returns the reply code if the server closed only the channel, and `None` for any other error.
 fn closed_by(error: &lapin::Error) -> Option<u16> {
     match error.kind() {
         ErrorKind::ProtocolError(error) if matches!(error.kind(), AMQPErrorKind::Soft(_)) => {
@@ -45,7 +47,7 @@ fn closed_by(error: &lapin::Error) -> Option<u16> {
     }
 }
 
-/// One line; the server's own words where it said something.
+/// Formats the error on one line, including the server's reply text if there is one.
 pub(super) fn describe(error: &lapin::Error) -> String {
     match error.kind() {
         ErrorKind::ProtocolError(error) => {

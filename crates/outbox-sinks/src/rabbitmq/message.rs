@@ -1,4 +1,4 @@
-//! A message as AMQP 0.9.1 has it.
+//! Converts a message to AMQP 0.9.1 properties and a body.
 
 use std::borrow::Cow;
 
@@ -10,41 +10,45 @@ use super::address::{Address, MAX_NAME_BYTES};
 use crate::error::Unsendable;
 use crate::{Header, Message};
 
-/// Tells a tombstone from an empty payload. Applications cannot set it: names that begin so are the relay's own.
+/// The header that distinguishes a tombstone from an empty payload. Applications cannot set it, because the
+/// `outbox-` prefix is reserved.
 const TOMBSTONE: &str = "outbox-tombstone";
 
-/// What CloudEvents attributes are called in the AMQP binding.
+/// The prefix for CloudEvents attributes in the AMQP binding.
 const CLOUDEVENTS_PREFIX: &str = "cloudEvents_";
 
-/// A frame's own bytes around its payload.
+/// The bytes that a frame adds to its payload.
 const FRAME_OVERHEAD: usize = 8;
 
-/// Everything in a content header but content type, type and headers: class, size, flags, message id, and so on.
+/// Space allowed for the fixed-size fields of a content header, such as the class, body size, flags and
+/// message ID.
 const FIXED_PROPERTIES_BYTES: usize = 96;
 
-/// Headers that name further routing keys.
+/// Headers that RabbitMQ interprets as additional routing keys.
 const ROUTING_HEADERS: [&str; 2] = ["CC", "BCC"];
 
-/// Survives a restart of the broker, in a queue that does.
+/// The delivery mode that lets a message in a durable queue survive a broker restart.
 const PERSISTENT: u8 = 2;
 
 /// One message, ready to be published.
 #[derive(Debug)]
 pub(super) struct Outgoing {
     pub(super) address: Address,
-    /// The event's id: what a returned message is known by.
+    /// The event ID, used to identify the message if the server returns it.
     pub(super) message_id: ShortString,
     pub(super) properties: BasicProperties,
     pub(super) body: Bytes,
-    /// RabbitMQ refuses it by an error: it acts upon one of its headers, and wants an array there.
+    /// Whether the message has a `CC` or `BCC` header. RabbitMQ requires an array for these and closes the
+    /// channel when it gets a string.
     pub(super) expects_rejection: bool,
 }
 
 impl Outgoing {
-    /// Makes it. `frame_max` is what the connection allows.
+    /// Builds the AMQP message. `frame_max` is the connection's maximum frame size.
     ///
     /// # Errors
-    /// One line for what AMQP cannot carry: sent all the same it would cost the whole connection.
+    /// Returns an error if the destination is invalid or the message exceeds an AMQP limit. Sending such a
+    /// message would close the whole connection.
     pub(super) fn new(message: &Message<'_>, exchange: &str, frame_max: usize) -> Result<Self, Unsendable> {
         let destination = message.destination.as_deref().unwrap_or_default();
         let address = Address::parse(destination, exchange)?;

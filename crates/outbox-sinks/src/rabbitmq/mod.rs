@@ -1,9 +1,12 @@
-//! `type = "rabbitmq"`: AMQP 0.9.1 with publisher confirms, mandatory and persistent.
+//! The RabbitMQ sink (`type = "rabbitmq"`). It sends persistent, mandatory messages over AMQP 0.9.1 with
+//! publisher confirms.
 //!
-//! At most one message of a key is in flight. Messages to one address share a channel, and are judged once all of them are
-//! answered; after an error, which closes the channel, each of them gets one of its own, so that it is about that message
-//! and no other. A batch has a connection of its own while it is sent: one that does not answer by the deadline, or whose
-//! batch is given up, is cut off.
+//! At most one message per ordering key is in flight. Messages to the same address share a channel, and their
+//! outcomes are determined once all are confirmed. If an error closes the channel, each message is resent on
+//! a dedicated channel to find the one that caused it.
+//!
+//! Each batch has exclusive use of a connection. The connection is aborted if a confirm is missing at the
+//! deadline or the batch is cancelled.
 
 mod address;
 mod check;
@@ -34,7 +37,7 @@ const BLOCKED: &str = "RabbitMQ is blocking publishers because of a memory or di
 struct RabbitMq {
     pool: Pool<Endpoint>,
     config: Config,
-    /// What the first check found wrong with the exchange.
+    /// The durability warning for the exchange, cached by the first check.
     durability_warning: OnceCell<&'static str>,
 }
 

@@ -1,4 +1,4 @@
-//! A batch on its way.
+//! Publishes a batch to RabbitMQ and converts confirms and returned messages to results.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -14,7 +14,8 @@ use super::{BLOCKED, RabbitMq, errors};
 use crate::batch::{Published, publish_telling};
 use crate::{Answer, Cause, Message, Progress, Refusal};
 
-/// How long before the deadline those who share a channel are judged without whoever is still silent.
+/// How long before the deadline a confirmed message stops waiting for unconfirmed messages on the same
+/// channel.
 const RESOLVE_MARGIN: Duration = Duration::from_millis(50);
 
 impl RabbitMq {
@@ -37,7 +38,7 @@ impl RabbitMq {
         let send = |message| self.send(&link, message, resolve_by, &routed);
         let mut published = publish_telling(batch, progress, concurrency, send).await;
         routed.reclassify(batch, &mut published.answers);
-        // What is silent may still lie in a buffer: its connection goes with it.
+        // A message that timed out may still be buffered, so discard the connection in that case.
         let any_timed_out = explain_timeouts(&mut published.answers, link.is_blocked());
         link.end(&published.answers, !any_timed_out);
         published
@@ -82,7 +83,7 @@ impl RabbitMq {
     }
 }
 
-/// Whether what the message was sent to is not there and can be made.
+/// Returns whether the publish failed because of a missing queue or exchange that the sink could create.
 fn is_missing(outgoing: &Outgoing, outcome: &Outcome) -> bool {
     match outcome {
         Outcome::Returned { .. } => outgoing.address.is_queue(),
@@ -95,7 +96,7 @@ fn answer(outgoing: &Outgoing, outcome: Outcome) -> Answer {
     let address = &outgoing.address;
     match outcome {
         Outcome::Acked => Answer::Acked { receipt: Some(address.to_string()) },
-        // A server never refuses a message so for what it is.
+        // A nack reflects the state of the queue, never the content of the message.
         Outcome::Nacked => Answer::refused(
             Cause::Destination,
             format!(
@@ -110,7 +111,8 @@ fn answer(outgoing: &Outgoing, outcome: Outcome) -> Answer {
                  it as durable, or set `create = true`"
             ),
         ),
-        // Until it is known what became of the others. A queue whose node is restarted is away for a while too.
+        // This cause is provisional: see `RoutingLog`. It is retryable, because a queue also becomes
+        // unroutable while its node restarts.
         Outcome::Returned { reason } => Answer::refused(
             Cause::Unclear,
             format!(
@@ -125,16 +127,17 @@ fn answer(outgoing: &Outgoing, outcome: Outcome) -> Answer {
     }
 }
 
-/// Which exchanges routed something of a batch, and which messages came back from them: that nobody wants a message may be
-/// about itself only while its exchange routes others.
+/// Tracks which exchanges routed or returned messages in a batch.
+///
+/// If an exchange routed none of the messages, its returned messages are reclassified as destination errors.
 #[derive(Debug, Default)]
 struct RoutingLog(Mutex<Routes>);
 
 #[derive(Debug, Default)]
 struct Routes {
-    /// Hardly ever more than one or two.
+    /// Exchanges that routed a message. A `Vec` is enough, because there are rarely more than two.
     exchanges: Vec<String>,
-    /// By message id.
+    /// The exchange of each returned message, by message ID.
     returned: HashMap<String, String>,
 }
 
@@ -167,7 +170,8 @@ impl RoutingLog {
     }
 }
 
-/// Whether anything is silent. Where the connection is blocked that says why, and that it is about all of them.
+/// Returns whether any message timed out. If the connection is blocked, replaces each timeout with a sink
+/// error that reports the alarm.
 fn explain_timeouts(answers: &mut [Answer], blocked: bool) -> bool {
     let mut any = false;
     for answer in answers {

@@ -1,17 +1,18 @@
-//! What the server says of itself before anybody logs in. lapin keeps it to itself.
+//! Reads the server version from the `connection.start` frame, which lapin does not expose.
 
 use lapin::uri::{AMQPScheme, AMQPUri};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 
-/// AMQP 0.9.1's greeting.
+/// The bytes that a client sends to open an AMQP 0.9.1 connection.
 const PROTOCOL_HEADER: &[u8] = b"AMQP\x00\x00\x09\x01";
 
-/// Larger than any server's introduction.
+/// A read limit that exceeds the size of any real `connection.start` frame.
 const MAX_FRAME_BYTES: usize = 64 * 1024;
 
-/// The server's version; `None` over TLS, where it would take another handshake, and where it does not say.
+/// Returns the server version, or `None` if it is unavailable. Skips TLS connections, which would need
+/// another handshake.
 pub(super) async fn version(uri: &AMQPUri, deadline: Instant) -> Option<String> {
     if uri.scheme == AMQPScheme::AMQPS {
         return None;
@@ -20,7 +21,7 @@ pub(super) async fn version(uri: &AMQPUri, deadline: Instant) -> Option<String> 
     find(&frame, b"\x07versionS")
 }
 
-/// The payload of the first frame: `connection.server_version`.
+/// Connects and returns the payload of the server's first frame, `connection.start`.
 async fn read_start_frame(uri: &AMQPUri) -> std::io::Result<Vec<u8>> {
     let mut stream = TcpStream::connect((uri.authority.host.as_str(), uri.authority.port)).await?;
     stream.write_all(PROTOCOL_HEADER).await?;
@@ -33,7 +34,7 @@ async fn read_start_frame(uri: &AMQPUri) -> std::io::Result<Vec<u8>> {
     Ok(payload)
 }
 
-/// The long string that follows a table's key.
+/// Returns the long string that follows `key` in an encoded field table.
 fn find(table: &[u8], key: &[u8]) -> Option<String> {
     let at = table.windows(key.len()).position(|window| window == key)? + key.len();
     let (length, rest) = table.get(at..)?.split_first_chunk::<4>()?;

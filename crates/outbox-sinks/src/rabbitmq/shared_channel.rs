@@ -1,4 +1,4 @@
-//! Messages that share a channel.
+//! Matches publisher confirms and returned messages to the messages that share a channel.
 
 use std::collections::HashMap;
 
@@ -10,61 +10,64 @@ use tokio::time::{Instant, timeout_at};
 
 use super::message::Outgoing;
 
-/// Most messages on a channel at a time. Each channel is a process of the server, and each of its answers a packet, so a
-/// channel for every message halves what the server can take.
+/// Maximum number of messages that share a channel. Each channel is a server process and sends its own
+/// confirm packets, so using one channel per message halves throughput.
 const MAX_MESSAGES_PER_CHANNEL: usize = 32;
 
-/// What became of one message.
+/// The result of publishing one message.
 #[derive(Debug)]
 pub(super) enum Outcome {
-    /// Routed and stored.
+    /// The message was routed and stored.
     Acked,
-    /// Routed, and refused by a queue.
+    /// The message was routed, but a queue rejected it.
     Nacked,
-    /// No queue wanted it.
+    /// The message could not be routed to any queue.
     Returned {
-        /// The server's words.
+        /// The server's reply code and text.
         reason: String,
     },
-    /// Something came back of which nobody knows whose it is.
+    /// A server response could not be matched to a message.
     Unmatched,
-    /// The channel or the connection is gone.
+    /// The channel or connection was closed.
     Failed(lapin::Error),
 }
 
-/// Messages that are on a channel together. None of them is judged before all are answered, or nobody can wait any longer:
-/// lapin hands a returned message to whichever confirm is resolved next, and that is often another one's.
+/// A channel and the group of messages in flight on it.
+///
+/// lapin attaches a returned message to whichever confirm it resolves next, which often belongs to a
+/// different message. Outcomes are therefore determined only when all confirms have arrived or the deadline
+/// is near.
 pub(super) struct SharedChannel {
     pub(super) channel: Channel,
     confirms: watch::Sender<Confirms>,
 }
 
-/// What is known of the messages of a volley.
+/// The confirms and returned messages received on a shared channel.
 #[derive(Default)]
 struct Confirms {
     joined: usize,
     unconfirmed: usize,
-    /// Why, by message id.
+    /// The reason for each returned message, by message ID.
     returned: HashMap<String, String>,
-    /// A message came back without an id.
+    /// Whether a message was returned without an ID.
     has_unmatched_return: bool,
-    /// The channel is gone, and with it returns that nobody was told of.
+    /// The error that closed the channel. Any returned messages that lapin had not yet reported are lost.
     failed: Option<lapin::Error>,
 }
 
 impl SharedChannel {
-    /// On a channel with nothing in flight, with a place for one message taken.
+    /// Wraps an idle channel and reserves a slot for the first message.
     pub(super) fn new(channel: Channel) -> Self {
         let confirms = watch::Sender::new(Confirms::default());
         confirms.send_modify(Confirms::reserve_slot);
         Self { channel, confirms }
     }
 
-    /// Takes a place for one more message, if there is one.
+    /// Tries to reserve a slot for another message, and returns whether it succeeded.
     pub(super) fn join(&self) -> bool {
         let mut joined = false;
         self.confirms.send_if_modified(|confirms| {
-            // Once all are answered they are being judged.
+            // Once all messages are confirmed, their outcomes are being resolved and no more may join.
             joined = confirms.unconfirmed > 0 && confirms.joined < MAX_MESSAGES_PER_CHANNEL;
             if joined {
                 confirms.reserve_slot();
@@ -74,7 +77,7 @@ impl SharedChannel {
         joined
     }
 
-    /// Sends a message that has a place, and waits for its confirm.
+    /// Sends a message and waits for its confirm. The caller must have reserved a slot.
     pub(super) async fn send(&self, message: &Outgoing) -> lapin::Result<Confirmation> {
         let options = BasicPublishOptions { mandatory: true, ..BasicPublishOptions::default() };
         let confirm = self.channel.basic_publish(
@@ -87,7 +90,7 @@ impl SharedChannel {
         confirm.await?.await
     }
 
-    /// Notes an answer; true when it was the last.
+    /// Records a confirm and returns whether it was the last one outstanding.
     pub(super) fn record_confirm(&self, confirmed: &lapin::Result<Confirmation>) -> bool {
         self.confirms.send_if_modified(|confirms| {
             confirms.record_confirm(confirmed);
@@ -95,8 +98,10 @@ impl SharedChannel {
         })
     }
 
-    /// What became of a message, once all are answered. After `resolve_by` it counts by itself, where that is certain, and is
-    /// otherwise as silent as those that have no answer.
+    /// Waits for all confirms on the channel and returns the outcome of `message`.
+    ///
+    /// If confirms are still missing at `resolve_by`, returns the outcome only if it is already certain.
+    /// Otherwise the future never completes, and the message times out with the batch.
     pub(super) async fn resolve(
         &self,
         message: &Outgoing,
@@ -143,15 +148,19 @@ impl Confirms {
         }
     }
 
-    /// Whether the message with this id needs no other one's answer. A return comes before its confirm, and lapin wakes those
-    /// whose confirms it resolves in that order: a confirm without a return finds all that came before it in `returned`.
+    /// Returns whether this message's outcome is known without waiting for other confirms.
+    ///
+    /// The server returns a message before confirming it, and lapin wakes tasks in the order that it resolves
+    /// confirms. If a confirm has no returned message attached, all earlier returns are therefore already in
+    /// `returned`.
     fn is_certain(&self, id: &str, confirmed: &lapin::Result<Confirmation>) -> bool {
         let has_no_return =
             !matches!(confirmed, Ok(Confirmation::Ack(Some(_)) | Confirmation::Nack(Some(_))));
         has_no_return || self.returned.contains_key(id)
     }
 
-    /// Of the message with this id, once all have landed or it is certain.
+    /// Returns the message's outcome. Call this only when all confirms have arrived or [`Self::is_certain`]
+    /// is true.
     fn outcome(&self, id: &str, confirmed: lapin::Result<Confirmation>) -> Outcome {
         match (confirmed, self.returned.get(id), &self.failed) {
             (Err(error), ..) => Outcome::Failed(error),
@@ -172,7 +181,7 @@ mod tests {
 
     use super::*;
 
-    /// What lapin says when it resolves a confirm and hands it the return of the message with this id.
+    /// Builds an ack as lapin reports it, optionally with the returned message that has the given ID.
     fn acked(returned: Option<&str>) -> lapin::Result<Confirmation> {
         let returned_message = returned.map(|id| {
             let mut delivery = Delivery::mock(0, "".into(), "nowhere".into(), false, Vec::new());
@@ -199,7 +208,7 @@ mod tests {
         assert!(matches!(confirms.outcome("c", acked(None)), Outcome::Returned { .. }));
     }
 
-    /// Others are still without an answer, and will stay so.
+    /// Another message on the channel is never confirmed.
     #[test]
     fn a_confirm_without_a_return_is_final_while_others_are_pending() {
         let mut confirms = confirms(&[acked(Some("b")), acked(None), acked(Some("d"))]);

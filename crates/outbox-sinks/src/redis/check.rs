@@ -1,19 +1,19 @@
-//! What `outbox check` says of a server.
+//! Inspects a Redis server's durability settings and streams for `outbox check`.
 
 use ::redis::{Value, pipe};
 
 use super::connection::{Pooled, describe, setting_of, text_of, version};
 use crate::error::Unreachable;
 
-/// What a server told of itself.
+/// The server's `INFO` output and `appendfsync` setting.
 #[derive(Debug, Default)]
 pub(super) struct ServerReport {
     info: String,
-    /// `None`: it does not say.
+    /// `None` if the setting could not be read.
     appendfsync: Option<String>,
 }
 
-/// Asks it.
+/// Fetches the server's `INFO` output and `appendfsync` setting.
 pub(super) async fn inspect(connection: &Pooled<'_>) -> Result<ServerReport, Unreachable> {
     let mut queries = pipe();
     queries.cmd("INFO").cmd("CONFIG").arg("GET").arg("appendfsync");
@@ -24,7 +24,7 @@ pub(super) async fn inspect(connection: &Pooled<'_>) -> Result<ServerReport, Unr
     })
 }
 
-/// Whether a stream is there; nothing where the user may not ask.
+/// Checks that `stream` exists. Returns `None` if the server rejects the `TYPE` command.
 pub(super) async fn find(connection: &Pooled<'_>, stream: &str) -> Result<Option<String>, Unreachable> {
     let mut query = pipe();
     query.cmd("TYPE").arg(stream);
@@ -43,10 +43,10 @@ impl ServerReport {
         self.info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).map(str::trim)
     }
 
-    /// One line: what it is and what of it weakens durability.
+    /// Returns a one-line summary of the server and its durability risks.
     ///
     /// # Errors
-    /// What keeps events from being delivered there.
+    /// Returns an error if the server is a replica or cannot satisfy `wait_replicas` or `wait_aof`.
     pub(super) fn describe(
         &self,
         address: &str,
@@ -117,7 +117,8 @@ impl ServerReport {
         }
     }
 
-    /// `WAITAOF` of these versions does not wait for the flush of `everysec` (redis#13793).
+    /// Returns whether this Redis version has the bug where `WAITAOF` returns before the `everysec` flush
+    /// (redis#13793).
     fn confirms_early(&self) -> bool {
         ["7.4.0", "7.4.1", "7.4.2"].iter().any(|version| self.get("redis_version") == Some(version))
     }

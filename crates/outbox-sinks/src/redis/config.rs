@@ -1,3 +1,5 @@
+//! Redis sink options and their validation.
+
 use std::iter;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,42 +19,43 @@ use crate::reload::{Renewable, Renewed};
 use crate::secret::{Secret, SecretUrl};
 use crate::{Sink, install_crypto_provider};
 
-/// How long a batch may take to be confirmed. With `appendfsync everysec` the flush alone takes more than a second.
+/// The default for `wait_timeout`. With `appendfsync everysec`, the flush alone can take more than a second.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Options of the redis sink.
+/// Options for the Redis sink.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
-    /// `redis://host:port/db`, `rediss://…` for TLS, `unix:///path?db=0`.
+    /// The server URL: `redis://host:port/db`, `rediss://host:port/db` for TLS, or `unix:///path?db=0`.
     pub url: SecretUrl,
-    /// The ACL user; without it the `default` one.
+    /// The ACL username. Overrides the username in the URL. If neither is set, Redis uses `default`.
     pub username: Option<String>,
-    /// Its password, instead of the URL's.
+    /// Overrides the password in the URL.
     pub password: Option<Secret>,
-    /// PEM file with the authorities that signed the server's certificate; otherwise the system's.
+    /// PEM file with the CA certificates used to verify the server. Defaults to the system CAs.
     pub ca_file: Option<PathBuf>,
-    /// PEM file with the client's certificate …
+    /// PEM file with the client certificate.
     pub cert_file: Option<PathBuf>,
-    /// … and its private key.
+    /// PEM file with the client's private key.
     pub key_file: Option<PathBuf>,
-    /// `XADD` makes a stream that does not exist. Otherwise its events wait.
+    /// Whether `XADD` creates missing streams. If `false`, events for a missing stream wait.
     #[serde(default, deserialize_with = "options::lenient")]
     pub create: bool,
-    /// Trims a stream to about so many entries with each `XADD`. Without it nothing is trimmed.
+    /// Trims the stream to approximately this many entries on each `XADD`. By default, streams are not
+    /// trimmed.
     #[serde(default, deserialize_with = "options::lenient_option")]
     pub max_length: Option<u64>,
     /// Trims to exactly `max_length`, which is slower.
     #[serde(default, deserialize_with = "options::lenient")]
     pub max_length_exact: bool,
-    /// So many replicas must have a batch before it counts as delivered.
+    /// The number of replicas that must acknowledge a batch before it counts as delivered.
     #[serde(default, deserialize_with = "options::lenient")]
     pub wait_replicas: u32,
-    /// A batch must be in the append-only file, flushed to the disk, before it counts as delivered: of the server, and
-    /// of `wait_replicas` replicas. Redis 7.2 or newer.
+    /// Whether a batch must be flushed to the append-only file before it counts as delivered. This applies to
+    /// the master and to `wait_replicas` replicas. Requires Redis 7.2 or newer.
     #[serde(default, deserialize_with = "options::lenient")]
     pub wait_aof: bool,
-    /// How long to wait for them.
+    /// Timeout for the confirmations that `wait_replicas` and `wait_aof` require.
     #[serde(default = "wait_timeout", with = "humantime_serde")]
     pub wait_timeout: Duration,
 }
@@ -72,10 +75,10 @@ impl Renewable for Config {
 }
 
 impl Config {
-    /// Makes the sink; it connects with the first batch.
+    /// Builds the sink. It does not connect until it is first used.
     ///
     /// # Errors
-    /// One line that names the sink and says what is allowed.
+    /// Returns a one-line message that identifies the sink and the invalid option.
     pub fn build(&self, name: &str) -> Result<Arc<dyn Sink>, String> {
         let invalid = |problem: &str| Err(format!("sinks.{name}: {problem}"));
         match (self.max_length, self.max_length_exact) {

@@ -1,4 +1,4 @@
-//! A connection to a server, and what it must be able to do.
+//! Connects to Redis and checks that the server version supports the configured options.
 
 use std::time::Duration;
 
@@ -14,19 +14,19 @@ use crate::error::Unreachable;
 use crate::pool::{self, Connector, OtherScheme};
 use crate::reload::Renewed;
 
-/// A connection that was idle for so long is asked whether it still is one.
+/// A connection that has been idle for this long is tested with `PING` before reuse.
 const PING_AFTER_IDLE: Duration = Duration::from_secs(1);
 
-/// Commands that wait for the writer of a connection.
+/// Capacity of the queue that feeds a connection's writer task.
 const COMMAND_QUEUE_CAPACITY: usize = 256;
 
-/// Redis' own default for the longest string, used where it does not say.
+/// The Redis default for `proto-max-bulk-len`, used if the setting cannot be read.
 const MAX_BULK_LENGTH: u64 = 512 << 20;
 
-/// Major and minor.
+/// A Redis version as `(major, minor)`.
 pub(super) type Version = (u32, u32);
 
-/// What the options ask of the server.
+/// A server feature that the sink's options require, and the version that introduced it.
 #[derive(Clone, Debug)]
 pub(super) struct Requirement {
     pub(super) version: Version,
@@ -34,27 +34,27 @@ pub(super) struct Requirement {
     pub(super) workaround: &'static str,
 }
 
-/// How to connect.
+/// Opens Redis connections for the pool.
 pub(super) struct Server {
     pub(super) client: Renewed<Client>,
     pub(super) requirements: Vec<Requirement>,
 }
 
-/// One connection.
+/// A connection to a Redis server.
 pub(super) struct Connection {
     commands: MultiplexedConnection,
-    /// The longest string that the server takes, in bytes.
+    /// The longest string that the server accepts (`proto-max-bulk-len`).
     pub(super) max_value_bytes: u64,
 }
 
-/// A connection for one batch.
+/// A connection checked out of the pool for one batch.
 pub(super) type Pooled<'p> = pool::Pooled<'p, Server>;
 
 #[async_trait]
 impl Connector for Server {
     type Connection = Connection;
 
-    /// Host and port, or the socket's path.
+    /// Returns the host and port, or the path of the Unix socket.
     fn address(&self) -> String {
         self.client.get().get_connection_info().addr().to_string()
     }
@@ -68,7 +68,8 @@ impl Connector for Server {
     }
 
     async fn connect(&self) -> Result<Connection, Unreachable> {
-        // Every call has its own deadline; the client's half second would be too short for a server that flushes.
+        // Callers enforce their own deadlines. The client's 500 ms default is too short for a server that
+        // flushes to disk.
         let config = AsyncConnectionConfig::new()
             .set_response_timeout(None)
             .set_connection_timeout(None)
@@ -102,10 +103,10 @@ impl Connector for Server {
 }
 
 impl Connection {
-    /// Sends commands at once and returns their answers, error answers included.
+    /// Sends a pipeline and returns one reply per command, including error replies.
     ///
     /// # Errors
-    /// When the connection is lost.
+    /// Returns an error if the connection is lost.
     pub(super) async fn execute(&self, commands: &Pipeline) -> RedisResult<Vec<Value>> {
         execute(&mut self.commands.clone(), commands).await
     }
@@ -116,7 +117,7 @@ async fn execute(connection: &mut MultiplexedConnection, commands: &Pipeline) ->
 }
 
 impl Requirement {
-    /// A server that does not tell its version gets the benefit of the doubt.
+    /// Fails if the server is too old. An unknown version is assumed to be recent enough.
     fn check(&self, version: Option<Version>) -> Result<(), Unreachable> {
         let Some(found) = version.filter(|found| *found < self.version) else { return Ok(()) };
         let Self { version: needed, feature, workaround } = self;
@@ -128,7 +129,7 @@ impl Requirement {
     }
 }
 
-/// The error in one line.
+/// Formats the error on one line.
 pub(super) fn describe(error: &RedisError) -> String {
     match ::redis::ServerError::try_from(error.clone()) {
         Ok(error) => errors::text(&error),
@@ -140,14 +141,14 @@ pub(super) fn describe(error: &RedisError) -> String {
     }
 }
 
-/// `redis_version` of `INFO`.
+/// Parses `redis_version` from `INFO` output.
 pub(super) fn version(info: &str) -> Option<Version> {
     let text = info.lines().find_map(|line| line.strip_prefix("redis_version:"))?;
     let mut numbers = text.trim().split('.').map(str::parse);
     Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
 }
 
-/// A string answer.
+/// Returns the text of a string reply.
 pub(super) fn text_of(value: &Value) -> Option<String> {
     match value {
         Value::BulkString(bytes) => String::from_utf8(bytes.clone()).ok(),
@@ -157,7 +158,7 @@ pub(super) fn text_of(value: &Value) -> Option<String> {
     }
 }
 
-/// The value that `CONFIG GET` answers with for one setting.
+/// Extracts the value from a `CONFIG GET` reply for a single setting.
 pub(super) fn setting_of(value: &Value) -> Option<String> {
     match value {
         Value::Array(pair) => pair.get(1).and_then(text_of),

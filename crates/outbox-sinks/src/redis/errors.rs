@@ -1,10 +1,10 @@
-//! Whose fault an error answer is.
+//! Maps Redis error replies to causes and error messages.
 
 use ::redis::ServerError;
 
 use crate::{Answer, Cause};
 
-/// What Redis says of itself, whatever the command: it is not the one to write to, or cannot write now.
+/// Errors that prevent all writes to the server.
 const SINK_ERRORS: &[&str] = &[
     "BUSY",
     "CLUSTERDOWN",
@@ -18,13 +18,14 @@ const SINK_ERRORS: &[&str] = &[
     "WRONGPASS",
 ];
 
-/// What it says of one stream. `MOVED`, `ASK`, `TRYAGAIN`: another node of a cluster has it.
+/// Errors that affect one stream. `MOVED`, `ASK` and `TRYAGAIN` mean that the stream is on another cluster
+/// node.
 const DESTINATION_ERRORS: &[&str] = &["ASK", "CROSSSLOT", "MOVED", "TRYAGAIN", "WRONGTYPE"];
 
-/// How a transaction says why it was not run.
+/// The text that precedes the underlying error in an `EXECABORT` reply.
 const DISCARDED_PREFIX: &str = "Transaction discarded because of: ";
 
-/// The answer to a message whose `XADD`, or transaction, ended in this error.
+/// Converts the error from an `XADD` or its transaction to an [`Answer`].
 pub(super) fn refused(stream: &str, error: &ServerError) -> Answer {
     let text = text(error);
     let text = text.split_once(DISCARDED_PREFIX).map_or(text.as_str(), |(_, reason)| reason);
@@ -55,7 +56,8 @@ fn cause(code: &str, details: &str) -> Cause {
     }
 }
 
-/// The error in one line, without the arguments that Redis quotes from a command that it does not know.
+/// Formats the error on one line. Removes the arguments that Redis quotes for an unknown command, because
+/// they can contain the payload.
 pub(super) fn text(error: &ServerError) -> String {
     let details = error.details().unwrap_or_default();
     let details = details.split(", with args beginning with").next().unwrap_or_default();

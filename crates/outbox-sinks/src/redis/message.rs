@@ -1,24 +1,26 @@
-//! A message as an entry of a stream.
+//! Validates messages and encodes them as `XADD` commands.
 
 use ::redis::Cmd;
 
 use crate::Message;
 
-/// The field with the body. A tombstone has none.
+/// The entry field that holds the message body. It is omitted for tombstones.
 const PAYLOAD: &str = "payload";
 
-/// What an entry needs beside names and values, about.
+/// The approximate size of an `XADD` command, excluding field names and values.
 const ENTRY_OVERHEAD_BYTES: usize = 160;
 
-/// How far a stream is cut with each entry.
+/// The `MAXLEN` trimming applied with each `XADD`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Trim {
     pub(super) length: u64,
     pub(super) exact: bool,
 }
 
-/// Why a message can never be an entry, if so. `max_value_bytes` is the longest string that the server takes, in bytes: a
-/// longer one makes it close the connection, so that nobody could tell which message is to blame.
+/// Returns an error message if the message cannot be stored as a stream entry.
+///
+/// A string longer than `max_value_bytes` must be caught here, because the server would close the connection
+/// without identifying the message.
 pub(super) fn unsendable(message: &Message<'_>, max_value_bytes: u64) -> Option<String> {
     if message.destination.is_none() {
         return Some("no destination: set it to a stream name".to_owned());
@@ -45,13 +47,13 @@ pub(super) fn unsendable(message: &Message<'_>, max_value_bytes: u64) -> Option<
     })
 }
 
-/// Bytes of an entry on the wire, about.
+/// Estimates the encoded size of the entry in bytes.
 pub(super) fn size(message: &Message<'_>) -> usize {
     let headers: usize = message.headers.iter().map(|(name, value)| name.len() + value.len() + 16).sum();
     ENTRY_OVERHEAD_BYTES + headers + message.body.as_ref().map_or(0, bytes::Bytes::len)
 }
 
-/// `XADD stream [NOMKSTREAM] [MAXLEN [~] n] * field value …`
+/// Builds `XADD stream [NOMKSTREAM] [MAXLEN [~] n] * field value …`.
 pub(super) fn xadd(message: &Message<'_>, create: bool, trim: Option<Trim>) -> Cmd {
     let arguments = 8 + 2 * message.headers.len();
     let mut command = Cmd::with_capacity(arguments, size(message));

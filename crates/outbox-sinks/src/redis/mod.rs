@@ -1,8 +1,9 @@
-//! `type = "redis"`: Redis Streams, one `XADD` an event.
+//! The Redis Streams sink (`type = "redis"`). It sends one `XADD` per event.
 //!
-//! A batch has its connections to itself, and a key keeps to one of them. Redis answers a connection's commands in
-//! their order, so nothing overtakes on the way; but one `XADD` may be refused and the next one taken (memory was freed
-//! in between). So what is sent of a key at once is one transaction: its entries are added all or none of them.
+//! A batch has exclusive use of its connections, and all messages with the same ordering key use the same
+//! connection. Redis executes a connection's commands in order, but it can reject one `XADD` and accept the
+//! next, for example if memory is freed in between. Messages with the same key that are sent together are
+//! therefore wrapped in a transaction, which adds all of them or none.
 
 mod check;
 mod config;
@@ -53,7 +54,8 @@ impl Sink for Streams {
         let described = found.describe(&address, replicas, aof);
         match &described {
             Ok(_) => connection.give_back(),
-            // The next look is at whom the name leads to then.
+            // Drop the connections, so that the next check resolves the host name again and can follow a
+            // failover.
             Err(_) => drop(self.pool.take_idle()),
         }
         Ok(described?)

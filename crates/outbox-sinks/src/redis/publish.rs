@@ -1,4 +1,7 @@
-//! A batch on its connections, and what became of each of its messages.
+//! Publishes a batch to Redis.
+//!
+//! Each ordering key's messages are split into *segments*, which are added atomically. Keys are distributed
+//! over connections, and segments of different keys are sent together in pipelines.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -15,21 +18,26 @@ use super::{Streams, errors};
 use crate::error::Unreachable;
 use crate::{Answer, Cause, Message};
 
-/// Most entries of one transaction: the server does nothing else meanwhile.
+/// Maximum entries per transaction. Redis serves no other client while it runs a transaction.
 const MAX_SEGMENT_ENTRIES: usize = 128;
 
-/// The same in bytes, about; a single entry may be larger.
+/// Approximate maximum size of a transaction. A single entry may exceed it.
 const MAX_SEGMENT_BYTES: usize = 1 << 20;
 
-/// Redis reads about 20 kB of a connection, runs the commands in them and, with `appendfsync always`, flushes before it
-/// reads on. What comes over several connections shares a flush; a smaller part than this is not worth one of its own.
+/// The amount of data that justifies using another connection.
+///
+/// With `appendfsync always`, Redis flushes to disk after reading about 20 kB from a connection. Data from
+/// several connections shares one flush, so using more connections increases throughput.
 const MIN_BYTES_PER_CONNECTION: usize = 32 << 10;
 
-/// What is handed to the client at once, about: it has a channel, a wake-up and a list of answers for each. All of it is sent
-/// again when the connection is lost before its last answer, so it is no more than the server reads at once.
+/// Approximate maximum size of a pipeline.
+///
+/// Pipelining spreads the client's per-call overhead (a channel, a wake-up and a reply list) over many
+/// commands. However, the whole pipeline is resent if the connection is lost before its last reply, so it is
+/// limited to what the server reads at once.
 const MAX_PIPELINE_BYTES: usize = 16 << 10;
 
-/// Most connections of one batch.
+/// Maximum connections per batch.
 const MAX_CONNECTIONS: usize = 8;
 
 impl Streams {
@@ -44,14 +52,15 @@ impl Streams {
             .zip(shares)
             .map(|(connection, keys)| self.add(connection, batch, keys, deadline));
         let sent = BatchResult::merge(batch.len(), join_all(parts).await);
-        // An answer that is still to come would be taken for the next batch's.
+        // Do not reuse connections with outstanding replies, which could be mistaken for those of the next
+        // batch.
         for connection in connections {
             connection.end(&sent.answers, sent.all_answered);
         }
         sent.answers
     }
 
-    /// Up to so many connections, but one at least.
+    /// Checks out at least one and at most `wanted` connections.
     async fn connections(&self, wanted: usize, deadline: Instant) -> Result<Vec<Pooled<'_>>, Unreachable> {
         let mut connections = vec![self.pool.get(deadline).await?];
         while connections.len() < wanted
@@ -62,7 +71,7 @@ impl Streams {
         Ok(connections)
     }
 
-    /// Adds what goes over one connection.
+    /// Sends one connection's share of the batch and waits for any configured confirmation.
     async fn add(
         &self,
         connection: &Pooled<'_>,
@@ -79,7 +88,7 @@ impl Streams {
     }
 }
 
-/// How a part of a batch is to be added.
+/// Appends part of a batch to its streams over one connection.
 pub(super) struct Appender<'a> {
     pub(super) connection: &'a Pooled<'a>,
     pub(super) trim: Option<Trim>,
@@ -87,28 +96,29 @@ pub(super) struct Appender<'a> {
     pub(super) deadline: Instant,
 }
 
-/// What became of a batch, or of a part of it: the rest is unsent.
+/// The results for all or part of a batch. Messages outside that part are marked as unsent.
 pub(super) struct BatchResult {
     pub(super) answers: Vec<Answer>,
-    /// The connections owe no answer.
+    /// Whether every command that was sent received a reply.
     pub(super) all_answered: bool,
 }
 
-/// The segments of each key that goes over a connection.
+/// One ordered list of segments per ordering key.
 pub(super) type SegmentsByKey = Vec<Vec<Segment>>;
 
-/// Messages of one key and one stream that go together, or one that cannot go at all, with why.
+/// Consecutive messages with the same key and stream that are added atomically. An invalid message gets its
+/// own segment, with the reason in `unsendable`.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Segment {
     messages: Vec<usize>,
     unsendable: Option<String>,
 }
 
-/// The answers to a part of a batch, with their places in it, and whether the connection owes no other.
+/// Results paired with their batch indices, and whether every command received a reply.
 type Answers = (Vec<(usize, Answer)>, bool);
 
 impl Appender<'_> {
-    /// Keys side by side, the segments of one key one after the other.
+    /// Sends different keys concurrently, and the segments of each key sequentially.
     pub(super) async fn send(&self, batch: &[Message<'_>], keys: SegmentsByKey) -> BatchResult {
         let mut sent = BatchResult::unsent(batch.len());
         let mut running: FuturesUnordered<_> =
@@ -122,7 +132,7 @@ impl Appender<'_> {
         sent
     }
 
-    /// The first segment of each key at once, then the next one of each key that was accepted so far.
+    /// Sends one segment per key in each round trip. A key stops at its first failed segment.
     async fn send_pipeline(&self, batch: &[Message<'_>], keys: SegmentsByKey) -> Answers {
         let mut answers = Vec::new();
         let mut keys: Vec<_> = keys.into_iter().map(Vec::into_iter).collect();
@@ -162,10 +172,10 @@ impl Appender<'_> {
         (answers, true)
     }
 
-    /// What the server answers to each command.
+    /// Sends the segments as one pipeline and returns the reply to each command.
     ///
     /// # Errors
-    /// What all of the messages get when it does not answer.
+    /// On a timeout or a lost connection, returns the [`Answer`] that applies to all of the messages.
     async fn execute(
         &self,
         batch: &[Message<'_>],
@@ -195,12 +205,12 @@ impl Segment {
         self.messages.len() > 1
     }
 
-    /// How many it takes.
+    /// Returns the number of commands, including `MULTI` and `EXEC`.
     fn commands(&self) -> usize {
         self.messages.len() + if self.is_transaction() { 2 } else { 0 }
     }
 
-    /// What the answers to its commands say of its messages.
+    /// Converts the replies to this segment's commands into one result per message.
     fn answers(&self, batch: &[Message<'_>], values: &[Value]) -> Vec<Answer> {
         let stream = batch[self.messages[0]].destination.as_deref().unwrap_or_default();
         if self.is_transaction() {
@@ -211,7 +221,7 @@ impl Segment {
     }
 }
 
-/// Keys whose first segments are sent as one.
+/// Groups keys so that the first segments of each group fit in one pipeline.
 fn pipelines(batch: &[Message<'_>], keys: SegmentsByKey) -> Vec<SegmentsByKey> {
     let mut pipelines: Vec<SegmentsByKey> = Vec::new();
     let mut room = 0;
@@ -235,7 +245,7 @@ impl BatchResult {
         Self { answers: vec![Answer::Unsent; messages], all_answered: true }
     }
 
-    /// What became of a batch whose parts ended so.
+    /// Merges the per-connection results into the result for the whole batch.
     pub(super) fn merge(messages: usize, parts: Vec<Self>) -> Self {
         let mut sent = Self::unsent(messages);
         for part in parts {
@@ -250,13 +260,13 @@ impl BatchResult {
     }
 }
 
-/// How many connections a batch is worth.
+/// Returns how many connections to use for the batch, based on its size.
 pub(super) fn connections(batch: &[Message<'_>]) -> usize {
     let bytes: usize = batch.iter().map(message::size).sum();
     (bytes / MIN_BYTES_PER_CONNECTION).min(MAX_CONNECTIONS).min(batch.len()).max(1)
 }
 
-/// What goes over each of so many connections: a key keeps to one.
+/// Assigns the batch's keys to connections in round-robin order.
 pub(super) fn distribute_keys(
     batch: &[Message<'_>],
     max_value_bytes: u64,
@@ -273,8 +283,8 @@ fn lost(error: &RedisError) -> Answer {
     Answer::refused(Cause::Sink, format!("the connection was lost: {}", describe(error)))
 }
 
-/// Lists of segments, one list a key, in the batch's order. A new segment begins where the stream changes, so that
-/// what goes to the next stream waits for what goes to the one before.
+/// Splits each key's messages into segments, preserving batch order. A change of stream starts a new segment,
+/// so that messages for the second stream wait until those for the first are accepted.
 fn segments_by_key(batch: &[Message<'_>], max_value_bytes: u64) -> SegmentsByKey {
     let mut positions: HashMap<(&str, &str), usize> = HashMap::new();
     let mut keys: Vec<(Vec<Segment>, usize)> = Vec::new();
@@ -305,7 +315,7 @@ fn segments_by_key(batch: &[Message<'_>], max_value_bytes: u64) -> SegmentsByKey
     keys.into_iter().map(|(segments, _)| segments).collect()
 }
 
-/// What to say of a stream that is not there.
+/// Builds the error message for a missing stream.
 pub(super) fn missing(stream: &str) -> String {
     format!(
         "stream `{stream}` does not exist; create it (XGROUP CREATE {stream} GROUP $ MKSTREAM), or set `create = true`"
@@ -327,12 +337,12 @@ fn entry_answer(stream: &str, value: &Value) -> Answer {
     }
 }
 
-/// `MULTI`, its `XADD`s and `EXEC`: none is added unless all are.
+/// Converts the replies to `MULTI`, the `XADD` commands and `EXEC` into one result per message.
 fn transaction_answers(stream: &str, values: &[Value], count: usize) -> Vec<Answer> {
     let (queued, executed) = match values {
         [multi, queued @ .., executed] if queued.len() == count => {
             if matches!(multi, Value::ServerError(_)) {
-                // It was no transaction then, and each command has its own answer.
+                // `MULTI` failed, so each `XADD` ran on its own and has its own result.
                 return plain_answers(stream, queued);
             }
             (queued, executed)
@@ -353,24 +363,25 @@ fn transaction_answers(stream: &str, values: &[Value], count: usize) -> Vec<Answ
     first_refused(reason.unwrap_or_else(unclear), count)
 }
 
-/// None was added, so the first is the one that the others wait for.
+/// Builds the results for an aborted transaction: the first message gets the error, and the rest are unsent.
 fn first_refused(answer: Answer, count: usize) -> Vec<Answer> {
     let mut answers = vec![Answer::Unsent; count];
     answers[0] = answer;
     answers
 }
 
-/// What must have a batch besides the server's memory.
+/// The replication and disk flush that a batch must wait for (`WAIT` or `WAITAOF`).
 #[derive(Clone, Debug)]
 pub(super) struct Confirmation {
-    /// The append-only files.
+    /// Whether to wait for the append-only file to be flushed.
     pub(super) aof: bool,
     pub(super) replicas: u32,
     pub(super) timeout: Duration,
 }
 
 impl Confirmation {
-    /// Waits for it. What is not confirmed counts as not delivered, though it may be.
+    /// Waits for the confirmation. If it fails, the messages are reported as undelivered, even though Redis
+    /// may have stored them.
     pub(super) async fn confirm(
         &self,
         connection: &Pooled<'_>,
@@ -391,10 +402,10 @@ impl Confirmation {
         BatchResult { answers: sent.answers.into_iter().map(unconfirmed).collect(), all_answered: answered }
     }
 
-    /// Why it is not confirmed, if so; and whether the server has answered.
+    /// Sends `WAIT` or `WAITAOF`. Returns the failure reason, if any, and whether the server replied.
     async fn execute(&self, connection: &Pooled<'_>, deadline: Instant) -> (Option<String>, bool) {
         let left = deadline.saturating_duration_since(Instant::now());
-        // 0 would be for ever.
+        // Redis treats a timeout of 0 as unlimited.
         let timeout_ms = u64::try_from(self.timeout.min(left).as_millis()).unwrap_or(u64::MAX).max(1);
         let mut wait = cmd(if self.aof { "WAITAOF" } else { "WAIT" });
         if self.aof {

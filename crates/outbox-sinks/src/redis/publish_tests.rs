@@ -1,3 +1,5 @@
+//! Tests Redis publishing against a fake server: transactions, confirmations, timeouts and cancellation.
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -25,11 +27,11 @@ fn message<'a>(event: &'a Event, stream: &'a str, body: &Bytes) -> Message<'a> {
     }
 }
 
-/// A connection to a server of the test's own.
+/// The server side of a connection, scripted by the test.
 struct FakeServer(BufReader<TcpStream>);
 
 impl FakeServer {
-    /// The words of the next command; panics when none comes.
+    /// Returns the next command's name and arguments. Panics on timeout.
     async fn command(&mut self) -> Option<Vec<String>> {
         let end = Instant::now() + Duration::from_secs(20);
         timeout_at(end, self.next_command()).await.expect("timed out waiting for a command")
@@ -58,7 +60,7 @@ impl FakeServer {
         }
     }
 
-    /// Answers what a client asks before its first batch.
+    /// Replies to the commands that the client sends when it connects.
     async fn handshake(&mut self) {
         while let Some(words) = self.command().await {
             match words[0].as_str() {
@@ -70,7 +72,7 @@ impl FakeServer {
     }
 }
 
-/// A sink, and where its connection will come from.
+/// Returns a sink and the listener that it will connect to.
 async fn sink() -> (Arc<dyn Sink>, TcpListener) {
     sink_with(serde_json::json!({})).await
 }
@@ -105,7 +107,7 @@ async fn a_run_of_one_key_is_one_transaction_and_none_of_it_overtakes() {
         for _ in 0..6 {
             names.push(fake.command().await.expect("read a command").swap_remove(0));
         }
-        // Memory ran out for one entry and was there again for the next.
+        // Simulate running out of memory for the second entry only.
         fake.answer(&["+OK", "+QUEUED", "-OOM command not allowed", "+QUEUED"]).await;
         fake.answer(&["-EXECABORT Transaction discarded because of previous errors.", "$3", "7-0"]).await;
         names
@@ -138,7 +140,7 @@ async fn the_next_stream_of_a_key_waits_for_the_one_before() {
         "{answers:?}"
     );
     assert_eq!(answers[1], Answer::Unsent);
-    // Everything was answered, so the connection serves the next batch.
+    // No replies are outstanding, so the next batch reuses the connection.
     let server = async {
         let mut fake = fake;
         let words = fake.command().await.expect("read XADD");
@@ -186,7 +188,7 @@ async fn of_keys_that_are_sent_together_each_goes_on_by_itself() {
     assert_eq!(causes.collect::<Vec<_>>(), expected);
 }
 
-/// The answers are those of Redis 7.2, which no test has for real.
+/// Simulates the replies of Redis 7.2, because the test suite has no real server of that version.
 #[tokio::test]
 async fn a_batch_counts_once_its_file_is_flushed() {
     let (sink, listener) = sink_with(serde_json::json!({ "wait_aof": true, "wait_replicas": 1 })).await;
@@ -218,7 +220,7 @@ async fn a_batch_counts_once_its_file_is_flushed() {
     tokio::join!(publish, server);
 }
 
-/// Four keys in turn, enough for two connections.
+/// Returns events that cycle through four keys, and a body large enough that the batch uses two connections.
 fn two_connections_worth() -> (Vec<Event>, Bytes) {
     let events = (0..16).map(|n| event(&format!("k{}", n % 4))).collect();
     (events, Bytes::from(vec![b'x'; MIN_BYTES_PER_CONNECTION / 7]))
@@ -238,7 +240,7 @@ fn a_key_keeps_to_one_connection() {
     assert_eq!(shares, [[key(0), key(2)], [key(1), key(3)]]);
 }
 
-/// Answers `MULTI`, four `XADD`s and `EXEC`; the entries' ids begin with the number.
+/// Replies to `MULTI`, four `XADD` commands and `EXEC`, with entry IDs that start with `number`.
 async fn add_four_of_a_key(fake: &mut FakeServer, number: u32) {
     for _ in 0..6 {
         fake.command().await.expect("read a command");
@@ -284,12 +286,13 @@ async fn a_batch_falls_back_to_one_connection() {
     assert!(answers.iter().all(Answer::is_acked), "{answers:?}");
 }
 
-/// Bytes that arrive after the batch was given up, to the end of the connection. The server reads nothing before.
-/// Panics when the connection does not end: what the client still has would be sent on it.
+/// Waits for `given_up`, then reads until the connection closes and returns the byte count.
+///
+/// Panics if the connection stays open, because the client could then still send buffered data.
 async fn bytes_after_cancel(mut fake: FakeServer, given_up: impl Future<Output = ()>) -> usize {
     given_up.await;
     let mut rest = Vec::new();
-    // A connection that is cut off may end in an error; what came before counts.
+    // An aborted connection may end with an error. Count the bytes received before it.
     let end = Instant::now() + Duration::from_secs(20);
     let _ = timeout_at(end, fake.0.read_to_end(&mut rest)).await.expect("the connection is still open");
     rest.len()
@@ -319,7 +322,7 @@ async fn at_the_deadline_nothing_is_left_to_be_sent() {
     let (answers, bytes) = tokio::join!(publish, server);
     let silent =
         |answer: &Answer| matches!(answer, Answer::Refused(Refusal { cause: Cause::Sink, silent: true, .. }));
-    // On a busy machine the deadline may come before the last ones were tried.
+    // On a busy machine, the deadline may pass before the last messages are sent.
     let given_up = |answer: &Answer| silent(answer) || *answer == Answer::Unsent;
     assert!(silent(&answers[0]) && answers.iter().all(given_up), "{answers:?}");
     assert!(bytes < BODIES * BODY_BYTES, "all {bytes} bytes arrived after the deadline");
@@ -336,7 +339,7 @@ async fn a_batch_that_is_dropped_leaves_nothing_to_be_sent() {
         fake = accept_client(&listener) => fake,
         _ = &mut publish => panic!("publish returned before the handshake finished"),
     };
-    // Until the sockets are full.
+    // Let the publish run until the socket buffers are full.
     let _ = timeout_at(Instant::now() + Duration::from_millis(500), &mut publish).await;
     drop(publish);
     let bytes = bytes_after_cancel(fake, std::future::ready(())).await;

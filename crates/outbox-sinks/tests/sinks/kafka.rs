@@ -1,5 +1,6 @@
-//! The kafka sink against librdkafka's mock cluster, which fails on request. The mock knows no sequence numbers, so
-//! that a message that was sent again is seen again.
+//! Tests the Kafka sink against librdkafka's mock cluster, which supports fault injection.
+//!
+//! The mock does not deduplicate by sequence number, so a resent message appears twice in the log.
 
 mod order;
 mod reports;
@@ -25,7 +26,7 @@ use crate::common::{event, messages, soon};
 
 const TOPIC: &str = "orders";
 
-/// A cluster in memory with one topic, and the sink under test.
+/// An in-memory cluster with one topic, and the sink under test.
 struct Mock {
     cluster: MockCluster<'static, DefaultProducerContext>,
     sink: Arc<dyn Sink>,
@@ -53,12 +54,12 @@ impl Mock {
         self.cluster.request_errors(api, errors);
     }
 
-    /// The bodies in the topic's only partition, up to the end of its log.
+    /// Returns the bodies of all records in partition 0.
     fn log(&self) -> Vec<String> {
         self.records().into_iter().map(|(_, body)| body).collect()
     }
 
-    /// The same, with their keys.
+    /// Returns the key and body of every record in partition 0.
     fn records(&self) -> Vec<(String, String)> {
         let consumer: BaseConsumer = ClientConfig::new()
             .set("bootstrap.servers", self.cluster.bootstrap_servers())
@@ -74,7 +75,7 @@ impl Mock {
         while (records.len() as i64) < end {
             let message =
                 match consumer.poll(Duration::from_secs(30)).expect("timed out before the end of the log") {
-                    // It connects again.
+                    // The consumer reconnects automatically.
                     Err(KafkaError::MessageConsumption(Code::AllBrokersDown)) => continue,
                     message => message.unwrap(),
                 };
@@ -100,7 +101,7 @@ fn to<'a>(topic: &'a str, events: &'a [Event]) -> Vec<Message<'a>> {
     messages
 }
 
-/// Events of one key whose bodies are their numbers.
+/// Returns events that share `key`, each with its sequence number as the body.
 fn run_of(key: &str, numbers: std::ops::Range<i64>) -> Vec<Event> {
     numbers.map(|number| event(number, key, String::leak(number.to_string()))).collect()
 }
@@ -124,7 +125,7 @@ fn causes(answers: &[Answer]) -> Vec<Option<Cause>> {
     answers.iter().map(cause).collect()
 }
 
-/// The numbers in the order in which they came first.
+/// Returns the sequence numbers in order of first delivery, ignoring duplicates and the warm-up message.
 fn first_deliveries(log: &[String]) -> Vec<i64> {
     let mut seen = HashMap::new();
     let numbers = log.iter().filter_map(|body| body.parse::<i64>().ok()).filter(|number| *number > 0);
@@ -155,7 +156,7 @@ async fn not_enough_replicas_heals_within_the_publish() {
 async fn a_message_that_is_too_large_even_alone_is_to_blame_itself() {
     let mock = Mock::new(1);
     mock.warm_up().await;
-    // The batch, then the first message alone; the second message alone is taken.
+    // Reject the batch and the individual resend of the first message. The second resend succeeds.
     mock.fail(RDKafkaApiKey::Produce, &[RDKafkaRespErr::RD_KAFKA_RESP_ERR_MSG_SIZE_TOO_LARGE; 2]);
     let events = [event(1, "a", "1"), event(2, "b", "2")];
     let answers = mock.publish(&events, soon()).await;
@@ -221,7 +222,7 @@ async fn a_cluster_that_lets_nobody_produce_is_down() {
         &[RDKafkaRespErr::RD_KAFKA_RESP_ERR_CLUSTER_AUTHORIZATION_FAILED],
     );
     let began = Instant::now();
-    // Of two keys: what follows a refused message of its own key is not even sent.
+    // Use two keys, because a rejected message stops later messages with the same key from being sent.
     let events = [event(1, "a", "1"), event(2, "b", "2")];
     let answers = mock.publish(&events, soon()).await;
     assert_eq!(causes(&answers), [Some(Cause::Sink); 2], "{answers:?}");
@@ -267,8 +268,9 @@ async fn a_rotated_password_is_used_by_the_next_batch() {
     }
 }
 
-/// A broker that knows SASL PLAIN and no password, and sends everybody to a port where nobody listens. Speaks the requests
-/// that come first. Its address and that port.
+/// Starts a fake broker that rejects every SASL PLAIN password and advertises a closed port.
+///
+/// It implements only the handshake and metadata requests. Returns its address and the advertised port.
 fn rejecting_broker() -> (String, u16) {
     const METADATA: u16 = 3;
     const API_VERSIONS: u16 = 18;
@@ -276,7 +278,7 @@ fn rejecting_broker() -> (String, u16) {
     const SASL_AUTHENTICATE: u16 = 36;
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    // The near end of a connection: while it lasts nobody can listen there.
+    // Reserve a closed port: nothing can listen on the local port of an open connection.
     let reserved = TcpStream::connect(&address).unwrap();
     let port = reserved.local_addr().unwrap().port();
     let serve = move |mut stream: TcpStream| -> std::io::Result<()> {
@@ -288,7 +290,8 @@ fn rejecting_broker() -> (String, u16) {
             let mut body = request[4..8].to_vec();
             match (u16::from_be_bytes([request[0], request[1]]), request[3]) {
                 (API_VERSIONS, version) => {
-                    // A newer version is answered in the oldest: unsupported, with what there is.
+                    // For newer request versions, reply in version 0 with UNSUPPORTED_VERSION and the
+                    // supported APIs.
                     body.extend(if version == 0 { 0u16 } else { 35 }.to_be_bytes());
                     let apis = [
                         (METADATA, 4u16),
@@ -322,7 +325,7 @@ fn rejecting_broker() -> (String, u16) {
     std::thread::spawn(move || {
         let _reserved = reserved;
         for stream in listener.incoming().flatten() {
-            // The client hangs up when it has its answer.
+            // `serve` returns when the client disconnects.
             std::thread::spawn(move || serve(stream));
         }
     });
@@ -354,7 +357,7 @@ async fn a_broker_that_is_down_is_a_matter_of_the_sink_and_comes_back() {
     let answers = mock.publish(&run_of("a", 1..4), after(700)).await;
     assert_eq!(causes(&answers), [Some(Cause::Sink); 3], "{answers:?}");
     assert!(refusal(&answers[0]).silent && refusal(&answers[0]).error.contains("last error"), "{answers:?}");
-    // The topic was silent: it is looked up, which nobody answers.
+    // The timeout triggers a new topic lookup, which also times out.
     let answers = mock.publish(&run_of("a", 1..4), after(700)).await;
     assert_eq!(causes(&answers), [Some(Cause::Sink); 3], "{answers:?}");
     mock.cluster.broker_up(-1).unwrap();
@@ -362,7 +365,7 @@ async fn a_broker_that_is_down_is_a_matter_of_the_sink_and_comes_back() {
     assert_eq!(first_deliveries(&mock.log()), [1, 2, 3]);
 }
 
-/// What a dropped publish has not sent is never sent; what comes after it is.
+/// Cancelling a publish discards its unsent messages and does not affect the next batch.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dropped_publish_leaves_nothing_queued() {
     let mock = Mock::new(1);
@@ -376,12 +379,12 @@ async fn a_dropped_publish_leaves_nothing_queued() {
     assert_eq!(first_deliveries(&mock.log()), [100, 101, 102]);
 }
 
-/// Batches at once: one that runs out of time takes nothing away from the other.
+/// A batch that times out does not affect a concurrent batch.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_purge_hits_only_its_own_batch() {
     let mock = Mock::new(1);
     let (hasty, patient) = (run_of("a", 1..11), run_of("b", 11..21));
-    // Both producers are there and connected.
+    // Create and connect both producers.
     tokio::join!(mock.publish(&hasty, soon()), mock.publish(&patient, soon()));
     mock.cluster.broker_round_trip_time(-1, Duration::from_millis(800)).unwrap();
     let (hasty, patient) = tokio::join!(mock.publish(&hasty, after(200)), mock.publish(&patient, soon()));

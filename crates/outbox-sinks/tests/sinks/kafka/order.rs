@@ -1,13 +1,13 @@
-//! The order of a key when a deadline passes.
+//! Tests that the Kafka sink preserves per-key order when a batch times out.
 
 use rdkafka::producer::{FutureProducer, FutureRecord};
 
 use super::*;
 
-/// So many refusals that no deadline here sees their end.
+/// Enough injected errors to outlast every deadline in these tests.
 const REFUSALS: [RDKafkaRespErr; 1000] = [RDKafkaRespErr::RD_KAFKA_RESP_ERR_NOT_ENOUGH_REPLICAS; 1000];
 
-/// The broker writes what it was sent and says so long after each deadline.
+/// The broker writes the messages but acknowledges them long after the deadline.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_slow_broker_past_the_deadline_keeps_the_order_of_a_key() {
     let mock = Mock::new(1);
@@ -18,7 +18,7 @@ async fn a_slow_broker_past_the_deadline_keeps_the_order_of_a_key() {
         let began = Instant::now();
         let answers = mock.publish(&run_of("a", next..end), after(250)).await;
         assert!(began.elapsed() < Duration::from_millis(2000), "past its deadline: {:?}", began.elapsed());
-        // As the relay does: what was acknowledged up to the first that was not is settled.
+        // Like the relay, settle only the messages before the first unacknowledged one.
         let acked = answers.iter().take_while(|answer| answer.is_acked()).count();
         assert!(!answers[acked..].iter().any(Answer::is_acked), "acknowledged after a gap: {answers:?}");
         next += acked as i64;
@@ -30,8 +30,8 @@ async fn a_slow_broker_past_the_deadline_keeps_the_order_of_a_key() {
     assert_eq!(first_deliveries(&mock.log()), (1..91).collect::<Vec<_>>());
 }
 
-/// The broker writes nothing until the deadline has passed, and everything from then on. What was given up must not
-/// be among what follows: it may be FAILED by now, or have been sent by another relay.
+/// The broker rejects all writes until the deadline and then recovers. Messages that timed out must not be
+/// written later, because they may have been dead-lettered or sent by another relay.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_was_given_up_at_the_deadline_is_written_only_when_it_is_sent_again() {
     let mock = Mock::new(1);
@@ -42,7 +42,7 @@ async fn what_was_given_up_at_the_deadline_is_written_only_when_it_is_sent_again
         mock.fail(RDKafkaApiKey::Produce, &REFUSALS);
         let answers = mock.publish(&given_up, after(300)).await;
         assert_eq!(causes(&answers), [Some(Cause::Sink); 5], "{answers:?}");
-        // What was still on its way is refused by the time that this is answered.
+        // Reading the log also gives the broker time to reject requests that are still in flight.
         assert_eq!(first_deliveries(&mock.log()), expected);
         mock.cluster.clear_request_errors(RDKafkaApiKey::Produce);
         for events in [&later, &given_up] {
@@ -54,7 +54,8 @@ async fn what_was_given_up_at_the_deadline_is_written_only_when_it_is_sent_again
     assert_eq!(first_deliveries(&mock.log()), expected);
 }
 
-/// What the sink is spared: a producer that gives up each message for itself lets the next of its key through.
+/// Demonstrates why the sink purges: when librdkafka expires a message, it still delivers later ones with the
+/// same key.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn librdkafka_alone_puts_later_messages_first() {
     let mock = Mock::new(1);

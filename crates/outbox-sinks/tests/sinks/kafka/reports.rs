@@ -1,16 +1,16 @@
-//! What the sink reports of each message, and what it makes of acknowledgements and refusals that mislead.
+//! Tests the Kafka sink's per-message reports, including misleading acknowledgements and rejections.
 
 use outbox_sinks::{ErrorKind, Progress, Report, Scope, SendResult};
 
 use super::*;
 
-/// A sink whose producer puts so few bytes into a request that each of `padded_events`'s messages has one to itself.
+/// Returns a sink whose batch size is so small that each `padded_events` message needs its own request.
 fn request_by_request(mock: &Mock) -> Arc<dyn Sink> {
     let brokers = mock.cluster.bootstrap_servers();
     sink_with(&format!(r#"{{"type":"kafka","brokers":"{brokers}","batch_size":900}}"#))
 }
 
-/// Events whose bodies begin with their numbers.
+/// Returns events with 600-byte bodies that start with their sequence numbers.
 fn padded_events(keys: &[&str]) -> Vec<Event> {
     let body = |number: usize| -> &'static str { String::leak(format!("{number:0<600}")) };
     keys.iter().zip(1..).map(|(key, number)| event(number as i64, key, body(number))).collect()
@@ -24,8 +24,8 @@ fn error_kinds(reports: &[Report]) -> Vec<Option<ErrorKind>> {
     reports.iter().map(about).collect()
 }
 
-/// The first request is refused in passing while the second is under way, which the broker takes. librdkafka then reports both
-/// as delivered.
+/// The first request fails with a transient error while the second is in flight and succeeds. librdkafka then
+/// wrongly reports both as delivered.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_reported_as_accepted_is_in_the_log() {
     let mock = Mock::new(1);
@@ -46,7 +46,7 @@ async fn what_is_reported_as_accepted_is_in_the_log() {
     );
 }
 
-/// Where FAILED rows block their key, what follows the refused one must not be settled before it.
+/// With `on_failed = "block"`, later messages with the same key must not be settled before the rejected one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_overtook_a_refused_message_of_its_key_is_not_reported_as_accepted() {
     let mock = Mock::new(1);
@@ -54,7 +54,7 @@ async fn what_overtook_a_refused_message_of_its_key_is_not_reported_as_accepted(
     mock.cluster.broker_round_trip_time(-1, Duration::from_millis(200)).unwrap();
     let (refused, taken) =
         (RDKafkaRespErr::RD_KAFKA_RESP_ERR_INVALID_RECORD, RDKafkaRespErr::RD_KAFKA_RESP_ERR_NO_ERROR);
-    // The first is then tried alone.
+    // The fourth response is for the individual resend of the first message.
     mock.fail(RDKafkaApiKey::Produce, &[refused, taken, taken, refused]);
     let reports = sink.deliver(&to(TOPIC, &padded_events(&["a", "a", "b"])), &Progress::new(soon())).await;
     assert_eq!(error_kinds(&reports), [Some(ErrorKind::Content), None, None], "{reports:?}");
@@ -72,14 +72,14 @@ async fn a_topic_that_takes_no_record_at_all_is_to_blame_itself() {
     let events = [event(1, "a", "1"), event(2, "b", "2"), event(3, "c", "3")];
     let reports = mock.sink.deliver(&to(TOPIC, &events), &Progress::new(soon())).await;
     assert_eq!(error_kinds(&reports), [Some(ErrorKind::Place); 3], "{reports:?}");
-    // The batch, and the first alone.
+    // Reject the batch and the individual resend of the first message.
     mock.fail(RDKafkaApiKey::Produce, &[RDKafkaRespErr::RD_KAFKA_RESP_ERR_INVALID_RECORD; 2]);
     let reports = mock.sink.deliver(&to(TOPIC, &events), &Progress::new(soon())).await;
     assert_eq!(error_kinds(&reports), [Some(ErrorKind::Content), None, None], "{reports:?}");
     assert!(reports[1].seen.is_accepted() && reports[2].seen.is_accepted(), "{reports:?}");
 }
 
-/// The broker that is asked may have just started.
+/// A broker that has just started may wrongly report a topic as missing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_topic_that_was_there_is_asked_for_a_while_before_it_is_missing() {
     let mock = Mock::new(1);
@@ -113,7 +113,7 @@ async fn nothing_is_sent_after_a_stop() {
     assert_eq!(first_deliveries(&mock.log()), [0; 0]);
 }
 
-/// One partition has no leader: the others go on, and the reports tell them apart.
+/// Messages for a partition without a leader time out, while the other partitions accept theirs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dead_partition_is_silent_beside_the_others() {
     let mock = Mock::new(4);
@@ -122,7 +122,7 @@ async fn a_dead_partition_is_silent_beside_the_others() {
     let keys: Vec<String> = (0..40).map(|key| key.to_string()).collect();
     let events: Vec<Event> = keys.iter().zip(1..).map(|(key, number)| event(number, key, "x")).collect();
     let batch = to(TOPIC, &events);
-    // One that does not know of it yet.
+    // Use a new sink, which has no cached metadata.
     let sink = sink(&mock.cluster.bootstrap_servers());
     let reports = sink.deliver(&batch, &Progress::new(after(3000))).await;
     for (message, report) in batch.iter().zip(&reports) {
@@ -148,7 +148,7 @@ async fn a_place_is_the_partition_that_librdkafka_chooses() {
         assert_eq!(sink.place(&batch[0]), Scope::Destination, "the partition is unknown before the lookup");
         let reports = sink.deliver(&batch, &Progress::new(soon())).await;
         for (message, report) in batch.iter().zip(&reports) {
-            // An empty key is given to any partition by the others.
+            // The other partitioners may assign an empty key to any partition.
             if partitioner == "murmur2" || !message.event.aggregate_id.is_empty() {
                 assert_eq!(
                     sink.place(message),
@@ -161,7 +161,7 @@ async fn a_place_is_the_partition_that_librdkafka_chooses() {
     }
 }
 
-/// A broker that takes requests and never answers is left for the partition's new leader.
+/// When a broker stops responding, the producer fails over to the partition's new leader.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_silent_broker_is_given_up_within_the_batch() {
     let cluster = MockCluster::new(2).unwrap();
