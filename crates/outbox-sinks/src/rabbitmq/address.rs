@@ -46,7 +46,7 @@ impl Address {
             if name.len() > MAX_NAME_BYTES {
                 let bytes = name.len();
                 return Err(format!(
-                    "the {what} is {bytes} bytes, but AMQP allows at most {MAX_NAME_BYTES}; shorten the \
+                    "the {what} has {bytes} bytes, but AMQP allows at most {MAX_NAME_BYTES}; shorten the \
                      destination"
                 )
                 .into());

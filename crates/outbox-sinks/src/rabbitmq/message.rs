@@ -108,6 +108,6 @@ fn text(value: &str) -> AMQPValue {
 
 fn short(what: &str, value: &str) -> Result<ShortString, Unsendable> {
     Ok(ShortString::try_new(value).map_err(|_| {
-        format!("a {what} is {} bytes, but AMQP allows at most {MAX_NAME_BYTES}; shorten it", value.len())
+        format!("a {what} has {} bytes, but AMQP allows at most {MAX_NAME_BYTES}; shorten it", value.len())
     })?)
 }

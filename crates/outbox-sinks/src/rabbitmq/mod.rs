@@ -60,15 +60,15 @@ impl Sink for RabbitMq {
     }
 
     async fn check(&self, deadline: Instant) -> Result<String, String> {
-        let target = self.pool.address();
+        let server = self.pool.address();
         let link = self.pool.get(deadline).await?;
         let Ok(found) = timeout_at(deadline, self.inspect(&link)).await else {
-            return Err(format!("{target}: the check timed out"));
+            return Err(format!("{server}: the check timed out"));
         };
         link.give_back();
         let version = server_version::version(&self.pool.connector.settings.get().uri, deadline).await;
         let version = version.map(|version| format!(" (version {version})")).unwrap_or_default();
-        found.map(|found| format!("{target}{version}: {found}")).map_err(|error| format!("{target}: {error}"))
+        found.map(|found| format!("{server}{version}: {found}")).map_err(|error| format!("{server}: {error}"))
     }
 
     async fn reach(&self, deadline: Instant) -> Result<(), String> {

@@ -129,7 +129,7 @@ impl Confirms {
         self.unconfirmed -= 1;
         match confirmed {
             Ok(Confirmation::Ack(Some(returned_message)) | Confirmation::Nack(Some(returned_message))) => {
-                self.record_return(returned_message)
+                self.record_return(returned_message);
             }
             Ok(_) => {}
             Err(error) => self.failed = Some(error.clone()),

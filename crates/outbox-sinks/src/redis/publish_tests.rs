@@ -315,7 +315,7 @@ async fn at_the_deadline_nothing_is_left_to_be_sent() {
     };
     let server = async {
         bytes_after_cancel(accept_client(&listener).await, async {
-            given_up.await.expect("the publish finishes")
+            given_up.await.expect("the publish finishes");
         })
         .await
     };
