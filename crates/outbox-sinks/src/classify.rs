@@ -501,5 +501,5 @@ pub(crate) fn answers(batch: &[Message<'_>], reports: Vec<Report>) -> Vec<Answer
 mod tests;
 
 #[cfg(test)]
-#[path = "classify_trials.rs"]
-mod trials;
+#[path = "classify_simulation.rs"]
+mod simulation;

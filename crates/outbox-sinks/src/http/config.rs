@@ -8,8 +8,8 @@ use reqwest::Url;
 use serde::{Deserialize, Serialize};
 
 use super::Http;
+use super::concurrency::Pace;
 use super::connection::Endpoint;
-use super::pace::Pace;
 use super::resolver::{self, PrivateAddress};
 use crate::Sink;
 use crate::error::OptionError;

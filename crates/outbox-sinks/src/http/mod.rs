@@ -5,11 +5,11 @@
 //! are not public are refused where the connection is made, so that a name cannot lead to one later.
 
 mod check;
+mod concurrency;
 mod config;
 mod connection;
 mod errors;
 mod message;
-mod pace;
 mod publish;
 mod resolver;
 mod sign;
@@ -23,8 +23,8 @@ pub use config::Config;
 
 use crate::reload::Renewed;
 use crate::{Answer, Message, Progress, Report, Scope, Sink, classify};
+use concurrency::Pace;
 use connection::Endpoint;
-use pace::Pace;
 
 /// Posts events to a URL.
 struct Http {
