@@ -1,4 +1,7 @@
-//! Helpers for sinks that send message by message.
+//! Sends the messages of a batch concurrently while preserving the order within each key.
+//!
+//! These helpers are for sinks that send each message individually. A *run* is a sequence of messages with
+//! the same key. A *target* is the part of the sink that a message goes to, by default its destination.
 
 use std::collections::{HashMap, VecDeque};
 use std::future::Future;
@@ -11,11 +14,11 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::{Answer, Cause, Message, Progress, Refusal, Report, SendResult};
 
-/// Sends a batch with at most one message of a key in flight and at most `concurrency` in all.
+/// Sends a batch with at most one message per key and `concurrency` messages in total in flight.
 ///
-/// The deadline is looked at before each send; a send without an answer at the deadline is dropped and becomes
-/// silence, so `send` must leave nothing queued when its future is dropped. After a message that was not acknowledged
-/// the rest of its key is [`Answer::Unsent`]. Two messages go to the same place when their destinations are the same.
+/// The deadline is checked before each send. Sends that are still pending at the deadline are dropped and
+/// reported as timeouts, so `send` must leave nothing queued when its future is dropped. If a message is not
+/// acknowledged, later messages with the same key are [`Answer::Unsent`].
 pub async fn publish_keyed<'m, F, Fut>(
     batch: &'m [Message<'m>],
     deadline: Instant,
@@ -29,10 +32,10 @@ where
     publish_keyed_to(batch, deadline, concurrency, destination, send).await
 }
 
-/// The same, where `place` says which messages go to the same place.
+/// Sends a batch like [`publish_keyed`], but groups messages by `place` instead of by destination.
 ///
-/// A refusal that is both silent and unclear is judged like silence, its text kept: it stays unclear only when a later
-/// send to the same place was acknowledged, and is the sink's fault otherwise.
+/// A [`Refusal`] that is `silent` and has [`Cause::Unclear`] keeps its text but is classified like a timeout.
+/// Its cause becomes [`Cause::Sink`] unless a later send to the same target was acknowledged.
 pub async fn publish_keyed_to<'m, P, F, Fut>(
     batch: &'m [Message<'m>],
     deadline: Instant,
@@ -49,22 +52,22 @@ where
     publish_to(batch, places, &Progress::new(deadline), concurrency, send).await.answers
 }
 
-/// What became of a batch, and when each of its messages was sent.
+/// The result and send time of each message in a batch.
 pub(crate) struct Published {
     pub(crate) answers: Vec<Answer>,
     sent: Vec<Instant>,
-    /// Whose place was still busy with those before them when the time was over.
+    /// For each message, whether its target was still processing earlier messages at the deadline.
     cut_off: Vec<bool>,
 }
 
 impl Published {
-    /// Where all were sent at once, or none.
+    /// Creates the results of a batch that was sent all at once, or not at all.
     pub(crate) fn at_once(sent: Instant, answers: Vec<Answer>) -> Self {
         let count = answers.len();
         Self { answers, sent: vec![sent; count], cut_off: vec![false; count] }
     }
 
-    /// What was seen, for the judge who knows the batches before, too.
+    /// Converts the results to reports, so that the classifier can also take earlier batches into account.
     pub(crate) fn reports(self) -> Vec<Report> {
         let report = |((answer, sent), cut_off)| match answer {
             Answer::Refused(Refusal { silent: true, .. }) if cut_off => Report::new(SendResult::Unsent, sent),
@@ -74,7 +77,7 @@ impl Published {
     }
 }
 
-/// As [`publish_keyed`], telling what is accepted as it comes.
+/// Sends a batch like [`publish_keyed`], and records each accepted message in `progress` immediately.
 pub(crate) async fn publish_telling<'m, F, Fut>(
     batch: &'m [Message<'m>],
     progress: &Progress,
@@ -107,12 +110,13 @@ where
     Published { answers: answers(places, all), sent, cut_off }
 }
 
-/// Which messages had no answer at the deadline while their place was busy with those that were sent before them: it had answered one in
-/// the last quarter of the time. Their answers may have been next.
+/// Returns, for each message, whether it timed out only because its target was busy with earlier messages.
+///
+/// A target counts as busy if it acknowledged a message in the last quarter of the batch's time.
 fn cut_off<P: Eq + Hash>(places: &[P], all: &[Option<Sent<Answer>>], deadline: Instant) -> Vec<bool> {
     let began = all.iter().flatten().map(|sent| sent.at).min().unwrap_or(deadline);
     let late = deadline - deadline.saturating_duration_since(began) / 4;
-    // By place: the last of those that were acknowledged, and whether one was so late.
+    // Per target: the highest acknowledged send number, and whether the target counts as busy.
     let mut acked: HashMap<&P, (u64, bool)> = HashMap::new();
     for (place, sent) in places.iter().zip(all) {
         if let Some(Sent { order, ended, came: Some(Answer::Acked { .. }), .. }) = sent {
@@ -128,7 +132,9 @@ fn cut_off<P: Eq + Hash>(places: &[P], all: &[Option<Sent<Answer>>], deadline: I
     places.iter().zip(all).map(is_cut_off).collect()
 }
 
-/// The same for a sink that says what it saw: what has no answer at the deadline is silent.
+/// Sends a batch like [`publish_telling`], for a sink that produces [`Report`]s directly.
+///
+/// Sends that are still pending at the deadline become [`SendResult::Silent`].
 pub(crate) async fn deliver_keyed<'m, F, Fut>(
     batch: &'m [Message<'m>],
     progress: &Progress,
@@ -152,7 +158,9 @@ where
     sent.into_iter().map(report).collect()
 }
 
-/// Whose fault silence is, given when the message was sent and when the last acknowledged one to the same place was.
+/// Returns the cause of a timeout: unclear if the same target acknowledged a later send, otherwise the sink.
+///
+/// Both arguments are positions in the order of sending.
 #[must_use]
 pub fn silence_cause(sent: u64, last_acked_at_same_place: Option<u64>) -> Cause {
     match last_acked_at_same_place {
@@ -161,28 +169,28 @@ pub fn silence_cause(sent: u64, last_acked_at_same_place: Option<u64>) -> Cause 
     }
 }
 
-/// So many keys of a place begin where several places share a batch.
+/// The initial number of concurrent runs per target, when a batch has more than one target.
 const FIRST_RUNS: usize = 2;
 
 /// A message that was sent.
 struct Sent<T> {
     at: Instant,
-    /// Its place among all that were sent.
+    /// The position of this message in the order of sending.
     order: u64,
-    /// When its answer came, if one did.
+    /// When the response arrived. Equal to `at` until then.
     ended: Instant,
-    /// `None` when the deadline came first.
+    /// The result of the send, or `None` if it has not completed.
     came: Option<T>,
 }
 
-/// What the runs of a batch share.
+/// The state shared by all runs of a batch.
 struct Common<'p, P, T> {
     waiting: Waiting<'p, P>,
-    /// As many runs are under way as may be.
+    /// Whether the concurrency limit has been reached.
     is_full: bool,
-    /// How many messages were sent.
+    /// The number of messages sent so far.
     count: u64,
-    /// What became of each message of the batch.
+    /// One entry per message in the batch. `None` if the message has not been sent.
     all: Vec<Option<Sent<T>>>,
 }
 
@@ -190,7 +198,7 @@ fn destination<'m>(message: &'m Message<'m>) -> Option<&'m str> {
     message.destination.as_deref()
 }
 
-/// One timer for all: at the deadline whatever is under way is dropped.
+/// Sends all runs of a batch. A single timer cancels all pending sends at the deadline.
 async fn send_keyed<'m, T, P, F, Fut>(
     batch: &'m [Message<'m>],
     places: &[P],
@@ -227,12 +235,12 @@ where
             }
         }
     };
-    // What has no answer by then shows in what is written down.
+    // A timeout needs no handling here, because pending sends are already recorded without a result.
     let _ = timeout_at(progress.deadline(), sending).await;
     common.into_inner().all
 }
 
-/// Indices into the batch, one list a key, in the batch's order; lists in the order of their first message.
+/// Groups the message indices by key, in batch order. The groups are ordered by their first message.
 fn runs_by_key(batch: &[Message<'_>]) -> Vec<Vec<usize>> {
     let mut places: HashMap<(&str, &str), usize> = HashMap::new();
     let mut runs: Vec<Vec<usize>> = Vec::new();
@@ -247,19 +255,19 @@ fn runs_by_key(batch: &[Message<'_>]) -> Vec<Vec<usize>> {
     runs
 }
 
-/// Runs that wait for room.
+/// Chooses the next run to start when a concurrency slot becomes free.
 ///
-/// A place that does not answer must not have all of it in the end: each place keeps what it has, and where there are several each
-/// begins with little, and has more with each answer.
+/// An unresponsive target must not end up holding every slot. A freed slot is therefore offered to the same
+/// target first. If there are several targets, each starts with a low limit that grows with every response.
 struct Waiting<'p, P> {
     lanes: HashMap<&'p P, Lane>,
-    /// Whose turn it is where there is room for anybody.
+    /// The round-robin order in which targets are offered free slots.
     turns: VecDeque<&'p P>,
-    /// Runs of a place at first.
+    /// The concurrency limit that each target starts with.
     most: usize,
 }
 
-/// What goes to one place.
+/// The waiting runs and the concurrency limit of one target.
 struct Lane {
     runs: VecDeque<Vec<usize>>,
     running: usize,
@@ -293,7 +301,8 @@ impl<'p, P: Eq + Hash> Waiting<'p, P> {
         lane.runs.push_back(run);
     }
 
-    /// A run of this place is over, with so many answers.
+    /// Records the end of a run. Raises the target's limit by one per response, or lowers it if there were
+    /// none.
     fn ended(&mut self, place: &P, answers: usize) {
         if let Some(lane) = self.lanes.get_mut(place) {
             lane.running -= 1;
@@ -301,7 +310,7 @@ impl<'p, P: Eq + Hash> Waiting<'p, P> {
         }
     }
 
-    /// The next run, of this place if it has one.
+    /// Returns the next run to start, preferring one for `place`.
     fn next(&mut self, place: Option<&P>) -> Option<Vec<usize>> {
         if let Some(run) = place.and_then(|place| self.lanes.get_mut(place)?.next()) {
             return Some(run);
@@ -321,8 +330,10 @@ impl<'p, P: Eq + Hash> Waiting<'p, P> {
     }
 }
 
-/// Sends what of a run goes to its first message's place, one after the other, and then the next run that waits. Returns the place
-/// where there is room for more than one.
+/// Sends the messages of a run in order. If the target changes, the remainder is scheduled as a new run.
+///
+/// While all slots are in use, this continues with the next waiting run. Otherwise it returns the last
+/// target, so that the caller can start several runs.
 async fn send_runs<'m, 'p, T, P, F, Fut>(
     batch: &'m [Message<'m>],
     places: &'p [P],
@@ -385,7 +396,7 @@ fn answers<P: Eq + Hash>(places: Vec<P>, all: Vec<Option<Sent<Answer>>>) -> Vec<
     }
     let answer = |(place, sent): (&P, Option<Sent<Answer>>)| {
         let Some(Sent { order, came, .. }) = sent else { return Answer::Unsent };
-        // Whose fault silence is shows only in what became of the others.
+        // The cause of a timeout depends on whether later sends were acknowledged.
         let silent = match came {
             None => Refusal::silence(Cause::Unclear),
             Some(Answer::Refused(refusal)) if refusal.silent && refusal.cause == Cause::Unclear => refusal,
@@ -406,7 +417,9 @@ mod tests {
     use super::*;
     use crate::Progress;
 
-    /// What is seen of three messages, of which those without an answer after so many milliseconds get none in time.
+    /// Sends three messages, each acknowledged after the given milliseconds or never.
+    ///
+    /// Returns one character per message: `+` accepted, `.` timed out, `-` unsent.
     async fn seen(answered_after: [Option<u64>; 3]) -> Vec<char> {
         let events: Vec<Event> = (0..3).map(|seq| Event::bare(seq, format!("k{seq}"))).collect();
         let message = |event| Message {

@@ -1,26 +1,38 @@
-//! Whose fault it is that a message was not accepted, for all sinks.
+//! Determines the cause of failed sends, in the same way for all sinks.
 //!
-//! A refusal alone does not tell: a wrong secret and a malformed event get the same 400. What tells is what others got, for
-//! messages that were sent around the same time. "Place" is where the refusal holds: a destination, a partition of it, or the
-//! whole sink.
+//! An error alone is often ambiguous: a wrong signing secret and a malformed event both produce HTTP 400. The
+//! classifier therefore compares each failure with other sends from around the same time. It groups sends by
+//! *target*: a destination, one of its partitions, or the whole sink (see [`Scope`]).
 //!
-//! | the refusal is about | others pass there | it came before, and others passed since | only other places take any | nobody passes |
+//! The table gives the [`FailureClass`] for each [`ErrorKind`] in four situations:
+//!
+//! * **Isolated:** the same target accepts other messages.
+//! * **Repeated:** this message has failed before, and the target has accepted others since.
+//! * **Target fails:** only other targets accept messages.
+//! * **All fail:** no message is accepted.
+//!
+//! | Error kind | Isolated | Repeated | Target fails | All fail |
 //! |---|---|---|---|---|
-//! | the message | message | message | message | message |
-//! | that is not said | attempt | attempt | attempt | attempt |
-//! | its content | message ¹ | message | place | sink ² |
-//! | who sends it | attempt ¹ | attempt | place | sink |
-//! | how many come | nobody | attempt ⁵ | place | sink ³ |
-//! | nothing: silence | nobody | attempt ⁵ | place | sink |
-//! | its place | nobody | nobody | place | place |
-//! | the sink | nobody ⁴ | sink | place ⁴ | sink |
+//! | `Message` | `Message` | `Message` | `Message` | `Message` |
+//! | `Unclear` | `Attempt` | `Attempt` | `Attempt` | `Attempt` |
+//! | `Content` | `Message` (1) | `Message` | `Place` | `Sink` (2) |
+//! | `Access` | `Attempt` (1) | `Attempt` | `Place` | `Sink` |
+//! | `Load` | `Nobody` | `Attempt` (5) | `Place` | `Sink` (3) |
+//! | No response | `Nobody` | `Attempt` (5) | `Place` | `Sink` |
+//! | `Place` | `Nobody` | `Nobody` | `Place` | `Place` |
+//! | `Sink` | `Nobody` (4) | `Sink` | `Place` (4) | `Sink` |
 //!
-//! ¹ Of a few in a row. Many in a row are a time of trouble for all: a secret that was exchanged, a deployment. Then it is nobody's
-//! fault, until the same message is refused again. ² One or two alone, of a sink that had taken others, use up an attempt.
-//! ³ Nobody's while they are few. ⁴ Of those that were sent later: what a sink says of itself, it may not have known before.
-//! ⁵ Of a few in a row, or, where an answer came, while others pass again: between two outages others pass, too.
+//! 1. Only for fewer than ten consecutive failures. Ten or more suggest an outage, such as a secret rotation
+//!    or a deployment. The class is then `Nobody` until the same message fails again.
+//! 2. One or two such failures are `Attempt` if the sink has accepted messages before.
+//! 3. Fewer than ten such failures are `Nobody` if the sink has accepted messages before or requests a delay.
+//! 4. Only messages sent after this one count, because the sink may have only just become unavailable.
+//! 5. Only for fewer than ten consecutive failures, or for `Load` while other messages are being accepted.
+//!    Otherwise the message may simply have been caught in two separate outages.
 //!
-//! Where many were at fault for their content within a minute, and nothing has passed since, the next ones most likely are as well.
+//! A backlog of invalid events must not look like an outage. Once ten `Content` or `Access` errors have been
+//! attributed to individual messages, further ones are `Attempt` instead of `Sink`. This ends one minute
+//! after the last such attribution, or when a batch succeeds.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -30,126 +42,131 @@ use uuid::Uuid;
 
 use crate::{Answer, Cause, ErrorKind, Message, Refusal, Report, Scope, SendError, SendResult};
 
-/// So many refusals with nothing accepted between them are no longer about single messages.
+/// The number of consecutive failures that suggests an outage rather than problems with individual messages.
 pub(crate) const MANY: usize = 10;
 
-/// What was accepted so shortly before counts as accepted at the same time.
+/// A successful send at most this long before a failed one counts as simultaneous.
 const JUST_NOW: Duration = Duration::from_secs(1);
 
-/// So long it counts that many were at fault.
+/// How long after a series of invalid messages further rejections are also attributed to the message.
 const A_WHILE: Duration = Duration::from_secs(60);
 
-/// Most messages that are remembered because nobody is to blame for them yet.
+/// The maximum number of events whose failure history is kept.
 const MOST_DOUBTS: usize = 50_000;
 
-/// Most places whose last acceptance is remembered.
+/// The maximum number of targets whose last successful send is kept.
 const MOST_PLACES: usize = 1_000;
 
-/// Whose fault it is.
+/// The classified cause of a failed send, which determines how the event is retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum FailureClass {
-    /// The message's: it can never be delivered.
+    /// The message can never be delivered.
     Message,
-    /// The message's, most likely: it has used up an attempt.
+    /// The message probably caused the failure, which counts as an attempt.
     Attempt,
-    /// Its place's: whatever else goes there waits, and no attempt is counted.
+    /// The destination or partition is unavailable. All of its events wait, and no attempt is counted.
     Place,
-    /// The sink's: all of it waits, and no attempt is counted.
+    /// The sink is unavailable. All events wait, and no attempt is counted.
     Sink,
-    /// Nobody's that is known yet: the message alone waits a moment, and no attempt is counted.
+    /// The cause is not known yet. Only this event is snoozed, and no attempt is counted.
     Nobody,
 }
 
-/// What became of a message.
+/// The classified result for one message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Finding {
-    /// It was accepted.
+    /// The sink accepted the message.
     Accepted {
-        /// Where it went, in the sink's own terms.
+        /// Where the message was stored, in a sink-specific format.
         receipt: Option<String>,
     },
-    /// It was not accepted, or not known to be.
+    /// The sink rejected the message or did not confirm it.
     Refused(Failure),
-    /// It was never sent.
+    /// The message was not sent.
     Unsent,
 }
 
-/// Whose fault a refusal is.
+/// A failed send and its classified cause.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Failure {
-    /// Whose.
+    /// The cause of the failure.
     pub fault: FailureClass,
-    /// One line for `last_error` and the log.
+    /// A one-line description for `last_error` and the log.
     pub error: String,
-    /// When to come back, where that was said.
+    /// The retry delay that the sink requested, if any.
     pub retry_after: Option<Duration>,
-    /// No answer came.
+    /// Whether the send got no definite response, so that the message may have been delivered.
     pub silent: bool,
-    /// How often nobody was to blame for this message, this time included.
+    /// How many failures the classifier has seen for this event, including this one. Zero for
+    /// [`FailureClass::Message`].
     pub doubts: u32,
 }
 
 impl Failure {
-    /// Of a refusal without a wish for when to come back.
+    /// Creates a failure without a requested retry delay.
     #[must_use]
     pub fn new(fault: FailureClass, error: impl Into<String>) -> Self {
         Self { fault, error: error.into(), retry_after: None, silent: false, doubts: 0 }
     }
 }
 
-/// Judges the batches of one sink, and remembers what it needs for the next.
+/// Classifies the failed sends of one sink, using history from earlier batches.
 #[derive(Debug, Default)]
 pub struct Classifier {
-    /// When the last accepted message was sent, to each place and to any.
+    /// The send time of the last accepted message, per target.
     places: HashMap<(Scope, String), Instant>,
+    /// The send time of the last accepted message, across all targets.
     accepted: Option<Instant>,
-    /// Messages that were refused without being to blame.
+    /// The failure history of events that may be retried.
     doubts: HashMap<Uuid, Doubt>,
-    /// Nothing was accepted since the sink was to blame.
+    /// Whether the sink was classified as unavailable and has accepted nothing since.
     trouble: bool,
-    /// Messages that were at fault while others passed, since none was, and when the last one was sent.
+    /// The number of content and access errors attributed to individual messages since the last successful
+    /// batch.
     guilty: usize,
+    /// The send time of the last message counted in `guilty`.
     guilty_at: Option<Instant>,
 }
 
-/// So few messages that the sink refuses for what they hold, when it had taken others, are more likely at fault than its settings.
+/// The number of consecutive content errors at which a previously working sink is considered misconfigured.
 const LONE: usize = 3;
 
 #[derive(Clone, Copy, Debug)]
 struct Doubt {
-    /// When it was refused last.
+    /// When the last failed send started.
     last: Instant,
     times: u32,
 }
 
-/// What others got for what was sent around the same time to the same place.
+/// What the other sends from around the same time reveal about one failed send.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Others {
-    /// Some passed.
+    /// The same target accepted other messages around the same time.
     pass: bool,
-    /// How many were refused in a row.
+    /// The number of consecutive failures, including this one.
     in_a_row: usize,
-    /// Few were, and no time of trouble begins or ends with them.
+    /// There were few consecutive failures, and they are not the start or end of an outage.
     few: bool,
-    /// The sink had taken some before.
+    /// The sink has accepted a message before, or has requested a retry delay for this one.
     known: bool,
-    /// This message had been refused, and others passed since.
+    /// This message has failed before, and the target has accepted others since.
     passed_since: bool,
-    /// Some passed at another place.
+    /// Another target accepted messages around the same time.
     elsewhere: bool,
-    /// Some that were sent later passed there, or elsewhere.
+    /// The same target accepted a message that was sent later.
     later: bool,
+    /// Another target accepted a message that was sent later.
     later_elsewhere: bool,
 }
 
-/// Messages to one place, in the order in which they were sent: when, and whether each was accepted.
+/// The sends to one target in chronological order, each with its time and whether it was accepted.
 type Line = Vec<(Instant, bool)>;
 
 impl Classifier {
-    /// Says for each message of a batch whose fault it is, where it was not accepted.
+    /// Classifies the reports of a batch and returns one finding per message, in batch order.
     pub fn judge(&mut self, batch: &[Message<'_>], reports: Vec<Report>) -> Vec<Finding> {
         let refused =
             |report: &Report| matches!(report.seen, SendResult::Refused(_) | SendResult::Silent { .. });
@@ -198,10 +215,11 @@ impl Classifier {
         let is_just_now = |at: Option<Instant>| at.is_some_and(|at| at + JUST_NOW >= sent);
         let after = after.is_some() || remembered.is_some_and(|at| at > sent);
         let few = in_a_row < MANY;
-        // Sent late in a batch that was going well, and cut off with it.
+        // The batch was succeeding, but this message was sent late and probably just ran out of time.
         let cut_off =
             matches!(report.seen, SendResult::Silent { .. }) && in_batch.is_some() && lines.is_late(sent);
-        // A time of trouble may end between this message and the next, and begin between the last batch and this one.
+        // A later success may only mark the end of an outage, and an outage may have begun since the previous
+        // batch. Require a success that neither case explains.
         let settled = (!self.trouble && after) || is_just_now(in_batch);
         Others {
             pass: after || (few && is_just_now(last_before)) || cut_off,
@@ -218,7 +236,7 @@ impl Classifier {
         }
     }
 
-    /// How many messages beside these were refused since one was last accepted.
+    /// Returns the number of events outside this batch that have failed since the last successful send.
     fn refused_since(&self, batch: &[Message<'_>]) -> usize {
         let is_recent = |doubt: &Doubt| self.accepted.is_none_or(|at| doubt.last > at);
         let of_batch = |message: &Message<'_>| self.doubts.get(&message.event.id).is_some_and(is_recent);
@@ -229,7 +247,7 @@ impl Classifier {
     fn last_accepted(&self, (place, destination): (Scope, &str)) -> Option<Instant> {
         match place {
             Scope::Sink => self.accepted,
-            // Only looked up after a refusal.
+            // This allocates, but runs only after a failure.
             _ => self.places.get(&(place, destination.to_owned())).copied(),
         }
     }
@@ -241,7 +259,7 @@ impl Classifier {
                 self.doubts.remove(&message.event.id);
             }
             let place = (report.place, destination(message, report.place));
-            // Most batches go to one place.
+            // Most batches have a single target, so update the map only when the target changes.
             last = match last {
                 Some((same, at)) if same == place => Some((place, at.max(report.sent))),
                 other => {
@@ -273,7 +291,7 @@ impl Classifier {
             SendResult::Silent { error } => (None, true, SendError::new(ErrorKind::Unclear, error)),
             SendResult::Refused(complaint) => (Some(complaint.about), false, complaint),
         };
-        // Who is told when to come back is not all of them.
+        // A requested retry delay shows that the sink is running, and may apply to this message only.
         let known = others.known || complaint.retry_after.is_some();
         let others = Others { known, ..others };
         let others_pass = others.pass || others.passed_since;
@@ -297,14 +315,14 @@ impl Classifier {
         self.guilty >= MANY && self.guilty_at.is_some_and(|at| at + A_WHILE >= now)
     }
 
-    /// Remembers a message for which nobody is to blame; forgets one that has failed.
+    /// Records a failure and returns the event's failure count. A permanent failure clears its history.
     fn doubt(&mut self, id: Uuid, sent: Instant, fault: FailureClass) -> u32 {
         if fault == FailureClass::Message {
             self.doubts.remove(&id);
             return 0;
         }
         if self.doubts.len() >= MOST_DOUBTS {
-            // Each is then given the benefit of the doubt once more.
+            // This is safe: the next failure of each event is merely treated as its first.
             self.doubts.clear();
         }
         let doubt = self.doubts.entry(id).or_insert(Doubt { last: sent, times: 0 });
@@ -314,12 +332,12 @@ impl Classifier {
     }
 }
 
-/// Whether it may be what the message holds that is refused.
+/// Returns whether this kind of error can be caused by either the message or the sink's configuration.
 fn is_about_the_message(about: Option<ErrorKind>) -> bool {
     matches!(about, Some(ErrorKind::Content | ErrorKind::Access))
 }
 
-/// Whether some were accepted and nobody was at fault.
+/// Returns whether the batch had at least one success and no failure attributed to a message.
 fn are_all_good(findings: &[Finding]) -> bool {
     let accepted = findings.iter().any(|finding| matches!(finding, Finding::Accepted { .. }));
     accepted
@@ -329,7 +347,7 @@ fn are_all_good(findings: &[Finding]) -> bool {
 }
 
 impl SendError {
-    /// What it means when everybody gets it, told to whoever is to mend that.
+    /// Appends a hint for the operator if the sink rejects the content of every message.
     fn of_all(mut self, fault: FailureClass) -> Self {
         if fault == FailureClass::Sink && self.about == ErrorKind::Content {
             self.error.push_str(
@@ -340,7 +358,7 @@ impl SendError {
     }
 }
 
-/// The table above; `None` is silence.
+/// Applies the table in the module documentation. `about` is `None` if there was no response.
 fn fault(about: Option<ErrorKind>, others: Others) -> FailureClass {
     let Others { pass, in_a_row, few, known, passed_since, elsewhere, later, later_elsewhere } = others;
     match about {
@@ -351,13 +369,14 @@ fn fault(about: Option<ErrorKind>, others: Others) -> FailureClass {
         Some(ErrorKind::Sink) if later => FailureClass::Nobody,
         Some(ErrorKind::Sink) if later_elsewhere => FailureClass::Place,
         Some(ErrorKind::Sink) => FailureClass::Sink,
-        // Many in a row may also be a second time of trouble.
+        // Many consecutive failures may be a second outage, so do not create dead letters yet.
         Some(ErrorKind::Content) if passed_since && !pass && in_a_row >= MANY => FailureClass::Attempt,
         Some(ErrorKind::Content) if passed_since || (pass && few) => FailureClass::Message,
         Some(ErrorKind::Access) if passed_since || (pass && few) => FailureClass::Attempt,
-        // Between two outages others pass, too.
+        // Successes since the last failure are not enough, because they also occur between two outages.
         Some(ErrorKind::Load) if passed_since && (pass || in_a_row < MANY) => FailureClass::Attempt,
-        // Many at once are those that a slow connection had not come to at the end of its batch, whoever passed by another.
+        // Many timeouts at once suggest a slow connection that did not finish its batch, even if messages
+        // succeeded on another connection.
         None if passed_since && in_a_row < MANY => FailureClass::Attempt,
         _ if pass => FailureClass::Nobody,
         _ if elsewhere => FailureClass::Place,
@@ -367,16 +386,16 @@ fn fault(about: Option<ErrorKind>, others: Others) -> FailureClass {
     }
 }
 
-/// What went to each place of a batch.
+/// The timelines of a batch, per target and for the whole sink.
 #[derive(Default)]
 struct Lines<'a> {
     lines: HashMap<(Scope, &'a str), Line>,
     all: Line,
-    /// The two places that accepted something last, and when that was sent.
+    /// The two targets with the most recent successes, and the send times of those successes.
     last: [Option<(Instant, (Scope, &'a str))>; 2],
-    /// Half of the batch's time lies before it.
+    /// The midpoint between the batch's first send and its classification.
     half: Option<Instant>,
-    /// Refused before, with nothing accepted since.
+    /// The number of events outside this batch that have failed since the last successful send.
     earlier: usize,
 }
 
@@ -432,7 +451,7 @@ impl<'a> Lines<'a> {
         self.lines.get(&place).unwrap_or(&self.all)
     }
 
-    /// When something was last accepted at another place. Whoever is refused by the whole sink has no other.
+    /// Returns the send time of the last success at any other target. Always `None` for [`Scope::Sink`].
     fn elsewhere(&self, place: (Scope, &str)) -> Option<Instant> {
         let others = self.last.iter().flatten().filter(|(_, other)| *other != place);
         others.map(|(at, _)| *at).next().filter(|_| place.0 != Scope::Sink)
@@ -443,7 +462,7 @@ impl<'a> Lines<'a> {
     }
 }
 
-/// The part of a place's name that is the message's.
+/// Returns the destination that identifies a target together with its scope. Empty for [`Scope::Sink`].
 fn destination<'m>(message: &'m Message<'_>, place: Scope) -> &'m str {
     match place {
         Scope::Sink => "",
@@ -452,7 +471,7 @@ fn destination<'m>(message: &'m Message<'_>, place: Scope) -> &'m str {
 }
 
 impl Finding {
-    /// Whose fault it is, if anybody's.
+    /// Returns the failure class, or `None` if the message was accepted or not sent.
     #[must_use]
     pub fn fault(&self) -> Option<FailureClass> {
         match self {
@@ -463,7 +482,7 @@ impl Finding {
 }
 
 impl FailureClass {
-    /// The value of the `cause` label in metrics and logs.
+    /// Returns the value of the `cause` label in metrics and logs.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -472,7 +491,7 @@ impl FailureClass {
         }
     }
 
-    /// The cause that an [`Answer`] has for it.
+    /// Returns the corresponding [`Cause`] for an [`Answer`].
     #[must_use]
     pub fn cause(self) -> Cause {
         match self {
@@ -484,7 +503,7 @@ impl FailureClass {
     }
 }
 
-/// Answers for a batch that is judged by itself.
+/// Classifies a batch without any history and converts the findings to [`Answer`]s.
 pub(crate) fn answers(batch: &[Message<'_>], reports: Vec<Report>) -> Vec<Answer> {
     let answer = |finding| match finding {
         Finding::Accepted { receipt } => Answer::Acked { receipt },

@@ -1,6 +1,7 @@
-//! Judged by a receiver that knows the truth: how often is somebody innocent charged, and how long does a good event wait?
+//! Tests the classifier in a randomised simulation where the true cause of each failure is known.
 //!
-//! A queue is played against it, second by second: some events are always refused, and at times all are.
+//! The simulated receiver always rejects some events, and rejects all events during outages. The test
+//! measures how often valid events use up an attempt, and how long they are delayed.
 
 use std::collections::BTreeMap;
 
@@ -15,11 +16,11 @@ const EVENTS: usize = 600;
 const BATCH: usize = 50;
 const MAX_RETRIES: u32 = 5;
 
-/// One event, and what the receiver has against it.
+/// A simulated event. `bad` holds the error that it always gets, where `Some(None)` is a timeout.
 struct Row {
     event: Event,
     bad: Option<Option<ErrorKind>>,
-    /// When it was written, and when it was settled.
+    /// When the event was enqueued, in seconds since the start.
     written: f64,
     settled: Option<f64>,
     due: f64,
@@ -27,7 +28,7 @@ struct Row {
     failed: bool,
 }
 
-/// A time in which everything is refused.
+/// A period during which every send fails.
 struct Trouble {
     begin: f64,
     end: f64,
@@ -41,7 +42,7 @@ struct Trial {
     draws: StdRng,
     epoch: Instant,
     now: f64,
-    /// Until then the sink is left alone, after so many failures.
+    /// While the circuit breaker is open: the time of the next probe and the number of failures so far.
     down: Option<(f64, u32)>,
 }
 
@@ -90,7 +91,7 @@ impl Trial {
         }
         let due =
             (0..EVENTS).filter(|row| self.rows[*row].settled.is_none() && self.rows[*row].due <= self.now);
-        // As a claim takes them: who has been due for longest.
+        // Like a real claim, take the events that have been due the longest.
         let mut batch: Vec<usize> = due.collect();
         batch.sort_by(|one, other| self.rows[*one].due.total_cmp(&self.rows[*other].due));
         batch.truncate(BATCH);
@@ -175,7 +176,7 @@ fn message(event: &Event) -> Message<'_> {
 
 #[test]
 fn the_innocent_are_not_charged_and_do_not_wait() {
-    // Where few of the others are bad, and where every second one is.
+    // Index 0 counts simulations with few invalid events. Index 1 counts those where half are invalid.
     let (mut good, mut charged, mut waits) = ([0; 2], [0; 2], BTreeMap::<u64, usize>::new());
     for seed in 0..50 {
         let trial = Trial::new(seed).play();
@@ -191,7 +192,8 @@ fn the_innocent_are_not_charged_and_do_not_wait() {
             good[kind] += 1;
             charged[kind] += usize::from(row.charged > 0);
         }
-        // The last ones have nobody after them who could show that others pass, and with silence many look like an outage.
+        // Every invalid event must use up an attempt or become a dead letter. The last ten are exempt,
+        // because no success may follow them. So are timeouts and load errors, which can look like an outage.
         let tells = |row: &Row| matches!(row.bad, Some(Some(about)) if about != ErrorKind::Load);
         let endless = |row: &&Row| tells(row) && row.charged == 0 && !row.failed;
         let endless: Vec<_> = trial.rows[..EVENTS - 10]

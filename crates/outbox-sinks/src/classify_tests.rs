@@ -1,12 +1,15 @@
-//! Whose fault it is, told by what others got.
+//! Unit tests for the classification rules.
 
 use outbox_store::Event;
 use time::OffsetDateTime;
 
 use super::*;
 
-/// A sink's batches, each message written as `KIND` or `KINDid`: `+` accepted, `-` not sent, and refused because of its `c`ontent,
-/// its a`u`thor, its `l`oad, its `p`lace, the `s`ink or the `m`essage; `?` for a reason that is not said, `.` for silence.
+/// Feeds batches to a classifier, written in a compact notation.
+///
+/// Each message is one character, optionally followed by an event id. `+` is accepted, `-` is unsent and `.`
+/// is a timeout. The errors are `c` (content), `u` (access), `l` (load), `p` (destination), `s` (sink), `m`
+/// (message) and `?` (unclear).
 struct Play {
     judge: Classifier,
     now: Instant,
@@ -18,7 +21,10 @@ impl Play {
         Self { judge: Classifier::default(), now: Instant::now() - Duration::from_secs(3600), next: 1000 }
     }
 
-    /// One batch to each place: `place: messages, place: messages`. Messages are sent a millisecond apart, in turn.
+    /// Classifies a batch written as `destination: messages, destination: messages`, with optional
+    /// destinations.
+    ///
+    /// Messages are sent one millisecond apart, alternating between the destinations.
     fn batch(&mut self, text: &str) -> String {
         let places: Vec<(&str, Vec<&str>)> = text
             .split(',')
@@ -86,7 +92,7 @@ fn seen(kind: &str) -> SendResult {
     SendResult::refused(about, "")
 }
 
-/// `F`ailed, an `a`ttempt, its `p`lace, the `s`ink, `n`obody.
+/// Abbreviates a finding to one character. `F` stands for FAILED, a dead letter.
 fn letter(finding: &Finding) -> char {
     match finding {
         Finding::Accepted { .. } => '+',
@@ -103,7 +109,7 @@ fn letter(finding: &Finding) -> char {
 
 #[test]
 fn the_table() {
-    // Refused as, among others that pass; again, after others had passed; while only another place takes any; while nobody passes.
+    // The columns match the table in the documentation of the `classify` module.
     for (kind, among, again, elsewhere, alone) in [
         ("m", 'F', 'F', 'F', 'F'),
         ("?", 'a', 'a', 'a', 'a'),

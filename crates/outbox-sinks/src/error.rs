@@ -1,4 +1,4 @@
-//! Failures as a line of text each. What they are about is their type, and says what follows.
+//! Error types shared by the sinks. Each wraps a one-line message, and its type determines how it is handled.
 
 use std::fmt;
 use std::ops::Deref;
@@ -47,11 +47,11 @@ macro_rules! line {
 }
 
 line! {
-    /// Options that cannot be used.
+    /// The sink's configuration is invalid.
     OptionError;
-    /// A message that cannot be written down for its sink.
+    /// A message cannot be encoded for its sink.
     Unsendable;
-    /// A server, or a part of it, that cannot be used now.
+    /// A server, or a part of it, is currently unavailable.
     Unreachable;
 }
 

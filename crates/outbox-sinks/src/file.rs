@@ -1,8 +1,8 @@
-//! `type = "file"`: one JSON line an event, appended to a file that several relays may share.
+//! The `file` sink, which appends one line of JSON per event to a file. Several relays can share the file.
 //!
-//! Each batch is one write under an exclusive lock, flushed to the disk before it is acknowledged. Nothing is ever
-//! taken back: a line that a crash or a full disk cut short is ended with a newline by whoever writes next, and its
-//! event is written again.
+//! Each batch is written at once under an exclusive lock, and synced to disk before it is acknowledged. The
+//! file is never truncated. If a crash or a full disk leaves an incomplete line, the next writer terminates
+//! it with a newline, and the event is written again.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, ErrorKind, Write};
@@ -23,22 +23,22 @@ use crate::json_lines::{Lines, lines};
 use crate::progress::StopWhenDropped;
 use crate::{Answer, Cause, Message, Progress, Sink};
 
-/// Time between two tries for the lock. A blocking flock could not be given up at the deadline.
+/// How often to retry the lock. A blocking `flock` could not be interrupted at the deadline.
 const LOCK_POLL: Duration = Duration::from_millis(2);
 
-/// Options of the file sink.
+/// The configuration of the file sink.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
-    /// The file to append to. It is created when missing; its directory is not.
+    /// The file to append to. The sink creates the file if necessary, but the directory must exist.
     pub path: PathBuf,
 }
 
 impl Config {
-    /// Makes the sink; the file is opened with the first batch.
+    /// Creates the sink. The file is opened on first use.
     ///
     /// # Errors
-    /// One line that names the sink when the path is empty.
+    /// Returns an error if `path` is empty.
     pub fn build(&self, name: &str) -> Result<Arc<dyn Sink>, String> {
         if self.path.as_os_str().is_empty() {
             return Err(format!("sinks.{name}: `path` is empty; name the file to append to"));
@@ -55,12 +55,12 @@ pub struct AppendFile {
     file: Arc<Mutex<Option<File>>>,
 }
 
-// A panic leaves the file as a crash does, and the next batch looks where it ends.
+// Like a crash, a panic can at worst leave an incomplete line, which the next batch detects.
 impl UnwindSafe for AppendFile {}
 impl RefUnwindSafe for AppendFile {}
 
 impl AppendFile {
-    /// Appends to the file at this path.
+    /// Creates a sink that appends to the file at `path`.
     #[must_use]
     pub fn new(path: PathBuf) -> Self {
         Self { path: Arc::new(path), file: Arc::new(Mutex::new(None)) }
@@ -118,7 +118,7 @@ fn append_batch(
         Ok(Some(offset)) => receipts(path, offset, lines),
         Ok(None) => vec![Answer::Unsent; count],
         Err(error) => {
-            // A descriptor whose flush failed may report success the next time.
+            // Reopen the file next time. After a failed sync, the same descriptor may wrongly report success.
             guard.take();
             vec![Answer::refused(Cause::Sink, describe(path, &error)); count]
         }
@@ -134,7 +134,8 @@ fn lock_before<'m, T>(shared: &'m Mutex<T>, progress: &Progress) -> Option<Mutex
     }
 }
 
-/// Writes and flushes the batch; `None` when its time was over before the write began, else where it begins.
+/// Writes and syncs the batch. Returns its file offset, or `None` if it expired or was stopped before
+/// writing.
 fn append(
     path: &Path,
     slot: &mut Option<File>,
@@ -147,7 +148,7 @@ fn append(
             None => slot.insert(open(path)?),
         };
         lock_file(file, progress)?;
-        // Looked at under the lock: a file that was rotated away meanwhile gets nothing more.
+        // Check for rotation while holding the lock, so that nothing is appended to a rotated file.
         if !is_still_at(file, path)? {
             slot.take();
             continue;
@@ -202,7 +203,7 @@ fn is_still_at(file: &File, path: &Path) -> io::Result<bool> {
 
 fn open(path: &Path) -> io::Result<File> {
     let mut options = OpenOptions::new();
-    // Read as well: the last byte says whether the last line is whole.
+    // Read access is needed to check whether the file ends with a newline.
     options.read(true).append(true);
     let file = match options.open(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => create(&options, path)?,
@@ -217,7 +218,7 @@ fn open(path: &Path) -> io::Result<File> {
     Ok(file)
 }
 
-/// A new file's lines are only safe once its name is.
+/// Creates the file and syncs its directory, so that the new file survives a crash.
 fn create(options: &OpenOptions, path: &Path) -> io::Result<File> {
     let file = options.clone().create(true).open(path)?;
     let directory = match path.parent() {

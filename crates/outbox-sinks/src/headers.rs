@@ -1,5 +1,7 @@
-//! What each header of a message is: each broker writes the attributes of a CloudEvent in its own way, and leaves what is the
-//! application's as it is.
+//! Distinguishes CloudEvents attributes from other message headers.
+//!
+//! Each sink encodes the attributes according to its own protocol binding, and leaves the application's
+//! headers unchanged.
 
 use std::borrow::Cow;
 
@@ -7,39 +9,45 @@ use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 use crate::Message;
 
-/// How the attributes of a CloudEvent in binary mode begin.
+/// The prefix of attribute headers in CloudEvents binary mode.
 const ATTRIBUTE: &str = "ce-";
 
-/// The relay writes one of these first, and refuses what the application has like it.
+/// The header that identifies CloudEvents binary mode. The relay writes the envelope's headers first, and
+/// rejects application headers that conflict with them.
 const FIRST_ATTRIBUTE: &str = "ce-specversion";
+/// The header that identifies the raw envelope.
 const OWN_FORM: &str = "outbox-id";
 
 pub(crate) const CONTENT_TYPE: &str = "content-type";
 
-/// What may not stand in an attribute's value: all but visible ASCII, `"` and `%`.
+/// The characters to percent-encode in attribute values: `"`, `%` and everything outside visible ASCII.
 const ENCODED: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'%');
 
-/// What a header is.
+/// The role of a message header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Header<'a> {
-    /// An attribute of a CloudEvent, without `ce-`.
+    /// A CloudEvents attribute, named without the `ce-` prefix.
     Attribute(&'a str),
-    /// What the body is.
+    /// The media type of the body.
     ContentType,
-    /// Anything else, as it is called.
+    /// Any other header, with its full name.
     Other(&'a str),
 }
 
 impl Message<'_> {
-    /// Whether it is a CloudEvent in binary mode, and not a message of the relay's own form with such a header beside.
+    /// Returns whether the message is a CloudEvent in binary mode.
+    ///
+    /// A message in the raw envelope is not, even if the application has set a `ce-specversion` header.
     #[must_use]
     pub fn is_cloudevent(&self) -> bool {
         let mut names = self.headers.iter().map(|(name, _)| &**name);
         names.find(|name| [FIRST_ATTRIBUTE, OWN_FORM].contains(name)) == Some(FIRST_ATTRIBUTE)
     }
 
-    /// The headers in their order. Only a CloudEvent has attributes; what else is called `ce-…` is the application's.
+    /// Returns the role and value of each header, in order.
+    ///
+    /// Headers that start with `ce-` are attributes only if the message is a CloudEvent in binary mode.
     pub fn parts(&self) -> impl Iterator<Item = (Header<'_>, &str)> {
         let is_cloudevent = self.is_cloudevent();
         self.headers.iter().map(move |(name, value)| {
@@ -53,7 +61,7 @@ impl Message<'_> {
     }
 }
 
-/// An attribute's value as the bindings of CloudEvents for HTTP and NATS want it.
+/// Percent-encodes an attribute value, as the CloudEvents bindings for HTTP and NATS require.
 #[allow(dead_code, reason = "a build may have neither")]
 pub(crate) fn attribute_value(value: &str) -> Cow<'_, str> {
     utf8_percent_encode(value, ENCODED).into()

@@ -1,4 +1,4 @@
-//! One event as one line of JSON, for stdout and files.
+//! Encodes events as JSON Lines for the stdout and file sinks.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -8,10 +8,10 @@ use time::format_description::well_known::Rfc3339;
 
 use crate::Message;
 
-/// Room for the fields around a payload, to size a buffer by.
+/// The estimated size of a line without its payload, used to preallocate the buffer.
 const METADATA_BYTES: usize = 384;
 
-/// A batch as lines, with where each begins.
+/// An encoded batch, with one line per message.
 pub(crate) struct Lines {
     pub(crate) bytes: Vec<u8>,
     /// Offset of each message's line in `bytes`.
@@ -19,7 +19,7 @@ pub(crate) struct Lines {
 }
 
 impl Lines {
-    /// The bytes of one message's line, its newline included.
+    /// Returns the line of the message at `index`, including its newline.
     #[cfg(feature = "stdout")]
     pub(crate) fn line(&self, index: usize) -> &[u8] {
         let end = self.starts.get(index + 1).copied().unwrap_or(self.bytes.len());
@@ -27,7 +27,7 @@ impl Lines {
     }
 }
 
-/// Writes each message as a line.
+/// Encodes each message as one line of JSON.
 pub(crate) fn lines(batch: &[Message<'_>]) -> Lines {
     let room = batch.iter().map(|message| METADATA_BYTES + message.event.payload.len()).sum();
     let mut bytes = Vec::with_capacity(room);
@@ -74,7 +74,9 @@ fn push_text(out: &mut Vec<u8>, name: &str, value: Option<&str>) {
     let _ = serde_json::to_writer(&mut *out, &value);
 }
 
-/// JSON text as it is; a raw line break in it can only be white space and would end the line.
+/// Appends JSON text with its line breaks replaced by spaces.
+///
+/// This does not change the value, because valid JSON contains raw line breaks only as whitespace.
 fn push_json(out: &mut Vec<u8>, json: &[u8]) {
     let start = out.len();
     out.extend_from_slice(json);

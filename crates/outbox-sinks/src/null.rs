@@ -1,4 +1,4 @@
-//! `type = "null"`: acknowledges everything. For benchmarks and dry runs.
+//! The `null` sink, which acknowledges and discards every event. Intended for benchmarks and dry runs.
 
 use std::sync::Arc;
 
@@ -8,22 +8,22 @@ use tokio::time::Instant;
 
 use crate::{Answer, Message, Sink};
 
-/// Options of the null sink: none.
+/// The configuration of the null sink, which has no options.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {}
 
 impl Config {
-    /// Makes the sink.
+    /// Creates the sink.
     ///
     /// # Errors
-    /// None.
+    /// This function never fails.
     pub fn build(&self, _name: &str) -> Result<Arc<dyn Sink>, String> {
         Ok(Arc::new(Null))
     }
 }
 
-/// Acknowledges everything and keeps nothing.
+/// A sink that acknowledges and discards every event.
 #[derive(Debug)]
 pub struct Null;
 

@@ -1,4 +1,4 @@
-//! What the options of several sinks have in common.
+//! Configuration helpers shared by the sinks: lenient parsing, TLS files and hints for TLS errors.
 
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
@@ -12,10 +12,10 @@ use serde::{Deserialize, Deserializer};
 use crate::error::OptionError;
 use crate::pem;
 
-/// A number or a switch that may also come as text, as it does from an environment variable.
+/// Deserializes a number or boolean that may be given as a string, as in an environment variable.
 ///
 /// # Errors
-/// What cannot be read as `T`.
+/// Returns an error if the value cannot be parsed as `T`.
 pub(crate) fn lenient<'de, T, D>(deserializer: D) -> Result<T, D::Error>
 where
     T: FromStr + Deserialize<'de>,
@@ -55,10 +55,10 @@ where
     deserializer.deserialize_any(Lenient(std::marker::PhantomData))
 }
 
-/// The same for an option that may be left out.
+/// Deserializes an optional setting with [`lenient`].
 ///
 /// # Errors
-/// What cannot be read as `T`.
+/// Returns an error if the value cannot be parsed as `T`.
 pub(crate) fn lenient_option<'de, T, D>(deserializer: D) -> Result<Option<T>, D::Error>
 where
     T: FromStr + Deserialize<'de>,
@@ -67,38 +67,38 @@ where
     lenient(deserializer).map(Some)
 }
 
-/// A part of a URL without its percent-encoding.
+/// Percent-decodes a URL component.
 pub(crate) fn decoded(text: &str) -> String {
     percent_decode_str(text).decode_utf8_lossy().into_owned()
 }
 
-/// The PEM files of a TLS connection, as options name them.
+/// The configured paths of a sink's PEM files.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TlsFiles<'a> {
-    /// Who signed the server's certificate, when it is nobody that everybody knows.
+    /// The certificate authorities (CAs) to verify the server with, if it does not use a public CA.
     pub(crate) ca_file: Option<&'a PathBuf>,
-    /// The client's certificate …
+    /// The client certificate.
     pub(crate) cert_file: Option<&'a PathBuf>,
-    /// … and its key.
+    /// The private key of the client certificate.
     pub(crate) key_file: Option<&'a PathBuf>,
 }
 
-/// Their contents.
+/// The contents of the [`TlsFiles`].
 #[derive(Debug, Default)]
 pub(crate) struct TlsPem {
-    /// Certificates of authorities.
+    /// The CA certificates.
     pub(crate) ca: Option<Vec<u8>>,
-    /// Certificate and key of the client.
+    /// The client certificate and its private key.
     pub(crate) client: Option<(Vec<u8>, Vec<u8>)>,
 }
 
 impl TlsPem {
-    /// The authorities, for a client that wants them one by one.
+    /// Returns the parsed CA certificates.
     pub(crate) fn authorities(&self) -> Vec<CertificateDer<'static>> {
         self.ca.as_deref().and_then(|pem| pem::certificates(pem).ok()).unwrap_or_default()
     }
 
-    /// The client's certificate, with those that lead to its authority, and its key.
+    /// Returns the parsed client certificate chain and its private key.
     pub(crate) fn identity(&self) -> Option<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)> {
         let (certificate, key) = self.client.as_ref()?;
         Some((pem::certificates(certificate).ok()?, pem::private_key(key).ok()?))
@@ -106,7 +106,7 @@ impl TlsPem {
 }
 
 impl<'a> TlsFiles<'a> {
-    /// Of the three options.
+    /// Borrows the three TLS options of a sink.
     pub(crate) fn new(
         ca_file: &'a Option<PathBuf>,
         cert_file: &'a Option<PathBuf>,
@@ -115,20 +115,20 @@ impl<'a> TlsFiles<'a> {
         Self { ca_file: ca_file.as_ref(), cert_file: cert_file.as_ref(), key_file: key_file.as_ref() }
     }
 
-    /// Those that are named.
+    /// Returns the paths that are set.
     pub(crate) fn named(&self) -> Vec<&'a Path> {
         [self.ca_file, self.cert_file, self.key_file].into_iter().flatten().map(PathBuf::as_path).collect()
     }
 
-    /// Whether any is named.
+    /// Returns whether any path is set.
     pub(crate) fn any(&self) -> bool {
         !self.named().is_empty()
     }
 
-    /// Nobody looks at them where there is no TLS.
+    /// Checks that TLS files are configured only if TLS is enabled, because they would otherwise be ignored.
     ///
     /// # Errors
-    /// One line that says how there is: by this `scheme` of the URL.
+    /// Returns an error that suggests the URL scheme `scheme` if a file is set and `tls` is false.
     pub(crate) fn need(&self, sink: &str, tls: bool, scheme: &str) -> Result<(), OptionError> {
         if tls || !self.any() {
             return Ok(());
@@ -139,10 +139,10 @@ impl<'a> TlsFiles<'a> {
         .into())
     }
 
-    /// Reads what is named.
+    /// Reads and validates the configured files.
     ///
     /// # Errors
-    /// One line: a file that cannot be read or used, or a certificate without its key.
+    /// Returns an error if a file is unreadable or invalid, or if the certificate and key do not form a pair.
     pub(crate) fn read(&self, sink: &str) -> Result<TlsPem, OptionError> {
         let pem = self.read_encrypted(sink)?;
         if let (Some(path), Some((certificate, key))) = (self.key_file, &pem.client) {
@@ -157,10 +157,11 @@ impl<'a> TlsFiles<'a> {
         Ok(pem)
     }
 
-    /// The same where the key may need a password.
+    /// Reads the configured files without validating the private key, which may be encrypted.
     ///
     /// # Errors
-    /// The same, but for the key.
+    /// Returns an error if a file is unreadable, a certificate is invalid, or only one of `cert_file` and
+    /// `key_file` is set.
     pub(crate) fn read_encrypted(&self, sink: &str) -> Result<TlsPem, OptionError> {
         let client = match (self.cert_file, self.key_file) {
             (Some(cert), Some(key)) => {
@@ -195,19 +196,20 @@ fn unusable(sink: &str, option: &str, path: &Path, what: &OptionError) -> Option
     format!("sinks.{sink}: `{option}` = \"{}\" {what}", path.display()).into()
 }
 
-/// One line for a file; `what` stands before its path.
+/// Builds the error for an unreadable file. `what` is printed before the path.
 pub(crate) fn cannot_be_read(sink: &str, what: &str, path: &Path, error: &io::Error) -> OptionError {
     format!("sinks.{sink}: {what} \"{}\" cannot be read: {error}; check path and permissions", path.display())
         .into()
 }
 
-/// What rustls and OpenSSL say, and what to do about it, to stand behind it.
+/// Fragments of rustls and OpenSSL error messages, and the hint to append to each.
 const HINTS: &[(&[&str], &str)] = &[
     (
         &["UnknownIssuer", "certificate verify failed"],
         "; name who signed the server's certificate in `ca_file`",
     ),
-    // What a server says is about the client's certificate; of its own the client says "invalid peer certificate".
+    // An alert comes from the server, so it refers to the client certificate. A problem with the server
+    // certificate appears as "invalid peer certificate" instead.
     (
         &["alert: CertificateExpired", "alert certificate expired"],
         "; the client's certificate has expired: put a new one into `cert_file` and `key_file`, which are read again",
@@ -237,7 +239,7 @@ const HINTS: &[(&[&str], &str)] = &[
     ),
 ];
 
-/// What to do about an error of TLS, to stand behind it.
+/// Returns a hint to append to a TLS error, or an empty string if the error is not recognised.
 pub(crate) fn tls_hint(error: &str) -> &'static str {
     let hint = HINTS.iter().find(|(words, _)| words.iter().any(|word| error.contains(word)));
     hint.map_or("", |(_, hint)| hint)
@@ -282,7 +284,7 @@ mod tests {
         assert!(error.contains("sinks.orders") && error.contains("/nowhere/at/all.pem"), "{error}");
     }
 
-    /// A certificate and its key.
+    /// Generates a self-signed certificate and its private key.
     fn pair() -> (String, String) {
         let made = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();
         (made.cert.pem(), made.signing_key.serialize_pem())

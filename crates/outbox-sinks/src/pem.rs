@@ -1,5 +1,7 @@
-//! PEM files, looked at when they are read: each client library says something else of one that it cannot use, and most
-//! only once they connect.
+//! Validates PEM files when they are loaded.
+//!
+//! Client libraries report invalid files inconsistently, and most do so only when they connect. The error
+//! messages here are phrased to follow the file's name.
 
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -10,13 +12,13 @@ use crate::error::OptionError;
 
 const UTF8_MARK: &[u8] = b"\xEF\xBB\xBF";
 const UTF16_MARKS: [&[u8]; 2] = [b"\xFF\xFE", b"\xFE\xFF"];
-/// How a table in DER begins: each certificate and each key is one.
+/// The tag of an ASN.1 SEQUENCE, which is the first byte of every DER certificate and key.
 const DER: &[u8] = b"\x30";
 
-/// The certificates in a file, one at least.
+/// Parses the certificates in a PEM file.
 ///
 /// # Errors
-/// What is wrong with the file and how to mend it, to stand behind its name.
+/// Returns an error with a suggested fix if the file is malformed or contains no certificate.
 pub(crate) fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, OptionError> {
     check_encoding(pem, "x509")?;
     let found = CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>();
@@ -30,10 +32,10 @@ pub(crate) fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, O
     }
 }
 
-/// The private key in a file.
+/// Parses the private key in a PEM file.
 ///
 /// # Errors
-/// The same.
+/// Returns an error with a suggested fix if the key is missing, malformed or encrypted.
 pub(crate) fn private_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, OptionError> {
     check_encoding(pem, "pkey")?;
     if contains(pem, "BEGIN ENCRYPTED PRIVATE KEY") || contains(pem, "4,ENCRYPTED") {
@@ -46,7 +48,9 @@ pub(crate) fn private_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, OptionEr
     )?)
 }
 
-/// Whether a key is another certificate's. One that cannot be read here is left to whoever uses it.
+/// Returns whether the key belongs to a different certificate.
+///
+/// Returns `false` for a key that rustls cannot load, which leaves the check to the client library.
 pub(crate) fn is_stranger(key: PrivateKeyDer<'static>, certificates: Vec<CertificateDer<'static>>) -> bool {
     let both = CertifiedKey::from_der(certificates, key, &rustls::crypto::ring::default_provider());
     matches!(both, Err(Error::InconsistentKeys(InconsistentKeys::KeyMismatch)))
@@ -56,7 +60,7 @@ fn check_encoding(pem: &[u8], command: &str) -> Result<(), OptionError> {
     if pem.trim_ascii().is_empty() {
         return Err("is empty; copy the PEM file there again".into());
     }
-    // The line that a mark stands in is not found, and with it the first certificate.
+    // A byte order mark hides the BEGIN line from the parser, which would skip the first certificate.
     let after_mark = pem.strip_prefix(UTF8_MARK).is_some_and(|rest| rest.starts_with(b"-----BEGIN"));
     if after_mark || UTF16_MARKS.iter().any(|mark| pem.starts_with(mark)) {
         return Err("begins with a byte order mark; save it as plain ASCII".into());

@@ -1,7 +1,7 @@
-//! Connections, each lent to one batch at a time.
+//! A connection pool that lends each connection to one batch at a time.
 //!
-//! A connection that is not given back is closed, and with it goes whatever was still to be written: that is how a
-//! batch whose future is dropped, or whose deadline has come, leaves nothing queued.
+//! A connection that is not explicitly returned is closed, which discards its buffered writes. A batch
+//! therefore leaves no sends queued when it is cancelled or reaches its deadline.
 
 use std::ops::Deref;
 use std::time::Duration;
@@ -15,61 +15,60 @@ use crate::options::tls_hint;
 use crate::reconnect::Backoff;
 use crate::{Answer, Cause, Refusal};
 
-/// Idle connections that are kept.
+/// The maximum number of idle connections to keep.
 const MOST_IDLE: usize = 64;
 
-/// How long it may take to find out whether an idle connection still is one.
+/// The timeout for checking that an idle connection still works.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Longest time for one attempt to connect.
+/// The default timeout for one connection attempt.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a batch that has a connection waits for another one.
+/// How long a batch that already has a connection waits for an additional one.
 const ANOTHER_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// How an attempt ends that takes too long.
+/// The start of the error message for a connection attempt that timed out.
 const SILENCE: &str = "no connection within";
 
-/// What a URL begins with …
+/// The URL scheme to suggest when an error indicates that only one side uses TLS.
 pub(crate) enum OtherScheme {
-    /// … with TLS, where it now is without.
+    /// The TLS scheme, for a sink that is configured without TLS.
     Tls(&'static str),
-    /// … without, where it now is with TLS.
+    /// The plaintext scheme, for a sink that is configured with TLS.
     Plain(&'static str),
 }
 
-/// How a sink connects. Dropping a connection closes it at once.
+/// Opens and checks the connections of a sink.
 #[async_trait]
 pub(crate) trait Connector: Send + Sync {
-    /// What a batch is sent over.
+    /// The connection type. Dropping a connection must close it immediately.
     type Connection: Send;
 
-    /// Where it connects to, without secrets.
+    /// Returns the server's address, without credentials.
     fn address(&self) -> String;
 
-    /// Longest time for one attempt to connect.
+    /// Returns the timeout for one connection attempt.
     fn timeout(&self) -> Duration {
         CONNECT_TIMEOUT
     }
 
-    /// What the URL could begin with instead, to speak TLS or not to: people mix them up.
+    /// Returns the URL scheme with the opposite TLS setting, for hints in error messages.
     fn other_scheme(&self) -> Option<OtherScheme> {
         None
     }
 
-    /// Makes a connection; dropped when that takes too long.
+    /// Opens a connection. The pool drops the future on timeout.
     ///
     /// # Errors
-    /// One line: why not.
+    /// Returns a one-line description of the cause if connecting fails.
     async fn connect(&self) -> Result<Self::Connection, Unreachable>;
 
-    /// Whether a connection that was idle for so long still is one.
+    /// Returns whether a connection still works after being unused for `idle`.
     async fn is_alive(&self, connection: &mut Self::Connection, idle: Duration) -> bool;
 }
 
-/// All connections to one server.
+/// A pool of connections to one server.
 pub(crate) struct Pool<C: Connector> {
-    /// How it connects.
     pub(crate) connector: C,
     state: Mutex<State<C::Connection>>,
 }
@@ -77,11 +76,11 @@ pub(crate) struct Pool<C: Connector> {
 struct State<T> {
     idle: Vec<(T, Instant)>,
     backoff: Backoff,
-    /// Of the last attempt to connect.
+    /// The error of the last connection attempt, if it failed.
     error: Option<String>,
 }
 
-/// A connection for one batch.
+/// A connection borrowed by one batch. Dropping it closes the connection.
 pub(crate) struct Pooled<'p, C: Connector> {
     pool: &'p Pool<C>,
     connection: C::Connection,
@@ -97,21 +96,21 @@ impl<C: Connector> Pool<C> {
         change(&mut self.state.lock())
     }
 
-    /// Where it connects to, without secrets.
+    /// Returns the server's address, without credentials.
     pub(crate) fn address(&self) -> String {
         self.connector.address()
     }
 
-    /// What is idle, for the caller to close.
+    /// Removes and returns all idle connections, so that the caller can close them.
     pub(crate) fn take_idle(&self) -> Vec<C::Connection> {
         let idle = self.state(|state| std::mem::take(&mut state.idle));
         idle.into_iter().map(|(connection, _)| connection).collect()
     }
 
-    /// An idle connection that is alive, or a new one. After a failure the next attempt waits for its time.
+    /// Returns a working idle connection or opens a new one. Waits for the backoff after a failed attempt.
     ///
     /// # Errors
-    /// One line: why there is none before the deadline.
+    /// Returns an error if connecting fails or the deadline passes.
     pub(crate) async fn get(&self, deadline: Instant) -> Result<Pooled<'_, C>, Unreachable> {
         while let Some((mut connection, since)) = self.state(|state| state.idle.pop()) {
             let answer_by = deadline.min(Instant::now() + ANSWER_TIMEOUT);
@@ -151,16 +150,19 @@ impl<C: Connector> Pool<C> {
         }
     }
 
-    /// Makes sure of a connection, which waits for the next batch.
+    /// Checks connectivity by acquiring a connection, which then stays in the pool for the next batch.
     ///
     /// # Errors
-    /// One line: why there is none before the deadline.
+    /// Returns an error if connecting fails or the deadline passes.
     pub(crate) async fn reach(&self, deadline: Instant) -> Result<(), String> {
         self.get(deadline).await?.give_back();
         Ok(())
     }
 
-    /// A server that speaks TLS hangs up on a client that does not. The other way round it may wait for more.
+    /// Returns a TLS hint to append to a connection error, or an empty string.
+    ///
+    /// A TLS server resets the connection of a plaintext client. A plaintext server may wait for more input
+    /// from a TLS client, which causes a timeout.
     fn hint(&self, error: &str) -> String {
         match self.connector.other_scheme() {
             Some(OtherScheme::Tls(scheme)) if error.contains("reset by peer") => {
@@ -173,7 +175,7 @@ impl<C: Connector> Pool<C> {
         }
     }
 
-    /// Another connection for a batch that has one, unless it would have to wait for it.
+    /// Returns an additional connection for a batch, or `None` if one is not available quickly.
     pub(crate) async fn another(&self, deadline: Instant) -> Option<Pooled<'_, C>> {
         if self.state(|state| state.idle.is_empty() && state.backoff.not_before().is_some()) {
             return None;
@@ -189,9 +191,11 @@ impl<C: Connector> Pool<C> {
 }
 
 impl<C: Connector> Pooled<'_, C> {
-    /// Ends a batch that got these answers. Others may use the connection when it owes no answer and its server stood
-    /// in no message's way. Else it is closed together with all that are idle: a server that was demoted, or cut off
-    /// from its cluster, still answers, but the name may lead to a better one by now.
+    /// Releases the connection at the end of a batch.
+    ///
+    /// The connection is reused if no responses are pending and no send failed with [`Cause::Sink`].
+    /// Otherwise it is closed, along with all idle connections. A server that was demoted or isolated from
+    /// its cluster still responds, but its host name may now resolve to a healthy server.
     pub(crate) fn end(self, answers: &[Answer], owes_nothing: bool) {
         let by_server =
             |answer: &Answer| matches!(answer, Answer::Refused(Refusal { cause: Cause::Sink, .. }));
@@ -202,7 +206,7 @@ impl<C: Connector> Pooled<'_, C> {
         }
     }
 
-    /// Nothing is unanswered on it: others may use it.
+    /// Returns the connection to the pool. It must have no pending responses.
     pub(crate) fn give_back(self) {
         self.pool.state(|state| {
             if state.idle.len() < MOST_IDLE {
@@ -226,7 +230,8 @@ mod tests {
 
     use super::*;
 
-    /// Numbers its connections; the first `refusals` attempts fail, and only even connections stay alive.
+    /// A connector with numbered connections. The first `refusals` attempts fail, and odd-numbered
+    /// connections break while idle.
     #[derive(Default)]
     struct Numbers {
         attempts: AtomicU32,

@@ -1,4 +1,4 @@
-//! How a batch is getting on.
+//! Tracks a batch while it is being sent.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -9,10 +9,10 @@ use tokio::time::Instant;
 
 use crate::{Message, Report};
 
-/// How long a batch may be sent, and what of it was accepted so far.
+/// The deadline of a batch and the messages accepted so far, shared between the relay and the sink.
 ///
-/// Nothing further is sent after its deadline, or when the relay stops before. What is under way by then is waited for up to the
-/// deadline.
+/// No new send may start after the deadline or after [`Progress::stop`]. Sends that are already in flight are
+/// awaited until the deadline.
 #[derive(Clone, Debug)]
 pub struct Progress {
     deadline: Instant,
@@ -26,36 +26,40 @@ struct Shared {
 }
 
 impl Progress {
-    /// Of a batch that has this deadline.
+    /// Creates the tracker for a batch with the given deadline.
     #[must_use]
     pub fn new(deadline: Instant) -> Self {
         Self { deadline, shared: Arc::default() }
     }
 
-    /// After it no answer is waited for.
+    /// Returns the time at which the sink must stop waiting for responses.
     #[must_use]
     pub fn deadline(&self) -> Instant {
         self.deadline
     }
 
-    /// From now on nothing new is sent.
+    /// Signals the sink to start no more sends.
     pub fn stop(&self) {
         self.shared.stopped.store(true, Ordering::Release);
     }
 
-    /// Whether nothing new may be sent.
+    /// Returns whether the batch was stopped or its deadline has passed.
     #[must_use]
     pub fn is_over(&self) -> bool {
         self.shared.stopped.load(Ordering::Acquire) || Instant::now() >= self.deadline
     }
 
-    /// Tells that the batch's message with this index was accepted, which nothing can change any more, while others are under way.
-    /// A sink that tells nothing before all is answered keeps those that are accepted waiting for those that are not.
+    /// Records that the message at `index` was accepted. This cannot be undone.
+    ///
+    /// The relay can then settle the message without waiting for slower messages in the same batch.
     pub fn accepted(&self, index: usize, report: Report) {
         self.told().push((index, report));
     }
 
-    /// What of the batch was accepted so far, with all before it of its key: the others may yet have to be sent again.
+    /// Returns the accepted messages that are safe to settle, with their indices in `batch`.
+    ///
+    /// A message is included only if all earlier messages with its key were accepted too. Otherwise it may
+    /// have to be sent again.
     #[must_use]
     pub fn so_far(&self, batch: &[Message<'_>]) -> Vec<(usize, Report)> {
         let mut reports: Vec<Option<Report>> = vec![None; batch.len()];
@@ -74,7 +78,7 @@ impl Progress {
         reports.into_iter().enumerate().filter_map(all_before).collect()
     }
 
-    /// How many were accepted so far.
+    /// Returns the number of messages accepted so far.
     #[must_use]
     pub fn count(&self) -> usize {
         self.told().len()
@@ -85,7 +89,7 @@ impl Progress {
     }
 }
 
-/// For a thread that writes for a batch: nothing more once the future that waits for it is dropped.
+/// Stops the batch when dropped, so that a blocking writer thread exits when its future is cancelled.
 #[cfg(any(feature = "stdout", feature = "file"))]
 pub(crate) struct StopWhenDropped(pub(crate) Progress);
 

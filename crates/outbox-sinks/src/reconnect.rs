@@ -1,15 +1,15 @@
-//! When to try again to connect.
+//! Exponential backoff between connection attempts.
 
 use std::time::Duration;
 
 use outbox_store::ExponentialBackoff;
 use tokio::time::Instant;
 
-/// Waits between attempts to connect.
+/// The range of delays between connection attempts.
 const RETRY: ExponentialBackoff =
     ExponentialBackoff { first: Duration::from_millis(100), longest: Duration::from_secs(5) };
 
-/// When a connection that fails may be tried again.
+/// Tracks consecutive connection failures and the time of the next attempt.
 #[derive(Debug, Default)]
 pub(crate) struct Backoff {
     failures: u32,
@@ -17,18 +17,18 @@ pub(crate) struct Backoff {
 }
 
 impl Backoff {
-    /// When the next attempt may be made, if not at once.
+    /// Returns the earliest time for the next attempt, or `None` if it can start now.
     pub(crate) fn not_before(&self) -> Option<Instant> {
         self.not_before.filter(|at| *at > Instant::now())
     }
 
-    /// An attempt failed.
+    /// Records a failed attempt and schedules the next one.
     pub(crate) fn failed(&mut self) {
         self.failures = self.failures.saturating_add(1);
         self.not_before = Some(Instant::now() + RETRY.pause(self.failures, rand::random()));
     }
 
-    /// An attempt succeeded.
+    /// Resets the backoff after a successful attempt.
     pub(crate) fn succeeded(&mut self) {
         *self = Self::default();
     }

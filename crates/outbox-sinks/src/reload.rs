@@ -1,5 +1,4 @@
-//! What is made of files, and made anew when one of them has changed: passwords and certificates are renewed without a
-//! word to the relay.
+//! Reloads secrets and certificates when their files change, so that rotating them needs no restart.
 
 use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt;
@@ -12,16 +11,16 @@ use crate::error::OptionError;
 use crate::options::cannot_be_read;
 use crate::secret::Secret;
 
-/// Options of a sink that logs in.
+/// A sink configuration that can refer to secret and certificate files.
 pub(crate) trait Renewable: Clone + Send + Sync + 'static {
-    /// The secrets among them. Those that are kept in a file are read again.
+    /// Returns all secrets in the configuration. Those that came from a file will be reloaded.
     fn secrets(&mut self) -> Vec<&mut Secret>;
 
-    /// The files that they name beside those.
+    /// Returns the other files to watch, such as certificates.
     fn files(&self) -> Vec<&Path>;
 }
 
-/// Made of options and of the files behind them, as they are now.
+/// A value that is built from a sink's configuration, and rebuilt when one of its files changes.
 pub(crate) struct Renewed<T> {
     sink: String,
     files: Vec<PathBuf>,
@@ -31,20 +30,20 @@ pub(crate) struct Renewed<T> {
 
 struct State<T> {
     made: Arc<T>,
-    /// What the files were when it was made.
+    /// The versions of the files that the current value was built from.
     files: Vec<Option<Stamp>>,
-    /// Why it could not be made anew.
+    /// The last reload error, kept so that it is logged only once.
     complaint: Option<OptionError>,
 }
 
-/// Changes whenever a file is written to or another one takes its place: device, inode, time and size.
+/// A file's device, inode, change time and size. These reveal when the file is modified or replaced.
 type Stamp = (u64, u64, i64, i64, u64);
 
 impl<T: 'static> Renewed<T> {
-    /// Makes it for the first time.
+    /// Builds the initial value.
     ///
     /// # Errors
-    /// One line that names the sink: a file that cannot be read, or what `make` says.
+    /// Returns an error if a file cannot be read or `make` fails.
     pub(crate) fn new<C: Renewable>(
         sink: &str,
         config: &C,
@@ -53,7 +52,7 @@ impl<T: 'static> Renewed<T> {
         let mut config = config.clone();
         let mut files: Vec<PathBuf> = config.files().into_iter().map(Path::to_owned).collect();
         files.extend(config.secrets().into_iter().filter_map(|secret| secret.file().map(Path::to_owned)));
-        // A pipe is empty by now, and whoever opens it again waits for somebody to write.
+        // Disable reloading if any file is a pipe. It has already been drained, and reopening it would block.
         if files.iter().any(|file| fs::metadata(file).is_ok_and(|found| !found.is_file())) {
             files.clear();
         }
@@ -75,10 +74,10 @@ impl<T: 'static> Renewed<T> {
         Ok(Self { sink: sink.to_owned(), files, make: Box::new(make), state: Mutex::new(state) })
     }
 
-    /// What the files make now. What they made before stays in use while they make nothing.
+    /// Returns the value, rebuilding it first if a file has changed. Keeps the previous value if that fails.
     pub(crate) fn get(&self) -> Arc<T> {
         let mut state = self.state.lock();
-        // Looked at first: what changes while it is read is seen the next time.
+        // Take the versions before reading, so that the next call detects a change made during the read.
         let stamps = stamps(&self.files);
         if stamps != state.files {
             match (self.make)() {
@@ -156,7 +155,7 @@ mod tests {
         fs::remove_file(directory.path().join("password")).unwrap();
         file("certificate", "c2");
         assert_eq!(*renewed.get(), "p2 c1");
-        // As a mounted secret changes: another file takes the name.
+        // Replace the file by renaming another over it, as happens when a mounted secret is updated.
         fs::rename(file("next", "p4"), directory.path().join("password")).unwrap();
         assert_eq!(*renewed.get(), "p4 c2");
     }

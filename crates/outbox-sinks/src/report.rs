@@ -1,4 +1,7 @@
-//! What a sink saw of a message. It blames nobody: whose fault it is shows in what became of the others.
+//! The unclassified result of sending a message.
+//!
+//! A report contains only what the sink observed. The [`classify`](crate::classify) module finds the cause of
+//! a failure by comparing the reports of many messages.
 
 use std::time::Duration;
 
@@ -6,23 +9,23 @@ use tokio::time::Instant;
 
 use crate::{Answer, Cause, Refusal};
 
-/// What became of one message of a batch.
+/// The result of sending one message, with where and when it was sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Report {
-    /// What came back.
+    /// The result of the send.
     pub seen: SendResult,
-    /// With whom the message shares the way.
+    /// The part of the sink that the result applies to.
     pub place: Scope,
-    /// When it was sent: what others got for messages that were sent later tells more than what they got before.
+    /// When the message was sent. The classifier gives later sends more weight than earlier ones.
     pub sent: Instant,
 }
 
-/// The part of a sink that a message goes to. Messages to one place share its fate.
+/// The part of a sink that a message goes to. An outage of that part affects all of its messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum Scope {
-    /// All messages of the sink go the same way.
+    /// The whole sink.
     Sink,
     /// The message's destination: a topic, a queue, a subject.
     #[default]
@@ -31,78 +34,81 @@ pub enum Scope {
     Partition(i32),
 }
 
-/// What came back for a message.
+/// The sink's response to a message, or the reason that there is none.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SendResult {
-    /// It was durably accepted.
+    /// The sink durably accepted the message.
     Accepted {
-        /// Where it went, in the sink's own terms.
+        /// Where the message was stored, in a sink-specific format.
         receipt: Option<String>,
     },
-    /// An answer that is no acceptance: the message was not taken.
+    /// The send failed, and the message was not delivered.
     Refused(SendError),
-    /// No answer: the message may have been taken all the same.
+    /// The sink neither accepted nor rejected the message, so it may have been delivered.
     Silent {
-        /// One line: how long was waited, or how the connection ended.
+        /// A one-line description, such as the timeout that expired or how the connection was lost.
         error: String,
     },
-    /// It was never sent, or cut off by the batch's end while the sink was busy with others: that tells nothing.
+    /// The message was never sent, or the deadline interrupted it while the sink was busy with other
+    /// messages. This does not count as a failure.
     Unsent,
 }
 
-/// A refusal, as it was said.
+/// An error as the sink reported it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SendError {
-    /// What it is about.
+    /// The kind of error.
     pub about: ErrorKind,
-    /// One line for `last_error` and the log; no payload, no secret.
+    /// A one-line description for `last_error` and the log. It must not contain payloads or secrets.
     pub error: String,
-    /// When to come back, where that was said.
+    /// The retry delay that the sink requested, if any.
     pub retry_after: Option<Duration>,
 }
 
-/// What a refusal is about, in the words of whoever refuses.
+/// The kind of a [`SendError`], based only on the error itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ErrorKind {
-    /// This message, whatever becomes of others: it is too large, or cannot be written down.
+    /// This message can never be delivered, for example because it is too large or cannot be encoded.
     Message,
-    /// What the message holds. While nobody's is taken it is about how all of them are made: signature, format, schema.
+    /// The content was rejected. If all messages get this error, the signature, format or schema is probably
+    /// misconfigured.
     Content,
-    /// Who sends it: a login, a right. While others pass it is about the message.
+    /// Authentication or authorization failed. If other messages succeed, the error is specific to this one.
     Access,
-    /// Where it should go: missing, full, closed.
+    /// The destination is missing, full or closed.
     Place,
-    /// How many come at once.
+    /// The sink is overloaded or is applying a rate limit.
     Load,
-    /// The sink as a whole.
+    /// The whole sink is unavailable.
     Sink,
-    /// That is not said.
+    /// The error does not indicate a cause.
     Unclear,
 }
 
 impl Report {
-    /// Of a message that was sent at this time, to its destination.
+    /// Creates a report with the default scope, [`Scope::Destination`].
     #[must_use]
     pub fn new(seen: SendResult, sent: Instant) -> Self {
         Self { seen, place: Scope::default(), sent }
     }
 
-    /// The same, of a message that went to this part of the sink.
+    /// Sets the part of the sink that the result applies to.
     #[must_use]
     pub fn at(self, place: Scope) -> Self {
         Self { place, ..self }
     }
 
-    /// What an answer says that blames somebody already.
+    /// Converts a result of [`Sink::publish`](crate::Sink::publish) to a report.
     #[must_use]
     pub fn translated(answer: Answer, sent: Instant) -> Self {
         let seen = match answer {
             Answer::Acked { receipt } => SendResult::Accepted { receipt },
             Answer::Unsent => SendResult::Unsent,
-            // Judged by one batch alone, an answer that is only late would use up an attempt.
+            // Discard the cause of a timeout. It is based on one batch only, and would count an attempt for a
+            // response that is merely late.
             Answer::Refused(Refusal { cause: Cause::Sink | Cause::Unclear, error, silent: true, .. }) => {
                 SendResult::Silent { error }
             }
@@ -119,7 +125,7 @@ impl Report {
         Self::new(seen, sent)
     }
 
-    /// The same for the answers of a batch that was sent at this time.
+    /// Converts the results of a batch whose messages were all sent at `sent`.
     #[must_use]
     pub fn translated_all(answers: Vec<Answer>, sent: Instant) -> Vec<Self> {
         answers.into_iter().map(|answer| Self::translated(answer, sent)).collect()
@@ -127,19 +133,19 @@ impl Report {
 }
 
 impl SendResult {
-    /// A refusal without a wish for when to come back.
+    /// Creates a rejection without a requested retry delay.
     #[must_use]
     pub fn refused(about: ErrorKind, error: impl Into<String>) -> Self {
         Self::Refused(SendError::new(about, error))
     }
 
-    /// Whether anything came back, good or bad.
+    /// Returns whether the sink responded, either by accepting or by rejecting the message.
     #[must_use]
     pub fn is_answer(&self) -> bool {
         matches!(self, Self::Accepted { .. } | Self::Refused(_))
     }
 
-    /// Whether it was durably accepted.
+    /// Returns whether the sink durably accepted the message.
     #[must_use]
     pub fn is_accepted(&self) -> bool {
         matches!(self, Self::Accepted { .. })
@@ -147,13 +153,13 @@ impl SendResult {
 }
 
 impl SendError {
-    /// A refusal without a wish for when to come back.
+    /// Creates an error without a requested retry delay.
     #[must_use]
     pub fn new(about: ErrorKind, error: impl Into<String>) -> Self {
         Self { about, error: error.into(), retry_after: None }
     }
 
-    /// The same with a wish for when to come back.
+    /// Sets the retry delay that the sink requested.
     #[must_use]
     pub fn until(self, retry_after: Option<Duration>) -> Self {
         Self { retry_after, ..self }

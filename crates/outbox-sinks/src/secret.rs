@@ -1,4 +1,4 @@
-//! Secrets, shown without what makes them secret.
+//! Types and functions that keep secrets out of logs and other output.
 
 use std::fmt;
 use std::fs::File;
@@ -10,21 +10,21 @@ use serde::de::value::MapAccessDeserializer;
 use serde::de::{self, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// What stands for a secret wherever one is shown.
+/// The placeholder that is printed instead of a secret.
 pub const HIDDEN: &str = "***";
 
-/// Schemes of URLs in which a token may stand before the host.
+/// The URL schemes that allow a token in place of the user name.
 const TOKEN_SCHEMES: [&str; 2] = ["nats", "tls"];
 
-/// What secrets in the query of a URL are called as well.
+/// The query parameters to redact in addition to those that match [`is_secret_key`].
 const SECRET_PARAMETERS: [&str; 5] = ["api_key", "apikey", "key", "sig", "signature"];
 
-/// Most bytes of a file that holds one secret.
+/// The maximum size of a secret file.
 const MAX_FILE: u64 = 1 << 20;
 
-/// A password, key or token, and the file that it was read from, if it was. Debug and Serialize show `***`.
+/// A password, key or token, optionally with the file it came from. `Debug` and `Serialize` print `***`.
 ///
-/// Reads itself from text, or from a table of `text` and `file`.
+/// Deserializes from a string, or from a table with the keys `text` and `file`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret {
     text: String,
@@ -38,28 +38,29 @@ impl Secret {
         Self { text: text.into(), file: None }
     }
 
-    /// The same secret, known to be read from this file, where it may change.
+    /// Records the file that the secret came from, so that it can be reloaded.
     #[must_use]
     pub fn kept_in(self, file: impl Into<PathBuf>) -> Self {
         Self { file: Some(file.into()), ..self }
     }
 
-    /// The file that it was read from.
+    /// Returns the file that the secret came from, if any.
     #[must_use]
     pub fn file(&self) -> Option<&Path> {
         self.file.as_deref()
     }
 
-    /// The secret itself: for the one who logs in with it, never for a log.
+    /// Returns the secret in plain text. Never log the result.
     #[must_use]
     pub fn expose(&self) -> &str {
         &self.text
     }
 
-    /// Becomes what its file holds now, if it has one.
+    /// Reloads the secret from its file, if it has one.
     ///
     /// # Errors
-    /// When the file cannot be read, or holds nothing any more: whoever writes it may not be done.
+    /// Returns an error and keeps the old value if the file is unreadable or has become empty. An empty file
+    /// may still be being written.
     pub fn read_again(&mut self) -> io::Result<()> {
         let Some(file) = &self.file else { return Ok(()) };
         let text = read(file)?;
@@ -71,17 +72,17 @@ impl Secret {
     }
 }
 
-/// The secret that a file holds, without white space at its ends.
+/// Reads a secret from a file and trims the surrounding whitespace.
 ///
 /// # Errors
-/// When the file cannot be read, or holds something else than text.
+/// Returns an error if the file is unreadable, is larger than 1 MiB or does not contain valid text.
 pub fn read(file: &Path) -> io::Result<String> {
     let mut bytes = Vec::new();
     File::open(file)?.take(MAX_FILE + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > MAX_FILE {
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, "it has more than 1.0 MiB"));
     }
-    // A byte-order mark may say that it is UTF-16.
+    // `decode` switches to UTF-16 if the file starts with a UTF-16 byte order mark.
     match UTF_8.decode(&bytes) {
         (text, _, false) => Ok(text.trim().to_owned()),
         _ => Err(io::Error::new(io::ErrorKind::InvalidData, "it is no UTF-8 text")),
@@ -131,7 +132,7 @@ impl Serialize for Secret {
     }
 }
 
-/// A URL that may hold a password. Debug, Display and Serialize show it with `***` in the password's place.
+/// A URL that may contain a password. `Debug`, `Display` and `Serialize` replace the password with `***`.
 #[derive(Clone, PartialEq, Eq, Deserialize)]
 #[serde(transparent)]
 pub struct SecretUrl(Secret);
@@ -143,25 +144,25 @@ impl SecretUrl {
         Self(Secret::new(url))
     }
 
-    /// The same URL, known to be read from this file, where it may change.
+    /// Records the file that the URL came from, so that it can be reloaded.
     #[must_use]
     pub fn kept_in(self, file: impl Into<PathBuf>) -> Self {
         Self(self.0.kept_in(file))
     }
 
-    /// The file that it was read from.
+    /// Returns the file that the URL came from, if any.
     #[must_use]
     pub fn file(&self) -> Option<&Path> {
         self.0.file()
     }
 
-    /// The URL with its password: for the one who connects, never for a log.
+    /// Returns the URL including its password. Never log the result.
     #[must_use]
     pub fn expose(&self) -> &str {
         self.0.expose()
     }
 
-    /// The whole of it as a secret.
+    /// Returns the underlying [`Secret`], which contains the whole URL.
     pub fn as_secret(&mut self) -> &mut Secret {
         &mut self.0
     }
@@ -185,29 +186,29 @@ impl Serialize for SecretUrl {
     }
 }
 
-/// True for keys whose whole value is a secret.
+/// Returns whether the entire value of the configuration key `key` is a secret.
 #[must_use]
 pub fn is_secret_key(key: &str) -> bool {
     !key.ends_with("_file") && ["password", "secret", "token"].iter().any(|word| key.contains(word))
 }
 
-/// The value of a key as it may be shown.
+/// Returns a configuration value with its secrets redacted.
 #[must_use]
 pub fn redact(key: &str, value: &str) -> String {
     if is_secret_key(key) { HIDDEN.to_owned() } else { redact_url(value) }
 }
 
-/// A URL without its passwords; other text stays as it is, unless it looks like another way to write a login.
+/// Redacts the passwords and tokens in a URL. Other text is hidden only if it appears to contain credentials.
 ///
-/// Takes the last `@` for the end of the user's part: a password with an unescaped `/`, `?` or `@` makes a broken URL,
-/// which is exactly the one that ends in an error message.
+/// The credentials are assumed to end at the last `@`. This covers passwords with an unescaped `/`, `?` or
+/// `@`, which make the URL invalid and therefore likely to appear in an error message.
 #[must_use]
 pub fn redact_url(text: &str) -> String {
     let Some((scheme, rest)) = text.split_once("://") else {
         return if is_login(text) { HIDDEN.to_owned() } else { text.to_owned() };
     };
     let rest = match rest.rsplit_once('@') {
-        // A token may stand where others have a user, and a list of servers may have several.
+        // NATS allows a token in place of the user name, and a server list can contain several credentials.
         Some((user, host))
             if TOKEN_SCHEMES.contains(&scheme) && (!user.contains(':') || user.contains('@')) =>
         {
@@ -222,7 +223,9 @@ pub fn redact_url(text: &str) -> String {
     format!("{scheme}://{rest}")
 }
 
-/// `user:password@host`, `postgres:/user:password@host` and `host=h password=p` are no URLs, and stand where one should.
+/// Returns whether text that is not a URL appears to contain credentials.
+///
+/// Examples are `user:password@host`, `postgres:/user:password@host` and `host=h password=p`.
 fn is_login(text: &str) -> bool {
     let names_user = text.rsplit_once('@').is_some_and(|(user, _)| user.contains(':'));
     (names_user && !text.starts_with("sqlite:")) || text.to_ascii_lowercase().contains("password=")

@@ -1,3 +1,5 @@
+//! The [`Sink`] trait, the messages that it sends and the results of [`Sink::publish`].
+
 use std::borrow::Cow;
 use std::time::Duration;
 
@@ -9,38 +11,39 @@ use tokio::time::Instant;
 
 use crate::{Progress, Report, Scope};
 
-/// One event, routed and encoded.
+/// An event that has been routed and encoded for a sink.
 #[derive(Clone, Debug)]
 pub struct Message<'a> {
-    /// The row it was made of.
+    /// The outbox row that this message was built from.
     pub event: &'a Event,
-    /// The queue it was claimed from.
+    /// The queue that the event was claimed from.
     pub queue: &'a str,
-    /// Topic, routing key, stream or subject; `None` when neither the row nor the queue names one.
+    /// The topic, routing key, stream or subject. `None` if neither the event nor its queue sets one.
     pub destination: Option<Cow<'a, str>>,
-    /// Metadata and the application's own headers, in the order they are to be written.
+    /// The envelope's metadata and the application's headers, in the order to send them.
     pub headers: Vec<(Cow<'a, str>, Cow<'a, str>)>,
     /// The body; `None` for a tombstone.
     pub body: Option<Bytes>,
-    /// When it was claimed, by the database's clock: this machine's may be wrong.
+    /// The time of the claim according to the database, because the relay's own clock may be wrong.
     pub claimed_at: OffsetDateTime,
 }
 
-/// Whose fault it is that a message was not accepted. Decides what the attempt costs.
+/// The cause of a failed send, which determines how the event is retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Cause {
-    /// The message itself can never be delivered: FAILED at once.
+    /// The message can never be delivered. The event becomes a dead letter immediately.
     Message,
-    /// Cannot be told: retried with backoff, which counts as an attempt.
+    /// The cause is unknown. The event is retried with backoff, and the failure counts as an attempt.
     Unclear,
-    /// Where it should go does not exist or is closed to us: its key is snoozed, and no attempt is counted.
+    /// The destination is missing or denies access. The event is snoozed without counting an attempt.
     Destination,
-    /// The sink is down: snoozed until after the next try, and the circuit breaker opens.
+    /// The sink is unavailable. The circuit breaker opens, and the event is snoozed until after the next
+    /// probe.
     Sink,
 }
 
 impl Cause {
-    /// The value of the `cause` label in metrics and logs.
+    /// Returns the value of the `cause` label in metrics and logs.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -52,116 +55,129 @@ impl Cause {
     }
 }
 
-/// Why a message was not accepted.
+/// The details of a failed send.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
-    /// Whose fault it is.
+    /// The cause of the failure.
     pub cause: Cause,
-    /// One line for `last_error` and the log; no payload, no secret.
+    /// A one-line description for `last_error` and the log. It must not contain payloads or secrets.
     pub error: String,
-    /// The sink asked to be left alone for this long.
+    /// The retry delay that the sink requested, if any.
     pub retry_after: Option<Duration>,
-    /// No answer came before the deadline: the message may have been delivered all the same.
+    /// Whether the send got no response before the deadline. The message may still have been delivered.
     pub silent: bool,
 }
 
 impl Refusal {
-    /// No answer before the deadline.
+    /// Creates the failure for a send that timed out.
     pub(crate) fn silence(cause: Cause) -> Self {
         let error = "no answer before the deadline".to_owned();
         Self { cause, error, retry_after: None, silent: true }
     }
 }
 
-/// What became of one message.
+/// The result of [`Sink::publish`] for one message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// Durably accepted, with where it went.
+    /// The sink durably accepted the message.
     Acked {
-        /// Where it went, in the sink's own terms: `topic/partition@offset`, a stream id …
+        /// Where the message was stored, in a sink-specific format such as `topic/partition@offset`.
         receipt: Option<String>,
     },
-    /// Not accepted, or not known to be.
+    /// The sink rejected the message or did not confirm it.
     Refused(Refusal),
-    /// Never sent: an earlier message of its key was not accepted, or the deadline came first.
+    /// The message was not sent, because an earlier message with the same key failed or the deadline passed.
     Unsent,
 }
 
 impl Answer {
-    /// A refusal without a wish for when to come back.
+    /// Creates a rejection without a requested retry delay.
     #[must_use]
     pub fn refused(cause: Cause, error: impl Into<String>) -> Self {
         Self::Refused(Refusal { cause, error: error.into(), retry_after: None, silent: false })
     }
 
-    /// No answer before the deadline. The cause is for [`crate::batch::silence_cause`] to say.
+    /// Creates the result for a send that timed out. Use [`crate::batch::silence_cause`] to choose the cause.
     #[must_use]
     pub fn silence(cause: Cause) -> Self {
         Self::Refused(Refusal::silence(cause))
     }
 
-    /// Whether it was durably accepted.
+    /// Returns whether the sink durably accepted the message.
     #[must_use]
     pub fn is_acked(&self) -> bool {
         matches!(self, Self::Acked { .. })
     }
 }
 
-/// A broker, an endpoint, a file.
+/// A system that the relay delivers events to, such as a broker, an HTTP endpoint or a file.
 ///
-/// A sink says what it saw; whose fault that is, and what follows, is decided in one place for all sinks.
+/// A sink reports the result of each send. The [`classify`](crate::classify) module then determines the cause
+/// of each failure in the same way for all sinks, and the relay decides how to retry.
 #[async_trait]
 pub trait Sink: Send + Sync {
-    /// The sink's type as in `type = "…"`.
+    /// Returns the sink's `type` as written in the configuration.
     fn kind(&self) -> &'static str;
 
-    /// Whether a message must name a destination. Where false the queue's template is optional.
+    /// Returns whether every message needs a destination. If not, the queue's `destination` is optional.
     fn needs_destination(&self) -> bool;
 
-    /// Delivers a batch and answers for each message, in the batch's order: exactly `batch.len()` answers.
+    /// Sends a batch and returns exactly one result per message, in batch order.
     ///
-    /// * No send starts at or after `deadline`, and none is left queued when the call returns or its future is dropped.
-    /// * Messages of one key (aggregate_type, aggregate_id) are sent in the batch's order. A sink that cannot keep
-    ///   that order under pipelining has at most one message of a key in flight; after a message that was not
-    ///   acknowledged the rest of its key is [`Answer::Unsent`] wherever that is possible.
-    /// * Silence until the deadline is [`Cause::Unclear`] when a later send to the same place was acknowledged, else
-    ///   [`Cause::Sink`].
+    /// Implementations must follow these rules:
+    ///
+    /// * Start no send at or after `deadline`. Leave no send queued when the call returns or its future is
+    ///   dropped.
+    /// * Send messages with the same key (`aggregate_type`, `aggregate_id`) in batch order. If pipelining
+    ///   could reorder them, keep at most one message per key in flight.
+    /// * If a message is not acknowledged, leave later messages with the same key [`Answer::Unsent`] where
+    ///   possible.
+    /// * Report a timeout as [`Cause::Unclear`] if a later send to the same destination or partition was
+    ///   acknowledged. Otherwise report it as [`Cause::Sink`].
     async fn publish(&self, batch: &[Message<'_>], deadline: Instant) -> Vec<Answer>;
 
-    /// The same, saying what was seen instead of whose fault it is: exactly `batch.len()` reports, in the batch's order. This
-    /// is what the relay calls. While some are under way, those that were accepted are told to `progress`.
+    /// Sends a batch and returns exactly one unclassified [`Report`] per message, in batch order.
+    ///
+    /// This is the method that the relay calls. The deadline and ordering rules of [`Sink::publish`] apply.
+    /// Implementations should record each accepted message in `progress` while others are still in flight.
     async fn deliver(&self, batch: &[Message<'_>], progress: &Progress) -> Vec<Report> {
         let sent = Instant::now();
         let answers = self.publish(batch, progress.deadline()).await;
         Report::translated_all(answers, sent)
     }
 
-    /// The part of the sink that a message would go to, as far as that can be told before it is sent.
+    /// Returns the part of the sink that a message will go to, as far as that is known before sending.
     fn place(&self, _message: &Message<'_>) -> Scope {
         Scope::Destination
     }
 
-    /// Is the sink there? One line saying what was found, or what is wrong. Used by `/readyz`, `outbox check`.
-    async fn check(&self, deadline: Instant) -> Result<String, String>;
-
-    /// Can it be reached at all? Asked of a sink that was down, before events are claimed to find out whether it takes them
-    /// again. It says no only where none could be delivered: without a connection, or a login.
+    /// Checks the sink's health for `/readyz` and `outbox check`, and returns a one-line summary.
     ///
     /// # Errors
-    /// One line: why not.
+    /// Returns a one-line description of the problem if the sink cannot be used.
+    async fn check(&self, deadline: Instant) -> Result<String, String>;
+
+    /// Checks connectivity without sending an event.
+    ///
+    /// While the sink is unavailable, the relay calls this before it claims events for a probe.
+    ///
+    /// # Errors
+    /// Returns an error only if no event could be delivered, for example because connecting or authenticating
+    /// fails.
     async fn reach(&self, _deadline: Instant) -> Result<(), String> {
         Ok(())
     }
 
-    /// Is a destination there? One line saying what was found; nothing where the sink cannot tell. Used by
-    /// `outbox check` for queues that send everything to one.
+    /// Checks that a destination exists. Returns a one-line summary, or `None` if the sink cannot check this.
+    ///
+    /// `outbox check` calls this for queues that have a fixed destination.
     ///
     /// # Errors
-    /// One line: what keeps events from being delivered to it.
+    /// Returns a one-line description of the problem if events cannot be delivered to the destination.
     async fn look_up(&self, _destination: &str, _deadline: Instant) -> Result<Option<String>, String> {
         Ok(None)
     }
 
-    /// Lets go of connections and files; nothing is in flight any more.
+    /// Closes connections and files. The relay calls this once no sends are in flight.
     async fn close(&self);
 }

@@ -1,4 +1,4 @@
-//! `type = "stdout"`: one JSON line an event on standard output.
+//! The `stdout` sink, which writes one line of JSON per event to standard output.
 
 use std::os::fd::{AsFd, OwnedFd};
 use std::panic::{RefUnwindSafe, UnwindSafe};
@@ -16,22 +16,22 @@ use crate::json_lines::{Lines, lines};
 use crate::progress::StopWhenDropped;
 use crate::{Answer, Cause, Message, Progress, Sink};
 
-/// Longest wait before it is looked whether anybody still wants the rest.
+/// How often a blocked writer checks whether its batch was cancelled.
 const PATIENCE: Duration = Duration::from_millis(100);
 
-/// A writable pipe takes this much without blocking (PIPE_BUF of Linux).
+/// The number of bytes that a writable pipe accepts without blocking (`PIPE_BUF` on Linux).
 const CHUNK_BYTES: usize = 4096;
 
-/// Options of the stdout sink: none.
+/// The configuration of the stdout sink, which has no options.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {}
 
 impl Config {
-    /// Makes the sink.
+    /// Creates the sink.
     ///
     /// # Errors
-    /// One line that names the sink when standard output is closed.
+    /// Returns an error if standard output is closed.
     pub fn build(&self, name: &str) -> Result<Arc<dyn Sink>, String> {
         let fd = std::io::stdout()
             .as_fd()
@@ -47,19 +47,19 @@ pub struct Stdout {
     output: Arc<Mutex<Output>>,
 }
 
-// A panic leaves what a process that is killed leaves: a line that ends early.
+// A panic can at worst leave an incomplete line, just as killing the process can.
 impl UnwindSafe for Stdout {}
 impl RefUnwindSafe for Stdout {}
 
 #[derive(Debug)]
 struct Output {
     fd: OwnedFd,
-    /// The last line was cut short by a deadline or an error.
+    /// Whether a deadline or an error left the last line incomplete.
     torn: bool,
 }
 
 impl Stdout {
-    /// Writes to this descriptor.
+    /// Creates a sink that writes to `fd`.
     #[must_use]
     pub fn on(fd: OwnedFd) -> Self {
         Self { output: Arc::new(Mutex::new(Output { fd, torn: false })) }
@@ -134,7 +134,7 @@ fn write_line(output: &mut Output, line: &[u8], progress: &Progress) -> Result<(
     written
 }
 
-/// Pieces that a writable pipe takes at once, each after waiting until it is writable: so no write blocks.
+/// Writes `bytes` in small chunks. Waits until `fd` is writable before each chunk, so that no write blocks.
 fn write_all(fd: &OwnedFd, mut bytes: &[u8], progress: &Progress) -> Result<(), Errno> {
     while !bytes.is_empty() {
         wait_writable(fd, progress)?;

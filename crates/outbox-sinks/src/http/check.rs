@@ -1,4 +1,4 @@
-//! What `outbox check` says of a receiver.
+//! Health and connectivity checks for an HTTP receiver.
 
 use std::time::Duration;
 
@@ -9,13 +9,13 @@ use super::connection::Endpoint;
 use super::errors::{describe, hint, is_lost, named};
 use crate::error::Unreachable;
 
-/// By so much later than the client has given up to connect it has said so.
+/// Extra time after `connect_timeout`, so that the client can report its own timeout error first.
 const MOMENT: Duration = Duration::from_millis(100);
 
-/// Asks it, without an event.
+/// Sends a HEAD request and returns a one-line summary for `outbox check`.
 ///
 /// # Errors
-/// One line: why nothing could be delivered to it.
+/// Returns an error if the request fails or its status suggests that events cannot be delivered.
 pub(super) async fn look(endpoint: &Endpoint, deadline: Instant) -> Result<String, Unreachable> {
     let (request, origin) = (endpoint.template.probe(), &endpoint.origin);
     match timeout_at(deadline, endpoint.anew.execute(request)).await {
@@ -27,10 +27,10 @@ pub(super) async fn look(endpoint: &Endpoint, deadline: Instant) -> Result<Strin
     }
 }
 
-/// Whether it can be connected to. Whatever it says then, or does not say, an event may fare better.
+/// Checks that a connection can be opened. Ignores the response, because a POST may succeed where HEAD fails.
 ///
 /// # Errors
-/// One line: why not.
+/// Returns an error if connecting fails.
 pub(super) async fn reach(endpoint: &Endpoint, deadline: Instant) -> Result<(), Unreachable> {
     let end = deadline.min(Instant::now() + endpoint.connect_timeout + MOMENT);
     match timeout_at(end, endpoint.anew.execute(endpoint.template.probe())).await {
@@ -39,14 +39,14 @@ pub(super) async fn reach(endpoint: &Endpoint, deadline: Instant) -> Result<(), 
     }
 }
 
-/// What a response to HEAD says of the receiver.
+/// Describes the status of the response to a HEAD request.
 ///
 /// # Errors
-/// One line when nothing could be delivered to it.
+/// Returns an error if the status suggests that events cannot be delivered.
 fn answer(origin: &str, status: StatusCode) -> Result<String, Unreachable> {
     let found = format!("{origin} answers HEAD with {}", named(status).trim_start_matches("HTTP "));
     match status.as_u16() {
-        // A receiver of POST need not know HEAD, nor take a request without a body for an event.
+        // A working receiver may not support HEAD, or may reject a request without a body.
         200..=299 | 400 | 404 | 405 | 415 | 422 | 501 => Ok(found),
         _ => Err(format!("{found}{}", hint(status)).into()),
     }

@@ -1,6 +1,6 @@
-//! How many requests a receiver is given at once: as many as it takes.
+//! Adapts the number of concurrent requests to the receiver's capacity.
 //!
-//! One that refuses some because too many come gets one less for each refusal, and now and then one more for what it accepts.
+//! Each overload response, such as 429 or 503, lowers the limit by one. Successes raise it again gradually.
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -8,37 +8,37 @@ use tokio::time::Instant;
 
 use crate::classify::MANY;
 
-/// So many accepted requests for each place before one more is tried where the last one too many was refused.
+/// The number of successful requests per slot before the limit is raised above the estimated capacity.
 const PATIENCE: usize = 4;
 
-/// The requests under way to one receiver, whichever batch they belong to.
+/// Limits the requests in flight to one receiver, across all batches.
 #[derive(Debug)]
 pub(super) struct Pace {
-    /// Never more than these.
+    /// The configured `concurrency`, which the limit never exceeds.
     most: usize,
-    /// Whoever came first is served first, or a busy queue would leave nothing to the others.
+    /// Grants slots in FIFO order, so that a busy queue cannot starve the others.
     places: Semaphore,
     state: Mutex<State>,
 }
 
 #[derive(Debug)]
 struct State {
-    /// How many may be under way.
+    /// The current limit on requests in flight.
     limit: usize,
-    /// Places beyond the limit, which end when they are given back.
+    /// The number of permits above the limit. They are discarded when released.
     surplus: usize,
-    /// As many it took when it last refused one more.
+    /// The receiver's estimated capacity. Below it, every success raises the limit.
     fits: usize,
-    /// The limit before the refusals in a row.
+    /// The limit before the current series of failures began.
     before: usize,
-    /// Accepted at the limit since it last changed.
+    /// The number of successful requests since the limit last changed.
     accepted: usize,
-    /// Refusals of a receiver in trouble since it last accepted something, and when that was.
+    /// The number of failures since the last success.
     in_a_row: usize,
     accepted_at: Option<Instant>,
 }
 
-/// A request's place among those under way.
+/// A permit for one request, released on drop.
 #[derive(Debug)]
 pub(super) struct Slot<'p> {
     pace: &'p Pace,
@@ -63,18 +63,18 @@ impl Pace {
         self.state.lock()
     }
 
-    /// Waits for a place.
+    /// Waits for a free slot.
     pub(super) async fn slot(&self) -> Slot<'_> {
-        // It is never closed.
+        // Acquiring cannot fail, because the semaphore is never closed.
         Slot { pace: self, place: self.places.acquire().await.ok() }
     }
 
-    /// The receiver took a request.
+    /// Records a successful request, which may raise the limit.
     pub(super) fn accepted(&self) {
         let mut state = self.state();
         let refused = std::mem::take(&mut state.in_a_row);
         if refused > 0 {
-            // One that took nothing at all has not said how many are too many.
+            // A complete outage reveals nothing about capacity, so aim for the limit from before the outage.
             state.fits = if refused >= self.trouble() { state.before } else { state.limit };
         }
         state.accepted += 1;
@@ -91,7 +91,7 @@ impl Pace {
         }
     }
 
-    /// The receiver refused a request because too many came; its place is yet to be given back.
+    /// Records an overload response and lowers the limit. Call this before releasing the request's slot.
     pub(super) fn one_too_many(&self) {
         let mut state = self.state();
         if state.in_a_row == 0 {
@@ -105,23 +105,23 @@ impl Pace {
         }
     }
 
-    /// Whether it refuses because of how many come: not when it refused all that it was given at once.
+    /// Returns whether the receiver seems merely overloaded, meaning that not all concurrent requests failed.
     pub(super) fn takes_some(&self) -> bool {
         let state = self.state();
         state.in_a_row < state.before
     }
 
-    /// Whether it has taken something since then.
+    /// Returns whether a request has succeeded after `then`.
     pub(super) fn has_accepted_since(&self, then: Instant) -> bool {
         self.state().accepted_at.is_some_and(|at| at > then)
     }
 
-    /// The receiver failed, however many came.
+    /// Records a failure that is unrelated to load.
     pub(super) fn failed(&self) {
         self.refused(1);
     }
 
-    /// It cannot be reached: nobody need find that out again.
+    /// Records that the receiver is unreachable, so that current batches stop sending immediately.
     pub(super) fn gone(&self) {
         self.refused(self.trouble());
     }
@@ -134,17 +134,20 @@ impl Pace {
         state.in_a_row += times;
     }
 
-    /// So many refusals in a row are no longer about how many come: all that it was given at once, and many.
+    /// Returns the number of consecutive failures that indicates an outage rather than overload.
     fn trouble(&self) -> usize {
         self.most.max(MANY)
     }
 
-    /// Refusals in a row so far, to be given to [`Pace::is_in_trouble`].
+    /// Returns the number of consecutive failures, as the baseline for [`Pace::is_in_trouble`].
     pub(super) fn in_a_row(&self) -> usize {
         self.state().in_a_row
     }
 
-    /// Whether it has refused many in a row, and at least one since there were `before`: the rest of a batch is not sent.
+    /// Returns whether a batch should stop sending because the receiver is unavailable.
+    ///
+    /// `before` is the failure count at the start of the batch. It must have increased, so that a new batch
+    /// can still test the receiver.
     pub(super) fn is_in_trouble(&self, before: usize) -> bool {
         let in_a_row = self.in_a_row();
         in_a_row >= self.trouble() && in_a_row > before
@@ -167,7 +170,7 @@ mod tests {
 
     use super::*;
 
-    /// As many slots as there are now.
+    /// Acquires all slots that are currently free.
     fn take_all(pace: &Pace) -> Vec<Slot<'_>> {
         std::iter::from_fn(|| pace.slot().now_or_never()).collect()
     }

@@ -1,3 +1,5 @@
+//! The configuration of the HTTP sink and its validation.
+
 use std::collections::BTreeMap;
 use std::iter;
 use std::path::{Path, PathBuf};
@@ -17,54 +19,55 @@ use crate::options::{self, TlsFiles};
 use crate::reload::{Renewable, Renewed};
 use crate::secret::{Secret, SecretUrl};
 
-/// Most requests on their way at once: as many connections.
+/// The upper limit for `concurrency`. Each concurrent request needs its own connection.
 const MOST_CONCURRENCY: u32 = 1024;
 
-/// Options of the HTTP sink.
+/// The configuration of the HTTP sink.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
-    /// Where events are posted to: `https://…` or `http://…`. A user and password in it are sent as basic authentication.
+    /// The `https://` or `http://` URL to post events to. Credentials in it are sent as basic authentication.
     pub url: SecretUrl,
-    /// `whsec_` and base64 of 24 to 64 bytes, or `whsk_` and base64 of a private ed25519 key: what requests are signed
-    /// with. Several, separated by white space, sign side by side while receivers change from one to the other.
+    /// The key that signs requests: `whsec_` followed by 24 to 64 bytes in base64, or `whsk_` followed by an
+    /// Ed25519 private key in base64. To rotate keys, list several separated by whitespace. Each adds a
+    /// signature.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signing_secret: Option<Secret>,
     /// Sent as `Authorization: Bearer …`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bearer_token: Option<Secret>,
-    /// Sent as basic authentication, with `password`.
+    /// The user name for basic authentication.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub username: Option<String>,
-    /// Goes with `username`.
+    /// The password for basic authentication. Requires `username`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<Secret>,
-    /// Further headers of every request. No event can set one of the same name.
+    /// Additional headers for every request. Events cannot set headers with the same names.
     #[serde(default)]
     pub headers: BTreeMap<String, Secret>,
-    /// Most requests on their way at once, over all queues; one connection each. 1 to 1024.
+    /// The maximum number of requests in flight across all queues, from 1 to 1024. Each uses one connection.
     #[serde(default = "concurrency", deserialize_with = "options::lenient")]
     pub concurrency: u32,
-    /// Longest time for name, connection and TLS.
+    /// The timeout for DNS resolution, connecting and the TLS handshake together.
     #[serde(default = "connect_timeout", with = "humantime_serde")]
     pub connect_timeout: Duration,
-    /// Longest time from the request to the head of its response. The queue's `publish_timeout` bounds it too.
+    /// The timeout for receiving the response headers. The queue's `publish_timeout` also applies.
     #[serde(default = "request_timeout", with = "humantime_serde")]
     pub request_timeout: Duration,
-    /// Connect to loopback, private, link-local and other addresses that are not public.
+    /// Whether to allow connections to loopback, private, link-local and other non-public addresses.
     #[serde(default, deserialize_with = "options::lenient")]
     pub allow_private_addresses: bool,
-    /// A proxy for everything: `http://host:port`. It looks the name up, so it is the one that must refuse private
-    /// addresses. `HTTP_PROXY` and the like are not looked at.
+    /// A proxy for all requests, as `http://host:port`. The proxy resolves host names, so it must block
+    /// private addresses itself. Environment variables such as `HTTP_PROXY` are ignored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proxy: Option<SecretUrl>,
-    /// PEM file of who may sign the receiver's certificate, instead of those the system trusts.
+    /// A PEM file with the CA certificates to trust instead of the system's trust store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_file: Option<PathBuf>,
-    /// PEM file of the client's certificate, with `key_file`.
+    /// A PEM file with the client certificate. Requires `key_file`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cert_file: Option<PathBuf>,
-    /// PEM file of the client's private key.
+    /// A PEM file with the private key of the client certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_file: Option<PathBuf>,
 }
@@ -93,10 +96,10 @@ impl Renewable for Config {
 }
 
 impl Config {
-    /// Makes the sink. Reads the certificates that are named, connects to nothing.
+    /// Creates the sink and loads its certificates, without connecting.
     ///
     /// # Errors
-    /// One line that names the sink and the option that cannot be used.
+    /// Returns an error that names the sink and the option if an option is invalid.
     pub fn build(&self, name: &str) -> Result<Arc<dyn Sink>, String> {
         self.check_limits().map_err(|problem| format!("sinks.{name}: {problem}"))?;
         let endpoint = Renewed::new(name, self, Endpoint::new)?;
@@ -126,7 +129,7 @@ impl Config {
         Ok(())
     }
 
-    /// The URL, with user and password still in it.
+    /// Parses and validates `url`. The result still contains any credentials.
     pub(super) fn target(&self) -> Result<Url, OptionError> {
         let example = "write `https://host/path`";
         let mut url = Url::parse(self.url.expose())

@@ -1,4 +1,4 @@
-//! The connections.
+//! Builds the HTTP clients, including their proxy and TLS settings.
 
 use std::time::Duration;
 
@@ -10,20 +10,20 @@ use super::message::Template;
 use super::resolver::Resolver;
 use crate::error::OptionError;
 
-/// Receivers close idle connections, many after 5 s, and a request that crosses the closing is lost: we close first.
+/// How long to keep an idle connection. Many servers close theirs after 5 s, and a request sent at that
+/// moment is lost, so the client closes first.
 const IDLE: Duration = Duration::from_secs(4);
 
-/// Where requests go, and what they have in common.
+/// The clients and the request template for one receiver.
 pub(super) struct Endpoint {
     pub(super) client: Client,
-    /// The same with a new connection for each request.
+    /// A client that opens a new connection for each request.
     pub(super) anew: Client,
     pub(super) template: Template,
-    /// Scheme, host and port, of the proxy too: what may be shown of the URLs.
+    /// The scheme, host and port of the receiver and any proxy. Unlike the full URLs, this is safe to log.
     pub(super) origin: String,
-    /// Longest time until a connection is there, or known not to come.
     pub(super) connect_timeout: Duration,
-    /// Nothing on the way is encrypted.
+    /// Whether the receiver's URL uses unencrypted HTTP.
     pub(super) is_plain: bool,
 }
 
@@ -43,9 +43,9 @@ impl Endpoint {
     }
 }
 
-/// A client that keeps so many idle connections.
+/// Builds a client that keeps up to `idle` idle connections.
 fn client(config: &Config, name: &str, url: &Url, idle: usize) -> Result<Client, OptionError> {
-    // The client takes the provider that the process has, and panics without one.
+    // reqwest panics if the process has no default crypto provider.
     crate::install_crypto_provider();
     let builder = Client::builder()
         .http1_only()
@@ -55,7 +55,7 @@ fn client(config: &Config, name: &str, url: &Url, idle: usize) -> Result<Client,
         .connect_timeout(config.connect_timeout)
         .pool_idle_timeout(IDLE)
         .pool_max_idle_per_host(idle)
-        // Where a proxy is set, it is what is looked up and connected to, by the operator's wish.
+        // With a proxy, only the proxy's name is resolved here. The operator chose it, so it may be private.
         .dns_resolver(Resolver { allow_private: config.allow_private_addresses || config.proxy.is_some() });
     let builder = with_proxy(name, builder, config)?;
     let builder = with_tls(name, builder, config, url)?;
@@ -88,7 +88,7 @@ fn with_tls(
     let via_tls = config.proxy.as_ref().is_some_and(|proxy| proxy.expose().starts_with("https://"));
     if url.scheme() == "http" && !via_tls {
         files.need(name, false, "https://")?;
-        // The certificates that the system trusts need not be there when nobody is asked for one.
+        // Plain HTTP must work on systems without a trust store, so do not load one.
         return Ok(builder.tls_certs_only([]));
     }
     let builder = match &pem.ca {

@@ -1,4 +1,4 @@
-//! Whose fault it is.
+//! Converts HTTP responses and transport errors to send results.
 
 use std::error::Error as _;
 use std::time::Duration;
@@ -12,25 +12,25 @@ use super::resolver::PrivateAddress;
 use crate::options::tls_hint;
 use crate::{ErrorKind, SendError, SendResult};
 
-/// What a status that is not 2xx says.
+/// Returns the error kind for a non-2xx status, or `None` if the event may have been processed anyway.
 fn about(status: StatusCode) -> Option<ErrorKind> {
     match status.as_u16() {
         413 | 431 => Some(ErrorKind::Message),
-        // What receivers answer to a signature that they cannot verify, too.
+        // Receivers also return these when they cannot verify the signature.
         400 | 415 | 422 => Some(ErrorKind::Content),
-        // One event that a filter in front of the receiver takes offence at must not stand for all.
+        // A web application firewall may block a single event, so these do not prove a sink-wide failure.
         401 | 403 | 407 => Some(ErrorKind::Access),
         300..=399 | 404 | 405 => Some(ErrorKind::Place),
         408 | 425 | 429 | 503 => Some(ErrorKind::Load),
-        // The endpoint is retired: nothing more is to be sent there.
+        // 410 Gone means that the endpoint has been retired and should receive no more events.
         410 => Some(ErrorKind::Sink),
         400..=499 => Some(ErrorKind::Unclear),
-        // As good as silence: the event may have been taken in.
+        // Treat other server errors like a timeout, because the receiver may have processed the event.
         _ => None,
     }
 }
 
-/// What a response says. `now` is used only where it does not say what time it is.
+/// Converts a response to a send result. `now` is used for `Retry-After` if there is no valid `Date` header.
 pub(super) fn to_response(
     status: StatusCode,
     headers: &HeaderMap,
@@ -52,8 +52,9 @@ pub(super) fn to_response(
     }
 }
 
-/// What a request without a response says. After a connection was made, the event may have arrived, and it may be what the
-/// receiver cannot stand.
+/// Converts a transport error to a send result.
+///
+/// If the connection was established, the event may have arrived and may even have caused the failure.
 pub(super) fn without_response(origin: &str, error: &reqwest::Error) -> SendResult {
     let text = describe(origin, error);
     if is_lost(error) {
@@ -63,7 +64,7 @@ pub(super) fn without_response(origin: &str, error: &reqwest::Error) -> SendResu
     }
 }
 
-/// Whether a connection was made and ended before the answer.
+/// Returns whether a connection was established but closed before the response arrived.
 pub(super) fn is_lost(error: &reqwest::Error) -> bool {
     !is_before_the_request(error)
 }
@@ -72,12 +73,15 @@ fn is_before_the_request(error: &reqwest::Error) -> bool {
     error.is_connect() || private_address(error).is_some() || is_refused_by_tls(error)
 }
 
-/// In TLS 1.3 a server refuses a client's certificate after the client's side of the handshake is done.
+/// Returns whether the server sent a TLS alert.
+///
+/// In TLS 1.3, a server rejects a client certificate after the client has finished its handshake, so the
+/// rejection does not appear as a connect error.
 fn is_refused_by_tls(error: &reqwest::Error) -> bool {
     causes(error).contains("received fatal alert")
 }
 
-/// One line, without the URL, whose path and query may be secret.
+/// Describes a transport error in one line. Omits the URL's path and query, which may be secret.
 pub(super) fn describe(origin: &str, error: &reqwest::Error) -> String {
     if let Some(private) = private_address(error) {
         return private.to_string();
@@ -91,12 +95,15 @@ pub(super) fn describe(origin: &str, error: &reqwest::Error) -> String {
     format!("{what} {origin}{causes}{}", connection_hint(origin, &causes))
 }
 
-/// In TLS 1.3 a server refuses a client's certificate after the client's side of the handshake is done. A request that
-/// was not sent by then learns from the client library only that its connection is gone, not the alert that ended it.
+/// Returns a hint to append to a transport error, or an empty string.
+///
+/// In TLS 1.3, a server rejects a client certificate after the client has finished its handshake. If the
+/// request has not been sent by then, the client library reports a closed connection instead of the TLS
+/// alert.
 fn connection_hint(origin: &str, causes: &str) -> &'static str {
     match tls_hint(causes) {
         "" if causes.contains("tunnel error") => "; the proxy does not lead there",
-        // What a server makes of a request that should have been TLS.
+        // A TLS server accepts the connection, but then fails on a plaintext request.
         "" if origin.starts_with("http:") && !causes.contains("(Connect)") => {
             "; if TLS is spoken there, `url` must begin with https://"
         }
@@ -107,7 +114,7 @@ fn connection_hint(origin: &str, causes: &str) -> &'static str {
     }
 }
 
-/// What an error was caused by, each cause once, after a colon.
+/// Formats the error's chain of sources as `: cause: cause`, without duplicates.
 pub(super) fn causes(error: &reqwest::Error) -> String {
     let mut text = String::new();
     let mut cause = error.source();
@@ -132,7 +139,7 @@ fn private_address(error: &reqwest::Error) -> Option<&PrivateAddress> {
     None
 }
 
-/// The response's own text is not shown: it may be the event's.
+/// Formats a status with its standard reason phrase. The receiver's own text could contain event data.
 pub(super) fn named(status: StatusCode) -> String {
     match status.canonical_reason() {
         Some(reason) => format!("HTTP {} {reason}", status.as_u16()),
@@ -149,7 +156,8 @@ pub(super) fn hint(status: StatusCode) -> &'static str {
     }
 }
 
-/// `Retry-After`: seconds, or a date, which is compared with the response's own.
+/// Parses `Retry-After` as seconds or as a date. A date is measured from the response's `Date`, or from
+/// `now`.
 fn retry_after(headers: &HeaderMap, now: OffsetDateTime) -> Option<Duration> {
     let text = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
     if let Ok(seconds) = text.parse() {

@@ -1,4 +1,4 @@
-//! A message as a request.
+//! Builds the HTTP request for a message.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -21,8 +21,8 @@ const WEBHOOK_ID: HeaderName = HeaderName::from_static("webhook-id");
 const WEBHOOK_TIMESTAMP: HeaderName = HeaderName::from_static("webhook-timestamp");
 const WEBHOOK_SIGNATURE: HeaderName = HeaderName::from_static("webhook-signature");
 
-/// What is for the connection to say, or for the sink, and never for an event: a second length would cut one request
-/// into two.
+/// Headers that control the connection or the signature, which events must not set. For example, a second
+/// `content-length` could split one request into two.
 const RESERVED: [&str; 14] = [
     "connection",
     "content-length",
@@ -40,13 +40,13 @@ const RESERVED: [&str; 14] = [
     "webhook-timestamp",
 ];
 
-/// Most that the sink and the client add to a message's.
+/// The maximum number of headers that the sink and the client add to those of a message.
 const OWN_HEADERS: usize = 8;
 
-/// What all requests have in common.
+/// The URL, headers and signing keys shared by all requests.
 pub(super) struct Template {
     url: Url,
-    /// Of the configuration. An event cannot set one of these names.
+    /// The headers from the configuration. Events cannot set headers with the same names.
     headers: HeaderMap,
     signer: Signer,
 }
@@ -77,22 +77,22 @@ impl Template {
         self.signer.signs()
     }
 
-    /// A request that changes nothing.
+    /// Builds a HEAD request, which tests the receiver without side effects.
     pub(super) fn probe(&self) -> Request {
         let mut request = Request::new(Method::HEAD, self.url.clone());
         *request.headers_mut() = self.headers.clone();
         request
     }
 
-    /// The request for a message.
+    /// Builds and signs the POST request for a message.
     ///
     /// # Errors
-    /// One line that names the header which cannot be sent.
+    /// Returns an error that names the header if a header is invalid or reserved.
     pub(super) fn request(&self, message: &Message<'_>, now: OffsetDateTime) -> Result<Request, Unsendable> {
         let mut request = Request::new(Method::POST, self.url.clone());
         let headers = request.headers_mut();
         *headers = self.headers.clone();
-        // It would grow in steps, and sort all of them in anew with each.
+        // Reserve the space once, to avoid rehashing as the map grows.
         headers.reserve(message.headers.len() + OWN_HEADERS);
         self.add_headers(headers, message)?;
         headers
@@ -110,7 +110,7 @@ impl Template {
         headers.insert(WEBHOOK_ID, value(&WEBHOOK_ID, &id)?);
         headers.insert(WEBHOOK_TIMESTAMP, timestamp.into());
         if body.is_empty() {
-            // Left to itself the client says nothing, and some receivers answer 411 to that.
+            // The client omits this header for an empty body, which some receivers reject with 411.
             headers.insert(CONTENT_LENGTH, 0.into());
         }
         *request.body_mut() = Some(body.into());
@@ -120,7 +120,7 @@ impl Template {
     fn add_headers(&self, headers: &mut HeaderMap, message: &Message<'_>) -> Result<(), Unsendable> {
         for (header, text) in message.parts() {
             let (name, text) = match header {
-                // Where one is configured it is that of all.
+                // A configured content type overrides that of the event.
                 Header::ContentType if headers.contains_key(CONTENT_TYPE) => continue,
                 Header::ContentType => (CONTENT_TYPE, text.into()),
                 Header::Attribute(name) => (self.event_header(&format!("ce-{name}"))?, attribute_value(text)),
@@ -130,7 +130,7 @@ impl Template {
             headers.append(name, value);
         }
         if message.body.is_none() {
-            // A tombstone has nothing for it to describe, and is told from an empty body by that.
+            // The missing content type distinguishes a tombstone from an empty payload.
             headers.remove(CONTENT_TYPE);
         }
         if let Some(destination) = &message.destination {
@@ -154,7 +154,7 @@ impl Template {
     }
 }
 
-/// Bytes beyond ASCII go as they are.
+/// Converts text to a header value. Non-ASCII bytes are sent unchanged.
 fn value(name: &HeaderName, text: &str) -> Result<HeaderValue, Unsendable> {
     Ok(HeaderValue::from_bytes(text.as_bytes()).map_err(|_| {
         let at = text.bytes().position(|byte| (byte < b' ' && byte != b'\t') || byte == 0x7f);

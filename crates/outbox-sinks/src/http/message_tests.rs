@@ -1,3 +1,5 @@
+//! Unit tests for building HTTP requests.
+
 use std::collections::BTreeMap;
 
 use bytes::Bytes;

@@ -1,8 +1,8 @@
-//! `type = "http"`: each event is a POST to one URL, signed as Standard Webhooks asks for.
+//! The `http` sink, which posts each event to one URL and signs it according to Standard Webhooks.
 //!
-//! At most one event of a key is on its way at a time, so a key's order needs nothing from the receiver. Only a 2xx
-//! counts; `errors` says what else comes, or does not come, is about. Redirects are not followed, and addresses that
-//! are not public are refused where the connection is made, so that a name cannot lead to one later.
+//! At most one event per key is in flight, so ordering needs no support from the receiver. Only a 2xx
+//! response counts as delivered, and `errors` maps all other results. Redirects are not followed. Non-public
+//! addresses are blocked on every connect, so a later DNS change cannot bypass the check.
 
 mod check;
 mod concurrency;
@@ -52,7 +52,8 @@ impl Sink for Http {
         self.send_all(batch, progress).await
     }
 
-    /// Wherever the receiver sends an event on to, the place that answers is the URL.
+    /// Scopes a message to its destination if it has one, because the receiver may forward events by
+    /// destination.
     fn place(&self, message: &Message<'_>) -> Scope {
         if message.destination.is_some() { Scope::Destination } else { Scope::Sink }
     }

@@ -1,4 +1,4 @@
-//! A batch on its way.
+//! Sends a batch as HTTP requests, with immediate retries after overload or a lost connection.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,43 +13,43 @@ use super::{Http, errors};
 use crate::batch::deliver_keyed;
 use crate::{ErrorKind, Message, Progress, Report, Scope, SendError, SendResult, Sink};
 
-/// A response's body says nothing that counts, but a connection can only be used again once it is read: as far as
-/// this many bytes …
+/// The maximum number of response body bytes to read. The body is read only to make the connection reusable.
 const DRAIN_BYTES: usize = 64 * 1024;
-/// … and this much time go.
+/// The maximum time to spend reading a response body.
 const DRAIN_TIME: Duration = Duration::from_millis(250);
 
-/// So often an event is sent that is refused because too many come, before it has to wait.
+/// The maximum number of times that one batch sends an event that gets overload responses.
 const TRIES: u32 = 4;
 
-/// So few events in a batch cannot speak for each other.
+/// A batch of up to this many events is too small to show whether the receiver is healthy.
 const FEW: usize = 2;
 
-/// What the events of a batch have in common.
+/// The state shared by all requests of a batch.
 struct Sending<'u> {
     endpoint: Arc<Endpoint>,
-    /// Events are signed with the database's time, as far as it can be told from here: this machine's may be wrong, and receivers
-    /// refuse a time that is not theirs.
+    /// When the batch started. Signatures use the claim's database time plus the time since then, because the
+    /// relay's clock may be wrong and receivers reject inaccurate timestamps.
     began: Instant,
     progress: &'u Progress,
-    /// Refusals in a row when it began.
+    /// The receiver's number of consecutive failures when the batch started.
     refusals: usize,
-    /// Nobody else is sent with them who could show whether the receiver lives.
+    /// Whether the batch has too few independent events to show that the receiver is healthy.
     is_alone: bool,
 }
 
 impl Sending<'_> {
-    /// Shortly before the deadline, at which nobody listens any more.
+    /// Returns the deadline for requests. It is just before the batch's deadline, after which results are
+    /// lost.
     fn end(&self) -> Instant {
         self.progress.deadline() - Duration::from_millis(5)
     }
 
-    /// Whether nothing new may be sent.
+    /// Returns whether the batch must stop starting requests.
     fn is_over(&self) -> bool {
         self.progress.is_over() || self.is_at_its_end()
     }
 
-    /// Whether a request that was sent then had less than half of the batch's time, which is over.
+    /// Returns whether the batch has run out of time and `sent` was in the second half of that time.
     fn is_late(&self, sent: Instant) -> bool {
         self.is_at_its_end() && sent - self.began > self.end().saturating_duration_since(sent)
     }
@@ -72,8 +72,9 @@ impl Http {
         deliver_keyed(batch, progress, self.concurrency, |message| self.send(message, &sending)).await
     }
 
-    /// What is refused because too many come is sent again when fewer are under way. Once the receiver has refused many in a row,
-    /// what is left of the batch need not find that out again.
+    /// Sends one message, retrying at lower concurrency if the receiver is overloaded.
+    ///
+    /// Leaves the message unsent if many consecutive requests have already failed.
     async fn send(&self, message: &Message<'_>, batch: &Sending<'_>) -> Report {
         let mut tries = 0;
         loop {
@@ -95,7 +96,7 @@ impl Http {
                 }
             }
             let place = match &seen {
-                // Behind a receiver that sends events on, one of those who get them may be away.
+                // If the receiver forwards events, a single destination behind it may be unavailable.
                 SendResult::Accepted { .. }
                 | SendResult::Silent { .. }
                 | SendResult::Refused(SendError { about: ErrorKind::Place, .. }) => self.place(message),
@@ -113,8 +114,8 @@ impl Http {
             Ok(request) => self.execute(client, request, batch).await,
             Err(error) => return SendResult::Refused(error.into()),
         };
-        // The receiver may just have closed an idle connection, or be starting anew: the event is not to pay for that. The next idle
-        // one may be closed as well.
+        // Retry a lost connection once without counting an attempt. The receiver may have closed an idle
+        // connection or restarted. Use a new connection, because other idle ones may be closed too.
         if matches!(&response, Ok(Err(error)) if errors::is_lost(error))
             && !batch.is_over()
             && let Ok(again) = request()
@@ -122,7 +123,7 @@ impl Http {
             response = self.execute(anew, again, batch).await;
         }
         match response {
-            // Sent late, cut off by the batch's end, and the receiver busy with others: that is no silence.
+            // The request started late and the receiver was still accepting others, so this is not a failure.
             Err(_) if batch.is_late(sent) && self.pace.has_accepted_since(sent) => SendResult::Unsent,
             Err(_) if batch.is_at_its_end() => {
                 SendResult::Silent { error: "no answer before the deadline".to_owned() }
@@ -142,7 +143,7 @@ impl Http {
         }
     }
 
-    /// What an answer says of the receiver's pace.
+    /// Updates the concurrency limiter with the result of a request.
     fn note(&self, seen: &SendResult) {
         match seen {
             SendResult::Accepted { .. } => self.pace.accepted(),
@@ -153,7 +154,10 @@ impl Http {
         }
     }
 
-    /// What to make of an event on which the receiver hung up twice. Where nobody else can say whether it lives, it is asked itself.
+    /// Returns the result for a request that failed with a transport error.
+    ///
+    /// If the connection was lost and no other events can show whether the receiver is healthy, this sends a
+    /// HEAD request. Any response suggests that the event caused the failure.
     async fn hung_up(&self, error: &reqwest::Error, batch: &Sending<'_>) -> SendResult {
         let seen = errors::without_response(&batch.endpoint.origin, error);
         match (&seen, batch.is_alone) {
@@ -178,7 +182,9 @@ impl Http {
     }
 }
 
-/// Never takes until the deadline, which would make silence of an answer that is there.
+/// Reads and discards the response body, so that the connection can be reused.
+///
+/// Does nothing close to the deadline, where waiting could turn a received response into a timeout.
 async fn drain(mut response: Response, deadline: Instant) {
     let until = Instant::now() + DRAIN_TIME;
     if until >= deadline {

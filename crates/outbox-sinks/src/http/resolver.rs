@@ -1,16 +1,16 @@
-//! Which addresses are not public, and a resolver that gives out no others.
+//! Blocks connections to non-public addresses, to protect against server-side request forgery (SSRF).
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 
-/// A name or an address leads into a network that is not public.
+/// The error for a host that is, or resolves to, a non-public address.
 #[derive(Debug)]
 pub(super) struct PrivateAddress(String);
 
 impl PrivateAddress {
-    /// Of a host that is one itself.
+    /// Creates the error for a host that is known to be private without a DNS lookup.
     pub(super) fn of_host(host: &str) -> Self {
         Self(format!("{host} is a private address"))
     }
@@ -28,8 +28,9 @@ impl fmt::Display for PrivateAddress {
 
 impl std::error::Error for PrivateAddress {}
 
-/// Looks names up, and keeps to itself the addresses that must not be connected to. What it gives out is what is
-/// connected to: there is no second look-up that could answer differently.
+/// A DNS resolver that filters out non-public addresses unless they are allowed.
+///
+/// The client connects to exactly the returned addresses, so DNS rebinding cannot bypass the filter.
 pub(super) struct Resolver {
     pub(super) allow_private: bool,
 }
@@ -51,7 +52,9 @@ impl Resolve for Resolver {
     }
 }
 
-/// For a host as a URL has it: an address is never looked up, so it must be known by sight.
+/// Returns whether a URL's host is a private IP address or a localhost name.
+///
+/// IP addresses never reach the resolver, so they need this separate check.
 pub(super) fn is_private_host(host: &str) -> bool {
     let bare = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host);
     match bare.parse::<IpAddr>() {
@@ -63,7 +66,7 @@ pub(super) fn is_private_host(host: &str) -> bool {
     }
 }
 
-/// Everything that is not a public unicast address.
+/// Returns whether `address` is anything other than a public unicast address.
 pub(super) fn is_private(address: IpAddr) -> bool {
     match address {
         IpAddr::V4(address) => is_private_v4(address),
@@ -78,7 +81,7 @@ fn is_private_v4(address: Ipv4Addr) -> bool {
         || address.is_link_local()
         || address.is_documentation()
         || a == 0
-        || (a == 100 && (64..128).contains(&b)) // shared by a carrier's customers
+        || (a == 100 && (64..128).contains(&b)) // carrier-grade NAT
         || (a == 192 && b == 0 && c == 0) // protocol assignments
         || (a == 198 && (18..20).contains(&b)) // benchmarks
         || a >= 224 // multicast, reserved, broadcast
@@ -89,14 +92,15 @@ fn is_private_v6(address: Ipv6Addr) -> bool {
         return is_private_v4(inner);
     }
     let [first, second, ..] = address.segments();
-    // Global unicast is 2000::/3; of that, Teredo and documentation lead nowhere that is meant.
+    // Only 2000::/3 is global unicast. Within it, block protocol assignments (such as Teredo) and the
+    // documentation ranges.
     first & 0xe000 != 0x2000
         || (first == 0x2001 && second < 0x200)
         || (first == 0x2001 && second == 0xdb8)
         || (first == 0x3fff && second < 0x1000)
 }
 
-/// The IPv4 address that an IPv6 address stands for: mapped, translated (NAT64) or tunnelled (6to4).
+/// Returns the IPv4 address embedded in an IPv4-mapped, NAT64 or 6to4 address.
 fn embedded_v4(address: Ipv6Addr) -> Option<Ipv4Addr> {
     let [a, b, c, d, e, f, g, h] = address.segments();
     let v4 = |high: u16, low: u16| Ipv4Addr::from((u32::from(high) << 16) | u32::from(low));

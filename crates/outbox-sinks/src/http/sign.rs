@@ -1,4 +1,4 @@
-//! Signatures as <https://www.standardwebhooks.com> defines them.
+//! Signs requests according to Standard Webhooks (<https://www.standardwebhooks.com>).
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -11,26 +11,26 @@ use crate::secret::Secret;
 
 const SHARED: &str = "whsec_";
 const PRIVATE: &str = "whsk_";
-/// Bytes of a shared key.
+/// The allowed lengths of a shared key, in bytes.
 const LENGTHS: std::ops::RangeInclusive<usize> = 24..=64;
-/// Bytes of the seed that a private key is made from. Its public key may stand behind it.
+/// The length of an Ed25519 seed. In a `whsk_` secret, the public key may follow the seed.
 const SEED: usize = 32;
 
-/// Signs with one key or several, or not at all.
+/// Signs requests with every configured key. Without keys, requests are unsigned.
 pub(super) struct Signer(Vec<Key>);
 
 enum Key {
-    /// Known to the receiver too.
+    /// An HMAC key that is shared with the receiver.
     Shared(Hmac<Sha256>),
-    /// The receiver knows the public one.
+    /// An Ed25519 key pair. The receiver needs only the public key.
     Private(Ed25519KeyPair),
 }
 
 impl Signer {
-    /// Reads the keys; none make a signer that does not sign.
+    /// Parses a whitespace-separated list of keys. `None` disables signing.
     ///
     /// # Errors
-    /// One line that does not show the secret.
+    /// Returns an error if the list is empty or a key is invalid. The error never contains the secret.
     pub(super) fn new(secrets: Option<&Secret>) -> Result<Self, OptionError> {
         let Some(secrets) = secrets else { return Ok(Self(Vec::new())) };
         let keys = secrets.expose().split_whitespace().map(key).collect::<Option<Vec<_>>>();
@@ -50,7 +50,7 @@ impl Signer {
         !self.0.is_empty()
     }
 
-    /// The value of `webhook-signature`: a signature with each key, separated by spaces.
+    /// Returns the value of `webhook-signature`: one signature per key, separated by spaces.
     pub(super) fn sign(&self, id: &str, timestamp: i64, body: &[u8]) -> String {
         let content = [format!("{id}.{timestamp}.").as_bytes(), body].concat();
         let signature = |key: &Key| match key {

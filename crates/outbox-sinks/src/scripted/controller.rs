@@ -1,4 +1,4 @@
-//! The test's side: records every message and decides what becomes of it.
+//! The server that a test runs to record the scripted sink's messages and choose the replies.
 
 use std::io;
 use std::net::SocketAddr;
@@ -15,26 +15,26 @@ use tokio::task::{JoinHandle, JoinSet};
 
 use super::wire::{Delivery, Reply, WireAnswer};
 
-/// Decides what becomes of a message. Called in the order of arrival, one message at a time.
+/// Chooses the reply to a message. Called for one message at a time, in order of arrival.
 pub type Script = Box<dyn FnMut(&Delivery) -> Reply + Send>;
 
-/// A message that arrived, and what the script said.
+/// A received message and the script's reply to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recorded {
     /// The message.
     pub delivery: Delivery,
-    /// What became of it.
+    /// The reply that the script chose.
     pub reply: Reply,
 }
 
-/// Listens for relays; keeps what they send, in the order of arrival, until it is dropped.
+/// Accepts connections from relays and records their messages in order of arrival. Stops when dropped.
 pub struct Controller {
     address: SocketAddr,
     shared: Arc<Shared>,
     listener: JoinHandle<()>,
 }
 
-// A test that panics has seen what it wanted to.
+// A panic ends the test, so it does not matter if the state is left inconsistent.
 impl UnwindSafe for Controller {}
 impl RefUnwindSafe for Controller {}
 
@@ -43,7 +43,7 @@ struct Shared {
     log: Mutex<Log>,
     /// How many messages have arrived.
     arrived: watch::Sender<usize>,
-    /// Connections are cut when this changes.
+    /// Incremented to close all connections.
     cuts: watch::Sender<u64>,
 }
 
@@ -59,10 +59,10 @@ enum Outgoing {
 }
 
 impl Controller {
-    /// Listens on a free port of the loopback interface. Needs a tokio runtime.
+    /// Listens on a free loopback port. Must be called within a tokio runtime.
     ///
     /// # Errors
-    /// When no port can be had.
+    /// Returns an error if no port can be bound.
     pub async fn bind(script: impl FnMut(&Delivery) -> Reply + Send + 'static) -> io::Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let address = listener.local_addr()?;
@@ -76,37 +76,37 @@ impl Controller {
         Ok(Self { address, shared, listener })
     }
 
-    /// For the sink's `address`.
+    /// Returns the value to use for the sink's `address` option.
     #[must_use]
     pub fn address(&self) -> String {
         self.address.to_string()
     }
 
-    /// Replaces the script; messages that arrive from now on are decided by the new one.
+    /// Replaces the script for all messages that arrive from now on.
     pub fn set_script(&self, script: impl FnMut(&Delivery) -> Reply + Send + 'static) {
         *self.shared.script.lock() = Box::new(script);
     }
 
-    /// Everything that arrived so far, in order.
+    /// Returns all messages received so far, in order.
     #[must_use]
     pub fn recorded(&self) -> Vec<Recorded> {
         self.shared.log.lock().recorded.clone()
     }
 
-    /// What counts as delivered so far, in order.
+    /// Returns the messages that count as delivered, in order. See [`Reply::delivers`].
     #[must_use]
     pub fn delivered(&self) -> Vec<Delivery> {
         let log = self.shared.log.lock();
         log.recorded.iter().filter(|one| one.reply.delivers()).map(|one| one.delivery.clone()).collect()
     }
 
-    /// How many messages have arrived.
+    /// Returns the number of messages received so far.
     #[must_use]
     pub fn arrived(&self) -> usize {
         *self.shared.arrived.borrow()
     }
 
-    /// Waits until what has been recorded is as wanted; false when it is not within `at_most`.
+    /// Waits until the recorded messages satisfy `wanted`. Returns `false` if `at_most` elapses first.
     pub async fn wait_for(&self, at_most: Duration, mut wanted: impl FnMut(&[Recorded]) -> bool) -> bool {
         let mut arrived = self.shared.arrived.subscribe();
         let wait = async {
@@ -115,14 +115,14 @@ impl Controller {
                 if wanted(&self.shared.log.lock().recorded) {
                     return;
                 }
-                // The sender is `self.shared`: it cannot be gone.
+                // This cannot fail, because `self.shared` owns the sender.
                 let _ = arrived.changed().await;
             }
         };
         tokio::time::timeout(at_most, wait).await.is_ok()
     }
 
-    /// Answers held messages as `decide` says; those it says `None` for stay held. Says how many were answered.
+    /// Replies to each held message for which `decide` returns a reply, and returns the number of replies.
     pub fn answer_held(&self, mut decide: impl FnMut(&Delivery) -> Option<Reply>) -> usize {
         let mut log = self.shared.log.lock();
         let before = log.held.len();
@@ -134,13 +134,13 @@ impl Controller {
         before - log.held.len()
     }
 
-    /// How many messages are held.
+    /// Returns the number of held messages that are waiting for a reply.
     #[must_use]
     pub fn held(&self) -> usize {
         self.shared.log.lock().held.len()
     }
 
-    /// Cuts every connection; relays may connect again.
+    /// Closes every connection. Relays can reconnect.
     pub fn cut_all(&self) {
         self.shared.cuts.send_modify(|cuts| *cuts += 1);
     }
@@ -152,7 +152,7 @@ impl Drop for Controller {
     }
 }
 
-/// Its connections end with it.
+/// Accepts and serves connections. Aborting this task closes all of them.
 async fn accept(listener: TcpListener, shared: Arc<Shared>) {
     let mut connections = JoinSet::new();
     loop {
@@ -188,7 +188,7 @@ async fn receive(read: OwnedReadHalf, shared: &Shared, outgoing: mpsc::Unbounded
 fn take(delivery: Delivery, shared: &Shared, outgoing: &mpsc::UnboundedSender<Outgoing>) {
     let number = delivery.number;
     let reply = {
-        // Held over both, so that the record has the order in which the script saw the messages.
+        // Keep the script locked while recording, so that the log and the script see the same order.
         let mut script = shared.script.lock();
         let reply = script(&delivery);
         let mut log = shared.log.lock();

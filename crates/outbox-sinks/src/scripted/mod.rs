@@ -1,7 +1,7 @@
-//! `type = "scripted"`: asks a test what to do with each message. For tests of relay processes; no release has it.
+//! The `scripted` sink, which lets a test choose the result of each send. Release builds do not include it.
 //!
-//! A relay connects to the test's [`Controller`] and sends one line of JSON a message ([`Delivery`]); the controller
-//! records it, outside any relay, and answers with one line ([`Reply`]) or not at all.
+//! The relay connects to the test's [`Controller`] and sends each message as a line of JSON ([`Delivery`]).
+//! The controller records the message outside the relay process, and may respond with a [`Reply`].
 
 mod controller;
 mod wire;
@@ -28,25 +28,25 @@ use crate::error::Unreachable;
 use crate::{Answer, Cause, Message, Progress, Report, Sink};
 use wire::WireAnswer;
 
-/// Options of the scripted sink.
+/// The configuration of the scripted sink.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
     /// `host:port` of the controller.
     pub address: String,
-    /// What the relay calls itself in what it sends; its process id when missing.
+    /// The relay name to include in each delivery. Defaults to the process id.
     #[serde(default)]
     pub relay: Option<String>,
-    /// Sends all of a batch at once instead of one message of a key at a time.
+    /// Whether to send the whole batch at once, instead of one message per key at a time.
     #[serde(default)]
     pub pipelined: bool,
 }
 
 impl Config {
-    /// Makes the sink; it connects with the first batch.
+    /// Creates the sink. It connects on first use.
     ///
     /// # Errors
-    /// One line that names the sink when the address is not `host:port`.
+    /// Returns an error if `address` is not of the form `host:port`.
     pub fn build(&self, name: &str) -> Result<Arc<dyn Sink>, String> {
         if !self.address.contains(':') {
             return Err(format!("sinks.{name}: `address` must be host:port, not \"{}\"", self.address));
@@ -60,7 +60,7 @@ impl Config {
     }
 }
 
-/// Sends what it gets to a controller and does as it is told.
+/// A sink that forwards messages to a [`Controller`] and reports its replies.
 pub struct Scripted {
     address: String,
     relay: String,
@@ -74,7 +74,7 @@ struct Link {
     tasks: [JoinHandle<()>; 2],
 }
 
-/// A message on its way to the socket. When nobody waits for the answer any more, it is not sent.
+/// A message queued for the socket. It is skipped if the caller has stopped waiting for the reply.
 struct Request {
     delivery: Delivery,
     deadline: Instant,
@@ -229,7 +229,7 @@ async fn write_requests(
     waiting.lock().clear();
 }
 
-/// Ends with the connection, and with it every wait for an answer.
+/// Passes replies to the pending sends. When the connection closes, all remaining sends fail.
 async fn read_answers(read: OwnedReadHalf, waiting: Waiting) {
     let mut lines = BufReader::new(read).lines();
     while let Ok(Some(line)) = lines.next_line().await {

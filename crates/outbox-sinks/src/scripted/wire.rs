@@ -1,4 +1,4 @@
-//! What goes over the socket.
+//! The wire format between the scripted sink and its controller.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::{Answer, Cause, Message, Refusal};
 /// One message as a relay sent it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delivery {
-    /// Tells the answers of a connection apart.
+    /// The request number, which matches a reply to this delivery.
     pub number: u64,
     /// The relay that sent it.
     pub relay: String,
@@ -28,11 +28,11 @@ pub struct Delivery {
     pub aggregate_id: String,
     /// The event's type.
     pub event_type: Option<String>,
-    /// Failures charged to the event before this attempt.
+    /// The number of failed attempts before this one.
     pub retry_count: u32,
-    /// Claims lost with the event in hand before this attempt.
+    /// The number of earlier claims of this event whose lease expired.
     pub lost_count: u32,
-    /// Where it should go.
+    /// The message's destination.
     pub destination: Option<String>,
     /// The message's headers.
     pub headers: Vec<(String, String)>,
@@ -41,55 +41,55 @@ pub struct Delivery {
 }
 
 impl Delivery {
-    /// The event's ordering key.
+    /// Returns the event's ordering key.
     #[must_use]
     pub fn key(&self) -> (&str, &str) {
         (&self.aggregate_type, &self.aggregate_id)
     }
 
-    /// The body; `None` for a tombstone.
+    /// Returns the decoded body, or `None` for a tombstone.
     ///
     /// # Panics
-    /// When the sender did not write base64.
+    /// Panics if `body_base64` is not valid base64.
     #[must_use]
     pub fn body(&self) -> Option<Vec<u8>> {
         self.body_base64.as_ref().map(|text| STANDARD.decode(text).expect("the sink writes base64"))
     }
 }
 
-/// What a script does with a message.
+/// The result that a script chooses for a message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reply {
     /// Delivered and acknowledged.
     Ack,
-    /// Delivered; acknowledged after this time.
+    /// Delivered, and acknowledged after this delay.
     AckAfter(Duration),
-    /// Delivered; answered when the test says so with [`super::Controller::answer_held`].
+    /// Delivered, but the reply is held until the test calls [`super::Controller::answer_held`].
     Hold,
-    /// Delivered, but the answer is lost.
+    /// Delivered, but the acknowledgement is lost.
     Lose,
-    /// Not delivered, and no answer either.
+    /// Not delivered, and no reply is sent.
     Ignore,
-    /// Not delivered: a nack, for which nobody can be blamed.
+    /// Rejected for an unknown cause.
     Nack(String),
-    /// Not delivered: the sink is down.
+    /// Rejected because the sink is unavailable.
     Refuse(String),
-    /// Not delivered: the message can never be.
+    /// Rejected because the message can never be delivered.
     Reject(String),
-    /// Not delivered: the destination does not exist.
+    /// Rejected because the destination does not exist.
     Miss(String),
-    /// Delivered; then the connection is cut without an answer.
+    /// Delivered, but the connection is closed without a reply.
     Cut,
 }
 
 impl Reply {
-    /// Whether the message counts as delivered.
+    /// Returns whether the message counts as delivered.
     #[must_use]
     pub fn delivers(&self) -> bool {
         matches!(self, Self::Ack | Self::AckAfter(_) | Self::Hold | Self::Lose | Self::Cut)
     }
 
-    /// The sink's answer; `None` when there is none.
+    /// Returns the result that the sink reports, or `None` if this variant sends no reply.
     pub(super) fn answer(&self) -> Option<Answer> {
         let refused = |cause, error: &String| {
             Some(Answer::Refused(Refusal { cause, error: error.clone(), retry_after: None, silent: false }))
@@ -105,7 +105,7 @@ impl Reply {
     }
 }
 
-/// An answer to a [`Delivery`].
+/// The controller's reply to the [`Delivery`] with the same number.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct WireAnswer {
     pub(super) number: u64,

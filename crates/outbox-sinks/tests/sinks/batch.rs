@@ -1,4 +1,4 @@
-//! The helper for sinks that send message by message.
+//! Tests ordering, concurrency and timeouts in the `batch` helpers.
 
 use std::collections::HashSet;
 use std::sync::Mutex;
@@ -108,7 +108,7 @@ async fn an_answer_as_good_as_silence_is_judged_by_what_was_sent_later_to_its_pl
     assert_eq!(sure.await, [down, acked()], "who is sure is not judged");
 }
 
-/// A place that does not answer never has more than little room, however much of the batch is for it.
+/// An unresponsive destination holds only two slots, however many messages the batch has for it.
 #[tokio::test(start_paused = true)]
 async fn a_silent_place_leaves_room_for_the_others() {
     let events: Vec<_> = (0..60).map(|seq| event(seq, Box::leak(seq.to_string().into()), "1")).collect();
@@ -128,7 +128,7 @@ async fn a_silent_place_leaves_room_for_the_others() {
     assert_eq!(answers.iter().filter(|answer| **answer == Answer::silence(Cause::Sink)).count(), 2);
 }
 
-/// What of a key goes to a place that does not answer keeps no other key from where the key began.
+/// A key that is stuck at its second destination must not block other keys at its first destination.
 #[tokio::test(start_paused = true)]
 async fn a_key_that_gets_stuck_elsewhere_leaves_its_first_place() {
     let keys: Vec<String> = (0..20).map(|key| key.to_string()).collect();

@@ -1,4 +1,4 @@
-//! Events and messages to deliver.
+//! Fixtures shared by the sink tests.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use outbox_store::{Event, Payload};
 use tokio::time::Instant;
 use uuid::Uuid;
 
-/// An event with this key and JSON payload.
+/// Creates an event with the given key and JSON payload.
 pub(crate) fn event(seq: i64, key: &str, json: &'static str) -> Event {
     Event {
         id: Uuid::from_u128(seq as u128),
@@ -17,7 +17,7 @@ pub(crate) fn event(seq: i64, key: &str, json: &'static str) -> Event {
     }
 }
 
-/// The events as messages without destination and headers.
+/// Wraps events in messages that have no destination or headers.
 pub(crate) fn messages<'a>(events: &'a [Event]) -> Vec<Message<'a>> {
     let message = |event: &'a Event| Message {
         event,
@@ -30,7 +30,7 @@ pub(crate) fn messages<'a>(events: &'a [Event]) -> Vec<Message<'a>> {
     events.iter().map(message).collect()
 }
 
-/// Far enough away never to decide a test.
+/// Returns a deadline that no test should reach.
 pub(crate) fn soon() -> Instant {
     Instant::now() + Duration::from_secs(60)
 }

@@ -1,4 +1,4 @@
-//! The file sink: whole lines, on disk, whoever else writes and whatever becomes of the file.
+//! Tests the file sink's line format, concurrent writers, rotation and write errors.
 
 use std::fs;
 use std::path::Path;

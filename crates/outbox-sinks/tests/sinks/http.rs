@@ -1,4 +1,4 @@
-//! The HTTP sink against a receiver that does what a test tells it to.
+//! Tests the HTTP sink against a scripted local receiver.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -13,15 +13,15 @@ use tokio::time::{Duration, Instant, timeout};
 
 /// What the receiver does with a request.
 enum Reply {
-    /// Answers with this status and these header lines.
+    /// Responds with this status and these header lines.
     Status(u16, &'static str),
-    /// Accepts it, or answers 503 when more than so many requests are under way.
+    /// Responds with 200, or with 503 if more than this many requests are in flight.
     AtMost(usize),
-    /// Says nothing until the client goes.
+    /// Sends no response and waits for the client to disconnect.
     Silence,
     /// Closes the connection.
     Close,
-    /// Accepts it, and closes the connection as soon as another request comes by it.
+    /// Responds with 200, then closes the connection when the next request arrives on it.
     Last,
 }
 
@@ -29,13 +29,13 @@ enum Reply {
 struct Seen {
     /// Request lines and headers, in lower case.
     heads: Mutex<Vec<String>>,
-    /// Aggregate ids, as they came.
+    /// Aggregate ids, in order of arrival.
     keys: Mutex<Vec<String>>,
-    /// Keys of requests without an answer yet.
+    /// The keys of requests that are waiting for a response.
     flying: Mutex<Vec<String>>,
-    /// Most requests that were ever on their way, and most of one key.
+    /// The peak number of requests in flight, in total and for a single key.
     most: Mutex<(usize, usize)>,
-    /// Connections that were closed on a request without an answer.
+    /// The number of connections that the client closed while waiting for a response.
     abandoned: Mutex<usize>,
     changed: Notify,
 }
@@ -75,7 +75,7 @@ impl Seen {
     }
 }
 
-/// Starts a receiver; `script` is asked with the event's key.
+/// Starts a receiver that calls `script` with each event's key to choose the reply.
 async fn receiver(script: impl Fn(&str) -> Reply + Send + Sync + 'static) -> (String, Arc<Seen>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/hook", listener.local_addr().unwrap());
@@ -116,7 +116,8 @@ async fn serve(mut stream: TcpStream, seen: &Seen, script: &impl Fn(&str) -> Rep
                 return;
             }
             Reply::Status(status, headers) => {
-                // Time for a request to come that should have waited.
+                // Delay the response, so that a request sent too early overlaps with this one and is
+                // detected.
                 tokio::time::sleep(Duration::from_millis(2)).await;
                 seen.answered(&key);
                 let head = format!("HTTP/1.1 {status} X\r\ncontent-length: 2\r\n{headers}\r\nok");
@@ -132,7 +133,7 @@ async fn serve(mut stream: TcpStream, seen: &Seen, script: &impl Fn(&str) -> Rep
     }
 }
 
-/// Reads a request and returns its head and its event's key, which is its body.
+/// Reads a request and returns its head and body. In these tests, the body is the event's key.
 async fn read_request(stream: &mut TcpStream, buffer: &mut Vec<u8>) -> Option<(String, String)> {
     loop {
         if let Some(end) = buffer.windows(4).position(|four| four == b"\r\n\r\n") {
@@ -156,7 +157,7 @@ fn sink(url: &str, more: &str) -> Arc<dyn Sink> {
     outbox_sinks::build("hook", &serde_json::from_str(&json).unwrap()).unwrap()
 }
 
-/// Events whose keys and bodies are these.
+/// Creates one event for each entry, using it as both the key and the payload.
 fn events(keys: &[&'static str]) -> Vec<Event> {
     (1..).zip(keys).map(|(seq, key)| event(seq, key, key)).collect()
 }
@@ -281,7 +282,7 @@ async fn a_receiver_that_is_not_there_is_down() {
     assert!(sink.reach(soon()).await.unwrap_err().contains(&origin));
 }
 
-/// Else events would wait for an answer to HEAD that they do not need.
+/// Delivery must not depend on the receiver supporting HEAD requests.
 #[tokio::test]
 async fn a_receiver_is_reached_whatever_it_makes_of_the_question() {
     for reply in [|| Reply::Status(503, ""), || Reply::Close, || Reply::Silence] {
@@ -318,7 +319,7 @@ async fn a_connection_that_is_lost_once_costs_nothing() {
     assert_eq!(seen.count(), 2);
 }
 
-/// Where one idle connection is closed others are as well: an event does not meet one after the other.
+/// If one idle connection was closed, the others probably were too, so the retry must use a new connection.
 #[tokio::test]
 async fn closed_idle_connections_cost_nothing() {
     let (url, _) = receiver(|_| Reply::Last).await;
@@ -387,7 +388,7 @@ fn behind_a_proxy(url: &str, proxy: &str) -> Arc<dyn Sink> {
     outbox_sinks::build("hook", &serde_json::from_str(&json).unwrap()).unwrap()
 }
 
-/// The name is the proxy's to look up: nobody else could.
+/// The host name cannot be resolved, so this passes only if the sink leaves resolution to the proxy.
 #[tokio::test]
 async fn a_proxy_is_asked_for_the_whole_url_and_told_who_asks() {
     let (url, seen) = receiver(|_| Reply::Status(200, "")).await;
@@ -479,7 +480,7 @@ fn options_that_cannot_be_used_are_named() {
 #[tokio::test]
 async fn check_says_what_it_finds() {
     let (url, _) = receiver(|_| Reply::Status(200, "")).await;
-    // The receiver does not know HEAD, so it closes: the sink must say so rather than wait.
+    // This receiver closes the connection on HEAD. The check must report that instead of waiting.
     let found = sink(&url, "").check(soon()).await.unwrap_err();
     assert!(found.contains("connection is lost"), "{found}");
 }

@@ -1,4 +1,4 @@
-//! Each sink against the real thing it writes to.
+//! Integration tests that use the sinks through their public API.
 
 mod batch;
 mod common;

@@ -1,4 +1,6 @@
-//! Options as applications write them out in Rust: with one more field these would not compile any more.
+//! Builds each sink's configuration as a struct literal, as applications do, and checks the defaults.
+//!
+//! Adding a field to one of these structs is a breaking change, and stops this file from compiling.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

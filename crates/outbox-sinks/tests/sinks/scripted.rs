@@ -1,4 +1,4 @@
-//! The scripted sink and its controller: every reply, told apart.
+//! Tests the scripted sink and its controller with each kind of reply.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The stdout sink on a pipe: never blocks past its deadline, never splices lines.
+//! Tests that the stdout sink never blocks past its deadline and never merges lines when writing to a pipe.
 
 use std::io::{PipeReader, Read, pipe};
 
@@ -8,7 +8,7 @@ use outbox_sinks::{Answer, Cause, Sink};
 use outbox_store::Event;
 use tokio::time::{Duration, Instant};
 
-/// More than a pipe holds.
+/// Enough events to overflow a pipe's buffer.
 const MANY: i64 = 2000;
 
 fn piped() -> (Stdout, PipeReader) {
@@ -57,7 +57,8 @@ async fn a_reader_that_stops_ends_in_silence_at_the_deadline_and_later_lines_are
     assert_eq!(whole_lines(&read.join().unwrap()), acked + 3);
 }
 
-/// As a relay does that is told to stop. A thread that went on waiting would keep the process from ending.
+/// The relay drops batches at shutdown. A writer thread that kept waiting would prevent the process from
+/// exiting.
 #[test]
 fn a_batch_that_is_dropped_lets_go_of_a_full_pipe() {
     const HOUR: Duration = Duration::from_secs(3600);
