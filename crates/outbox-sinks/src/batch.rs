@@ -32,7 +32,7 @@ where
     publish_keyed_to(batch, deadline, concurrency, destination, send).await
 }
 
-/// Sends a batch like [`publish_keyed`], but groups messages by `place` instead of by destination.
+/// Sends a batch like [`publish_keyed`], but groups messages by `target` instead of by destination.
 ///
 /// A [`Refusal`] that is `silent` and has [`Cause::Unclear`] keeps its text but is classified like a timeout.
 /// Its cause becomes [`Cause::Sink`] unless a later send to the same target was acknowledged.
@@ -40,7 +40,7 @@ pub async fn publish_keyed_to<'m, P, F, Fut>(
     batch: &'m [Message<'m>],
     deadline: Instant,
     concurrency: usize,
-    place: impl Fn(&'m Message<'m>) -> P,
+    target: impl Fn(&'m Message<'m>) -> P,
     send: F,
 ) -> Vec<Answer>
 where
@@ -48,8 +48,8 @@ where
     F: Fn(&'m Message<'m>) -> Fut,
     Fut: Future<Output = Answer>,
 {
-    let places: Vec<P> = batch.iter().map(place).collect();
-    publish_to(batch, places, &Progress::new(deadline), concurrency, send).await.answers
+    let targets: Vec<P> = batch.iter().map(target).collect();
+    publish_to(batch, targets, &Progress::new(deadline), concurrency, send).await.answers
 }
 
 /// The result and send time of each message in a batch.
@@ -93,7 +93,7 @@ where
 
 async fn publish_to<'m, P, F, Fut>(
     batch: &'m [Message<'m>],
-    places: Vec<P>,
+    targets: Vec<P>,
     progress: &Progress,
     concurrency: usize,
     send: F,
@@ -104,32 +104,32 @@ where
     Fut: Future<Output = Answer>,
 {
     let report = |answer: &Answer, at| Report::translated(answer.clone(), at);
-    let all = send_keyed(batch, &places, progress, concurrency, report, send).await;
-    let sent = all.iter().map(|sent| sent.as_ref().map_or(progress.deadline(), |sent| sent.at)).collect();
-    let cut_off = cut_off(&places, &all, progress.deadline());
-    Published { answers: answers(places, all), sent, cut_off }
+    let sends = send_keyed(batch, &targets, progress, concurrency, report, send).await;
+    let sent = sends.iter().map(|sent| sent.as_ref().map_or(progress.deadline(), |sent| sent.at)).collect();
+    let cut_off = cut_off(&targets, &sends, progress.deadline());
+    Published { answers: classify_timeouts(targets, sends), sent, cut_off }
 }
 
 /// Returns, for each message, whether it timed out only because its target was busy with earlier messages.
 ///
 /// A target counts as busy if it acknowledged a message in the last quarter of the batch's time.
-fn cut_off<P: Eq + Hash>(places: &[P], all: &[Option<Sent<Answer>>], deadline: Instant) -> Vec<bool> {
-    let began = all.iter().flatten().map(|sent| sent.at).min().unwrap_or(deadline);
+fn cut_off<P: Eq + Hash>(targets: &[P], sends: &[Option<Sent<Answer>>], deadline: Instant) -> Vec<bool> {
+    let began = sends.iter().flatten().map(|sent| sent.at).min().unwrap_or(deadline);
     let late = deadline - deadline.saturating_duration_since(began) / 4;
     // Per target: the highest acknowledged send number, and whether the target counts as busy.
     let mut acked: HashMap<&P, (u64, bool)> = HashMap::new();
-    for (place, sent) in places.iter().zip(all) {
-        if let Some(Sent { order, ended, came: Some(Answer::Acked { .. }), .. }) = sent {
-            let (last, is_busy) = acked.entry(place).or_default();
+    for (target, sent) in targets.iter().zip(sends) {
+        if let Some(Sent { order, ended, result: Some(Answer::Acked { .. }), .. }) = sent {
+            let (last, is_busy) = acked.entry(target).or_default();
             *last = (*last).max(*order);
             *is_busy |= *ended >= late;
         }
     }
-    let is_cut_off = |(place, sent): (&P, &Option<Sent<Answer>>)| match (sent, acked.get(place)) {
-        (Some(Sent { order, came: None, .. }), Some((last, is_busy))) => *is_busy && order > last,
+    let is_cut_off = |(target, sent): (&P, &Option<Sent<Answer>>)| match (sent, acked.get(target)) {
+        (Some(Sent { order, result: None, .. }), Some((last, is_busy))) => *is_busy && order > last,
         _ => false,
     };
-    places.iter().zip(all).map(is_cut_off).collect()
+    targets.iter().zip(sends).map(is_cut_off).collect()
 }
 
 /// Sends a batch like [`publish_telling`], for a sink that produces [`Report`]s directly.
@@ -145,13 +145,13 @@ where
     F: Fn(&'m Message<'m>) -> Fut,
     Fut: Future<Output = Report>,
 {
-    let places: Vec<_> = batch.iter().map(destination).collect();
-    let sent = send_keyed(batch, &places, progress, concurrency, |report: &Report, _| report.clone(), send);
+    let targets: Vec<_> = batch.iter().map(destination).collect();
+    let sent = send_keyed(batch, &targets, progress, concurrency, |report: &Report, _| report.clone(), send);
     let sent = sent.await;
     let report = |sent| match sent {
         None => Report::new(SendResult::Unsent, progress.deadline()),
-        Some(Sent { came: Some(report), .. }) => report,
-        Some(Sent { at, came: None, .. }) => {
+        Some(Sent { result: Some(report), .. }) => report,
+        Some(Sent { at, result: None, .. }) => {
             Report::new(SendResult::Silent { error: "no answer before the deadline".to_owned() }, at)
         }
     };
@@ -162,15 +162,15 @@ where
 ///
 /// Both arguments are positions in the order of sending.
 #[must_use]
-pub fn silence_cause(sent: u64, last_acked_at_same_place: Option<u64>) -> Cause {
-    match last_acked_at_same_place {
+pub fn silence_cause(sent: u64, last_acked_at_same_target: Option<u64>) -> Cause {
+    match last_acked_at_same_target {
         Some(acked) if acked > sent => Cause::Unclear,
         _ => Cause::Sink,
     }
 }
 
 /// The initial number of concurrent runs per target, when a batch has more than one target.
-const FIRST_RUNS: usize = 2;
+const INITIAL_RUNS_PER_TARGET: usize = 2;
 
 /// A message that was sent.
 struct Sent<T> {
@@ -180,18 +180,18 @@ struct Sent<T> {
     /// When the response arrived. Equal to `at` until then.
     ended: Instant,
     /// The result of the send, or `None` if it has not completed.
-    came: Option<T>,
+    result: Option<T>,
 }
 
 /// The state shared by all runs of a batch.
-struct Common<'p, P, T> {
-    waiting: Waiting<'p, P>,
+struct BatchState<'p, P, T> {
+    scheduler: Scheduler<'p, P>,
     /// Whether the concurrency limit has been reached.
     is_full: bool,
     /// The number of messages sent so far.
     count: u64,
     /// One entry per message in the batch. `None` if the message has not been sent.
-    all: Vec<Option<Sent<T>>>,
+    sends: Vec<Option<Sent<T>>>,
 }
 
 fn destination<'m>(message: &'m Message<'m>) -> Option<&'m str> {
@@ -201,7 +201,7 @@ fn destination<'m>(message: &'m Message<'m>) -> Option<&'m str> {
 /// Sends all runs of a batch. A single timer cancels all pending sends at the deadline.
 async fn send_keyed<'m, T, P, F, Fut>(
     batch: &'m [Message<'m>],
-    places: &[P],
+    targets: &[P],
     progress: &Progress,
     concurrency: usize,
     report: impl Fn(&T, Instant) -> Report,
@@ -212,41 +212,41 @@ where
     F: Fn(&'m Message<'m>) -> Fut,
     Fut: Future<Output = T>,
 {
-    let common = Mutex::new(Common {
-        waiting: Waiting::new(runs_by_key(batch), places),
+    let state = Mutex::new(BatchState {
+        scheduler: Scheduler::new(runs_by_key(batch), targets),
         is_full: false,
         count: 0,
-        all: batch.iter().map(|_| None).collect(),
+        sends: batch.iter().map(|_| None).collect(),
     });
-    let start = |run| send_runs(batch, places, run, progress, &common, &report, &send);
+    let start = |run| send_runs(batch, targets, run, progress, &state, &report, &send);
     let sending = async {
         let mut running = FuturesUnordered::new();
-        let mut place = None;
+        let mut target = None;
         loop {
             {
-                let mut common = common.lock();
-                let room = concurrency.max(1) - running.len();
-                running.extend((0..room).map_while(|_| common.waiting.next(place)).map(start));
-                common.is_full = running.len() >= concurrency;
+                let mut state = state.lock();
+                let free_slots = concurrency.max(1) - running.len();
+                running.extend((0..free_slots).map_while(|_| state.scheduler.next(target)).map(start));
+                state.is_full = running.len() >= concurrency;
             }
             match running.next().await {
-                Some(ended) => place = Some(ended),
+                Some(ended) => target = Some(ended),
                 None => return,
             }
         }
     };
     // A timeout needs no handling here, because pending sends are already recorded without a result.
     let _ = timeout_at(progress.deadline(), sending).await;
-    common.into_inner().all
+    state.into_inner().sends
 }
 
 /// Groups the message indices by key, in batch order. The groups are ordered by their first message.
 fn runs_by_key(batch: &[Message<'_>]) -> Vec<Vec<usize>> {
-    let mut places: HashMap<(&str, &str), usize> = HashMap::new();
+    let mut run_of_key: HashMap<(&str, &str), usize> = HashMap::new();
     let mut runs: Vec<Vec<usize>> = Vec::new();
     for (index, message) in batch.iter().enumerate() {
         let key = message.event.key();
-        let run = *places.entry(key).or_insert_with(|| {
+        let run = *run_of_key.entry(key).or_insert_with(|| {
             runs.push(Vec::new());
             runs.len() - 1
         });
@@ -259,68 +259,71 @@ fn runs_by_key(batch: &[Message<'_>]) -> Vec<Vec<usize>> {
 ///
 /// An unresponsive target must not end up holding every slot. A freed slot is therefore offered to the same
 /// target first. If there are several targets, each starts with a low limit that grows with every response.
-struct Waiting<'p, P> {
+struct Scheduler<'p, P> {
     lanes: HashMap<&'p P, Lane>,
     /// The round-robin order in which targets are offered free slots.
-    turns: VecDeque<&'p P>,
+    round_robin: VecDeque<&'p P>,
     /// The concurrency limit that each target starts with.
-    most: usize,
+    initial_limit: usize,
 }
 
 /// The waiting runs and the concurrency limit of one target.
 struct Lane {
     runs: VecDeque<Vec<usize>>,
     running: usize,
-    most: usize,
+    limit: usize,
 }
 
 impl Lane {
     fn next(&mut self) -> Option<Vec<usize>> {
-        let run = if self.running < self.most { self.runs.pop_front() } else { None };
+        let run = if self.running < self.limit { self.runs.pop_front() } else { None };
         self.running += usize::from(run.is_some());
         run
     }
 }
 
-impl<'p, P: Eq + Hash> Waiting<'p, P> {
-    fn new(all: Vec<Vec<usize>>, places: &'p [P]) -> Self {
-        let are_several = places.iter().any(|place| *place != places[0]);
-        let most = if are_several { FIRST_RUNS } else { usize::MAX };
-        let mut waiting = Self { lanes: HashMap::new(), turns: VecDeque::new(), most };
-        all.into_iter().for_each(|run| waiting.add(run, places));
-        waiting
+impl<'p, P: Eq + Hash> Scheduler<'p, P> {
+    fn new(runs: Vec<Vec<usize>>, targets: &'p [P]) -> Self {
+        let has_multiple_targets = targets.iter().any(|target| *target != targets[0]);
+        let initial_limit = if has_multiple_targets { INITIAL_RUNS_PER_TARGET } else { usize::MAX };
+        let mut scheduler = Self { lanes: HashMap::new(), round_robin: VecDeque::new(), initial_limit };
+        runs.into_iter().for_each(|run| scheduler.add(run, targets));
+        scheduler
     }
 
-    fn add(&mut self, run: Vec<usize>, places: &'p [P]) {
-        let Some(place) = run.first().map(|index| &places[*index]) else { return };
-        let lane =
-            self.lanes.entry(place).or_insert(Lane { runs: VecDeque::new(), running: 0, most: self.most });
+    fn add(&mut self, run: Vec<usize>, targets: &'p [P]) {
+        let Some(target) = run.first().map(|index| &targets[*index]) else { return };
+        let lane = self.lanes.entry(target).or_insert(Lane {
+            runs: VecDeque::new(),
+            running: 0,
+            limit: self.initial_limit,
+        });
         if lane.runs.is_empty() {
-            self.turns.push_back(place);
+            self.round_robin.push_back(target);
         }
         lane.runs.push_back(run);
     }
 
     /// Records the end of a run. Raises the target's limit by one per response, or lowers it if there were
     /// none.
-    fn ended(&mut self, place: &P, answers: usize) {
-        if let Some(lane) = self.lanes.get_mut(place) {
+    fn ended(&mut self, target: &P, answers: usize) {
+        if let Some(lane) = self.lanes.get_mut(target) {
             lane.running -= 1;
-            lane.most = if answers > 0 { lane.most.saturating_add(answers) } else { lane.most - 1 };
+            lane.limit = if answers > 0 { lane.limit.saturating_add(answers) } else { lane.limit - 1 };
         }
     }
 
-    /// Returns the next run to start, preferring one for `place`.
-    fn next(&mut self, place: Option<&P>) -> Option<Vec<usize>> {
-        if let Some(run) = place.and_then(|place| self.lanes.get_mut(place)?.next()) {
+    /// Returns the next run to start, preferring one for `target`.
+    fn next(&mut self, target: Option<&P>) -> Option<Vec<usize>> {
+        if let Some(run) = target.and_then(|target| self.lanes.get_mut(target)?.next()) {
             return Some(run);
         }
-        for _ in 0..self.turns.len() {
-            let place = self.turns.pop_front()?;
-            let lane = self.lanes.get_mut(place)?;
+        for _ in 0..self.round_robin.len() {
+            let target = self.round_robin.pop_front()?;
+            let lane = self.lanes.get_mut(target)?;
             let run = lane.next();
             if !lane.runs.is_empty() {
-                self.turns.push_back(place);
+                self.round_robin.push_back(target);
             }
             if run.is_some() {
                 return run;
@@ -336,10 +339,10 @@ impl<'p, P: Eq + Hash> Waiting<'p, P> {
 /// target, so that the caller can start several runs.
 async fn send_runs<'m, 'p, T, P, F, Fut>(
     batch: &'m [Message<'m>],
-    places: &'p [P],
+    targets: &'p [P],
     mut run: Vec<usize>,
     progress: &Progress,
-    common: &Mutex<Common<'p, P, T>>,
+    state: &Mutex<BatchState<'p, P, T>>,
     report: &impl Fn(&T, Instant) -> Report,
     send: &F,
 ) -> &'p P
@@ -349,63 +352,63 @@ where
     Fut: Future<Output = T>,
 {
     loop {
-        let place = &places[run[0]];
+        let target = &targets[run[0]];
         let (mut answers, mut rest) = (0, Vec::new());
         for (step, &index) in run.iter().enumerate() {
             if progress.is_over() {
                 break;
             }
-            if places[index] != *place {
+            if targets[index] != *target {
                 rest = run[step..].to_vec();
                 break;
             }
             let at = Instant::now();
             let order = {
-                let mut common = common.lock();
-                common.count += 1;
-                common.all[index] = Some(Sent { at, order: common.count, ended: at, came: None });
-                common.count
+                let mut state = state.lock();
+                state.count += 1;
+                state.sends[index] = Some(Sent { at, order: state.count, ended: at, result: None });
+                state.count
             };
-            let came = send(&batch[index]).await;
-            let report = report(&came, at);
-            common.lock().all[index] = Some(Sent { at, order, ended: Instant::now(), came: Some(came) });
+            let result = send(&batch[index]).await;
+            let report = report(&result, at);
+            state.lock().sends[index] = Some(Sent { at, order, ended: Instant::now(), result: Some(result) });
             answers += usize::from(report.seen.is_answer());
             if !report.seen.is_accepted() {
                 break;
             }
             progress.accepted(index, report);
         }
-        let mut common = common.lock();
-        common.waiting.ended(place, answers);
-        common.waiting.add(rest, places);
-        let next = if common.is_full { common.waiting.next(Some(place)) } else { None };
+        let mut state = state.lock();
+        state.scheduler.ended(target, answers);
+        state.scheduler.add(rest, targets);
+        let next = if state.is_full { state.scheduler.next(Some(target)) } else { None };
         match next {
             Some(next) => run = next,
-            None => return place,
+            None => return target,
         }
     }
 }
 
-fn answers<P: Eq + Hash>(places: Vec<P>, all: Vec<Option<Sent<Answer>>>) -> Vec<Answer> {
+fn classify_timeouts<P: Eq + Hash>(targets: Vec<P>, sends: Vec<Option<Sent<Answer>>>) -> Vec<Answer> {
     let mut last_acked: HashMap<&P, u64> = HashMap::new();
-    for (place, sent) in places.iter().zip(&all) {
-        if let Some(Sent { order, came: Some(Answer::Acked { .. }), .. }) = sent {
-            let last = last_acked.entry(place).or_default();
+    for (target, sent) in targets.iter().zip(&sends) {
+        if let Some(Sent { order, result: Some(Answer::Acked { .. }), .. }) = sent {
+            let last = last_acked.entry(target).or_default();
             *last = (*last).max(*order);
         }
     }
-    let answer = |(place, sent): (&P, Option<Sent<Answer>>)| {
-        let Some(Sent { order, came, .. }) = sent else { return Answer::Unsent };
+    let answer = |(target, sent): (&P, Option<Sent<Answer>>)| {
+        let Some(Sent { order, result, .. }) = sent else { return Answer::Unsent };
         // The cause of a timeout depends on whether later sends were acknowledged.
-        let silent = match came {
+        let silent = match result {
             None => Refusal::silence(Cause::Unclear),
             Some(Answer::Refused(refusal)) if refusal.silent && refusal.cause == Cause::Unclear => refusal,
             Some(answer) => return answer,
         };
-        let cause = silence_cause(order, last_acked.get(place).copied());
+        let cause = silence_cause(order, last_acked.get(target).copied());
         Answer::Refused(Refusal { cause, ..silent })
     };
-    places.iter().zip(all).map(answer).collect()
+    targets.iter().zip(sends).map(answer).collect()
 }
 
 #[cfg(test)]
@@ -420,7 +423,7 @@ mod tests {
     /// Sends three messages, each acknowledged after the given milliseconds or never.
     ///
     /// Returns one character per message: `+` accepted, `.` timed out, `-` unsent.
-    async fn seen(answered_after: [Option<u64>; 3]) -> Vec<char> {
+    async fn send_three(answered_after: [Option<u64>; 3]) -> Vec<char> {
         let events: Vec<Event> = (0..3).map(|seq| Event::bare(seq, format!("k{seq}"))).collect();
         let message = |event| Message {
             event,
@@ -450,10 +453,10 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn whoever_is_next_when_the_time_is_over_is_not_silent() {
-        assert_eq!(seen([Some(500), Some(900), None]).await, ['+', '+', '-']);
-        assert_eq!(seen([Some(500), None, Some(900)]).await, ['+', '.', '+'], "its turn had passed");
-        assert_eq!(seen([Some(10), Some(20), None]).await, ['+', '+', '.'], "there was time enough");
-        assert_eq!(seen([None, None, None]).await, ['.', '.', '.']);
+    async fn a_send_queued_at_a_busy_target_is_unsent_at_the_deadline() {
+        assert_eq!(send_three([Some(500), Some(900), None]).await, ['+', '+', '-']);
+        assert_eq!(send_three([Some(500), None, Some(900)]).await, ['+', '.', '+'], "its turn had passed");
+        assert_eq!(send_three([Some(10), Some(20), None]).await, ['+', '+', '.'], "there was time enough");
+        assert_eq!(send_three([None, None, None]).await, ['.', '.', '.']);
     }
 }

@@ -43,19 +43,19 @@ use uuid::Uuid;
 use crate::{Answer, Cause, ErrorKind, Message, Refusal, Report, Scope, SendError, SendResult};
 
 /// The number of consecutive failures that suggests an outage rather than problems with individual messages.
-pub(crate) const MANY: usize = 10;
+pub(crate) const OUTAGE_THRESHOLD: usize = 10;
 
 /// A successful send at most this long before a failed one counts as simultaneous.
-const JUST_NOW: Duration = Duration::from_secs(1);
+const SIMULTANEOUS_WINDOW: Duration = Duration::from_secs(1);
 
 /// How long after a series of invalid messages further rejections are also attributed to the message.
-const A_WHILE: Duration = Duration::from_secs(60);
+const INVALID_SERIES_WINDOW: Duration = Duration::from_secs(60);
 
 /// The maximum number of events whose failure history is kept.
-const MOST_DOUBTS: usize = 50_000;
+const MAX_TRACKED_EVENTS: usize = 50_000;
 
 /// The maximum number of targets whose last successful send is kept.
-const MOST_PLACES: usize = 1_000;
+const MAX_TRACKED_TARGETS: usize = 1_000;
 
 /// The classified cause of a failed send, which determines how the event is retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -117,25 +117,25 @@ impl Failure {
 #[derive(Debug, Default)]
 pub struct Classifier {
     /// The send time of the last accepted message, per target.
-    places: HashMap<(Scope, String), Instant>,
+    accepted_by_target: HashMap<(Scope, String), Instant>,
     /// The send time of the last accepted message, across all targets.
     accepted: Option<Instant>,
     /// The failure history of events that may be retried.
-    doubts: HashMap<Uuid, Doubt>,
+    failures: HashMap<Uuid, FailureHistory>,
     /// Whether the sink was classified as unavailable and has accepted nothing since.
-    trouble: bool,
+    in_outage: bool,
     /// The number of content and access errors attributed to individual messages since the last successful
     /// batch.
-    guilty: usize,
-    /// The send time of the last message counted in `guilty`.
-    guilty_at: Option<Instant>,
+    invalid_count: usize,
+    /// The send time of the last message counted in `invalid_count`.
+    last_invalid_at: Option<Instant>,
 }
 
 /// The number of consecutive content errors at which a previously working sink is considered misconfigured.
-const LONE: usize = 3;
+const MISCONFIGURATION_THRESHOLD: usize = 3;
 
 #[derive(Clone, Copy, Debug)]
-struct Doubt {
+struct FailureHistory {
     /// When the last failed send started.
     last: Instant,
     times: u32,
@@ -143,202 +143,205 @@ struct Doubt {
 
 /// What the other sends from around the same time reveal about one failed send.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Others {
+struct Evidence {
     /// The same target accepted other messages around the same time.
-    pass: bool,
+    target_accepts: bool,
     /// The number of consecutive failures, including this one.
-    in_a_row: usize,
+    streak: usize,
     /// There were few consecutive failures, and they are not the start or end of an outage.
-    few: bool,
+    isolated: bool,
     /// The sink has accepted a message before, or has requested a retry delay for this one.
-    known: bool,
+    sink_has_worked: bool,
     /// This message has failed before, and the target has accepted others since.
-    passed_since: bool,
+    accepted_since: bool,
     /// Another target accepted messages around the same time.
     elsewhere: bool,
     /// The same target accepted a message that was sent later.
-    later: bool,
+    accepted_later: bool,
     /// Another target accepted a message that was sent later.
-    later_elsewhere: bool,
+    accepted_later_elsewhere: bool,
 }
 
 /// The sends to one target in chronological order, each with its time and whether it was accepted.
-type Line = Vec<(Instant, bool)>;
+type Timeline = Vec<(Instant, bool)>;
 
 impl Classifier {
     /// Classifies the reports of a batch and returns one finding per message, in batch order.
     pub fn judge(&mut self, batch: &[Message<'_>], reports: Vec<Report>) -> Vec<Finding> {
         let refused =
             |report: &Report| matches!(report.seen, SendResult::Refused(_) | SendResult::Silent { .. });
-        let lines = match reports.iter().any(refused) {
-            true => Lines::new(batch, &reports, &self.places).after(self.refused_since(batch)),
-            false => Lines::default(),
+        let timelines = match reports.iter().any(refused) {
+            true => Timelines::new(batch, &reports, &self.accepted_by_target)
+                .with_earlier_failures(self.failures_outside(batch)),
+            false => Timelines::default(),
         };
-        let others: Vec<Others> = batch
+        let evidence: Vec<Evidence> = batch
             .iter()
             .zip(&reports)
             .map(|(message, report)| match refused(report) {
-                true => self.others(&lines, message, report),
-                false => Others::default(),
+                true => self.evidence(&timelines, message, report),
+                false => Evidence::default(),
             })
             .collect();
         self.remember_accepted(batch, &reports);
         let findings: Vec<Finding> = batch
             .iter()
             .zip(reports)
-            .zip(others)
-            .map(|((message, report), others)| self.find(message, report, others))
+            .zip(evidence)
+            .map(|((message, report), evidence)| self.classify_one(message, report, evidence))
             .collect();
-        if are_all_good(&findings) {
-            self.guilty = 0;
+        if is_successful_batch(&findings) {
+            self.invalid_count = 0;
         }
-        self.trouble = match findings.iter().any(|finding| matches!(finding, Finding::Accepted { .. })) {
+        self.in_outage = match findings.iter().any(|finding| matches!(finding, Finding::Accepted { .. })) {
             true => false,
             false => {
-                self.trouble || findings.iter().any(|finding| finding.fault() == Some(FailureClass::Sink))
+                self.in_outage || findings.iter().any(|finding| finding.fault() == Some(FailureClass::Sink))
             }
         };
         findings
     }
 
-    fn others(&self, lines: &Lines<'_>, message: &Message<'_>, report: &Report) -> Others {
-        let place = (report.place, destination(message, report.place));
-        let line = lines.of(place);
+    fn evidence(&self, timelines: &Timelines<'_>, message: &Message<'_>, report: &Report) -> Evidence {
+        let target = (report.place, destination(message, report.place));
+        let timeline = timelines.of(target);
         let sent = report.sent;
-        let here = line.partition_point(|(at, _)| *at < sent);
-        let before = line[..here].iter().rev().position(|(_, accepted)| *accepted);
-        let after = line[here..].iter().position(|(_, accepted)| *accepted);
-        let in_a_row = before.unwrap_or(here + lines.earlier) + after.unwrap_or(line.len() - here);
-        let remembered = self.last_accepted(place);
-        let in_batch = before.map(|steps| line[here - 1 - steps].0);
+        let here = timeline.partition_point(|(at, _)| *at < sent);
+        let before = timeline[..here].iter().rev().position(|(_, accepted)| *accepted);
+        let after = timeline[here..].iter().position(|(_, accepted)| *accepted);
+        let streak =
+            before.unwrap_or(here + timelines.earlier_failures) + after.unwrap_or(timeline.len() - here);
+        let remembered = self.last_accepted(target);
+        let in_batch = before.map(|steps| timeline[here - 1 - steps].0);
         let last_before = in_batch.max(remembered.filter(|at| *at <= sent));
-        let is_just_now = |at: Option<Instant>| at.is_some_and(|at| at + JUST_NOW >= sent);
+        let is_simultaneous = |at: Option<Instant>| at.is_some_and(|at| at + SIMULTANEOUS_WINDOW >= sent);
         let after = after.is_some() || remembered.is_some_and(|at| at > sent);
-        let few = in_a_row < MANY;
+        let is_short_streak = streak < OUTAGE_THRESHOLD;
         // The batch was succeeding, but this message was sent late and probably just ran out of time.
         let cut_off =
-            matches!(report.seen, SendResult::Silent { .. }) && in_batch.is_some() && lines.is_late(sent);
+            matches!(report.seen, SendResult::Silent { .. }) && in_batch.is_some() && timelines.is_late(sent);
         // A later success may only mark the end of an outage, and an outage may have begun since the previous
         // batch. Require a success that neither case explains.
-        let settled = (!self.trouble && after) || is_just_now(in_batch);
-        Others {
-            pass: after || (few && is_just_now(last_before)) || cut_off,
-            in_a_row,
-            few: few && settled,
-            known: self.accepted.is_some(),
-            passed_since: self
-                .doubts
+        let is_stable = (!self.in_outage && after) || is_simultaneous(in_batch);
+        Evidence {
+            target_accepts: after || (is_short_streak && is_simultaneous(last_before)) || cut_off,
+            streak,
+            isolated: is_short_streak && is_stable,
+            sink_has_worked: self.accepted.is_some(),
+            accepted_since: self
+                .failures
                 .get(&message.event.id)
-                .is_some_and(|doubt| last_before.is_some_and(|at| at > doubt.last)),
-            elsewhere: is_just_now(lines.elsewhere(place)),
-            later: line[here..].iter().any(|(at, accepted)| *accepted && *at > sent),
-            later_elsewhere: lines.elsewhere(place).is_some_and(|at| at > sent),
+                .is_some_and(|history| last_before.is_some_and(|at| at > history.last)),
+            elsewhere: is_simultaneous(timelines.elsewhere(target)),
+            accepted_later: timeline[here..].iter().any(|(at, accepted)| *accepted && *at > sent),
+            accepted_later_elsewhere: timelines.elsewhere(target).is_some_and(|at| at > sent),
         }
     }
 
     /// Returns the number of events outside this batch that have failed since the last successful send.
-    fn refused_since(&self, batch: &[Message<'_>]) -> usize {
-        let is_recent = |doubt: &Doubt| self.accepted.is_none_or(|at| doubt.last > at);
-        let of_batch = |message: &Message<'_>| self.doubts.get(&message.event.id).is_some_and(is_recent);
-        let all = self.doubts.values().filter(|doubt| is_recent(doubt)).count();
+    fn failures_outside(&self, batch: &[Message<'_>]) -> usize {
+        let is_recent = |history: &FailureHistory| self.accepted.is_none_or(|at| history.last > at);
+        let of_batch = |message: &Message<'_>| self.failures.get(&message.event.id).is_some_and(is_recent);
+        let all = self.failures.values().filter(|history| is_recent(history)).count();
         all - batch.iter().filter(|message| of_batch(message)).count()
     }
 
-    fn last_accepted(&self, (place, destination): (Scope, &str)) -> Option<Instant> {
-        match place {
+    fn last_accepted(&self, (scope, destination): (Scope, &str)) -> Option<Instant> {
+        match scope {
             Scope::Sink => self.accepted,
             // This allocates, but runs only after a failure.
-            _ => self.places.get(&(place, destination.to_owned())).copied(),
+            _ => self.accepted_by_target.get(&(scope, destination.to_owned())).copied(),
         }
     }
 
     fn remember_accepted(&mut self, batch: &[Message<'_>], reports: &[Report]) {
         let mut last: Option<((Scope, &str), Instant)> = None;
         for (message, report) in batch.iter().zip(reports).filter(|(_, report)| report.seen.is_accepted()) {
-            if !self.doubts.is_empty() {
-                self.doubts.remove(&message.event.id);
+            if !self.failures.is_empty() {
+                self.failures.remove(&message.event.id);
             }
-            let place = (report.place, destination(message, report.place));
+            let target = (report.place, destination(message, report.place));
             // Most batches have a single target, so update the map only when the target changes.
             last = match last {
-                Some((same, at)) if same == place => Some((place, at.max(report.sent))),
+                Some((same, at)) if same == target => Some((target, at.max(report.sent))),
                 other => {
-                    self.remember_place(other);
-                    Some((place, report.sent))
+                    self.remember_target(other);
+                    Some((target, report.sent))
                 }
             };
         }
-        self.remember_place(last);
+        self.remember_target(last);
     }
 
-    fn remember_place(&mut self, accepted: Option<((Scope, &str), Instant)>) {
-        let Some(((place, destination), sent)) = accepted else { return };
+    fn remember_target(&mut self, accepted: Option<((Scope, &str), Instant)>) {
+        let Some(((scope, destination), sent)) = accepted else { return };
         self.accepted = self.accepted.max(Some(sent));
-        if place == Scope::Sink {
+        if scope == Scope::Sink {
             return;
         }
-        if self.places.len() >= MOST_PLACES {
-            self.places.clear();
+        if self.accepted_by_target.len() >= MAX_TRACKED_TARGETS {
+            self.accepted_by_target.clear();
         }
-        let last = self.places.entry((place, destination.to_owned())).or_insert(sent);
+        let last = self.accepted_by_target.entry((scope, destination.to_owned())).or_insert(sent);
         *last = sent.max(*last);
     }
 
-    fn find(&mut self, message: &Message<'_>, report: Report, others: Others) -> Finding {
-        let (about, silent, complaint) = match report.seen {
+    fn classify_one(&mut self, message: &Message<'_>, report: Report, evidence: Evidence) -> Finding {
+        let (about, silent, send_error) = match report.seen {
             SendResult::Accepted { receipt } => return Finding::Accepted { receipt },
             SendResult::Unsent => return Finding::Unsent,
             SendResult::Silent { error } => (None, true, SendError::new(ErrorKind::Unclear, error)),
-            SendResult::Refused(complaint) => (Some(complaint.about), false, complaint),
+            SendResult::Refused(send_error) => (Some(send_error.about), false, send_error),
         };
         // A requested retry delay shows that the sink is running, and may apply to this message only.
-        let known = others.known || complaint.retry_after.is_some();
-        let others = Others { known, ..others };
-        let others_pass = others.pass || others.passed_since;
-        let fault = match fault(about, others) {
-            FailureClass::Sink if is_about_the_message(about) && self.were_many_guilty(report.sent) => {
+        let sink_has_worked = evidence.sink_has_worked || send_error.retry_after.is_some();
+        let evidence = Evidence { sink_has_worked, ..evidence };
+        let others_accepted = evidence.target_accepts || evidence.accepted_since;
+        let fault = match failure_class(about, evidence) {
+            FailureClass::Sink if may_be_message_specific(about) && self.in_invalid_series(report.sent) => {
                 FailureClass::Attempt
             }
             fault => fault,
         };
-        if others_pass && is_about_the_message(about) && fault != FailureClass::Nobody {
-            self.guilty += 1;
-            self.guilty_at = Some(report.sent);
+        if others_accepted && may_be_message_specific(about) && fault != FailureClass::Nobody {
+            self.invalid_count += 1;
+            self.last_invalid_at = Some(report.sent);
         }
-        let complaint = complaint.of_all(fault);
-        let doubts = self.doubt(message.event.id, report.sent, fault);
-        let SendError { error, retry_after, .. } = complaint;
+        let send_error = send_error.with_hint(fault);
+        let doubts = self.record_failure(message.event.id, report.sent, fault);
+        let SendError { error, retry_after, .. } = send_error;
         Finding::Refused(Failure { fault, error, retry_after, silent, doubts })
     }
 
-    fn were_many_guilty(&self, now: Instant) -> bool {
-        self.guilty >= MANY && self.guilty_at.is_some_and(|at| at + A_WHILE >= now)
+    fn in_invalid_series(&self, now: Instant) -> bool {
+        self.invalid_count >= OUTAGE_THRESHOLD
+            && self.last_invalid_at.is_some_and(|at| at + INVALID_SERIES_WINDOW >= now)
     }
 
     /// Records a failure and returns the event's failure count. A permanent failure clears its history.
-    fn doubt(&mut self, id: Uuid, sent: Instant, fault: FailureClass) -> u32 {
+    fn record_failure(&mut self, id: Uuid, sent: Instant, fault: FailureClass) -> u32 {
         if fault == FailureClass::Message {
-            self.doubts.remove(&id);
+            self.failures.remove(&id);
             return 0;
         }
-        if self.doubts.len() >= MOST_DOUBTS {
+        if self.failures.len() >= MAX_TRACKED_EVENTS {
             // This is safe: the next failure of each event is merely treated as its first.
-            self.doubts.clear();
+            self.failures.clear();
         }
-        let doubt = self.doubts.entry(id).or_insert(Doubt { last: sent, times: 0 });
-        doubt.last = doubt.last.max(sent);
-        doubt.times = doubt.times.saturating_add(1);
-        doubt.times
+        let history = self.failures.entry(id).or_insert(FailureHistory { last: sent, times: 0 });
+        history.last = history.last.max(sent);
+        history.times = history.times.saturating_add(1);
+        history.times
     }
 }
 
 /// Returns whether this kind of error can be caused by either the message or the sink's configuration.
-fn is_about_the_message(about: Option<ErrorKind>) -> bool {
+fn may_be_message_specific(about: Option<ErrorKind>) -> bool {
     matches!(about, Some(ErrorKind::Content | ErrorKind::Access))
 }
 
 /// Returns whether the batch had at least one success and no failure attributed to a message.
-fn are_all_good(findings: &[Finding]) -> bool {
+fn is_successful_batch(findings: &[Finding]) -> bool {
     let accepted = findings.iter().any(|finding| matches!(finding, Finding::Accepted { .. }));
     accepted
         && !findings
@@ -348,7 +351,7 @@ fn are_all_good(findings: &[Finding]) -> bool {
 
 impl SendError {
     /// Appends a hint for the operator if the sink rejects the content of every message.
-    fn of_all(mut self, fault: FailureClass) -> Self {
+    fn with_hint(mut self, fault: FailureClass) -> Self {
         if fault == FailureClass::Sink && self.about == ErrorKind::Content {
             self.error.push_str(
                 ", and no event is accepted: are the signing secret, the clock and the format right?",
@@ -359,112 +362,127 @@ impl SendError {
 }
 
 /// Applies the table in the module documentation. `about` is `None` if there was no response.
-fn fault(about: Option<ErrorKind>, others: Others) -> FailureClass {
-    let Others { pass, in_a_row, few, known, passed_since, elsewhere, later, later_elsewhere } = others;
+fn failure_class(about: Option<ErrorKind>, evidence: Evidence) -> FailureClass {
+    let Evidence {
+        target_accepts,
+        streak,
+        isolated,
+        sink_has_worked,
+        accepted_since,
+        elsewhere,
+        accepted_later,
+        accepted_later_elsewhere,
+    } = evidence;
     match about {
         Some(ErrorKind::Message) => FailureClass::Message,
         Some(ErrorKind::Unclear) => FailureClass::Attempt,
-        Some(ErrorKind::Place) if pass || passed_since => FailureClass::Nobody,
+        Some(ErrorKind::Place) if target_accepts || accepted_since => FailureClass::Nobody,
         Some(ErrorKind::Place) => FailureClass::Place,
-        Some(ErrorKind::Sink) if later => FailureClass::Nobody,
-        Some(ErrorKind::Sink) if later_elsewhere => FailureClass::Place,
+        Some(ErrorKind::Sink) if accepted_later => FailureClass::Nobody,
+        Some(ErrorKind::Sink) if accepted_later_elsewhere => FailureClass::Place,
         Some(ErrorKind::Sink) => FailureClass::Sink,
         // Many consecutive failures may be a second outage, so do not create dead letters yet.
-        Some(ErrorKind::Content) if passed_since && !pass && in_a_row >= MANY => FailureClass::Attempt,
-        Some(ErrorKind::Content) if passed_since || (pass && few) => FailureClass::Message,
-        Some(ErrorKind::Access) if passed_since || (pass && few) => FailureClass::Attempt,
+        Some(ErrorKind::Content) if accepted_since && !target_accepts && streak >= OUTAGE_THRESHOLD => {
+            FailureClass::Attempt
+        }
+        Some(ErrorKind::Content) if accepted_since || (target_accepts && isolated) => FailureClass::Message,
+        Some(ErrorKind::Access) if accepted_since || (target_accepts && isolated) => FailureClass::Attempt,
         // Successes since the last failure are not enough, because they also occur between two outages.
-        Some(ErrorKind::Load) if passed_since && (pass || in_a_row < MANY) => FailureClass::Attempt,
+        Some(ErrorKind::Load) if accepted_since && (target_accepts || streak < OUTAGE_THRESHOLD) => {
+            FailureClass::Attempt
+        }
         // Many timeouts at once suggest a slow connection that did not finish its batch, even if messages
         // succeeded on another connection.
-        None if passed_since && in_a_row < MANY => FailureClass::Attempt,
-        _ if pass => FailureClass::Nobody,
+        None if accepted_since && streak < OUTAGE_THRESHOLD => FailureClass::Attempt,
+        _ if target_accepts => FailureClass::Nobody,
         _ if elsewhere => FailureClass::Place,
-        Some(ErrorKind::Load) if in_a_row < MANY && known => FailureClass::Nobody,
-        Some(ErrorKind::Content) if known && in_a_row < LONE => FailureClass::Attempt,
+        Some(ErrorKind::Load) if streak < OUTAGE_THRESHOLD && sink_has_worked => FailureClass::Nobody,
+        Some(ErrorKind::Content) if sink_has_worked && streak < MISCONFIGURATION_THRESHOLD => {
+            FailureClass::Attempt
+        }
         _ => FailureClass::Sink,
     }
 }
 
 /// The timelines of a batch, per target and for the whole sink.
 #[derive(Default)]
-struct Lines<'a> {
-    lines: HashMap<(Scope, &'a str), Line>,
-    all: Line,
+struct Timelines<'a> {
+    by_target: HashMap<(Scope, &'a str), Timeline>,
+    all: Timeline,
     /// The two targets with the most recent successes, and the send times of those successes.
     last: [Option<(Instant, (Scope, &'a str))>; 2],
     /// The midpoint between the batch's first send and its classification.
-    half: Option<Instant>,
+    midpoint: Option<Instant>,
     /// The number of events outside this batch that have failed since the last successful send.
-    earlier: usize,
+    earlier_failures: usize,
 }
 
-impl<'a> Lines<'a> {
+impl<'a> Timelines<'a> {
     fn new(
         batch: &'a [Message<'a>],
         reports: &[Report],
         remembered: &'a HashMap<(Scope, String), Instant>,
     ) -> Self {
-        let mut lines = Self::default();
+        let mut timelines = Self::default();
         for (message, report) in
             batch.iter().zip(reports).filter(|(_, report)| report.seen != SendResult::Unsent)
         {
             let one = (report.sent, report.seen.is_accepted());
-            lines.all.push(one);
+            timelines.all.push(one);
             if report.place != Scope::Sink {
-                let place = (report.place, destination(message, report.place));
-                lines.lines.entry(place).or_default().push(one);
+                let target = (report.place, destination(message, report.place));
+                timelines.by_target.entry(target).or_default().push(one);
             }
         }
-        lines.lines.values_mut().for_each(|line| line.sort_unstable());
-        lines.all.sort_unstable();
-        lines.half = lines.all.first().map(|(first, _)| *first + first.elapsed() / 2);
-        for ((place, destination), at) in remembered {
-            lines.accepted_at((*place, destination), *at);
+        timelines.by_target.values_mut().for_each(|timeline| timeline.sort_unstable());
+        timelines.all.sort_unstable();
+        timelines.midpoint = timelines.all.first().map(|(first, _)| *first + first.elapsed() / 2);
+        for ((scope, destination), at) in remembered {
+            timelines.accepted_at((*scope, destination), *at);
         }
-        let accepted = lines.lines.iter().filter_map(|(place, line)| {
-            line.iter().rev().find(|(_, accepted)| *accepted).map(|(at, _)| (*place, *at))
+        let accepted = timelines.by_target.iter().filter_map(|(target, timeline)| {
+            timeline.iter().rev().find(|(_, accepted)| *accepted).map(|(at, _)| (*target, *at))
         });
-        for (place, at) in accepted.collect::<Vec<_>>() {
-            lines.accepted_at(place, at);
+        for (target, at) in accepted.collect::<Vec<_>>() {
+            timelines.accepted_at(target, at);
         }
-        lines
+        timelines
     }
 
-    fn after(self, earlier: usize) -> Self {
-        Self { earlier, ..self }
+    fn with_earlier_failures(self, earlier_failures: usize) -> Self {
+        Self { earlier_failures, ..self }
     }
 
-    fn accepted_at(&mut self, place: (Scope, &'a str), at: Instant) {
+    fn accepted_at(&mut self, target: (Scope, &'a str), at: Instant) {
         let [first, second] = &mut self.last;
-        let is_later = |known: &Option<(Instant, _)>| known.is_none_or(|(known, _)| at > known);
-        if first.is_some_and(|(_, known)| known == place) {
-            *first = (*first).max(Some((at, place)));
+        let is_later = |entry: &Option<(Instant, _)>| entry.is_none_or(|(entry, _)| at > entry);
+        if first.is_some_and(|(_, entry)| entry == target) {
+            *first = (*first).max(Some((at, target)));
         } else if is_later(first) {
-            *second = first.replace((at, place));
+            *second = first.replace((at, target));
         } else if is_later(second) {
-            *second = Some((at, place));
+            *second = Some((at, target));
         }
     }
 
-    fn of<'l>(&'l self, place: (Scope, &'l str)) -> &'l Line {
-        self.lines.get(&place).unwrap_or(&self.all)
+    fn of<'l>(&'l self, target: (Scope, &'l str)) -> &'l Timeline {
+        self.by_target.get(&target).unwrap_or(&self.all)
     }
 
     /// Returns the send time of the last success at any other target. Always `None` for [`Scope::Sink`].
-    fn elsewhere(&self, place: (Scope, &str)) -> Option<Instant> {
-        let others = self.last.iter().flatten().filter(|(_, other)| *other != place);
-        others.map(|(at, _)| *at).next().filter(|_| place.0 != Scope::Sink)
+    fn elsewhere(&self, target: (Scope, &str)) -> Option<Instant> {
+        let other_targets = self.last.iter().flatten().filter(|(_, other)| *other != target);
+        other_targets.map(|(at, _)| *at).next().filter(|_| target.0 != Scope::Sink)
     }
 
     fn is_late(&self, sent: Instant) -> bool {
-        self.half.is_some_and(|half| sent > half)
+        self.midpoint.is_some_and(|midpoint| sent > midpoint)
     }
 }
 
 /// Returns the destination that identifies a target together with its scope. Empty for [`Scope::Sink`].
-fn destination<'m>(message: &'m Message<'_>, place: Scope) -> &'m str {
-    match place {
+fn destination<'m>(message: &'m Message<'_>, scope: Scope) -> &'m str {
+    match scope {
         Scope::Sink => "",
         _ => message.destination.as_deref().unwrap_or_default(),
     }
@@ -475,7 +493,7 @@ impl Finding {
     #[must_use]
     pub fn fault(&self) -> Option<FailureClass> {
         match self {
-            Self::Refused(blame) => Some(blame.fault),
+            Self::Refused(failure) => Some(failure.fault),
             _ => None,
         }
     }

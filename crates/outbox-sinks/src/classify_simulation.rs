@@ -24,31 +24,31 @@ struct Row {
     written: f64,
     settled: Option<f64>,
     due: f64,
-    charged: u32,
+    attempts: u32,
     failed: bool,
 }
 
 /// A period during which every send fails.
-struct Trouble {
+struct Outage {
     begin: f64,
     end: f64,
-    by: Option<ErrorKind>,
+    error: Option<ErrorKind>,
 }
 
-struct Trial {
+struct Simulation {
     rows: Vec<Row>,
-    troubles: Vec<Trouble>,
-    judge: Classifier,
-    draws: StdRng,
+    outages: Vec<Outage>,
+    classifier: Classifier,
+    rng: StdRng,
     epoch: Instant,
     now: f64,
     /// While the circuit breaker is open: the time of the next probe and the number of failures so far.
     down: Option<(f64, u32)>,
 }
 
-impl Trial {
+impl Simulation {
     fn new(seed: u64) -> Self {
-        let mut draws = StdRng::seed_from_u64(seed);
+        let mut rng = StdRng::seed_from_u64(seed);
         let reasons = [
             Some(ErrorKind::Content),
             Some(ErrorKind::Access),
@@ -56,37 +56,37 @@ impl Trial {
             Some(ErrorKind::Unclear),
             None,
         ];
-        let bad_share = [0.0, 0.01, 0.1, 0.5][draws.random_range(0..4)];
+        let bad_share = [0.0, 0.01, 0.1, 0.5][rng.random_range(0..4)];
         let row = |number: usize| {
             let written = number as f64 * 0.5;
-            let bad = draws.random_bool(bad_share).then(|| reasons[draws.random_range(0..reasons.len())]);
+            let bad = rng.random_bool(bad_share).then(|| reasons[rng.random_range(0..reasons.len())]);
             let event = Event { id: Uuid::from_u128(number as u128 + 1), ..Event::bare(number as i64, "k") };
-            Row { event, bad, written, settled: None, due: written, charged: 0, failed: false }
+            Row { event, bad, written, settled: None, due: written, attempts: 0, failed: false }
         };
         let rows = (0..EVENTS).map(row).collect();
-        let mut draws = StdRng::seed_from_u64(seed + 1_000_000);
-        let mut trouble = |begin: f64| {
-            let by = [
+        let mut rng = StdRng::seed_from_u64(seed + 1_000_000);
+        let mut outage = |begin: f64| {
+            let error = [
                 Some(ErrorKind::Content),
                 Some(ErrorKind::Access),
                 Some(ErrorKind::Load),
                 Some(ErrorKind::Sink),
                 None,
-            ][draws.random_range(0..5)];
-            Trouble { begin, end: begin + draws.random_range(1.0..80.0), by }
+            ][rng.random_range(0..5)];
+            Outage { begin, end: begin + rng.random_range(1.0..80.0), error }
         };
-        let troubles = vec![trouble(-1.0), trouble(100.0), trouble(200.0)];
+        let outages = vec![outage(-1.0), outage(100.0), outage(200.0)];
         let epoch = Instant::now() - Duration::from_secs(100_000);
-        Self { rows, troubles, judge: Classifier::default(), draws, epoch, now: 0.0, down: None }
+        Self { rows, outages, classifier: Classifier::default(), rng, epoch, now: 0.0, down: None }
     }
 
-    fn is_trouble(&self, at: f64) -> Option<Option<ErrorKind>> {
-        self.troubles.iter().find(|trouble| trouble.begin <= at && at < trouble.end).map(|trouble| trouble.by)
+    fn outage_at(&self, at: f64) -> Option<Option<ErrorKind>> {
+        self.outages.iter().find(|outage| outage.begin <= at && at < outage.end).map(|outage| outage.error)
     }
 
     fn step(&mut self) {
-        let is_try = self.down.is_some_and(|(until, _)| until <= self.now);
-        if self.down.is_some() && !is_try {
+        let is_probe = self.down.is_some_and(|(until, _)| until <= self.now);
+        if self.down.is_some() && !is_probe {
             return;
         }
         let due =
@@ -96,8 +96,8 @@ impl Trial {
         batch.sort_by(|one, other| self.rows[*one].due.total_cmp(&self.rows[*other].due));
         batch.truncate(BATCH);
         let mut rest = Vec::new();
-        if is_try && batch.len() > 2 {
-            let chosen = self.draws.random_range(0..batch.len() - 1);
+        if is_probe && batch.len() > 2 {
+            let chosen = self.rng.random_range(0..batch.len() - 1);
             batch.swap(0, chosen);
             rest = batch.drain(1..batch.len() - 1).collect();
         }
@@ -106,25 +106,25 @@ impl Trial {
         }
         let events: Vec<Event> = batch.iter().map(|row| self.rows[*row].event.clone()).collect();
         let messages: Vec<Message<'_>> = events.iter().map(message).collect();
-        let reports = batch.iter().enumerate().map(|(place, row)| self.report(*row, place)).collect();
-        let findings = self.judge.judge(&messages, reports);
+        let reports = batch.iter().enumerate().map(|(position, row)| self.report(*row, position)).collect();
+        let findings = self.classifier.judge(&messages, reports);
         let sink_is_down = findings.iter().any(|finding| finding.fault() == Some(FailureClass::Sink));
         self.down = sink_is_down.then(|| {
             let failures = self.down.map_or(0, |(_, failures)| failures);
             (self.now + (0.1 * 2_f64.powi(failures.min(10) as i32)).min(15.0), failures + 1)
         });
-        let aside = self.down.map_or(self.now, |(until, _)| until + 0.1);
+        let snooze_until = self.down.map_or(self.now, |(until, _)| until + 0.1);
         for row in rest {
-            self.rows[row].due = aside;
+            self.rows[row].due = snooze_until;
         }
         for (row, finding) in batch.into_iter().zip(findings) {
-            self.settle(row, &finding, aside);
+            self.settle(row, &finding, snooze_until);
         }
     }
 
-    fn report(&self, row: usize, place: usize) -> Report {
-        let at = self.now + place as f64 * 0.001;
-        let refused = self.is_trouble(at).or(self.rows[row].bad);
+    fn report(&self, row: usize, position: usize) -> Report {
+        let at = self.now + position as f64 * 0.001;
+        let refused = self.outage_at(at).or(self.rows[row].bad);
         let seen = match refused {
             None => SendResult::Accepted { receipt: None },
             Some(None) => SendResult::Silent { error: String::new() },
@@ -133,28 +133,28 @@ impl Trial {
         Report::new(seen, self.epoch + Duration::from_secs_f64(at)).at(Scope::Sink)
     }
 
-    fn settle(&mut self, row: usize, finding: &Finding, aside: f64) {
+    fn settle(&mut self, row: usize, finding: &Finding, snooze_until: f64) {
         let now = self.now;
         let row = &mut self.rows[row];
         match finding {
             Finding::Accepted { .. } => row.settled = Some(now),
-            Finding::Refused(blame) => match blame.fault {
+            Finding::Refused(failure) => match failure.fault {
                 FailureClass::Message => (row.settled, row.failed) = (Some(now), true),
-                FailureClass::Attempt if row.charged == MAX_RETRIES => {
+                FailureClass::Attempt if row.attempts == MAX_RETRIES => {
                     (row.settled, row.failed) = (Some(now), true)
                 }
                 FailureClass::Attempt => {
-                    row.charged += 1;
-                    row.due = now + 10.0 * f64::from(row.charged);
+                    row.attempts += 1;
+                    row.due = now + 10.0 * f64::from(row.attempts);
                 }
-                FailureClass::Sink => row.due = aside,
-                _ => row.due = now + (0.25 * 2_f64.powi(blame.doubts.min(8) as i32)).min(60.0),
+                FailureClass::Sink => row.due = snooze_until,
+                _ => row.due = now + (0.25 * 2_f64.powi(failure.doubts.min(8) as i32)).min(60.0),
             },
-            Finding::Unsent => row.due = aside,
+            Finding::Unsent => row.due = snooze_until,
         }
     }
 
-    fn play(mut self) -> Self {
+    fn run(mut self) -> Self {
         while self.now < 1000.0 && self.rows.iter().any(|row| row.settled.is_none()) {
             self.step();
             self.now += 0.1;
@@ -175,36 +175,37 @@ fn message(event: &Event) -> Message<'_> {
 }
 
 #[test]
-fn the_innocent_are_not_charged_and_do_not_wait() {
+fn valid_events_rarely_use_up_attempts_or_wait_long() {
     // Index 0 counts simulations with few invalid events. Index 1 counts those where half are invalid.
-    let (mut good, mut charged, mut waits) = ([0; 2], [0; 2], BTreeMap::<u64, usize>::new());
+    let (mut good, mut penalized, mut waits) = ([0; 2], [0; 2], BTreeMap::<u64, usize>::new());
     for seed in 0..50 {
-        let trial = Trial::new(seed).play();
-        let kind = usize::from(trial.rows.iter().filter(|row| row.bad.is_some()).count() > EVENTS / 4);
-        for row in trial.rows.iter().filter(|row| row.bad.is_none()) {
+        let simulation = Simulation::new(seed).run();
+        let kind = usize::from(simulation.rows.iter().filter(|row| row.bad.is_some()).count() > EVENTS / 4);
+        for row in simulation.rows.iter().filter(|row| row.bad.is_none()) {
             assert!(!row.failed, "seed {seed}: event {} FAILED and is good", row.event.seq);
             let settled = row.settled.unwrap_or_else(|| panic!("seed {seed}: event {} waits", row.event.seq));
-            let trouble = trial.troubles.iter().filter(|one| one.begin <= settled && one.end >= row.written);
-            let mended = trouble.map(|one| one.end).fold(row.written, f64::max);
+            let outage =
+                simulation.outages.iter().filter(|one| one.begin <= settled && one.end >= row.written);
+            let recovered_at = outage.map(|one| one.end).fold(row.written, f64::max);
             if kind == 0 {
-                *waits.entry((settled - mended).max(0.0) as u64).or_default() += 1;
+                *waits.entry((settled - recovered_at).max(0.0) as u64).or_default() += 1;
             }
             good[kind] += 1;
-            charged[kind] += usize::from(row.charged > 0);
+            penalized[kind] += usize::from(row.attempts > 0);
         }
         // Every invalid event must use up an attempt or become a dead letter. The last ten are exempt,
         // because no success may follow them. So are timeouts and load errors, which can look like an outage.
-        let tells = |row: &Row| matches!(row.bad, Some(Some(about)) if about != ErrorKind::Load);
-        let endless = |row: &&Row| tells(row) && row.charged == 0 && !row.failed;
-        let endless: Vec<_> = trial.rows[..EVENTS - 10]
+        let is_detectable = |row: &Row| matches!(row.bad, Some(Some(about)) if about != ErrorKind::Load);
+        let undetected = |row: &&Row| is_detectable(row) && row.attempts == 0 && !row.failed;
+        let undetected: Vec<_> = simulation.rows[..EVENTS - 10]
             .iter()
-            .filter(endless)
+            .filter(undetected)
             .map(|row| (row.event.seq, row.bad.flatten()))
             .collect();
-        assert!(endless.is_empty(), "seed {seed}: never charged: {endless:?}");
+        assert!(undetected.is_empty(), "seed {seed}: never charged: {undetected:?}");
     }
     let late = waits.range(60..).map(|(_, count)| count).sum::<usize>();
-    assert!(charged[0] * 100 <= good[0], "{charged:?} of {good:?} good events were charged");
-    assert!(charged[1] * 6 <= good[1], "{charged:?} of {good:?} good events were charged");
+    assert!(penalized[0] * 100 <= good[0], "{penalized:?} of {good:?} good events were charged");
+    assert!(penalized[1] * 6 <= good[1], "{penalized:?} of {good:?} good events were charged");
     assert!(late * 1000 <= good[0], "{late} of {good:?} good events waited for a minute: {waits:?}");
 }

@@ -10,15 +10,19 @@ use super::*;
 /// Each message is one character, optionally followed by an event id. `+` is accepted, `-` is unsent and `.`
 /// is a timeout. The errors are `c` (content), `u` (access), `l` (load), `p` (destination), `s` (sink), `m`
 /// (message) and `?` (unclear).
-struct Play {
-    judge: Classifier,
+struct Scenario {
+    classifier: Classifier,
     now: Instant,
     next: i64,
 }
 
-impl Play {
+impl Scenario {
     fn new() -> Self {
-        Self { judge: Classifier::default(), now: Instant::now() - Duration::from_secs(3600), next: 1000 }
+        Self {
+            classifier: Classifier::default(),
+            now: Instant::now() - Duration::from_secs(3600),
+            next: 1000,
+        }
     }
 
     /// Classifies a batch written as `destination: messages, destination: messages`, with optional
@@ -26,36 +30,37 @@ impl Play {
     ///
     /// Messages are sent one millisecond apart, alternating between the destinations.
     fn batch(&mut self, text: &str) -> String {
-        let places: Vec<(&str, Vec<&str>)> = text
+        let destinations: Vec<(&str, Vec<&str>)> = text
             .split(',')
             .map(|part| part.split_once(':').unwrap_or(("", part)))
-            .map(|(place, messages)| (place.trim(), messages.split_whitespace().collect()))
+            .map(|(destination, messages)| (destination.trim(), messages.split_whitespace().collect()))
             .collect();
-        let longest = places.iter().map(|(_, messages)| messages.len()).max().unwrap_or_default();
+        let longest = destinations.iter().map(|(_, messages)| messages.len()).max().unwrap_or_default();
         let mut sent = Vec::new();
         for turn in 0..longest {
-            for (place, messages) in &places {
+            for (destination, messages) in &destinations {
                 if let Some(message) = messages.get(turn) {
                     let id = message[1..].parse().unwrap_or_else(|_| {
                         self.next += 1;
                         self.next
                     });
                     sent.push((
-                        *place,
+                        *destination,
                         &message[..1],
                         Event { id: Uuid::from_u128(id as u128), ..Event::bare(id, "k") },
                     ));
                 }
             }
         }
-        let messages: Vec<Message<'_>> = sent.iter().map(|(place, _, event)| message(place, event)).collect();
-        let report = |(place, kind, _): &(&str, &str, Event)| {
+        let messages: Vec<Message<'_>> =
+            sent.iter().map(|(destination, _, event)| message(destination, event)).collect();
+        let report = |(destination, kind, _): &(&str, &str, Event)| {
             self.now += Duration::from_millis(1);
-            let part = if place.is_empty() { Scope::Sink } else { Scope::Destination };
-            Report::new(seen(kind), self.now).at(part)
+            let part = if destination.is_empty() { Scope::Sink } else { Scope::Destination };
+            Report::new(send_result(kind), self.now).at(part)
         };
         let reports: Vec<Report> = sent.iter().map(report).collect();
-        let findings = self.judge.judge(&messages, reports);
+        let findings = self.classifier.judge(&messages, reports);
         self.wait(5);
         findings.iter().map(letter).collect()
     }
@@ -65,18 +70,18 @@ impl Play {
     }
 }
 
-fn message<'m>(place: &'m str, event: &'m Event) -> Message<'m> {
+fn message<'m>(destination: &'m str, event: &'m Event) -> Message<'m> {
     Message {
         event,
         queue: "default",
-        destination: Some(place).filter(|place| !place.is_empty()).map(Into::into),
+        destination: Some(destination).filter(|destination| !destination.is_empty()).map(Into::into),
         headers: Vec::new(),
         body: None,
         claimed_at: OffsetDateTime::UNIX_EPOCH,
     }
 }
 
-fn seen(kind: &str) -> SendResult {
+fn send_result(kind: &str) -> SendResult {
     let about = match kind {
         "+" => return SendResult::Accepted { receipt: None },
         "-" => return SendResult::Unsent,
@@ -97,7 +102,7 @@ fn letter(finding: &Finding) -> char {
     match finding {
         Finding::Accepted { .. } => '+',
         Finding::Unsent => '-',
-        Finding::Refused(blame) => match blame.fault {
+        Finding::Refused(failure) => match failure.fault {
             FailureClass::Message => 'F',
             FailureClass::Attempt => 'a',
             FailureClass::Place => 'p',
@@ -108,7 +113,7 @@ fn letter(finding: &Finding) -> char {
 }
 
 #[test]
-fn the_table() {
+fn classes_match_the_documented_table() {
     // The columns match the table in the documentation of the `classify` module.
     for (kind, among, again, elsewhere, alone) in [
         ("m", 'F', 'F', 'F', 'F'),
@@ -120,125 +125,129 @@ fn the_table() {
         ("p", 'n', 'n', 'p', 'p'),
         ("s", 'n', 's', 'p', 's'),
     ] {
-        assert_eq!(Play::new().batch(&format!("+ {kind}1 +")), format!("+{among}+"), "{kind} among others");
-        let mut play = Play::new();
-        play.batch(&format!("{kind}1"));
-        play.batch("+ + +");
-        assert_eq!(play.batch(&format!("{kind}1")), again.to_string(), "{kind} again");
         assert_eq!(
-            Play::new().batch(&format!("a: {kind}1, b: +")),
+            Scenario::new().batch(&format!("+ {kind}1 +")),
+            format!("+{among}+"),
+            "{kind} among others"
+        );
+        let mut scenario = Scenario::new();
+        scenario.batch(&format!("{kind}1"));
+        scenario.batch("+ + +");
+        assert_eq!(scenario.batch(&format!("{kind}1")), again.to_string(), "{kind} again");
+        assert_eq!(
+            Scenario::new().batch(&format!("a: {kind}1, b: +")),
             format!("{elsewhere}+"),
             "{kind} elsewhere"
         );
-        assert_eq!(Play::new().batch(&format!("{kind}1")), alone.to_string(), "{kind} alone");
+        assert_eq!(Scenario::new().batch(&format!("{kind}1")), alone.to_string(), "{kind} alone");
     }
 }
 
 #[test]
-fn who_is_met_with_silence_among_others_twice_is_charged_and_in_two_outages_is_not() {
+fn a_repeated_timeout_counts_as_an_attempt_except_in_outages() {
     for kind in ["l1", ".1"] {
-        let mut play = Play::new();
-        assert_eq!(play.batch(&format!("+ {kind} +")), "+n+");
-        assert_eq!(play.batch(&format!("+ {kind} +")), "+a+");
+        let mut scenario = Scenario::new();
+        assert_eq!(scenario.batch(&format!("+ {kind} +")), "+n+");
+        assert_eq!(scenario.batch(&format!("+ {kind} +")), "+a+");
     }
-    let mut play = Play::new();
+    let mut scenario = Scenario::new();
     let outage = (1..=20).map(|n| format!(".{n} ")).collect::<String>();
-    assert_eq!(play.batch(&outage), "s".repeat(20));
-    assert_eq!(play.batch("+ + +"), "+++");
-    assert_eq!(play.batch(&format!("+ {outage}")), format!("+{}", "s".repeat(20)));
+    assert_eq!(scenario.batch(&outage), "s".repeat(20));
+    assert_eq!(scenario.batch("+ + +"), "+++");
+    assert_eq!(scenario.batch(&format!("+ {outage}")), format!("+{}", "s".repeat(20)));
 }
 
 #[test]
-fn many_in_a_row_that_get_no_answer_are_not_charged_whoever_passes_beside_them() {
-    let mut play = Play::new();
+fn many_consecutive_timeouts_do_not_count_as_attempts() {
+    let mut scenario = Scenario::new();
     let slow = (1..=20).map(|n| format!(".{n} ")).collect::<String>();
-    assert_eq!(play.batch(&slow), "s".repeat(20));
-    assert_eq!(play.batch("+ + +"), "+++");
-    assert_eq!(play.batch(&format!("+ {slow} +")), format!("+{}+", "n".repeat(20)));
+    assert_eq!(scenario.batch(&slow), "s".repeat(20));
+    assert_eq!(scenario.batch("+ + +"), "+++");
+    assert_eq!(scenario.batch(&format!("+ {slow} +")), format!("+{}+", "n".repeat(20)));
 }
 
 #[test]
-fn a_wrong_secret_is_no_hundred_bad_events() {
-    let mut play = Play::new();
-    assert_eq!(play.batch(&"c ".repeat(100)), "s".repeat(100), "from the start");
-    let mut play = Play::new();
+fn a_wrong_secret_creates_no_dead_letters() {
+    let mut scenario = Scenario::new();
+    assert_eq!(scenario.batch(&"c ".repeat(100)), "s".repeat(100), "from the start");
+    let mut scenario = Scenario::new();
     assert_eq!(
-        play.batch(&format!("+ + {}", "c ".repeat(50))),
+        scenario.batch(&format!("+ + {}", "c ".repeat(50))),
         format!("++{}", "s".repeat(50)),
         "exchanged meanwhile"
     );
     assert_eq!(
-        play.batch(&format!("{} + +", "c ".repeat(9))),
+        scenario.batch(&format!("{} + +", "c ".repeat(9))),
         format!("{}++", "n".repeat(9)),
         "and mended again"
     );
-    assert_eq!(play.batch("+ c +"), "+F+");
+    assert_eq!(scenario.batch("+ c +"), "+F+");
 }
 
 #[test]
-fn a_few_bad_events_are_no_wrong_secret() {
-    let mut play = Play::new();
-    play.batch("+");
-    assert_eq!(play.batch("c1"), "a", "the sink had taken others");
-    assert_eq!(play.batch("c2"), "a");
-    assert_eq!(play.batch("c3"), "s", "not one after the other");
-    assert_eq!(play.batch("c1"), "s");
-    assert_eq!(play.batch("+"), "+");
-    assert_eq!(play.batch("c1"), "F", "somebody passed since");
+fn a_few_invalid_events_are_not_an_outage() {
+    let mut scenario = Scenario::new();
+    scenario.batch("+");
+    assert_eq!(scenario.batch("c1"), "a", "the sink had taken others");
+    assert_eq!(scenario.batch("c2"), "a");
+    assert_eq!(scenario.batch("c3"), "s", "not one after the other");
+    assert_eq!(scenario.batch("c1"), "s");
+    assert_eq!(scenario.batch("+"), "+");
+    assert_eq!(scenario.batch("c1"), "F", "somebody passed since");
 }
 
 #[test]
-fn whoever_is_asked_to_come_later_means_all_only_when_many_are() {
-    let mut play = Play::new();
-    play.batch("+");
+fn throttling_is_an_outage_only_when_many_events_are_affected() {
+    let mut scenario = Scenario::new();
+    scenario.batch("+");
     for event in 1..10 {
-        assert_eq!(play.batch(&format!("l{event}")), "n", "{event}");
-        assert_eq!(play.batch(&format!("l{event}")), "n", "the same again");
+        assert_eq!(scenario.batch(&format!("l{event}")), "n", "{event}");
+        assert_eq!(scenario.batch(&format!("l{event}")), "n", "the same again");
     }
-    assert_eq!(play.batch("l10"), "s");
-    assert_eq!(play.batch("+"), "+");
-    assert_eq!(play.batch("l11"), "n");
+    assert_eq!(scenario.batch("l10"), "s");
+    assert_eq!(scenario.batch("+"), "+");
+    assert_eq!(scenario.batch("l11"), "n");
 }
 
 #[test]
-fn a_dead_place_is_told_from_a_dead_sink() {
-    let mut play = Play::new();
-    assert_eq!(play.batch("a: . . ., b: + + +"), "p+p+p+");
-    assert_eq!(play.batch("a: . . ., b: . . ."), "ssssss");
-    assert_eq!(play.batch("a: . . ."), "sss", "nobody else was there");
+fn a_destination_outage_is_distinguished_from_a_sink_outage() {
+    let mut scenario = Scenario::new();
+    assert_eq!(scenario.batch("a: . . ., b: + + +"), "p+p+p+");
+    assert_eq!(scenario.batch("a: . . ., b: . . ."), "ssssss");
+    assert_eq!(scenario.batch("a: . . ."), "sss", "nobody else was there");
 }
 
 #[test]
-fn what_is_cut_off_by_the_end_of_a_good_batch_says_nothing() {
-    let mut play = Play::new();
-    play.now = Instant::now() - Duration::from_millis(30);
+fn timeouts_at_the_end_of_a_successful_batch_are_inconclusive() {
+    let mut scenario = Scenario::new();
+    scenario.now = Instant::now() - Duration::from_millis(30);
     assert_eq!(
-        play.batch(&format!("{}{}", "+ ".repeat(30), ". ".repeat(16))),
+        scenario.batch(&format!("{}{}", "+ ".repeat(30), ". ".repeat(16))),
         format!("{}{}", "+".repeat(30), "n".repeat(16))
     );
 }
 
 #[test]
-fn hundreds_of_bad_events_end_when_the_good_ones_are_through() {
-    let mut play = Play::new();
+fn a_backlog_of_invalid_events_uses_up_attempts() {
+    let mut scenario = Scenario::new();
     let (first, second) = ((1..=50).map(|n| format!("c{n} ")).collect::<String>(), "c ".repeat(50));
-    assert_eq!(play.batch(&first), "s".repeat(50));
-    assert_eq!(play.batch("+ + +"), "+++");
-    assert_eq!(play.batch(&first), "a".repeat(50), "others passed since");
-    assert_eq!(play.batch(&second), "a".repeat(50), "nobody is left to pass");
-    assert_eq!(play.batch("+ + +"), "+++");
-    assert_eq!(play.batch(&second), "s".repeat(50), "it went well in between");
+    assert_eq!(scenario.batch(&first), "s".repeat(50));
+    assert_eq!(scenario.batch("+ + +"), "+++");
+    assert_eq!(scenario.batch(&first), "a".repeat(50), "others passed since");
+    assert_eq!(scenario.batch(&second), "a".repeat(50), "nobody is left to pass");
+    assert_eq!(scenario.batch("+ + +"), "+++");
+    assert_eq!(scenario.batch(&second), "s".repeat(50), "it went well in between");
 }
 
 #[test]
-fn a_short_recovery_does_not_make_a_second_outage_anybody_s_fault() {
-    let mut play = Play::new();
+fn a_second_outage_after_a_short_recovery_creates_no_dead_letters() {
+    let mut scenario = Scenario::new();
     let left_over = (1..=20).map(|n| format!("c{n} ")).collect::<String>();
-    assert_eq!(play.batch(&left_over), "s".repeat(20));
-    assert_eq!(play.batch(&"+ ".repeat(20)), "+".repeat(20));
-    assert_eq!(play.batch(&left_over), "a".repeat(20), "most likely");
-    play.wait(60);
+    assert_eq!(scenario.batch(&left_over), "s".repeat(20));
+    assert_eq!(scenario.batch(&"+ ".repeat(20)), "+".repeat(20));
+    assert_eq!(scenario.batch(&left_over), "a".repeat(20), "most likely");
+    scenario.wait(60);
     for _ in 0..10 {
-        assert_eq!(play.batch(&left_over), "s".repeat(20), "but no more than that");
+        assert_eq!(scenario.batch(&left_over), "s".repeat(20), "but no more than that");
     }
 }

@@ -5,7 +5,7 @@ use std::ops::Deref;
 
 use crate::{Answer, Cause, ErrorKind, SendError};
 
-macro_rules! line {
+macro_rules! string_errors {
     ($(#[$doc:meta] $name:ident;)*) => {$(
         #[$doc]
         #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,14 +13,14 @@ macro_rules! line {
         pub(crate) struct $name(String);
 
         impl From<String> for $name {
-            fn from(line: String) -> Self {
-                Self(line)
+            fn from(message: String) -> Self {
+                Self(message)
             }
         }
 
         impl From<&str> for $name {
-            fn from(line: &str) -> Self {
-                Self(line.to_owned())
+            fn from(message: &str) -> Self {
+                Self(message.to_owned())
             }
         }
 
@@ -46,7 +46,7 @@ macro_rules! line {
     )*};
 }
 
-line! {
+string_errors! {
     /// The sink's configuration is invalid.
     OptionError;
     /// A message cannot be encoded for its sink.

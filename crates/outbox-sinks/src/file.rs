@@ -24,7 +24,7 @@ use crate::progress::StopWhenDropped;
 use crate::{Answer, Cause, Message, Progress, Sink};
 
 /// How often to retry the lock. A blocking `flock` could not be interrupted at the deadline.
-const LOCK_POLL: Duration = Duration::from_millis(2);
+const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The configuration of the file sink.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
@@ -92,11 +92,11 @@ impl Sink for AppendFile {
 
     async fn check(&self, _deadline: Instant) -> Result<String, String> {
         let path = Arc::clone(&self.path);
-        let look = move || match open(&path) {
+        let try_open = move || match open(&path) {
             Ok(_) => Ok(format!("appends to {}", path.display())),
             Err(error) => Err(describe(&path, &error)),
         };
-        tokio::task::spawn_blocking(look).await.unwrap_or_else(|error| Err(error.to_string()))
+        tokio::task::spawn_blocking(try_open).await.unwrap_or_else(|error| Err(error.to_string()))
     }
 
     async fn close(&self) {
@@ -111,7 +111,7 @@ fn append_batch(
     progress: &Progress,
 ) -> Vec<Answer> {
     let count = lines.starts.len();
-    let Some(mut guard) = lock_before(shared, progress).filter(|_| !progress.is_over()) else {
+    let Some(mut guard) = lock_before_deadline(shared, progress).filter(|_| !progress.is_over()) else {
         return vec![Answer::Unsent; count];
     };
     match append(path, &mut guard, lines, progress) {
@@ -125,9 +125,9 @@ fn append_batch(
     }
 }
 
-fn lock_before<'m, T>(shared: &'m Mutex<T>, progress: &Progress) -> Option<MutexGuard<'m, T>> {
+fn lock_before_deadline<'m, T>(shared: &'m Mutex<T>, progress: &Progress) -> Option<MutexGuard<'m, T>> {
     loop {
-        let guard = shared.try_lock_for(LOCK_POLL);
+        let guard = shared.try_lock_for(LOCK_POLL_INTERVAL);
         if guard.is_some() || progress.is_over() {
             return guard;
         }
@@ -186,7 +186,7 @@ fn lock_file(file: &File, progress: &Progress) -> io::Result<()> {
                     "another process holds its lock, such as a relay that was stopped or hangs; `lslocks` names it",
                 ));
             }
-            Err(Errno::WOULDBLOCK | Errno::INTR) => std::thread::sleep(LOCK_POLL),
+            Err(Errno::WOULDBLOCK | Errno::INTR) => std::thread::sleep(LOCK_POLL_INTERVAL),
             Err(error) => return Err(error.into()),
         }
     }

@@ -10,13 +10,13 @@ use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use crate::Message;
 
 /// The prefix of attribute headers in CloudEvents binary mode.
-const ATTRIBUTE: &str = "ce-";
+const ATTRIBUTE_PREFIX: &str = "ce-";
 
 /// The header that identifies CloudEvents binary mode. The relay writes the envelope's headers first, and
 /// rejects application headers that conflict with them.
-const FIRST_ATTRIBUTE: &str = "ce-specversion";
+const CLOUDEVENT_MARKER: &str = "ce-specversion";
 /// The header that identifies the raw envelope.
-const OWN_FORM: &str = "outbox-id";
+const RAW_ENVELOPE_MARKER: &str = "outbox-id";
 
 pub(crate) const CONTENT_TYPE: &str = "content-type";
 
@@ -42,7 +42,7 @@ impl Message<'_> {
     #[must_use]
     pub fn is_cloudevent(&self) -> bool {
         let mut names = self.headers.iter().map(|(name, _)| &**name);
-        names.find(|name| [FIRST_ATTRIBUTE, OWN_FORM].contains(name)) == Some(FIRST_ATTRIBUTE)
+        names.find(|name| [CLOUDEVENT_MARKER, RAW_ENVELOPE_MARKER].contains(name)) == Some(CLOUDEVENT_MARKER)
     }
 
     /// Returns the role and value of each header, in order.
@@ -51,7 +51,7 @@ impl Message<'_> {
     pub fn parts(&self) -> impl Iterator<Item = (Header<'_>, &str)> {
         let is_cloudevent = self.is_cloudevent();
         self.headers.iter().map(move |(name, value)| {
-            let header = match name.strip_prefix(ATTRIBUTE) {
+            let header = match name.strip_prefix(ATTRIBUTE_PREFIX) {
                 Some(attribute) if is_cloudevent => Header::Attribute(attribute),
                 _ if name == CONTENT_TYPE => Header::ContentType,
                 _ => Header::Other(name),

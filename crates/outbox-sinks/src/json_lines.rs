@@ -29,8 +29,8 @@ impl Lines {
 
 /// Encodes each message as one line of JSON.
 pub(crate) fn lines(batch: &[Message<'_>]) -> Lines {
-    let room = batch.iter().map(|message| METADATA_BYTES + message.event.payload.len()).sum();
-    let mut bytes = Vec::with_capacity(room);
+    let capacity = batch.iter().map(|message| METADATA_BYTES + message.event.payload.len()).sum();
+    let mut bytes = Vec::with_capacity(capacity);
     let mut starts = Vec::with_capacity(batch.len());
     for message in batch {
         starts.push(bytes.len());

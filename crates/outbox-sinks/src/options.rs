@@ -146,12 +146,14 @@ impl<'a> TlsFiles<'a> {
     pub(crate) fn read(&self, sink: &str) -> Result<TlsPem, OptionError> {
         let pem = self.read_encrypted(sink)?;
         if let (Some(path), Some((certificate, key))) = (self.key_file, &pem.client) {
-            let wrong = |what: OptionError| unusable(sink, "key_file", path, &what);
-            let key = pem::private_key(key).map_err(wrong)?;
-            if pem::certificates(certificate).is_ok_and(|certificates| pem::is_stranger(key, certificates)) {
+            let key_error = |what: OptionError| unusable(sink, "key_file", path, &what);
+            let key = pem::private_key(key).map_err(key_error)?;
+            if pem::certificates(certificate)
+                .is_ok_and(|certificates| pem::is_key_mismatch(key, certificates))
+            {
                 let what =
                     "is not the key of the certificate in `cert_file`; name the two that were made together";
-                return Err(wrong(what.into()));
+                return Err(key_error(what.into()));
             }
         }
         Ok(pem)
@@ -203,7 +205,7 @@ pub(crate) fn cannot_be_read(sink: &str, what: &str, path: &Path, error: &io::Er
 }
 
 /// Fragments of rustls and OpenSSL error messages, and the hint to append to each.
-const HINTS: &[(&[&str], &str)] = &[
+const TLS_HINTS: &[(&[&str], &str)] = &[
     (
         &["UnknownIssuer", "certificate verify failed"],
         "; name who signed the server's certificate in `ca_file`",
@@ -241,7 +243,7 @@ const HINTS: &[(&[&str], &str)] = &[
 
 /// Returns a hint to append to a TLS error, or an empty string if the error is not recognised.
 pub(crate) fn tls_hint(error: &str) -> &'static str {
-    let hint = HINTS.iter().find(|(words, _)| words.iter().any(|word| error.contains(word)));
+    let hint = TLS_HINTS.iter().find(|(words, _)| words.iter().any(|word| error.contains(word)));
     hint.map_or("", |(_, hint)| hint)
 }
 

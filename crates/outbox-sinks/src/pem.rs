@@ -10,10 +10,10 @@ use rustls::{Error, InconsistentKeys};
 
 use crate::error::OptionError;
 
-const UTF8_MARK: &[u8] = b"\xEF\xBB\xBF";
-const UTF16_MARKS: [&[u8]; 2] = [b"\xFF\xFE", b"\xFE\xFF"];
+const UTF8_BOM: &[u8] = b"\xEF\xBB\xBF";
+const UTF16_BOMS: [&[u8]; 2] = [b"\xFF\xFE", b"\xFE\xFF"];
 /// The tag of an ASN.1 SEQUENCE, which is the first byte of every DER certificate and key.
-const DER: &[u8] = b"\x30";
+const DER_SEQUENCE_TAG: &[u8] = b"\x30";
 
 /// Parses the certificates in a PEM file.
 ///
@@ -51,7 +51,10 @@ pub(crate) fn private_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, OptionEr
 /// Returns whether the key belongs to a different certificate.
 ///
 /// Returns `false` for a key that rustls cannot load, which leaves the check to the client library.
-pub(crate) fn is_stranger(key: PrivateKeyDer<'static>, certificates: Vec<CertificateDer<'static>>) -> bool {
+pub(crate) fn is_key_mismatch(
+    key: PrivateKeyDer<'static>,
+    certificates: Vec<CertificateDer<'static>>,
+) -> bool {
     let both = CertifiedKey::from_der(certificates, key, &rustls::crypto::ring::default_provider());
     matches!(both, Err(Error::InconsistentKeys(InconsistentKeys::KeyMismatch)))
 }
@@ -61,11 +64,11 @@ fn check_encoding(pem: &[u8], command: &str) -> Result<(), OptionError> {
         return Err("is empty; copy the PEM file there again".into());
     }
     // A byte order mark hides the BEGIN line from the parser, which would skip the first certificate.
-    let after_mark = pem.strip_prefix(UTF8_MARK).is_some_and(|rest| rest.starts_with(b"-----BEGIN"));
-    if after_mark || UTF16_MARKS.iter().any(|mark| pem.starts_with(mark)) {
+    let after_mark = pem.strip_prefix(UTF8_BOM).is_some_and(|rest| rest.starts_with(b"-----BEGIN"));
+    if after_mark || UTF16_BOMS.iter().any(|mark| pem.starts_with(mark)) {
         return Err("begins with a byte order mark; save it as plain ASCII".into());
     }
-    if pem.starts_with(DER) {
+    if pem.starts_with(DER_SEQUENCE_TAG) {
         return Err(format!(
             "is binary (DER); convert it to PEM: `openssl {command} -inform der -in FILE -out FILE.pem`"
         )

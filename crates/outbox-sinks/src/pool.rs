@@ -16,19 +16,19 @@ use crate::reconnect::Backoff;
 use crate::{Answer, Cause, Refusal};
 
 /// The maximum number of idle connections to keep.
-const MOST_IDLE: usize = 64;
+const MAX_IDLE_CONNECTIONS: usize = 64;
 
 /// The timeout for checking that an idle connection still works.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+const LIVENESS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The default timeout for one connection attempt.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long a batch that already has a connection waits for an additional one.
-const ANOTHER_TIMEOUT: Duration = Duration::from_millis(200);
+const EXTRA_CONNECTION_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// The start of the error message for a connection attempt that timed out.
-const SILENCE: &str = "no connection within";
+const CONNECT_TIMEOUT_PREFIX: &str = "no connection within";
 
 /// The URL scheme to suggest when an error indicates that only one side uses TLS.
 pub(crate) enum OtherScheme {
@@ -113,7 +113,7 @@ impl<C: Connector> Pool<C> {
     /// Returns an error if connecting fails or the deadline passes.
     pub(crate) async fn get(&self, deadline: Instant) -> Result<Pooled<'_, C>, Unreachable> {
         while let Some((mut connection, since)) = self.state(|state| state.idle.pop()) {
-            let answer_by = deadline.min(Instant::now() + ANSWER_TIMEOUT);
+            let answer_by = deadline.min(Instant::now() + LIVENESS_TIMEOUT);
             let alive = self.connector.is_alive(&mut connection, since.elapsed());
             if let Ok(true) = timeout_at(answer_by, alive).await {
                 return Ok(Pooled { pool: self, connection });
@@ -122,15 +122,15 @@ impl<C: Connector> Pool<C> {
         if let Some(at) = self.state(|state| state.backoff.not_before()) {
             if at >= deadline {
                 sleep_until(deadline).await;
-                return Err(self.late());
+                return Err(self.deadline_error());
             }
             sleep_until(at).await;
         }
-        let patience = self.connector.timeout();
-        let connect_by = deadline.min(Instant::now() + patience);
+        let timeout = self.connector.timeout();
+        let connect_by = deadline.min(Instant::now() + timeout);
         let connected = match timeout_at(connect_by, self.connector.connect()).await {
             Ok(connected) => connected,
-            Err(_) => Err(format!("{SILENCE} {patience:?}").into()),
+            Err(_) => Err(format!("{CONNECT_TIMEOUT_PREFIX} {timeout:?}").into()),
         };
         let connected = connected.map_err(|error| format!("{error}{}", self.hint(&error)));
         self.state(|state| match &connected {
@@ -145,7 +145,7 @@ impl<C: Connector> Pool<C> {
         });
         match connected {
             Ok(connection) => Ok(Pooled { pool: self, connection }),
-            Err(_) if Instant::now() >= deadline => Err(self.late()),
+            Err(_) if Instant::now() >= deadline => Err(self.deadline_error()),
             Err(error) => Err(format!("{}: {error}", self.address()).into()),
         }
     }
@@ -168,7 +168,7 @@ impl<C: Connector> Pool<C> {
             Some(OtherScheme::Tls(scheme)) if error.contains("reset by peer") => {
                 format!("; if it speaks TLS at that port, `url` must begin with {scheme}")
             }
-            Some(OtherScheme::Plain(scheme)) if error.contains(SILENCE) => {
+            Some(OtherScheme::Plain(scheme)) if error.contains(CONNECT_TIMEOUT_PREFIX) => {
                 format!("; if it speaks no TLS at that port, `url` must begin with {scheme}")
             }
             _ => tls_hint(error).to_owned(),
@@ -180,10 +180,10 @@ impl<C: Connector> Pool<C> {
         if self.state(|state| state.idle.is_empty() && state.backoff.not_before().is_some()) {
             return None;
         }
-        self.get(deadline.min(Instant::now() + ANOTHER_TIMEOUT)).await.ok()
+        self.get(deadline.min(Instant::now() + EXTRA_CONNECTION_TIMEOUT)).await.ok()
     }
 
-    fn late(&self) -> Unreachable {
+    fn deadline_error(&self) -> Unreachable {
         let error = self.state(|state| state.error.clone());
         let why = error.map(|error| format!("; the last attempt: {error}")).unwrap_or_default();
         format!("{}: no connection before the deadline{why}", self.address()).into()
@@ -196,10 +196,10 @@ impl<C: Connector> Pooled<'_, C> {
     /// The connection is reused if no responses are pending and no send failed with [`Cause::Sink`].
     /// Otherwise it is closed, along with all idle connections. A server that was demoted or isolated from
     /// its cluster still responds, but its host name may now resolve to a healthy server.
-    pub(crate) fn end(self, answers: &[Answer], owes_nothing: bool) {
-        let by_server =
+    pub(crate) fn end(self, answers: &[Answer], no_pending_responses: bool) {
+        let is_sink_failure =
             |answer: &Answer| matches!(answer, Answer::Refused(Refusal { cause: Cause::Sink, .. }));
-        if owes_nothing && !answers.iter().any(by_server) {
+        if no_pending_responses && !answers.iter().any(is_sink_failure) {
             self.give_back();
         } else {
             drop(self.pool.take_idle());
@@ -209,7 +209,7 @@ impl<C: Connector> Pooled<'_, C> {
     /// Returns the connection to the pool. It must have no pending responses.
     pub(crate) fn give_back(self) {
         self.pool.state(|state| {
-            if state.idle.len() < MOST_IDLE {
+            if state.idle.len() < MAX_IDLE_CONNECTIONS {
                 state.idle.push((self.connection, Instant::now()));
             }
         });
@@ -233,13 +233,13 @@ mod tests {
     /// A connector with numbered connections. The first `refusals` attempts fail, and odd-numbered
     /// connections break while idle.
     #[derive(Default)]
-    struct Numbers {
+    struct FakeConnector {
         attempts: AtomicU32,
         refusals: u32,
     }
 
     #[async_trait]
-    impl Connector for Numbers {
+    impl Connector for FakeConnector {
         type Connection = u32;
 
         fn address(&self) -> String {
@@ -260,13 +260,13 @@ mod tests {
         Instant::now() + Duration::from_secs(20)
     }
 
-    async fn pooled(pool: &Pool<Numbers>) -> Pooled<'_, Numbers> {
+    async fn pooled(pool: &Pool<FakeConnector>) -> Pooled<'_, FakeConnector> {
         pool.get(soon()).await.unwrap_or_else(|error| panic!("{error}"))
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_what_was_given_back_and_is_alive_is_lent_again() {
-        let pool = Pool::new(Numbers::default());
+    async fn only_returned_live_connections_are_reused() {
+        let pool = Pool::new(FakeConnector::default());
         pooled(&pool).await.give_back();
         {
             let (zero, one) = (pooled(&pool).await, pooled(&pool).await);
@@ -283,8 +283,8 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_server_that_stands_in_the_way_is_connected_to_anew() {
-        let pool = Pool::new(Numbers::default());
+    async fn a_sink_failure_closes_all_idle_connections() {
+        let pool = Pool::new(FakeConnector::default());
         let (refused, ended) = (|cause| [Answer::refused(cause, "READONLY")], [Answer::Unsent]);
         pooled(&pool).await.end(&refused(Cause::Destination), true);
         let (zero, one) = (pooled(&pool).await, pooled(&pool).await);
@@ -299,7 +299,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn after_a_refusal_the_next_attempt_waits() {
-        let pool = Pool::new(Numbers { refusals: 1, ..Numbers::default() });
+        let pool = Pool::new(FakeConnector { refusals: 1, ..FakeConnector::default() });
         assert_eq!(&*pool.get(soon()).await.err().unwrap(), "h:1: refused");
         let began = Instant::now();
         let error = pool.get(began + Duration::from_millis(10)).await.err().unwrap();
@@ -310,8 +310,8 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn another_one_is_not_waited_for_after_a_refusal() {
-        let pool = Pool::new(Numbers { refusals: 1, ..Numbers::default() });
+    async fn an_extra_connection_is_not_awaited_during_backoff() {
+        let pool = Pool::new(FakeConnector { refusals: 1, ..FakeConnector::default() });
         let began = Instant::now();
         assert!(pool.another(soon()).await.is_none(), "it was refused");
         assert!(pool.another(soon()).await.is_none(), "the next attempt has its time");

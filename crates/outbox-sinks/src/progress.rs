@@ -53,7 +53,7 @@ impl Progress {
     ///
     /// The relay can then settle the message without waiting for slower messages in the same batch.
     pub fn accepted(&self, index: usize, report: Report) {
-        self.told().push((index, report));
+        self.reports().push((index, report));
     }
 
     /// Returns the accepted messages that are safe to settle, with their indices in `batch`.
@@ -63,7 +63,7 @@ impl Progress {
     #[must_use]
     pub fn so_far(&self, batch: &[Message<'_>]) -> Vec<(usize, Report)> {
         let mut reports: Vec<Option<Report>> = vec![None; batch.len()];
-        for (index, report) in self.told().iter() {
+        for (index, report) in self.reports().iter() {
             reports[*index] = Some(report.clone());
         }
         let mut stopped = HashSet::new();
@@ -81,10 +81,10 @@ impl Progress {
     /// Returns the number of messages accepted so far.
     #[must_use]
     pub fn count(&self) -> usize {
-        self.told().len()
+        self.reports().len()
     }
 
-    fn told(&self) -> MutexGuard<'_, Vec<(usize, Report)>> {
+    fn reports(&self) -> MutexGuard<'_, Vec<(usize, Report)>> {
         self.shared.accepted.lock()
     }
 }

@@ -6,7 +6,7 @@ use outbox_store::ExponentialBackoff;
 use tokio::time::Instant;
 
 /// The range of delays between connection attempts.
-const RETRY: ExponentialBackoff =
+const RECONNECT_BACKOFF: ExponentialBackoff =
     ExponentialBackoff { first: Duration::from_millis(100), longest: Duration::from_secs(5) };
 
 /// Tracks consecutive connection failures and the time of the next attempt.
@@ -25,7 +25,7 @@ impl Backoff {
     /// Records a failed attempt and schedules the next one.
     pub(crate) fn failed(&mut self) {
         self.failures = self.failures.saturating_add(1);
-        self.not_before = Some(Instant::now() + RETRY.pause(self.failures, rand::random()));
+        self.not_before = Some(Instant::now() + RECONNECT_BACKOFF.pause(self.failures, rand::random()));
     }
 
     /// Resets the backoff after a successful attempt.
@@ -39,12 +39,12 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_wait_ends_with_its_time_or_with_success() {
+    async fn backoff_ends_after_its_delay_or_a_success() {
         let mut backoff = Backoff::default();
         assert_eq!(backoff.not_before(), None);
         backoff.failed();
         assert!(backoff.not_before().is_some());
-        tokio::time::advance(RETRY.first).await;
+        tokio::time::advance(RECONNECT_BACKOFF.first).await;
         assert_eq!(backoff.not_before(), None, "the wait is over");
         backoff.failed();
         backoff.succeeded();

@@ -24,40 +24,40 @@ pub(crate) trait Renewable: Clone + Send + Sync + 'static {
 pub(crate) struct Renewed<T> {
     sink: String,
     files: Vec<PathBuf>,
-    make: Box<dyn Fn() -> Result<T, OptionError> + Send + Sync>,
+    build: Box<dyn Fn() -> Result<T, OptionError> + Send + Sync>,
     state: Mutex<State<T>>,
 }
 
 struct State<T> {
-    made: Arc<T>,
+    value: Arc<T>,
     /// The versions of the files that the current value was built from.
-    files: Vec<Option<Stamp>>,
+    files: Vec<Option<FileVersion>>,
     /// The last reload error, kept so that it is logged only once.
-    complaint: Option<OptionError>,
+    last_error: Option<OptionError>,
 }
 
 /// A file's device, inode, change time and size. These reveal when the file is modified or replaced.
-type Stamp = (u64, u64, i64, i64, u64);
+type FileVersion = (u64, u64, i64, i64, u64);
 
 impl<T: 'static> Renewed<T> {
     /// Builds the initial value.
     ///
     /// # Errors
-    /// Returns an error if a file cannot be read or `make` fails.
+    /// Returns an error if a file cannot be read or `build` fails.
     pub(crate) fn new<C: Renewable>(
         sink: &str,
         config: &C,
-        make: fn(&C, &str) -> Result<T, OptionError>,
+        build: fn(&C, &str) -> Result<T, OptionError>,
     ) -> Result<Self, OptionError> {
         let mut config = config.clone();
         let mut files: Vec<PathBuf> = config.files().into_iter().map(Path::to_owned).collect();
         files.extend(config.secrets().into_iter().filter_map(|secret| secret.file().map(Path::to_owned)));
         // Disable reloading if any file is a pipe. It has already been drained, and reopening it would block.
-        if files.iter().any(|file| fs::metadata(file).is_ok_and(|found| !found.is_file())) {
+        if files.iter().any(|file| fs::metadata(file).is_ok_and(|metadata| !metadata.is_file())) {
             files.clear();
         }
         let (name, rereads) = (sink.to_owned(), !files.is_empty());
-        let make = move || {
+        let build = move || {
             let mut config = config.clone();
             for secret in config.secrets() {
                 let file = secret.file().filter(|_| rereads).map(Path::to_owned);
@@ -67,38 +67,40 @@ impl<T: 'static> Renewed<T> {
                         .map_err(|error| cannot_be_read(&name, "the secret in", &file, &error))?;
                 }
             }
-            make(&config, &name)
+            build(&config, &name)
         };
-        let stamps = stamps(&files);
-        let state = State { made: Arc::new(make()?), files: stamps, complaint: None };
-        Ok(Self { sink: sink.to_owned(), files, make: Box::new(make), state: Mutex::new(state) })
+        let versions = versions(&files);
+        let state = State { value: Arc::new(build()?), files: versions, last_error: None };
+        Ok(Self { sink: sink.to_owned(), files, build: Box::new(build), state: Mutex::new(state) })
     }
 
     /// Returns the value, rebuilding it first if a file has changed. Keeps the previous value if that fails.
     pub(crate) fn get(&self) -> Arc<T> {
         let mut state = self.state.lock();
         // Take the versions before reading, so that the next call detects a change made during the read.
-        let stamps = stamps(&self.files);
-        if stamps != state.files {
-            match (self.make)() {
-                Ok(made) => {
+        let versions = versions(&self.files);
+        if versions != state.files {
+            match (self.build)() {
+                Ok(value) => {
                     tracing::info!(sink = self.sink, "renewed secrets or certificates are in use");
-                    *state = State { made: Arc::new(made), files: stamps, complaint: None };
+                    *state = State { value: Arc::new(value), files: versions, last_error: None };
                 }
-                Err(error) if state.complaint.as_ref() != Some(&error) => {
+                Err(error) if state.last_error.as_ref() != Some(&error) => {
                     tracing::warn!("{error}; until then the sink uses what it has read before");
-                    state.complaint = Some(error);
+                    state.last_error = Some(error);
                 }
                 Err(_) => {}
             }
         }
-        Arc::clone(&state.made)
+        Arc::clone(&state.value)
     }
 }
 
-fn stamps(files: &[PathBuf]) -> Vec<Option<Stamp>> {
-    let stamp = |found: Metadata| (found.dev(), found.ino(), found.ctime(), found.ctime_nsec(), found.size());
-    files.iter().map(|file| fs::metadata(file).ok().map(stamp)).collect()
+fn versions(files: &[PathBuf]) -> Vec<Option<FileVersion>> {
+    let version = |metadata: Metadata| {
+        (metadata.dev(), metadata.ino(), metadata.ctime(), metadata.ctime_nsec(), metadata.size())
+    };
+    files.iter().map(|file| fs::metadata(file).ok().map(version)).collect()
 }
 
 #[cfg(test)]
@@ -132,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn it_follows_its_files_and_outlives_rubbish() {
+    fn changed_files_are_reloaded_unless_invalid() {
         let directory = tempfile::TempDir::new().unwrap();
         let file = |name: &str, text: &str| {
             let path = directory.path().join(name);
@@ -151,7 +153,7 @@ mod tests {
         file("certificate", "rubbish");
         file("password", "p3");
         assert_eq!(*renewed.get(), "p2 c1");
-        assert_eq!(renewed.state.lock().complaint.as_deref(), Some("sinks.orders: rubbish"));
+        assert_eq!(renewed.state.lock().last_error.as_deref(), Some("sinks.orders: rubbish"));
         fs::remove_file(directory.path().join("password")).unwrap();
         file("certificate", "c2");
         assert_eq!(*renewed.get(), "p2 c1");

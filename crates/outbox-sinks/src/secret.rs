@@ -20,7 +20,7 @@ const TOKEN_SCHEMES: [&str; 2] = ["nats", "tls"];
 const SECRET_PARAMETERS: [&str; 5] = ["api_key", "apikey", "key", "sig", "signature"];
 
 /// The maximum size of a secret file.
-const MAX_FILE: u64 = 1 << 20;
+const MAX_FILE_BYTES: u64 = 1 << 20;
 
 /// A password, key or token, optionally with the file it came from. `Debug` and `Serialize` print `***`.
 ///
@@ -78,8 +78,8 @@ impl Secret {
 /// Returns an error if the file is unreadable, is larger than 1 MiB or does not contain valid text.
 pub fn read(file: &Path) -> io::Result<String> {
     let mut bytes = Vec::new();
-    File::open(file)?.take(MAX_FILE + 1).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > MAX_FILE {
+    File::open(file)?.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > MAX_FILE_BYTES {
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, "it has more than 1.0 MiB"));
     }
     // `decode` switches to UTF-16 if the file starts with a UTF-16 byte order mark.
@@ -92,14 +92,14 @@ pub fn read(file: &Path) -> io::Result<String> {
 impl<'de> Deserialize<'de> for Secret {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         #[derive(Deserialize)]
-        struct Kept {
+        struct FileSecret {
             text: String,
             file: PathBuf,
         }
 
-        struct Written;
+        struct SecretVisitor;
 
-        impl<'de> Visitor<'de> for Written {
+        impl<'de> Visitor<'de> for SecretVisitor {
             type Value = Secret;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -111,12 +111,12 @@ impl<'de> Deserialize<'de> for Secret {
             }
 
             fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Secret, A::Error> {
-                let Kept { text, file } = Kept::deserialize(MapAccessDeserializer::new(map))?;
+                let FileSecret { text, file } = FileSecret::deserialize(MapAccessDeserializer::new(map))?;
                 Ok(Secret::new(text).kept_in(file))
             }
         }
 
-        deserializer.deserialize_any(Written)
+        deserializer.deserialize_any(SecretVisitor)
     }
 }
 
@@ -205,7 +205,7 @@ pub fn redact(key: &str, value: &str) -> String {
 #[must_use]
 pub fn redact_url(text: &str) -> String {
     let Some((scheme, rest)) = text.split_once("://") else {
-        return if is_login(text) { HIDDEN.to_owned() } else { text.to_owned() };
+        return if contains_credentials(text) { HIDDEN.to_owned() } else { text.to_owned() };
     };
     let rest = match rest.rsplit_once('@') {
         // NATS allows a token in place of the user name, and a server list can contain several credentials.
@@ -226,7 +226,7 @@ pub fn redact_url(text: &str) -> String {
 /// Returns whether text that is not a URL appears to contain credentials.
 ///
 /// Examples are `user:password@host`, `postgres:/user:password@host` and `host=h password=p`.
-fn is_login(text: &str) -> bool {
+fn contains_credentials(text: &str) -> bool {
     let names_user = text.rsplit_once('@').is_some_and(|(user, _)| user.contains(':'));
     (names_user && !text.starts_with("sqlite:")) || text.to_ascii_lowercase().contains("password=")
 }
@@ -292,8 +292,8 @@ mod tests {
         std::fs::write(&file, b"\xFF\xFEn\0e\0w\0\n\0").unwrap();
         secret.read_again().unwrap();
         assert_eq!(secret.expose(), "new", "as PowerShell writes it");
-        for rubbish in [&b" \n"[..], b"\xFC", &[b'x'; (1 << 20) + 1]] {
-            std::fs::write(&file, rubbish).unwrap();
+        for invalid in [&b" \n"[..], b"\xFC", &[b'x'; (1 << 20) + 1]] {
+            std::fs::write(&file, invalid).unwrap();
             assert!(secret.read_again().is_err());
             assert_eq!(secret.expose(), "new");
         }

@@ -17,7 +17,7 @@ use crate::progress::StopWhenDropped;
 use crate::{Answer, Cause, Message, Progress, Sink};
 
 /// How often a blocked writer checks whether its batch was cancelled.
-const PATIENCE: Duration = Duration::from_millis(100);
+const CANCEL_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The number of bytes that a writable pipe accepts without blocking (`PIPE_BUF` on Linux).
 const CHUNK_BYTES: usize = 4096;
@@ -153,7 +153,7 @@ fn wait_writable(fd: &OwnedFd, progress: &Progress) -> Result<(), Errno> {
             return Err(Errno::TIMEDOUT);
         }
         let left = progress.deadline().saturating_duration_since(Instant::now());
-        let timeout = Timespec::try_from(left.min(PATIENCE)).map_err(|_| Errno::INVAL)?;
+        let timeout = Timespec::try_from(left.min(CANCEL_POLL_INTERVAL)).map_err(|_| Errno::INVAL)?;
         match poll(&mut [PollFd::new(fd, PollFlags::OUT)], Some(&timeout)) {
             Ok(0) | Err(Errno::INTR) => {}
             Ok(_) => return Ok(()),

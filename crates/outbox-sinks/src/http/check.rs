@@ -6,24 +6,23 @@ use reqwest::StatusCode;
 use tokio::time::{Instant, timeout_at};
 
 use super::connection::Endpoint;
-use super::errors::{describe, hint, is_lost, named};
+use super::errors::{describe, hint, is_connection_lost, named};
 use crate::error::Unreachable;
 
 /// Extra time after `connect_timeout`, so that the client can report its own timeout error first.
-const MOMENT: Duration = Duration::from_millis(100);
+const CONNECT_TIMEOUT_MARGIN: Duration = Duration::from_millis(100);
 
 /// Sends a HEAD request and returns a one-line summary for `outbox check`.
 ///
 /// # Errors
 /// Returns an error if the request fails or its status suggests that events cannot be delivered.
-pub(super) async fn look(endpoint: &Endpoint, deadline: Instant) -> Result<String, Unreachable> {
+pub(super) async fn health(endpoint: &Endpoint, deadline: Instant) -> Result<String, Unreachable> {
     let (request, origin) = (endpoint.template.probe(), &endpoint.origin);
-    match timeout_at(deadline, endpoint.anew.execute(request)).await {
+    match timeout_at(deadline, endpoint.unpooled_client.execute(request)).await {
         Err(_) => Err(format!("{origin} did not answer in time").into()),
         Ok(Err(error)) => Err(describe(origin, &error).into()),
-        Ok(Ok(response)) => {
-            answer(origin, response.status()).map(|found| format!("{found}{}", weaknesses(endpoint)))
-        }
+        Ok(Ok(response)) => check_status(origin, response.status())
+            .map(|found| format!("{found}{}", security_warnings(endpoint))),
     }
 }
 
@@ -32,9 +31,9 @@ pub(super) async fn look(endpoint: &Endpoint, deadline: Instant) -> Result<Strin
 /// # Errors
 /// Returns an error if connecting fails.
 pub(super) async fn reach(endpoint: &Endpoint, deadline: Instant) -> Result<(), Unreachable> {
-    let end = deadline.min(Instant::now() + endpoint.connect_timeout + MOMENT);
-    match timeout_at(end, endpoint.anew.execute(endpoint.template.probe())).await {
-        Ok(Err(error)) if !is_lost(&error) => Err(describe(&endpoint.origin, &error).into()),
+    let end = deadline.min(Instant::now() + endpoint.connect_timeout + CONNECT_TIMEOUT_MARGIN);
+    match timeout_at(end, endpoint.unpooled_client.execute(endpoint.template.probe())).await {
+        Ok(Err(error)) if !is_connection_lost(&error) => Err(describe(&endpoint.origin, &error).into()),
         _ => Ok(()),
     }
 }
@@ -43,8 +42,8 @@ pub(super) async fn reach(endpoint: &Endpoint, deadline: Instant) -> Result<(), 
 ///
 /// # Errors
 /// Returns an error if the status suggests that events cannot be delivered.
-fn answer(origin: &str, status: StatusCode) -> Result<String, Unreachable> {
-    let found = format!("{origin} answers HEAD with {}", named(status).trim_start_matches("HTTP "));
+fn check_status(origin: &str, status: StatusCode) -> Result<String, Unreachable> {
+    let found = format!("{origin} answers HEAD with {}", status_text(status).trim_start_matches("HTTP "));
     match status.as_u16() {
         // A working receiver may not support HEAD, or may reject a request without a body.
         200..=299 | 400 | 404 | 405 | 415 | 422 | 501 => Ok(found),
@@ -52,7 +51,7 @@ fn answer(origin: &str, status: StatusCode) -> Result<String, Unreachable> {
     }
 }
 
-fn weaknesses(endpoint: &Endpoint) -> String {
+fn security_warnings(endpoint: &Endpoint) -> String {
     let mut found = String::new();
     if endpoint.is_plain {
         found.push_str("; not encrypted");

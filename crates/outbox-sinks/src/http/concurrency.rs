@@ -6,18 +6,18 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 
-use crate::classify::MANY;
+use crate::classify::OUTAGE_THRESHOLD;
 
 /// The number of successful requests per slot before the limit is raised above the estimated capacity.
-const PATIENCE: usize = 4;
+const GROWTH_FACTOR: usize = 4;
 
 /// Limits the requests in flight to one receiver, across all batches.
 #[derive(Debug)]
-pub(super) struct Pace {
+pub(super) struct ConcurrencyLimiter {
     /// The configured `concurrency`, which the limit never exceeds.
-    most: usize,
+    max_limit: usize,
     /// Grants slots in FIFO order, so that a busy queue cannot starve the others.
-    places: Semaphore,
+    permits: Semaphore,
     state: Mutex<State>,
 }
 
@@ -28,35 +28,35 @@ struct State {
     /// The number of permits above the limit. They are discarded when released.
     surplus: usize,
     /// The receiver's estimated capacity. Below it, every success raises the limit.
-    fits: usize,
+    capacity: usize,
     /// The limit before the current series of failures began.
-    before: usize,
+    previous_limit: usize,
     /// The number of successful requests since the limit last changed.
     accepted: usize,
     /// The number of failures since the last success.
-    in_a_row: usize,
+    consecutive_failures: usize,
     accepted_at: Option<Instant>,
 }
 
 /// A permit for one request, released on drop.
 #[derive(Debug)]
 pub(super) struct Slot<'p> {
-    pace: &'p Pace,
-    place: Option<SemaphorePermit<'p>>,
+    limiter: &'p ConcurrencyLimiter,
+    permit: Option<SemaphorePermit<'p>>,
 }
 
-impl Pace {
-    pub(super) fn new(most: usize) -> Self {
+impl ConcurrencyLimiter {
+    pub(super) fn new(max_limit: usize) -> Self {
         let state = State {
-            limit: most,
+            limit: max_limit,
             surplus: 0,
-            fits: most,
-            before: most,
+            capacity: max_limit,
+            previous_limit: max_limit,
             accepted: 0,
-            in_a_row: 0,
+            consecutive_failures: 0,
             accepted_at: None,
         };
-        Self { most, places: Semaphore::new(most), state: Mutex::new(state) }
+        Self { max_limit, permits: Semaphore::new(max_limit), state: Mutex::new(state) }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -66,38 +66,39 @@ impl Pace {
     /// Waits for a free slot.
     pub(super) async fn slot(&self) -> Slot<'_> {
         // Acquiring cannot fail, because the semaphore is never closed.
-        Slot { pace: self, place: self.places.acquire().await.ok() }
+        Slot { limiter: self, permit: self.permits.acquire().await.ok() }
     }
 
     /// Records a successful request, which may raise the limit.
-    pub(super) fn accepted(&self) {
+    pub(super) fn record_success(&self) {
         let mut state = self.state();
-        let refused = std::mem::take(&mut state.in_a_row);
+        let refused = std::mem::take(&mut state.consecutive_failures);
         if refused > 0 {
             // A complete outage reveals nothing about capacity, so aim for the limit from before the outage.
-            state.fits = if refused >= self.trouble() { state.before } else { state.limit };
+            state.capacity =
+                if refused >= self.outage_threshold() { state.previous_limit } else { state.limit };
         }
         state.accepted += 1;
         state.accepted_at = Some(Instant::now());
-        let is_enough = state.limit < state.fits || state.accepted >= PATIENCE * state.limit;
-        if is_enough && state.limit < self.most {
+        let should_grow = state.limit < state.capacity || state.accepted >= GROWTH_FACTOR * state.limit;
+        if should_grow && state.limit < self.max_limit {
             state.limit += 1;
-            state.fits = state.fits.max(state.limit);
+            state.capacity = state.capacity.max(state.limit);
             state.accepted = 0;
             match state.surplus.checked_sub(1) {
                 Some(less) => state.surplus = less,
-                None => self.places.add_permits(1),
+                None => self.permits.add_permits(1),
             }
         }
     }
 
     /// Records an overload response and lowers the limit. Call this before releasing the request's slot.
-    pub(super) fn one_too_many(&self) {
+    pub(super) fn record_overload(&self) {
         let mut state = self.state();
-        if state.in_a_row == 0 {
-            state.before = state.limit;
+        if state.consecutive_failures == 0 {
+            state.previous_limit = state.limit;
         }
-        state.in_a_row += 1;
+        state.consecutive_failures += 1;
         state.accepted = 0;
         if state.limit > 1 {
             state.limit -= 1;
@@ -106,9 +107,9 @@ impl Pace {
     }
 
     /// Returns whether the receiver seems merely overloaded, meaning that not all concurrent requests failed.
-    pub(super) fn takes_some(&self) -> bool {
+    pub(super) fn is_partly_available(&self) -> bool {
         let state = self.state();
-        state.in_a_row < state.before
+        state.consecutive_failures < state.previous_limit
     }
 
     /// Returns whether a request has succeeded after `then`.
@@ -117,49 +118,49 @@ impl Pace {
     }
 
     /// Records a failure that is unrelated to load.
-    pub(super) fn failed(&self) {
-        self.refused(1);
+    pub(super) fn record_failure(&self) {
+        self.add_failures(1);
     }
 
     /// Records that the receiver is unreachable, so that current batches stop sending immediately.
-    pub(super) fn gone(&self) {
-        self.refused(self.trouble());
+    pub(super) fn record_unreachable(&self) {
+        self.add_failures(self.outage_threshold());
     }
 
-    fn refused(&self, times: usize) {
+    fn add_failures(&self, times: usize) {
         let mut state = self.state();
-        if state.in_a_row == 0 {
-            state.before = state.limit;
+        if state.consecutive_failures == 0 {
+            state.previous_limit = state.limit;
         }
-        state.in_a_row += times;
+        state.consecutive_failures += times;
     }
 
     /// Returns the number of consecutive failures that indicates an outage rather than overload.
-    fn trouble(&self) -> usize {
-        self.most.max(MANY)
+    fn outage_threshold(&self) -> usize {
+        self.max_limit.max(OUTAGE_THRESHOLD)
     }
 
-    /// Returns the number of consecutive failures, as the baseline for [`Pace::is_in_trouble`].
-    pub(super) fn in_a_row(&self) -> usize {
-        self.state().in_a_row
+    /// Returns the number of consecutive failures, as the baseline for [`ConcurrencyLimiter::is_unavailable`].
+    pub(super) fn consecutive_failures(&self) -> usize {
+        self.state().consecutive_failures
     }
 
     /// Returns whether a batch should stop sending because the receiver is unavailable.
     ///
-    /// `before` is the failure count at the start of the batch. It must have increased, so that a new batch
+    /// `baseline` is the failure count at the start of the batch. It must have increased, so that a new batch
     /// can still test the receiver.
-    pub(super) fn is_in_trouble(&self, before: usize) -> bool {
-        let in_a_row = self.in_a_row();
-        in_a_row >= self.trouble() && in_a_row > before
+    pub(super) fn is_unavailable(&self, baseline: usize) -> bool {
+        let consecutive_failures = self.consecutive_failures();
+        consecutive_failures >= self.outage_threshold() && consecutive_failures > baseline
     }
 }
 
 impl Drop for Slot<'_> {
     fn drop(&mut self) {
-        let mut state = self.pace.state();
-        if let (Some(less), Some(place)) = (state.surplus.checked_sub(1), self.place.take()) {
+        let mut state = self.limiter.state();
+        if let (Some(less), Some(permit)) = (state.surplus.checked_sub(1), self.permit.take()) {
             state.surplus = less;
-            place.forget();
+            permit.forget();
         }
     }
 }
@@ -171,77 +172,77 @@ mod tests {
     use super::*;
 
     /// Acquires all slots that are currently free.
-    fn take_all(pace: &Pace) -> Vec<Slot<'_>> {
-        std::iter::from_fn(|| pace.slot().now_or_never()).collect()
+    fn take_all(limiter: &ConcurrencyLimiter) -> Vec<Slot<'_>> {
+        std::iter::from_fn(|| limiter.slot().now_or_never()).collect()
     }
 
-    fn refuse(pace: &Pace, times: usize) {
+    fn refuse(limiter: &ConcurrencyLimiter, times: usize) {
         for _ in 0..times {
-            let _slot = pace.slot().now_or_never().expect("a place");
-            pace.one_too_many();
+            let _slot = limiter.slot().now_or_never().expect("a place");
+            limiter.record_overload();
         }
     }
 
     #[test]
-    fn each_refusal_takes_a_place_and_acceptance_gives_it_back() {
-        let pace = Pace::new(16);
-        assert_eq!(take_all(&pace).len(), 16);
-        refuse(&pace, 8);
-        assert_eq!(take_all(&pace).len(), 8, "what it took");
-        for _ in 0..PATIENCE * 8 {
-            assert_eq!(take_all(&pace).len(), 8, "for a while");
-            pace.accepted();
+    fn overload_lowers_the_limit_and_success_raises_it() {
+        let limiter = ConcurrencyLimiter::new(16);
+        assert_eq!(take_all(&limiter).len(), 16);
+        refuse(&limiter, 8);
+        assert_eq!(take_all(&limiter).len(), 8, "what it took");
+        for _ in 0..GROWTH_FACTOR * 8 {
+            assert_eq!(take_all(&limiter).len(), 8, "for a while");
+            limiter.record_success();
         }
-        assert_eq!(take_all(&pace).len(), 9, "one more is tried");
-        refuse(&pace, 100);
-        assert_eq!(take_all(&pace).len(), 1, "one is always asked");
+        assert_eq!(take_all(&limiter).len(), 9, "one more is tried");
+        refuse(&limiter, 100);
+        assert_eq!(take_all(&limiter).len(), 1, "one is always asked");
         for _ in 0..8 {
-            pace.accepted();
+            limiter.record_success();
         }
-        assert_eq!(take_all(&pace).len(), 9, "after an outage as many as before it");
+        assert_eq!(take_all(&limiter).len(), 9, "after an outage as many as before it");
     }
 
     #[test]
-    fn places_that_are_taken_are_given_back_to_nobody_when_there_are_too_many() {
-        let pace = Pace::new(4);
-        let mut slots = take_all(&pace);
-        pace.one_too_many();
-        pace.one_too_many();
+    fn surplus_permits_are_discarded_on_release() {
+        let limiter = ConcurrencyLimiter::new(4);
+        let mut slots = take_all(&limiter);
+        limiter.record_overload();
+        limiter.record_overload();
         slots.truncate(2);
-        assert_eq!(take_all(&pace).len(), 0);
-        (0..PATIENCE * 2).for_each(|_| pace.accepted());
-        assert_eq!(take_all(&pace).len(), 1);
+        assert_eq!(take_all(&limiter).len(), 0);
+        (0..GROWTH_FACTOR * 2).for_each(|_| limiter.record_success());
+        assert_eq!(take_all(&limiter).len(), 1);
         drop(slots);
-        assert_eq!(take_all(&pace).len(), 3);
+        assert_eq!(take_all(&limiter).len(), 3);
     }
 
     #[test]
-    fn after_many_refusals_a_batch_ends_and_the_next_one_asks_once() {
-        let pace = Pace::new(4);
-        let before = pace.in_a_row();
-        for _ in 0..MANY {
-            assert!(!pace.is_in_trouble(before));
-            pace.failed();
+    fn an_outage_stops_the_batch_and_the_next_batch_sends_once() {
+        let limiter = ConcurrencyLimiter::new(4);
+        let baseline = limiter.consecutive_failures();
+        for _ in 0..OUTAGE_THRESHOLD {
+            assert!(!limiter.is_unavailable(baseline));
+            limiter.record_failure();
         }
-        assert!(pace.is_in_trouble(before));
-        let before = pace.in_a_row();
-        assert!(!pace.is_in_trouble(before));
-        pace.one_too_many();
-        assert!(pace.is_in_trouble(before));
-        pace.accepted();
-        assert!(!pace.is_in_trouble(before));
-        pace.gone();
-        assert!(pace.is_in_trouble(0));
+        assert!(limiter.is_unavailable(baseline));
+        let baseline = limiter.consecutive_failures();
+        assert!(!limiter.is_unavailable(baseline));
+        limiter.record_overload();
+        assert!(limiter.is_unavailable(baseline));
+        limiter.record_success();
+        assert!(!limiter.is_unavailable(baseline));
+        limiter.record_unreachable();
+        assert!(limiter.is_unavailable(0));
     }
 
     #[tokio::test]
-    async fn whoever_waits_comes_before_whoever_was_served() {
-        let pace = Pace::new(1);
-        let slot = pace.slot().await;
-        let mut waiting = Box::pin(pace.slot());
+    async fn slots_are_granted_in_fifo_order() {
+        let limiter = ConcurrencyLimiter::new(1);
+        let slot = limiter.slot().await;
+        let mut waiting = Box::pin(limiter.slot());
         assert!(waiting.as_mut().now_or_never().is_none());
         drop(slot);
-        assert!(pace.slot().now_or_never().is_none());
+        assert!(limiter.slot().now_or_never().is_none());
         assert!(waiting.now_or_never().is_some());
     }
 }

@@ -10,7 +10,7 @@ use reqwest::Url;
 use serde::{Deserialize, Serialize};
 
 use super::Http;
-use super::concurrency::Pace;
+use super::concurrency::ConcurrencyLimiter;
 use super::connection::Endpoint;
 use super::resolver::{self, PrivateAddress};
 use crate::Sink;
@@ -20,7 +20,7 @@ use crate::reload::{Renewable, Renewed};
 use crate::secret::{Secret, SecretUrl};
 
 /// The upper limit for `concurrency`. Each concurrent request needs its own connection.
-const MOST_CONCURRENCY: u32 = 1024;
+const MAX_CONCURRENCY: u32 = 1024;
 
 /// The configuration of the HTTP sink.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
@@ -107,14 +107,14 @@ impl Config {
             endpoint,
             request_timeout: self.request_timeout,
             concurrency: self.concurrency as usize,
-            pace: Pace::new(self.concurrency as usize),
+            limiter: ConcurrencyLimiter::new(self.concurrency as usize),
         }))
     }
 
     fn check_limits(&self) -> Result<(), OptionError> {
-        if !(1..=MOST_CONCURRENCY).contains(&self.concurrency) {
+        if !(1..=MAX_CONCURRENCY).contains(&self.concurrency) {
             return Err(format!(
-                "`concurrency` = {} is not allowed: 1 to {MOST_CONCURRENCY}, where 16 is the default",
+                "`concurrency` = {} is not allowed: 1 to {MAX_CONCURRENCY}, where 16 is the default",
                 self.concurrency
             )
             .into());

@@ -12,13 +12,13 @@ use crate::error::OptionError;
 
 /// How long to keep an idle connection. Many servers close theirs after 5 s, and a request sent at that
 /// moment is lost, so the client closes first.
-const IDLE: Duration = Duration::from_secs(4);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The clients and the request template for one receiver.
 pub(super) struct Endpoint {
     pub(super) client: Client,
     /// A client that opens a new connection for each request.
-    pub(super) anew: Client,
+    pub(super) unpooled_client: Client,
     pub(super) template: Template,
     /// The scheme, host and port of the receiver and any proxy. Unlike the full URLs, this is safe to log.
     pub(super) origin: String,
@@ -29,17 +29,17 @@ pub(super) struct Endpoint {
 
 impl Endpoint {
     pub(super) fn new(config: &Config, name: &str) -> Result<Self, OptionError> {
-        let wrong = |problem: OptionError| format!("sinks.{name}: {problem}");
-        let url = &config.target().map_err(wrong)?;
-        let template = Template::new(config, url).map_err(wrong)?;
+        let with_sink_name = |problem: OptionError| format!("sinks.{name}: {problem}");
+        let url = &config.target().map_err(with_sink_name)?;
+        let template = Template::new(config, url).map_err(with_sink_name)?;
         let client = client(config, name, url, config.concurrency as usize)?;
-        let anew = self::client(config, name, url, 0)?;
+        let unpooled_client = self::client(config, name, url, 0)?;
         let mut origin = url.origin().ascii_serialization();
         if let Some(proxy) = config.proxy.as_ref().and_then(|proxy| Url::parse(proxy.expose()).ok()) {
             origin = format!("{origin} through the proxy {}", proxy.origin().ascii_serialization());
         }
         let (connect_timeout, is_plain) = (config.connect_timeout, url.scheme() == "http");
-        Ok(Self { client, anew, template, origin, connect_timeout, is_plain })
+        Ok(Self { client, unpooled_client, template, origin, connect_timeout, is_plain })
     }
 }
 
@@ -53,7 +53,7 @@ fn client(config: &Config, name: &str, url: &Url, idle: usize) -> Result<Client,
         .referer(false)
         .retry(reqwest::retry::never())
         .connect_timeout(config.connect_timeout)
-        .pool_idle_timeout(IDLE)
+        .pool_idle_timeout(IDLE_TIMEOUT)
         .pool_max_idle_per_host(idle)
         // With a proxy, only the proxy's name is resolved here. The operator chose it, so it may be private.
         .dns_resolver(Resolver { allow_private: config.allow_private_addresses || config.proxy.is_some() });

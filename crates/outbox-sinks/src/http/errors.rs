@@ -13,7 +13,7 @@ use crate::options::tls_hint;
 use crate::{ErrorKind, SendError, SendResult};
 
 /// Returns the error kind for a non-2xx status, or `None` if the event may have been processed anyway.
-fn about(status: StatusCode) -> Option<ErrorKind> {
+fn error_kind(status: StatusCode) -> Option<ErrorKind> {
     match status.as_u16() {
         413 | 431 => Some(ErrorKind::Message),
         // Receivers also return these when they cannot verify the signature.
@@ -31,7 +31,7 @@ fn about(status: StatusCode) -> Option<ErrorKind> {
 }
 
 /// Converts a response to a send result. `now` is used for `Retry-After` if there is no valid `Date` header.
-pub(super) fn to_response(
+pub(super) fn response_result(
     status: StatusCode,
     headers: &HeaderMap,
     destination: Option<&str>,
@@ -40,8 +40,8 @@ pub(super) fn to_response(
     if status.is_success() {
         return SendResult::Accepted { receipt: Some(status.as_str().to_owned()) };
     }
-    let error = format!("{}{}", named(status), hint(status));
-    match (about(status), destination) {
+    let error = format!("{}{}", status_text(status), hint(status));
+    match (error_kind(status), destination) {
         (None, _) => SendResult::Silent { error },
         (Some(ErrorKind::Place), Some(destination)) => {
             SendResult::refused(ErrorKind::Place, format!("{error}; the destination is {destination:?}"))
@@ -55,9 +55,9 @@ pub(super) fn to_response(
 /// Converts a transport error to a send result.
 ///
 /// If the connection was established, the event may have arrived and may even have caused the failure.
-pub(super) fn without_response(origin: &str, error: &reqwest::Error) -> SendResult {
+pub(super) fn transport_error_result(origin: &str, error: &reqwest::Error) -> SendResult {
     let text = describe(origin, error);
-    if is_lost(error) {
+    if is_connection_lost(error) {
         SendResult::Silent { error: text }
     } else {
         SendResult::refused(ErrorKind::Sink, text)
@@ -65,11 +65,11 @@ pub(super) fn without_response(origin: &str, error: &reqwest::Error) -> SendResu
 }
 
 /// Returns whether a connection was established but closed before the response arrived.
-pub(super) fn is_lost(error: &reqwest::Error) -> bool {
-    !is_before_the_request(error)
+pub(super) fn is_connection_lost(error: &reqwest::Error) -> bool {
+    !is_connect_failure(error)
 }
 
-fn is_before_the_request(error: &reqwest::Error) -> bool {
+fn is_connect_failure(error: &reqwest::Error) -> bool {
     error.is_connect() || private_address(error).is_some() || is_refused_by_tls(error)
 }
 
@@ -86,7 +86,7 @@ pub(super) fn describe(origin: &str, error: &reqwest::Error) -> String {
     if let Some(private) = private_address(error) {
         return private.to_string();
     }
-    let what = if is_before_the_request(error) {
+    let what = if is_connect_failure(error) {
         "cannot connect to"
     } else {
         "no response, and the connection is lost:"
@@ -140,7 +140,7 @@ fn private_address(error: &reqwest::Error) -> Option<&PrivateAddress> {
 }
 
 /// Formats a status with its standard reason phrase. The receiver's own text could contain event data.
-pub(super) fn named(status: StatusCode) -> String {
+pub(super) fn status_text(status: StatusCode) -> String {
     match status.canonical_reason() {
         Some(reason) => format!("HTTP {} {reason}", status.as_u16()),
         None => format!("HTTP {}", status.as_u16()),
@@ -177,11 +177,16 @@ mod tests {
             .iter()
             .map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()))
             .collect::<HeaderMap>();
-        to_response(StatusCode::from_u16(status).unwrap(), &headers, Some("o\"x"), OffsetDateTime::UNIX_EPOCH)
+        response_result(
+            StatusCode::from_u16(status).unwrap(),
+            &headers,
+            Some("o\"x"),
+            OffsetDateTime::UNIX_EPOCH,
+        )
     }
 
     #[test]
-    fn each_status_says_what_it_is_about() {
+    fn each_status_maps_to_its_error_kind() {
         for (about, statuses) in [
             (Some(ErrorKind::Message), &[413, 431][..]),
             (Some(ErrorKind::Content), &[400, 415, 422]),
@@ -210,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_that_ends_says_what_it_may_be() {
+    fn a_lost_connection_gets_a_tls_hint() {
         let causes = ": client error (Canceled): operation was canceled: connection was not ready";
         assert!(connection_hint("https://example.com", causes).contains("`cert_file`"));
         assert!(connection_hint("http://example.com", causes).contains("https://"));
@@ -219,9 +224,9 @@ mod tests {
     }
 
     #[test]
-    fn a_wish_to_be_left_alone_is_seconds_or_a_date() {
+    fn retry_after_is_seconds_or_a_date() {
         let seconds = |headers: &[_]| match answered(503, headers) {
-            SendResult::Refused(complaint) => complaint.retry_after.map(|wish| wish.as_secs()),
+            SendResult::Refused(send_error) => send_error.retry_after.map(|delay| delay.as_secs()),
             other => panic!("{other:?}"),
         };
         assert_eq!(seconds(&[]), None);

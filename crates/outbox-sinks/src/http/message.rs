@@ -23,7 +23,7 @@ const WEBHOOK_SIGNATURE: HeaderName = HeaderName::from_static("webhook-signature
 
 /// Headers that control the connection or the signature, which events must not set. For example, a second
 /// `content-length` could split one request into two.
-const RESERVED: [&str; 14] = [
+const RESERVED_HEADERS: [&str; 14] = [
     "connection",
     "content-length",
     "expect",
@@ -41,7 +41,7 @@ const RESERVED: [&str; 14] = [
 ];
 
 /// The maximum number of headers that the sink and the client add to those of a message.
-const OWN_HEADERS: usize = 8;
+const MAX_ADDED_HEADERS: usize = 8;
 
 /// The URL, headers and signing keys shared by all requests.
 pub(super) struct Template {
@@ -93,7 +93,7 @@ impl Template {
         let headers = request.headers_mut();
         *headers = self.headers.clone();
         // Reserve the space once, to avoid rehashing as the map grows.
-        headers.reserve(message.headers.len() + OWN_HEADERS);
+        headers.reserve(message.headers.len() + MAX_ADDED_HEADERS);
         self.add_headers(headers, message)?;
         headers
             .entry(USER_AGENT)
@@ -145,7 +145,7 @@ impl Template {
                 "header {text:?} has a name that HTTP does not allow: letters, digits and !#$%&'*+-.^_`|~"
             )
         })?;
-        if RESERVED.contains(&name.as_str()) || self.headers.contains_key(&name) {
+        if RESERVED_HEADERS.contains(&name.as_str()) || self.headers.contains_key(&name) {
             return Err(
                 format!("header {text:?} cannot be set by an event: the sink sets it; rename it").into()
             );
@@ -168,7 +168,7 @@ fn value(name: &HeaderName, text: &str) -> Result<HeaderValue, Unsendable> {
 fn configured_header(name: &str, secret: &Secret) -> Result<(HeaderName, HeaderValue), OptionError> {
     let known = HeaderName::from_bytes(name.as_bytes())
         .ok()
-        .filter(|name| !RESERVED.contains(&name.as_str()) && !name.as_str().starts_with("outbox-"))
+        .filter(|name| !RESERVED_HEADERS.contains(&name.as_str()) && !name.as_str().starts_with("outbox-"))
         .ok_or_else(|| {
             format!("`headers` cannot have {name:?}: no HTTP header, or one that the sink sets itself")
         })?;

@@ -79,7 +79,7 @@ fn a_tombstone_has_no_content_type_and_an_empty_body_has_one() {
 }
 
 #[test]
-fn a_configured_content_type_is_that_of_all() {
+fn a_configured_content_type_overrides_the_event() {
     let template = template(r#", "headers": {"content-type": "application/vnd.acme+json"}"#).unwrap();
     let request = request(&template, &[("content-type", "application/json")], Some(b"{}")).unwrap();
     let sent: Vec<_> = request.headers().get_all("content-type").iter().collect();
@@ -98,7 +98,7 @@ fn attributes_of_a_binary_cloudevent_are_percent_encoded() {
 #[test]
 fn a_header_that_cannot_be_sent_is_named() {
     let template = template(r#", "headers": {"X-Api-Key": "k1"}"#).unwrap();
-    for (name, value, says) in [
+    for (name, value, expected) in [
         ("tenant", "a\r\nhost: evil", "\"tenant\" has the control character 0x0d"),
         ("tenant", "a\0", "\"tenant\" has the control character 0x00"),
         ("bad name", "x", "\"bad name\" has a name"),
@@ -110,7 +110,10 @@ fn a_header_that_cannot_be_sent_is_named() {
         ("x-api-key", "x", "\"x-api-key\" cannot be set"),
     ] {
         let error = request(&template, &[(name, value)], Some(b"")).unwrap_err();
-        assert!(error.contains(says) && !error.contains(['\r', '\n']) && !error.contains("evil"), "{error}");
+        assert!(
+            error.contains(expected) && !error.contains(['\r', '\n']) && !error.contains("evil"),
+            "{error}"
+        );
     }
 }
 
@@ -123,7 +126,7 @@ fn credentials_come_from_one_place() {
     let in_url = Template::new(&config(""), &url).unwrap();
     assert_eq!(authorization(&in_url), format!("Basic {}", STANDARD.encode("u:p@%zz")));
     assert_eq!(in_url.url.as_str(), "https://example.com/");
-    for (more, says) in [
+    for (more, expected) in [
         (r#", "username": "u", "bearer_token": "hunter2""#, "keep one"),
         (r#", "password": "hunter2""#, "needs `username`"),
         (r#", "bearer_token": "hunter2", "headers": {"Authorization": "hunter2"}"#, "keep one"),
@@ -133,6 +136,6 @@ fn credentials_come_from_one_place() {
         (r#", "signing_secret": "hunter2""#, "`signing_secret`"),
     ] {
         let error = template(more).err().expect(more);
-        assert!(error.contains(says) && !error.contains("hunter2"), "{error}");
+        assert!(error.contains(expected) && !error.contains("hunter2"), "{error}");
     }
 }

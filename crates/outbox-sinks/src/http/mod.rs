@@ -23,7 +23,7 @@ pub use config::Config;
 
 use crate::reload::Renewed;
 use crate::{Answer, Message, Progress, Report, Scope, Sink, classify};
-use concurrency::Pace;
+use concurrency::ConcurrencyLimiter;
 use connection::Endpoint;
 
 /// Posts events to a URL.
@@ -31,7 +31,7 @@ struct Http {
     endpoint: Renewed<Endpoint>,
     request_timeout: Duration,
     concurrency: usize,
-    pace: Pace,
+    limiter: ConcurrencyLimiter,
 }
 
 #[async_trait]
@@ -59,7 +59,7 @@ impl Sink for Http {
     }
 
     async fn check(&self, deadline: Instant) -> Result<String, String> {
-        Ok(check::look(&self.endpoint.get(), deadline).await?)
+        Ok(check::health(&self.endpoint.get(), deadline).await?)
     }
 
     async fn reach(&self, deadline: Instant) -> Result<(), String> {

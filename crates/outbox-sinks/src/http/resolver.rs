@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn hosts_are_known_by_sight() {
+    fn private_hosts_are_recognized_without_dns() {
         for private in ["127.0.0.1", "[::1]", "localhost", "LOCALHOST.", "a.localhost"] {
             assert!(is_private_host(private), "{private}");
         }

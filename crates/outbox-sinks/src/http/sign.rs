@@ -9,12 +9,12 @@ use sha2::Sha256;
 use crate::error::OptionError;
 use crate::secret::Secret;
 
-const SHARED: &str = "whsec_";
-const PRIVATE: &str = "whsk_";
+const SHARED_KEY_PREFIX: &str = "whsec_";
+const PRIVATE_KEY_PREFIX: &str = "whsk_";
 /// The allowed lengths of a shared key, in bytes.
-const LENGTHS: std::ops::RangeInclusive<usize> = 24..=64;
+const SHARED_KEY_BYTES: std::ops::RangeInclusive<usize> = 24..=64;
 /// The length of an Ed25519 seed. In a `whsk_` secret, the public key may follow the seed.
-const SEED: usize = 32;
+const SEED_BYTES: usize = 32;
 
 /// Signs requests with every configured key. Without keys, requests are unsigned.
 pub(super) struct Signer(Vec<Key>);
@@ -37,11 +37,11 @@ impl Signer {
         match keys.filter(|keys| !keys.is_empty()) {
             Some(keys) => Ok(Self(keys)),
             None => Err(format!(
-                "`signing_secret` cannot be used: allowed are one or more of `{SHARED}` followed by base64 of {} to {} \
-                 bytes, and of `{PRIVATE}` followed by base64 of an ed25519 key, separated by white space; \
-                 `echo {SHARED}$(openssl rand -base64 32)` makes one",
-                LENGTHS.start(),
-                LENGTHS.end()
+                "`signing_secret` cannot be used: allowed are one or more of `{SHARED_KEY_PREFIX}` followed by base64 of {} to {} \
+                 bytes, and of `{PRIVATE_KEY_PREFIX}` followed by base64 of an ed25519 key, separated by white space; \
+                 `echo {SHARED_KEY_PREFIX}$(openssl rand -base64 32)` makes one",
+                SHARED_KEY_BYTES.start(),
+                SHARED_KEY_BYTES.end()
             ).into()),
         }
     }
@@ -66,17 +66,17 @@ impl Signer {
 }
 
 fn key(secret: &str) -> Option<Key> {
-    if let Some(text) = secret.strip_prefix(PRIVATE) {
+    if let Some(text) = secret.strip_prefix(PRIVATE_KEY_PREFIX) {
         let bytes = STANDARD.decode(text).ok()?;
-        let (seed, public) = bytes.split_at_checked(SEED)?;
+        let (seed, public) = bytes.split_at_checked(SEED_BYTES)?;
         let pair = match public {
             [] => Ed25519KeyPair::from_seed_unchecked(seed),
             _ => Ed25519KeyPair::from_seed_and_public_key(seed, public),
         };
         return pair.ok().map(Key::Private);
     }
-    let bytes = STANDARD.decode(secret.strip_prefix(SHARED)?).ok()?;
-    LENGTHS.contains(&bytes.len()).then(|| Hmac::new_from_slice(&bytes).ok().map(Key::Shared))?
+    let bytes = STANDARD.decode(secret.strip_prefix(SHARED_KEY_PREFIX)?).ok()?;
+    SHARED_KEY_BYTES.contains(&bytes.len()).then(|| Hmac::new_from_slice(&bytes).ok().map(Key::Shared))?
 }
 
 #[cfg(test)]
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn the_example_of_the_specification_comes_out() {
+    fn the_signature_matches_the_specification_example() {
         let signed = signer(SECRET).unwrap().sign(
             "msg_p5jXN8AQM9LWM0D4loKWxJek",
             1_614_265_330,
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_key_is_refused_and_not_shown() {
+    fn invalid_keys_are_rejected_without_being_shown() {
         let no_pair = format!("whsk_{}", STANDARD.encode([7; 64]));
         for secret in [
             "",

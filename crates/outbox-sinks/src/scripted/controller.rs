@@ -13,7 +13,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet};
 
-use super::wire::{Delivery, Reply, WireAnswer};
+use super::wire::{Delivery, Reply, WireReply};
 
 /// Chooses the reply to a message. Called for one message at a time, in order of arrival.
 pub type Script = Box<dyn FnMut(&Delivery) -> Reply + Send>;
@@ -54,7 +54,7 @@ struct Log {
 }
 
 enum Outgoing {
-    Answer(WireAnswer),
+    Answer(WireReply),
     Cut,
 }
 
@@ -128,7 +128,7 @@ impl Controller {
         let before = log.held.len();
         log.held.retain(|(delivery, outgoing)| {
             let Some(reply) = decide(delivery) else { return true };
-            let _ = outgoing.send(Outgoing::Answer(WireAnswer { number: delivery.number, reply }));
+            let _ = outgoing.send(Outgoing::Answer(WireReply { number: delivery.number, reply }));
             false
         });
         before - log.held.len()
@@ -181,11 +181,11 @@ async fn receive(read: OwnedReadHalf, shared: &Shared, outgoing: mpsc::Unbounded
     let mut lines = BufReader::new(read).lines();
     while let Ok(Some(line)) = lines.next_line().await {
         let Ok(delivery) = serde_json::from_str::<Delivery>(&line) else { return };
-        take(delivery, shared, &outgoing);
+        handle_delivery(delivery, shared, &outgoing);
     }
 }
 
-fn take(delivery: Delivery, shared: &Shared, outgoing: &mpsc::UnboundedSender<Outgoing>) {
+fn handle_delivery(delivery: Delivery, shared: &Shared, outgoing: &mpsc::UnboundedSender<Outgoing>) {
     let number = delivery.number;
     let reply = {
         // Keep the script locked while recording, so that the log and the script see the same order.
@@ -208,11 +208,11 @@ fn take(delivery: Delivery, shared: &Shared, outgoing: &mpsc::UnboundedSender<Ou
             let outgoing = outgoing.clone();
             tokio::spawn(async move {
                 tokio::time::sleep(delay).await;
-                let _ = outgoing.send(Outgoing::Answer(WireAnswer { number, reply: Reply::Ack }));
+                let _ = outgoing.send(Outgoing::Answer(WireReply { number, reply: Reply::Ack }));
             });
         }
         reply => {
-            let _ = outgoing.send(Outgoing::Answer(WireAnswer { number, reply }));
+            let _ = outgoing.send(Outgoing::Answer(WireReply { number, reply }));
         }
     }
 }

@@ -26,7 +26,7 @@ pub use wire::{Delivery, Reply};
 use crate::batch::{Published, publish_telling};
 use crate::error::Unreachable;
 use crate::{Answer, Cause, Message, Progress, Report, Sink};
-use wire::WireAnswer;
+use wire::WireReply;
 
 /// The configuration of the scripted sink.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
@@ -81,7 +81,7 @@ struct Request {
     answer: oneshot::Sender<Answer>,
 }
 
-type Waiting = Arc<Mutex<HashMap<u64, oneshot::Sender<Answer>>>>;
+type PendingReplies = Arc<Mutex<HashMap<u64, oneshot::Sender<Answer>>>>;
 
 #[async_trait]
 impl Sink for Scripted {
@@ -151,12 +151,12 @@ where
     let answer = async |message| timeout_at(deadline, send(message)).await;
     let answers = futures_util::future::join_all(batch.iter().map(answer)).await;
     let last_acked = answers.iter().rposition(|answer| matches!(answer, Ok(Answer::Acked { .. })));
-    let blame =
+    let timeout_cause =
         |index: usize| if last_acked.is_some_and(|last| last > index) { Cause::Unclear } else { Cause::Sink };
     answers
         .into_iter()
         .enumerate()
-        .map(|(index, answer)| answer.unwrap_or_else(|_| Answer::silence(blame(index))))
+        .map(|(index, answer)| answer.unwrap_or_else(|_| Answer::silence(timeout_cause(index))))
         .collect()
 }
 
@@ -180,7 +180,7 @@ impl Link {
     fn over(stream: TcpStream) -> Self {
         let (read, write) = stream.into_split();
         let (requests, queue) = mpsc::unbounded_channel();
-        let waiting = Waiting::default();
+        let waiting = PendingReplies::default();
         let reader = tokio::spawn(read_answers(read, Arc::clone(&waiting)));
         let writer = tokio::spawn(write_requests(write, queue, waiting));
         Self { requests, tasks: [reader, writer] }
@@ -209,7 +209,7 @@ impl Drop for Link {
 async fn write_requests(
     write: OwnedWriteHalf,
     mut queue: mpsc::UnboundedReceiver<Request>,
-    waiting: Waiting,
+    waiting: PendingReplies,
 ) {
     static NUMBER: AtomicU64 = AtomicU64::new(0);
     let mut socket = BufWriter::new(write);
@@ -230,10 +230,10 @@ async fn write_requests(
 }
 
 /// Passes replies to the pending sends. When the connection closes, all remaining sends fail.
-async fn read_answers(read: OwnedReadHalf, waiting: Waiting) {
+async fn read_answers(read: OwnedReadHalf, waiting: PendingReplies) {
     let mut lines = BufReader::new(read).lines();
     while let Ok(Some(line)) = lines.next_line().await {
-        let Ok(WireAnswer { number, reply }) = serde_json::from_str(&line) else { break };
+        let Ok(WireReply { number, reply }) = serde_json::from_str(&line) else { break };
         let (Some(waiter), Some(answer)) = (waiting.lock().remove(&number), reply.answer()) else { continue };
         let _ = waiter.send(answer);
     }

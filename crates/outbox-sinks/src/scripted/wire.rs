@@ -107,7 +107,7 @@ impl Reply {
 
 /// The controller's reply to the [`Delivery`] with the same number.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct WireAnswer {
+pub(super) struct WireReply {
     pub(super) number: u64,
     pub(super) reply: Reply,
 }

@@ -16,19 +16,19 @@ fn acked() -> Answer {
 async fn one_message_of_a_key_is_in_flight_and_no_more_than_allowed_in_all() {
     let events: Vec<_> = (0..60).map(|seq| event(seq, ["a", "b", "c", "d"][seq as usize % 4], "1")).collect();
     let batch = messages(&events);
-    let flying: Mutex<HashSet<&str>> = Mutex::default();
+    let in_flight: Mutex<HashSet<&str>> = Mutex::default();
     let sent: Mutex<Vec<i64>> = Mutex::default();
     let answers = publish_keyed(&batch, Instant::now() + Duration::from_secs(60), 3, |message| {
-        let (flying, sent) = (&flying, &sent);
+        let (in_flight, sent) = (&in_flight, &sent);
         async move {
             sent.lock().unwrap().push(message.event.seq);
             {
-                let mut flying = flying.lock().unwrap();
-                assert!(flying.insert(&message.event.aggregate_id), "two of a key");
-                assert!(flying.len() <= 3, "more than three in all");
+                let mut in_flight = in_flight.lock().unwrap();
+                assert!(in_flight.insert(&message.event.aggregate_id), "two of a key");
+                assert!(in_flight.len() <= 3, "more than three in all");
             }
             sleep(Duration::from_millis(5)).await;
-            flying.lock().unwrap().remove(message.event.aggregate_id.as_str());
+            in_flight.lock().unwrap().remove(message.event.aggregate_id.as_str());
             acked()
         }
     })
@@ -84,33 +84,33 @@ async fn nothing_is_sent_after_the_deadline_and_silence_is_told_apart() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_answer_as_good_as_silence_is_judged_by_what_was_sent_later_to_its_place() {
+async fn an_inconclusive_response_is_classified_like_a_timeout() {
     let events = [event(1, "a", "1"), event(2, "b", "1"), event(3, "c", "1"), event(4, "d", "1")];
     let mut batch = messages(&events);
     batch[3].destination = Some("there".into());
-    let doubtful =
+    let server_error =
         |cause, silent| Answer::Refused(Refusal { cause, error: "500".into(), retry_after: None, silent });
     let send = |seq: i64| match seq {
-        1 | 3 => doubtful(Cause::Unclear, true),
+        1 | 3 => server_error(Cause::Unclear, true),
         _ => acked(),
     };
     let soon = Instant::now() + Duration::from_secs(60);
     let answers = publish_keyed(&batch, soon, 1, |message| async { send(message.event.seq) }).await;
-    let (unclear, down) = (doubtful(Cause::Unclear, true), doubtful(Cause::Sink, true));
+    let (unclear, down) = (server_error(Cause::Unclear, true), server_error(Cause::Sink, true));
     assert_eq!(answers, [unclear.clone(), acked(), down.clone(), acked()]);
-    let one_place = |_: &_| ();
+    let single_target = |_: &_| ();
     let answers =
-        publish_keyed_to(&batch, soon, 1, one_place, |message| async { send(message.event.seq) }).await;
+        publish_keyed_to(&batch, soon, 1, single_target, |message| async { send(message.event.seq) }).await;
     assert_eq!(answers, [unclear.clone(), acked(), unclear, acked()]);
     let sure = publish_keyed(&batch[..2], soon, 1, |message| async move {
-        if message.event.seq == 1 { doubtful(Cause::Sink, true) } else { acked() }
+        if message.event.seq == 1 { server_error(Cause::Sink, true) } else { acked() }
     });
     assert_eq!(sure.await, [down, acked()], "who is sure is not judged");
 }
 
 /// An unresponsive destination holds only two slots, however many messages the batch has for it.
 #[tokio::test(start_paused = true)]
-async fn a_silent_place_leaves_room_for_the_others() {
+async fn an_unresponsive_destination_leaves_slots_for_others() {
     let events: Vec<_> = (0..60).map(|seq| event(seq, Box::leak(seq.to_string().into()), "1")).collect();
     let mut batch = messages(&events);
     for (n, message) in batch.iter_mut().enumerate() {
@@ -130,7 +130,7 @@ async fn a_silent_place_leaves_room_for_the_others() {
 
 /// A key that is stuck at its second destination must not block other keys at its first destination.
 #[tokio::test(start_paused = true)]
-async fn a_key_that_gets_stuck_elsewhere_leaves_its_first_place() {
+async fn a_stuck_key_releases_its_slot_at_the_previous_destination() {
     let keys: Vec<String> = (0..20).map(|key| key.to_string()).collect();
     let events: Vec<_> = (0..60).map(|seq| event(seq, &keys[seq as usize % 20], "1")).collect();
     let mut batch = messages(&events);

@@ -26,39 +26,39 @@ enum Reply {
 }
 
 #[derive(Default)]
-struct Seen {
+struct RequestLog {
     /// Request lines and headers, in lower case.
     heads: Mutex<Vec<String>>,
     /// Aggregate ids, in order of arrival.
     keys: Mutex<Vec<String>>,
     /// The keys of requests that are waiting for a response.
-    flying: Mutex<Vec<String>>,
+    in_flight: Mutex<Vec<String>>,
     /// The peak number of requests in flight, in total and for a single key.
-    most: Mutex<(usize, usize)>,
+    peak: Mutex<(usize, usize)>,
     /// The number of connections that the client closed while waiting for a response.
     abandoned: Mutex<usize>,
     changed: Notify,
 }
 
-impl Seen {
+impl RequestLog {
     fn count(&self) -> usize {
         self.keys.lock().unwrap().len()
     }
 
     fn arrived(&self, key: &str) {
         self.keys.lock().unwrap().push(key.to_owned());
-        let mut flying = self.flying.lock().unwrap();
-        flying.push(key.to_owned());
-        let of_key = flying.iter().filter(|one| *one == key).count();
-        let mut most = self.most.lock().unwrap();
-        *most = (most.0.max(flying.len()), most.1.max(of_key));
+        let mut in_flight = self.in_flight.lock().unwrap();
+        in_flight.push(key.to_owned());
+        let of_key = in_flight.iter().filter(|one| *one == key).count();
+        let mut peak = self.peak.lock().unwrap();
+        *peak = (peak.0.max(in_flight.len()), peak.1.max(of_key));
         self.changed.notify_waiters();
     }
 
     fn answered(&self, key: &str) {
-        let mut flying = self.flying.lock().unwrap();
-        let at = flying.iter().position(|one| one == key).unwrap();
-        flying.remove(at);
+        let mut in_flight = self.in_flight.lock().unwrap();
+        let at = in_flight.iter().position(|one| one == key).unwrap();
+        in_flight.remove(at);
     }
 
     async fn until(&self, what: &str, is: impl Fn(&Self) -> bool) {
@@ -76,28 +76,28 @@ impl Seen {
 }
 
 /// Starts a receiver that calls `script` with each event's key to choose the reply.
-async fn receiver(script: impl Fn(&str) -> Reply + Send + Sync + 'static) -> (String, Arc<Seen>) {
+async fn receiver(script: impl Fn(&str) -> Reply + Send + Sync + 'static) -> (String, Arc<RequestLog>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/hook", listener.local_addr().unwrap());
-    let (seen, script) = (Arc::new(Seen::default()), Arc::new(script));
-    let shared = Arc::clone(&seen);
+    let (log, script) = (Arc::new(RequestLog::default()), Arc::new(script));
+    let shared = Arc::clone(&log);
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            let (seen, script) = (Arc::clone(&shared), Arc::clone(&script));
-            tokio::spawn(async move { serve(stream, &seen, &*script).await });
+            let (log, script) = (Arc::clone(&shared), Arc::clone(&script));
+            tokio::spawn(async move { serve(stream, &log, &*script).await });
         }
     });
-    (url, seen)
+    (url, log)
 }
 
-async fn serve(mut stream: TcpStream, seen: &Seen, script: &impl Fn(&str) -> Reply) {
+async fn serve(mut stream: TcpStream, log: &RequestLog, script: &impl Fn(&str) -> Reply) {
     let mut buffer = Vec::new();
     while let Some((head, key)) = read_request(&mut stream, &mut buffer).await {
-        seen.heads.lock().unwrap().push(head);
-        seen.arrived(&key);
+        log.heads.lock().unwrap().push(head);
+        log.arrived(&key);
         let reply = match script(&key) {
-            Reply::AtMost(most) if seen.flying.lock().unwrap().len() > most => {
-                seen.answered(&key);
+            Reply::AtMost(limit) if log.in_flight.lock().unwrap().len() > limit => {
+                log.answered(&key);
                 if stream.write_all(b"HTTP/1.1 503 X\r\ncontent-length: 0\r\n\r\n").await.is_err() {
                     return;
                 }
@@ -111,15 +111,15 @@ async fn serve(mut stream: TcpStream, seen: &Seen, script: &impl Fn(&str) -> Rep
             Reply::AtMost(_) | Reply::Close | Reply::Last => return,
             Reply::Silence => {
                 let _ = stream.read(&mut [0]).await;
-                *seen.abandoned.lock().unwrap() += 1;
-                seen.changed.notify_waiters();
+                *log.abandoned.lock().unwrap() += 1;
+                log.changed.notify_waiters();
                 return;
             }
             Reply::Status(status, headers) => {
                 // Delay the response, so that a request sent too early overlaps with this one and is
                 // detected.
                 tokio::time::sleep(Duration::from_millis(2)).await;
-                seen.answered(&key);
+                log.answered(&key);
                 let head = format!("HTTP/1.1 {status} X\r\ncontent-length: 2\r\n{headers}\r\nok");
                 if stream.write_all(head.as_bytes()).await.is_err() {
                     return;
@@ -175,8 +175,8 @@ fn refusal(answer: &Answer) -> &Refusal {
 }
 
 #[tokio::test]
-async fn each_event_is_answered_for_and_a_key_has_one_on_its_way() {
-    let (url, seen) = receiver(|key| Reply::Status(if key == "b" { 422 } else { 200 }, "")).await;
+async fn each_event_gets_a_result_with_one_in_flight_per_key() {
+    let (url, log) = receiver(|key| Reply::Status(if key == "b" { 422 } else { 200 }, "")).await;
     let events = events(&["a", "b", "a", "b", "c", "a"]);
     let answers = sink(&url, "").publish(&messages(&events), soon()).await;
     let refused = refusal(&answers[1]);
@@ -185,8 +185,8 @@ async fn each_event_is_answered_for_and_a_key_has_one_on_its_way() {
         assert_eq!(answers[index], acked(), "{index}");
     }
     assert_eq!(answers[3], Answer::Unsent, "the rest of its key");
-    assert_eq!(seen.count(), 5);
-    assert_eq!(seen.most.lock().unwrap().1, 1, "two of a key");
+    assert_eq!(log.count(), 5);
+    assert_eq!(log.peak.lock().unwrap().1, 1, "two of a key");
 }
 
 #[tokio::test]
@@ -210,8 +210,8 @@ async fn a_server_error_is_the_receiver_s_only_while_no_other_is_accepted() {
 }
 
 #[tokio::test]
-async fn a_receiver_that_wants_to_be_left_alone_is_left_alone() {
-    let (url, seen) = receiver(|_| Reply::Status(429, "retry-after: 7\r\n")).await;
+async fn persistent_throttling_stops_the_batch() {
+    let (url, log) = receiver(|_| Reply::Status(429, "retry-after: 7\r\n")).await;
     let sink = sink(&url, r#", "concurrency": 1"#);
     let first = events(&["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"]);
     let answers = sink.publish(&messages(&first), soon()).await;
@@ -220,15 +220,15 @@ async fn a_receiver_that_wants_to_be_left_alone_is_left_alone() {
         assert_eq!((refused.cause, refused.retry_after), (Cause::Sink, Some(Duration::from_secs(7))));
     }
     assert_eq!(answers[10..], [Answer::Unsent, Answer::Unsent], "it has said so often enough");
-    assert_eq!(seen.count(), 10);
+    assert_eq!(log.count(), 10);
     let answers = sink.publish(&messages(&first[10..]), soon()).await;
     assert_eq!(refusal(&answers[0]).cause, Cause::Sink);
     assert_eq!(answers[1], Answer::Unsent);
-    assert_eq!(seen.count(), 11, "one shows that it still does");
+    assert_eq!(log.count(), 11, "one shows that it still does");
 }
 
 #[tokio::test]
-async fn a_wish_to_be_left_alone_may_be_meant_for_one_event_only() {
+async fn throttling_can_apply_to_a_single_event() {
     for status in [408, 425, 429] {
         let script = move |key: &str| Reply::Status(if key == "limited" { status } else { 200 }, "");
         let (url, _) = receiver(script).await;
@@ -243,28 +243,28 @@ async fn a_wish_to_be_left_alone_may_be_meant_for_one_event_only() {
 }
 
 #[tokio::test]
-async fn a_busy_receiver_gets_as_many_as_it_takes_and_nobody_is_charged() {
-    let (url, seen) = receiver(|_| Reply::AtMost(4)).await;
+async fn an_overloaded_receiver_gets_fewer_requests_and_no_attempt_is_counted() {
+    let (url, log) = receiver(|_| Reply::AtMost(4)).await;
     let sink = sink(&url, "");
     let mut left: Vec<Event> = (1..=400).map(|seq| event(seq, &format!("k{seq}"), "x")).collect();
     while !left.is_empty() {
         let answers = sink.publish(&messages(&left), soon()).await;
-        let blamed = |answer: &Answer| matches!(answer, Answer::Refused(refusal) if refusal.cause != Cause::Destination);
-        assert!(!answers.iter().any(blamed), "{answers:?}");
+        let is_misclassified = |answer: &Answer| matches!(answer, Answer::Refused(refusal) if refusal.cause != Cause::Destination);
+        assert!(!answers.iter().any(is_misclassified), "{answers:?}");
         let mut answers = answers.iter();
         left.retain(|_| !answers.next().unwrap().is_acked());
     }
-    assert!(seen.count() < 600, "{} requests for 400 events", seen.count());
+    assert!(log.count() < 600, "{} requests for 400 events", log.count());
 }
 
 #[tokio::test]
 async fn redirects_are_not_followed() {
-    let (url, seen) = receiver(|_| Reply::Status(307, "location: /elsewhere\r\n")).await;
+    let (url, log) = receiver(|_| Reply::Status(307, "location: /elsewhere\r\n")).await;
     let answers = sink(&url, "").publish(&messages(&events(&["a"])), soon()).await;
     let refused = refusal(&answers[0]);
     assert_eq!(refused.cause, Cause::Destination);
     assert!(refused.error.contains("307") && refused.error.contains("`url`"), "{}", refused.error);
-    assert_eq!(seen.count(), 1);
+    assert_eq!(log.count(), 1);
 }
 
 #[tokio::test]
@@ -284,7 +284,7 @@ async fn a_receiver_that_is_not_there_is_down() {
 
 /// Delivery must not depend on the receiver supporting HEAD requests.
 #[tokio::test]
-async fn a_receiver_is_reached_whatever_it_makes_of_the_question() {
+async fn the_connectivity_check_ignores_the_response() {
     for reply in [|| Reply::Status(503, ""), || Reply::Close, || Reply::Silence] {
         let (url, _) = receiver(move |_| reply()).await;
         assert_eq!(sink(&url, r#", "connect_timeout": "50ms""#).reach(soon()).await, Ok(()));
@@ -293,14 +293,14 @@ async fn a_receiver_is_reached_whatever_it_makes_of_the_question() {
 
 #[tokio::test]
 async fn a_lost_connection_is_tried_again_and_then_judged_by_the_others() {
-    let (url, seen) = receiver(|key| if key == "a" { Reply::Close } else { Reply::Status(200, "") }).await;
+    let (url, log) = receiver(|key| if key == "a" { Reply::Close } else { Reply::Status(200, "") }).await;
     let sink = sink(&url, r#", "concurrency": 1"#);
     let answers = sink.publish(&messages(&events(&["a", "b"])), soon()).await;
     let refused = refusal(&answers[0]);
     assert_eq!((refused.cause, refused.silent), (Cause::Destination, true), "{}", refused.error);
     assert!(refused.error.contains("connection is lost"), "{}", refused.error);
     assert_eq!(answers[1], acked());
-    assert_eq!(*seen.keys.lock().unwrap(), ["a", "a", "b"]);
+    assert_eq!(*log.keys.lock().unwrap(), ["a", "a", "b"]);
 
     let answers = sink.publish(&messages(&events(&["a"])), soon()).await;
     let refused = refusal(&answers[0]);
@@ -314,9 +314,9 @@ async fn a_connection_that_is_lost_once_costs_nothing() {
         true => Reply::Status(200, ""),
         false => Reply::Close,
     };
-    let (url, seen) = receiver(reply).await;
+    let (url, log) = receiver(reply).await;
     assert_eq!(sink(&url, "").publish(&messages(&events(&["a"])), soon()).await, [acked()]);
-    assert_eq!(seen.count(), 2);
+    assert_eq!(log.count(), 2);
 }
 
 /// If one idle connection was closed, the others probably were too, so the retry must use a new connection.
@@ -331,7 +331,7 @@ async fn closed_idle_connections_cost_nothing() {
 
 #[tokio::test]
 async fn a_response_that_takes_too_long_is_silence() {
-    let (url, seen) = receiver(|key| if key == "a" { Reply::Silence } else { Reply::Status(200, "") }).await;
+    let (url, log) = receiver(|key| if key == "a" { Reply::Silence } else { Reply::Status(200, "") }).await;
     let sink = sink(&url, r#", "concurrency": 1, "request_timeout": "200ms""#);
     let answers = sink.publish(&messages(&events(&["a", "b"])), soon()).await;
     let refused = refusal(&answers[0]);
@@ -340,12 +340,12 @@ async fn a_response_that_takes_too_long_is_silence() {
     assert_eq!(answers[1], acked());
     let answers = sink.publish(&messages(&events(&["a"])), soon()).await;
     assert_eq!(refusal(&answers[0]).cause, Cause::Sink);
-    seen.until("both connections are given up", |seen| *seen.abandoned.lock().unwrap() == 2).await;
+    log.until("both connections are given up", |log| *log.abandoned.lock().unwrap() == 2).await;
 }
 
 #[tokio::test]
 async fn nothing_is_sent_after_the_deadline() {
-    let (url, seen) = receiver(|_| Reply::Silence).await;
+    let (url, log) = receiver(|_| Reply::Silence).await;
     let keys = ["a", "b", "c", "d", "e", "f", "g", "h"];
     let sink = sink(&url, r#", "concurrency": 2"#);
     let deadline = Instant::now() + Duration::from_millis(300);
@@ -354,33 +354,33 @@ async fn nothing_is_sent_after_the_deadline() {
     assert!(answers[2..].iter().all(|answer| *answer == Answer::Unsent), "{answers:?}");
     let answers = sink.publish(&messages(&events(&keys)), deadline).await;
     assert!(answers.iter().all(|answer| *answer == Answer::Unsent));
-    seen.until("both requests are given up", |seen| *seen.abandoned.lock().unwrap() == 2).await;
-    assert_eq!(seen.count(), 2);
+    log.until("both requests are given up", |log| *log.abandoned.lock().unwrap() == 2).await;
+    assert_eq!(log.count(), 2);
 }
 
 #[tokio::test]
 async fn a_dropped_batch_sends_nothing_more() {
-    let (url, seen) = receiver(|_| Reply::Silence).await;
+    let (url, log) = receiver(|_| Reply::Silence).await;
     let events = events(&["a", "b", "c", "d", "e", "f", "g", "h"]);
     let sink = sink(&url, r#", "concurrency": 4"#);
     let batch = messages(&events);
     tokio::select! {
         _ = sink.publish(&batch, soon()) => panic!("nobody answers"),
-        () = seen.until("four requests", |seen| seen.count() == 4) => {}
+        () = log.until("four requests", |log| log.count() == 4) => {}
     }
-    seen.until("all are given up", |seen| *seen.abandoned.lock().unwrap() == 4).await;
-    assert_eq!(seen.count(), 4);
+    log.until("all are given up", |log| *log.abandoned.lock().unwrap() == 4).await;
+    assert_eq!(log.count(), 4);
 }
 
 #[tokio::test]
-async fn concurrency_is_the_sink_s_and_not_each_batch_s() {
-    let (url, seen) = receiver(|_| Reply::Status(200, "")).await;
+async fn the_concurrency_limit_is_shared_by_all_batches() {
+    let (url, log) = receiver(|_| Reply::Status(200, "")).await;
     let sink = sink(&url, r#", "concurrency": 2"#);
     let (left, right) = (events(&["a", "b", "c", "d"]), events(&["e", "f", "g", "h"]));
     let (left, right) = (messages(&left), messages(&right));
     let (left, right) = tokio::join!(sink.publish(&left, soon()), sink.publish(&right, soon()));
     assert!(left.iter().chain(&right).all(Answer::is_acked));
-    assert!(seen.most.lock().unwrap().0 <= 2, "{:?}", seen.most);
+    assert!(log.peak.lock().unwrap().0 <= 2, "{:?}", log.peak);
 }
 
 fn behind_a_proxy(url: &str, proxy: &str) -> Arc<dyn Sink> {
@@ -390,20 +390,20 @@ fn behind_a_proxy(url: &str, proxy: &str) -> Arc<dyn Sink> {
 
 /// The host name cannot be resolved, so this passes only if the sink leaves resolution to the proxy.
 #[tokio::test]
-async fn a_proxy_is_asked_for_the_whole_url_and_told_who_asks() {
-    let (url, seen) = receiver(|_| Reply::Status(200, "")).await;
+async fn a_proxy_receives_the_full_url_and_credentials() {
+    let (url, log) = receiver(|_| Reply::Status(200, "")).await;
     let proxy = url.replace("http://", "http://user:hunter2@").replace("/hook", "");
     let sink = behind_a_proxy("http://receiver.invalid/hook?room=7", &proxy);
     let events = events(&["a", "b"]);
     assert_eq!(sink.publish(&messages(&events), soon()).await, [acked(), acked()]);
-    for head in seen.heads.lock().unwrap().iter() {
+    for head in log.heads.lock().unwrap().iter() {
         assert!(head.starts_with("post http://receiver.invalid/hook?room=7 http/1.1\r\n"), "{head}");
         assert!(
             head.contains("host: receiver.invalid") && head.contains("proxy-authorization: basic "),
             "{head}"
         );
     }
-    assert_eq!(seen.count(), 2);
+    assert_eq!(log.count(), 2);
 }
 
 #[tokio::test]
@@ -458,7 +458,7 @@ async fn a_private_address_needs_permission() {
 
 #[test]
 fn options_that_cannot_be_used_are_named() {
-    for (options, says) in [
+    for (options, expected) in [
         (r#""url": "example.com""#, "https://host/path"),
         (r#""url": "ftp://example.com""#, "`ftp`"),
         (r#""url": "https://example.com", "concurrency": 0"#, "`concurrency` = 0"),
@@ -470,7 +470,7 @@ fn options_that_cannot_be_used_are_named() {
     ] {
         let config = serde_json::from_str(&format!(r#"{{"type": "http", {options}}}"#)).unwrap();
         let error = outbox_sinks::build("hook", &config).err().expect(options);
-        assert!(error.starts_with("sinks.hook: ") && error.contains(says), "{error}");
+        assert!(error.starts_with("sinks.hook: ") && error.contains(expected), "{error}");
     }
     let unknown =
         serde_json::from_str::<outbox_sinks::SinkConfig>(r#"{"type": "http", "url": "x", "timeout": "1s"}"#);
@@ -478,7 +478,7 @@ fn options_that_cannot_be_used_are_named() {
 }
 
 #[tokio::test]
-async fn check_says_what_it_finds() {
+async fn check_reports_a_lost_connection() {
     let (url, _) = receiver(|_| Reply::Status(200, "")).await;
     // This receiver closes the connection on HEAD. The check must report that instead of waiting.
     let found = sink(&url, "").check(soon()).await.unwrap_err();

@@ -16,7 +16,7 @@ fn read<T: DeserializeOwned>(json: &str) -> T {
 }
 
 #[test]
-fn those_of_http() {
+fn http_config_keeps_its_fields_and_defaults() {
     let written = http::Config {
         url: SecretUrl::new("https://h"),
         signing_secret: None,
@@ -37,7 +37,7 @@ fn those_of_http() {
 }
 
 #[test]
-fn those_of_kafka() {
+fn kafka_config_keeps_its_fields_and_defaults() {
     let written = kafka::Config {
         brokers: "h:9092".to_owned(),
         client_id: "outbox".to_owned(),
@@ -66,7 +66,7 @@ fn those_of_kafka() {
 }
 
 #[test]
-fn those_of_nats() {
+fn nats_config_keeps_its_fields_and_defaults() {
     let written = nats::Config {
         url: SecretUrl::new("nats://h"),
         username: None,
@@ -88,7 +88,7 @@ fn those_of_nats() {
 }
 
 #[test]
-fn those_of_rabbitmq() {
+fn rabbitmq_config_keeps_its_fields_and_defaults() {
     let written = rabbitmq::Config {
         url: SecretUrl::new("amqp://h"),
         username: None,
@@ -108,7 +108,7 @@ fn those_of_rabbitmq() {
 }
 
 #[test]
-fn those_of_redis() {
+fn redis_config_keeps_its_fields_and_defaults() {
     let written = redis::Config {
         url: SecretUrl::new("redis://h"),
         username: None,

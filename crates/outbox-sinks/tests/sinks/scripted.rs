@@ -7,7 +7,7 @@ use outbox_sinks::scripted::{Controller, Delivery, Reply};
 use outbox_sinks::{Answer, Cause, Refusal, Sink, SinkConfig, build};
 use tokio::time::{Duration, Instant};
 
-const AT_MOST: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn sink(controller: &Controller, pipelined: bool) -> Arc<dyn Sink> {
     let config = serde_json::json!({
@@ -69,14 +69,14 @@ async fn a_held_message_is_answered_when_the_test_says_so() {
         let events = [event(1, "a", "1")];
         sink.publish(&messages(&events), soon()).await
     });
-    assert!(controller.wait_for(AT_MOST, |recorded| recorded.len() == 1).await);
+    assert!(controller.wait_for(WAIT_TIMEOUT, |recorded| recorded.len() == 1).await);
     assert_eq!(controller.answer_held(|_| None), 0);
     assert_eq!((controller.held(), controller.answer_held(|_| Some(Reply::Ack))), (1, 1));
     assert!(published.await.unwrap()[0].is_acked());
 }
 
 #[tokio::test]
-async fn a_cut_connection_blames_the_sink_and_is_made_anew() {
+async fn a_closed_connection_is_a_sink_failure_and_is_reopened() {
     let controller = Controller::bind(|_| Reply::Cut).await.unwrap();
     let sink = sink(&controller, false);
     let events = [event(1, "a", "1"), event(2, "b", "1")];
@@ -87,7 +87,7 @@ async fn a_cut_connection_blames_the_sink_and_is_made_anew() {
 }
 
 #[tokio::test]
-async fn nobody_there_blames_the_sink() {
+async fn a_missing_controller_is_a_sink_failure() {
     let controller = Controller::bind(|_| Reply::Ack).await.unwrap();
     let sink = sink(&controller, false);
     drop(controller);
@@ -103,7 +103,7 @@ async fn nothing_goes_out_once_the_caller_has_gone() {
     let batch = messages(&events);
     tokio::select! {
         _ = sink.publish(&batch, soon()) => panic!("nobody answered"),
-        arrived = controller.wait_for(AT_MOST, |recorded| recorded.len() == 1) => assert!(arrived),
+        arrived = controller.wait_for(WAIT_TIMEOUT, |recorded| recorded.len() == 1) => assert!(arrived),
     }
     controller.answer_held(|_| Some(Reply::Ack));
     controller.set_script(|_| Reply::Ack);

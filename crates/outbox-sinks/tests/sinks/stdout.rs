@@ -9,7 +9,7 @@ use outbox_store::Event;
 use tokio::time::{Duration, Instant};
 
 /// Enough events to overflow a pipe's buffer.
-const MANY: i64 = 2000;
+const EVENT_COUNT: i64 = 2000;
 
 fn piped() -> (Stdout, PipeReader) {
     let (reader, writer) = pipe().unwrap();
@@ -17,7 +17,7 @@ fn piped() -> (Stdout, PipeReader) {
 }
 
 fn many() -> Vec<Event> {
-    (0..MANY).map(|seq| event(seq, "a", "{}")).collect()
+    (0..EVENT_COUNT).map(|seq| event(seq, "a", "{}")).collect()
 }
 
 fn whole_lines(text: &str) -> usize {
@@ -62,7 +62,7 @@ async fn a_reader_that_stops_ends_in_silence_at_the_deadline_and_later_lines_are
 #[test]
 fn a_batch_that_is_dropped_lets_go_of_a_full_pipe() {
     const HOUR: Duration = Duration::from_secs(3600);
-    const LONG: Duration = Duration::from_secs(30);
+    const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
     let (sink, _reader) = piped();
     let events = many();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -73,8 +73,8 @@ fn a_batch_that_is_dropped_lets_go_of_a_full_pipe() {
         assert!(given_up.is_err(), "nobody reads, and yet it is done");
     });
     let began = std::time::Instant::now();
-    runtime.shutdown_timeout(LONG);
-    assert!(began.elapsed() < LONG, "the writer still waits");
+    runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
+    assert!(began.elapsed() < SHUTDOWN_TIMEOUT, "the writer still waits");
 }
 
 #[tokio::test]
