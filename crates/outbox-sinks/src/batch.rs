@@ -455,8 +455,16 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_send_queued_at_a_busy_target_is_unsent_at_the_deadline() {
         assert_eq!(send_three([Some(500), Some(900), None]).await, ['+', '+', '-']);
-        assert_eq!(send_three([Some(500), None, Some(900)]).await, ['+', '.', '+'], "its turn had passed");
-        assert_eq!(send_three([Some(10), Some(20), None]).await, ['+', '+', '.'], "there was time enough");
+        assert_eq!(
+            send_three([Some(500), None, Some(900)]).await,
+            ['+', '.', '+'],
+            "a later send was acknowledged"
+        );
+        assert_eq!(
+            send_three([Some(10), Some(20), None]).await,
+            ['+', '+', '.'],
+            "the target was idle at the deadline"
+        );
         assert_eq!(send_three([None, None, None]).await, ['.', '.', '.']);
     }
 }

@@ -354,7 +354,7 @@ impl SendError {
     fn with_hint(mut self, fault: FailureClass) -> Self {
         if fault == FailureClass::Sink && self.about == ErrorKind::Content {
             self.error.push_str(
-                ", and no event is accepted: are the signing secret, the clock and the format right?",
+                "; the sink is rejecting all events: check the signing secret, the clock and the message format",
             );
         }
         self

@@ -182,8 +182,10 @@ fn valid_events_rarely_use_up_attempts_or_wait_long() {
         let simulation = Simulation::new(seed).run();
         let kind = usize::from(simulation.rows.iter().filter(|row| row.bad.is_some()).count() > EVENTS / 4);
         for row in simulation.rows.iter().filter(|row| row.bad.is_none()) {
-            assert!(!row.failed, "seed {seed}: event {} FAILED and is good", row.event.seq);
-            let settled = row.settled.unwrap_or_else(|| panic!("seed {seed}: event {} waits", row.event.seq));
+            assert!(!row.failed, "seed {seed}: valid event {} became a dead letter", row.event.seq);
+            let settled = row
+                .settled
+                .unwrap_or_else(|| panic!("seed {seed}: event {} was never settled", row.event.seq));
             let outage =
                 simulation.outages.iter().filter(|one| one.begin <= settled && one.end >= row.written);
             let recovered_at = outage.map(|one| one.end).fold(row.written, f64::max);
@@ -202,10 +204,10 @@ fn valid_events_rarely_use_up_attempts_or_wait_long() {
             .filter(undetected)
             .map(|row| (row.event.seq, row.bad.flatten()))
             .collect();
-        assert!(undetected.is_empty(), "seed {seed}: never charged: {undetected:?}");
+        assert!(undetected.is_empty(), "seed {seed}: invalid events used no attempt: {undetected:?}");
     }
     let late = waits.range(60..).map(|(_, count)| count).sum::<usize>();
-    assert!(penalized[0] * 100 <= good[0], "{penalized:?} of {good:?} good events were charged");
-    assert!(penalized[1] * 6 <= good[1], "{penalized:?} of {good:?} good events were charged");
-    assert!(late * 1000 <= good[0], "{late} of {good:?} good events waited for a minute: {waits:?}");
+    assert!(penalized[0] * 100 <= good[0], "{penalized:?} of {good:?} valid events used an attempt");
+    assert!(penalized[1] * 6 <= good[1], "{penalized:?} of {good:?} valid events used an attempt");
+    assert!(late * 1000 <= good[0], "{late} of {good:?} valid events waited at least a minute: {waits:?}");
 }

@@ -169,17 +169,17 @@ fn many_consecutive_timeouts_do_not_count_as_attempts() {
 #[test]
 fn a_wrong_secret_creates_no_dead_letters() {
     let mut scenario = Scenario::new();
-    assert_eq!(scenario.batch(&"c ".repeat(100)), "s".repeat(100), "from the start");
+    assert_eq!(scenario.batch(&"c ".repeat(100)), "s".repeat(100), "the secret is wrong from the start");
     let mut scenario = Scenario::new();
     assert_eq!(
         scenario.batch(&format!("+ + {}", "c ".repeat(50))),
         format!("++{}", "s".repeat(50)),
-        "exchanged meanwhile"
+        "the secret changes during the batch"
     );
     assert_eq!(
         scenario.batch(&format!("{} + +", "c ".repeat(9))),
         format!("{}++", "n".repeat(9)),
-        "and mended again"
+        "the secret is fixed during the batch"
     );
     assert_eq!(scenario.batch("+ c +"), "+F+");
 }
@@ -188,12 +188,12 @@ fn a_wrong_secret_creates_no_dead_letters() {
 fn a_few_invalid_events_are_not_an_outage() {
     let mut scenario = Scenario::new();
     scenario.batch("+");
-    assert_eq!(scenario.batch("c1"), "a", "the sink had taken others");
+    assert_eq!(scenario.batch("c1"), "a", "the sink has accepted events before");
     assert_eq!(scenario.batch("c2"), "a");
-    assert_eq!(scenario.batch("c3"), "s", "not one after the other");
+    assert_eq!(scenario.batch("c3"), "s", "three consecutive rejections suggest an outage");
     assert_eq!(scenario.batch("c1"), "s");
     assert_eq!(scenario.batch("+"), "+");
-    assert_eq!(scenario.batch("c1"), "F", "somebody passed since");
+    assert_eq!(scenario.batch("c1"), "F", "another event has succeeded since");
 }
 
 #[test]
@@ -202,7 +202,7 @@ fn throttling_is_an_outage_only_when_many_events_are_affected() {
     scenario.batch("+");
     for event in 1..10 {
         assert_eq!(scenario.batch(&format!("l{event}")), "n", "{event}");
-        assert_eq!(scenario.batch(&format!("l{event}")), "n", "the same again");
+        assert_eq!(scenario.batch(&format!("l{event}")), "n", "a repeated failure of one event counts once");
     }
     assert_eq!(scenario.batch("l10"), "s");
     assert_eq!(scenario.batch("+"), "+");
@@ -214,7 +214,7 @@ fn a_destination_outage_is_distinguished_from_a_sink_outage() {
     let mut scenario = Scenario::new();
     assert_eq!(scenario.batch("a: . . ., b: + + +"), "p+p+p+");
     assert_eq!(scenario.batch("a: . . ., b: . . ."), "ssssss");
-    assert_eq!(scenario.batch("a: . . ."), "sss", "nobody else was there");
+    assert_eq!(scenario.batch("a: . . ."), "sss", "no other destination is available for comparison");
 }
 
 #[test]
@@ -233,10 +233,10 @@ fn a_backlog_of_invalid_events_uses_up_attempts() {
     let (first, second) = ((1..=50).map(|n| format!("c{n} ")).collect::<String>(), "c ".repeat(50));
     assert_eq!(scenario.batch(&first), "s".repeat(50));
     assert_eq!(scenario.batch("+ + +"), "+++");
-    assert_eq!(scenario.batch(&first), "a".repeat(50), "others passed since");
-    assert_eq!(scenario.batch(&second), "a".repeat(50), "nobody is left to pass");
+    assert_eq!(scenario.batch(&first), "a".repeat(50), "other events have succeeded since");
+    assert_eq!(scenario.batch(&second), "a".repeat(50), "the series of invalid events continues");
     assert_eq!(scenario.batch("+ + +"), "+++");
-    assert_eq!(scenario.batch(&second), "s".repeat(50), "it went well in between");
+    assert_eq!(scenario.batch(&second), "s".repeat(50), "a successful batch ends the series");
 }
 
 #[test]
@@ -245,9 +245,9 @@ fn a_second_outage_after_a_short_recovery_creates_no_dead_letters() {
     let left_over = (1..=20).map(|n| format!("c{n} ")).collect::<String>();
     assert_eq!(scenario.batch(&left_over), "s".repeat(20));
     assert_eq!(scenario.batch(&"+ ".repeat(20)), "+".repeat(20));
-    assert_eq!(scenario.batch(&left_over), "a".repeat(20), "most likely");
+    assert_eq!(scenario.batch(&left_over), "a".repeat(20), "the events appear invalid at first");
     scenario.wait(60);
     for _ in 0..10 {
-        assert_eq!(scenario.batch(&left_over), "s".repeat(20), "but no more than that");
+        assert_eq!(scenario.batch(&left_over), "s".repeat(20), "no further attempts are counted");
     }
 }

@@ -9,7 +9,7 @@ macro_rules! string_errors {
     ($(#[$doc:meta] $name:ident;)*) => {$(
         #[$doc]
         #[derive(Clone, Debug, PartialEq, Eq)]
-        #[allow(dead_code, reason = "a build may have no sink that fails so")]
+        #[allow(dead_code, reason = "some feature combinations do not use every error type")]
         pub(crate) struct $name(String);
 
         impl From<String> for $name {

@@ -41,7 +41,7 @@ impl Config {
     /// Returns an error if `path` is empty.
     pub fn build(&self, name: &str) -> Result<Arc<dyn Sink>, String> {
         if self.path.as_os_str().is_empty() {
-            return Err(format!("sinks.{name}: `path` is empty; name the file to append to"));
+            return Err(format!("sinks.{name}: `path` is empty; set it to the file to append to"));
         }
         Ok(Arc::new(AppendFile::new(self.path.clone())))
     }
@@ -183,7 +183,7 @@ fn lock_file(file: &File, progress: &Progress) -> io::Result<()> {
             Err(Errno::WOULDBLOCK | Errno::INTR) if progress.is_over() => {
                 return Err(io::Error::new(
                     ErrorKind::WouldBlock,
-                    "another process holds its lock, such as a relay that was stopped or hangs; `lslocks` names it",
+                    "the file is locked by another process, such as a suspended or hung relay; find it with `lslocks`",
                 ));
             }
             Err(Errno::WOULDBLOCK | Errno::INTR) => std::thread::sleep(LOCK_POLL_INTERVAL),
@@ -235,5 +235,5 @@ fn receipts(path: &Path, offset: u64, lines: &Lines) -> Vec<Answer> {
 }
 
 fn describe(path: &Path, error: &io::Error) -> String {
-    format!("{} cannot be appended to: {error}", path.display())
+    format!("cannot append to {}: {error}", path.display())
 }

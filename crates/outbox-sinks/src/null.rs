@@ -45,7 +45,7 @@ impl Sink for Null {
     }
 
     async fn check(&self, _deadline: Instant) -> Result<String, String> {
-        Ok("acknowledges everything and keeps nothing".to_owned())
+        Ok("acknowledges and discards every event".to_owned())
     }
 
     async fn close(&self) {}

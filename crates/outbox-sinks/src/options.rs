@@ -28,11 +28,7 @@ where
 
         fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
             let name = std::any::type_name::<T>();
-            formatter.write_str(if name == "bool" {
-                "true or false"
-            } else {
-                "a whole number that is not negative"
-            })
+            formatter.write_str(if name == "bool" { "true or false" } else { "a non-negative integer" })
         }
 
         fn visit_bool<E: de::Error>(self, value: bool) -> Result<T, E> {
@@ -152,7 +148,7 @@ impl<'a> TlsFiles<'a> {
                 .is_ok_and(|certificates| pem::is_key_mismatch(key, certificates))
             {
                 let what =
-                    "is not the key of the certificate in `cert_file`; name the two that were made together";
+                    "is not the key of the certificate in `cert_file`; use a matching certificate and key";
                 return Err(key_error(what.into()));
             }
         }
@@ -208,13 +204,13 @@ pub(crate) fn cannot_be_read(sink: &str, what: &str, path: &Path, error: &io::Er
 const TLS_HINTS: &[(&[&str], &str)] = &[
     (
         &["UnknownIssuer", "certificate verify failed"],
-        "; name who signed the server's certificate in `ca_file`",
+        "; set `ca_file` to the certificate authority (CA) that signed the server certificate",
     ),
     // An alert comes from the server, so it refers to the client certificate. A problem with the server
     // certificate appears as "invalid peer certificate" instead.
     (
         &["alert: CertificateExpired", "alert certificate expired"],
-        "; the client's certificate has expired: put a new one into `cert_file` and `key_file`, which are read again",
+        "; the client certificate has expired: replace the files in `cert_file` and `key_file` (no restart needed)",
     ),
     (
         &[
@@ -233,11 +229,11 @@ const TLS_HINTS: &[(&[&str], &str)] = &[
             "alert unknown ca",
             "alert unsupported certificate",
         ],
-        "; the server wants a client's certificate that it trusts: see `cert_file` and `key_file`",
+        "; the server requires a trusted client certificate: check `cert_file` and `key_file`",
     ),
     (
         &["InvalidContentType", "wrong version number"],
-        "; what answers there speaks no TLS: check the port, or connect without TLS",
+        "; the server does not use TLS on this port: check the port, or connect without TLS",
     ),
 ];
 
@@ -267,7 +263,7 @@ mod tests {
         assert_eq!(serde_json::from_str::<Options>(r#"{"on":false}"#).unwrap().count, None);
         for (json, expected) in [
             (r#"{"on":"yes"}"#, "expected true or false"),
-            (r#"{"on":true,"count":"-1"}"#, "expected a whole number that is not negative"),
+            (r#"{"on":true,"count":"-1"}"#, "expected a non-negative integer"),
             (r#"{"on":true,"count":-1}"#, "invalid value"),
         ] {
             let error = serde_json::from_str::<Options>(json).unwrap_err().to_string();
@@ -349,10 +345,10 @@ mod tests {
         for (error, words) in [
             ("invalid peer certificate: UnknownIssuer", "`ca_file`"),
             ("invalid peer certificate: certificate expired", ""),
-            ("received fatal alert: CertificateExpired", "client's certificate has expired"),
-            ("ssl/tls alert certificate expired", "client's certificate has expired"),
+            ("received fatal alert: CertificateExpired", "client certificate has expired"),
+            ("ssl/tls alert certificate expired", "client certificate has expired"),
             ("received fatal alert: CertificateRequired", "`cert_file`"),
-            ("received corrupt message of type InvalidContentType", "speaks no TLS"),
+            ("received corrupt message of type InvalidContentType", "does not use TLS"),
         ] {
             let hint = tls_hint(error);
             assert!(hint.contains(words) && hint.is_empty() == words.is_empty(), "{error}: {hint}");

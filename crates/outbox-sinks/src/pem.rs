@@ -25,10 +25,10 @@ pub(crate) fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, O
     match found {
         Ok(found) if !found.is_empty() => Ok(found),
         Ok(_) if contains(pem, "BEGIN TRUSTED CERTIFICATE") => Err(
-            "holds a TRUSTED CERTIFICATE, which only OpenSSL knows; write a plain one: `openssl x509 -in FILE -out FILE.pem`".into(),
+            "contains a TRUSTED CERTIFICATE, which only OpenSSL supports; convert it: `openssl x509 -in FILE -out FILE.pem`".into(),
         ),
-        Ok(_) => Err("holds no certificate; it must have a part that begins with -----BEGIN CERTIFICATE-----".into()),
-        Err(_) => Err("holds a damaged certificate; copy the whole file again".into()),
+        Ok(_) => Err("contains no certificate; expected a block that begins with -----BEGIN CERTIFICATE-----".into()),
+        Err(_) => Err("contains a damaged certificate; copy the whole file again".into()),
     }
 }
 
@@ -39,12 +39,10 @@ pub(crate) fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, O
 pub(crate) fn private_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, OptionError> {
     check_encoding(pem, "pkey")?;
     if contains(pem, "BEGIN ENCRYPTED PRIVATE KEY") || contains(pem, "4,ENCRYPTED") {
-        return Err(
-            "is encrypted; write the key without a passphrase: `openssl pkey -in FILE -out FILE.pem`".into(),
-        );
+        return Err("is encrypted; remove the passphrase: `openssl pkey -in FILE -out FILE.pem`".into());
     }
     Ok(PrivateKeyDer::from_pem_slice(pem).map_err(
-        |_| "holds no whole private key; it must have a part that begins with -----BEGIN PRIVATE KEY-----",
+        |_| "contains no complete private key; expected a block that begins with -----BEGIN PRIVATE KEY-----",
     )?)
 }
 
@@ -61,7 +59,7 @@ pub(crate) fn is_key_mismatch(
 
 fn check_encoding(pem: &[u8], command: &str) -> Result<(), OptionError> {
     if pem.trim_ascii().is_empty() {
-        return Err("is empty; copy the PEM file there again".into());
+        return Err("is empty; replace it with a valid PEM file".into());
     }
     // A byte order mark hides the BEGIN line from the parser, which would skip the first certificate.
     let after_mark = pem.strip_prefix(UTF8_BOM).is_some_and(|rest| rest.starts_with(b"-----BEGIN"));

@@ -166,10 +166,10 @@ impl<C: Connector> Pool<C> {
     fn hint(&self, error: &str) -> String {
         match self.connector.other_scheme() {
             Some(OtherScheme::Tls(scheme)) if error.contains("reset by peer") => {
-                format!("; if it speaks TLS at that port, `url` must begin with {scheme}")
+                format!("; if the server uses TLS on this port, `url` must begin with {scheme}")
             }
             Some(OtherScheme::Plain(scheme)) if error.contains(CONNECT_TIMEOUT_PREFIX) => {
-                format!("; if it speaks no TLS at that port, `url` must begin with {scheme}")
+                format!("; if the server does not use TLS on this port, `url` must begin with {scheme}")
             }
             _ => tls_hint(error).to_owned(),
         }
@@ -185,7 +185,7 @@ impl<C: Connector> Pool<C> {
 
     fn deadline_error(&self) -> Unreachable {
         let error = self.state(|state| state.error.clone());
-        let why = error.map(|error| format!("; the last attempt: {error}")).unwrap_or_default();
+        let why = error.map(|error| format!("; last error: {error}")).unwrap_or_default();
         format!("{}: no connection before the deadline{why}", self.address()).into()
     }
 }
@@ -273,10 +273,10 @@ mod tests {
             assert_eq!((*zero, *one), (0, 1));
             one.give_back();
         }
-        assert_eq!(*pooled(&pool).await, 1, "it was not idle at all, and 0 is gone");
+        assert_eq!(*pooled(&pool).await, 1, "1 was just returned, and 0 was dropped");
         pooled(&pool).await.give_back();
         tokio::time::advance(Duration::from_secs(1)).await;
-        assert_eq!(*pooled(&pool).await, 2, "it says that it is alive");
+        assert_eq!(*pooled(&pool).await, 2, "2 passes the liveness check");
         pooled(&pool).await.give_back();
         tokio::time::advance(Duration::from_secs(1)).await;
         assert_eq!(*pooled(&pool).await, 4, "3 is dead");
@@ -292,9 +292,9 @@ mod tests {
         zero.end(&ended, true);
         one.end(&refused(Cause::Sink), true);
         let two = pooled(&pool).await;
-        assert_eq!(*two, 2, "neither the one nor what was idle beside it");
+        assert_eq!(*two, 2, "both the failed and the idle connection are closed");
         two.end(&ended, false);
-        assert_eq!(*pooled(&pool).await, 3, "it owed an answer");
+        assert_eq!(*pooled(&pool).await, 3, "a connection with pending responses is closed");
     }
 
     #[tokio::test(start_paused = true)]
@@ -303,7 +303,7 @@ mod tests {
         assert_eq!(&*pool.get(soon()).await.err().unwrap(), "h:1: refused");
         let began = Instant::now();
         let error = pool.get(began + Duration::from_millis(10)).await.err().unwrap();
-        assert!(error.contains("before the deadline; the last attempt: refused"), "{error}");
+        assert!(error.contains("before the deadline; last error: refused"), "{error}");
         assert_eq!(pool.connector.attempts.load(Ordering::Relaxed), 1);
         assert!(pool.get(soon()).await.is_ok());
         assert!(began.elapsed() >= Duration::from_millis(50));
@@ -313,10 +313,10 @@ mod tests {
     async fn an_extra_connection_is_not_awaited_during_backoff() {
         let pool = Pool::new(FakeConnector { refusals: 1, ..FakeConnector::default() });
         let began = Instant::now();
-        assert!(pool.another(soon()).await.is_none(), "it was refused");
-        assert!(pool.another(soon()).await.is_none(), "the next attempt has its time");
+        assert!(pool.another(soon()).await.is_none(), "the first attempt fails");
+        assert!(pool.another(soon()).await.is_none(), "the backoff has not expired");
         assert_eq!((pool.connector.attempts.load(Ordering::Relaxed), began.elapsed()), (1, Duration::ZERO));
         pooled(&pool).await.give_back();
-        assert_eq!(pool.another(soon()).await.as_deref(), Some(&1), "idle ones are there at once");
+        assert_eq!(pool.another(soon()).await.as_deref(), Some(&1), "an idle connection is reused");
     }
 }

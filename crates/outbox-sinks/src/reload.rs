@@ -82,11 +82,11 @@ impl<T: 'static> Renewed<T> {
         if versions != state.files {
             match (self.build)() {
                 Ok(value) => {
-                    tracing::info!(sink = self.sink, "renewed secrets or certificates are in use");
+                    tracing::info!(sink = self.sink, "reloaded secrets and certificates");
                     *state = State { value: Arc::new(value), files: versions, last_error: None };
                 }
                 Err(error) if state.last_error.as_ref() != Some(&error) => {
-                    tracing::warn!("{error}; until then the sink uses what it has read before");
+                    tracing::warn!(sink = self.sink, %error, "cannot reload secrets or certificates; keeping the previous ones");
                     state.last_error = Some(error);
                 }
                 Err(_) => {}
@@ -127,7 +127,7 @@ mod tests {
         fn both(&self, sink: &str) -> Result<String, OptionError> {
             let certificate = fs::read_to_string(&self.certificate).map_err(|error| error.to_string())?;
             match certificate.as_str() {
-                "rubbish" => Err(format!("sinks.{sink}: rubbish").into()),
+                "invalid" => Err(format!("sinks.{sink}: invalid").into()),
                 certificate => Ok(format!("{} {certificate}", self.password.expose())),
             }
         }
@@ -145,15 +145,15 @@ mod tests {
         let options = Options { password, certificate: file("certificate", "c1") };
         let renewed = Renewed::new("orders", &options, Options::both).unwrap();
         let first = renewed.get();
-        assert_eq!(*first, "p1 c1", "what the file holds by now");
+        assert_eq!(*first, "p1 c1", "the file's current content is used");
         assert!(Arc::ptr_eq(&first, &renewed.get()), "nothing has changed");
 
         file("password", "p2\n");
         assert_eq!(*renewed.get(), "p2 c1");
-        file("certificate", "rubbish");
+        file("certificate", "invalid");
         file("password", "p3");
         assert_eq!(*renewed.get(), "p2 c1");
-        assert_eq!(renewed.state.lock().last_error.as_deref(), Some("sinks.orders: rubbish"));
+        assert_eq!(renewed.state.lock().last_error.as_deref(), Some("sinks.orders: invalid"));
         fs::remove_file(directory.path().join("password")).unwrap();
         file("certificate", "c2");
         assert_eq!(*renewed.get(), "p2 c1");

@@ -65,7 +65,7 @@ impl Secret {
         let Some(file) = &self.file else { return Ok(()) };
         let text = read(file)?;
         if text.is_empty() && !self.text.is_empty() {
-            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "it is empty"));
+            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the file is empty"));
         }
         self.text = text;
         Ok(())
@@ -80,12 +80,12 @@ pub fn read(file: &Path) -> io::Result<String> {
     let mut bytes = Vec::new();
     File::open(file)?.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > MAX_FILE_BYTES {
-        return Err(io::Error::new(io::ErrorKind::FileTooLarge, "it has more than 1.0 MiB"));
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, "the file is larger than 1.0 MiB"));
     }
     // `decode` switches to UTF-16 if the file starts with a UTF-16 byte order mark.
     match UTF_8.decode(&bytes) {
         (text, _, false) => Ok(text.trim().to_owned()),
-        _ => Err(io::Error::new(io::ErrorKind::InvalidData, "it is no UTF-8 text")),
+        _ => Err(io::Error::new(io::ErrorKind::InvalidData, "the file is not valid UTF-8")),
     }
 }
 
@@ -291,7 +291,7 @@ mod tests {
         assert_eq!(secret.expose(), "first");
         std::fs::write(&file, b"\xFF\xFEn\0e\0w\0\n\0").unwrap();
         secret.read_again().unwrap();
-        assert_eq!(secret.expose(), "new", "as PowerShell writes it");
+        assert_eq!(secret.expose(), "new", "UTF-16, as written by PowerShell, is decoded");
         for invalid in [&b" \n"[..], b"\xFC", &[b'x'; (1 << 20) + 1]] {
             std::fs::write(&file, invalid).unwrap();
             assert!(secret.read_again().is_err());

@@ -36,7 +36,7 @@ impl Config {
         let fd = std::io::stdout()
             .as_fd()
             .try_clone_to_owned()
-            .map_err(|error| format!("sinks.{name}: standard output cannot be used: {error}"))?;
+            .map_err(|error| format!("sinks.{name}: cannot open standard output: {error}"))?;
         Ok(Arc::new(Stdout::on(fd)))
     }
 }
@@ -112,10 +112,8 @@ fn write_lines(output: &mut Output, lines: &Lines, progress: &Progress) -> Vec<A
                 break;
             }
             Err(error) => {
-                answers.push(Answer::refused(
-                    Cause::Sink,
-                    format!("standard output cannot be written: {error}"),
-                ));
+                answers
+                    .push(Answer::refused(Cause::Sink, format!("cannot write to standard output: {error}")));
                 break;
             }
         }

@@ -19,7 +19,7 @@ const CONNECT_TIMEOUT_MARGIN: Duration = Duration::from_millis(100);
 pub(super) async fn health(endpoint: &Endpoint, deadline: Instant) -> Result<String, Unreachable> {
     let (request, origin) = (endpoint.template.probe(), &endpoint.origin);
     match timeout_at(deadline, endpoint.unpooled_client.execute(request)).await {
-        Err(_) => Err(format!("{origin} did not answer in time").into()),
+        Err(_) => Err(format!("{origin} did not respond in time").into()),
         Ok(Err(error)) => Err(describe(origin, &error).into()),
         Ok(Ok(response)) => check_status(origin, response.status())
             .map(|found| format!("{found}{}", security_warnings(endpoint))),
@@ -43,7 +43,8 @@ pub(super) async fn reach(endpoint: &Endpoint, deadline: Instant) -> Result<(), 
 /// # Errors
 /// Returns an error if the status suggests that events cannot be delivered.
 fn check_status(origin: &str, status: StatusCode) -> Result<String, Unreachable> {
-    let found = format!("{origin} answers HEAD with {}", status_text(status).trim_start_matches("HTTP "));
+    let found =
+        format!("{origin} responded to HEAD with {}", status_text(status).trim_start_matches("HTTP "));
     match status.as_u16() {
         // A working receiver may not support HEAD, or may reject a request without a body.
         200..=299 | 400 | 404 | 405 | 415 | 422 | 501 => Ok(found),

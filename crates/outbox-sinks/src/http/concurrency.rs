@@ -178,7 +178,7 @@ mod tests {
 
     fn refuse(limiter: &ConcurrencyLimiter, times: usize) {
         for _ in 0..times {
-            let _slot = limiter.slot().now_or_never().expect("a place");
+            let _slot = limiter.slot().now_or_never().expect("a slot should be free");
             limiter.record_overload();
         }
     }
@@ -188,18 +188,18 @@ mod tests {
         let limiter = ConcurrencyLimiter::new(16);
         assert_eq!(take_all(&limiter).len(), 16);
         refuse(&limiter, 8);
-        assert_eq!(take_all(&limiter).len(), 8, "what it took");
+        assert_eq!(take_all(&limiter).len(), 8, "each overload response removes one slot");
         for _ in 0..GROWTH_FACTOR * 8 {
-            assert_eq!(take_all(&limiter).len(), 8, "for a while");
+            assert_eq!(take_all(&limiter).len(), 8, "the limit does not grow immediately");
             limiter.record_success();
         }
-        assert_eq!(take_all(&limiter).len(), 9, "one more is tried");
+        assert_eq!(take_all(&limiter).len(), 9, "the limit grows by one");
         refuse(&limiter, 100);
-        assert_eq!(take_all(&limiter).len(), 1, "one is always asked");
+        assert_eq!(take_all(&limiter).len(), 1, "the limit is at least one");
         for _ in 0..8 {
             limiter.record_success();
         }
-        assert_eq!(take_all(&limiter).len(), 9, "after an outage as many as before it");
+        assert_eq!(take_all(&limiter).len(), 9, "the limit recovers quickly after an outage");
     }
 
     #[test]

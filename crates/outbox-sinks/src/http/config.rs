@@ -114,7 +114,7 @@ impl Config {
     fn check_limits(&self) -> Result<(), OptionError> {
         if !(1..=MAX_CONCURRENCY).contains(&self.concurrency) {
             return Err(format!(
-                "`concurrency` = {} is not allowed: 1 to {MAX_CONCURRENCY}, where 16 is the default",
+                "`concurrency` = {} is out of range; use 1 to {MAX_CONCURRENCY} (the default is 16)",
                 self.concurrency
             )
             .into());
@@ -123,7 +123,7 @@ impl Config {
             [("connect_timeout", self.connect_timeout), ("request_timeout", self.request_timeout)]
         {
             if value.is_zero() {
-                return Err(format!("`{option}` is zero: write a time such as \"5s\"").into());
+                return Err(format!("`{option}` must not be zero; use a duration such as \"5s\"").into());
             }
         }
         Ok(())
@@ -131,12 +131,12 @@ impl Config {
 
     /// Parses and validates `url`. The result still contains any credentials.
     pub(super) fn target(&self) -> Result<Url, OptionError> {
-        let example = "write `https://host/path`";
+        let example = "use the form `https://host/path`";
         let mut url = Url::parse(self.url.expose())
-            .map_err(|error| format!("`url` = \"{}\" is no URL: {error}; {example}", self.url))?;
+            .map_err(|error| format!("`url` = \"{}\" is not a valid URL: {error}; {example}", self.url))?;
         if !matches!(url.scheme(), "http" | "https") {
             return Err(format!(
-                "`url` has the scheme `{}`, allowed are https and http; {example}",
+                "`url` has the scheme `{}`, but only https and http are supported; {example}",
                 url.scheme()
             )
             .into());

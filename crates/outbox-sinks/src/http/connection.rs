@@ -61,7 +61,7 @@ fn client(config: &Config, name: &str, url: &Url, idle: usize) -> Result<Client,
     let builder = with_tls(name, builder, config, url)?;
     Ok(builder.build().map_err(|error| {
         let causes = super::errors::causes(&error);
-        format!("sinks.{name}: TLS cannot be set up{causes}; check `ca_file`, `cert_file`, `key_file`")
+        format!("sinks.{name}: cannot set up TLS{causes}; check `ca_file`, `cert_file`, `key_file`")
     })?)
 }
 
@@ -71,7 +71,7 @@ fn with_proxy(name: &str, builder: ClientBuilder, config: &Config) -> Result<Cli
     match Proxy::all(proxy.expose()) {
         Ok(proxy) if is_http => Ok(builder.proxy(proxy)),
         _ => {
-            Err(format!("sinks.{name}: `proxy` = \"{proxy}\" cannot be used: write `http://host:port`")
+            Err(format!("sinks.{name}: `proxy` = \"{proxy}\" is not a valid HTTP proxy URL; use the form `http://host:port`")
                 .into())
         }
     }
@@ -96,7 +96,7 @@ fn with_tls(
         Some(ca) => {
             let certificates = Certificate::from_pem_bundle(ca).unwrap_or_default();
             if certificates.is_empty() {
-                return Err(format!("sinks.{name}: `ca_file` holds no certificate in PEM").into());
+                return Err(format!("sinks.{name}: `ca_file` contains no PEM certificate").into());
             }
             builder.tls_certs_only(certificates)
         }
@@ -106,7 +106,7 @@ fn with_tls(
         Some((cert, key)) => {
             let both = [cert.as_slice(), b"\n", key.as_slice()].concat();
             let identity = Identity::from_pem(&both).map_err(|_| {
-                format!("sinks.{name}: `cert_file` and `key_file` hold no certificate and private key in PEM")
+                format!("sinks.{name}: `cert_file` and `key_file` must contain a PEM certificate and key")
             })?;
             builder.identity(identity)
         }

@@ -89,7 +89,7 @@ pub(super) fn describe(origin: &str, error: &reqwest::Error) -> String {
     let what = if is_connect_failure(error) {
         "cannot connect to"
     } else {
-        "no response, and the connection is lost:"
+        "connection lost while waiting for a response from"
     };
     let causes = causes(error);
     format!("{what} {origin}{causes}{}", connection_hint(origin, &causes))
@@ -102,13 +102,13 @@ pub(super) fn describe(origin: &str, error: &reqwest::Error) -> String {
 /// alert.
 fn connection_hint(origin: &str, causes: &str) -> &'static str {
     match tls_hint(causes) {
-        "" if causes.contains("tunnel error") => "; the proxy does not lead there",
+        "" if causes.contains("tunnel error") => "; the proxy did not open a tunnel to the receiver",
         // A TLS server accepts the connection, but then fails on a plaintext request.
         "" if origin.starts_with("http:") && !causes.contains("(Connect)") => {
-            "; if TLS is spoken there, `url` must begin with https://"
+            "; if the server uses TLS on this port, `url` must begin with https://"
         }
         "" if origin.starts_with("https:") && causes.contains("connection was not ready") => {
-            "; if the server wants a client's certificate, see `cert_file` and `key_file`"
+            "; if the server requires a client certificate, check `cert_file` and `key_file`"
         }
         hint => hint,
     }
@@ -149,7 +149,7 @@ pub(super) fn status_text(status: StatusCode) -> String {
 
 pub(super) fn hint(status: StatusCode) -> &'static str {
     match status.as_u16() {
-        300..=399 => ": redirects are not followed; set `url` to where it leads",
+        300..=399 => ": redirects are not followed; set `url` to the redirect target",
         401 | 403 | 407 => ": check the credentials",
         404 | 405 => ": check `url` and the event's destination",
         _ => "",
@@ -235,6 +235,10 @@ mod tests {
         let at = ("retry-after", "Thu, 01 Jan 1970 00:01:40 GMT");
         assert_eq!(seconds(&[at]), Some(100));
         assert_eq!(seconds(&[at, ("date", "Thu, 01 Jan 1970 00:01:30 GMT")]), Some(10));
-        assert_eq!(seconds(&[at, ("date", "Thu, 01 Jan 1970 00:02:00 GMT")]), None, "it is over");
+        assert_eq!(
+            seconds(&[at, ("date", "Thu, 01 Jan 1970 00:02:00 GMT")]),
+            None,
+            "the date is in the past"
+        );
     }
 }

@@ -61,7 +61,7 @@ impl Template {
         if let Some(value) = authorization(config, url)? {
             if headers.contains_key(AUTHORIZATION) {
                 return Err(
-                    "`headers` has `authorization` beside the credentials of other options: keep one".into(),
+                    "`authorization` in `headers` conflicts with other credentials; keep one of them".into(),
                 );
             }
             headers.insert(AUTHORIZATION, value);
@@ -142,13 +142,14 @@ impl Template {
     fn event_header(&self, text: &str) -> Result<HeaderName, Unsendable> {
         let name = HeaderName::from_bytes(text.as_bytes()).map_err(|_| {
             format!(
-                "header {text:?} has a name that HTTP does not allow: letters, digits and !#$%&'*+-.^_`|~"
+                "header {text:?} has a name that HTTP does not allow; use letters, digits and !#$%&'*+-.^_`|~"
             )
         })?;
         if RESERVED_HEADERS.contains(&name.as_str()) || self.headers.contains_key(&name) {
-            return Err(
-                format!("header {text:?} cannot be set by an event: the sink sets it; rename it").into()
-            );
+            return Err(format!(
+                "header {text:?} cannot be set by an event because the sink reserves it; rename it"
+            )
+            .into());
         }
         Ok(name)
     }
@@ -170,7 +171,7 @@ fn configured_header(name: &str, secret: &Secret) -> Result<(HeaderName, HeaderV
         .ok()
         .filter(|name| !RESERVED_HEADERS.contains(&name.as_str()) && !name.as_str().starts_with("outbox-"))
         .ok_or_else(|| {
-            format!("`headers` cannot have {name:?}: no HTTP header, or one that the sink sets itself")
+            format!("`headers` cannot contain {name:?}: the name is invalid or reserved by the sink")
         })?;
     let mut value = HeaderValue::from_bytes(secret.expose().as_bytes())
         .map_err(|_| format!("`headers`: the value of {name:?} has a control character"))?;
@@ -198,7 +199,7 @@ fn authorization(config: &Config, url: &Url) -> Result<Option<HeaderValue>, Opti
         return Ok(None);
     };
     let mut value = HeaderValue::from_str(&text)
-        .map_err(|_| "`bearer_token` has a character that no HTTP header can carry".to_owned())?;
+        .map_err(|_| "`bearer_token` contains a character that is not allowed in HTTP headers".to_owned())?;
     value.set_sensitive(true);
     Ok(Some(value))
 }

@@ -16,13 +16,13 @@ impl PrivateAddress {
     }
 
     fn of_name(name: &str, address: IpAddr) -> Self {
-        Self(format!("{name} is at the private address {address}"))
+        Self(format!("{name} resolves to the private address {address}"))
     }
 }
 
 impl fmt::Display for PrivateAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}, which is refused; `allow_private_addresses = true` allows it", self.0)
+        write!(f, "{}, which is blocked; set `allow_private_addresses = true` to allow it", self.0)
     }
 }
 

@@ -37,12 +37,14 @@ impl Signer {
         match keys.filter(|keys| !keys.is_empty()) {
             Some(keys) => Ok(Self(keys)),
             None => Err(format!(
-                "`signing_secret` cannot be used: allowed are one or more of `{SHARED_KEY_PREFIX}` followed by base64 of {} to {} \
-                 bytes, and of `{PRIVATE_KEY_PREFIX}` followed by base64 of an ed25519 key, separated by white space; \
-                 `echo {SHARED_KEY_PREFIX}$(openssl rand -base64 32)` makes one",
+                "`signing_secret` is invalid: expected `{SHARED_KEY_PREFIX}` followed by {} to {} \
+                 bytes in base64, or `{PRIVATE_KEY_PREFIX}` followed by an Ed25519 key in base64 \
+                 (separate multiple keys with whitespace); \
+                 generate a key with `echo {SHARED_KEY_PREFIX}$(openssl rand -base64 32)`",
                 SHARED_KEY_BYTES.start(),
                 SHARED_KEY_BYTES.end()
-            ).into()),
+            )
+            .into()),
         }
     }
 

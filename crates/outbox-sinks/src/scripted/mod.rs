@@ -105,7 +105,7 @@ impl Sink for Scripted {
         match timeout_at(deadline, self.link()).await {
             Ok(Ok(_)) => Ok(format!("connected to {}", self.address)),
             Ok(Err(error)) => Err(error.into()),
-            Err(_) => Err(format!("{} does not answer", self.address)),
+            Err(_) => Err(format!("timed out connecting to {}", self.address)),
         }
     }
 
@@ -192,7 +192,7 @@ impl Link {
 
     async fn send(&self, delivery: Delivery, deadline: Instant) -> Answer {
         let (answer, answered) = oneshot::channel();
-        let lost = || Answer::refused(Cause::Sink, "the connection was lost with the message unanswered");
+        let lost = || Answer::refused(Cause::Sink, "the connection was lost before the reply arrived");
         if self.requests.send(Request { delivery, deadline, answer }).is_err() {
             return lost();
         }

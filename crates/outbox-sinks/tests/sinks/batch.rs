@@ -24,8 +24,11 @@ async fn one_message_of_a_key_is_in_flight_and_no_more_than_allowed_in_all() {
             sent.lock().unwrap().push(message.event.seq);
             {
                 let mut in_flight = in_flight.lock().unwrap();
-                assert!(in_flight.insert(&message.event.aggregate_id), "two of a key");
-                assert!(in_flight.len() <= 3, "more than three in all");
+                assert!(
+                    in_flight.insert(&message.event.aggregate_id),
+                    "two messages with the same key are in flight"
+                );
+                assert!(in_flight.len() <= 3, "more than three messages are in flight");
             }
             sleep(Duration::from_millis(5)).await;
             in_flight.lock().unwrap().remove(message.event.aggregate_id.as_str());
@@ -105,7 +108,7 @@ async fn an_inconclusive_response_is_classified_like_a_timeout() {
     let sure = publish_keyed(&batch[..2], soon, 1, |message| async move {
         if message.event.seq == 1 { server_error(Cause::Sink, true) } else { acked() }
     });
-    assert_eq!(sure.await, [down, acked()], "who is sure is not judged");
+    assert_eq!(sure.await, [down, acked()], "a definite cause is not reclassified");
 }
 
 /// An unresponsive destination holds only two slots, however many messages the batch has for it.

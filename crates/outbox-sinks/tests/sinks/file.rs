@@ -121,7 +121,7 @@ async fn nothing_is_written_once_the_deadline_has_passed() {
     let deadline = Instant::now() + Duration::from_millis(50);
     let answers = sink.publish(&messages(&events), deadline).await;
     let Answer::Refused(Refusal { cause: Cause::Sink, error, .. }) = &answers[0] else {
-        panic!("nobody is told why nothing is written: {answers:?}")
+        panic!("expected an error about the lock: {answers:?}")
     };
     assert!(error.contains(&path.display().to_string()) && error.contains("another process"), "{error}");
     flock(&other, FlockOperation::Unlock).unwrap();

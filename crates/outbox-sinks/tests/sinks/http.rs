@@ -71,7 +71,9 @@ impl RequestLog {
                 let _ = timeout(Duration::from_millis(50), changed).await;
             }
         };
-        timeout(Duration::from_secs(30), wait).await.unwrap_or_else(|_| panic!("waited in vain: {what}"));
+        timeout(Duration::from_secs(30), wait)
+            .await
+            .unwrap_or_else(|_| panic!("timed out waiting until {what}"));
     }
 }
 
@@ -184,9 +186,9 @@ async fn each_event_gets_a_result_with_one_in_flight_per_key() {
     for index in [0, 2, 4, 5] {
         assert_eq!(answers[index], acked(), "{index}");
     }
-    assert_eq!(answers[3], Answer::Unsent, "the rest of its key");
+    assert_eq!(answers[3], Answer::Unsent, "an earlier event with the same key failed");
     assert_eq!(log.count(), 5);
-    assert_eq!(log.peak.lock().unwrap().1, 1, "two of a key");
+    assert_eq!(log.peak.lock().unwrap().1, 1, "only one event per key may be in flight");
 }
 
 #[tokio::test]
@@ -195,7 +197,7 @@ async fn a_server_error_is_the_receiver_s_only_while_no_other_is_accepted() {
     let sink = sink(&url, r#", "concurrency": 1"#);
     let later = events(&["poison", "a"]);
     let answers = sink.publish(&messages(&later), soon()).await;
-    assert_eq!(refusal(&answers[0]).cause, Cause::Destination, "it waits alone");
+    assert_eq!(refusal(&answers[0]).cause, Cause::Destination, "only this event is snoozed");
     assert_eq!(answers[1], acked());
 
     let last = events(&["a", "poison"]);
@@ -219,12 +221,12 @@ async fn persistent_throttling_stops_the_batch() {
         let refused = refusal(answer);
         assert_eq!((refused.cause, refused.retry_after), (Cause::Sink, Some(Duration::from_secs(7))));
     }
-    assert_eq!(answers[10..], [Answer::Unsent, Answer::Unsent], "it has said so often enough");
+    assert_eq!(answers[10..], [Answer::Unsent, Answer::Unsent], "ten rejections stop the batch");
     assert_eq!(log.count(), 10);
     let answers = sink.publish(&messages(&first[10..]), soon()).await;
     assert_eq!(refusal(&answers[0]).cause, Cause::Sink);
     assert_eq!(answers[1], Answer::Unsent);
-    assert_eq!(log.count(), 11, "one shows that it still does");
+    assert_eq!(log.count(), 11, "the next batch stops after one rejection");
 }
 
 #[tokio::test]
@@ -298,13 +300,13 @@ async fn a_lost_connection_is_tried_again_and_then_judged_by_the_others() {
     let answers = sink.publish(&messages(&events(&["a", "b"])), soon()).await;
     let refused = refusal(&answers[0]);
     assert_eq!((refused.cause, refused.silent), (Cause::Destination, true), "{}", refused.error);
-    assert!(refused.error.contains("connection is lost"), "{}", refused.error);
+    assert!(refused.error.contains("connection lost"), "{}", refused.error);
     assert_eq!(answers[1], acked());
     assert_eq!(*log.keys.lock().unwrap(), ["a", "a", "b"]);
 
     let answers = sink.publish(&messages(&events(&["a"])), soon()).await;
     let refused = refusal(&answers[0]);
-    assert_eq!((refused.cause, refused.silent), (Cause::Sink, true), "nobody was accepted");
+    assert_eq!((refused.cause, refused.silent), (Cause::Sink, true), "no event was accepted");
 }
 
 #[tokio::test]
@@ -340,7 +342,7 @@ async fn a_response_that_takes_too_long_is_silence() {
     assert_eq!(answers[1], acked());
     let answers = sink.publish(&messages(&events(&["a"])), soon()).await;
     assert_eq!(refusal(&answers[0]).cause, Cause::Sink);
-    log.until("both connections are given up", |log| *log.abandoned.lock().unwrap() == 2).await;
+    log.until("both connections are closed", |log| *log.abandoned.lock().unwrap() == 2).await;
 }
 
 #[tokio::test]
@@ -354,7 +356,7 @@ async fn nothing_is_sent_after_the_deadline() {
     assert!(answers[2..].iter().all(|answer| *answer == Answer::Unsent), "{answers:?}");
     let answers = sink.publish(&messages(&events(&keys)), deadline).await;
     assert!(answers.iter().all(|answer| *answer == Answer::Unsent));
-    log.until("both requests are given up", |log| *log.abandoned.lock().unwrap() == 2).await;
+    log.until("both requests are closed", |log| *log.abandoned.lock().unwrap() == 2).await;
     assert_eq!(log.count(), 2);
 }
 
@@ -365,10 +367,10 @@ async fn a_dropped_batch_sends_nothing_more() {
     let sink = sink(&url, r#", "concurrency": 4"#);
     let batch = messages(&events);
     tokio::select! {
-        _ = sink.publish(&batch, soon()) => panic!("nobody answers"),
-        () = log.until("four requests", |log| log.count() == 4) => {}
+        _ = sink.publish(&batch, soon()) => panic!("publish finished without a response"),
+        () = log.until("four requests arrive", |log| log.count() == 4) => {}
     }
-    log.until("all are given up", |log| *log.abandoned.lock().unwrap() == 4).await;
+    log.until("all requests are closed", |log| *log.abandoned.lock().unwrap() == 4).await;
     assert_eq!(log.count(), 4);
 }
 
@@ -482,5 +484,5 @@ async fn check_reports_a_lost_connection() {
     let (url, _) = receiver(|_| Reply::Status(200, "")).await;
     // This receiver closes the connection on HEAD. The check must report that instead of waiting.
     let found = sink(&url, "").check(soon()).await.unwrap_err();
-    assert!(found.contains("connection is lost"), "{found}");
+    assert!(found.contains("connection lost"), "{found}");
 }

@@ -102,7 +102,7 @@ async fn nothing_goes_out_once_the_caller_has_gone() {
     let events = [event(1, "a", "1"), event(2, "a", "1")];
     let batch = messages(&events);
     tokio::select! {
-        _ = sink.publish(&batch, soon()) => panic!("nobody answered"),
+        _ = sink.publish(&batch, soon()) => panic!("publish finished without a reply"),
         arrived = controller.wait_for(WAIT_TIMEOUT, |recorded| recorded.len() == 1) => assert!(arrived),
     }
     controller.answer_held(|_| Some(Reply::Ack));

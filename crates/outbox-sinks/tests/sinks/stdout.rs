@@ -70,11 +70,11 @@ fn a_batch_that_is_dropped_lets_go_of_a_full_pipe() {
         let batch = messages(&events);
         let publish = sink.publish(&batch, Instant::now() + HOUR);
         let given_up = tokio::time::timeout(Duration::from_millis(500), publish).await;
-        assert!(given_up.is_err(), "nobody reads, and yet it is done");
+        assert!(given_up.is_err(), "publish finished although the pipe is full");
     });
     let began = std::time::Instant::now();
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
-    assert!(began.elapsed() < SHUTDOWN_TIMEOUT, "the writer still waits");
+    assert!(began.elapsed() < SHUTDOWN_TIMEOUT, "the writer thread did not exit");
 }
 
 #[tokio::test]
