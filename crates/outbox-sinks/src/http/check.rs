@@ -6,7 +6,7 @@ use reqwest::StatusCode;
 use tokio::time::{Instant, timeout_at};
 
 use super::connection::Endpoint;
-use super::errors::{describe, hint, is_connection_lost, named};
+use super::errors::{describe, hint, is_connection_lost, status_text};
 use crate::error::Unreachable;
 
 /// Extra time after `connect_timeout`, so that the client can report its own timeout error first.
