@@ -152,7 +152,7 @@ where
         None => Report::new(SendResult::Unsent, progress.deadline()),
         Some(Sent { result: Some(report), .. }) => report,
         Some(Sent { at, result: None, .. }) => {
-            Report::new(SendResult::Silent { error: "no answer before the deadline".to_owned() }, at)
+            Report::new(SendResult::Silent { error: "no response before the deadline".to_owned() }, at)
         }
     };
     sent.into_iter().map(report).collect()

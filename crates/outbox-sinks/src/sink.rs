@@ -71,7 +71,7 @@ pub struct Refusal {
 impl Refusal {
     /// Creates the failure for a send that timed out.
     pub(crate) fn silence(cause: Cause) -> Self {
-        let error = "no answer before the deadline".to_owned();
+        let error = "no response before the deadline".to_owned();
         Self { cause, error, retry_after: None, silent: true }
     }
 }

@@ -129,7 +129,7 @@ impl Http {
             // The request started late and the receiver was still accepting others, so this is not a failure.
             Err(_) if batch.is_late(sent) && self.limiter.has_accepted_since(sent) => SendResult::Unsent,
             Err(_) if batch.is_expired() => {
-                SendResult::Silent { error: "no answer before the deadline".to_owned() }
+                SendResult::Silent { error: "no response before the deadline".to_owned() }
             }
             Err(_) => {
                 let time = self.request_timeout;
