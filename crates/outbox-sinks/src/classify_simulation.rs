@@ -141,7 +141,7 @@ impl Simulation {
             Finding::Refused(failure) => match failure.fault {
                 FailureClass::Message => (row.settled, row.failed) = (Some(now), true),
                 FailureClass::Attempt if row.attempts == MAX_RETRIES => {
-                    (row.settled, row.failed) = (Some(now), true)
+                    (row.settled, row.failed) = (Some(now), true);
                 }
                 FailureClass::Attempt => {
                     row.attempts += 1;

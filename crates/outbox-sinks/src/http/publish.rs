@@ -152,7 +152,7 @@ impl Http {
             SendResult::Accepted { .. } => self.limiter.record_success(),
             SendResult::Refused(SendError { about: ErrorKind::Load, .. }) => self.limiter.record_overload(),
             SendResult::Refused(SendError { about: ErrorKind::Sink, .. }) => {
-                self.limiter.record_unreachable()
+                self.limiter.record_unreachable();
             }
             SendResult::Silent { .. } => self.limiter.record_failure(),
             _ => {}
