@@ -3,6 +3,7 @@
 //! A store abstracts at the level of operations (claim, settle, sweep …), never of SQL. What each operation promises
 //! is said on the trait; the `contract` feature holds the cases that every store is tested with.
 
+mod admin;
 mod backoff;
 mod claim;
 mod compat;
@@ -11,24 +12,22 @@ pub mod contract;
 mod database;
 pub mod duration_or_off;
 mod event;
-mod events;
-mod operate;
-mod operator;
 mod policy;
+mod stats;
 mod store;
 mod text;
 
+pub use admin::search::{EventFilter, EventHistory, EventState, EventTry, FoundEvents, RowKind, StoredEvent};
+pub use admin::store::{Action, AdminStore, BlockedKey, Change, RelayHeartbeat, Session, turn_of_claims};
 pub use backoff::ExponentialBackoff;
 pub use claim::{Claim, Claimed, Settled, Verdict};
 pub use compat::{EventStory, Operate, RelaySign};
 pub use database::{Address, Database, ReadAgain};
 pub use event::{Event, Payload, RowRef, weight};
-pub use events::{EventFilter, EventHistory, EventState, EventTry, FoundEvents, RowKind, StoredEvent};
-pub use operate::{Action, AdminStore, BlockedKey, Change, RelayHeartbeat, Session, turn_of_claims};
-pub use operator::{
+pub use policy::{OnFailed, Ordering, Published, QueuePolicy};
+pub use stats::{
     FailedEvent, QueueAlarm, QueueStats, SchemaState, Selection, Swept, SweptRow, WalCheckpoint,
 };
-pub use policy::{OnFailed, Ordering, Published, QueuePolicy};
 pub use store::{Claimer, HEADLESS_KEYS, OrphansFrom, Refused, Store, StoreError, recover_in_parts};
 pub use text::{is_json, percent_decoded, storable};
 
