@@ -1,17 +1,21 @@
+//! Exponential backoff with jitter.
+
 use std::time::Duration;
 
-/// Pauses between tries that fail again and again.
+/// Computes the delays between retries of an operation that keeps failing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ExponentialBackoff {
-    /// The first pause.
+    /// The delay after the first failure, before jitter is applied.
     pub first: Duration,
-    /// They double up to this.
+    /// The maximum delay. The delay doubles with each failure until it reaches this value.
     pub longest: Duration,
 }
 
 impl ExponentialBackoff {
-    /// The pause after so many failures in a row: between half of it and all of it, as `random` from 0 to 1 says, so that those who
-    /// failed together do not come back together.
+    /// Returns the delay after `failures` consecutive failures.
+    ///
+    /// `random` is a number from 0 to 1 that selects between 50% and 100% of the full delay. This jitter
+    /// keeps callers that failed at the same time from retrying at the same time.
     #[must_use]
     pub fn pause(&self, failures: u32, random: f64) -> Duration {
         let doublings = failures.saturating_sub(1).min(30);

@@ -1,33 +1,39 @@
+//! Types for claiming a batch of events and settling it, which records the outcome of each event.
+
 use std::time::{Duration, Instant};
 
 use time::OffsetDateTime;
 
 use crate::{Event, QueuePolicy, StoreError};
 
-/// Rows that one relay owns until it settles them or their lease runs out.
+/// A batch of events that one relay owns until it settles them or its lease expires.
 #[derive(Debug)]
 pub struct Claim {
-    /// Names the claim; drawn at random by the claimer. Deleting its row is what owns the right to settle.
+    /// A random number that identifies the claim. A transaction may settle the events only if it succeeds in
+    /// deleting the claim record with this token.
     pub token: i64,
-    /// The rows in seq order (by priority, then seq, in an unordered queue); never empty.
+    /// The claimed events, sorted by `seq`. An unordered queue sorts by priority first. Never empty.
     pub events: Vec<Event>,
-    /// The database's clock when the claim was made; with `sent_at` it dates what happens later without trusting the
-    /// relay's wall clock.
+    /// The database time at which the claim was made. Add the time elapsed since `sent_at` to estimate the
+    /// current database time without relying on the relay's wall clock.
     pub claimed_at: OffsetDateTime,
-    /// The relay's monotonic clock just before the claim was sent. Deadlines count from here: the lease cannot have
-    /// begun earlier.
+    /// The relay's monotonic time just before it sent the claim request. Deadlines are measured from this
+    /// instant, because the lease cannot have started earlier.
     pub sent_at: Instant,
-    /// More rows may be ready than the claim has taken: claim again at once. False only when it took all there was.
+    /// Whether more events may be ready, in which case the relay should claim again immediately. This is
+    /// `false` only if the claim took every available event.
     pub more: bool,
-    /// Where the queue's blocked keys begin, for the store that made the claim; of no meaning to others.
+    /// The position at which a scan of the queue's blocked keys starts. Only the store that created the claim
+    /// can interpret it.
     pub block_from: i64,
 }
 
 impl Claim {
-    /// Sees that there is a verdict for each row.
+    /// Checks that there is exactly one verdict per event.
     ///
     /// # Errors
-    /// [`StoreError::Failed`] with both numbers.
+    ///
+    /// Returns [`StoreError::Failed`] with both counts if they differ.
     pub fn check(&self, verdicts: &[Verdict]) -> Result<(), StoreError> {
         if verdicts.len() == self.events.len() {
             return Ok(());
@@ -36,7 +42,10 @@ impl Claim {
         Err(StoreError::Failed(counts.into()))
     }
 
-    /// Two claims of one: its rows that are not `apart`, and those that are, under this token.
+    /// Splits the claim in two, in memory only.
+    ///
+    /// The second claim gets `token` and the events whose flag in `apart` is `true`. The first claim keeps
+    /// the original token and the other events.
     #[must_use]
     pub fn split(&self, token: i64, apart: &[bool]) -> (Self, Self) {
         let part = |token, which| {
@@ -47,58 +56,62 @@ impl Claim {
     }
 }
 
-/// What a claim found.
+/// The result of trying to claim events.
 #[derive(Debug)]
 pub enum Claimed {
-    /// Rows to deliver.
+    /// Events were claimed and can be delivered.
     Rows(Claim),
-    /// Nothing is ready; the next delayed or retried row is due in this time.
+    /// No event is ready for delivery.
     Empty {
-        /// Time until the next due row by the database's clock; `None` when no row waits for a time.
+        /// The time until the next delayed or retried event is due, by the database clock. `None` if no event
+        /// is scheduled.
         next_due: Option<Duration>,
     },
-    /// Another claimer holds the queue's lock, rows were only parked, or a stranger's row lock is in the way: claim
-    /// again within milliseconds.
+    /// Nothing was claimed, but the caller should try again within milliseconds. Another transaction has
+    /// locked the queue or a candidate row, or the claim only parked events of blocked keys.
     Busy,
-    /// All there is, is in flight or waits for what is: claim again after a settle.
+    /// Every remaining event is in flight or waiting for an event in flight. Try again after a claim has been
+    /// settled.
     Held,
     /// An operator has paused the queue.
     Paused,
 }
 
-/// What is to become of one claimed row.
+/// The outcome to record for one claimed event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// The sink acknowledged it durably.
+    /// The sink acknowledged that it stored the event durably.
     Published {
-        /// Where it went, in the sink's own terms.
+        /// Where the sink stored the event, in a sink-specific format.
         receipt: Option<String>,
     },
-    /// Try again after a delay; an attempt is counted and the key waits behind the row.
+    /// Retries the event after a delay and counts an attempt. In an ordered queue, later events with the same
+    /// key wait for it.
     Retry {
-        /// Time until it is due, on the database's clock.
+        /// The delay until the event is due again, by the database clock.
         after: Duration,
-        /// Why, for `last_error`.
+        /// The error message to store in `last_error`.
         error: String,
     },
-    /// Snoozed: as `Retry`, but no attempt is counted, since the cause is the destination, the sink or nobody.
+    /// Snoozes the event. This works like `Retry` but does not count an attempt, because the failure was
+    /// caused by the destination or the sink, or its cause is not known yet.
     Hold {
-        /// Time until it is due, on the database's clock.
+        /// The delay until the event is due again, by the database clock.
         after: Duration,
-        /// Why, for `last_error`.
+        /// The error message to store in `last_error`.
         error: String,
     },
-    /// Given up: FAILED, visible and requeueable.
+    /// Makes the event a dead letter (status FAILED), which an operator can inspect and retry.
     Failed {
-        /// Why, for `last_error`.
+        /// The error message to store in `last_error`.
         error: String,
     },
-    /// Requeued: PENDING again where it was.
+    /// Requeues the event: it returns to PENDING at its original position.
     Release,
 }
 
 impl Verdict {
-    /// Whether the rows of its key may follow a row with this verdict.
+    /// Returns whether later events with the same ordering key may be delivered after this verdict.
     #[must_use]
     pub fn unblocks_key(&self, policy: &QueuePolicy) -> bool {
         match self {
@@ -109,11 +122,11 @@ impl Verdict {
     }
 }
 
-/// What a settle did.
+/// The result of settling a claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Settled {
-    /// Every row of the claim has its verdict.
+    /// The verdict of every event was recorded.
     Done,
-    /// The claim is gone: another owner has the rows, and nothing was changed.
+    /// The claim no longer exists, so nothing was changed. Another relay may own the events now.
     LeaseLost,
 }

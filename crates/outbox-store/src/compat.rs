@@ -1,3 +1,3 @@
-//! Released names that the crate no longer uses itself.
+//! Aliases that keep the released names of renamed types working.
 
 pub use crate::{AdminStore as Operate, EventHistory as EventStory, RelayHeartbeat as RelaySign};

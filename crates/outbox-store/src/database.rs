@@ -1,3 +1,5 @@
+//! The [`Database`] trait, which validates an engine's settings and opens its [`Store`].
+
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,81 +9,97 @@ use outbox_schema::{Enqueued, NewEvent};
 
 use crate::{Store, StoreError};
 
-/// Says a URL as it is now, or why it cannot.
+/// A callback that reloads the database URL from its source. It returns the current URL or an error message.
 pub type ReadAgain = Arc<dyn Fn() -> Result<String, String> + Send + Sync>;
 
-/// Where a database is.
+/// The URL of a database, with an optional way to reload it.
 #[derive(Clone)]
 pub struct Address {
-    /// With its password.
+    /// The connection URL, including any password.
     pub url: String,
-    /// Asked for the URL after a refused login, where it may have changed.
+    /// Reloads the URL after an authentication failure, to pick up a rotated password. `None` if the URL
+    /// cannot change.
     pub read_again: Option<ReadAgain>,
 }
 
-// By hand: the URL may hold a password.
+// `Debug` is not derived, because the URL may contain a password.
 impl fmt::Debug for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Address").finish_non_exhaustive()
     }
 }
 
-/// An engine with its settings, `[store.ENGINE]`: what can be done before a database is opened, and how it is.
+/// A database engine together with its `[store.ENGINE]` settings.
+///
+/// The trait opens a [`Store`] and provides the operations that do not need an open store.
 #[async_trait]
 pub trait Database: Send + Sync {
-    /// Looks at the settings alone.
+    /// Validates the settings without accessing the database.
     ///
     /// # Errors
-    /// Which one cannot be used, and what is allowed.
+    ///
+    /// Returns an error that names the invalid setting and its allowed values.
     fn check_settings(&self) -> Result<(), StoreError> {
         Ok(())
     }
 
-    /// The URL as the store reads it, of one as people write it.
+    /// Normalizes a user-supplied URL into the form that the store parses.
     ///
     /// # Errors
-    /// Why it would name another place as it stands.
+    ///
+    /// Returns an error if the URL would be misread, for example because its password contains an unescaped
+    /// `/`.
     fn understood(&self, url: &str) -> Result<String, StoreError> {
         Ok(url.to_owned())
     }
 
-    /// Looks at a URL, and connects to nothing. Returns remarks on what in it has no effect.
+    /// Validates a URL without connecting, and returns a warning for each part of it that has no effect.
     ///
     /// # Errors
-    /// What is wrong with it. Neither that nor a remark repeats a password.
+    ///
+    /// Returns an error if the URL is invalid. Errors and warnings never contain the password.
     fn check(&self, url: &str) -> Result<Vec<String>, StoreError>;
 
-    /// Looks at the files that a URL names beside the database.
+    /// Checks the additional files that a URL refers to, such as TLS certificates.
     ///
     /// # Errors
-    /// Which of them cannot be used, and why.
+    ///
+    /// Returns an error that names the unusable file and the cause.
     fn check_files(&self, _url: &str) -> Result<(), StoreError> {
         Ok(())
     }
 
-    /// Makes the store, for the relay of this name. A server is not asked yet; a file that is missing is made if `create`.
+    /// Opens the store for the relay named `relay`.
+    ///
+    /// A server-based engine does not connect yet. A file-based engine creates a missing file if `create` is
+    /// `true`.
     ///
     /// # Errors
-    /// As [`Store`]'s own.
+    ///
+    /// Returns an error if the URL or the settings are invalid, or if the database file cannot be opened.
     async fn open(&self, address: &Address, relay: &str, create: bool) -> Result<Arc<dyn Store>, StoreError>;
 
-    /// Inserts one event as applications do: the right to do that is enough.
+    /// Inserts one event in the same way as an application, so it needs only a producer's privileges.
     ///
     /// # Errors
-    /// As [`Store`]'s own.
+    ///
+    /// Returns an error if the database is unavailable or the event is rejected.
     async fn enqueue(&self, url: &str, event: NewEvent) -> Result<Enqueued, StoreError>;
 
-    /// The migrations after this version as a script, with a transaction of its own or without.
+    /// Returns a SQL script of the migrations newer than version `after`. If `transaction` is `true`, the
+    /// script begins and commits its own transaction.
     ///
     /// # Errors
-    /// The settings cannot be used.
+    ///
+    /// Returns an error if the settings are invalid.
     fn migrations_sql(&self, after: i64, transaction: bool) -> Result<String, StoreError>;
 
-    /// Time between checkpoints of the database's WAL; `None` where there is none, or others see to it.
+    /// Returns the interval between WAL checkpoints, or `None` if the relay should not run any.
     fn checkpoint(&self) -> Option<Duration> {
         None
     }
 
-    /// A server that does not answer may come up, and is waited for; a file that cannot be opened stays so.
+    /// Returns whether the relay should wait for an unavailable database. A server may still be starting, but
+    /// waiting does not help with a file that cannot be opened.
     fn may_come_up(&self) -> bool;
 }

@@ -1,13 +1,16 @@
-//! For settings: a duration, or the word `off`. To be named in `#[serde(with = "…")]`.
+//! Serde support for settings that are either a duration or `"off"`.
+//!
+//! Use it on an `Option<Duration>` field with `#[serde(with = "outbox_store::duration_or_off")]`.
 
 use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, Serializer, de};
 
-/// Reads either.
+/// Deserializes a duration such as `"5s"` as `Some`, and `"off"` as `None`.
 ///
 /// # Errors
-/// When it is neither.
+///
+/// Returns an error if the value is neither a duration nor `"off"`.
 pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duration>, D::Error> {
     let text = String::deserialize(deserializer)?;
     match text.as_str() {
@@ -18,10 +21,11 @@ pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<
     }
 }
 
-/// Writes it as it is read.
+/// Serializes `Some` as a duration string and `None` as `"off"`.
 ///
 /// # Errors
-/// The serializer's own.
+///
+/// Returns any error that the serializer reports.
 pub fn serialize<S: Serializer>(value: &Option<Duration>, serializer: S) -> Result<S::Ok, S::Error> {
     match value {
         Some(duration) => serializer.collect_str(&humantime::format_duration(*duration)),

@@ -1,28 +1,30 @@
+//! A claimed event and its payload, as the delivery pipeline receives them.
+
 use bytes::Bytes;
 use time::OffsetDateTime;
 use uuid::Uuid;
 
-/// Where a store finds a row again without reading an index: its ctid on PostgreSQL, its seq on SQLite.
+/// A locator that lets a store fetch a row without an index lookup: `ctid` on PostgreSQL, `seq` on SQLite.
 ///
-/// Opaque to everyone but the store that made it, and valid only together with the claim it came in.
+/// Only the store that created the value can interpret it. It is valid only for the claim that returned it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct RowRef(pub u64);
 
 /// The body of an event, byte for byte as the application wrote it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Payload {
-    /// Text of the JSON column (on SQLite: text that is valid JSON).
+    /// JSON text. On SQLite, this is any text payload that is valid JSON.
     Json(Bytes),
-    /// Text that is not JSON; only SQLite can hold it. Delivered with content type `text/plain`.
+    /// Text that is not JSON, which only SQLite can store. Its default content type is `text/plain`.
     Text(Bytes),
-    /// Bytes of any kind.
+    /// Arbitrary bytes.
     Binary(Bytes),
-    /// Neither column is set: the event says that its aggregate is gone.
+    /// No payload. A tombstone signals that its aggregate was deleted.
     Tombstone,
 }
 
 impl Payload {
-    /// The bytes to deliver; `None` for a tombstone.
+    /// Returns the bytes to deliver, or `None` for a tombstone.
     #[must_use]
     pub fn bytes(&self) -> Option<&Bytes> {
         match self {
@@ -31,19 +33,19 @@ impl Payload {
         }
     }
 
-    /// Length in bytes; 0 for a tombstone.
+    /// Returns the length in bytes, which is 0 for a tombstone.
     #[must_use]
     pub fn len(&self) -> usize {
         self.bytes().map_or(0, Bytes::len)
     }
 
-    /// True when there is nothing to deliver but the event's metadata.
+    /// Returns `true` for a tombstone or a payload of zero bytes.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// What a row without a `content_type` is delivered as; `None` for a tombstone.
+    /// Returns the content type to use if the event does not set one, or `None` for a tombstone.
     #[must_use]
     pub fn default_content_type(&self) -> Option<&'static str> {
         match self {
@@ -58,50 +60,52 @@ impl Payload {
 /// A claimed row of `outbox_tasks`.
 #[derive(Clone, Debug)]
 pub struct Event {
-    /// Identity of the event, and what consumers deduplicate on.
+    /// The event's unique id, which consumers use for deduplication.
     pub id: Uuid,
-    /// Insertion order; orders the events of one key.
+    /// The sequence number assigned at insertion. Events with the same key are delivered in this order.
     pub seq: i64,
-    /// Where the store finds the row again.
+    /// The locator that the store uses to find the row when it settles the claim.
     pub row: RowRef,
-    /// First half of the ordering key.
+    /// The aggregate type, which is the first part of the ordering key.
     pub aggregate_type: String,
-    /// Second half of the ordering key.
+    /// The aggregate id, which is the second part of the ordering key.
     pub aggregate_id: String,
-    /// What happened, in the application's words.
+    /// The application-defined event type, such as `OrderCreated`.
     pub event_type: Option<String>,
-    /// The body.
+    /// The event's payload.
     pub payload: Payload,
     /// Overrides the payload's default content type.
     pub content_type: Option<String>,
-    /// The `headers` column as it is stored: a JSON object of strings, or nothing. Parsed by the encoder, so that a
-    /// malformed one fails its own row and not the claim.
+    /// The raw `headers` column, which should hold a JSON object of strings. The relay parses it later,
+    /// during encoding, so that malformed headers fail only this event and not the whole claim.
     pub headers: Option<String>,
     /// Overrides the queue's destination template.
     pub destination: Option<String>,
     /// When the row was inserted, by the database's clock.
     pub created_at: OffsetDateTime,
-    /// Failures charged to the event so far.
+    /// The number of failed attempts that count toward `max_retries`.
     pub retry_count: u32,
     /// Overrides the queue's `max_retries`.
     pub max_retries: Option<u32>,
-    /// Claims holding the row whose lease ran out.
+    /// The number of times a lease expired while this event was in flight.
     pub lost_count: u32,
-    /// The row may be what its key's block waits for: settling it may release followers.
+    /// Whether this may be the blocking event of its key. If so, settling it may unblock later events.
     pub is_hold: bool,
 }
 
-/// A row weighs this many times more in a batch for each relay that died with it in hand: who kills relays ends alone, and the
-/// others are delivered.
+/// The factor by which an event's [`weight`] grows each time a claim that contains it expires.
+///
+/// Batches therefore shrink after each crash, until a poison message is alone in its claim and the other
+/// events can be delivered.
 const WEIGHT_OF_A_LOSS: u64 = 8;
 
-/// How many rows of a batch one with this `lost_count` stands for.
+/// Returns how many rows an event with this `lost_count` counts as toward the batch size limit.
 #[must_use]
 pub fn weight(lost_count: u32) -> u64 {
     WEIGHT_OF_A_LOSS.pow(lost_count.min(7))
 }
 
-/// Starts the `headers` of an unreadable event. No JSON text starts like this.
+/// The prefix of `headers` that marks an event as unreadable. Valid JSON never starts with it.
 const UNREADABLE_PREFIX: &str = "\0unreadable ";
 
 impl Event {
@@ -113,21 +117,23 @@ impl Event {
         self.headers = Some(format!("{UNREADABLE_PREFIX}{column}"));
     }
 
-    /// The column that was passed to [`Self::mark_unreadable`].
+    /// Returns the column name that was passed to [`Self::mark_unreadable`], if any.
     #[doc(hidden)]
     #[must_use]
     pub fn unreadable_column(&self) -> Option<&str> {
         self.headers.as_deref()?.strip_prefix(UNREADABLE_PREFIX)
     }
 
-    /// What its order is kept by: aggregate type and id.
+    /// Returns the ordering key: the aggregate type and the aggregate id.
     #[must_use]
     pub fn key(&self) -> (&str, &str) {
         (&self.aggregate_type, &self.aggregate_id)
     }
 
-    /// A tombstone of aggregate type `Order`, never tried, without anything that may be left out; its id is made of
-    /// `seq`. For tests of what handles events.
+    /// Creates a minimal event for tests.
+    ///
+    /// The event is a tombstone of aggregate type `Order`, with no attempts and no optional fields. Its id is
+    /// derived from `seq`.
     #[must_use]
     pub fn bare(seq: i64, aggregate_id: impl Into<String>) -> Self {
         Self {

@@ -1,7 +1,13 @@
-//! What the relay knows of a database: domain types and the [`Store`] contract.
+//! The interface between the outbox relay and its database.
 //!
-//! A store abstracts at the level of operations (claim, settle, sweep …), never of SQL. What each operation promises
-//! is said on the trait; the `contract` feature holds the cases that every store is tested with.
+//! Each database engine implements these traits:
+//!
+//! - [`Database`] validates the engine's settings and opens a store.
+//! - [`Store`] and [`Claimer`] claim events, record their outcomes and maintain the outbox tables.
+//! - [`AdminStore`] is optional. It lets operators search for events and change them.
+//!
+//! The traits describe whole operations, such as claim, settle and sweep, and never expose SQL. Each method
+//! documents its guarantees. The `contract` feature provides the test suite that checks them.
 
 mod admin;
 mod backoff;
@@ -31,14 +37,17 @@ pub use stats::{
 pub use store::{Claimer, HEADLESS_KEYS, OrphansFrom, Refused, Store, StoreError, recover_in_parts};
 pub use text::{is_json, percent_decoded, storable};
 
-/// What `last_error` says of a row whose relays died often enough to give it up.
+/// The `last_error` of an event that became a dead letter because its claims expired too often.
 pub const MAX_RETRIES_EXCEEDED: &str = "Max retries exceeded without ACK";
 
-/// How `last_error` begins of an event that stepped aside because its sink is down: no alarm of its own, for the sink has one.
+/// The prefix of `last_error` for an event that was snoozed because its sink is unavailable.
+///
+/// [`Store::alarms`] ignores these events, because the outage is reported for the sink. Its SQL matches this
+/// text, so the text must not change.
 pub const SINK_IS_DOWN: &str = "the sink is down";
 
-/// The receipt of a FAILED row that an operator gave up.
+/// The receipt of a dead letter that an operator discarded.
 pub const DISCARDED: &str = "discarded";
 
-/// The receipt of an event that an operator gave up before it was delivered.
+/// The receipt of an event that an operator cancelled before it was delivered.
 pub const CANCELLED: &str = "cancelled";

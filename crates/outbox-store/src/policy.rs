@@ -1,67 +1,71 @@
+//! The per-queue settings that control how a store claims, settles and retains events.
+
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// Whether a queue keeps the order of each key.
+/// Whether a queue delivers the events of each ordering key in order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Ordering {
-    /// Events of one (aggregate_type, aggregate_id) are delivered in seq order.
+    /// Events with the same `aggregate_type` and `aggregate_id` are delivered in `seq` order.
     #[default]
     Key,
-    /// No order; urgent rows first by `priority`, and a row in retry holds nothing back.
+    /// No order is guaranteed. Events with a higher `priority` are claimed first, and a retry blocks no other
+    /// event.
     None,
 }
 
-/// What becomes of a row once its sink has acknowledged it.
+/// What happens to an event's row after the sink acknowledges the event.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Published {
-    /// It stays as PUBLISHED, with its receipt, for `keep_for`.
+    /// The row is kept for `keep_for`, with status PUBLISHED and its receipt.
     #[default]
     Keep,
-    /// It is deleted in the settle.
+    /// The row is deleted when the claim is settled.
     Delete,
 }
 
-/// What a FAILED row does to the rows of its key behind it.
+/// How a dead letter affects later events with the same ordering key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum OnFailed {
-    /// They go on.
+    /// Later events continue to be delivered.
     #[default]
     Skip,
-    /// They wait until an operator retries or discards the failed row.
+    /// Later events wait until an operator retries or discards the dead letter.
     Block,
 }
 
-/// What a store needs to know of a queue. Built from the configuration; immutable while the relay runs.
+/// The queue settings that a store needs. They come from the configuration and do not change while the relay
+/// runs.
 #[derive(Clone, Debug)]
 pub struct QueuePolicy {
     /// The queue's name, as in the `queue` column.
     pub name: String,
-    /// Whether each key's order is kept.
+    /// Whether events with the same ordering key are delivered in order.
     pub ordering: Ordering,
-    /// Most rows in one claim; at least 1.
+    /// The maximum number of events per claim. Must be at least 1.
     pub batch: u32,
-    /// Most payload bytes in one claim; a single larger row still goes, alone.
+    /// The maximum total payload size of a claim, in bytes. An event that exceeds it is claimed on its own.
     pub batch_bytes: u64,
     /// How long a claim owns its rows, by the database's clock.
     pub lease: Duration,
-    /// What becomes of delivered rows.
+    /// Whether delivered events are kept or deleted.
     pub published: Published,
     /// How long PUBLISHED and discarded rows are kept.
     pub keep_for: Duration,
-    /// How long FAILED rows are kept; `None` keeps them until an operator acts.
+    /// How long dead letters are kept. `None` keeps them until an operator retries or discards them.
     pub failed_keep_for: Option<Duration>,
-    /// What a FAILED row does to its followers.
+    /// How a dead letter affects later events with the same ordering key.
     pub on_failed: OnFailed,
-    /// Retries for a row that sets none of its own; also bounds `lost_count`.
+    /// The retry limit for events that do not set their own. The same limit applies to `lost_count`.
     pub max_retries: u32,
 }
 
 impl QueuePolicy {
-    /// The documented defaults for a queue of this name.
+    /// Returns the default policy for a queue called `name`.
     #[must_use]
     pub fn named(name: impl Into<String>) -> Self {
         Self {
@@ -78,7 +82,7 @@ impl QueuePolicy {
         }
     }
 
-    /// Whether a FAILED row keeps the rows of its key behind it waiting.
+    /// Returns whether a dead letter blocks later events with the same ordering key.
     #[must_use]
     pub fn failed_blocks_key(&self) -> bool {
         self.ordering == Ordering::Key && self.on_failed == OnFailed::Block

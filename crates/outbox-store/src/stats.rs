@@ -1,38 +1,41 @@
+//! Queue statistics and alarms, for status commands and metrics.
+
 use std::time::Duration;
 
 use serde::Serialize;
 use time::OffsetDateTime;
 use uuid::Uuid;
 
-/// How the database's schema stands to what this binary needs.
+/// How the database schema compares with the version that this binary requires.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SchemaState {
-    /// No outbox tables.
+    /// The outbox tables do not exist.
     Missing,
-    /// Migrations are missing.
+    /// Some required migrations have not been applied.
     Behind {
-        /// Newest version applied.
+        /// The newest migration applied to the database.
         applied: i64,
-        /// Newest version this binary knows.
+        /// The newest migration that this binary includes.
         needed: i64,
     },
-    /// Exactly what this binary needs, or newer by additions only.
+    /// All required migrations are applied, and any newer ones are backward compatible.
     Current {
-        /// Newest version applied.
+        /// The newest migration applied to the database.
         applied: i64,
     },
     /// A newer binary made a breaking change.
     Newer {
-        /// Newest version applied.
+        /// The newest migration applied to the database.
         applied: i64,
-        /// Newest version this binary knows.
+        /// The newest migration that this binary includes.
         known: i64,
     },
 }
 
 impl SchemaState {
-    /// How a schema stands that has these migrations, to a binary that knows those: version, and whether older binaries must refuse
-    /// it.
+    /// Compares the migrations `applied` to a database with the versions `known` to this binary.
+    ///
+    /// Each entry of `applied` is a version and a flag that marks it as a breaking change for older binaries.
     #[must_use]
     pub fn of(applied: &[(i64, bool)], known: &[i64]) -> Self {
         let newest_known = known.iter().copied().max().unwrap_or_default();
@@ -47,122 +50,126 @@ impl SchemaState {
     }
 }
 
-/// One row given up by the sweep.
+/// An event that a sweep turned into a dead letter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SweptRow {
     /// The event's id.
     pub id: Uuid,
     /// The event's type.
     pub event_type: Option<String>,
-    /// Claims lost with the row in hand, this one included.
+    /// The number of times a lease expired while this event was in flight, including this time.
     pub lost_count: u32,
 }
 
-/// One expired claim, taken apart.
+/// The result of recovering one expired claim.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Swept {
     /// The claim's token.
     pub token: i64,
-    /// The relay that made it.
+    /// The name of the relay that owned the claim.
     pub relay: String,
-    /// Rows that went back to PENDING.
+    /// The number of events that returned to PENDING.
     pub recovered: u64,
-    /// Event types of the recovered rows, each once; for the log line.
+    /// The distinct types of the recovered events, for logging.
     pub event_types: Vec<String>,
-    /// The highest lost_count among the recovered rows, this loss included.
+    /// The highest `lost_count` among the recovered events, including this expiry.
     pub most_lost: u32,
-    /// The row that was given up, if any (a row is only given up when it was alone in its claim).
+    /// The event that became a dead letter, if any. This happens only to an event that was alone in its
+    /// claim.
     pub failed: Option<SweptRow>,
 }
 
-/// How a queue stands. Counts are exact up to the store's counting limit.
+/// Statistics for one queue. Counts are exact up to a limit that each store documents.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct QueueStats {
     /// The queue's name.
     pub queue: String,
-    /// Rows waiting: ready, delayed, retried or parked.
+    /// The number of waiting events: ready, delayed, scheduled for a retry, or parked.
     pub pending: u64,
-    /// Rows in a claim.
+    /// The number of events in flight.
     pub processing: u64,
-    /// Rows given up and not discarded.
+    /// The number of dead letters, excluding discarded ones.
     pub failed: u64,
-    /// Keys whose head is being retried, or whose followers are being let out.
+    /// The number of keys that have a blocking event, or are still draining the events parked behind one.
     pub blocked_keys: u64,
-    /// How long the oldest row has waited, by the database's clock: ready, due, held, or behind a row that holds its key up.
-    /// `None` when all there is, is delayed or in flight.
+    /// How long the oldest event has been waiting, by the database clock.
+    ///
+    /// This covers events that are ready, due, snoozed or behind a blocking event. It is `None` if the queue
+    /// has only delayed or in-flight events.
     #[serde(with = "humantime_seconds")]
     pub oldest_pending_age: Option<Duration>,
-    /// The highest seq ever drawn in this database: what has been enqueued, all queues together.
+    /// The highest `seq` ever assigned in this database, which approximates the number of events enqueued
+    /// across all queues.
     pub last_seq: i64,
-    /// An operator has paused the queue.
+    /// Whether an operator has paused the queue.
     pub paused: bool,
 }
 
-/// What is wrong in one queue that its counts do not show.
+/// Problems in a queue that [`QueueStats`] does not reveal.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct QueueAlarm {
     /// The queue's name.
     pub queue: String,
-    /// Events that are snoozed, those aside that wait for a sink which is down.
+    /// The number of snoozed events, excluding those that are waiting for an unavailable sink.
     pub snoozed: u64,
-    /// Why one of them is.
+    /// The last error of one of the snoozed events.
     pub reason: Option<String>,
-    /// Claims that should have been swept.
+    /// The number of expired claims that a sweep should already have recovered.
     pub expired_claims: u64,
 }
 
 impl QueueAlarm {
-    /// Nothing is wrong yet.
+    /// Creates an entry for `queue` with no problems recorded.
     #[must_use]
     pub fn of(queue: impl Into<String>) -> Self {
         Self { queue: queue.into(), ..Self::default() }
     }
 }
 
-/// A FAILED row as an operator sees it. Never the payload.
+/// The metadata of a dead letter. It never includes the payload.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct FailedEvent {
     /// The event's id.
     pub id: Uuid,
-    /// Insertion order.
+    /// The sequence number assigned at insertion.
     pub seq: i64,
     /// The row's queue.
     pub queue: String,
-    /// First half of the ordering key.
+    /// The aggregate type, which is the first part of the ordering key.
     pub aggregate_type: String,
-    /// Second half of the ordering key.
+    /// The aggregate id, which is the second part of the ordering key.
     pub aggregate_id: String,
     /// The event's type.
     pub event_type: Option<String>,
-    /// Failures charged to it.
+    /// The number of failed attempts that count toward `max_retries`.
     pub retry_count: u32,
-    /// Claims lost with it in hand.
+    /// The number of times a lease expired while this event was in flight.
     pub lost_count: u32,
-    /// Why it was given up.
+    /// The error that made the event a dead letter.
     pub last_error: Option<String>,
-    /// When, by the database's clock.
+    /// When the event became a dead letter, by the database clock.
     #[serde(with = "time::serde::rfc3339")]
     pub failed_at: OffsetDateTime,
 }
 
-/// Which FAILED rows an operator means.
+/// Selects the dead letters to list, retry or discard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Selection {
-    /// These events.
+    /// The dead letters with these ids. An empty list selects nothing.
     Ids(Vec<Uuid>),
-    /// All of one queue.
+    /// All dead letters in this queue.
     Queue(String),
-    /// All there are.
+    /// All dead letters in all queues.
     All,
 }
 
-/// What a WAL checkpoint did (SQLite).
+/// The result of a SQLite write-ahead log (WAL) checkpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WalCheckpoint {
-    /// Frames in the WAL.
+    /// The number of frames in the WAL.
     pub wal_frames: u64,
-    /// Frames moved into the database.
+    /// The number of frames that have been copied into the database file.
     pub checkpointed_frames: u64,
     /// Size of the WAL file in bytes.
     pub wal_bytes: u64,

@@ -1,3 +1,5 @@
+//! The [`Store`] and [`Claimer`] traits, which every database engine implements.
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,34 +10,41 @@ use crate::{
     Settled, Swept, Verdict, WalCheckpoint,
 };
 
-/// Why an operation did not happen. Nothing of it is left behind, except after `Unavailable`: a commit whose answer
-/// was lost may have happened, which is why a claim or settle that ends so is left to the lease.
+/// An error from a store operation.
+///
+/// A failed transaction changes nothing, with one exception: after `Unavailable`, the commit may have
+/// succeeded even though its response was lost. If that happens while claiming or settling, lease expiry
+/// recovers any events that remain in flight.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
-    /// The database cannot be reached, refused, or did not answer in time.
+    /// The database is unreachable, rejected the connection, or timed out.
     #[error("database unavailable: {0}")]
     Unavailable(#[source] Box<dyn std::error::Error + Send + Sync>),
-    /// Somebody else changed the same rows meanwhile; the same call again will do.
+    /// Another transaction changed the same rows concurrently. Retry the call.
     #[error("conflict with a concurrent change: {0}")]
     Conflict(#[source] Box<dyn std::error::Error + Send + Sync>),
-    /// The database is not as this binary needs it; the text says what to do.
+    /// The database or its configuration does not meet this binary's requirements. The message explains the
+    /// fix.
     #[error("{0}")]
     Unfit(String),
-    /// Anything else: a statement failed, a value could not be read.
+    /// Any other error, such as a failed statement or a value that cannot be decoded.
     #[error("database error: {0}")]
     Failed(#[source] Box<dyn std::error::Error + Send + Sync>),
 }
 
 impl StoreError {
-    /// The database does not let the relay in until somebody acts: [`StoreError::Unavailable`] because of [`Refused`].
+    /// Returns `true` if this is [`StoreError::Unavailable`] caused by [`Refused`], which an operator must
+    /// fix.
     #[must_use]
     pub fn is_refused(&self) -> bool {
         matches!(self, Self::Unavailable(error) if error.is::<Refused>())
     }
 }
 
-/// Why waiting alone does not help: a login that is refused, a certificate that cannot be read, a pooler that lacks what
-/// the relay needs. The text says what to do.
+/// A connection failure that waiting will not resolve. The message explains the fix.
+///
+/// Examples are an authentication failure, an unreadable certificate, and a connection pooler that lacks a
+/// required feature.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Refused(pub String);
@@ -46,26 +55,33 @@ impl From<Refused> for StoreError {
     }
 }
 
-/// The last step of each look for orphans: keys that wait for an event which is gone. It reads these keys alone.
+/// The last [`OrphansFrom::step`] of an orphan scan, which unblocks keys whose blocking event was deleted.
+///
+/// This step reads only the blocked keys, so it is cheap to run on its own.
 pub const HEADLESS_KEYS: i32 = 2;
 
-/// How far a look for orphans has come, in the store's own order.
+/// A cursor for resuming a scan for orphans, which are PROCESSING rows without a claim. Each store defines
+/// its own scan order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OrphansFrom {
-    /// Which kind of rows it is at.
+    /// The current step of the scan. Each step reads a different category of rows.
     pub step: i32,
-    /// Its last row's key, where it goes by keys.
+    /// The aggregate type of the last row scanned, in steps that scan by ordering key.
     pub aggregate_type: String,
-    /// See [`OrphansFrom::aggregate_type`].
+    /// The aggregate id of the last row scanned, in steps that scan by ordering key.
     pub aggregate_id: String,
-    /// Its last row.
+    /// The `seq` of the last row scanned.
     pub seq: i64,
 }
 
-/// [`Store::recover_orphans`] for a store that has a [`Store::recover_some_orphans`] of its own.
+/// Calls [`Store::recover_some_orphans`] until the scan is complete, and returns the number of recovered
+/// rows.
+///
+/// A store that overrides that method can use this function to implement [`Store::recover_orphans`].
 ///
 /// # Errors
-/// As for these; what was recovered stays so.
+///
+/// Returns the first error from the store. Earlier batches remain committed.
 pub async fn recover_in_parts(store: &dyn Store, policy: &QueuePolicy) -> Result<u64, StoreError> {
     let (mut recovered, mut next) = (0, Some(OrphansFrom::default()));
     while let Some(from) = next {
@@ -75,28 +91,32 @@ pub async fn recover_in_parts(store: &dyn Store, policy: &QueuePolicy) -> Result
     Ok(recovered)
 }
 
-/// The database of an outbox, as one relay uses it.
+/// A relay's interface to the outbox database.
 ///
-/// Every operation is atomic. None holds a lock between calls. Leases and schedules are decided by the database's
-/// clock alone. Deadlines are the store's own: a call returns [`StoreError::Unavailable`] rather than hang.
+/// Every operation is atomic, except that bulk operations may commit in batches. No lock is held between
+/// calls. Leases and schedules depend only on the database clock. The store enforces its own timeouts, so a
+/// call returns [`StoreError::Unavailable`] instead of hanging.
 #[async_trait]
 pub trait Store: Send + Sync {
-    /// How the schema stands to what this binary needs. Works on a database without outbox tables.
+    /// Compares the schema with the version that this binary requires. This also works if the outbox tables
+    /// do not exist.
     async fn schema_state(&self) -> Result<SchemaState, StoreError>;
 
-    /// Applies the migrations that are missing; returns the versions applied, none when there was nothing to do. Safe
-    /// to run from several processes at once.
+    /// Applies pending migrations and returns their versions. Several processes can safely call this
+    /// concurrently.
     async fn migrate(&self) -> Result<Vec<i64>, StoreError>;
 
-    /// Makes the queues known, so that they can be locked and paused. Called at start for each configured queue.
+    /// Registers queues so that they can be locked and paused. The relay registers its configured queues at
+    /// startup.
     async fn register_queues(&self, queues: &[&str]) -> Result<(), StoreError>;
 
-    /// A claimer with an empty memory. One per queue and relay at a time.
+    /// Creates a claimer with no saved scan position. A relay uses one claimer per queue at a time.
     fn claimer(&self, policy: Arc<QueuePolicy>) -> Box<dyn Claimer>;
 
-    /// Gives each row of the claim its verdict: `verdicts[i]` is for `claim.events[i]`, and there must be as many.
+    /// Records the outcome of each claimed event and ends the claim.
     ///
-    /// Fenced: when the claim is gone nothing is changed and the answer is [`Settled::LeaseLost`].
+    /// `verdicts[i]` applies to `claim.events[i]`, and the two must have the same length. If the claim no
+    /// longer exists, this changes nothing and returns [`Settled::LeaseLost`].
     async fn settle(
         &self,
         policy: &QueuePolicy,
@@ -104,9 +124,12 @@ pub trait Store: Send + Sync {
         verdicts: &[Verdict],
     ) -> Result<Settled, StoreError>;
 
-    /// Makes two claims of one, both with its lease, so that one can be settled before the other: first the rows that are not
-    /// `apart`, then those that are. `apart[i]` is for `claim.events[i]`; neither part may be empty. Keys may wait for the rows set
-    /// apart as for those that are retried. `None`: the claim is gone, or the store does not do that.
+    /// Splits a claim into two that keep its lease and can be settled separately.
+    ///
+    /// `claim.events[i]` goes to the second claim if `apart[i]` is `true`, and to the first otherwise.
+    /// Neither claim may be empty. Events in the second claim may block their keys, as retried events do.
+    ///
+    /// Returns `None` if the claim no longer exists or the store does not support splitting.
     async fn split(
         &self,
         policy: &QueuePolicy,
@@ -117,98 +140,127 @@ pub trait Store: Send + Sync {
         Ok(None)
     }
 
-    /// Takes one expired claim of the queue apart, in one transaction; `None` when none has expired. Safe to run from
-    /// several relays at once.
+    /// Recovers the events of one expired claim in a single transaction.
+    ///
+    /// Returns `None` if the queue has no expired claim. Several relays can safely call this concurrently.
     async fn sweep(&self, policy: &QueuePolicy) -> Result<Option<Swept>, StoreError>;
 
-    /// Returns PROCESSING rows whose claim does not exist (a restore, hand-written SQL) to PENDING once they have not
-    /// been touched for a lease; says how many. Lets keys go on whose head was deleted by hand, and those that wait for a
-    /// FAILED one although the queue skips these by now. Reads all of the queue's unsettled rows: for the start and hourly.
+    /// Resets orphaned rows to PENDING and returns their number.
+    ///
+    /// An orphan is a PROCESSING row that has no claim and has not been updated for one lease period.
+    /// Restoring a backup or running manual SQL can leave such rows. This method also unblocks a key if its
+    /// blocking event was deleted, or is a dead letter in a queue that now has `on_failed = "skip"`.
+    ///
+    /// The scan reads every unsettled row of the queue, so the relay runs it only at startup and hourly.
     async fn recover_orphans(&self, policy: &QueuePolicy) -> Result<u64, StoreError>;
 
-    /// A part of [`Store::recover_orphans`], so that a queue of any size leaves time for other work: from where the part before
-    /// ended, at first from the default. Says how many it has recovered, and where the next one begins; `None` after the last.
+    /// Runs one batch of [`Store::recover_orphans`], so that scanning a large queue does not delay other
+    /// work.
+    ///
+    /// Pass the default cursor for the first batch. Returns the number of recovered rows and the cursor for
+    /// the next batch, which is `None` when the scan is complete.
     async fn recover_some_orphans(
         &self,
         policy: &QueuePolicy,
         from: &OrphansFrom,
     ) -> Result<(u64, Option<OrphansFrom>), StoreError> {
-        // All at once, and with the first step.
+        // A store without batch support runs the whole scan in the first step.
         let recovered = if from.step == 0 { self.recover_orphans(policy).await? } else { 0 };
         Ok((recovered, None))
     }
 
-    /// Deletes at most `limit` rows that have outlived the queue's retention: PUBLISHED and discarded ones after
-    /// `keep_for`, FAILED ones after `failed_keep_for` where set. Says how many; fewer than `limit` means done.
+    /// Deletes up to `limit` rows whose retention period has ended, and returns their number.
+    ///
+    /// Delivered and discarded events expire after `keep_for`. Dead letters expire after `failed_keep_for`,
+    /// if it is set. A result below `limit` means that the purge is complete.
     async fn purge(&self, policy: &QueuePolicy, limit: u32) -> Result<u64, StoreError>;
 
-    /// Moves the WAL into the database without blocking anyone (SQLite); `None` where there is no such thing.
+    /// Checkpoints SQLite's write-ahead log without blocking other connections. Other engines return `None`.
     async fn checkpoint(&self) -> Result<Option<WalCheckpoint>, StoreError>;
 
-    /// How every queue stands that is registered or has unsettled or FAILED rows, sorted by name. Bounded work: counts
-    /// stop at a limit that each store documents.
+    /// Returns statistics for every queue that is registered or has unsettled events or dead letters, sorted
+    /// by name.
+    ///
+    /// To bound the cost, counting stops at a limit that each store documents.
     async fn stats(&self) -> Result<Vec<QueueStats>, StoreError>;
 
-    /// Pauses or resumes a queue; claims in flight are settled as usual.
+    /// Pauses or resumes a queue. Claims that are already in flight are settled as usual.
     async fn set_paused(&self, queue: &str, paused: bool) -> Result<(), StoreError>;
 
-    /// FAILED rows in the order of their failing, newest first, at most `limit`.
+    /// Returns up to `limit` of the selected dead letters, most recently failed first.
     async fn failed(&self, selection: &Selection, limit: u32) -> Result<Vec<FailedEvent>, StoreError>;
 
-    /// Puts FAILED rows back to PENDING with both counts at 0; says how many. Under [`crate::OnFailed::Block`] a row keeps its
-    /// place in its key, else it comes after what was delivered meanwhile.
+    /// Queues the selected dead letters for delivery again, and returns their number.
+    ///
+    /// Each event returns to PENDING with `retry_count` and `lost_count` reset to 0. With
+    /// [`crate::OnFailed::Block`], it is still delivered before the later events of its key. Otherwise those
+    /// events may already have been delivered.
     async fn retry_failed(&self, selection: &Selection) -> Result<u64, StoreError>;
 
-    /// Gives FAILED rows up for good: status FAILED, failed_at NULL, receipt [`crate::DISCARDED`], kept until retention takes them;
-    /// says how many. Releases keys that waited behind them.
+    /// Discards the selected dead letters, unblocks their keys, and returns the number of discarded events.
+    ///
+    /// Each row keeps the status FAILED until retention deletes it. Its `failed_at` is cleared and its
+    /// receipt is set to [`crate::DISCARDED`].
     async fn discard_failed(&self, selection: &Selection) -> Result<u64, StoreError>;
 
-    /// What is wrong with the schema and the role's rights on it, each with what to do about it: for people, too much to be
-    /// asked often. Works on any schema.
+    /// Checks the schema and the role's privileges, and returns a description of each problem with its fix.
+    ///
+    /// This works with any schema version. It is meant for diagnostic commands and is too expensive to poll.
     async fn flaws(&self) -> Result<Vec<String>, StoreError> {
         Ok(Vec::new())
     }
 
-    /// Queues with snoozed events, or with claims whose lease ran out longer than `overdue` ago. Reads all unsettled rows: for
-    /// people who ask.
+    /// Returns the queues that have snoozed events, or claims that expired more than `overdue` ago.
+    ///
+    /// This reads every unsettled row, so call it only on an operator's request.
     async fn alarms(&self, overdue: Duration) -> Result<Vec<QueueAlarm>, StoreError> {
         let _nothing_is_known = overdue;
         Ok(Vec::new())
     }
 
-    /// The work of operators, where the store has it.
+    /// Returns the store's administrative interface, or `None` if it has none.
     fn operate(&self) -> Option<&dyn AdminStore> {
         None
     }
 
-    /// One cheap round trip: is the database there?
+    /// Checks that the database is reachable, with one cheap round trip.
     async fn ping(&self) -> Result<(), StoreError>;
 
-    /// Fails once the database is no longer the one that was opened, as after a file was replaced. That does not mend itself:
-    /// whoever runs on opens the store anew. Cheap, and never waits for the database.
+    /// Checks that the database is still the one that was opened. This is cheap and never waits for the
+    /// database.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if, for example, the database file was replaced. The error is permanent, so the
+    /// caller must open a new store to continue.
     fn in_place(&self) -> Result<(), StoreError> {
         Ok(())
     }
 
-    /// Longest time until any call but [`Store::migrate`] answers or gives up: a loop that is silent for longer does not wait
-    /// for the database.
+    /// Returns the maximum time that a call takes to complete or time out, except for [`Store::migrate`].
+    ///
+    /// A task that makes no progress for longer than this is stuck on something other than the database.
     fn longest_call(&self) -> Duration;
 
     /// Closes all connections.
     async fn close(&self);
 }
 
-/// Claims rows of one queue, with the memory of where its scans start.
+/// Claims events from one queue, and remembers where the next scan should start.
 #[async_trait]
 pub trait Claimer: Send {
-    /// Takes what can be delivered now, oldest first, within the policy's limits. An error resets the memory.
+    /// Claims the events that can be delivered now, oldest first, up to the policy's batch limits. An error
+    /// resets the saved scan position.
     async fn claim(&mut self) -> Result<Claimed, StoreError>;
 
-    /// Returns when there may be new rows, or after `at_most` at the latest. Cheap to wait in; early returns are fine.
+    /// Waits until new events may be available or `at_most` has elapsed. Waiting must be cheap, and spurious
+    /// wakeups are allowed.
     async fn wait(&mut self, at_most: Duration);
 
-    /// Whether [`Claimer::wait`] also returns soon after another relay has settled, and so can be waited in after [`Claimed::Held`].
-    /// Where it does not the relay claims again ever more rarely, down to four times a second.
+    /// Returns whether [`Claimer::wait`] also wakes up soon after another relay settles a claim.
+    ///
+    /// If so, the relay calls `wait` after [`Claimed::Held`]. Otherwise it polls with a backoff of up to 250
+    /// ms.
     fn hears_settles(&self) -> bool {
         false
     }

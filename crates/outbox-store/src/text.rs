@@ -1,22 +1,26 @@
+//! String helpers for stored text, media types and URLs.
+
 use std::borrow::Cow;
 
 use percent_encoding::percent_decode_str;
 
-/// As much of a text as a database is to keep, in bytes. None takes a NUL.
+/// Prepares text for storage by truncating it to `max_bytes` at a character boundary.
+///
+/// NUL characters are then replaced with U+FFFD, because databases do not support them in text.
 #[must_use]
 pub fn storable(text: &str, most: usize) -> Cow<'_, str> {
     let text = &text[..text.floor_char_boundary(most)];
     if text.contains('\0') { text.replace('\0', "\u{fffd}").into() } else { text.into() }
 }
 
-/// Whether a media type, with or without parameters, says that the payload is JSON.
+/// Returns whether a media type denotes JSON. Parameters such as `charset` are ignored.
 #[must_use]
 pub fn is_json(media_type: &str) -> bool {
     let essence = media_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
     essence.ends_with("/json") || essence.ends_with("+json")
 }
 
-/// Text without its percent-encoding; `None` where a `%` begins no escape, or it is no UTF-8.
+/// Decodes percent-encoded text. Returns `None` if an escape is malformed or the result is not valid UTF-8.
 #[must_use]
 pub fn percent_decoded(text: &str) -> Option<String> {
     let is_escape = |rest: &str| rest.len() >= 2 && rest.bytes().take(2).all(|byte| byte.is_ascii_hexdigit());

@@ -1,7 +1,10 @@
-//! Lease recovery, dead-lettering, retention and WAL checkpoints.
+//! Background maintenance for the outbox.
 //!
-//! Any number of relays may sweep at once. An error is logged and counted, and the next round tries again: it never
-//! ends the relay.
+//! The [`Sweeper`] runs in rounds. It recovers the events of expired claims, turns poison messages into dead
+//! letters, deletes events after their retention period, and checkpoints SQLite's write-ahead log (WAL).
+//!
+//! Any number of relays can sweep concurrently. An error never stops the relay: the sweeper logs it, counts
+//! it in a metric, and retries in the next round.
 
 mod report;
 mod rounds;
@@ -15,18 +18,22 @@ use tokio_util::sync::CancellationToken;
 
 pub use report::SweepReport;
 
-/// How often PROCESSING rows without a claim are looked for, after the look at the start: it reads all unsettled rows.
+/// The interval between scans for orphans (PROCESSING rows without a claim). The first scan runs at startup.
+/// The interval is long because a scan reads every unsettled row.
 const ORPHANS_EVERY: Duration = Duration::from_secs(60 * 60);
 
-/// How often keys are let go whose event was deleted by hand: it reads the keys that wait.
+/// The interval between scans for keys whose blocking event was deleted manually. This scan reads only the
+/// blocked keys.
 const HEADLESS_EVERY: Duration = Duration::from_secs(60);
 
-/// When the sweeper does what.
+/// The sweeper's schedule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SweeperSettings {
-    /// Time between two rounds, spread by ± 20 %, so that relays started together do not sweep together.
+    /// The interval between rounds. A jitter of ±20% keeps relays that started together from sweeping
+    /// together.
     pub interval: Duration,
-    /// Time between two WAL checkpoints (SQLite); `None` leaves them to others, such as Litestream.
+    /// The interval between SQLite WAL checkpoints. Use `None` if another tool, such as Litestream, runs
+    /// them.
     pub checkpoint: Option<Duration>,
 }
 
@@ -43,27 +50,27 @@ pub struct Sweeper {
     settings: SweeperSettings,
     orphans_at: Option<Instant>,
     headless_at: Instant,
-    /// How far the look for orphans has come in each queue; `None` where none is under way.
+    /// The orphan scan cursor for each entry of `queues`, or `None` if no scan is in progress for that queue.
     orphans_from: Vec<Option<OrphansFrom>>,
     checkpoint: Checkpoint,
-    /// The last round had an error: the first of a run of them is a warning, the others are not.
+    /// Whether the previous round had an error. Only the first of consecutive errors is logged as a warning.
     failing: bool,
-    /// Called before each call to the store.
+    /// A liveness callback, invoked before each call to the store.
     progress: Box<dyn Fn() + Send + Sync>,
 }
 
-/// What is known of the WAL.
+/// Tracks when WAL checkpoints ran.
 #[derive(Debug, Default)]
 struct Checkpoint {
     at: Option<Instant>,
-    /// The last one that moved all of the WAL.
+    /// When a checkpoint last copied the entire WAL into the database. Starts as the time of the first round.
     complete_at: Option<Instant>,
-    /// The store has no WAL.
+    /// Set once the store has reported that it does not support checkpoints.
     none: bool,
 }
 
 impl Sweeper {
-    /// A sweeper for these queues and no others.
+    /// Creates a sweeper that maintains only the given queues.
     #[must_use]
     pub fn new(store: Arc<dyn Store>, queues: Vec<Arc<QueuePolicy>>, settings: SweeperSettings) -> Self {
         Self {
@@ -79,13 +86,16 @@ impl Sweeper {
         }
     }
 
-    /// Sweeps at its interval until `shutdown`, first at once. Calls `progress` before each call to the store, so at
-    /// least once in an interval and [`Store::longest_call`].
+    /// Runs one round immediately and then one per interval, until `shutdown` is cancelled.
+    ///
+    /// `progress` is called before each call to the store. The time between two calls is therefore at most
+    /// one interval plus [`Store::longest_call`].
     pub async fn run(mut self, shutdown: CancellationToken, progress: impl Fn() + Send + Sync + 'static) {
         self.progress = Box::new(progress);
         while !shutdown.is_cancelled() {
             tokio::select! {
-                // A call on a link that went silent would outlast any grace period. What it began is taken back, or done.
+                // Abandon the round, because a call on an unresponsive connection could outlast the shutdown
+                // grace period. Its transaction either commits or rolls back as a whole.
                 () = shutdown.cancelled() => return,
                 _ = self.round(&shutdown) => {}
             }
@@ -97,7 +107,8 @@ impl Sweeper {
         }
     }
 
-    /// One whole round with the look for orphans and without bounds: everything that is due is done.
+    /// Runs rounds until all due work is done, including a full orphan scan, and returns their combined
+    /// report. Stops early if a round has an error.
     pub async fn sweep_once(&mut self) -> SweepReport {
         let mut total = SweepReport::default();
         self.orphans_at = None;

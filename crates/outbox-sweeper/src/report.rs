@@ -1,24 +1,26 @@
+//! The summary that a sweep returns.
+
 use serde::Serialize;
 
-/// What a round of sweeping did.
+/// The work done in one or more sweep rounds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct SweepReport {
-    /// Claims whose lease had run out, taken apart.
+    /// The number of expired claims that were recovered.
     pub expired_claims: u64,
-    /// Rows that went back to PENDING from expired claims.
+    /// The number of events in expired claims that returned to PENDING.
     pub recovered: u64,
-    /// Rows given up as FAILED: too many relays died with them in hand.
+    /// The number of events that became dead letters because their claims expired too often.
     pub failed: u64,
-    /// PROCESSING rows without a claim that went back to PENDING.
+    /// The number of PROCESSING rows without a claim that returned to PENDING.
     pub orphans: u64,
-    /// Rows deleted by retention.
+    /// The number of rows that retention deleted.
     pub purged: u64,
-    /// What went wrong, one line each.
+    /// One message for each error that occurred.
     pub errors: Vec<String>,
 }
 
 impl SweepReport {
-    /// Adds another round's figures to this one's.
+    /// Adds the counts and errors of `other` to this report.
     pub fn add(&mut self, other: Self) {
         self.expired_claims += other.expired_claims;
         self.recovered += other.recovered;

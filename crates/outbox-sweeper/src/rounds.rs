@@ -1,4 +1,5 @@
-//! One round: expired claims, orphans, retention, checkpoint.
+//! Schedules and runs sweep rounds. Each round recovers expired claims and orphaned rows, applies retention,
+//! and checkpoints the WAL.
 
 use metrics::{counter, gauge};
 use outbox_store::{HEADLESS_KEYS, OrphansFrom, QueuePolicy, StoreError, Swept, WalCheckpoint};
@@ -8,20 +9,22 @@ use tracing::{debug, info, warn};
 
 use crate::{HEADLESS_EVERY, ORPHANS_EVERY, SweepReport, Sweeper};
 
-/// Rows deleted in one transaction: small, so that nobody waits long for its locks.
+/// The maximum number of rows deleted per transaction. It is small so that locks are held only briefly.
 const PURGE_BATCH: u32 = 1000;
 
-/// Purges of one queue in one round, so that retention does not keep expired claims waiting.
+/// Limits the purge batches per queue and round, so that retention does not delay the recovery of expired
+/// claims.
 const PURGES_A_ROUND: u32 = 20;
 
-/// Parts of the look for orphans in one queue in one round, for the same reason: a few seconds.
+/// Limits the orphan scan of a queue to a few seconds per round, so that it does not delay the recovery of
+/// expired claims.
 const ORPHAN_PARTS_A_ROUND: u32 = 20;
 
-/// Tries of one call in a round while others change the same rows.
+/// The maximum number of attempts for a store call that conflicts with concurrent changes.
 const TRIES: u32 = 3;
 
 impl Sweeper {
-    /// Does what is due. An error ends the work on its queue, not the round.
+    /// Runs the maintenance that is due. An error in one queue does not affect the other queues.
     pub(crate) async fn round(&mut self, stop: &CancellationToken) -> SweepReport {
         let mut report = SweepReport::default();
         let mut orphans_from = std::mem::take(&mut self.orphans_from);
@@ -53,7 +56,8 @@ impl Sweeper {
         report
     }
 
-    /// A call to the store. Another relay that changes the same rows is no failure: what it left is there at the next try.
+    /// Calls the store and retries on conflict. Conflicts are expected when several relays sweep the same
+    /// rows, and the retry picks up any work that the other relay left.
     async fn patiently<T, F>(&self, call: impl Fn() -> F) -> Result<T, StoreError>
     where
         F: Future<Output = Result<T, StoreError>>,
@@ -85,7 +89,8 @@ impl Sweeper {
         if is_hopeless(&swept) {
             return swept;
         }
-        // Rows that are locked, or cannot be changed, keep nothing else from being done.
+        // Continue after other errors, so that rows that are locked or cannot be updated do not prevent the
+        // remaining steps.
         let looked = self.recover_orphans(policy, orphans_from, stop, report).await;
         if is_hopeless(&looked) {
             return looked;
@@ -111,7 +116,8 @@ impl Sweeper {
         Ok(())
     }
 
-    /// Goes on with the look for orphans, if one is under way. After an error the next round tries the same part again.
+    /// Continues the orphan scan, if one is in progress. After an error, the next round retries the same
+    /// batch.
     async fn recover_orphans(
         &self,
         policy: &QueuePolicy,

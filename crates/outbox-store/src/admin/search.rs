@@ -1,4 +1,4 @@
-//! Events as an operator looks for them.
+//! Filters and result types for event searches.
 
 use serde::Serialize;
 use time::OffsetDateTime;
@@ -6,29 +6,30 @@ use uuid::Uuid;
 
 use crate::Payload;
 
-/// How an event stands.
+/// The state of an event as shown to operators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum EventState {
-    /// Not delivered yet: ready, delayed, tried again, or behind another event of its key.
+    /// The event awaits delivery. It is ready, delayed, scheduled for a retry, or parked behind another
+    /// event.
     Waiting,
-    /// In a relay's claim.
+    /// A relay has claimed the event and has not settled it yet.
     InFlight,
-    /// Its sink has it.
+    /// The sink has acknowledged the event.
     Delivered,
-    /// Given up, until somebody retries or discards it.
+    /// The event is a dead letter, which an operator can retry or discard.
     Failed,
-    /// Given up for good by an operator: discarded or cancelled.
+    /// An operator discarded or cancelled the event.
     Discarded,
 }
 
 impl EventState {
-    /// All there are.
+    /// Every event state.
     pub const ALL: [Self; 5] =
         [Self::Waiting, Self::InFlight, Self::Delivered, Self::Failed, Self::Discarded];
 
-    /// The column `status` of such events.
+    /// Returns the value of the `status` column for events in this state.
     #[must_use]
     pub fn status(self) -> &'static str {
         match self {
@@ -39,7 +40,7 @@ impl EventState {
         }
     }
 
-    /// How a row stands, by its columns.
+    /// Derives the state from a row's `status` and whether its `failed_at` is set.
     #[must_use]
     pub fn of(status: &str, has_failed_at: bool) -> Self {
         match status {
@@ -52,22 +53,22 @@ impl EventState {
     }
 }
 
-/// Rows that an index of their own gives, each in an order of its own.
+/// A category of rows that has its own index. A search scans each category separately, in index order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RowKind {
-    /// Ready, or claimed so: by seq.
+    /// Rows that are ready, or were ready when they were claimed. Indexed by `seq`.
     Ready,
-    /// Delayed, tried again, or behind another event: by key.
+    /// Rows that are delayed, scheduled for a retry, or parked behind another event. Indexed by ordering key.
     Parked,
-    /// Failed: by key.
+    /// Dead letters. Indexed by ordering key.
     Failed,
-    /// Delivered, discarded or cancelled: by the time of that.
+    /// Delivered, discarded and cancelled rows. Indexed by the time they were settled.
     Settled,
 }
 
 impl RowKind {
-    /// Its name in SQL.
+    /// Returns the name that SQL statements use for this category.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -79,42 +80,42 @@ impl RowKind {
     }
 }
 
-/// Which events an operator means: those that fit all that is set.
+/// Search criteria for events. An event must match every field that is set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct EventFilter {
-    /// These, if any is named.
+    /// Matches events with one of these ids. An empty list matches all events.
     pub ids: Vec<Uuid>,
-    /// In this queue.
+    /// Matches events in this queue.
     pub queue: Option<String>,
-    /// Of this event type; an empty one is that of events without any.
+    /// Matches events of this type. An empty string matches events that have no type.
     pub event_type: Option<String>,
-    /// Of this aggregate: type and id.
+    /// Matches events with this ordering key (aggregate type and aggregate id).
     pub key: Option<(String, String)>,
-    /// With this text in their last error, in either case.
+    /// Matches events whose last error contains this text, ignoring case.
     pub error: Option<String>,
-    /// In one of these states, if any is named.
+    /// Matches events in one of these states. An empty list matches all states.
     pub states: Vec<EventState>,
-    /// Delivered, failed, given up or, while it waits, written at this time or later,
+    /// Matches events whose timestamp ([`StoredEvent::at`]) is at or after this time.
     pub since: Option<OffsetDateTime>,
-    /// and before this one.
+    /// Matches events whose timestamp ([`StoredEvent::at`]) is before this time.
     pub until: Option<OffsetDateTime>,
 }
 
 impl EventFilter {
-    /// Only the named events.
+    /// Creates a filter for the events with these ids. An empty list matches all events.
     #[must_use]
     pub fn ids(ids: Vec<Uuid>) -> Self {
         Self { ids, ..Self::default() }
     }
 
-    /// Whether events in this state may fit.
+    /// Returns whether events in `state` can match the filter.
     #[must_use]
     pub fn wants(&self, state: EventState) -> bool {
         self.states.is_empty() || self.states.contains(&state)
     }
 
-    /// The kinds of rows that may fit.
+    /// Returns the categories of rows that a search with this filter must scan.
     #[must_use]
     pub fn kinds(&self) -> Vec<RowKind> {
         let wants = |one, other| self.wants(one) || self.wants(other);
@@ -127,8 +128,10 @@ impl EventFilter {
         kinds.into_iter().filter(|(_, is_wanted)| *is_wanted).map(|(kind, _)| kind).collect()
     }
 
-    /// How many rows of a kind are to be looked at for the latest `limit` that fit: as many where the kind's index gives just these,
-    /// else the whole `window`.
+    /// Returns how many rows of `kind` to scan in order to find the latest `limit` matches.
+    ///
+    /// If the index returns only matching rows, `limit` rows are enough. Otherwise the result is the larger
+    /// of `window` and `limit`.
     #[must_use]
     pub fn looks_at(&self, kind: RowKind, window: i64, limit: i64) -> i64 {
         let is_plain =
@@ -140,7 +143,7 @@ impl EventFilter {
         }
     }
 
-    /// Whether an event fits.
+    /// Returns whether `event` matches the filter.
     #[must_use]
     pub fn fits(&self, event: &StoredEvent) -> bool {
         let is = |wanted: &Option<String>, text: &str| wanted.as_deref().is_none_or(|wanted| wanted == text);
@@ -164,49 +167,50 @@ impl EventFilter {
     }
 }
 
-/// A row of `outbox_tasks` without what it carries.
+/// A row of `outbox_tasks` without its payload and headers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct StoredEvent {
     /// The event's id.
     pub id: Uuid,
-    /// Insertion order.
+    /// The sequence number assigned at insertion.
     pub seq: i64,
     /// The row's queue.
     pub queue: String,
-    /// First half of the ordering key.
+    /// The aggregate type, which is the first part of the ordering key.
     pub aggregate_type: String,
-    /// Second half of the ordering key.
+    /// The aggregate id, which is the second part of the ordering key.
     pub aggregate_id: String,
     /// The event's type.
     pub event_type: Option<String>,
-    /// How it stands.
+    /// The event's current state.
     pub state: EventState,
-    /// When it was written.
+    /// When the event was inserted.
     #[serde(with = "time::serde::rfc3339")]
     pub created_at: OffsetDateTime,
-    /// When it is due, where it waits for a time.
+    /// When the event is due, if it is delayed or scheduled for a retry.
     #[serde(with = "time::serde::rfc3339::option")]
     pub due_at: Option<OffsetDateTime>,
-    /// It waits behind another event of its key.
+    /// Whether the event is parked behind another event with the same ordering key.
     pub is_behind: bool,
-    /// When it was delivered, failed, or was given up.
+    /// When the event was delivered, dead-lettered, discarded or cancelled.
     #[serde(with = "time::serde::rfc3339::option")]
     pub settled_at: Option<OffsetDateTime>,
-    /// Failures charged to it.
+    /// The number of failed attempts that count toward `max_retries`.
     pub retry_count: u32,
-    /// Its own bound on them.
+    /// Overrides the queue's `max_retries`.
     pub max_retries: Option<u32>,
-    /// Claims lost with it in hand.
+    /// The number of times a lease expired while this event was in flight.
     pub lost_count: u32,
-    /// Why it was not taken the last time.
+    /// The most recent delivery error.
     pub last_error: Option<String>,
-    /// Where it went, or the word for what became of it.
+    /// Where the sink stored the event. If an operator removed the event from its queue, this is
+    /// [`DISCARDED`](crate::DISCARDED) or [`CANCELLED`](crate::CANCELLED) instead.
     pub receipt: Option<String>,
 }
 
 impl StoredEvent {
-    /// An event of this identity that waits, with nothing else known. For stores to fill in.
+    /// Creates a waiting event whose other fields are empty, for a store to fill in.
     #[must_use]
     pub fn new(id: Uuid, seq: i64, created_at: OffsetDateTime) -> Self {
         Self {
@@ -229,31 +233,34 @@ impl StoredEvent {
         }
     }
 
-    /// The time that it is found by.
+    /// Returns the timestamp that searches filter and sort by: `settled_at` if it is set, otherwise
+    /// `created_at`.
     #[must_use]
     pub fn at(&self) -> OffsetDateTime {
         self.settled_at.unwrap_or(self.created_at)
     }
 
-    /// Its key, as people write it.
+    /// Returns the ordering key formatted for display, such as `Order/101`.
     #[must_use]
     pub fn key(&self) -> String {
         format!("{}/{}", self.aggregate_type, self.aggregate_id)
     }
 }
 
-/// What a search has found.
+/// The result of an event search.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FoundEvents {
-    /// The latest first.
+    /// The matching events, newest first.
     pub events: Vec<StoredEvent>,
-    /// All that could fit has been looked at, and all that fits is here.
+    /// Whether `events` contains every match. This is `false` if the scan or the result was truncated.
     pub is_complete: bool,
 }
 
 impl FoundEvents {
-    /// What a store has found in parts, each of one queue and kind.
+    /// Combines the matches of several scans, keeping the newest `limit` events.
+    ///
+    /// A store runs one scan per queue and [`RowKind`]. Set `scanned_all` if none of them stopped early.
     #[must_use]
     pub fn of(mut events: Vec<StoredEvent>, limit: u32, looked_at_all: bool) -> Self {
         events.sort_by_key(|event| std::cmp::Reverse((event.at(), event.seq)));
@@ -263,13 +270,13 @@ impl FoundEvents {
     }
 }
 
-/// All that the database knows of one event.
+/// The full record of one event, including its payload, failed attempts and operator actions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct EventHistory {
-    /// The row.
+    /// The event's metadata and state.
     pub event: StoredEvent,
-    /// The body.
+    /// The event's payload.
     pub payload: Payload,
     /// Overrides the payload's default content type.
     pub content_type: Option<String>,
@@ -277,18 +284,18 @@ pub struct EventHistory {
     pub headers: Option<String>,
     /// Overrides the queue's destination.
     pub destination: Option<String>,
-    /// Who has it in a claim, and until when.
+    /// If the event is in flight, the name of the relay that claimed it and the time the lease expires.
     pub claim: Option<(String, OffsetDateTime)>,
-    /// The session of the database that has locked the row, a relay's aside.
+    /// The process id of the database session that has locked the row, unless that session is a relay.
     pub locked_by: Option<i64>,
-    /// Each refusal that was charged to it, in their order.
+    /// The failed attempts that counted toward `max_retries`, oldest first.
     pub tries: Vec<EventTry>,
-    /// What people have done to it, in its order: the action's number.
+    /// The audit log numbers of the operator actions that changed the event, oldest first.
     pub actions: Vec<i64>,
 }
 
 impl EventHistory {
-    /// A row and its body, with nothing else known. For stores to fill in.
+    /// Creates a history that has only the event and its payload. The store fills in the other fields.
     #[must_use]
     pub fn new(event: StoredEvent, payload: Payload) -> Self {
         Self {
@@ -305,12 +312,12 @@ impl EventHistory {
     }
 }
 
-/// One refusal that was charged to an event.
+/// A failed delivery attempt that counted toward `max_retries`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct EventTry {
-    /// When.
+    /// When the attempt failed.
     #[serde(with = "time::serde::rfc3339")]
     pub at: OffsetDateTime,
-    /// What the sink said.
+    /// The error that the sink reported.
     pub error: String,
 }

@@ -1,4 +1,4 @@
-//! What people see and do by hand, beyond the counts and the FAILED rows of [`Store`](crate::Store).
+//! The [`AdminStore`] trait, which provides the database operations behind the CLI and the web console.
 
 use std::time::Duration;
 
@@ -9,31 +9,31 @@ use uuid::Uuid;
 
 use crate::{EventFilter, EventHistory, EventState, FoundEvents, StoreError};
 
-/// What is done to events by hand. Each only fits events in some states: others are left alone.
+/// A change that an operator makes to events. Each change skips events whose state it does not apply to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Change {
-    /// Failed ones are delivered again, with both counts at 0.
+    /// Queues dead letters for delivery again, and resets `retry_count` and `lost_count` to 0.
     Retry,
-    /// Failed ones are given up for good.
+    /// Discards dead letters, which unblocks their keys.
     Discard,
-    /// Waiting ones are given up for good.
+    /// Cancels waiting events, so that they are not delivered.
     Cancel,
-    /// What was discarded has failed again; what was cancelled waits again.
+    /// Turns discarded events back into dead letters, and cancelled events back into waiting events.
     Restore,
-    /// Delivered ones are delivered again, as they are.
+    /// Queues delivered events for delivery again, with their original ids.
     Replay,
-    /// Delivered ones are delivered again as new events, with ids of their own.
+    /// Queues copies of delivered events, with new ids.
     Copy,
-    /// Waiting and failed ones go to another queue.
+    /// Moves waiting events and dead letters to another queue.
     Move {
-        /// Its name.
+        /// The name of the target queue.
         to: String,
     },
 }
 
 impl Change {
-    /// Its name, in SQL and in the record of actions.
+    /// Returns the name that SQL statements and the audit log use for this change.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
@@ -47,7 +47,7 @@ impl Change {
         }
     }
 
-    /// The queue that events go to.
+    /// Returns the target queue of a move, or `None` for any other change.
     #[must_use]
     pub fn to(&self) -> Option<&str> {
         match self {
@@ -57,67 +57,69 @@ impl Change {
     }
 }
 
-/// What somebody has done by hand.
+/// An operator action, as recorded in the audit log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Action {
-    /// Its number.
+    /// The number that identifies the action.
     pub no: i64,
-    /// When.
+    /// When the action started.
     #[serde(with = "time::serde::rfc3339")]
     pub at: OffsetDateTime,
-    /// Who: a user and a machine.
+    /// The user and host that performed the action.
     pub who: String,
-    /// What: the name of a [`Change`], or `pause`, `resume`.
+    /// The kind of action, such as `pause`, `resume` or the name of a [`Change`](crate::Change).
     pub what: String,
-    /// To which events or queue, as one would write it on the command line.
+    /// The selected events or queue, in command-line syntax.
     pub filter: String,
-    /// To how many events.
+    /// The number of events that the action changed.
     pub events: u64,
-    /// When it was taken back.
+    /// When the action was undone, if it was.
     #[serde(with = "time::serde::rfc3339::option")]
     pub undone_at: Option<OffsetDateTime>,
 }
 
 impl Action {
-    /// An action that stands. For stores to fill in.
+    /// Creates an action that has changed no events and has not been undone, for a store to fill in.
     #[must_use]
     pub fn new(no: i64, at: OffsetDateTime, who: String, what: String, filter: String) -> Self {
         Self { no, at, who, what, filter, events: 0, undone_at: None }
     }
 }
 
-/// What a relay says of itself.
+/// The status that a relay periodically writes to the database.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RelayHeartbeat {
-    /// Its name.
+    /// The relay's name.
     pub relay: String,
-    /// Its version; `None` of one that says nothing and is only known by its claims: a version before this was said.
+    /// The relay's version. `None` if the relay is known only from its claims, as with releases that predate
+    /// heartbeats.
     pub version: Option<String>,
-    /// The machine.
+    /// The host that the relay runs on.
     pub host: String,
-    /// When it started.
+    /// When the relay started.
     pub started_at: OffsetDateTime,
-    /// How long ago it last gave a sign of life, by the database's clock.
+    /// The time since the last heartbeat, by the database clock.
     pub silent_for: Duration,
-    /// It has ended as it should.
+    /// Whether the relay has shut down cleanly.
     pub has_stopped: bool,
-    /// How its queues and sinks are, as JSON.
+    /// The status of the relay's queues and sinks, as JSON.
     pub report: String,
 }
 
-/// A relay says every 10 seconds how it is: one that has said nothing for so long is gone, or stands still.
+/// A relay that has sent no heartbeat for this long is assumed to have crashed or hung. Relays send one every
+/// 10 seconds.
 const SILENT: Duration = Duration::from_secs(30);
 
 impl RelayHeartbeat {
-    /// It runs, as far as anybody can tell.
+    /// Returns `true` if the relay has not shut down and its last heartbeat is less than 30 seconds old.
     #[must_use]
     pub fn is_alive(&self) -> bool {
         !self.has_stopped && self.silent_for < SILENT
     }
 
-    /// A relay that runs.
+    /// Creates the heartbeat of a running relay, with no version and an empty report.
     #[must_use]
     pub fn new(relay: String, host: String, started_at: OffsetDateTime) -> Self {
         let (silent_for, report) = (Duration::ZERO, "{}".to_owned());
@@ -125,52 +127,52 @@ impl RelayHeartbeat {
     }
 }
 
-/// A key whose events wait for one of them.
+/// An ordering key whose later events are waiting for a blocking event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct BlockedKey {
-    /// The queue.
+    /// The queue in which the key is blocked.
     pub queue: String,
-    /// The aggregate: type and id.
+    /// The aggregate type and the aggregate id.
     pub key: (String, String),
-    /// For how long.
+    /// How long the key has been blocked.
     pub held_for: Duration,
-    /// Why the event was not taken.
+    /// Why the blocking event could not be delivered.
     pub reason: Option<String>,
-    /// The event, with its type and how it stands; `None` when it is gone.
+    /// The id, type and state of the blocking event. `None` if that event no longer exists.
     pub head: Option<(Uuid, Option<String>, EventState)>,
-    /// How many wait behind it, counted up to 1,000.
+    /// The number of events waiting behind the blocking event, capped at 1,000.
     pub waiting: u64,
 }
 
 impl BlockedKey {
-    /// A key that waits for an event that is gone.
+    /// Creates a blocked key with no details about its blocking event, for a store to fill in.
     #[must_use]
     pub fn new(queue: String, key: (String, String), held_for: Duration) -> Self {
         Self { queue, key, held_for, reason: None, head: None, waiting: 0 }
     }
 }
 
-/// A session of the database that others may wait for.
+/// A database session that may be blocking delivery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Session {
-    /// Its process; 0 where the database does not tell.
+    /// The session's process id, or 0 if the database does not report one.
     pub pid: i64,
-    /// Who it says it is.
+    /// The application name that the client reported.
     pub application: String,
-    /// The database's user.
+    /// The database user that the session runs as.
     pub user: String,
-    /// How long its transaction has been open.
+    /// How long the session's transaction has been open.
     pub open_for: Duration,
-    /// Its last statement.
+    /// The session's most recent statement.
     pub query: String,
-    /// It keeps everybody from the table.
+    /// Whether the session holds a lock that blocks other sessions from using the outbox table.
     pub locks_table: bool,
 }
 
 impl Session {
-    /// A session with an open transaction.
+    /// Creates a session whose transaction has been open for `open_for`. The store fills in the other fields.
     #[must_use]
     pub fn new(pid: i64, open_for: Duration) -> Self {
         let (application, user, query) = (String::new(), String::new(), String::new());
@@ -178,59 +180,72 @@ impl Session {
     }
 }
 
-/// The work of operators. Nothing here is needed to deliver events.
+/// The administrative operations of a store. Event delivery does not depend on any of them.
 #[async_trait]
 pub trait AdminStore: Send + Sync {
-    /// The latest events that fit, at most `limit`. Where no index leads to them, only the latest `window` events of each queue and
-    /// kind are looked at.
+    /// Returns up to `limit` events that match `filter`, newest first.
+    ///
+    /// If no index covers the filter, the search scans only the latest `window` events of each queue and
+    /// [`RowKind`](crate::RowKind).
     async fn find(&self, filter: &EventFilter, window: u32, limit: u32) -> Result<FoundEvents, StoreError>;
 
-    /// The ids of all events that fit, in the order of their `seq`. May take long.
+    /// Returns the ids of all events that match `filter`, in `seq` order. This can be slow on a large table.
     async fn ids(&self, filter: &EventFilter) -> Result<Vec<Uuid>, StoreError>;
 
-    /// All that is known of one event.
+    /// Returns the history of an event, or `None` if the event does not exist.
     async fn story(&self, id: Uuid) -> Result<Option<EventHistory>, StoreError>;
 
-    /// Changes those of the events that it fits, in one transaction: give it a few hundred at a time, in their order. Claims of their
-    /// queues wait meanwhile. Says how many it has changed, and notes them with the action, if there is one.
+    /// Applies `change` to the given events in one transaction, and returns how many it changed.
+    ///
+    /// Events that the change does not apply to are skipped. If `action` is set, the changed events are
+    /// recorded under that audit log entry.
+    ///
+    /// The transaction blocks claims on the affected queues, so pass a few hundred ids at a time, in `seq`
+    /// order.
     async fn change(&self, change: &Change, ids: &[Uuid], action: Option<i64>) -> Result<u64, StoreError>;
 
-    /// Notes that somebody does something; returns the action's number.
+    /// Adds an entry to the audit log and returns its number. The arguments become the [`Action`] fields of
+    /// the same names.
     async fn begin_action(&self, who: &str, what: &str, filter: &str) -> Result<i64, StoreError>;
 
-    /// What was done by hand, the latest first.
+    /// Returns up to `limit` audit log entries, newest first.
     async fn actions(&self, limit: u32) -> Result<Vec<Action>, StoreError>;
 
-    /// The events of an action in the order of their `seq`, with the queue that each was in.
+    /// Returns the id and original queue of each event that an action changed, in `seq` order.
     async fn events_of(&self, action: i64) -> Result<Vec<(Uuid, String)>, StoreError>;
 
-    /// Notes that an action was taken back. False when it has been before.
+    /// Marks an action as undone. Returns `false` if it was already marked.
     async fn undone(&self, action: i64) -> Result<bool, StoreError>;
 
-    /// Writes down how a relay is.
+    /// Records a relay's heartbeat, replacing its previous one.
     async fn tell(&self, relay: &RelayHeartbeat) -> Result<(), StoreError>;
 
-    /// The relays of the last day, by name.
+    /// Returns the relays seen in the last day, sorted by name.
     async fn relays(&self) -> Result<Vec<RelayHeartbeat>, StoreError>;
 
-    /// Forgets a queue without events. False when it has some.
+    /// Unregisters an empty queue. Returns `false` if the queue still has events.
     async fn forget_queue(&self, queue: &str) -> Result<bool, StoreError>;
 
-    /// Keys whose events wait for one of them, at most `limit`.
+    /// Returns up to `limit` blocked ordering keys.
     async fn blocked_keys(&self, limit: u32) -> Result<Vec<BlockedKey>, StoreError>;
 
-    /// Sessions that hold events back: with a lock on the table, or a transaction that has been open for long and has written to
-    /// it. Never waits for a lock.
+    /// Returns the database sessions that are delaying events. Never waits indefinitely for a lock.
+    ///
+    /// A session is included if it has locked the outbox table, or has written to it in a long-running
+    /// transaction. The default implementation returns an empty list.
     async fn sessions(&self) -> Result<Vec<Session>, StoreError> {
         Ok(Vec::new())
     }
 
-    /// Deletes what was noted long ago: a bounded part. True when there may be more.
+    /// Deletes one batch of old heartbeats, attempt history and audit log data. Returns `true` if more may
+    /// remain.
     async fn tidy(&self) -> Result<bool, StoreError>;
 }
 
-/// How long the claims of a queue have it for themselves after a part of its events was changed, which took so long: twice that in the
-/// mean. `random` draws from 0 to 1, for whoever claims at a steady beat could meet each part.
+/// Returns how long to pause between the batches of a bulk change, so that claims are not starved.
+///
+/// `took` is the duration of the last batch, and the pause averages twice that. `random` is a number from 0
+/// to 1 that adds jitter. Without it, a relay that claims at a fixed interval could collide with every batch.
 #[must_use]
 pub fn turn_of_claims(took: Duration, random: f64) -> Duration {
     took.mul_f64(1.0 + 2.0 * random)

@@ -1,4 +1,7 @@
-//! Keys whose head is retried, their followers, and how they are let out.
+//! Contract cases for blocking and unblocking ordering keys.
+//!
+//! An event that is retried or snoozed becomes the *blocking event* of its key, called the "head" in case
+//! names. The later events with that key are its *followers*, which are parked until the key is unblocked.
 
 use std::time::Duration;
 
@@ -17,7 +20,7 @@ fn block(key: &str, hold_after: i64, released: bool) -> Block {
     Block { key: key.to_owned(), hold_after, released }
 }
 
-/// A retried row waits for its time, its key waits behind it, other keys go on.
+/// Checks that an event waiting for a retry blocks its own key and no other key.
 pub async fn retry_holds_the_key_and_nothing_else(h: &dyn Harness) {
     let seqs = insert(h, &[row("A", "A1"), row("A", "A2"), row("B", "B1")]).await;
     let mut relay = Relay::new(h, 10).await;
@@ -43,7 +46,8 @@ pub async fn retry_holds_the_key_and_nothing_else(h: &dyn Harness) {
     assert_eq!(h.blocks().await, [block("A", seqs[0], false)]);
 }
 
-/// When its head is delivered the key's followers go, in order, and the block with them.
+/// Checks that once the blocking event is delivered, its followers are delivered in order and the block is
+/// removed.
 pub async fn delivered_head_lets_followers_out(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("A", "A2"), row("A", "A3"), row("B", "B1")]).await;
     let mut relay = Relay::new(h, 3).await;
@@ -63,7 +67,8 @@ pub async fn delivered_head_lets_followers_out(h: &dyn Harness) {
     assert_eq!(h.blocks().await, []);
 }
 
-/// The row after a delivered one fails: what is before it stays delivered, what is behind it waits.
+/// Checks that when an event in the middle of a batch fails, earlier events stay delivered and later ones
+/// wait.
 pub async fn retry_in_the_middle_of_a_batch(h: &dyn Harness) {
     let seqs = insert(h, &[row("A", "A1"), row("A", "A2"), row("A", "A3")]).await;
     let mut relay = Relay::new(h, 10).await;
@@ -75,7 +80,8 @@ pub async fn retry_in_the_middle_of_a_batch(h: &dyn Harness) {
     assert_eq!(relay.drain().await, ["A2", "A3"]);
 }
 
-/// Several non-acks of one key in one settle: the lowest one is the head, and each is retried in its turn.
+/// Checks that when several events of one key fail in the same batch, the earliest becomes the blocking event
+/// and all are retried in order.
 pub async fn several_retries_of_one_key_in_one_settle(h: &dyn Harness) {
     let seqs = insert(h, &[row("A", "A1"), row("A", "A2"), row("A", "A3"), row("B", "B1")]).await;
     let mut relay = Relay::new(h, 10).await;
@@ -90,7 +96,8 @@ pub async fn several_retries_of_one_key_in_one_settle(h: &dyn Harness) {
     assert_eq!(h.blocks().await, []);
 }
 
-/// Many keys whose heads are delivered at the same time: their followers do not queue up behind a small share of each claim.
+/// Checks that when many keys are unblocked at once, their followers are claimed together and are not limited
+/// to a small share of each batch.
 pub async fn keys_released_together_go_on_together(h: &dyn Harness) {
     let labels = |kind: &str| (0..20).map(|n| format!("{kind}{n:02}")).collect::<Vec<_>>();
     let (heads, followers, others) = (labels("head"), labels("next"), labels("other"));
@@ -113,7 +120,7 @@ pub async fn keys_released_together_go_on_together(h: &dyn Harness) {
     assert_eq!(labels_of(&claim.events), [followers, others].concat());
 }
 
-/// A key that is held all the time while others are blocked and released again and again is neither forgotten nor stuck.
+/// Checks that a key stays blocked, and later resumes, while another key is repeatedly blocked and unblocked.
 pub async fn key_held_while_many_others_come_and_go(h: &dyn Harness) {
     let held = insert(h, &[row("A", "A1"), row("A", "A2")]).await;
     let mut relay = Relay::new(h, 1).await;
@@ -137,8 +144,8 @@ fn labels_of(events: &[Event]) -> Vec<String> {
     labels(events).into_iter().map(str::to_owned).collect()
 }
 
-/// A long queue of followers: touched once while their head is retried again and again, then all out in order, and
-/// the other keys go on all the time.
+/// Checks that followers are parked once and are not rewritten each time their blocking event is retried.
+/// Other keys continue meanwhile, and the followers are finally delivered in order.
 pub async fn many_followers_through_several_retries(h: &dyn Harness) {
     let mut rows = Vec::new();
     for n in 0..120 {
@@ -179,7 +186,7 @@ pub async fn many_followers_through_several_retries(h: &dyn Harness) {
     assert_eq!(h.blocks().await, []);
 }
 
-/// A released key with 199 followers, far behind what the other keys have come to.
+/// Sets up a newly unblocked key with 199 followers, after 1,100 newer events of another key were delivered.
 async fn far_behind(h: &dyn Harness) -> Relay {
     insert(h, &[numbered("A", 200), numbered("B", 1100)].concat()).await;
     let mut relay = Relay::new(h, 16).await;
@@ -196,7 +203,7 @@ fn numbered(key: &str, count: usize) -> Vec<NewRow> {
     (0..count).map(|n| row(key, &format!("{key}{n:03}"))).collect()
 }
 
-/// While the others fill each claim, a released key that is far behind has its turns all the same.
+/// Checks that an unblocked key with an old backlog makes progress even if other keys could fill every batch.
 pub async fn key_far_behind_has_its_turns(h: &dyn Harness) {
     let mut relay = far_behind(h).await;
     insert(h, &numbered("C", 1600)).await;
@@ -204,18 +211,20 @@ pub async fn key_far_behind_has_its_turns(h: &dyn Harness) {
     let followers: Vec<_> = delivered.iter().filter(|label| label.starts_with('A')).collect();
     assert_eq!(followers.len(), 199);
     assert!(followers.is_sorted(), "{followers:?}");
-    // The first of them comes in a claim that the others do not fill.
+    // Check the second follower, because the first one arrives in a batch that other keys do not fill.
     let second = delivered.iter().position(|label| label == followers[1]);
     assert!(second < Some(1500), "the followers waited for the end of the others: {second:?}");
     assert_eq!(h.blocks().await, []);
 }
 
-/// When the others end with a full claim, the next one finds a key that is far behind.
+/// Checks that an unblocked key with an old backlog is still found after the last events of other keys
+/// exactly fill a batch.
 pub async fn key_far_behind_is_not_forgotten(h: &dyn Harness) {
     let mut relay = far_behind(h).await;
     let mut followers = 199;
     while followers > 0 {
-        // A claim with one follower, a full one without, and then only followers are left.
+        // The 31 events produce three claims: one with a single follower, a full one without followers, and
+        // one with only followers.
         insert(h, &numbered("C", 31)).await;
         for _ in 0..3 {
             match relay.claim().await {
@@ -229,7 +238,7 @@ pub async fn key_far_behind_is_not_forgotten(h: &dyn Harness) {
     }
 }
 
-/// A few new rows of other keys do not wait until a released key has let its last follower out.
+/// Checks that new events of other keys do not wait for an unblocked key to drain its backlog.
 pub async fn others_go_before_a_long_queue_of_followers(h: &dyn Harness) {
     let mut relay = far_behind(h).await;
     for _ in 0..3 {
@@ -241,7 +250,7 @@ pub async fn others_go_before_a_long_queue_of_followers(h: &dyn Harness) {
     }
 }
 
-/// While followers are let out, new rows of the key queue up behind them, also when the last of them are in flight.
+/// Checks that new events of an unblocked key wait behind its remaining followers, including those in flight.
 pub async fn new_rows_queue_up_behind_released_followers(h: &dyn Harness) {
     let mut rows = vec![row("A", "A00")];
     rows.extend((1..20).map(|n| row("A", &format!("A{n:02}"))));
@@ -270,7 +279,7 @@ pub async fn new_rows_queue_up_behind_released_followers(h: &dyn Harness) {
     assert_eq!(h.blocks().await, []);
 }
 
-/// A follower that is retried in its turn becomes the head, and so on through the key.
+/// Checks that a follower that has to be retried becomes the new blocking event of its key.
 pub async fn follower_becomes_the_next_head(h: &dyn Harness) {
     let seqs = insert(h, &[row("A", "A1"), row("A", "A2"), row("A", "A3")]).await;
     let mut relay = Relay::new(h, 10).await;
@@ -297,7 +306,7 @@ pub async fn follower_becomes_the_next_head(h: &dyn Harness) {
     assert_eq!(h.blocks().await, []);
 }
 
-/// More blocked keys than a claim looks up at once.
+/// Checks that keys stay blocked when there are more of them than a claim reads in one lookup.
 pub async fn many_blocked_keys_hold_their_rows(h: &dyn Harness) {
     let keys: Vec<String> = (0..150).map(|n| format!("blocked{n}")).collect();
     for key in &keys {
@@ -308,14 +317,15 @@ pub async fn many_blocked_keys_hold_their_rows(h: &dyn Harness) {
     let mut relay = Relay::new(h, 200).await;
     let claim = relay.expect(&["A1", "B1"]).await;
     relay.publish(&claim).await;
-    // Blocks without a head are never let out: what is parked stays.
+    // These keys have no blocking event whose delivery could unblock them, so their events stay PENDING.
     assert!(h.rows().await.iter().all(|row| row.label.len() == 2 || row.status == "PENDING"));
     assert_eq!(h.blocks().await.len(), keys.len());
-    // Leave the tables consistent.
+    // Repair the artificial blocks, so that the table invariants hold when the test ends.
     relay.store.recover_orphans(&relay.policy).await.expect("recover");
 }
 
-/// The walk over a released key's followers stops at a row that is itself being retried and makes it the hold.
+/// Checks that claiming the followers of an unblocked key stops at one that is waiting for a retry. That
+/// follower becomes the new blocking event.
 pub async fn walk_stops_at_the_next_head(h: &dyn Harness) {
     let seqs = insert(h, &[row("A", "A1"), row("A", "A2"), row("A", "A3"), row("A", "A4")]).await;
     let mut relay = Relay::new(h, 1).await;
@@ -336,7 +346,8 @@ pub async fn walk_stops_at_the_next_head(h: &dyn Harness) {
     assert_eq!(h.blocks().await, []);
 }
 
-/// Released keys that have nothing left to give do not hide the next one, however small the batch.
+/// Checks that unblocked keys with no followers left do not keep a claim from finding another key's
+/// followers, even with a batch size of 1.
 pub async fn exhausted_keys_hide_no_followers(h: &dyn Harness) {
     let mut rows: Vec<_> = ["A", "B", "C"].map(|key| row(key, "head")).into();
     rows.push(row("D", "D1"));
@@ -355,8 +366,8 @@ pub async fn exhausted_keys_hide_no_followers(h: &dyn Harness) {
     assert_eq!(h.blocks().await, []);
 }
 
-/// The next head is in flight, in a claim that was told of no block: the key is busy, and the head does not become a
-/// hold that nobody would release.
+/// Checks that an event that is already in flight does not become the blocking event of its key. Its claim
+/// predates the block, so settling that claim would never unblock the key.
 pub async fn next_head_in_flight_keeps_the_key_busy(h: &dyn Harness) {
     let seqs = insert(h, &[row("A", "A1"), row("A", "A2"), row("A", "A3")]).await;
     let mut first = Relay::new(h, 1).await;
@@ -374,7 +385,7 @@ pub async fn next_head_in_flight_keeps_the_key_busy(h: &dyn Harness) {
     assert_eq!(h.blocks().await, []);
 }
 
-/// A delayed row holds nothing back, neither its key's ready rows nor a walk over followers.
+/// Checks that a delayed event blocks neither the ready events nor the parked followers of its key.
 pub async fn delayed_row_holds_nothing_back(h: &dyn Harness) {
     let seqs =
         insert(h, &[row("A", "A1"), row("A", "A2"), row("A", "A3").when(When::In(HOUR)), row("A", "A4")])
@@ -393,7 +404,8 @@ pub async fn delayed_row_holds_nothing_back(h: &dyn Harness) {
     assert_eq!(h.blocks().await, []);
 }
 
-/// A delayed row takes its place by seq when it falls due, and its next rows wait for it like for any other.
+/// Checks that once a delayed event is due, it is delivered in `seq` order with the other waiting events of
+/// its key.
 pub async fn delayed_row_takes_its_place_when_due(h: &dyn Harness) {
     insert(h, &[row("A", "A1").when(When::In(HOUR)), row("B", "B1")]).await;
     let mut relay = Relay::new(h, 10).await;
@@ -408,7 +420,7 @@ pub async fn delayed_row_takes_its_place_when_due(h: &dyn Harness) {
     relay.publish(&claim).await;
 }
 
-/// The relay that has a delayed row in flight gives none of its key's next rows either.
+/// Checks that a relay with a delayed event in flight does not claim later events with the same key.
 pub async fn delayed_row_in_flight_keeps_its_place(h: &dyn Harness) {
     let delayed = insert(h, &[row("B", "B1"), row("A", "A1").when(When::In(HOUR))]).await;
     let mut relay = Relay::new(h, 10).await;
@@ -423,7 +435,7 @@ pub async fn delayed_row_in_flight_keeps_its_place(h: &dyn Harness) {
     assert_eq!(relay.drain().await, ["A2"]);
 }
 
-/// New rows have half of each batch, beside any number that are tried again.
+/// Checks that new events get up to half of each batch, however many retries are due.
 pub async fn new_rows_go_out_beside_many_retries(h: &dyn Harness) {
     for ordering in [Ordering::Key, Ordering::None] {
         let queue = format!("{ordering:?}");
@@ -452,7 +464,8 @@ pub async fn new_rows_go_out_beside_many_retries(h: &dyn Harness) {
     }
 }
 
-/// Delayed rows beyond half a batch yield to new ones, but not to those of their own key.
+/// Checks that when due events are left out of a batch to make room for new ones, no new event overtakes a
+/// due event with the same key.
 pub async fn due_rows_that_yield_keep_their_keys_order(h: &dyn Harness) {
     let delayed: Vec<_> =
         (0..10).map(|n| row(&format!("K{n}"), &format!("K{n}-1")).when(When::In(HOUR))).collect();
@@ -468,7 +481,7 @@ pub async fn due_rows_that_yield_keep_their_keys_order(h: &dyn Harness) {
     }
 }
 
-/// A delayed row that falls due while its key is held waits with the others.
+/// Checks that a delayed event is parked if it becomes due while its key is blocked.
 pub async fn due_row_of_a_held_key_waits(h: &dyn Harness) {
     let seqs = insert(h, &[row("A", "A1"), row("A", "A2").when(When::In(HOUR)), row("A", "A3")]).await;
     let mut relay = Relay::new(h, 1).await;
@@ -481,7 +494,7 @@ pub async fn due_row_of_a_held_key_waits(h: &dyn Harness) {
     assert_eq!(relay.drain().await, ["A1", "A2", "A3"]);
 }
 
-/// Hold is a retry that costs the event nothing.
+/// Checks that snoozing an event blocks its key like a retry, but does not count an attempt.
 pub async fn hold_charges_nothing(h: &dyn Harness) {
     let seqs = insert(h, &[row("A", "A1"), row("A", "A2"), row("B", "B1")]).await;
     let mut relay = Relay::new(h, 10).await;
@@ -500,7 +513,7 @@ pub async fn hold_charges_nothing(h: &dyn Harness) {
     assert_eq!(relay.drain().await, ["A1", "A2"]);
 }
 
-/// A head that is given up under `skip` lets its followers out.
+/// Checks that with `on_failed = "skip"`, a key is unblocked when its blocking event becomes a dead letter.
 pub async fn skipped_head_lets_followers_out(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("A", "A2"), row("A", "A3")]).await;
     let mut relay = Relay::new(h, 1).await;

@@ -1,11 +1,12 @@
-//! Bytes in are bytes out, and a claim carries no more of them than it may.
+//! Contract cases for byte-exact payloads and the `batch_bytes` limit.
 
 use bytes::Bytes;
 
 use super::{Harness, NewRow, Relay, insert, row};
 use crate::{Claimed, Payload};
 
-/// Payloads from 1 byte to 5 MB under a byte budget: no claim exceeds it unless a single row does.
+/// Checks that a claim exceeds `batch_bytes` only if it has a single event. Payloads range from 1 byte to 5
+/// MB.
 pub async fn byte_budget_bounds_a_claim(h: &dyn Harness) {
     let sizes = [1, 5_000_000, 10, 700_000, 700_000, 1_200_000, 1, 3_000_000, 1, 999_999, 1, 64, 2_000_001];
     let rows: Vec<NewRow> = sizes
@@ -43,7 +44,8 @@ fn json(text: &'static str) -> Payload {
     Payload::Json(Bytes::from_static(text.as_bytes()))
 }
 
-/// Every column that goes out comes out as it went in: white space, key order, duplicate keys, any unicode, any byte.
+/// Checks that a claim returns every delivered column unchanged. This covers JSON whitespace, key order and
+/// duplicate keys, as well as Unicode text and arbitrary bytes.
 pub async fn every_byte_comes_out_as_it_went_in(h: &dyn Harness) {
     let payloads = [
         json("{\"b\":1,\"a\":2}"),
@@ -88,7 +90,7 @@ pub async fn every_byte_comes_out_as_it_went_in(h: &dyn Harness) {
     relay.publish(&claim).await;
 }
 
-/// Settling and claiming again does not change the bytes either.
+/// Checks that retrying or requeuing an event does not change its payload.
 pub async fn retried_row_keeps_its_bytes(h: &dyn Harness) {
     let body = json(" { \"z\" : [ 1,2 ] , \"z\":0 }");
     insert(h, &[row("A", "A1").payload(body.clone())]).await;

@@ -1,11 +1,11 @@
-//! What a claim takes, and what it says when it takes nothing.
+//! Contract cases for which events a claim selects, and for its result when it selects none.
 
 use std::time::Duration;
 
 use super::{Available, Harness, Relay, When, insert, labels, row};
 use crate::Claimed;
 
-/// Nothing there: Empty, and no time to wait for.
+/// Checks that claiming from an empty queue returns `Empty` with no due time.
 pub async fn empty_queue(h: &dyn Harness) {
     let mut relay = Relay::new(h, 10).await;
     assert_eq!(relay.expect_empty().await, None);
@@ -13,7 +13,7 @@ pub async fn empty_queue(h: &dyn Harness) {
     assert_eq!(relay.expect_empty().await, None);
 }
 
-/// Rows of one transaction have equal timestamps; seq alone orders them.
+/// Checks that events from one transaction are ordered by `seq`, even though their timestamps are equal.
 pub async fn equal_timestamps(h: &dyn Harness) {
     let expected: Vec<_> = (0..40).map(|n| format!("A{n:02}")).collect();
     let rows: Vec<_> = expected.iter().map(|label| row("A", label)).collect();
@@ -30,7 +30,8 @@ pub async fn equal_timestamps(h: &dyn Harness) {
     assert!(seqs.is_sorted());
 }
 
-/// A claim takes at most a batch, oldest first, and dates itself by the database's clock.
+/// Checks that a claim returns at most `batch` events, oldest first, and is timestamped by the database
+/// clock.
 pub async fn batch_is_the_limit(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("B", "B1"), row("A", "A2"), row("C", "C1")]).await;
     let mut relay = Relay::new(h, 3).await;
@@ -46,7 +47,7 @@ pub async fn batch_is_the_limit(h: &dyn Harness) {
     assert_eq!(relay.expect_empty().await, None);
 }
 
-/// While a row is in flight nobody gets another row of its key.
+/// Checks that while an event is in flight, no relay can claim another event with the same key.
 pub async fn key_in_flight_is_taken(h: &dyn Harness) {
     insert(h, &[row("A", "A1")]).await;
     let (mut first, mut second) = (Relay::new(h, 10).await, Relay::new(h, 10).await);
@@ -60,7 +61,8 @@ pub async fn key_in_flight_is_taken(h: &dyn Harness) {
     assert_eq!(second.drain().await, ["A2"]);
 }
 
-/// The key is the pair: another aggregate type with the same id, or the same key in another queue, is free.
+/// Checks that an event in flight does not block the same aggregate id under another aggregate type or in
+/// another queue.
 pub async fn key_is_type_and_id_within_a_queue(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("A", "elsewhere").queue("other")]).await;
     let mut relay = Relay::new(h, 10).await;
@@ -73,7 +75,8 @@ pub async fn key_is_type_and_id_within_a_queue(h: &dyn Harness) {
     other.expect(&["elsewhere"]).await;
 }
 
-/// A hot key in flight does not starve the free keys far behind it: the window grows until it finds them.
+/// Checks that a key with a large backlog does not starve other keys while it is in flight. The scan window
+/// must grow until it reaches their events.
 pub async fn hot_key_in_flight_with_free_keys_behind(h: &dyn Harness) {
     let mut rows: Vec<_> = (0..150).map(|n| row("A", &format!("A{n:03}"))).collect();
     rows.extend((0..4).map(|n| row(&format!("B{n}"), &format!("B{n}"))));
@@ -89,8 +92,8 @@ pub async fn hot_key_in_flight_with_free_keys_behind(h: &dyn Harness) {
     assert_eq!(second.drain().await, rest);
 }
 
-/// A due row whose place lies beyond a ready window that was cut off would overtake rows of its key that the window
-/// does not show: it waits for a later claim.
+/// Checks that a due event waits for a later claim if the scan of ready events stopped before its `seq`.
+/// Otherwise it could overtake earlier events of its key that the scan did not reach.
 pub async fn due_row_beyond_a_cut_off_window_waits(h: &dyn Harness) {
     insert(h, &[row("H", "H1"), row("H", "H2")]).await;
     let (mut first, mut second) = (Relay::new(h, 4).await, Relay::new(h, 4).await);
@@ -110,7 +113,8 @@ pub async fn due_row_beyond_a_cut_off_window_waits(h: &dyn Harness) {
     assert_eq!(all, ["A1", "A2"]);
 }
 
-/// The same while the key waits behind a retried row: parked there, the due row would go first once the key is released.
+/// Repeats [`due_row_beyond_a_cut_off_window_waits`] with a blocked key. If the due event were parked before
+/// the earlier events, it would overtake them when the key is unblocked.
 pub async fn due_row_of_a_held_key_beyond_a_cut_off_window_waits(h: &dyn Harness) {
     insert(h, &[row("A", "A1")]).await;
     let mut relay = Relay::new(h, 4).await;
@@ -125,8 +129,8 @@ pub async fn due_row_of_a_held_key_beyond_a_cut_off_window_waits(h: &dyn Harness
     assert_eq!(delivered, ["A1", "A2", "A3"]);
 }
 
-/// A time that has already passed when the row is inserted means ready, also in a transaction that is older than the
-/// last look at the due rows.
+/// Checks that an event inserted with a past `available_at` is ready immediately, even if its transaction
+/// began before the last scan for due events.
 pub async fn available_at_already_past_at_insert(h: &dyn Harness) {
     insert(h, &[row("D", "D1").when(When::In(Duration::from_secs(3600)))]).await;
     let mut relay = Relay::new(h, 10).await;
@@ -150,7 +154,8 @@ pub async fn available_at_already_past_at_insert(h: &dyn Harness) {
     assert!(rows.iter().all(|row| row.status == "PUBLISHED"));
 }
 
-/// A paused queue gives nothing until it is resumed, and what is in flight is settled as usual.
+/// Checks that a paused queue yields no events until it is resumed, and that open claims can still be
+/// settled.
 pub async fn paused_queue(h: &dyn Harness) {
     insert(h, &[row("A", "A1")]).await;
     let mut relay = Relay::new(h, 10).await;
@@ -164,7 +169,8 @@ pub async fn paused_queue(h: &dyn Harness) {
     assert_eq!(relay.drain().await, ["A2"]);
 }
 
-/// Rows that a stranger has locked make no claim wait: their keys are left out until the lock is gone.
+/// Checks that a claim does not wait for a row that another transaction has locked. It skips the row's key
+/// until the lock is released.
 pub async fn row_locked_by_a_stranger(h: &dyn Harness) {
     if !h.concurrent_writers() {
         return;
@@ -185,7 +191,8 @@ pub async fn row_locked_by_a_stranger(h: &dyn Harness) {
     assert_eq!(relay.expect_empty().await, None);
 }
 
-/// A follower that a stranger has locked is left out as well, and so is a row that should be parked.
+/// Checks that a claim skips a follower that another transaction has locked, both before and after the
+/// follower is parked.
 pub async fn follower_locked_by_a_stranger(h: &dyn Harness) {
     if !h.concurrent_writers() {
         return;
@@ -215,8 +222,8 @@ pub async fn follower_locked_by_a_stranger(h: &dyn Harness) {
     assert_eq!(relay.drain().await, ["A2", "A3"]);
 }
 
-/// The head of a key is delivered while another transaction, as a foreign key does, has locked the next row: the rows behind
-/// that one do not overtake it.
+/// Checks that later events do not overtake a locked follower after the blocking event is delivered. A
+/// foreign key check can take such a lock.
 pub async fn follower_locked_while_its_head_is_delivered(h: &dyn Harness) {
     if !h.concurrent_writers() {
         return;
@@ -239,7 +246,8 @@ pub async fn follower_locked_while_its_head_is_delivered(h: &dyn Harness) {
     assert_eq!(relay.drain().await, ["A2", "A3"]);
 }
 
-/// Rows that cannot be parked, because the first of them is locked, fill all that a claim looks at: there may be more behind.
+/// Checks that a claim returns `Busy` if its scan window is full of followers that it cannot park because the
+/// first one is locked. Claimable events may lie beyond the window.
 pub async fn followers_of_a_locked_row_do_not_pass_for_all_there_is(h: &dyn Harness) {
     if !h.concurrent_writers() {
         return;
@@ -261,7 +269,7 @@ pub async fn followers_of_a_locked_row_do_not_pass_for_all_there_is(h: &dyn Harn
     assert_eq!(relay.drain().await, ["B1"]);
 }
 
-/// A claim does not wait for another claimer's lock either.
+/// Checks that a claim returns `Busy` instead of waiting when another claimer holds the queue lock.
 pub async fn locked_queue_is_busy(h: &dyn Harness) {
     if !h.concurrent_writers() {
         return;
@@ -276,7 +284,7 @@ pub async fn locked_queue_is_busy(h: &dyn Harness) {
     relay.expect(&["A1"]).await;
 }
 
-/// The queue's lock of one queue is nobody else's.
+/// Checks that pausing or sweeping one queue does not affect another queue.
 pub async fn queues_do_not_meet(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("A", "other").queue("other")]).await;
     let mut relay = Relay::new(h, 10).await;
@@ -289,7 +297,7 @@ pub async fn queues_do_not_meet(h: &dyn Harness) {
     assert_eq!(other.try_settle(&claim, &[super::published()]).await, crate::Settled::Done);
 }
 
-/// Waiting ends when a row is committed, long before its limit.
+/// Checks that committing an event wakes a waiting claimer long before its timeout.
 pub async fn wait_ends_with_a_new_row(h: &dyn Harness) {
     let policy = std::sync::Arc::new(crate::QueuePolicy::named("default"));
     let store = h.store().await;
@@ -298,7 +306,7 @@ pub async fn wait_ends_with_a_new_row(h: &dyn Harness) {
     assert!(matches!(claimer.claim().await.expect("claim"), Claimed::Empty { next_due: None }));
     let waiting = tokio::spawn(async move {
         let end = std::time::Instant::now() + Duration::from_secs(30);
-        // Early returns are allowed: whoever waits claims and waits again.
+        // Spurious wakeups are allowed, so keep waiting until a claim returns events.
         loop {
             claimer.wait(Duration::from_secs(600)).await;
             match claimer.claim().await.expect("claim") {

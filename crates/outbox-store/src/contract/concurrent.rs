@@ -1,4 +1,4 @@
-//! Several relays at once on one queue.
+//! Contract cases in which several relays work concurrently on one database.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::{Arc, Mutex};
@@ -9,7 +9,7 @@ use crate::{Claimed, Event, Ordering, StoreError, Verdict};
 
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// What all relays of a case have delivered, and hold right now.
+/// A fake sink, shared by all relays in a test, that tracks in-flight and delivered events.
 #[derive(Default)]
 struct Sink {
     in_hand: HashSet<i64>,
@@ -31,7 +31,8 @@ impl Sink {
         }
     }
 
-    /// Delivers what is not to be retried and gives the verdicts: a failure releases the rest of its key.
+    /// Simulates delivery and returns the verdicts. In an ordered queue, a failure requeues the later events
+    /// with the same key.
     fn deliver(&mut self, events: &[Event], fails: impl Fn(&Event) -> bool, ordered: bool) -> Vec<Verdict> {
         let mut failed = HashSet::new();
         let mut verdicts = Vec::new();
@@ -51,7 +52,8 @@ impl Sink {
         verdicts
     }
 
-    /// Before the settle: afterwards another relay may have the rows already.
+    /// Marks the events as no longer in flight. Call this before settling, because another relay may claim
+    /// them immediately afterwards.
     fn give_back(&mut self, events: &[Event]) {
         for event in events {
             self.in_hand.remove(&event.seq);
@@ -118,7 +120,8 @@ fn assert_ordered(first: &[(String, i64)]) {
     }
 }
 
-/// Four relays, failures now and then: every row is in one claim at a time and each key's first deliveries are in order.
+/// Checks that with four relays and occasional failures, no event is in two claims at once and each key's
+/// first deliveries are in order.
 pub async fn ordered_relays_race(h: &dyn Harness) {
     let mut relays = Vec::new();
     for _ in 0..4 {
@@ -134,7 +137,7 @@ pub async fn ordered_relays_race(h: &dyn Harness) {
     assert_eq!(h.claims().await, [0; 0]);
 }
 
-/// The same on few keys, where claims are small and blocks are frequent.
+/// Repeats [`ordered_relays_race`] with only two keys, so that claims are small and keys are often blocked.
 pub async fn ordered_relays_race_on_hot_keys(h: &dyn Harness) {
     let mut relays = Vec::new();
     for batch in [1, 3, 50] {
@@ -148,7 +151,8 @@ pub async fn ordered_relays_race_on_hot_keys(h: &dyn Harness) {
     assert_eq!(h.blocks().await, []);
 }
 
-/// Unordered relays share the rows without waiting for one another and without taking one twice.
+/// Checks that concurrent relays deliver every event of an unordered queue, and that no event is in two
+/// claims at once.
 pub async fn unordered_relays_race(h: &dyn Harness) {
     let mut relays = Vec::new();
     for _ in 0..4 {
@@ -159,7 +163,7 @@ pub async fn unordered_relays_race(h: &dyn Harness) {
     assert_eq!(h.claims().await, [0; 0]);
 }
 
-/// Two processes that migrate at once both succeed, and each migration runs once.
+/// Checks that two concurrent calls to `migrate` both succeed, and that each migration runs once.
 pub async fn migrations_race(h: &dyn Harness) {
     let first = h.unmigrated().await;
     let second = Arc::clone(&first);

@@ -1,12 +1,12 @@
-//! Transactions that draw their seq early and commit late.
+//! Contract cases for late commits, where an event becomes visible after events with a higher `seq`.
 //!
-//! Where there is one writer at a time these hold trivially, but the same rules are asked for: nothing of an open
-//! transaction is delivered, and afterwards the order is right.
+//! Uncommitted events must never be delivered, and each key must stay in order after the commit. A
+//! single-writer engine cannot commit out of order, so it skips most of these cases.
 
 use super::{Block, Harness, Relay, insert, labels, retry, row};
 use crate::{Claimed, StoreError};
 
-/// Rows of an open transaction are not seen, rows that are rolled back never are.
+/// Checks that uncommitted and rolled-back events are never claimed.
 pub async fn nothing_of_an_open_transaction(h: &dyn Harness) {
     let mut relay = Relay::new(h, 10).await;
     let mut open = h.begin().await;
@@ -21,8 +21,8 @@ pub async fn nothing_of_an_open_transaction(h: &dyn Harness) {
     assert_eq!(relay.drain().await, ["A1"]);
 }
 
-/// A key's writer draws its seq, other keys move on, it commits, and its next transaction commits at once after: the
-/// key's rows arrive in order and the others are not held up.
+/// Checks that an event that commits late is delivered before the next event of its key, which commits
+/// immediately afterwards. Other keys must not wait for the open transaction.
 pub async fn late_commit_keeps_its_place(h: &dyn Harness) {
     if !h.concurrent_writers() {
         return;
@@ -42,7 +42,8 @@ pub async fn late_commit_keeps_its_place(h: &dyn Harness) {
     assert_eq!(relay.drain().await, ["A1", "A2", "B30"]);
 }
 
-/// The same with the late row committed alone: it is found although every scan has passed it.
+/// Checks that an event that commits late is found even though every relay has already scanned past its
+/// `seq`.
 pub async fn late_commit_is_found(h: &dyn Harness) {
     if !h.concurrent_writers() {
         return;
@@ -62,7 +63,7 @@ pub async fn late_commit_is_found(h: &dyn Harness) {
     }
 }
 
-/// Many open transactions that end in another order than they began.
+/// Checks that each key stays in order when many transactions commit in a different order than they began.
 pub async fn late_commits_in_any_order(h: &dyn Harness) {
     if !h.concurrent_writers() {
         return;
@@ -85,8 +86,10 @@ pub async fn late_commits_in_any_order(h: &dyn Harness) {
     }
 }
 
-/// A transaction that began after the newest one that has ended lies beyond the snapshot's list of running ones, and
-/// may have drawn an earlier seq than a row that is already visible.
+/// Checks that a late commit is found even if the claim's snapshot did not list its transaction as running.
+///
+/// A PostgreSQL snapshot omits transactions that are newer than the newest completed one. Such a transaction
+/// can still have a lower `seq` than a visible row.
 pub async fn younger_transaction_draws_an_earlier_seq(h: &dyn Harness) {
     if !h.concurrent_writers() {
         return;
@@ -94,7 +97,8 @@ pub async fn younger_transaction_draws_an_earlier_seq(h: &dyn Harness) {
     let mut relay = Relay::new(h, 10).await;
     for _ in 0..20 {
         let mut older = h.begin().await;
-        // Gives it its id, and leaves no row that would hold the scan's start down.
+        // This insert assigns the transaction id. It uses another queue so that it does not affect where the
+        // scan starts.
         older.insert(&row("C", "C1").queue("other")).await;
         let mut younger = h.begin().await;
         younger.insert(&row("A", "A1")).await;
@@ -107,7 +111,8 @@ pub async fn younger_transaction_draws_an_earlier_seq(h: &dyn Harness) {
     }
 }
 
-/// A delayed row that commits late and is due at once is found although the due rows were looked through before.
+/// Checks that a delayed event that commits late is found even though the relay has already scanned past its
+/// due time.
 pub async fn late_commit_of_a_due_row(h: &dyn Harness) {
     if !h.concurrent_writers() {
         return;
@@ -115,7 +120,7 @@ pub async fn late_commit_of_a_due_row(h: &dyn Harness) {
     let hour = std::time::Duration::from_secs(3600);
     let mut relay = Relay::new(h, 10).await;
     let mut late = h.begin().await;
-    // Due some milliseconds after its insert: not in the past then, but before the next looks at the due rows.
+    // The due time is in the future at the insert, but passes before the next scan for due events.
     late.insert(&row("A", "A1").when(super::When::In(std::time::Duration::from_millis(20)))).await;
     insert(h, &[row("D", "D1").when(super::When::In(hour))]).await;
     tokio::time::sleep(std::time::Duration::from_millis(40)).await;
@@ -125,7 +130,8 @@ pub async fn late_commit_of_a_due_row(h: &dyn Harness) {
     assert_eq!(relay.drain().await, ["A1"]);
 }
 
-/// A row below a held head commits late: it goes first, and when it is retried as well it is the hold.
+/// Checks that an event that commits late is claimed if its `seq` is lower than that of the key's blocking
+/// event. If it fails too, it becomes the new blocking event.
 pub async fn head_displaced_by_a_late_row(h: &dyn Harness) {
     if !h.concurrent_writers() {
         return;
@@ -149,8 +155,8 @@ pub async fn head_displaced_by_a_late_row(h: &dyn Harness) {
     assert_eq!(h.blocks().await, []);
 }
 
-/// A late row that lands among followers that are already on their way out is delivered all the same, and the key is free
-/// afterwards. In which place is not promised: two transactions have written to the key at once.
+/// Checks that an event that commits while its key is draining followers is delivered, and that the block is
+/// then removed. Its position is not guaranteed, because two transactions wrote to the key concurrently.
 pub async fn late_row_among_released_followers(h: &dyn Harness) {
     if !h.concurrent_writers() {
         return;

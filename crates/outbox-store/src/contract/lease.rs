@@ -1,14 +1,14 @@
-//! Claims that run out, their rows, and owners that come back too late.
+//! Contract cases for lease expiry, crash recovery, and relays that try to settle a claim they have lost.
 
 use std::time::Duration;
 
 use super::{Available, Harness, NewRow, Relay, Row, insert, labels, published, release, retry, row};
 use crate::{Claimed, MAX_RETRIES_EXCEEDED, OnFailed, Ordering, Settled, StoreError, Verdict};
 
-/// A stale owner settles nothing, whatever its verdicts, before and after somebody else has taken the rows.
+/// Checks that settling a swept claim changes nothing, both before and after another relay claims its events.
 pub async fn stale_settle_changes_nothing(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("A", "A2"), row("B", "B1")]).await;
-    // Once lost, each weighs eight.
+    // The batch must be large, because each event counts as eight rows after its claim has expired once.
     let (mut first, mut second) = (Relay::new(h, 64).await, Relay::new(h, 64).await);
     let stale = first.expect(&["A1", "A2", "B1"]).await;
     h.expire_claims().await;
@@ -39,7 +39,7 @@ pub async fn stale_settle_changes_nothing(h: &dyn Harness) {
     assert_eq!(h.rows().await, before);
 }
 
-/// A claim can be settled once.
+/// Checks that a claim can be settled only once.
 pub async fn second_settle_is_stale(h: &dyn Harness) {
     insert(h, &[row("A", "A1")]).await;
     let mut relay = Relay::new(h, 10).await;
@@ -50,7 +50,7 @@ pub async fn second_settle_is_stale(h: &dyn Harness) {
     assert_eq!(relay.drain().await, ["A1"]);
 }
 
-/// Until somebody takes the claim apart, its owner may still settle it.
+/// Checks that a relay can still settle an expired claim until a sweep recovers it.
 pub async fn expired_claim_settles_until_it_is_swept(h: &dyn Harness) {
     insert(h, &[row("A", "A1")]).await;
     let mut relay = Relay::new(h, 10).await;
@@ -61,7 +61,8 @@ pub async fn expired_claim_settles_until_it_is_swept(h: &dyn Harness) {
     assert_eq!(h.rows().await[0].status, "PUBLISHED");
 }
 
-/// What is settled first lets its keys go on; the others wait for the rest, whether that is settled or lost.
+/// Checks that the two parts of a split claim are independent. Settling the first part lets its keys
+/// continue, while keys in the second part wait until that part is settled or swept.
 pub async fn claim_is_settled_in_two_parts(h: &dyn Harness) {
     for is_lost in [false, true] {
         insert(h, &[row("A", "A1"), row("B", "B1"), row("A", "A2"), row("C", "C1")]).await;
@@ -77,7 +78,8 @@ pub async fn claim_is_settled_in_two_parts(h: &dyn Harness) {
         let next = relay.expect(&["C2"]).await;
         relay.publish(&next).await;
         relay.expect_held().await;
-        // Out of the way, or each claim would read them again while the rest has no answer.
+        // The followers must be parked. Otherwise every claim would scan them again while the second part is
+        // in flight.
         let behind = |row: &Row| followers[..2].contains(&row.seq);
         let rows = h.rows().await;
         assert!(
@@ -99,7 +101,7 @@ pub async fn claim_is_settled_in_two_parts(h: &dyn Harness) {
     }
 }
 
-/// Somebody else has the rows.
+/// Checks that a swept claim cannot be split, both before and after its events are claimed again.
 pub async fn lost_claim_is_not_split(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("B", "B1")]).await;
     let mut relay = Relay::new(h, 64).await;
@@ -113,7 +115,7 @@ pub async fn lost_claim_is_not_split(h: &dyn Harness) {
     relay.publish(&claim).await;
 }
 
-/// The sweep leaves live claims alone, takes one expired claim at a time, and says what it did.
+/// Checks that a sweep ignores active claims, recovers one expired claim per call, and reports the result.
 pub async fn sweep_takes_expired_claims_one_by_one(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("B", "B1"), row("C", "C1")]).await;
     let mut relay = Relay::new(h, 2).await;
@@ -148,7 +150,8 @@ pub async fn sweep_takes_expired_claims_one_by_one(h: &dyn Harness) {
     assert_eq!(relay.drain().await.len(), 3);
 }
 
-/// A relay dies between claim and settle: its rows are delivered again, in order, by another and by itself reborn.
+/// Checks that if a relay crashes before settling, its events are delivered in order after a sweep. Until
+/// then no relay can claim them, including the restarted one.
 pub async fn crash_between_claim_and_settle(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("A", "A2"), row("B", "B1")]).await;
     let (mut first, mut second) = (Relay::new(h, 10).await, Relay::new(h, 10).await);
@@ -163,7 +166,7 @@ pub async fn crash_between_claim_and_settle(h: &dyn Harness) {
     assert_eq!(second.drain().await, ["A1", "A2", "B1", "A3"]);
 }
 
-/// A lost claim may hold ready rows, due rows and followers: all of them are found again, each where it was.
+/// Checks that a sweep returns ready events, due events and followers to their state before the claim.
 pub async fn sweep_finds_every_kind_of_row(h: &dyn Harness) {
     let seqs = insert(h, &[row("A", "A1"), row("A", "A2"), row("A", "A3"), row("B", "B1")]).await;
     let mut relay = Relay::new(h, 64).await;
@@ -206,7 +209,7 @@ pub async fn sweep_finds_every_kind_of_row(h: &dyn Harness) {
     assert_eq!(h.blocks().await, []);
 }
 
-/// Rows of lost claims are taken a full batch, then an eighth, a sixty-fourth, and at last one at a time.
+/// Checks that the batch size shrinks by a factor of eight each time a claim expires, down to a single event.
 pub async fn rows_of_lost_claims_are_taken_fewer_and_fewer(h: &dyn Harness) {
     let rows: Vec<NewRow> = (0..500).map(|n| row(&format!("K{n}"), "x")).collect();
     insert(h, &rows).await;
@@ -220,7 +223,8 @@ pub async fn rows_of_lost_claims_are_taken_fewer_and_fewer(h: &dyn Harness) {
     }
 }
 
-/// A row that kills its relays is given up once it was alone in as many lost claims; its neighbours are delivered.
+/// Checks that a poison message, which crashes every relay that claims it, is isolated and becomes a dead
+/// letter. All other events must be delivered.
 pub async fn row_that_kills_relays_ends_failed(h: &dyn Harness) {
     let mut rows: Vec<NewRow> = (0..40).map(|n| row(&format!("K{}", n % 20), "innocent")).collect();
     rows[17].event_type = Some("killer".to_owned());
@@ -252,7 +256,8 @@ pub async fn row_that_kills_relays_ends_failed(h: &dyn Harness) {
     assert!(killer[0].failed && killer[0].settled && killer[0].claim_token.is_none());
 }
 
-/// Whoever shared a claim may be innocent: however often it was lost, it is not given up.
+/// Checks that an event that shared its expired claim never becomes a dead letter, whatever its `lost_count`.
+/// Another event in the claim may have caused the crash.
 pub async fn row_in_company_is_not_given_up(h: &dyn Harness) {
     let seqs = insert(h, &[row("A", "A1"), row("B", "B1")]).await;
     let mut relay = Relay::new(h, 10).await;
@@ -266,7 +271,8 @@ pub async fn row_in_company_is_not_given_up(h: &dyn Harness) {
     assert!(h.rows().await.iter().all(|row| row.status == "PENDING" && row.lost_count == 6));
 }
 
-/// The row's own bound counts, not only the queue's; at the bound itself it is given one more chance.
+/// Checks that an event's own `max_retries` limits its expired claims. The event becomes a dead letter only
+/// when `lost_count` exceeds the limit.
 pub async fn own_max_retries_bounds_lost_claims(h: &dyn Harness) {
     insert(h, &[row("A", "A1").max_retries(1)]).await;
     let mut relay = Relay::new(h, 10).await;
@@ -280,7 +286,8 @@ pub async fn own_max_retries_bounds_lost_claims(h: &dyn Harness) {
     assert_eq!((failed.lost_count, failed.event_type.as_deref()), (2, Some("A1")));
 }
 
-/// Giving a row up in a sweep is a settle as Failed: under `block` its key waits, under `skip` followers go.
+/// Checks that `on_failed` also applies to a dead letter created by a sweep: `"block"` blocks its key and
+/// `"skip"` does not.
 pub async fn sweep_that_fails_a_head_follows_on_failed(h: &dyn Harness) {
     for (key, on_failed) in [("S", OnFailed::Skip), ("B", OnFailed::Block)] {
         let queue = format!("queue-{key}");
@@ -309,7 +316,7 @@ pub async fn sweep_that_fails_a_head_follows_on_failed(h: &dyn Harness) {
     }
 }
 
-/// Two sweepers at once: each claim is taken apart once and its rows are charged once.
+/// Checks that two concurrent sweepers recover each claim once and increment each `lost_count` once.
 pub async fn concurrent_sweeps(h: &dyn Harness) {
     let rows: Vec<_> = (0..30).map(|n| row(&format!("K{n}"), "x")).collect();
     insert(h, &rows).await;
@@ -343,7 +350,8 @@ pub async fn concurrent_sweeps(h: &dyn Harness) {
     assert!(h.rows().await.iter().all(|row| row.status == "PENDING" && row.lost_count == 1));
 }
 
-/// A PROCESSING row whose claim does not exist goes back once it has not been touched for a lease, and no sooner.
+/// Checks that a PROCESSING row without a claim returns to PENDING only after a full lease period without
+/// updates.
 pub async fn processing_row_without_a_claim(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("B", "B1")]).await;
     let mut relay = Relay::new(h, 1).await;
@@ -363,7 +371,7 @@ pub async fn processing_row_without_a_claim(h: &dyn Harness) {
     other.expect_empty().await;
 }
 
-/// Orphans of every kind are found, also a retried head, and its key is whole afterwards.
+/// Checks that an orphaned blocking event is recovered, and that its key then resumes in order.
 pub async fn orphaned_head_of_a_held_key(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("A", "A2")]).await;
     let mut relay = Relay::new(h, 1).await;
@@ -379,7 +387,7 @@ pub async fn orphaned_head_of_a_held_key(h: &dyn Harness) {
     assert_eq!(h.blocks().await, []);
 }
 
-/// Somebody deletes a retried head by hand: its key does not wait for it for ever.
+/// Checks that orphan recovery unblocks a key whose blocking event was deleted manually.
 pub async fn deleted_head_of_a_held_key(h: &dyn Harness) {
     let seqs = insert(h, &[row("A", "A1"), row("A", "A2"), row("B", "B1"), row("B", "B2")]).await;
     let mut relay = Relay::new(h, 4).await;
@@ -391,7 +399,8 @@ pub async fn deleted_head_of_a_held_key(h: &dyn Harness) {
     assert_eq!(relay.drain().await, ["A2"], "and the key whose head is still there waits");
 }
 
-/// A stranger's transaction has a row of an expired claim: the claim waits for it, and nobody else does.
+/// Checks that a sweep postpones an expired claim if another transaction has locked one of its rows. Other
+/// expired claims and new claims must not be delayed.
 pub async fn claim_with_a_locked_row_is_swept_later(h: &dyn Harness) {
     if !h.concurrent_writers() {
         return;
@@ -428,7 +437,8 @@ pub async fn claim_with_a_locked_row_is_swept_later(h: &dyn Harness) {
     assert_eq!(delivered, ["A1", "B1", "C1", "D1"]);
 }
 
-/// Followers are in flight when their queue is switched to `ordering = "none"`, and their relay dies: they are found at once.
+/// Checks that a sweep recovers followers that were in flight when their queue changed to
+/// `ordering = "none"`.
 pub async fn followers_in_flight_when_order_is_given_up(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("A", "A2"), row("A", "A3")]).await;
     let mut ordered = Relay::new(h, 64).await;
@@ -445,7 +455,7 @@ pub async fn followers_in_flight_when_order_is_given_up(h: &dyn Harness) {
     h.expire_claims().await;
     assert_eq!(loose.sweep().await[0].recovered, 2);
     assert!(h.rows().await.iter().all(|row| row.status != "PROCESSING"));
-    // What was parked is let out by a claim that looks from the first row on, and goes with the next one.
+    // A restarted claimer scans from the first row and unparks the followers. The next claim returns them.
     loose.crash();
     let mut delivered = loose.drain().await;
     delivered.extend(loose.drain().await);

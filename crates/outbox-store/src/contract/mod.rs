@@ -1,8 +1,11 @@
-//! The cases every store is tested with.
+//! The contract test suite that every store must pass.
 //!
-//! A case is a function over a [`Harness`]: a fresh database that the case may look into and edit, and any number of
-//! relays on it. [`for_each_case`](crate::for_each_case) lists them all, so that each engine's tests run every one.
-//! Nothing sleeps: leases and schedules are moved by editing the database.
+//! Each case is an async function that takes a [`Harness`]. The harness provides a fresh database, which the
+//! case can inspect, modify and connect any number of relays to. An engine's tests use
+//! [`for_each_case`](crate::for_each_case) to run every case.
+//!
+//! Cases simulate the passage of time by editing timestamps in the database, so they do not have to wait for
+//! a lease or a backoff. Events are identified by labels: `A2` is the second event with ordering key `A`.
 
 mod relay;
 mod row;
@@ -27,79 +30,82 @@ use crate::Store;
 pub use relay::{Relay, labels, published, release, retry};
 pub use row::{Available, Block, NewRow, Row, When, row};
 
-/// One fresh database, migrated, and what a case may do to it behind the stores' backs.
+/// A fresh, migrated test database, with direct access that bypasses the store under test.
 #[async_trait]
 pub trait Harness: Send + Sync {
-    /// A further relay's store on this database: own connections, nothing shared.
+    /// Opens another store on this database. Like a separate relay, it shares no connections or state.
     async fn store(&self) -> Arc<dyn Store>;
 
-    /// A store on a new database without any tables.
+    /// Opens a store on a new database that has no tables.
     async fn unmigrated(&self) -> Arc<dyn Store>;
 
-    /// Whether transactions of several writers can be open at once, and rows be locked one by one.
+    /// Returns whether the engine supports concurrent write transactions and row-level locks.
     fn concurrent_writers(&self) -> bool;
 
-    /// A writer with an open transaction of its own. Where there is only one writer at a time it holds the lock.
+    /// Begins an application transaction. On a single-writer engine, it holds the write lock.
     async fn begin(&self) -> Box<dyn Writer>;
 
-    /// All rows by seq.
+    /// Returns all rows of `outbox_tasks`, sorted by `seq`.
     async fn rows(&self) -> Vec<Row>;
 
-    /// All blocks by key.
+    /// Returns all rows of `outbox_blocked_keys`, sorted by key.
     async fn blocks(&self) -> Vec<Block>;
 
-    /// Tokens of all claims.
+    /// Returns the tokens of all claims.
     async fn claims(&self) -> Vec<i64>;
 
-    /// (seq, relay, lease left) of each row that the view `outbox_in_flight` shows, by seq.
+    /// Returns the `seq`, relay name and remaining lease of each row in the `outbox_in_flight` view, sorted
+    /// by `seq`.
     async fn in_flight(&self) -> Vec<(i64, String, Duration)>;
 
-    /// Lets every claim's lease run out.
+    /// Expires the lease of every claim.
     async fn expire_claims(&self);
 
-    /// Lets these delayed or retried rows fall due now; all of them when none are named.
+    /// Makes the given delayed or retried rows due now. An empty `seqs` selects all such rows.
     async fn make_due(&self, seqs: &[i64]);
 
-    /// Moves back by this much what is written down of the past: every time of a row but available_at, and since when keys
-    /// are held up.
+    /// Simulates elapsed time by moving timestamps into the past. This affects the time at which each key was
+    /// blocked, and every timestamp of a row except `available_at`.
     async fn age(&self, by: Duration);
 
-    /// Deletes a row, as hand-written SQL might.
+    /// Deletes a row directly, as an operator might with SQL.
     async fn delete_row(&self, seq: i64);
 
-    /// Removes the claims' rows as a restore of an older state would.
+    /// Deletes all claim records but leaves their events PROCESSING, as restoring a backup can.
     async fn forget_claims(&self);
 
-    /// Sets both counts of a row.
+    /// Sets a row's `retry_count` and `lost_count`.
     async fn set_counts(&self, seq: i64, retry_count: i64, lost_count: i64);
 
-    /// Makes a row look like one in retry (`error` set, due in `when`) or like a follower (`Parked`, no error).
+    /// Sets a row's `available_at` and `last_error`. Pass a time and an error to simulate a retry, or
+    /// [`When::Parked`] and no error to simulate a follower.
     async fn park(&self, seq: i64, when: When, error: Option<&str>);
 
-    /// Writes a block as if `hold_after`'s head had been delivered (released) or not.
+    /// Records `key` as blocked by the event whose `seq` is `hold_after`. Set `released` to simulate that
+    /// this event has been delivered.
     async fn put_block(&self, key: &str, hold_after: i64, released: bool);
 }
 
-/// An open transaction of an application.
+/// An open application transaction.
 #[async_trait]
 pub trait Writer: Send {
-    /// Inserts a row and returns the seq it drew.
+    /// Inserts a row and returns its assigned `seq`.
     async fn insert(&mut self, row: &NewRow) -> i64;
 
-    /// Locks a row as an application might. Only where [`Harness::concurrent_writers`].
+    /// Locks a row, as an application might. Requires [`Harness::concurrent_writers`].
     async fn lock_row(&mut self, seq: i64);
 
-    /// Locks a queue as another relay's claim would. Only where [`Harness::concurrent_writers`].
+    /// Locks a queue, as another relay's claim would. Requires [`Harness::concurrent_writers`].
     async fn lock_queue(&mut self, queue: &str);
 
-    /// Makes it visible.
+    /// Commits the transaction.
     async fn commit(self: Box<Self>);
 
-    /// Takes it back.
+    /// Rolls the transaction back.
     async fn rollback(self: Box<Self>);
 }
 
-/// Inserts rows in one transaction and returns their seqs.
+/// Inserts rows in one transaction and returns their `seq` values.
 pub async fn insert(h: &dyn Harness, rows: &[NewRow]) -> Vec<i64> {
     let mut writer = h.begin().await;
     let mut seqs = Vec::with_capacity(rows.len());

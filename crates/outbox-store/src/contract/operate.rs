@@ -1,4 +1,4 @@
-//! What people find and change by hand.
+//! Contract cases for [`AdminStore`]: searches, manual changes, the audit log and heartbeats.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::{
 };
 
 const HOUR: Duration = Duration::from_secs(3600);
-/// More than any case inserts.
+/// A search limit that exceeds the number of events in any case.
 const MANY: u32 = 10_000;
 
 fn failed() -> Verdict {
@@ -46,7 +46,7 @@ async fn story(relay: &Relay, id: Uuid) -> EventHistory {
     operate(relay).story(id).await.expect("story").expect("it is there")
 }
 
-/// Events of each state, in two queues.
+/// Sets up waiting, delivered, failed, discarded and cancelled events, using two queues.
 async fn some_of_each(h: &dyn Harness) -> Relay {
     let labels = ["delivered", "failed", "retried", "released"];
     insert(h, &labels.map(|label| row(label, label))).await;
@@ -69,7 +69,8 @@ async fn some_of_each(h: &dyn Harness) -> Relay {
     relay
 }
 
-/// Each filter finds what it says, alone and with others, as a look at each event would.
+/// Checks that the store's search agrees with [`EventFilter::fits`] for each filter, alone and combined with
+/// event states.
 pub async fn filters_find_what_they_say(h: &dyn Harness) {
     let relay = some_of_each(h).await;
     let all = find(&relay, &EventFilter::default()).await;
@@ -110,7 +111,7 @@ pub async fn filters_find_what_they_say(h: &dyn Harness) {
     assert_eq!(one(EventState::Delivered)[0].receipt.as_deref(), Some("place/1"));
 }
 
-/// A search that stops early says so.
+/// Checks that a search truncated by its window or its limit is reported as incomplete.
 pub async fn cut_search_says_so(h: &dyn Harness) {
     insert(h, &["1", "2", "3"].map(|label| row(label, label))).await;
     let relay = Relay::new(h, 4).await;
@@ -126,7 +127,7 @@ pub async fn cut_search_says_so(h: &dyn Harness) {
     assert_eq!(search(&of_type(""), 4, 3).await, (String::new(), true), "all have a type");
 }
 
-/// One event has its body, each refusal that was charged to it, and who has it now.
+/// Checks that an event's history has its payload, its current claim and its failed attempts, but no snoozes.
 pub async fn story_of_an_event(h: &dyn Harness) {
     let body = Payload::Json(r#"{"a":  1}"#.into());
     let seqs = insert(h, &[row("A", "A1").payload(body.clone()), row("A", "A2")]).await;
@@ -152,7 +153,8 @@ pub async fn story_of_an_event(h: &dyn Harness) {
     assert_eq!(operate(&relay).story(Uuid::now_v7()).await.expect("story"), None);
 }
 
-/// What waits can be taken back, and that again; a key goes on without its head.
+/// Checks that waiting events can be cancelled and restored, and that cancelling a blocking event unblocks
+/// its key.
 pub async fn waiting_events_are_cancelled(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("A", "A2"), row("B", "B1")]).await;
     let mut relay = Relay::new(h, 1).await;
@@ -177,7 +179,7 @@ pub async fn waiting_events_are_cancelled(h: &dyn Harness) {
     assert!(relay.expect_empty().await.is_some_and(|due| due > HOUR / 2), "it is delayed as before");
 }
 
-/// A discarded event has failed again once it is restored, and can be retried.
+/// Checks that restoring a discarded event makes it a dead letter again, which can then be retried.
 pub async fn discarded_events_are_restored(h: &dyn Harness) {
     insert(h, &[row("A", "A1")]).await;
     let mut relay = Relay::new(h, 1).await;
@@ -194,7 +196,7 @@ pub async fn discarded_events_are_restored(h: &dyn Harness) {
     assert_eq!(relay.drain().await, ["A1"]);
 }
 
-/// Delivered events go out again in their order, as they were or as new ones.
+/// Checks that delivered events can be replayed in order, with either their original ids or new ids.
 pub async fn delivered_events_are_replayed(h: &dyn Harness) {
     let labels = ["1", "2", "3", "4", "5", "6"];
     insert(h, &labels.map(|label| row("A", label))).await;
@@ -212,8 +214,8 @@ pub async fn delivered_events_are_replayed(h: &dyn Harness) {
     assert!(after[7..].iter().all(|row| !before.contains(&row.id)));
 }
 
-/// What went to a wrong queue is delivered by the right one in its order, though that has long passed these events: the head that
-/// was tried again first, what waited behind it after it, and what is delayed at its time.
+/// Checks that moved events are delivered in order, even though the target queue's relay has scanned past
+/// their `seq`. The blocking event precedes its followers, and a delayed event keeps its due time.
 pub async fn events_move_to_another_queue(h: &dyn Harness) {
     let wrong = ["A1", "A2", "A3", "B1"].map(|label| row(&label[..1], label).queue("ordres"));
     insert(h, &wrong).await;
@@ -242,7 +244,7 @@ pub async fn events_move_to_another_queue(h: &dyn Harness) {
     assert!(!operate(&right).forget_queue("default").await.expect("forget"), "it has events");
 }
 
-/// Under `block` a failed head that is given up or moved lets its key go on.
+/// Checks that with `on_failed = "block"`, discarding or moving a dead letter unblocks its key.
 pub async fn blocked_key_goes_on_without_its_head(h: &dyn Harness) {
     for (queue, kind) in [("one", Change::Discard), ("two", Change::Move { to: "elsewhere".to_owned() })] {
         insert(h, &[row("A", "A1").queue(queue), row("A", "A2").queue(queue)]).await;
@@ -264,7 +266,8 @@ pub async fn blocked_key_goes_on_without_its_head(h: &dyn Harness) {
     }
 }
 
-/// What is done by hand is written down with its events, once for each, and can be told to be undone once.
+/// Checks that the audit log records each action with its events, and that an action can be marked as undone
+/// only once.
 pub async fn actions_are_written_down(h: &dyn Harness) {
     insert(h, &["1", "2", "3"].map(|label| row(label, label))).await;
     let relay = Relay::new(h, 1).await;
@@ -291,7 +294,8 @@ pub async fn actions_are_written_down(h: &dyn Harness) {
     assert_eq!(operate.events_of(first).await.expect("events").len(), 3, "it is new");
 }
 
-/// Relays say how they are; one that says nothing is known by what it holds.
+/// Checks that heartbeats are stored and updated, and that a relay without a heartbeat is listed while it
+/// holds a claim.
 pub async fn relays_say_how_they_are(h: &dyn Harness) {
     insert(h, &[row("A", "A1")]).await;
     let mut relay = Relay::new(h, 1).await;

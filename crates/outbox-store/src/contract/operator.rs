@@ -1,4 +1,5 @@
-//! What operators see and do: statistics, failed rows, retention, migrations.
+//! Contract cases for the maintenance methods of [`Store`](crate::Store): statistics, dead letters, retention
+//! and migrations.
 
 use std::time::Duration;
 
@@ -22,7 +23,7 @@ async fn stats_of(relay: &Relay, queue: &str) -> QueueStats {
         .unwrap_or_else(|| panic!("{queue} is not in the statistics"))
 }
 
-/// Counts by state, the age of the oldest that waits, the pause switch.
+/// Checks the counts per state, the age of the oldest waiting event, and the paused flag.
 pub async fn stats_count_each_state(h: &dyn Harness) {
     let mut relay = Relay::new(h, 4).await;
     let empty = stats_of(&relay, "default").await;
@@ -34,7 +35,7 @@ pub async fn stats_count_each_state(h: &dyn Harness) {
     let seqs = insert(h, &rows).await;
     let claim = relay.expect(&["1", "1", "1", "1"]).await;
     relay.settle(&claim, &[published(), retry(), failed(), release()]).await;
-    // A window that holds all that are left, or which of them are taken is the store's affair.
+    // Use a batch that fits all remaining events. With a smaller one, stores may differ in which they claim.
     let _in_flight = Relay::new(h, 8).await.rows().await;
     h.age(Duration::from_secs(60)).await;
     let stats = stats_of(&relay, "default").await;
@@ -47,15 +48,17 @@ pub async fn stats_count_each_state(h: &dyn Harness) {
     assert!(stats_of(&relay, "default").await.paused);
 }
 
-/// A case takes less than ten minutes.
+/// Asserts that the oldest waiting event has the `expected` age, allowing ten minutes for the test to run.
 #[track_caller]
 fn assert_aged(stats: &QueueStats, expected: Duration) {
     let age = stats.oldest_pending_age.unwrap_or_else(|| panic!("nothing waits: {stats:?}"));
     assert!(age >= expected && age < expected + Duration::from_secs(600), "{age:?}");
 }
 
-/// What is ready or due has an age, and so has what is retried or held, and what waits behind it. What is delayed has none
-/// before it is due: a reminder for next week is no sign that something is wrong, also not when it is retried then.
+/// Checks that `oldest_pending_age` covers ready, due, retried and snoozed events and their followers.
+///
+/// An intentional delay, such as a reminder for next week, is not a backlog. It never counts toward the age,
+/// even if the event is retried after it becomes due.
 pub async fn age_of_what_is_held_up(h: &dyn Harness) {
     let hold = Verdict::Hold { after: HOUR, error: "no such topic".to_owned() };
     let cases = [
@@ -93,7 +96,7 @@ pub async fn age_of_what_is_held_up(h: &dyn Harness) {
     }
 }
 
-/// A queue that no relay knows is seen as soon as it has a row.
+/// Checks that an unregistered queue appears in the statistics as soon as it has an event.
 pub async fn unserved_queue_is_seen(h: &dyn Harness) {
     let relay = Relay::new(h, 10).await;
     insert(
@@ -110,7 +113,7 @@ pub async fn unserved_queue_is_seen(h: &dyn Harness) {
     assert_eq!(stats_of(&relay, "default").await.pending, 0);
 }
 
-/// An insert names its queue and nothing else: a queue appears, and is served, without being made known first.
+/// Checks that registering a paused queue again does not resume it, and that a new queue starts unpaused.
 pub async fn register_twice(h: &dyn Harness) {
     let relay = Relay::new(h, 10).await;
     relay.store.set_paused("default", true).await.expect("pause");
@@ -140,7 +143,7 @@ fn types(failed: &[FailedEvent]) -> Vec<&str> {
     failed.iter().map(|failed| failed.event_type.as_deref().unwrap_or("")).collect()
 }
 
-/// FAILED rows are listed newest first, by id, by queue, or all, up to a limit.
+/// Checks that dead letters are listed newest first, for each kind of [`Selection`] and up to the limit.
 pub async fn failed_rows_are_listed(h: &dyn Harness) {
     let (relay, all) = three_failed(h).await;
     assert_eq!(types(&all), ["X1", "C1", "B1", "A1"]);
@@ -159,7 +162,8 @@ pub async fn failed_rows_are_listed(h: &dyn Harness) {
     assert_eq!(list(Selection::Queue("none".into()), 100).await, []);
 }
 
-/// Retry by id, by queue and all: both counts start anew, and the relay that has long passed the rows finds them.
+/// Checks that retrying dead letters resets `retry_count` and `lost_count`, and that a relay finds them even
+/// though it has scanned past them. Covers each kind of [`Selection`].
 pub async fn failed_rows_are_retried(h: &dyn Harness) {
     let (mut relay, all) = three_failed(h).await;
     for row in h.rows().await {
@@ -182,7 +186,8 @@ pub async fn failed_rows_are_retried(h: &dyn Harness) {
     assert_eq!(other.drain().await, ["X1"]);
 }
 
-/// A row retried under `skip` comes after what was delivered meanwhile, in its place among what was not.
+/// Checks that with `on_failed = "skip"`, a retried dead letter is delivered before the later events of its
+/// key that are still waiting.
 pub async fn retried_row_under_skip(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("A", "A2")]).await;
     let mut relay = Relay::new(h, 10).await;
@@ -195,7 +200,8 @@ pub async fn retried_row_under_skip(h: &dyn Harness) {
     assert_eq!(h.blocks().await, []);
 }
 
-/// A discarded row stays FAILED, is no longer listed, and goes with retention.
+/// Checks that a discarded event keeps the status FAILED, is no longer listed as a dead letter, and is
+/// deleted by retention.
 pub async fn failed_rows_are_discarded(h: &dyn Harness) {
     let (mut relay, all) = three_failed(h).await;
     let discard =
@@ -217,7 +223,8 @@ pub async fn failed_rows_are_discarded(h: &dyn Harness) {
     assert_eq!(relay.store.purge(&relay.policy, 100).await.expect("purge"), 3);
 }
 
-/// A row that failed long ago is kept for as long as any other once it is discarded: somebody may want to look at it.
+/// Checks that the retention period starts when an event is discarded, not when it failed, so that operators
+/// have time to inspect it.
 pub async fn retention_of_a_discarded_row_begins_anew(h: &dyn Harness) {
     insert(h, &[row("A", "A1")]).await;
     let mut relay = Relay::new(h, 10).await;
@@ -230,7 +237,7 @@ pub async fn retention_of_a_discarded_row_begins_anew(h: &dyn Harness) {
     assert_eq!(relay.store.purge(&relay.policy, 100).await.expect("purge"), 1);
 }
 
-/// Retention takes delivered rows that have outlived it, a limited number at a time, and no FAILED row.
+/// Checks that retention deletes expired delivered events in limited batches, and keeps dead letters.
 pub async fn retention_takes_delivered_rows(h: &dyn Harness) {
     let rows: Vec<_> = (0..10).map(|n| row(&format!("K{n}"), "x")).collect();
     insert(h, &rows).await;
@@ -262,7 +269,7 @@ pub async fn retention_takes_delivered_rows(h: &dyn Harness) {
     assert_eq!(left, expected.map(|(label, status)| (label.to_owned(), status.to_owned())));
 }
 
-/// FAILED rows go only when the queue says for how long they are kept.
+/// Checks that retention deletes dead letters after `failed_keep_for`, not after `keep_for`.
 pub async fn failed_keep_for_takes_failed_rows(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("B", "B1")]).await;
     let mut relay = Relay::with(h, |policy| policy.failed_keep_for = Some(HOUR * 48)).await;
@@ -275,7 +282,7 @@ pub async fn failed_keep_for_takes_failed_rows(h: &dyn Harness) {
     assert_eq!(h.rows().await, []);
 }
 
-/// The view of rows in flight shows who has what until when.
+/// Checks that the `outbox_in_flight` view shows a claimed event and its lease until the event is settled.
 pub async fn in_flight_view(h: &dyn Harness) {
     let seqs = insert(h, &[row("A", "A1"), row("B", "B1")]).await;
     let mut relay = Relay::with(h, |policy| (policy.batch, policy.lease) = (1, HOUR)).await;
@@ -287,7 +294,7 @@ pub async fn in_flight_view(h: &dyn Harness) {
     assert_eq!(h.in_flight().await, []);
 }
 
-/// A database without tables says so, is migrated once, and then has what this binary needs.
+/// Checks that migrating takes the schema from `Missing` to `Current`, and that a second run applies nothing.
 pub async fn migrations_run_once(h: &dyn Harness) {
     let store = h.unmigrated().await;
     assert_eq!(store.schema_state().await.expect("state"), SchemaState::Missing);
@@ -300,7 +307,7 @@ pub async fn migrations_run_once(h: &dyn Harness) {
     store.close().await;
 }
 
-/// The WAL can be moved into the database while a relay works, where there is such a thing.
+/// Checks that a WAL checkpoint succeeds while a claim is in flight, on engines that support checkpoints.
 pub async fn checkpoint_beside_work(h: &dyn Harness) {
     insert(h, &[row("A", "A1")]).await;
     let mut relay = Relay::new(h, 10).await;

@@ -1,53 +1,55 @@
+//! A simulated relay that lets a test claim, settle and sweep one step at a time.
+
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use super::Harness;
 use crate::{Claim, Claimed, Claimer, Event, QueuePolicy, Settled, Store, StoreError, Swept, Verdict};
 
-/// Longest time that a claim may keep answering "again, in milliseconds".
+/// How long to retry a busy or conflicting operation before failing the test.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// A relay of one queue, moved step by step.
+/// A simulated relay for one queue, which a test drives step by step.
 pub struct Relay {
-    /// Its own store.
+    /// The store that this relay uses.
     pub store: Arc<dyn Store>,
-    /// Its queue's policy.
+    /// The policy of the relay's queue.
     pub policy: Arc<QueuePolicy>,
-    /// Never locked: the mutex makes a relay `Sync`, which a claimer need not be.
+    /// The mutex is never locked. It only makes `Relay` `Sync`, which `Claimer` does not require.
     claimer: Mutex<Box<dyn Claimer>>,
 }
 
-/// The verdict of a row that was acknowledged.
+/// Returns the verdict for an event that the sink acknowledged.
 #[must_use]
 pub fn published() -> Verdict {
     Verdict::Published { receipt: Some("place/1".to_owned()) }
 }
 
-/// The verdict of a row that is tried again in an hour, which for a case means: when it makes it due.
+/// Returns a verdict that retries the event in an hour. Use [`Harness::make_due`] to skip the wait.
 #[must_use]
 pub fn retry() -> Verdict {
     Verdict::Retry { after: Duration::from_secs(3600), error: "nack".to_owned() }
 }
 
-/// The verdict of a row that was not sent.
+/// Returns the verdict that requeues an unsent event.
 #[must_use]
 pub fn release() -> Verdict {
     Verdict::Release
 }
 
-/// The labels of a claim's rows, in its order.
+/// Returns the label (event type) of each event, in order.
 #[must_use]
 pub fn labels(events: &[Event]) -> Vec<&str> {
     events.iter().map(|event| event.event_type.as_deref().unwrap_or("")).collect()
 }
 
 impl Relay {
-    /// A relay of the queue `default` with a small batch.
+    /// Creates a relay for the queue `default` with the given batch size.
     pub async fn new(h: &dyn Harness, batch: u32) -> Self {
         Self::with(h, |policy| policy.batch = batch).await
     }
 
-    /// A relay whose policy differs from the defaults.
+    /// Creates a relay whose policy is the default policy modified by `change`.
     pub async fn with(h: &dyn Harness, change: impl FnOnce(&mut QueuePolicy)) -> Self {
         let mut policy = QueuePolicy::named("default");
         change(&mut policy);
@@ -57,27 +59,28 @@ impl Relay {
         Self::on(store, policy)
     }
 
-    /// A relay on a store that is already there.
+    /// Creates a relay on an existing store.
     #[must_use]
     pub fn on(store: Arc<dyn Store>, policy: Arc<QueuePolicy>) -> Self {
         let claimer = Mutex::new(store.claimer(Arc::clone(&policy)));
         Self { store, policy, claimer }
     }
 
-    /// Loses its memory and whatever it holds, as a crash does.
+    /// Simulates a crash by discarding the claimer's state. Open claims remain in the database.
     pub fn crash(&mut self) {
         self.claimer = Mutex::new(self.store.claimer(Arc::clone(&self.policy)));
     }
 
-    /// One claim, as it comes.
+    /// Tries to claim once, without retrying.
     ///
     /// # Errors
-    /// The store's.
+    ///
+    /// Returns any error from the store.
     pub async fn try_claim(&mut self) -> Result<Claimed, StoreError> {
         self.claimer.get_mut().expect("never locked").claim().await
     }
 
-    /// Claims until the answer is not `Busy`.
+    /// Claims events, retrying while the store is busy or reports a conflict.
     pub async fn claim(&mut self) -> Claimed {
         let end = Instant::now() + PATIENCE;
         loop {
@@ -92,7 +95,7 @@ impl Relay {
         }
     }
 
-    /// Claims, and expects rows.
+    /// Claims events and asserts that the batch is neither empty nor larger than the policy allows.
     pub async fn rows(&mut self) -> Claim {
         match self.claim().await {
             Claimed::Rows(claim) => {
@@ -104,14 +107,14 @@ impl Relay {
         }
     }
 
-    /// Claims, and expects exactly these rows in this order.
+    /// Claims events and asserts that they have exactly these labels, in this order.
     pub async fn expect(&mut self, expected: &[&str]) -> Claim {
         let claim = self.rows().await;
         assert_eq!(labels(&claim.events), expected);
         claim
     }
 
-    /// Claims, and expects that there is nothing to claim now.
+    /// Asserts that a claim returns no events.
     pub async fn expect_nothing(&mut self) -> Claimed {
         match self.claim().await {
             Claimed::Rows(claim) => panic!("expected nothing, got {:?}", labels(&claim.events)),
@@ -119,13 +122,13 @@ impl Relay {
         }
     }
 
-    /// Claims, and expects that everything left waits for what is in flight.
+    /// Asserts that a claim returns [`Claimed::Held`].
     pub async fn expect_held(&mut self) {
         let claimed = self.expect_nothing().await;
         assert!(matches!(claimed, Claimed::Held), "expected Held, got {claimed:?}");
     }
 
-    /// Claims, and expects that nothing is there; returns when the next row is due.
+    /// Asserts that a claim returns [`Claimed::Empty`], and returns the time until the next event is due.
     pub async fn expect_empty(&mut self) -> Option<Duration> {
         match self.expect_nothing().await {
             Claimed::Empty { next_due } => next_due,
@@ -133,7 +136,8 @@ impl Relay {
         }
     }
 
-    /// Claims, and expects nothing although a row is in flight that this relay's scans may not have met.
+    /// Asserts that a claim returns [`Claimed::Held`] or [`Claimed::Empty`]. Use this when an event is in
+    /// flight that this relay's scan may not see.
     pub async fn expect_held_or_empty(&mut self) {
         let claimed = self.expect_nothing().await;
         assert!(
@@ -142,12 +146,12 @@ impl Relay {
         );
     }
 
-    /// Settles, and expects that the claim was still there.
+    /// Settles the claim and asserts that its lease was not lost.
     pub async fn settle(&self, claim: &Claim, verdicts: &[Verdict]) {
         assert_eq!(self.try_settle(claim, verdicts).await, Settled::Done);
     }
 
-    /// Settles; conflicts are tried again as the trait says.
+    /// Settles the claim, retrying on conflict, and returns the result.
     pub async fn try_settle(&self, claim: &Claim, verdicts: &[Verdict]) -> Settled {
         let end = Instant::now() + PATIENCE;
         loop {
@@ -159,17 +163,17 @@ impl Relay {
         }
     }
 
-    /// Settles every row of the claim alike.
+    /// Settles every event in the claim with the same verdict.
     pub async fn settle_all(&self, claim: &Claim, verdict: Verdict) {
         self.settle(claim, &vec![verdict; claim.events.len()]).await;
     }
 
-    /// Delivers every row of the claim.
+    /// Settles every event in the claim as published.
     pub async fn publish(&self, claim: &Claim) {
         self.settle_all(claim, published()).await;
     }
 
-    /// Claims and delivers until nothing is left to claim; returns the labels in the order of delivery.
+    /// Claims and publishes until no event can be claimed. Returns the labels in delivery order.
     pub async fn drain(&mut self) -> Vec<String> {
         let mut delivered = Vec::new();
         while let Claimed::Rows(claim) = self.claim().await {
@@ -179,7 +183,7 @@ impl Relay {
         delivered
     }
 
-    /// Takes all expired claims apart.
+    /// Recovers all expired claims of the queue.
     pub async fn sweep(&self) -> Vec<Swept> {
         let mut swept = Vec::new();
         while let Some(one) = self.store.sweep(&self.policy).await.expect("sweep") {

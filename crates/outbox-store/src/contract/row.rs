@@ -1,19 +1,21 @@
+//! The rows that contract cases insert into the database and read back.
+
 use std::time::Duration;
 
 use uuid::Uuid;
 
 use crate::Payload;
 
-/// When a row that a case writes may go out.
+/// When a test row becomes available for delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum When {
-    /// `available_at` is not set.
+    /// Immediately: `available_at` is NULL.
     Now,
-    /// This long from now.
+    /// After the given delay.
     In(Duration),
-    /// This long before the writer's transaction began.
+    /// In the past: the given duration before the inserting transaction began.
     Ago(Duration),
-    /// Infinity: behind the head of its key.
+    /// When its key is unblocked: `available_at` is infinity.
     Parked,
 }
 
@@ -35,7 +37,8 @@ pub struct NewRow {
     pub when: When,
 }
 
-/// A row of `key` whose event type is `label`, by which cases name it.
+/// Creates a row with the aggregate id `key`. Tests identify the row by `label`, which is stored as its event
+/// type.
 #[must_use]
 pub fn row(key: &str, label: &str) -> NewRow {
     NewRow {
@@ -55,35 +58,35 @@ pub fn row(key: &str, label: &str) -> NewRow {
 }
 
 impl NewRow {
-    /// In another queue.
+    /// Sets the queue.
     #[must_use]
     pub fn queue(mut self, queue: &str) -> Self {
         queue.clone_into(&mut self.queue);
         self
     }
 
-    /// With this `available_at`.
+    /// Sets `available_at`.
     #[must_use]
     pub fn when(mut self, when: When) -> Self {
         self.when = when;
         self
     }
 
-    /// With this body.
+    /// Sets the payload.
     #[must_use]
     pub fn payload(mut self, payload: Payload) -> Self {
         self.payload = payload;
         self
     }
 
-    /// With this priority.
+    /// Sets the priority.
     #[must_use]
     pub fn priority(mut self, priority: i16) -> Self {
         self.priority = priority;
         self
     }
 
-    /// With its own bound on retries.
+    /// Overrides the queue's `max_retries` for this row.
     #[must_use]
     pub fn max_retries(mut self, max_retries: u32) -> Self {
         self.max_retries = Some(max_retries);
@@ -91,16 +94,16 @@ impl NewRow {
     }
 }
 
-/// What `available_at` says.
+/// The meaning of a stored row's `available_at` column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Available {
-    /// NULL.
+    /// The column is NULL, so the row has no delay.
     Ready,
-    /// A time that has come.
+    /// The scheduled time has passed.
     Due,
-    /// A time that is still to come, in whole seconds from now.
+    /// The row is due in this many seconds.
     Later(u64),
-    /// Infinity.
+    /// The column is infinity, so the row waits for an earlier event with the same key.
     Parked,
 }
 
@@ -122,7 +125,8 @@ pub struct Row {
     pub claim_token: Option<i64>,
     pub settled: bool,
     pub failed: bool,
-    /// Microseconds since 1970; tells whether a row was written at all.
+    /// The time of the last update, in microseconds since the Unix epoch. Tests use it to detect unexpected
+    /// writes.
     pub updated_at: i64,
 }
 

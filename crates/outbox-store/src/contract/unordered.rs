@@ -1,4 +1,4 @@
-//! Queues with `ordering = "none"`.
+//! Contract cases for queues with `ordering = "none"`.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ async fn unordered(h: &dyn Harness, batch: u32) -> Relay {
     Relay::with(h, |policy| (policy.ordering, policy.batch) = (Ordering::None, batch)).await
 }
 
-/// Urgent rows first, equal ones by age.
+/// Checks that events are claimed by descending priority, and oldest first within a priority.
 pub async fn urgent_rows_go_first(h: &dyn Harness) {
     let mut rows: Vec<_> = (0..6).map(|n| row("A", &format!("p0-{n}"))).collect();
     rows.extend([row("A", "p5-0").priority(5), row("B", "p9").priority(9), row("A", "p5-1").priority(5)]);
@@ -22,7 +22,7 @@ pub async fn urgent_rows_go_first(h: &dyn Harness) {
     assert_eq!(relay.drain().await, ["p0-5"]);
 }
 
-/// A row in retry, in flight or failed holds nothing of its key back.
+/// Checks that an event does not block its key while it is in flight, waiting for a retry, or a dead letter.
 pub async fn retry_holds_nothing_back(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("A", "A2"), row("A", "A3")]).await;
     let (mut relay, mut other) = (unordered(h, 1).await, unordered(h, 1).await);
@@ -45,7 +45,7 @@ pub async fn retry_holds_nothing_back(h: &dyn Harness) {
     relay.expect_empty().await;
 }
 
-/// Delays, releases, lost claims and their weights work as in an ordered queue.
+/// Checks that delays, requeuing, lease expiry and pausing work as they do in an ordered queue.
 pub async fn lease_and_delay_without_order(h: &dyn Harness) {
     let delayed = When::In(Duration::from_secs(3600));
     insert(h, &[row("A", "A1"), row("A", "A2"), row("A", "delayed").when(delayed)]).await;
@@ -70,7 +70,7 @@ pub async fn lease_and_delay_without_order(h: &dyn Harness) {
     assert!(matches!(relay.claim().await, Claimed::Paused));
 }
 
-/// An operator's retry brings a failed row back, and orphans are found too.
+/// Checks that retried dead letters and recovered orphans are delivered.
 pub async fn failed_and_orphaned_without_order(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("A", "A2")]).await;
     let mut relay = unordered(h, 1).await;
@@ -86,7 +86,7 @@ pub async fn failed_and_orphaned_without_order(h: &dyn Harness) {
     assert_eq!(delivered, ["A1", "A2"]);
 }
 
-/// Rows that a stranger has locked are left out, and nothing waits for them.
+/// Checks that a claim skips a row that another transaction has locked, and still returns later events.
 pub async fn stranger_without_order(h: &dyn Harness) {
     if !h.concurrent_writers() {
         return;

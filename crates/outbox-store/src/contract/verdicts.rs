@@ -1,4 +1,4 @@
-//! What each verdict leaves in the row.
+//! Contract cases for the effect of each [`Verdict`] on an event and its ordering key.
 
 use std::time::Duration;
 
@@ -9,7 +9,8 @@ fn failed(error: &str) -> Verdict {
     Verdict::Failed { error: error.to_owned() }
 }
 
-/// A kept row says where it went; a deleted one is gone.
+/// Checks that a delivered event is either kept with its receipt or deleted, according to the `published`
+/// setting.
 pub async fn published_rows_are_kept_or_deleted(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("B", "B1")]).await;
     let mut relay = Relay::new(h, 10).await;
@@ -38,7 +39,7 @@ pub async fn published_rows_are_kept_or_deleted(h: &dyn Harness) {
     assert_eq!(h.blocks().await, []);
 }
 
-/// Failed: visible with its reason; under `skip` the key goes on.
+/// Checks that a dead letter keeps its error, and does not block its key with `on_failed = "skip"`.
 pub async fn failed_row_is_skipped(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("A", "A2")]).await;
     let mut relay = Relay::new(h, 10).await;
@@ -54,7 +55,8 @@ pub async fn failed_row_is_skipped(h: &dyn Harness) {
     assert_eq!(relay.drain().await, ["A2"]);
 }
 
-/// Failed under `block`: the key waits; an operator's retry keeps the row's place.
+/// Checks that a dead letter blocks its key with `on_failed = "block"`, and is delivered first when an
+/// operator retries it.
 pub async fn failed_row_blocks_until_it_is_retried(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("A", "A2"), row("B", "B1")]).await;
     let mut relay = Relay::with(h, |policy| policy.on_failed = OnFailed::Block).await;
@@ -73,7 +75,8 @@ pub async fn failed_row_blocks_until_it_is_retried(h: &dyn Harness) {
     assert_eq!(h.blocks().await, []);
 }
 
-/// A queue that waited for its FAILED rows skips them from now on: so do keys that wait already, and no others.
+/// Checks that changing `on_failed` to `"skip"` unblocks keys that were waiting for a dead letter. Keys that
+/// are waiting for a retry stay blocked.
 pub async fn blocked_keys_go_on_under_skip(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("A", "A2"), row("A", "A3"), row("B", "B1"), row("B", "B2")]).await;
     let mut before = Relay::with(h, |policy| policy.on_failed = OnFailed::Block).await;
@@ -93,7 +96,7 @@ pub async fn blocked_keys_go_on_under_skip(h: &dyn Harness) {
     assert_eq!(h.blocks().await, []);
 }
 
-/// Failed under `block`, retried and failed again: the key still waits.
+/// Checks that a key stays blocked with `on_failed = "block"` if its dead letter is retried and fails again.
 pub async fn failed_row_blocks_again(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("A", "A2")]).await;
     let mut relay = Relay::with(h, |policy| policy.on_failed = OnFailed::Block).await;
@@ -114,7 +117,8 @@ pub async fn failed_row_blocks_again(h: &dyn Harness) {
     assert_eq!(h.blocks().await, []);
 }
 
-/// A follower that fails under `block` stops its key there, while those before it go.
+/// Checks that a follower that becomes a dead letter with `on_failed = "block"` blocks only the events after
+/// it.
 pub async fn failed_follower_blocks(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("A", "A2"), row("A", "A3"), row("A", "A4")]).await;
     let mut relay = Relay::with(h, |policy| (policy.on_failed, policy.batch) = (OnFailed::Block, 1)).await;
@@ -134,7 +138,7 @@ pub async fn failed_follower_blocks(h: &dyn Harness) {
     assert_eq!(h.blocks().await, []);
 }
 
-/// Released rows are found again by the relay that released them, each kind where it was.
+/// Checks that a relay can claim the events that it requeued, whether they were ready, due or parked.
 pub async fn released_rows_are_found_again(h: &dyn Harness) {
     let hour = Duration::from_secs(3600);
     insert(
@@ -168,7 +172,7 @@ pub async fn released_rows_are_found_again(h: &dyn Harness) {
     assert!(rows.iter().all(|row| row.lost_count == 0));
 }
 
-/// A prefix is delivered, the rest released: what follows keeps its order.
+/// Checks that order is preserved when the first event of a batch is delivered and the others are requeued.
 pub async fn released_tail_keeps_its_order(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("A", "A2"), row("A", "A3"), row("A", "A4")]).await;
     let mut relay = Relay::new(h, 3).await;
@@ -177,7 +181,7 @@ pub async fn released_tail_keeps_its_order(h: &dyn Harness) {
     assert_eq!(relay.drain().await, ["A2", "A3", "A4"]);
 }
 
-/// Every kind of verdict in one settle.
+/// Checks that one call to `settle` can apply every kind of verdict.
 pub async fn all_verdicts_in_one_settle(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("B", "B1"), row("C", "C1"), row("D", "D1"), row("E", "E1")]).await;
     let mut relay = Relay::new(h, 10).await;
@@ -193,7 +197,7 @@ pub async fn all_verdicts_in_one_settle(h: &dyn Harness) {
     assert_eq!(relay.drain().await, ["E1"]);
 }
 
-/// A row that somebody deletes while it is in flight takes nothing with it: the others have their verdicts.
+/// Checks that deleting an event in flight does not prevent the rest of its claim from being settled.
 pub async fn row_deleted_in_flight(h: &dyn Harness) {
     for keep in [Published::Keep, Published::Delete] {
         let rows = ["gone", "kept", "gone too", "retried", "released"].map(|label| row(label, label));
@@ -211,7 +215,8 @@ pub async fn row_deleted_in_flight(h: &dyn Harness) {
     }
 }
 
-/// A delay beyond anything a timestamp can hold is still a time, not infinity: the row falls due when it is made to.
+/// Checks that a retry delay too large for a timestamp is clamped to a finite time, because infinity would
+/// mark the event as parked. `retry_count` must not overflow either.
 pub async fn backoff_saturates(h: &dyn Harness) {
     let seqs = insert(h, &[row("A", "A1"), row("B", "B1"), row("C", "C1"), row("C", "C2")]).await;
     for &seq in &seqs {
@@ -232,13 +237,14 @@ pub async fn backoff_saturates(h: &dyn Harness) {
     h.make_due(&[]).await;
     let claim = relay.expect(&["A1", "B1", "C1"]).await;
     assert_eq!(claim.events[0].retry_count, i32::MAX as u32);
-    // Once more, at the very end of the counter.
+    // Retry once more, now that `retry_count` is at its maximum.
     relay.settle_all(&claim, retry(Duration::ZERO)).await;
     assert!(h.rows().await[..3].iter().all(|row| row.retry_count == i64::from(i32::MAX)));
     assert_eq!(relay.drain().await, ["A1", "B1", "C1", "C2"]);
 }
 
-/// The store charges what it is told: the pipeline counts retries, and the row's count and bound come with the claim.
+/// Checks that each retry increments `retry_count`, and that claims return it together with `max_retries`.
+/// The relay's pipeline enforces the limit, not the store.
 pub async fn retries_are_counted_until_given_up(h: &dyn Harness) {
     insert(h, &[row("A", "A1").max_retries(2), row("A", "A2")]).await;
     let mut relay = Relay::new(h, 1).await;
