@@ -17,24 +17,34 @@ mod compat;
 pub mod contract;
 mod database;
 pub mod duration_or_off;
+mod error;
 mod event;
+mod migrations;
 mod policy;
 mod stats;
 mod store;
+mod sweep;
 mod text;
 
-pub use admin::search::{EventFilter, EventHistory, EventState, EventTry, FoundEvents, RowKind, StoredEvent};
-pub use admin::store::{Action, AdminStore, BlockedKey, Change, RelayHeartbeat, Session, turn_of_claims};
+pub use admin::audit::Action;
+pub use admin::change::{Change, turn_of_claims};
+pub use admin::dead_letters::{FailedEvent, Selection};
+pub use admin::diagnostics::{BlockedKey, Session};
+pub use admin::heartbeat::RelayHeartbeat;
+pub use admin::history::{EventHistory, EventTry};
+pub use admin::search::{EventFilter, EventState, FoundEvents, RowKind, StoredEvent};
+pub use admin::store::AdminStore;
 pub use backoff::ExponentialBackoff;
 pub use claim::{Claim, Claimed, Settled, Verdict};
 pub use compat::{EventStory, Operate, RelaySign};
 pub use database::{Address, Database, ReadAgain};
+pub use error::{Refused, StoreError};
 pub use event::{Event, Payload, RowRef, weight};
+pub use migrations::SchemaState;
 pub use policy::{OnFailed, Ordering, Published, QueuePolicy};
-pub use stats::{
-    FailedEvent, QueueAlarm, QueueStats, SchemaState, Selection, Swept, SweptRow, WalCheckpoint,
-};
-pub use store::{Claimer, HEADLESS_KEYS, OrphansFrom, Refused, Store, StoreError, recover_in_parts};
+pub use stats::{QueueAlarm, QueueStats};
+pub use store::{Claimer, Store, recover_in_parts};
+pub use sweep::{HEADLESS_KEYS, OrphansFrom, Swept, SweptRow, WalCheckpoint};
 pub use text::{is_json, percent_decoded, storable};
 
 /// The `last_error` of an event that became a dead letter because its claims expired too often.

@@ -6,73 +6,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use crate::{
-    AdminStore, Claim, Claimed, FailedEvent, QueueAlarm, QueuePolicy, QueueStats, SchemaState, Selection,
-    Settled, Swept, Verdict, WalCheckpoint,
+    AdminStore, Claim, Claimed, FailedEvent, OrphansFrom, QueueAlarm, QueuePolicy, QueueStats, SchemaState,
+    Selection, Settled, StoreError, Swept, Verdict, WalCheckpoint,
 };
-
-/// An error from a store operation.
-///
-/// A failed transaction changes nothing, with one exception: after `Unavailable`, the commit may have
-/// succeeded even though its response was lost. If that happens while claiming or settling, lease expiry
-/// recovers any events that remain in flight.
-#[derive(Debug, thiserror::Error)]
-pub enum StoreError {
-    /// The database is unreachable, rejected the connection, or timed out.
-    #[error("database unavailable: {0}")]
-    Unavailable(#[source] Box<dyn std::error::Error + Send + Sync>),
-    /// Another transaction changed the same rows concurrently. Retry the call.
-    #[error("conflict with a concurrent change: {0}")]
-    Conflict(#[source] Box<dyn std::error::Error + Send + Sync>),
-    /// The database or its configuration does not meet this binary's requirements. The message explains the
-    /// fix.
-    #[error("{0}")]
-    Unfit(String),
-    /// Any other error, such as a failed statement or a value that cannot be decoded.
-    #[error("database error: {0}")]
-    Failed(#[source] Box<dyn std::error::Error + Send + Sync>),
-}
-
-impl StoreError {
-    /// Returns `true` if this is [`StoreError::Unavailable`] caused by [`Refused`], which an operator must
-    /// fix.
-    #[must_use]
-    pub fn is_refused(&self) -> bool {
-        matches!(self, Self::Unavailable(error) if error.is::<Refused>())
-    }
-}
-
-/// A connection failure that waiting will not resolve. The message explains the fix.
-///
-/// Examples are an authentication failure, an unreadable certificate, and a connection pooler that lacks a
-/// required feature.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct Refused(pub String);
-
-impl From<Refused> for StoreError {
-    fn from(refused: Refused) -> Self {
-        Self::Unavailable(Box::new(refused))
-    }
-}
-
-/// The last [`OrphansFrom::step`] of an orphan scan, which unblocks keys whose blocking event was deleted.
-///
-/// This step reads only the blocked keys, so it is cheap to run on its own.
-pub const HEADLESS_KEYS: i32 = 2;
-
-/// A cursor for resuming a scan for orphans, which are PROCESSING rows without a claim. Each store defines
-/// its own scan order.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct OrphansFrom {
-    /// The current step of the scan. Each step reads a different category of rows.
-    pub step: i32,
-    /// The aggregate type of the last row scanned, in steps that scan by ordering key.
-    pub aggregate_type: String,
-    /// The aggregate id of the last row scanned, in steps that scan by ordering key.
-    pub aggregate_id: String,
-    /// The `seq` of the last row scanned.
-    pub seq: i64,
-}
 
 /// Calls [`Store::recover_some_orphans`] until the scan is complete, and returns the number of recovered
 /// rows.

@@ -1,4 +1,10 @@
 //! Administration: searching for events, changing them manually, the audit log and diagnostics.
 
+pub(crate) mod audit;
+pub(crate) mod change;
+pub(crate) mod dead_letters;
+pub(crate) mod diagnostics;
+pub(crate) mod heartbeat;
+pub(crate) mod history;
 pub(crate) mod search;
 pub(crate) mod store;

@@ -4,8 +4,6 @@ use serde::Serialize;
 use time::OffsetDateTime;
 use uuid::Uuid;
 
-use crate::Payload;
-
 /// The state of an event as shown to operators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -268,56 +266,4 @@ impl FoundEvents {
         events.truncate(limit as usize);
         Self { events, is_complete }
     }
-}
-
-/// The full record of one event, including its payload, failed attempts and operator actions.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct EventHistory {
-    /// The event's metadata and state.
-    pub event: StoredEvent,
-    /// The event's payload.
-    pub payload: Payload,
-    /// Overrides the payload's default content type.
-    pub content_type: Option<String>,
-    /// The `headers` column as it is stored.
-    pub headers: Option<String>,
-    /// Overrides the queue's destination.
-    pub destination: Option<String>,
-    /// If the event is in flight, the name of the relay that claimed it and the time the lease expires.
-    pub claim: Option<(String, OffsetDateTime)>,
-    /// The process id of the database session that has locked the row, unless that session is a relay.
-    pub locked_by: Option<i64>,
-    /// The failed attempts that counted toward `max_retries`, oldest first.
-    pub tries: Vec<EventTry>,
-    /// The audit log numbers of the operator actions that changed the event, oldest first.
-    pub actions: Vec<i64>,
-}
-
-impl EventHistory {
-    /// Creates a history that has only the event and its payload. The store fills in the other fields.
-    #[must_use]
-    pub fn new(event: StoredEvent, payload: Payload) -> Self {
-        Self {
-            event,
-            payload,
-            content_type: None,
-            headers: None,
-            destination: None,
-            claim: None,
-            locked_by: None,
-            tries: Vec::new(),
-            actions: Vec::new(),
-        }
-    }
-}
-
-/// A failed delivery attempt that counted toward `max_retries`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct EventTry {
-    /// When the attempt failed.
-    #[serde(with = "time::serde::rfc3339")]
-    pub at: OffsetDateTime,
-    /// The error that the sink reported.
-    pub error: String,
 }

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use super::Harness;
+use super::harness::Harness;
 use crate::{Claim, Claimed, Claimer, Event, QueuePolicy, Settled, Store, StoreError, Swept, Verdict};
 
 /// How long to retry a busy or conflicting operation before failing the test.

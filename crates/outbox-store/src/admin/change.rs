@@ -1,0 +1,60 @@
+//! The changes that operators can make to events, and the pacing of bulk changes.
+
+use std::time::Duration;
+
+/// A change that an operator makes to events. Each change skips events whose state it does not apply to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Change {
+    /// Queues dead letters for delivery again, and resets `retry_count` and `lost_count` to 0.
+    Retry,
+    /// Discards dead letters, which unblocks their keys.
+    Discard,
+    /// Cancels waiting events, so that they are not delivered.
+    Cancel,
+    /// Turns discarded events back into dead letters, and cancelled events back into waiting events.
+    Restore,
+    /// Queues delivered events for delivery again, with their original ids.
+    Replay,
+    /// Queues copies of delivered events, with new ids.
+    Copy,
+    /// Moves waiting events and dead letters to another queue.
+    Move {
+        /// The name of the target queue.
+        to: String,
+    },
+}
+
+impl Change {
+    /// Returns the name that SQL statements and the audit log use for this change.
+    #[must_use]
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::Retry => "retry",
+            Self::Discard => "discard",
+            Self::Cancel => "cancel",
+            Self::Restore => "restore",
+            Self::Replay => "replay",
+            Self::Copy => "copy",
+            Self::Move { .. } => "move",
+        }
+    }
+
+    /// Returns the target queue of a move, or `None` for any other change.
+    #[must_use]
+    pub fn to(&self) -> Option<&str> {
+        match self {
+            Self::Move { to } => Some(to),
+            _ => None,
+        }
+    }
+}
+
+/// Returns how long to pause between the batches of a bulk change, so that claims are not starved.
+///
+/// `took` is the duration of the last batch, and the pause averages twice that. `random` is a number from 0
+/// to 1 that adds jitter. Without it, a relay that claims at a fixed interval could collide with every batch.
+#[must_use]
+pub fn turn_of_claims(took: Duration, random: f64) -> Duration {
+    took.mul_f64(1.0 + 2.0 * random)
+}

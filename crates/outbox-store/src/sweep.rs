@@ -1,0 +1,62 @@
+//! Types for background maintenance: recovering expired claims and orphaned rows, and WAL checkpoints.
+
+use uuid::Uuid;
+
+/// An event that a sweep turned into a dead letter.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SweptRow {
+    /// The event's id.
+    pub id: Uuid,
+    /// The event's type.
+    pub event_type: Option<String>,
+    /// The number of times a lease expired while this event was in flight, including this time.
+    pub lost_count: u32,
+}
+
+/// The result of recovering one expired claim.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Swept {
+    /// The claim's token.
+    pub token: i64,
+    /// The name of the relay that owned the claim.
+    pub relay: String,
+    /// The number of events that returned to PENDING.
+    pub recovered: u64,
+    /// The distinct types of the recovered events, for logging.
+    pub event_types: Vec<String>,
+    /// The highest `lost_count` among the recovered events, including this expiry.
+    pub most_lost: u32,
+    /// The event that became a dead letter, if any. This happens only to an event that was alone in its
+    /// claim.
+    pub failed: Option<SweptRow>,
+}
+
+/// The last [`OrphansFrom::step`] of an orphan scan, which unblocks keys whose blocking event was deleted.
+///
+/// This step reads only the blocked keys, so it is cheap to run on its own.
+pub const HEADLESS_KEYS: i32 = 2;
+
+/// A cursor for resuming a scan for orphans, which are PROCESSING rows without a claim. Each store defines
+/// its own scan order.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct OrphansFrom {
+    /// The current step of the scan. Each step reads a different category of rows.
+    pub step: i32,
+    /// The aggregate type of the last row scanned, in steps that scan by ordering key.
+    pub aggregate_type: String,
+    /// The aggregate id of the last row scanned, in steps that scan by ordering key.
+    pub aggregate_id: String,
+    /// The `seq` of the last row scanned.
+    pub seq: i64,
+}
+
+/// The result of a SQLite write-ahead log (WAL) checkpoint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct WalCheckpoint {
+    /// The number of frames in the WAL.
+    pub wal_frames: u64,
+    /// The number of frames that have been copied into the database file.
+    pub checkpointed_frames: u64,
+    /// Size of the WAL file in bytes.
+    pub wal_bytes: u64,
+}
