@@ -97,12 +97,12 @@ pub struct Event {
 ///
 /// Batches therefore shrink after each crash, until a poison message is alone in its claim and the other
 /// events can be delivered.
-const WEIGHT_OF_A_LOSS: u64 = 8;
+const LOST_CLAIM_WEIGHT_FACTOR: u64 = 8;
 
 /// Returns how many rows an event with this `lost_count` counts as toward the batch size limit.
 #[must_use]
 pub fn weight(lost_count: u32) -> u64 {
-    WEIGHT_OF_A_LOSS.pow(lost_count.min(7))
+    LOST_CLAIM_WEIGHT_FACTOR.pow(lost_count.min(7))
 }
 
 /// The prefix of `headers` that marks an event as unreadable. Valid JSON never starts with it.

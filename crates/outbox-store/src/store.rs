@@ -21,8 +21,8 @@ use crate::{
 pub async fn recover_in_parts(store: &dyn Store, policy: &QueuePolicy) -> Result<u64, StoreError> {
     let (mut recovered, mut next) = (0, Some(OrphansFrom::default()));
     while let Some(from) = next {
-        let part = store.recover_some_orphans(policy, &from).await?;
-        (recovered, next) = (recovered + part.0, part.1);
+        let batch = store.recover_some_orphans(policy, &from).await?;
+        (recovered, next) = (recovered + batch.0, batch.1);
     }
     Ok(recovered)
 }
@@ -72,7 +72,7 @@ pub trait Store: Send + Sync {
         claim: &Claim,
         apart: &[bool],
     ) -> Result<Option<(Claim, Claim)>, StoreError> {
-        let _nothing_changed = (policy, claim, apart);
+        let _ = (policy, claim, apart);
         Ok(None)
     }
 
@@ -150,7 +150,7 @@ pub trait Store: Send + Sync {
     ///
     /// This reads every unsettled row, so call it only on an operator's request.
     async fn alarms(&self, overdue: Duration) -> Result<Vec<QueueAlarm>, StoreError> {
-        let _nothing_is_known = overdue;
+        let _ = overdue;
         Ok(Vec::new())
     }
 

@@ -8,8 +8,8 @@ use percent_encoding::percent_decode_str;
 ///
 /// NUL characters are then replaced with U+FFFD, because databases do not support them in text.
 #[must_use]
-pub fn storable(text: &str, most: usize) -> Cow<'_, str> {
-    let text = &text[..text.floor_char_boundary(most)];
+pub fn storable(text: &str, max_bytes: usize) -> Cow<'_, str> {
+    let text = &text[..text.floor_char_boundary(max_bytes)];
     if text.contains('\0') { text.replace('\0', "\u{fffd}").into() } else { text.into() }
 }
 
@@ -42,7 +42,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_half_encoded_is_not_guessed_at() {
+    fn malformed_percent_encoding_is_rejected() {
         assert_eq!(percent_decoded("a%20b%C3%BC/%25").as_deref(), Some("a bü/%"));
         for text in ["100%", "%2", "%2x", "%+1", "%ü", "%FF"] {
             assert_eq!(percent_decoded(text), None, "{text}");
@@ -50,7 +50,7 @@ mod tests {
     }
 
     #[test]
-    fn json_has_many_names() {
+    fn json_media_types_are_recognized() {
         for media_type in ["application/json", "text/json", "Application/Problem+JSON; charset=utf-8"] {
             assert!(is_json(media_type), "{media_type}");
         }

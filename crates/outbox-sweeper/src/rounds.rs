@@ -14,25 +14,25 @@ use crate::report::SweepReport;
 
 /// The interval between scans for orphans (PROCESSING rows without a claim). The first scan runs at startup.
 /// The interval is long because a scan reads every unsettled row.
-const ORPHANS_EVERY: Duration = Duration::from_secs(60 * 60);
+const ORPHAN_SCAN_INTERVAL: Duration = Duration::from_secs(60 * 60);
 
 /// The interval between scans for keys whose blocking event was deleted manually. This scan reads only the
 /// blocked keys.
-const HEADLESS_EVERY: Duration = Duration::from_secs(60);
+const BLOCKED_KEY_SCAN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The maximum number of rows deleted per transaction. It is small so that locks are held only briefly.
-const PURGE_BATCH: u32 = 1000;
+const PURGE_BATCH_SIZE: u32 = 1000;
 
 /// Limits the purge batches per queue and round, so that retention does not delay the recovery of expired
 /// claims.
-const PURGES_A_ROUND: u32 = 20;
+const MAX_PURGE_BATCHES_PER_ROUND: u32 = 20;
 
 /// Limits the orphan scan of a queue to a few seconds per round, so that it does not delay the recovery of
 /// expired claims.
-const ORPHAN_PARTS_A_ROUND: u32 = 20;
+const MAX_ORPHAN_BATCHES_PER_ROUND: u32 = 20;
 
 /// The maximum number of attempts for a store call that conflicts with concurrent changes.
-const TRIES: u32 = 3;
+const MAX_CONFLICT_ATTEMPTS: u32 = 3;
 
 /// The sweeper's schedule.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,11 +56,11 @@ pub struct Sweeper {
     store: Arc<dyn Store>,
     queues: Vec<Arc<QueuePolicy>>,
     settings: SweeperSettings,
-    orphans_at: Option<Instant>,
-    headless_at: Instant,
+    next_orphan_scan: Option<Instant>,
+    next_blocked_key_scan: Instant,
     /// The orphan scan cursor for each entry of `queues`, or `None` if no scan is in progress for that queue.
-    orphans_from: Vec<Option<OrphansFrom>>,
-    checkpoint: Checkpoint,
+    orphan_cursors: Vec<Option<OrphansFrom>>,
+    checkpoint: CheckpointState,
     /// Whether the previous round had an error. Only the first of consecutive errors is logged as a warning.
     failing: bool,
     /// A liveness callback, invoked before each call to the store.
@@ -69,12 +69,12 @@ pub struct Sweeper {
 
 /// Tracks when WAL checkpoints ran.
 #[derive(Debug, Default)]
-struct Checkpoint {
-    at: Option<Instant>,
+struct CheckpointState {
+    last_run: Option<Instant>,
     /// When a checkpoint last copied the entire WAL into the database. Starts as the time of the first round.
-    complete_at: Option<Instant>,
+    last_complete: Option<Instant>,
     /// Set once the store has reported that it does not support checkpoints.
-    none: bool,
+    unsupported: bool,
 }
 
 impl Sweeper {
@@ -83,12 +83,12 @@ impl Sweeper {
     pub fn new(store: Arc<dyn Store>, queues: Vec<Arc<QueuePolicy>>, settings: SweeperSettings) -> Self {
         Self {
             store,
-            orphans_from: vec![None; queues.len()],
+            orphan_cursors: vec![None; queues.len()],
             queues,
             settings,
-            orphans_at: None,
-            headless_at: Instant::now(),
-            checkpoint: Checkpoint::default(),
+            next_orphan_scan: None,
+            next_blocked_key_scan: Instant::now(),
+            checkpoint: CheckpointState::default(),
             failing: false,
             progress: Box::new(|| {}),
         }
@@ -119,10 +119,10 @@ impl Sweeper {
     /// report. Stops early if a round has an error.
     pub async fn sweep_once(&mut self) -> SweepReport {
         let mut total = SweepReport::default();
-        self.orphans_at = None;
+        self.next_orphan_scan = None;
         loop {
             let report = self.round(&CancellationToken::new()).await;
-            let done = report.purged == 0 && self.orphans_from.iter().all(Option::is_none);
+            let done = report.purged == 0 && self.orphan_cursors.iter().all(Option::is_none);
             let failed = !report.errors.is_empty();
             total.add(report);
             if done || failed {
@@ -134,27 +134,27 @@ impl Sweeper {
     /// Runs the maintenance that is due. An error in one queue does not affect the other queues.
     async fn round(&mut self, stop: &CancellationToken) -> SweepReport {
         let mut report = SweepReport::default();
-        let mut orphans_from = std::mem::take(&mut self.orphans_from);
-        if self.orphans_at.is_none_or(|at| at <= Instant::now()) {
-            self.orphans_at = Some(Instant::now() + ORPHANS_EVERY);
-            orphans_from.iter_mut().for_each(|from| _ = from.get_or_insert_default());
-            self.headless_at = Instant::now() + HEADLESS_EVERY;
+        let mut orphan_cursors = std::mem::take(&mut self.orphan_cursors);
+        if self.next_orphan_scan.is_none_or(|at| at <= Instant::now()) {
+            self.next_orphan_scan = Some(Instant::now() + ORPHAN_SCAN_INTERVAL);
+            orphan_cursors.iter_mut().for_each(|from| _ = from.get_or_insert_default());
+            self.next_blocked_key_scan = Instant::now() + BLOCKED_KEY_SCAN_INTERVAL;
         }
-        if self.headless_at <= Instant::now() {
-            self.headless_at = Instant::now() + HEADLESS_EVERY;
+        if self.next_blocked_key_scan <= Instant::now() {
+            self.next_blocked_key_scan = Instant::now() + BLOCKED_KEY_SCAN_INTERVAL;
             let keys = || OrphansFrom { step: HEADLESS_KEYS, ..OrphansFrom::default() };
-            orphans_from.iter_mut().for_each(|from| _ = from.get_or_insert_with(keys));
+            orphan_cursors.iter_mut().for_each(|from| _ = from.get_or_insert_with(keys));
         }
-        for (policy, from) in self.queues.iter().zip(&mut orphans_from) {
+        for (policy, from) in self.queues.iter().zip(&mut orphan_cursors) {
             if let Err(error) = self.sweep_queue(policy, from, stop, &mut report).await {
-                self.note(&policy.name, &error, &mut report);
+                self.record_error(&policy.name, &error, &mut report);
             }
         }
-        self.orphans_from = orphans_from;
+        self.orphan_cursors = orphan_cursors;
         if !stop.is_cancelled()
             && let Err(error) = self.checkpoint().await
         {
-            self.note("", &error, &mut report);
+            self.record_error("", &error, &mut report);
         }
         if self.failing && report.errors.is_empty() {
             info!("sweeping works again");
@@ -165,17 +165,17 @@ impl Sweeper {
 
     /// Calls the store and retries on conflict. Conflicts are expected when several relays sweep the same
     /// rows, and the retry picks up any work that the other relay left.
-    async fn patiently<T, F>(&self, call: impl Fn() -> F) -> Result<T, StoreError>
+    async fn retry_on_conflict<T, F>(&self, call: impl Fn() -> F) -> Result<T, StoreError>
     where
         F: Future<Output = Result<T, StoreError>>,
     {
-        for _ in 1..TRIES {
+        for _ in 1..MAX_CONFLICT_ATTEMPTS {
             (self.progress)();
             match call().await {
                 Err(StoreError::Conflict(error)) => {
                     debug!(%error, "the sweep met a concurrent change and tries again");
                 }
-                done => return done,
+                result => return result,
             }
         }
         (self.progress)();
@@ -185,25 +185,25 @@ impl Sweeper {
     async fn sweep_queue(
         &self,
         policy: &QueuePolicy,
-        orphans_from: &mut Option<OrphansFrom>,
+        orphan_cursor: &mut Option<OrphansFrom>,
         stop: &CancellationToken,
         report: &mut SweepReport,
     ) -> Result<(), StoreError> {
-        let is_hopeless = |done: &Result<(), StoreError>| {
-            matches!(done, Err(StoreError::Unavailable(_) | StoreError::Unfit(_)))
+        let is_store_unusable = |result: &Result<(), StoreError>| {
+            matches!(result, Err(StoreError::Unavailable(_) | StoreError::Unfit(_)))
         };
         let swept = self.sweep_claims(policy, stop, report).await;
-        if is_hopeless(&swept) {
+        if is_store_unusable(&swept) {
             return swept;
         }
         // Continue after other errors, so that rows that are locked or cannot be updated do not prevent the
         // remaining steps.
-        let looked = self.recover_orphans(policy, orphans_from, stop, report).await;
-        if is_hopeless(&looked) {
-            return looked;
+        let recovered = self.recover_orphans(policy, orphan_cursor, stop, report).await;
+        if is_store_unusable(&recovered) {
+            return recovered;
         }
         self.purge(policy, stop, report).await?;
-        swept.and(looked)
+        swept.and(recovered)
     }
 
     async fn sweep_claims(
@@ -213,7 +213,7 @@ impl Sweeper {
         report: &mut SweepReport,
     ) -> Result<(), StoreError> {
         while !stop.is_cancelled()
-            && let Some(swept) = self.patiently(|| self.store.sweep(policy)).await?
+            && let Some(swept) = self.retry_on_conflict(|| self.store.sweep(policy)).await?
         {
             log_swept(policy, &swept);
             report.expired_claims += 1;
@@ -232,10 +232,11 @@ impl Sweeper {
         stop: &CancellationToken,
         report: &mut SweepReport,
     ) -> Result<(), StoreError> {
-        for _ in 0..ORPHAN_PARTS_A_ROUND {
+        for _ in 0..MAX_ORPHAN_BATCHES_PER_ROUND {
             let Some(from) = next.as_ref().filter(|_| !stop.is_cancelled()) else { break };
-            let (recovered, then) = self.patiently(|| self.store.recover_some_orphans(policy, from)).await?;
-            *next = then;
+            let (recovered, next_cursor) =
+                self.retry_on_conflict(|| self.store.recover_some_orphans(policy, from)).await?;
+            *next = next_cursor;
             report.orphans += recovered;
             if recovered > 0 {
                 let queue = policy.name.as_str();
@@ -251,13 +252,13 @@ impl Sweeper {
         stop: &CancellationToken,
         report: &mut SweepReport,
     ) -> Result<(), StoreError> {
-        for _ in 0..PURGES_A_ROUND {
+        for _ in 0..MAX_PURGE_BATCHES_PER_ROUND {
             if stop.is_cancelled() {
                 return Ok(());
             }
-            let purged = self.patiently(|| self.store.purge(policy, PURGE_BATCH)).await?;
+            let purged = self.retry_on_conflict(|| self.store.purge(policy, PURGE_BATCH_SIZE)).await?;
             report.purged += purged;
-            if purged < u64::from(PURGE_BATCH) {
+            if purged < u64::from(PURGE_BATCH_SIZE) {
                 return Ok(());
             }
         }
@@ -265,21 +266,21 @@ impl Sweeper {
     }
 
     async fn checkpoint(&mut self) -> Result<(), StoreError> {
-        let Some(interval) = self.settings.checkpoint.filter(|_| !self.checkpoint.none) else {
+        let Some(interval) = self.settings.checkpoint.filter(|_| !self.checkpoint.unsupported) else {
             return Ok(());
         };
         let now = Instant::now();
-        let since = *self.checkpoint.complete_at.get_or_insert(now);
-        if self.checkpoint.at.is_none_or(|at| now.duration_since(at) >= interval) {
+        let since = *self.checkpoint.last_complete.get_or_insert(now);
+        if self.checkpoint.last_run.is_none_or(|at| now.duration_since(at) >= interval) {
             (self.progress)();
             let Some(done) = self.store.checkpoint().await? else {
-                self.checkpoint.none = true;
+                self.checkpoint.unsupported = true;
                 return Ok(());
             };
-            self.checkpoint.at = Some(now);
+            self.checkpoint.last_run = Some(now);
             self.record_checkpoint(done);
         }
-        let age = now.duration_since(self.checkpoint.complete_at.unwrap_or(since));
+        let age = now.duration_since(self.checkpoint.last_complete.unwrap_or(since));
         gauge!("outbox_wal_checkpoint_age_seconds").set(age.as_secs_f64());
         Ok(())
     }
@@ -288,7 +289,7 @@ impl Sweeper {
         #[allow(clippy::cast_precision_loss, reason = "a gauge is a float")]
         gauge!("outbox_wal_bytes").set(done.wal_bytes as f64);
         if done.checkpointed_frames >= done.wal_frames {
-            self.checkpoint.complete_at = self.checkpoint.at;
+            self.checkpoint.last_complete = self.checkpoint.last_run;
         } else {
             debug!(
                 done.wal_frames,
@@ -297,7 +298,7 @@ impl Sweeper {
         }
     }
 
-    fn note(&self, queue: &str, error: &StoreError, report: &mut SweepReport) {
+    fn record_error(&self, queue: &str, error: &StoreError, report: &mut SweepReport) {
         counter!("outbox_sweep_errors_total").increment(1);
         if self.failing || !report.errors.is_empty() {
             debug!(queue, %error, "sweeping still fails");

@@ -27,13 +27,13 @@ pub struct RelayHeartbeat {
 
 /// A relay that has sent no heartbeat for this long is assumed to have crashed or hung. Relays send one every
 /// 10 seconds.
-const SILENT: Duration = Duration::from_secs(30);
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl RelayHeartbeat {
     /// Returns `true` if the relay has not shut down and its last heartbeat is less than 30 seconds old.
     #[must_use]
     pub fn is_alive(&self) -> bool {
-        !self.has_stopped && self.silent_for < SILENT
+        !self.has_stopped && self.silent_for < HEARTBEAT_TIMEOUT
     }
 
     /// Creates the heartbeat of a running relay, with no version and an empty report.

@@ -132,11 +132,11 @@ impl EventFilter {
     /// of `window` and `limit`.
     #[must_use]
     pub fn looks_at(&self, kind: RowKind, window: i64, limit: i64) -> i64 {
-        let is_plain =
+        let is_unfiltered =
             self.event_type.is_none() && self.key.is_none() && self.error.is_none() && self.states.is_empty();
         match kind {
-            RowKind::Ready if is_plain && self.until.is_none() => limit,
-            RowKind::Settled if is_plain => limit,
+            RowKind::Ready if is_unfiltered && self.until.is_none() => limit,
+            RowKind::Settled if is_unfiltered => limit,
             _ => window.max(limit),
         }
     }
@@ -144,7 +144,8 @@ impl EventFilter {
     /// Returns whether `event` matches the filter.
     #[must_use]
     pub fn fits(&self, event: &StoredEvent) -> bool {
-        let is = |wanted: &Option<String>, text: &str| wanted.as_deref().is_none_or(|wanted| wanted == text);
+        let matches =
+            |wanted: &Option<String>, text: &str| wanted.as_deref().is_none_or(|wanted| wanted == text);
         let has_error = |wanted: &String| {
             event
                 .last_error
@@ -152,8 +153,8 @@ impl EventFilter {
                 .is_some_and(|error| error.to_lowercase().contains(&wanted.to_lowercase()))
         };
         (self.ids.is_empty() || self.ids.contains(&event.id))
-            && is(&self.queue, &event.queue)
-            && is(&self.event_type, event.event_type.as_deref().unwrap_or_default())
+            && matches(&self.queue, &event.queue)
+            && matches(&self.event_type, event.event_type.as_deref().unwrap_or_default())
             && self
                 .key
                 .as_ref()
@@ -260,9 +261,9 @@ impl FoundEvents {
     ///
     /// A store runs one scan per queue and [`RowKind`]. Set `scanned_all` if none of them stopped early.
     #[must_use]
-    pub fn of(mut events: Vec<StoredEvent>, limit: u32, looked_at_all: bool) -> Self {
+    pub fn of(mut events: Vec<StoredEvent>, limit: u32, scanned_all: bool) -> Self {
         events.sort_by_key(|event| std::cmp::Reverse((event.at(), event.seq)));
-        let is_complete = looked_at_all && events.len() <= limit as usize;
+        let is_complete = scanned_all && events.len() <= limit as usize;
         events.truncate(limit as usize);
         Self { events, is_complete }
     }

@@ -101,10 +101,10 @@ pub async fn several_retries_of_one_key_in_one_settle(h: &dyn Harness) {
 pub async fn keys_released_together_go_on_together(h: &dyn Harness) {
     let labels = |kind: &str| (0..20).map(|n| format!("{kind}{n:02}")).collect::<Vec<_>>();
     let (heads, followers, others) = (labels("head"), labels("next"), labels("other"));
-    let of = |labels: &[String]| -> Vec<_> {
+    let rows_for = |labels: &[String]| -> Vec<_> {
         labels.iter().enumerate().map(|(n, label)| row(&format!("K{n}"), label)).collect()
     };
-    insert(h, &[of(&heads), of(&followers)].concat()).await;
+    insert(h, &[rows_for(&heads), rows_for(&followers)].concat()).await;
     let mut relay = Relay::new(h, 40).await;
     let claim = relay.rows().await;
     let verdicts: Vec<_> = (0..40).map(|n| if n < 20 { retry() } else { release() }).collect();
@@ -187,7 +187,7 @@ pub async fn many_followers_through_several_retries(h: &dyn Harness) {
 }
 
 /// Sets up a newly unblocked key with 199 followers, after 1,100 newer events of another key were delivered.
-async fn far_behind(h: &dyn Harness) -> Relay {
+async fn unblocked_key_with_backlog(h: &dyn Harness) -> Relay {
     insert(h, &[numbered("A", 200), numbered("B", 1100)].concat()).await;
     let mut relay = Relay::new(h, 16).await;
     let claim = relay.rows().await;
@@ -205,7 +205,7 @@ fn numbered(key: &str, count: usize) -> Vec<NewRow> {
 
 /// Checks that an unblocked key with an old backlog makes progress even if other keys could fill every batch.
 pub async fn key_far_behind_has_its_turns(h: &dyn Harness) {
-    let mut relay = far_behind(h).await;
+    let mut relay = unblocked_key_with_backlog(h).await;
     insert(h, &numbered("C", 1600)).await;
     let delivered = relay.drain().await;
     let followers: Vec<_> = delivered.iter().filter(|label| label.starts_with('A')).collect();
@@ -220,7 +220,7 @@ pub async fn key_far_behind_has_its_turns(h: &dyn Harness) {
 /// Checks that an unblocked key with an old backlog is still found after the last events of other keys
 /// exactly fill a batch.
 pub async fn key_far_behind_is_not_forgotten(h: &dyn Harness) {
-    let mut relay = far_behind(h).await;
+    let mut relay = unblocked_key_with_backlog(h).await;
     let mut followers = 199;
     while followers > 0 {
         // The 31 events produce three claims: one with a single follower, a full one without followers, and
@@ -240,7 +240,7 @@ pub async fn key_far_behind_is_not_forgotten(h: &dyn Harness) {
 
 /// Checks that new events of other keys do not wait for an unblocked key to drain its backlog.
 pub async fn others_go_before_a_long_queue_of_followers(h: &dyn Harness) {
-    let mut relay = far_behind(h).await;
+    let mut relay = unblocked_key_with_backlog(h).await;
     for _ in 0..3 {
         insert(h, &numbered("C", 2)).await;
         let claim = relay.rows().await;
@@ -454,11 +454,11 @@ pub async fn new_rows_go_out_beside_many_retries(h: &dyn Harness) {
             (policy.name, policy.ordering, policy.batch) = (queue.clone(), ordering, 10);
         })
         .await;
-        for (new, gone) in [(2, 2), (8, 5), (0, 3)] {
+        for (new, expected_new) in [(2, 2), (8, 5), (0, 3)] {
             insert(h, &rows("new", new)).await;
             let claim = relay.rows().await;
             let new = labels(&claim.events).into_iter().filter(|label| *label == "new").count();
-            assert_eq!((claim.events.len(), new), (10, gone), "{ordering:?}");
+            assert_eq!((claim.events.len(), new), (10, expected_new), "{ordering:?}");
             relay.publish(&claim).await;
         }
     }
@@ -476,8 +476,8 @@ pub async fn due_rows_that_yield_keep_their_keys_order(h: &dyn Harness) {
     let delivered = Relay::new(h, 8).await.drain().await;
     assert_eq!(delivered.len(), 20);
     for n in 0..10 {
-        let place = |label: String| delivered.iter().position(|one| *one == label);
-        assert!(place(format!("K{n}-1")) < place(format!("K{n}-2")), "{delivered:?}");
+        let position = |label: String| delivered.iter().position(|one| *one == label);
+        assert!(position(format!("K{n}-1")) < position(format!("K{n}-2")), "{delivered:?}");
     }
 }
 

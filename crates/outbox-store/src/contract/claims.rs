@@ -177,15 +177,15 @@ pub async fn row_locked_by_a_stranger(h: &dyn Harness) {
     }
     let seqs = insert(h, &[row("A", "A1"), row("A", "A2"), row("B", "B1")]).await;
     let mut relay = Relay::new(h, 10).await;
-    let mut stranger = h.begin().await;
-    stranger.lock_row(seqs[0]).await;
+    let mut lock_holder = h.begin().await;
+    lock_holder.lock_row(seqs[0]).await;
     let claim = relay.expect(&["B1"]).await;
     relay.publish(&claim).await;
     for _ in 0..3 {
         let claimed = relay.try_claim().await.expect("claim");
         assert!(matches!(claimed, Claimed::Busy), "expected Busy, got {claimed:?}");
     }
-    stranger.rollback().await;
+    lock_holder.rollback().await;
     let claim = relay.expect(&["A1", "A2"]).await;
     relay.publish(&claim).await;
     assert_eq!(relay.expect_empty().await, None);
@@ -201,24 +201,24 @@ pub async fn follower_locked_by_a_stranger(h: &dyn Harness) {
     let mut relay = Relay::new(h, 1).await;
     let claim = relay.expect(&["A1"]).await;
     relay.settle_all(&claim, super::retry()).await;
-    let mut stranger = h.begin().await;
-    stranger.lock_row(seqs[1]).await;
+    let mut lock_holder = h.begin().await;
+    lock_holder.lock_row(seqs[1]).await;
     for _ in 0..3 {
         let claimed = relay.try_claim().await.expect("claim");
         assert!(!matches!(claimed, Claimed::Rows(_)), "got {claimed:?}");
     }
-    stranger.rollback().await;
+    lock_holder.rollback().await;
     relay.expect_empty().await;
     assert!(h.rows().await[1..].iter().all(|row| row.available == Available::Parked));
     h.make_due(&[]).await;
     let mut relay = Relay::new(h, 50).await;
     let claim = relay.expect(&["A1"]).await;
     relay.publish(&claim).await;
-    let mut stranger = h.begin().await;
-    stranger.lock_row(seqs[1]).await;
+    let mut lock_holder = h.begin().await;
+    lock_holder.lock_row(seqs[1]).await;
     let claimed = relay.try_claim().await.expect("claim");
     assert!(!matches!(claimed, Claimed::Rows(_)), "A2 is locked and A3 comes after it, got {claimed:?}");
-    stranger.rollback().await;
+    lock_holder.rollback().await;
     assert_eq!(relay.drain().await, ["A2", "A3"]);
 }
 
@@ -305,13 +305,13 @@ pub async fn wait_ends_with_a_new_row(h: &dyn Harness) {
     let mut claimer = store.claimer(policy);
     assert!(matches!(claimer.claim().await.expect("claim"), Claimed::Empty { next_due: None }));
     let waiting = tokio::spawn(async move {
-        let end = std::time::Instant::now() + Duration::from_secs(30);
+        let deadline = std::time::Instant::now() + Duration::from_secs(30);
         // Spurious wakeups are allowed, so keep waiting until a claim returns events.
         loop {
             claimer.wait(Duration::from_secs(600)).await;
             match claimer.claim().await.expect("claim") {
                 Claimed::Rows(claim) => break claim.events.len(),
-                _ => assert!(std::time::Instant::now() < end, "no row seen"),
+                _ => assert!(std::time::Instant::now() < deadline, "no row seen"),
             }
         }
     });

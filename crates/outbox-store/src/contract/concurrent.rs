@@ -7,22 +7,22 @@ use std::time::{Duration, Instant};
 use super::{Harness, NewRow, Relay, insert, published, release, row};
 use crate::{Claimed, Event, Ordering, StoreError, Verdict};
 
-const LIMIT: Duration = Duration::from_secs(60);
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A fake sink, shared by all relays in a test, that tracks in-flight and delivered events.
 #[derive(Default)]
 struct Sink {
-    in_hand: HashSet<i64>,
-    keys_in_hand: BTreeMap<String, i64>,
-    first: Vec<(String, i64)>,
+    in_flight: HashSet<i64>,
+    keys_in_flight: BTreeMap<String, i64>,
+    first_deliveries: Vec<(String, i64)>,
     delivered: HashSet<i64>,
 }
 
 impl Sink {
-    fn take(&mut self, events: &[Event], token: i64, ordered: bool) {
+    fn begin_claim(&mut self, events: &[Event], token: i64, ordered: bool) {
         for event in events {
-            assert!(self.in_hand.insert(event.seq), "row {} is in two claims", event.seq);
-            let other = self.keys_in_hand.insert(event.aggregate_id.clone(), token);
+            assert!(self.in_flight.insert(event.seq), "row {} is in two claims", event.seq);
+            let other = self.keys_in_flight.insert(event.aggregate_id.clone(), token);
             assert!(
                 !ordered || other.is_none_or(|other| other == token),
                 "key {} is in two claims",
@@ -44,7 +44,7 @@ impl Sink {
                 verdicts.push(Verdict::Retry { after: Duration::from_millis(1), error: "nack".to_owned() });
             } else {
                 if self.delivered.insert(event.seq) {
-                    self.first.push((event.aggregate_id.clone(), event.seq));
+                    self.first_deliveries.push((event.aggregate_id.clone(), event.seq));
                 }
                 verdicts.push(published());
             }
@@ -54,19 +54,23 @@ impl Sink {
 
     /// Marks the events as no longer in flight. Call this before settling, because another relay may claim
     /// them immediately afterwards.
-    fn give_back(&mut self, events: &[Event]) {
+    fn end_claim(&mut self, events: &[Event]) {
         for event in events {
-            self.in_hand.remove(&event.seq);
-            self.keys_in_hand.remove(&event.aggregate_id);
+            self.in_flight.remove(&event.seq);
+            self.keys_in_flight.remove(&event.aggregate_id);
         }
     }
 }
 
 async fn run(mut relay: Relay, sink: Arc<Mutex<Sink>>, total: usize, fails: fn(&Event) -> bool) {
     let ordered = relay.policy.ordering == Ordering::Key;
-    let end = Instant::now() + LIMIT;
+    let deadline = Instant::now() + DELIVERY_TIMEOUT;
     while sink.lock().expect("sink").delivered.len() < total {
-        assert!(Instant::now() < end, "{} of {total} delivered", sink.lock().expect("sink").delivered.len());
+        assert!(
+            Instant::now() < deadline,
+            "{} of {total} delivered",
+            sink.lock().expect("sink").delivered.len()
+        );
         let claim = match relay.try_claim().await {
             Ok(Claimed::Rows(claim)) => claim,
             Ok(_) | Err(StoreError::Conflict(_)) => {
@@ -77,9 +81,9 @@ async fn run(mut relay: Relay, sink: Arc<Mutex<Sink>>, total: usize, fails: fn(&
         };
         let verdicts = {
             let mut sink = sink.lock().expect("sink");
-            sink.take(&claim.events, claim.token, ordered);
+            sink.begin_claim(&claim.events, claim.token, ordered);
             let verdicts = sink.deliver(&claim.events, fails, ordered);
-            sink.give_back(&claim.events);
+            sink.end_claim(&claim.events);
             verdicts
         };
         relay.settle(&claim, &verdicts).await;
@@ -103,8 +107,8 @@ async fn race(
         relay.await.expect("relay");
     }
     let sink = sink.lock().expect("sink");
-    assert_eq!(sink.first.len(), total);
-    sink.first.clone()
+    assert_eq!(sink.first_deliveries.len(), total);
+    sink.first_deliveries.clone()
 }
 
 fn batches(count: usize, size: usize, keys: usize) -> Vec<Vec<NewRow>> {

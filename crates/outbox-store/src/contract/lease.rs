@@ -194,14 +194,14 @@ pub async fn sweep_finds_every_kind_of_row(h: &dyn Harness) {
             "{}",
             row.label
         );
-        let place = if row.key == "A" {
+        let expected = if row.key == "A" {
             Available::Parked
         } else if row.key == "B" {
             Available::Due
         } else {
             Available::Ready
         };
-        assert_eq!(row.available, place, "{}", row.label);
+        assert_eq!(row.available, expected, "{}", row.label);
     }
     let mut delivered = relay.drain().await;
     delivered.sort();
@@ -249,11 +249,11 @@ pub async fn row_that_kills_relays_ends_failed(h: &dyn Harness) {
     assert_eq!(failed[0].event_type.as_deref(), Some("killer"));
     assert!(failed[0].lost_count > 3);
     let rows = h.rows().await;
-    let killer: Vec<_> = rows.iter().filter(|row| row.status != "PUBLISHED").collect();
-    assert_eq!((killer.len(), killer[0].status.as_str(), killer[0].id), (1, "FAILED", failed[0].id));
-    assert_eq!(killer[0].last_error.as_deref(), Some(MAX_RETRIES_EXCEEDED));
-    assert_eq!(killer[0].lost_count, i64::from(failed[0].lost_count));
-    assert!(killer[0].failed && killer[0].settled && killer[0].claim_token.is_none());
+    let poison: Vec<_> = rows.iter().filter(|row| row.status != "PUBLISHED").collect();
+    assert_eq!((poison.len(), poison[0].status.as_str(), poison[0].id), (1, "FAILED", failed[0].id));
+    assert_eq!(poison[0].last_error.as_deref(), Some(MAX_RETRIES_EXCEEDED));
+    assert_eq!(poison[0].lost_count, i64::from(failed[0].lost_count));
+    assert!(poison[0].failed && poison[0].settled && poison[0].claim_token.is_none());
 }
 
 /// Checks that an event that shared its expired claim never becomes a dead letter, whatever its `lost_count`.
@@ -411,8 +411,8 @@ pub async fn claim_with_a_locked_row_is_swept_later(h: &dyn Harness) {
         relay.expect(&[label]).await;
     }
     h.expire_claims().await;
-    let mut stranger = h.begin().await;
-    stranger.lock_row(seqs[1]).await;
+    let mut lock_holder = h.begin().await;
+    lock_holder.lock_row(seqs[1]).await;
     let other = Relay::new(h, 1).await;
     let sweep = tokio::spawn(async move {
         let mut types = Vec::new();
@@ -430,7 +430,7 @@ pub async fn claim_with_a_locked_row_is_swept_later(h: &dyn Harness) {
     swept.sort();
     assert_eq!(swept, ["A1", "C1"]);
     assert!(matches!(end, Err(StoreError::Conflict(_))), "what is left is told: {end:?}");
-    stranger.rollback().await;
+    lock_holder.rollback().await;
     assert_eq!(other.sweep().await[0].event_types, ["B1"]);
     delivered.extend(relay.drain().await);
     delivered.sort();
@@ -450,15 +450,15 @@ pub async fn followers_in_flight_when_order_is_given_up(h: &dyn Harness) {
     ordered.publish(&head).await;
     ordered.expect(&["A2", "A3"]).await;
 
-    let mut loose = Relay::with(h, |policy| policy.ordering = Ordering::None).await;
-    loose.expect_nothing().await;
+    let mut unordered = Relay::with(h, |policy| policy.ordering = Ordering::None).await;
+    unordered.expect_nothing().await;
     h.expire_claims().await;
-    assert_eq!(loose.sweep().await[0].recovered, 2);
+    assert_eq!(unordered.sweep().await[0].recovered, 2);
     assert!(h.rows().await.iter().all(|row| row.status != "PROCESSING"));
     // A restarted claimer scans from the first row and unparks the followers. The next claim returns them.
-    loose.crash();
-    let mut delivered = loose.drain().await;
-    delivered.extend(loose.drain().await);
+    unordered.crash();
+    let mut delivered = unordered.drain().await;
+    delivered.extend(unordered.drain().await);
     delivered.sort();
     assert_eq!(delivered, ["A2", "A3"]);
 }

@@ -13,18 +13,18 @@ use crate::{
 
 const HOUR: Duration = Duration::from_secs(3600);
 /// A search limit that exceeds the number of events in any case.
-const MANY: u32 = 10_000;
+const SEARCH_LIMIT: u32 = 10_000;
 
 fn failed() -> Verdict {
     Verdict::Failed { error: "too LARGE: 7 bytes".to_owned() }
 }
 
-fn operate(relay: &Relay) -> &dyn AdminStore {
+fn admin(relay: &Relay) -> &dyn AdminStore {
     relay.store.operate().expect("the store has the work of operators")
 }
 
 async fn find(relay: &Relay, filter: &EventFilter) -> Vec<StoredEvent> {
-    let found = operate(relay).find(filter, MANY, MANY).await.expect("find");
+    let found = admin(relay).find(filter, SEARCH_LIMIT, SEARCH_LIMIT).await.expect("find");
     assert!(found.is_complete);
     found.events
 }
@@ -34,20 +34,20 @@ fn types(events: &[StoredEvent]) -> Vec<&str> {
 }
 
 async fn change(relay: &Relay, change: &Change, filter: &EventFilter) -> u64 {
-    let ids = operate(relay).ids(filter).await.expect("ids");
-    operate(relay).change(change, &ids, None).await.expect("change")
+    let ids = admin(relay).ids(filter).await.expect("ids");
+    admin(relay).change(change, &ids, None).await.expect("change")
 }
 
 fn of_type(event_type: &str) -> EventFilter {
     EventFilter { event_type: Some(event_type.to_owned()), ..EventFilter::default() }
 }
 
-async fn story(relay: &Relay, id: Uuid) -> EventHistory {
-    operate(relay).story(id).await.expect("story").expect("it is there")
+async fn history(relay: &Relay, id: Uuid) -> EventHistory {
+    admin(relay).story(id).await.expect("story").expect("it is there")
 }
 
 /// Sets up waiting, delivered, failed, discarded and cancelled events, using two queues.
-async fn some_of_each(h: &dyn Harness) -> Relay {
+async fn create_mixed_events(h: &dyn Harness) -> Relay {
     let labels = ["delivered", "failed", "retried", "released"];
     insert(h, &labels.map(|label| row(label, label))).await;
     insert(h, &[row("other", "elsewhere").queue("other")]).await;
@@ -72,7 +72,7 @@ async fn some_of_each(h: &dyn Harness) -> Relay {
 /// Checks that the store's search agrees with [`EventFilter::fits`] for each filter, alone and combined with
 /// event states.
 pub async fn filters_find_what_they_say(h: &dyn Harness) {
-    let relay = some_of_each(h).await;
+    let relay = create_mixed_events(h).await;
     let all = find(&relay, &EventFilter::default()).await;
     assert_eq!(all.len(), 9);
     assert!(all.is_sorted_by_key(|event| std::cmp::Reverse((event.at(), event.seq))));
@@ -102,7 +102,7 @@ pub async fn filters_find_what_they_say(h: &dyn Harness) {
             let mut ids: Vec<_> = expected.iter().map(|event| (event.seq, event.id)).collect();
             ids.sort_unstable();
             let ids: Vec<_> = ids.into_iter().map(|(_, id)| id).collect();
-            assert_eq!(operate(&relay).ids(&filter).await.expect("ids"), ids, "{filter:?}");
+            assert_eq!(admin(&relay).ids(&filter).await.expect("ids"), ids, "{filter:?}");
         }
     }
     let one = |state| all.iter().filter(|event| event.state == state).collect::<Vec<_>>();
@@ -116,7 +116,7 @@ pub async fn cut_search_says_so(h: &dyn Harness) {
     insert(h, &["1", "2", "3"].map(|label| row(label, label))).await;
     let relay = Relay::new(h, 4).await;
     let search = async |filter: &EventFilter, window, limit| {
-        let found = operate(&relay).find(filter, window, limit).await.expect("find");
+        let found = admin(&relay).find(filter, window, limit).await.expect("find");
         (types(&found.events).join(" "), found.is_complete)
     };
     let all = EventFilter::default();
@@ -134,7 +134,7 @@ pub async fn story_of_an_event(h: &dyn Harness) {
     let mut relay = Relay::new(h, 1).await;
     let claim = relay.expect(&["A1"]).await;
     let id = claim.events[0].id;
-    let (_, lease_until) = story(&relay, id).await.claim.expect("it is in flight");
+    let (_, lease_until) = history(&relay, id).await.claim.expect("it is in flight");
     assert!(lease_until > claim.claimed_at);
     relay.settle_all(&claim, retry()).await;
     h.make_due(&seqs[..1]).await;
@@ -146,11 +146,11 @@ pub async fn story_of_an_event(h: &dyn Harness) {
     let claim = relay.expect(&["A1"]).await;
     relay.settle_all(&claim, failed()).await;
 
-    let found = story(&relay, id).await;
+    let found = history(&relay, id).await;
     assert_eq!((found.event.state, found.payload, found.claim), (EventState::Failed, body, None));
     let errors: Vec<_> = found.tries.iter().map(|one| one.error.as_str()).collect();
     assert_eq!(errors, ["nack", "too LARGE: 7 bytes"]);
-    assert_eq!(operate(&relay).story(Uuid::now_v7()).await.expect("story"), None);
+    assert_eq!(admin(&relay).story(Uuid::now_v7()).await.expect("story"), None);
 }
 
 /// Checks that waiting events can be cancelled and restored, and that cancelling a blocking event unblocks
@@ -240,8 +240,8 @@ pub async fn events_move_to_another_queue(h: &dyn Harness) {
     assert_eq!(find(&right, &failed).await[0].queue, "default");
     let later = &find(&right, &of_type("later")).await[0];
     assert_eq!((later.queue.as_str(), later.due_at.is_some()), ("default", true));
-    assert!(operate(&right).forget_queue("ordres").await.expect("forget"));
-    assert!(!operate(&right).forget_queue("default").await.expect("forget"), "it has events");
+    assert!(admin(&right).forget_queue("ordres").await.expect("forget"));
+    assert!(!admin(&right).forget_queue("default").await.expect("forget"), "it has events");
 }
 
 /// Checks that with `on_failed = "block"`, discarding or moving a dead letter unblocks its key.
@@ -255,7 +255,7 @@ pub async fn blocked_key_goes_on_without_its_head(h: &dyn Harness) {
         let claim = relay.expect(&["A1", "A2"]).await;
         relay.settle(&claim, &[failed(), release()]).await;
         relay.expect_nothing().await;
-        let blocked = operate(&relay).blocked_keys(10).await.expect("blocked keys");
+        let blocked = admin(&relay).blocked_keys(10).await.expect("blocked keys");
         let blocked: Vec<_> = blocked.iter().filter(|key| key.queue == queue).collect();
         let head = blocked[0].head.clone().map(|(_, event_type, state)| (event_type, state));
         assert_eq!(head, Some((Some("A1".to_owned()), EventState::Failed)));
@@ -271,27 +271,27 @@ pub async fn blocked_key_goes_on_without_its_head(h: &dyn Harness) {
 pub async fn actions_are_written_down(h: &dyn Harness) {
     insert(h, &["1", "2", "3"].map(|label| row(label, label))).await;
     let relay = Relay::new(h, 1).await;
-    let operate = operate(&relay);
-    assert_eq!(operate.actions(10).await.expect("actions"), []);
-    let first = operate.begin_action("anna@desk", "cancel", "--queue default").await.expect("begin");
-    let ids = operate.ids(&EventFilter::default()).await.expect("ids");
+    let admin = admin(&relay);
+    assert_eq!(admin.actions(10).await.expect("actions"), []);
+    let first = admin.begin_action("anna@desk", "cancel", "--queue default").await.expect("begin");
+    let ids = admin.ids(&EventFilter::default()).await.expect("ids");
     for part in ids.chunks(2) {
-        operate.change(&Change::Cancel, part, Some(first)).await.expect("change");
+        admin.change(&Change::Cancel, part, Some(first)).await.expect("change");
     }
-    let second = operate.begin_action("bob", "pause", "default").await.expect("begin");
-    let actions = operate.actions(10).await.expect("actions");
+    let second = admin.begin_action("bob", "pause", "default").await.expect("begin");
+    let actions = admin.actions(10).await.expect("actions");
     assert_eq!(actions.iter().map(|action| action.no).collect::<Vec<_>>(), [second, first]);
     let cancelled = &actions[1];
     assert_eq!((cancelled.who.as_str(), cancelled.what.as_str()), ("anna@desk", "cancel"));
     assert_eq!((cancelled.filter.as_str(), cancelled.events), ("--queue default", 3));
     let expected: Vec<_> = ids.iter().map(|id| (*id, "default".to_owned())).collect();
-    assert_eq!(operate.events_of(first).await.expect("events"), expected);
-    assert_eq!(story(&relay, ids[0]).await.actions, [first]);
-    assert!(operate.undone(first).await.expect("undone"));
-    assert!(!operate.undone(first).await.expect("undone"));
-    assert!(operate.actions(10).await.expect("actions")[1].undone_at.is_some());
-    operate.tidy().await.expect("tidy");
-    assert_eq!(operate.events_of(first).await.expect("events").len(), 3, "it is new");
+    assert_eq!(admin.events_of(first).await.expect("events"), expected);
+    assert_eq!(history(&relay, ids[0]).await.actions, [first]);
+    assert!(admin.undone(first).await.expect("undone"));
+    assert!(!admin.undone(first).await.expect("undone"));
+    assert!(admin.actions(10).await.expect("actions")[1].undone_at.is_some());
+    admin.tidy().await.expect("tidy");
+    assert_eq!(admin.events_of(first).await.expect("events").len(), 3, "it is new");
 }
 
 /// Checks that heartbeats are stored and updated, and that a relay without a heartbeat is listed while it
@@ -300,21 +300,21 @@ pub async fn relays_say_how_they_are(h: &dyn Harness) {
     insert(h, &[row("A", "A1")]).await;
     let mut relay = Relay::new(h, 1).await;
     let claim = relay.expect(&["A1"]).await;
-    let relays = operate(&relay).relays().await.expect("relays");
+    let relays = admin(&relay).relays().await.expect("relays");
     assert_eq!((relays.len(), relays[0].version.as_deref()), (1, None));
 
     let started_at = OffsetDateTime::from_unix_timestamp(1_700_000_000).expect("a time");
-    let mut sign = RelayHeartbeat::new("a relay".to_owned(), "host".to_owned(), started_at);
-    (sign.version, sign.report) = (Some("1.2".to_owned()), r#"{"queues": {}}"#.to_owned());
-    operate(&relay).tell(&sign).await.expect("tell");
-    sign.report = "{}".to_owned();
-    operate(&relay).tell(&sign).await.expect("tell");
+    let mut heartbeat = RelayHeartbeat::new("a relay".to_owned(), "host".to_owned(), started_at);
+    (heartbeat.version, heartbeat.report) = (Some("1.2".to_owned()), r#"{"queues": {}}"#.to_owned());
+    admin(&relay).tell(&heartbeat).await.expect("tell");
+    heartbeat.report = "{}".to_owned();
+    admin(&relay).tell(&heartbeat).await.expect("tell");
     relay.publish(&claim).await;
-    let mut relays = operate(&relay).relays().await.expect("relays");
+    let mut relays = admin(&relay).relays().await.expect("relays");
     assert!(relays[0].silent_for < HOUR);
     relays[0].silent_for = Duration::ZERO;
-    assert_eq!(relays, [sign.clone()]);
-    sign.has_stopped = true;
-    operate(&relay).tell(&sign).await.expect("tell");
-    assert!(operate(&relay).relays().await.expect("relays")[0].has_stopped);
+    assert_eq!(relays, [heartbeat.clone()]);
+    heartbeat.has_stopped = true;
+    admin(&relay).tell(&heartbeat).await.expect("tell");
+    assert!(admin(&relay).relays().await.expect("relays")[0].has_stopped);
 }

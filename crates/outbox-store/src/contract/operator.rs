@@ -123,7 +123,7 @@ pub async fn register_twice(h: &dyn Harness) {
     relay.store.ping().await.expect("ping");
 }
 
-async fn three_failed(h: &dyn Harness) -> (Relay, Vec<FailedEvent>) {
+async fn create_dead_letters(h: &dyn Harness) -> (Relay, Vec<FailedEvent>) {
     insert(h, &[row("A", "A1"), row("B", "B1"), row("C", "C1")]).await;
     insert(h, &[row("A", "X1").queue("other")]).await;
     let mut relay = Relay::new(h, 1).await;
@@ -145,7 +145,7 @@ fn types(failed: &[FailedEvent]) -> Vec<&str> {
 
 /// Checks that dead letters are listed newest first, for each kind of [`Selection`] and up to the limit.
 pub async fn failed_rows_are_listed(h: &dyn Harness) {
-    let (relay, all) = three_failed(h).await;
+    let (relay, all) = create_dead_letters(h).await;
     assert_eq!(types(&all), ["X1", "C1", "B1", "A1"]);
     let first = &all[3];
     assert_eq!(
@@ -165,7 +165,7 @@ pub async fn failed_rows_are_listed(h: &dyn Harness) {
 /// Checks that retrying dead letters resets `retry_count` and `lost_count`, and that a relay finds them even
 /// though it has scanned past them. Covers each kind of [`Selection`].
 pub async fn failed_rows_are_retried(h: &dyn Harness) {
-    let (mut relay, all) = three_failed(h).await;
+    let (mut relay, all) = create_dead_letters(h).await;
     for row in h.rows().await {
         h.set_counts(row.seq, 5, 3).await;
     }
@@ -203,7 +203,7 @@ pub async fn retried_row_under_skip(h: &dyn Harness) {
 /// Checks that a discarded event keeps the status FAILED, is no longer listed as a dead letter, and is
 /// deleted by retention.
 pub async fn failed_rows_are_discarded(h: &dyn Harness) {
-    let (mut relay, all) = three_failed(h).await;
+    let (mut relay, all) = create_dead_letters(h).await;
     let discard =
         async |relay: &Relay, selection| relay.store.discard_failed(&selection).await.expect("discard");
     assert_eq!(discard(&relay, Selection::Ids(vec![all[3].id])).await, 1);

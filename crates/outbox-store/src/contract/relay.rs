@@ -7,7 +7,7 @@ use super::harness::Harness;
 use crate::{Claim, Claimed, Claimer, Event, QueuePolicy, Settled, Store, StoreError, Swept, Verdict};
 
 /// How long to retry a busy or conflicting operation before failing the test.
-const PATIENCE: Duration = Duration::from_secs(30);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A simulated relay for one queue, which a test drives step by step.
 pub struct Relay {
@@ -82,11 +82,11 @@ impl Relay {
 
     /// Claims events, retrying while the store is busy or reports a conflict.
     pub async fn claim(&mut self) -> Claimed {
-        let end = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + RETRY_TIMEOUT;
         loop {
             match self.try_claim().await {
                 Ok(Claimed::Busy) | Err(StoreError::Conflict(_)) => {
-                    assert!(Instant::now() < end, "busy for {PATIENCE:?}");
+                    assert!(Instant::now() < deadline, "the queue is still busy after {RETRY_TIMEOUT:?}");
                     tokio::time::sleep(Duration::from_millis(1)).await;
                 }
                 Ok(other) => return other,
@@ -153,11 +153,11 @@ impl Relay {
 
     /// Settles the claim, retrying on conflict, and returns the result.
     pub async fn try_settle(&self, claim: &Claim, verdicts: &[Verdict]) -> Settled {
-        let end = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + RETRY_TIMEOUT;
         loop {
             match self.store.settle(&self.policy, claim, verdicts).await {
                 Ok(settled) => return settled,
-                Err(StoreError::Conflict(_)) if Instant::now() < end => {}
+                Err(StoreError::Conflict(_)) if Instant::now() < deadline => {}
                 Err(error) => panic!("settle: {error}"),
             }
         }

@@ -93,10 +93,10 @@ pub async fn stranger_without_order(h: &dyn Harness) {
     }
     let seqs = insert(h, &[row("A", "A1"), row("A", "A2")]).await;
     let mut relay = unordered(h, 10).await;
-    let mut stranger = h.begin().await;
-    stranger.lock_row(seqs[0]).await;
+    let mut lock_holder = h.begin().await;
+    lock_holder.lock_row(seqs[0]).await;
     let claim = relay.expect(&["A2"]).await;
-    stranger.rollback().await;
+    lock_holder.rollback().await;
     relay.publish(&claim).await;
     assert_eq!(relay.drain().await, ["A1"]);
 }
