@@ -38,8 +38,12 @@ impl Claim {
         if verdicts.len() == self.events.len() {
             return Ok(());
         }
-        let counts = format!("{} verdicts for {} rows", verdicts.len(), self.events.len());
-        Err(StoreError::Failed(counts.into()))
+        let message = format!(
+            "cannot settle the claim: got {} verdicts for {} rows",
+            verdicts.len(),
+            self.events.len()
+        );
+        Err(StoreError::Failed(message.into()))
     }
 
     /// Splits the claim in two, in memory only.

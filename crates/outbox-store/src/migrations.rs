@@ -56,7 +56,11 @@ mod tests {
         assert_eq!(of(&[]), SchemaState::Missing);
         assert_eq!(of(&all), SchemaState::Current { applied: 3 });
         assert_eq!(of(&all[..2]), SchemaState::Behind { applied: 2, needed: 3 });
-        assert_eq!(of(&[all[0], all[2]]), SchemaState::Behind { applied: 3, needed: 3 }, "one in the middle");
+        assert_eq!(
+            of(&[all[0], all[2]]),
+            SchemaState::Behind { applied: 3, needed: 3 },
+            "migration 2 is missing"
+        );
         let added = [&all[..], &[(4, false)]].concat();
         assert_eq!(of(&added), SchemaState::Current { applied: 4 });
         assert_eq!(of(&[&added[..], &[(5, true)]].concat()), SchemaState::Newer { applied: 5, known: 3 });

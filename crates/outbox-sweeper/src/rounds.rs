@@ -157,7 +157,7 @@ impl Sweeper {
             self.record_error("", &error, &mut report);
         }
         if self.failing && report.errors.is_empty() {
-            info!("sweeping works again");
+            info!("sweep succeeded after earlier failures");
         }
         self.failing = !report.errors.is_empty();
         report
@@ -173,7 +173,7 @@ impl Sweeper {
             (self.progress)();
             match call().await {
                 Err(StoreError::Conflict(error)) => {
-                    debug!(%error, "the sweep met a concurrent change and tries again");
+                    debug!(%error, "sweep conflicted with a concurrent change; retrying");
                 }
                 result => return result,
             }
@@ -240,7 +240,7 @@ impl Sweeper {
             report.orphans += recovered;
             if recovered > 0 {
                 let queue = policy.name.as_str();
-                warn!(queue, rows = recovered, "rows were PROCESSING without a claim and are PENDING again");
+                warn!(queue, rows = recovered, "requeued events that were PROCESSING without a claim");
             }
         }
         Ok(())
@@ -293,7 +293,7 @@ impl Sweeper {
         } else {
             debug!(
                 done.wal_frames,
-                done.checkpointed_frames, "a reader keeps part of the WAL from being moved"
+                done.checkpointed_frames, "WAL checkpoint is incomplete because of an open read transaction"
             );
         }
     }
@@ -301,9 +301,9 @@ impl Sweeper {
     fn record_error(&self, queue: &str, error: &StoreError, report: &mut SweepReport) {
         counter!("outbox_sweep_errors_total").increment(1);
         if self.failing || !report.errors.is_empty() {
-            debug!(queue, %error, "sweeping still fails");
+            debug!(queue, %error, "sweep failed again");
         } else {
-            warn!(queue, %error, "sweeping failed; it is tried again at every interval");
+            warn!(queue, %error, "sweep failed; retrying at the next interval");
         }
         report.errors.push(format!("{queue}: {error}"));
     }
@@ -319,7 +319,7 @@ fn log_swept(policy: &QueuePolicy, swept: &Swept) {
             rows = swept.recovered,
             event_types = swept.event_types.join(", "),
             attempts = swept.most_lost,
-            "a claim's lease ran out; its rows are PENDING again"
+            "claim expired; its events were requeued"
         );
     }
     if let Some(failed) = &swept.failed {
@@ -330,7 +330,7 @@ fn log_swept(policy: &QueuePolicy, swept: &Swept) {
             event_type = failed.event_type.as_deref().unwrap_or_default(),
             attempts = failed.lost_count,
             error = outbox_store::MAX_RETRIES_EXCEEDED,
-            "event moved to dead letters: relays died with it in hand"
+            "event moved to dead letters: its claim expired too many times"
         );
     }
 }

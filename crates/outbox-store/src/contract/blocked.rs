@@ -30,7 +30,7 @@ pub async fn retry_holds_the_key_and_nothing_else(h: &dyn Harness) {
     insert(h, &[row("A", "A3"), row("B", "B2")]).await;
     let claim = relay.expect(&["B2"]).await;
     relay.publish(&claim).await;
-    let next_due = relay.expect_empty().await.expect("a retried row has a time");
+    let next_due = relay.expect_empty().await.expect("the retried event should have a due time");
     assert!(next_due > HOUR / 2 && next_due <= HOUR, "due in {next_due:?}");
 
     let rows = h.rows().await;
@@ -58,7 +58,7 @@ pub async fn delivered_head_lets_followers_out(h: &dyn Harness) {
     relay.expect_empty().await;
     h.make_due(&[]).await;
     let claim = relay.expect(&["A1"]).await;
-    assert!(claim.events[0].is_hold, "the settle must know that it may release followers");
+    assert!(claim.events[0].is_hold, "the event should be marked as blocking its key");
     assert_eq!(claim.events[0].retry_count, 1);
     relay.expect_held_or_empty().await;
     relay.publish(&claim).await;
@@ -163,7 +163,7 @@ pub async fn many_followers_through_several_retries(h: &dyn Harness) {
     let verdicts: Vec<_> = claim.events.iter().map(verdict).collect();
     relay.settle(&claim, &verdicts).await;
     let free = relay.drain().await;
-    assert_eq!(free.len(), 120 - 8, "all rows of the other keys but those of the first batch");
+    assert_eq!(free.len(), 120 - 8, "all remaining events of other keys should be delivered");
     assert!(free.iter().all(|label| label.starts_with('K')));
     let parked: Vec<_> =
         h.rows().await.into_iter().filter(|row| row.key == "A" && row.label != "A000").collect();
@@ -178,7 +178,7 @@ pub async fn many_followers_through_several_retries(h: &dyn Harness) {
         assert_eq!(find(&rows, "A000").retry_count, attempt);
         let followers: Vec<_> =
             rows.into_iter().filter(|row| row.key == "A" && row.label != "A000").collect();
-        assert_eq!(followers, parked, "a retry of the head touched its followers");
+        assert_eq!(followers, parked, "retrying the blocking event modified its followers");
     }
     h.make_due(&[]).await;
     let expected: Vec<_> = (0..120).map(|n| format!("A{n:03}")).collect();
@@ -213,7 +213,7 @@ pub async fn key_far_behind_has_its_turns(h: &dyn Harness) {
     assert!(followers.is_sorted(), "{followers:?}");
     // Check the second follower, because the first one arrives in a batch that other keys do not fill.
     let second = delivered.iter().position(|label| label == followers[1]);
-    assert!(second < Some(1500), "the followers waited for the end of the others: {second:?}");
+    assert!(second < Some(1500), "other keys starved the followers until position {second:?}");
     assert_eq!(h.blocks().await, []);
 }
 
@@ -411,7 +411,7 @@ pub async fn delayed_row_takes_its_place_when_due(h: &dyn Harness) {
     let mut relay = Relay::new(h, 10).await;
     let mut other = Relay::new(h, 10).await;
     assert_eq!(relay.drain().await, ["B1"]);
-    let next_due = relay.expect_empty().await.expect("the delayed row has a time");
+    let next_due = relay.expect_empty().await.expect("the delayed event should have a due time");
     assert!(next_due > HOUR / 2 && next_due <= HOUR, "due in {next_due:?}");
     insert(h, &[row("A", "A2"), row("A", "A3")]).await;
     h.make_due(&[]).await;

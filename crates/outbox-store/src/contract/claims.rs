@@ -311,7 +311,7 @@ pub async fn wait_ends_with_a_new_row(h: &dyn Harness) {
             claimer.wait(Duration::from_secs(600)).await;
             match claimer.claim().await.expect("claim") {
                 Claimed::Rows(claim) => break claim.events.len(),
-                _ => assert!(std::time::Instant::now() < deadline, "no row seen"),
+                _ => assert!(std::time::Instant::now() < deadline, "the new event was not claimed in time"),
             }
         }
     });

@@ -35,7 +35,7 @@ pub async fn late_commit_keeps_its_place(h: &dyn Harness) {
         let label = format!("B{n}");
         insert(h, &[row("B", &label)]).await;
         let delivered = relay.drain().await;
-        assert_eq!(delivered.last(), Some(&label), "other keys are held up");
+        assert_eq!(delivered.last(), Some(&label), "the open transaction delayed another key");
     }
     late.commit().await;
     insert(h, &[row("A", "A2"), row("B", "B30")]).await;

@@ -71,7 +71,7 @@ pub async fn claim_is_settled_in_two_parts(h: &dyn Harness) {
         let followers = insert(h, &[row("A", "A3"), row("B", "B2"), row("C", "C2")]).await;
         let split =
             relay.store.split(&relay.policy, &whole, &[false, true, true, false]).await.expect("split");
-        let (first, rest) = split.expect("a live claim");
+        let (first, rest) = split.expect("the claim should still exist");
         assert_eq!((labels(&first.events), labels(&rest.events)), (vec!["A1", "C1"], vec!["B1", "A2"]));
         assert_eq!(h.in_flight().await.len(), 4);
         relay.publish(&first).await;
@@ -226,15 +226,15 @@ pub async fn rows_of_lost_claims_are_taken_fewer_and_fewer(h: &dyn Harness) {
 /// Checks that a poison message, which crashes every relay that claims it, is isolated and becomes a dead
 /// letter. All other events must be delivered.
 pub async fn row_that_kills_relays_ends_failed(h: &dyn Harness) {
-    let mut rows: Vec<NewRow> = (0..40).map(|n| row(&format!("K{}", n % 20), "innocent")).collect();
-    rows[17].event_type = Some("killer".to_owned());
+    let mut rows: Vec<NewRow> = (0..40).map(|n| row(&format!("K{}", n % 20), "healthy")).collect();
+    rows[17].event_type = Some("poison".to_owned());
     insert(h, &rows).await;
     let mut relay = Relay::with(h, |policy| (policy.batch, policy.max_retries) = (64, 3)).await;
     let mut delivered = 0;
     let mut failed = Vec::new();
     let mut crashes = 0;
     while let Claimed::Rows(claim) = relay.claim().await {
-        if labels(&claim.events).contains(&"killer") {
+        if labels(&claim.events).contains(&"poison") {
             crashes += 1;
             relay.crash();
             h.expire_claims().await;
@@ -246,7 +246,7 @@ pub async fn row_that_kills_relays_ends_failed(h: &dyn Harness) {
     }
     assert_eq!((delivered, failed.len()), (39, 1));
     assert!((4..=8).contains(&crashes), "{crashes} crashes");
-    assert_eq!(failed[0].event_type.as_deref(), Some("killer"));
+    assert_eq!(failed[0].event_type.as_deref(), Some("poison"));
     assert!(failed[0].lost_count > 3);
     let rows = h.rows().await;
     let poison: Vec<_> = rows.iter().filter(|row| row.status != "PUBLISHED").collect();
@@ -282,7 +282,7 @@ pub async fn own_max_retries_bounds_lost_claims(h: &dyn Harness) {
     let claim = relay.expect(&["A1"]).await;
     assert_eq!((claim.events[0].lost_count, claim.events[0].max_retries), (1, Some(1)));
     h.expire_claims().await;
-    let failed = relay.sweep().await[0].failed.clone().expect("given up");
+    let failed = relay.sweep().await[0].failed.clone().expect("the event should be a dead letter");
     assert_eq!((failed.lost_count, failed.event_type.as_deref()), (2, Some("A1")));
 }
 
@@ -396,7 +396,7 @@ pub async fn deleted_head_of_a_held_key(h: &dyn Harness) {
     relay.expect_empty().await;
     h.delete_row(seqs[0]).await;
     assert_eq!(relay.store.recover_orphans(&relay.policy).await.expect("recover"), 0);
-    assert_eq!(relay.drain().await, ["A2"], "and the key whose head is still there waits");
+    assert_eq!(relay.drain().await, ["A2"], "key A should resume and key B should stay blocked");
 }
 
 /// Checks that a sweep postpones an expired claim if another transaction has locked one of its rows. Other
@@ -429,7 +429,10 @@ pub async fn claim_with_a_locked_row_is_swept_later(h: &dyn Harness) {
     let (other, mut swept, end) = sweep.await.expect("sweep");
     swept.sort();
     assert_eq!(swept, ["A1", "C1"]);
-    assert!(matches!(end, Err(StoreError::Conflict(_))), "what is left is told: {end:?}");
+    assert!(
+        matches!(end, Err(StoreError::Conflict(_))),
+        "expected a conflict for the locked claim, got {end:?}"
+    );
     lock_holder.rollback().await;
     assert_eq!(other.sweep().await[0].event_types, ["B1"]);
     delivered.extend(relay.drain().await);

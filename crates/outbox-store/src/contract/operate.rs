@@ -20,7 +20,7 @@ fn failed() -> Verdict {
 }
 
 fn admin(relay: &Relay) -> &dyn AdminStore {
-    relay.store.operate().expect("the store has the work of operators")
+    relay.store.operate().expect("the store should implement AdminStore")
 }
 
 async fn find(relay: &Relay, filter: &EventFilter) -> Vec<StoredEvent> {
@@ -43,7 +43,7 @@ fn of_type(event_type: &str) -> EventFilter {
 }
 
 async fn history(relay: &Relay, id: Uuid) -> EventHistory {
-    admin(relay).story(id).await.expect("story").expect("it is there")
+    admin(relay).story(id).await.expect("read the history").expect("the event should exist")
 }
 
 /// Sets up waiting, delivered, failed, discarded and cancelled events, using two queues.
@@ -120,11 +120,15 @@ pub async fn cut_search_says_so(h: &dyn Harness) {
         (types(&found.events).join(" "), found.is_complete)
     };
     let all = EventFilter::default();
-    assert_eq!(search(&all, 1, 2).await, ("3 2".to_owned(), false), "the window is for what no index knows");
+    assert_eq!(
+        search(&all, 1, 2).await,
+        ("3 2".to_owned(), false),
+        "the window should not limit an indexed search"
+    );
     assert_eq!(search(&all, 1, 3).await, ("3 2 1".to_owned(), true));
     assert_eq!(search(&of_type("1"), 2, 1).await, (String::new(), false));
     assert_eq!(search(&of_type("1"), 4, 3).await, ("1".to_owned(), true));
-    assert_eq!(search(&of_type(""), 4, 3).await, (String::new(), true), "all have a type");
+    assert_eq!(search(&of_type(""), 4, 3).await, (String::new(), true), "every event has a type");
 }
 
 /// Checks that an event's history has its payload, its current claim and its failed attempts, but no snoozes.
@@ -134,13 +138,13 @@ pub async fn story_of_an_event(h: &dyn Harness) {
     let mut relay = Relay::new(h, 1).await;
     let claim = relay.expect(&["A1"]).await;
     let id = claim.events[0].id;
-    let (_, lease_until) = history(&relay, id).await.claim.expect("it is in flight");
+    let (_, lease_until) = history(&relay, id).await.claim.expect("the event is in flight");
     assert!(lease_until > claim.claimed_at);
     relay.settle_all(&claim, retry()).await;
     h.make_due(&seqs[..1]).await;
     let claim = relay.expect(&["A1"]).await;
     relay
-        .settle_all(&claim, Verdict::Hold { after: Duration::ZERO, error: "not its fault".to_owned() })
+        .settle_all(&claim, Verdict::Hold { after: Duration::ZERO, error: "no such topic".to_owned() })
         .await;
     h.make_due(&seqs[..1]).await;
     let claim = relay.expect(&["A1"]).await;
@@ -150,7 +154,7 @@ pub async fn story_of_an_event(h: &dyn Harness) {
     assert_eq!((found.event.state, found.payload, found.claim), (EventState::Failed, body, None));
     let errors: Vec<_> = found.tries.iter().map(|one| one.error.as_str()).collect();
     assert_eq!(errors, ["nack", "too LARGE: 7 bytes"]);
-    assert_eq!(admin(&relay).story(Uuid::now_v7()).await.expect("story"), None);
+    assert_eq!(admin(&relay).story(Uuid::now_v7()).await.expect("read the history"), None);
 }
 
 /// Checks that waiting events can be cancelled and restored, and that cancelling a blocking event unblocks
@@ -159,7 +163,7 @@ pub async fn waiting_events_are_cancelled(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("A", "A2"), row("B", "B1")]).await;
     let mut relay = Relay::new(h, 1).await;
     let claim = relay.expect(&["A1"]).await;
-    assert_eq!(change(&relay, &Change::Cancel, &of_type("A1")).await, 0, "it is in flight");
+    assert_eq!(change(&relay, &Change::Cancel, &of_type("A1")).await, 0, "the event is in flight");
     relay.settle_all(&claim, retry()).await;
     let in_flight = relay.expect(&["B1"]).await;
     assert_eq!(change(&relay, &Change::Cancel, &of_type("A1")).await, 1);
@@ -176,7 +180,10 @@ pub async fn waiting_events_are_cancelled(h: &dyn Harness) {
     insert(h, &[row("R", "reminder").when(When::In(HOUR))]).await;
     assert_eq!(change(&relay, &Change::Cancel, &of_type("reminder")).await, 1);
     assert_eq!(change(&relay, &Change::Restore, &of_type("reminder")).await, 1);
-    assert!(relay.expect_empty().await.is_some_and(|due| due > HOUR / 2), "it is delayed as before");
+    assert!(
+        relay.expect_empty().await.is_some_and(|due| due > HOUR / 2),
+        "the restored event should keep its delay"
+    );
 }
 
 /// Checks that restoring a discarded event makes it a dead letter again, which can then be retried.
@@ -186,7 +193,7 @@ pub async fn discarded_events_are_restored(h: &dyn Harness) {
     let claim = relay.expect(&["A1"]).await;
     relay.settle_all(&claim, failed()).await;
     let all = EventFilter::default();
-    assert_eq!(change(&relay, &Change::Restore, &all).await, 0, "it is not discarded");
+    assert_eq!(change(&relay, &Change::Restore, &all).await, 0, "only discarded events can be restored");
     assert_eq!(change(&relay, &Change::Discard, &all).await, 1);
     assert_eq!(change(&relay, &Change::Retry, &all).await, 0);
     assert_eq!(change(&relay, &Change::Restore, &all).await, 1);
@@ -230,7 +237,7 @@ pub async fn events_move_to_another_queue(h: &dyn Harness) {
 
     let mistaken = EventFilter { queue: Some("ordres".to_owned()), ..EventFilter::default() };
     let to = Change::Move { to: "default".to_owned() };
-    assert_eq!(change(&right, &to, &mistaken).await, 4, "all but the one in flight");
+    assert_eq!(change(&right, &to, &mistaken).await, 4, "the event in flight should not move");
     wrong.settle_all(&in_flight, failed()).await;
     assert_eq!(change(&right, &to, &mistaken).await, 1);
     assert_eq!(change(&right, &to, &mistaken).await, 0);
@@ -241,7 +248,7 @@ pub async fn events_move_to_another_queue(h: &dyn Harness) {
     let later = &find(&right, &of_type("later")).await[0];
     assert_eq!((later.queue.as_str(), later.due_at.is_some()), ("default", true));
     assert!(admin(&right).forget_queue("ordres").await.expect("forget"));
-    assert!(!admin(&right).forget_queue("default").await.expect("forget"), "it has events");
+    assert!(!admin(&right).forget_queue("default").await.expect("forget"), "the queue still has events");
 }
 
 /// Checks that with `on_failed = "block"`, discarding or moving a dead letter unblocks its key.
@@ -291,7 +298,7 @@ pub async fn actions_are_written_down(h: &dyn Harness) {
     assert!(!admin.undone(first).await.expect("undone"));
     assert!(admin.actions(10).await.expect("actions")[1].undone_at.is_some());
     admin.tidy().await.expect("tidy");
-    assert_eq!(admin.events_of(first).await.expect("events").len(), 3, "it is new");
+    assert_eq!(admin.events_of(first).await.expect("events").len(), 3, "recent actions should be kept");
 }
 
 /// Checks that heartbeats are stored and updated, and that a relay without a heartbeat is listed while it
@@ -303,18 +310,18 @@ pub async fn relays_say_how_they_are(h: &dyn Harness) {
     let relays = admin(&relay).relays().await.expect("relays");
     assert_eq!((relays.len(), relays[0].version.as_deref()), (1, None));
 
-    let started_at = OffsetDateTime::from_unix_timestamp(1_700_000_000).expect("a time");
+    let started_at = OffsetDateTime::from_unix_timestamp(1_700_000_000).expect("valid timestamp");
     let mut heartbeat = RelayHeartbeat::new("a relay".to_owned(), "host".to_owned(), started_at);
     (heartbeat.version, heartbeat.report) = (Some("1.2".to_owned()), r#"{"queues": {}}"#.to_owned());
-    admin(&relay).tell(&heartbeat).await.expect("tell");
+    admin(&relay).tell(&heartbeat).await.expect("write the heartbeat");
     heartbeat.report = "{}".to_owned();
-    admin(&relay).tell(&heartbeat).await.expect("tell");
+    admin(&relay).tell(&heartbeat).await.expect("write the heartbeat");
     relay.publish(&claim).await;
     let mut relays = admin(&relay).relays().await.expect("relays");
     assert!(relays[0].silent_for < HOUR);
     relays[0].silent_for = Duration::ZERO;
     assert_eq!(relays, [heartbeat.clone()]);
     heartbeat.has_stopped = true;
-    admin(&relay).tell(&heartbeat).await.expect("tell");
+    admin(&relay).tell(&heartbeat).await.expect("write the heartbeat");
     assert!(admin(&relay).relays().await.expect("relays")[0].has_stopped);
 }

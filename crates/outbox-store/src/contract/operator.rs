@@ -42,7 +42,7 @@ pub async fn stats_count_each_state(h: &dyn Harness) {
     assert_eq!(stats.pending + stats.processing, 7);
     assert_eq!((stats.failed, stats.blocked_keys, stats.last_seq), (1, 1, seqs[8]));
     assert!(!stats.paused);
-    assert_eq!(stats.processing, 4, "A2, C2, D1, D2");
+    assert_eq!(stats.processing, 4, "A2, C2, D1 and D2 should be in flight");
     assert_aged(&stats, Duration::from_secs(60));
     relay.store.set_paused("default", true).await.expect("pause");
     assert!(stats_of(&relay, "default").await.paused);
@@ -51,7 +51,7 @@ pub async fn stats_count_each_state(h: &dyn Harness) {
 /// Asserts that the oldest waiting event has the `expected` age, allowing ten minutes for the test to run.
 #[track_caller]
 fn assert_aged(stats: &QueueStats, expected: Duration) {
-    let age = stats.oldest_pending_age.unwrap_or_else(|| panic!("nothing waits: {stats:?}"));
+    let age = stats.oldest_pending_age.unwrap_or_else(|| panic!("no event is waiting: {stats:?}"));
     assert!(age >= expected && age < expected + Duration::from_secs(600), "{age:?}");
 }
 
@@ -172,7 +172,7 @@ pub async fn failed_rows_are_retried(h: &dyn Harness) {
     assert_eq!(relay.expect_empty().await, None);
     let retry = async |relay: &Relay, selection| relay.store.retry_failed(&selection).await.expect("retry");
     assert_eq!(retry(&relay, Selection::Ids(vec![all[2].id, Uuid::now_v7()])).await, 1);
-    assert_eq!(retry(&relay, Selection::Ids(vec![all[2].id])).await, 0, "it is not FAILED any more");
+    assert_eq!(retry(&relay, Selection::Ids(vec![all[2].id])).await, 0, "the event was already retried");
     let claim = relay.expect(&["B1"]).await;
     assert_eq!((claim.events[0].retry_count, claim.events[0].lost_count), (0, 0));
     relay.publish(&claim).await;
@@ -303,7 +303,7 @@ pub async fn migrations_run_once(h: &dyn Harness) {
     let newest = applied[applied.len() - 1];
     assert_eq!(store.schema_state().await.expect("state"), SchemaState::Current { applied: newest });
     assert_eq!(store.migrate().await.expect("migrate"), [0; 0]);
-    store.register_queues(&["default"]).await.expect("usable");
+    store.register_queues(&["default"]).await.expect("the migrated schema should be usable");
     store.close().await;
 }
 

@@ -99,7 +99,7 @@ impl Relay {
     pub async fn rows(&mut self) -> Claim {
         match self.claim().await {
             Claimed::Rows(claim) => {
-                assert!(!claim.events.is_empty(), "a claim without rows");
+                assert!(!claim.events.is_empty(), "the claim has no events");
                 assert!(claim.events.len() <= self.policy.batch as usize, "more rows than the batch allows");
                 claim
             }

@@ -21,7 +21,7 @@ pub enum When {
 
 /// A row as an application inserts it.
 #[derive(Clone, Debug)]
-#[allow(missing_docs, reason = "the table's columns")]
+#[allow(missing_docs, reason = "the fields mirror the table's columns")]
 pub struct NewRow {
     pub id: Uuid,
     pub queue: String,
@@ -109,7 +109,7 @@ pub enum Available {
 
 /// A row as it is stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the table's columns")]
+#[allow(missing_docs, reason = "the fields mirror the table's columns")]
 pub struct Row {
     pub id: Uuid,
     pub seq: i64,
@@ -132,7 +132,7 @@ pub struct Row {
 
 /// A row of `outbox_blocked_keys`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the table's columns")]
+#[allow(missing_docs, reason = "the fields mirror the table's columns")]
 pub struct Block {
     pub key: String,
     pub hold_after: i64,

@@ -70,7 +70,11 @@ pub async fn failed_row_blocks_until_it_is_retried(h: &dyn Harness) {
     let row = &h.rows().await[0];
     assert_eq!((row.status.as_str(), row.retry_count, row.lost_count), ("PENDING", 0, 0));
     assert!(!row.settled && !row.failed);
-    assert_eq!(row.last_error.as_deref(), Some("no"), "tells a retried row from a delayed one");
+    assert_eq!(
+        row.last_error.as_deref(),
+        Some("no"),
+        "last_error must be kept, because it distinguishes a retry from a delay"
+    );
     assert_eq!(relay.drain().await, ["A1", "A2", "A3"]);
     assert_eq!(h.blocks().await, []);
 }
