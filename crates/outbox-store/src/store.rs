@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
+use crate::admin::dead_letters;
 use crate::{
-    AdminStore, Claim, Claimed, FailedEvent, OrphansFrom, QueueAlarm, QueuePolicy, QueueStats, SchemaState,
-    Selection, Settled, StoreError, Swept, Verdict, WalCheckpoint,
+    AdminStore, Change, Claim, Claimed, FailedEvent, OrphansFrom, QueueAlarm, QueuePolicy, QueueStats,
+    SchemaState, Selection, Settled, StoreError, Swept, Verdict, WalCheckpoint,
 };
 
 /// Calls [`Store::recover_some_orphans`] until the scan is complete, and returns the number of recovered
@@ -124,20 +125,45 @@ pub trait Store: Send + Sync {
     async fn set_paused(&self, queue: &str, paused: bool) -> Result<(), StoreError>;
 
     /// Returns up to `limit` of the selected dead letters, most recently failed first.
-    async fn failed(&self, selection: &Selection, limit: u32) -> Result<Vec<FailedEvent>, StoreError>;
+    ///
+    /// The default implementation uses [`AdminStore::find`].
+    ///
+    /// # Errors
+    ///
+    /// The default implementation returns [`StoreError::Unfit`] if [`Store::operate`] returns `None`.
+    async fn failed(&self, selection: &Selection, limit: u32) -> Result<Vec<FailedEvent>, StoreError> {
+        dead_letters::list(self.operate(), selection, limit).await
+    }
 
     /// Queues the selected dead letters for delivery again, and returns their number.
     ///
     /// Each event returns to PENDING with `retry_count` and `lost_count` reset to 0. With
     /// [`crate::OnFailed::Block`], it is still delivered before the later events of its key. Otherwise those
     /// events may already have been delivered.
-    async fn retry_failed(&self, selection: &Selection) -> Result<u64, StoreError>;
+    ///
+    /// The default implementation calls [`AdminStore::change`] in batches, without pausing between them or
+    /// writing to the audit log. If a batch fails, earlier batches remain committed.
+    ///
+    /// # Errors
+    ///
+    /// The default implementation returns [`StoreError::Unfit`] if [`Store::operate`] returns `None`.
+    async fn retry_failed(&self, selection: &Selection) -> Result<u64, StoreError> {
+        dead_letters::apply(self.operate(), selection, &Change::Retry).await
+    }
 
     /// Discards the selected dead letters, unblocks their keys, and returns the number of discarded events.
     ///
     /// Each row keeps the status FAILED until retention deletes it. Its `failed_at` is cleared and its
     /// receipt is set to [`crate::DISCARDED`].
-    async fn discard_failed(&self, selection: &Selection) -> Result<u64, StoreError>;
+    ///
+    /// The default implementation works in batches, as described for [`Store::retry_failed`].
+    ///
+    /// # Errors
+    ///
+    /// The default implementation returns [`StoreError::Unfit`] if [`Store::operate`] returns `None`.
+    async fn discard_failed(&self, selection: &Selection) -> Result<u64, StoreError> {
+        dead_letters::apply(self.operate(), selection, &Change::Discard).await
+    }
 
     /// Checks the schema and the role's privileges, and returns a description of each problem with its fix.
     ///

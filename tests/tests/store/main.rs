@@ -4,6 +4,7 @@ mod blocked;
 mod by_hand;
 mod contract;
 mod copies;
+mod dead_letter_defaults;
 mod enqueue;
 mod enqueue_function;
 mod enqueue_rusqlite;

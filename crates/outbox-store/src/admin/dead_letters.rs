@@ -1,8 +1,15 @@
 //! Listing, retrying and discarding dead letters.
+//!
+//! The functions here are the default implementations of the dead letter methods of [`Store`](crate::Store).
 
 use serde::Serialize;
 use time::OffsetDateTime;
 use uuid::Uuid;
+
+use crate::{AdminStore, Change, EventFilter, EventState, StoreError, StoredEvent};
+
+/// The number of dead letters changed per transaction. Each transaction blocks claims on the affected queues.
+const CHANGE_BATCH_SIZE: usize = 500;
 
 /// The metadata of a dead letter. It never includes the payload.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -39,4 +46,72 @@ pub enum Selection {
     Queue(String),
     /// All dead letters in all queues.
     All,
+}
+
+/// Returns up to `limit` of the selected dead letters, most recently failed first.
+pub(crate) async fn list(
+    admin: Option<&dyn AdminStore>,
+    selection: &Selection,
+    limit: u32,
+) -> Result<Vec<FailedEvent>, StoreError> {
+    let admin = admin.ok_or_else(|| unsupported("list"))?;
+    let Some(filter) = to_filter(selection) else { return Ok(Vec::new()) };
+    // Dead letters are indexed by key, so a smaller scan window could miss the most recent ones.
+    let found = admin.find(&filter, u32::MAX, limit).await?;
+    Ok(found.events.into_iter().map(to_failed_event).collect())
+}
+
+/// Applies `change` to the selected dead letters in `seq` order, and returns how many it changed.
+pub(crate) async fn apply(
+    admin: Option<&dyn AdminStore>,
+    selection: &Selection,
+    change: &Change,
+) -> Result<u64, StoreError> {
+    let admin = admin.ok_or_else(|| unsupported(change.name()))?;
+    let Some(filter) = to_filter(selection) else { return Ok(0) };
+    let mut changed = 0;
+    for batch in admin.ids(&filter).await?.chunks(CHANGE_BATCH_SIZE) {
+        changed += admin.change(change, batch, None).await?;
+    }
+    Ok(changed)
+}
+
+/// Converts a selection to a search filter, or returns `None` if it selects nothing.
+fn to_filter(selection: &Selection) -> Option<EventFilter> {
+    let mut filter = EventFilter { states: vec![EventState::Failed], ..EventFilter::default() };
+    match selection {
+        // A filter with no ids would match every dead letter.
+        Selection::Ids(ids) if ids.is_empty() => return None,
+        Selection::Ids(ids) => {
+            // A search may return an event once for each occurrence of its id.
+            filter.ids.clone_from(ids);
+            filter.ids.sort_unstable();
+            filter.ids.dedup();
+        }
+        Selection::Queue(queue) => filter.queue = Some(queue.clone()),
+        Selection::All => {}
+    }
+    Some(filter)
+}
+
+fn to_failed_event(event: StoredEvent) -> FailedEvent {
+    FailedEvent {
+        failed_at: event.at(),
+        id: event.id,
+        seq: event.seq,
+        queue: event.queue,
+        aggregate_type: event.aggregate_type,
+        aggregate_id: event.aggregate_id,
+        event_type: event.event_type,
+        retry_count: event.retry_count,
+        lost_count: event.lost_count,
+        last_error: event.last_error,
+    }
+}
+
+fn unsupported(action: &str) -> StoreError {
+    StoreError::Unfit(format!(
+        "cannot {action} dead letters: this store has no administrative interface; \
+         implement `AdminStore` and return it from `Store::operate`"
+    ))
 }
