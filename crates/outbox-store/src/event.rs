@@ -111,7 +111,7 @@ const UNREADABLE_PREFIX: &str = "\0unreadable ";
 impl Event {
     /// Records that a column cannot be converted to UTF-8, so the event must become a dead letter.
     ///
-    /// The mark replaces `headers` with malformed ones, so code that does not check for it also rejects the event.
+    /// This makes `headers` malformed, so even code that does not check for the mark rejects the event.
     #[doc(hidden)]
     pub fn mark_unreadable(&mut self, column: &str) {
         self.headers = Some(format!("{UNREADABLE_PREFIX}{column}"));

@@ -12,7 +12,7 @@ use outbox_store::{
 use outbox_tests::harness::{SqliteHarness, each_engine};
 use uuid::Uuid;
 
-/// Forwards only `operate` and the required methods, so that the defaults run even if the engine overrides them.
+/// Forwards only `operate` and the required methods, which bypasses any overrides of the defaults.
 struct WithDefaults {
     inner: Arc<dyn Store>,
     has_admin: bool,

@@ -4,8 +4,7 @@ use async_trait::async_trait;
 use uuid::Uuid;
 
 use crate::{
-    Action, BlockedKey, Change, EventFilter, EventHistory, EventState, FoundEvents, RelayHeartbeat, Session,
-    StoreError,
+    Action, BlockedKey, Change, EventFilter, EventHistory, FoundEvents, RelayHeartbeat, Session, StoreError,
 };
 
 /// The administrative operations of a store. Event delivery does not depend on any of them.
