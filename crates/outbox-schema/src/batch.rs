@@ -7,9 +7,9 @@ use uuid::Uuid;
 use crate::{EnqueueError, Enqueued, NewEvent};
 
 /// Most events in one statement: 13 parameters each on SQLite, which allows 32,766 in all.
-const CHUNK_EVENTS: usize = 1000;
+const MAX_CHUNK_EVENTS: usize = 1000;
 /// Payload bytes after which a statement takes no further event.
-const CHUNK_BYTES: usize = 32 << 20;
+const CHUNK_BYTES_THRESHOLD: usize = 32 << 20;
 
 /// `outbox_tasks` as it stands in SQL, with the quoted schema before it if there is one.
 #[derive(Clone, Debug)]
@@ -71,7 +71,7 @@ pub(crate) fn all_inserted(events: &[NewEvent]) -> impl Iterator<Item = Enqueued
 
 /// Of many events, by the ids that were inserted. The first event with such an id is the one that was; the same id again
 /// is its duplicate.
-pub(crate) fn tell_apart(events: &[NewEvent], mut inserted: HashSet<Uuid>) -> impl Iterator<Item = Enqueued> {
+pub(crate) fn outcomes(events: &[NewEvent], mut inserted: HashSet<Uuid>) -> impl Iterator<Item = Enqueued> {
     events.iter().map(move |event| {
         let id = event.event_id();
         if inserted.remove(&id) { Enqueued::Inserted(id) } else { Enqueued::Duplicate(id) }
@@ -92,11 +92,11 @@ fn chunk_length(events: &[NewEvent]) -> usize {
     let mut bytes = 0;
     events
         .iter()
-        .take(CHUNK_EVENTS)
+        .take(MAX_CHUNK_EVENTS)
         .take_while(|event| {
-            let room = bytes < CHUNK_BYTES;
+            let has_room = bytes < CHUNK_BYTES_THRESHOLD;
             bytes += event.payload_bytes();
-            room
+            has_room
         })
         .count()
 }

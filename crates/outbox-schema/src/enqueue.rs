@@ -105,7 +105,7 @@ impl Outbox {
         for chunk in batch::chunks(&events) {
             if batch::may_have_duplicates(chunk) {
                 let inserted = insert_returning(connection.engine(), &self.table, chunk).await?;
-                enqueued.extend(batch::tell_apart(chunk, inserted));
+                enqueued.extend(batch::outcomes(chunk, inserted));
             } else {
                 insert(connection.engine(), &self.table, chunk).await?;
                 enqueued.extend(batch::all_inserted(chunk));

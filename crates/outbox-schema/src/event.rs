@@ -29,7 +29,7 @@ pub struct NewEvent {
 #[derive(Clone)]
 pub(crate) enum Identity {
     Random(Uuid),
-    Given(Uuid),
+    Explicit(Uuid),
     Key(String),
 }
 
@@ -70,7 +70,7 @@ impl NewEvent {
     /// Takes the place of an idempotency key set before.
     #[must_use]
     pub fn id(mut self, id: Uuid) -> Self {
-        self.identity = Identity::Given(id);
+        self.identity = Identity::Explicit(id);
         self
     }
 
@@ -123,8 +123,8 @@ impl NewEvent {
     #[must_use]
     pub fn header(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         let (name, value) = (name.into(), value.into());
-        match self.headers.iter_mut().find(|(known, _)| *known == name) {
-            Some((_, known)) => *known = value,
+        match self.headers.iter_mut().find(|(existing, _)| *existing == name) {
+            Some((_, existing)) => *existing = value,
             None => self.headers.push((name, value)),
         }
         self
@@ -195,7 +195,7 @@ impl NewEvent {
     #[must_use]
     pub fn event_id(&self) -> Uuid {
         match &self.identity {
-            Identity::Random(id) | Identity::Given(id) => *id,
+            Identity::Random(id) | Identity::Explicit(id) => *id,
             Identity::Key(key) => idempotent_id(&self.queue, key),
         }
     }
@@ -205,7 +205,7 @@ impl NewEvent {
     pub(crate) fn key(&self) -> Option<&str> {
         match &self.identity {
             Identity::Key(key) => Some(key),
-            Identity::Random(_) | Identity::Given(_) => None,
+            Identity::Random(_) | Identity::Explicit(_) => None,
         }
     }
 }

@@ -54,7 +54,7 @@ fn check(event: &NewEvent) -> Result<(), EnqueueError> {
     check_text("destination", event.destination.as_deref(), MAX_DESTINATION_BYTES)?;
     check_text("content_type", event.content_type.as_deref(), MAX_CONTENT_TYPE_BYTES)?;
     check_text("idempotency_key", event.key(), MAX_IDEMPOTENCY_KEY_BYTES)?;
-    at_most("headers", event.headers.len(), MAX_HEADERS, "headers")?;
+    check_limit("headers", event.headers.len(), MAX_HEADERS, "headers")?;
     for (name, value) in &event.headers {
         check_header(name, value)?;
     }
@@ -69,7 +69,7 @@ fn check(event: &NewEvent) -> Result<(), EnqueueError> {
 
 fn check_text(field: &'static str, text: Option<&str>, limit: usize) -> Result<(), EnqueueError> {
     let Some(text) = text else { return Ok(()) };
-    at_most(field, text.len(), limit, "bytes")?;
+    check_limit(field, text.len(), limit, "bytes")?;
     if text.is_empty() {
         return Err(invalid(field, "must not be empty"));
     }
@@ -81,8 +81,8 @@ fn check_text(field: &'static str, text: Option<&str>, limit: usize) -> Result<(
 }
 
 fn check_header(name: &str, value: &str) -> Result<(), EnqueueError> {
-    at_most("header name", name.len(), MAX_HEADER_NAME_BYTES, "bytes")?;
-    at_most("header value", value.len(), MAX_HEADER_VALUE_BYTES, "bytes")?;
+    check_limit("header name", name.len(), MAX_HEADER_NAME_BYTES, "bytes")?;
+    check_limit("header value", value.len(), MAX_HEADER_VALUE_BYTES, "bytes")?;
     if name.is_empty() || !name.bytes().all(is_token_byte) {
         return Err(invalid(
             "header name",
@@ -99,7 +99,7 @@ fn check_header(name: &str, value: &str) -> Result<(), EnqueueError> {
 }
 
 fn check_payload(payload: &Payload) -> Result<(), EnqueueError> {
-    at_most("payload", payload.len(), MAX_PAYLOAD_BYTES, "bytes")?;
+    check_limit("payload", payload.len(), MAX_PAYLOAD_BYTES, "bytes")?;
     if let Payload::JsonText(text) = payload {
         serde_json::from_str::<serde::de::IgnoredAny>(text).map_err(EnqueueError::NotJson)?;
     }
@@ -110,7 +110,12 @@ fn is_token_byte(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte)
 }
 
-fn at_most(field: &'static str, actual: usize, limit: usize, unit: &'static str) -> Result<(), EnqueueError> {
+fn check_limit(
+    field: &'static str,
+    actual: usize,
+    limit: usize,
+    unit: &'static str,
+) -> Result<(), EnqueueError> {
     if actual > limit {
         return Err(too_large(field, actual as u64, limit as u64, unit));
     }

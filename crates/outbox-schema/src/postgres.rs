@@ -15,7 +15,7 @@ pub(crate) async fn insert(
     events: &[NewEvent],
 ) -> Result<u64, EnqueueError> {
     let (sql, arguments) = match events {
-        [event] => (INSERT_ONE, arguments_of_one(event)?),
+        [event] => (INSERT_ONE, single_event_arguments(event)?),
         _ => (INSERT, arguments(events)?),
     };
     let query = sqlx::query_with(AssertSqlSafe(table.render(sql)), arguments);
@@ -32,7 +32,7 @@ pub(crate) async fn insert_returning(
     Ok(query.fetch_all(connection).await?.into_iter().collect())
 }
 
-fn arguments_of_one(event: &NewEvent) -> Result<PgArguments, sqlx::Error> {
+fn single_event_arguments(event: &NewEvent) -> Result<PgArguments, sqlx::Error> {
     let fields = Fields::of(event);
     let mut arguments = PgArguments::default();
     let add = || -> Result<(), sqlx::error::BoxDynError> {

@@ -67,7 +67,7 @@ impl Outbox {
         for chunk in batch::chunks(&events) {
             if batch::may_have_duplicates(chunk) {
                 let inserted = insert_returning(connection, &self.table, chunk)?;
-                enqueued.extend(batch::tell_apart(chunk, inserted));
+                enqueued.extend(batch::outcomes(chunk, inserted));
             } else {
                 insert(connection, &self.table, chunk)?;
                 enqueued.extend(batch::all_inserted(chunk));

@@ -71,7 +71,7 @@ impl Outbox {
         for chunk in batch::chunks(&events) {
             if batch::may_have_duplicates(chunk) {
                 let inserted = insert_returning(client, &self.table, chunk).await?;
-                enqueued.extend(batch::tell_apart(chunk, inserted));
+                enqueued.extend(batch::outcomes(chunk, inserted));
             } else {
                 insert(client, &self.table, chunk).await?;
                 enqueued.extend(batch::all_inserted(chunk));
@@ -120,7 +120,7 @@ async fn insert<C: GenericClient + Sync + ?Sized>(
 ) -> Result<u64, EnqueueError> {
     if let [event] = events {
         let fields = Fields::of(event);
-        return Ok(client.execute_typed(&table.render(INSERT_ONE), &arguments_of_one(&fields)).await?);
+        return Ok(client.execute_typed(&table.render(INSERT_ONE), &single_event_arguments(&fields)).await?);
     }
     let columns = Columns::of(events);
     Ok(client.execute_typed(&table.render(INSERT), &arguments(&columns)).await?)
@@ -137,7 +137,7 @@ async fn insert_returning<C: GenericClient + Sync + ?Sized>(
     Ok(rows.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?)
 }
 
-fn arguments_of_one<'a>(fields: &'a Fields<'_>) -> [(&'a (dyn ToSql + Sync), Type); 13] {
+fn single_event_arguments<'a>(fields: &'a Fields<'_>) -> [(&'a (dyn ToSql + Sync), Type); 13] {
     [
         (&fields.id, Type::UUID),
         (&fields.queue, Type::TEXT),

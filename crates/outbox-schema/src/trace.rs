@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn outside_of_a_trace_there_is_none() {
+    fn no_traceparent_is_added_outside_a_trace() {
         assert_eq!(event().traced().headers, []);
     }
 }

@@ -8,7 +8,7 @@ fn event() -> NewEvent {
     NewEvent::new("Order", "101")
 }
 
-fn refusal(event: NewEvent) -> String {
+fn validation_error(event: NewEvent) -> String {
     event.validate().expect_err("must be refused").to_string()
 }
 
@@ -32,7 +32,7 @@ fn an_event_at_every_limit_is_accepted() {
 }
 
 #[test]
-fn a_refusal_names_the_field_and_the_limit() {
+fn errors_name_the_field_and_the_limit() {
     let too_long = |length: usize| "x".repeat(length + 1);
     let headers = (0..=MAX_HEADERS).map(|number| (format!("h{number}"), ""));
     let cases = [
@@ -57,20 +57,20 @@ fn a_refusal_names_the_field_and_the_limit() {
         ),
     ];
     for (event, expected) in cases {
-        assert_eq!(refusal(event), expected);
+        assert_eq!(validation_error(event), expected);
     }
 }
 
 #[test]
 fn lengths_count_bytes() {
     assert_eq!(
-        refusal(NewEvent::new("é".repeat(128), "1")),
+        validation_error(NewEvent::new("é".repeat(128), "1")),
         "aggregate_type: 256 bytes, at most 255 are allowed"
     );
 }
 
 #[test]
-fn what_no_broker_could_take_is_refused() {
+fn undeliverable_values_are_rejected() {
     let cases = [
         (NewEvent::new("", "1"), "aggregate_type: must not be empty"),
         (NewEvent::new("Order", ""), "aggregate_id: must not be empty"),
@@ -87,18 +87,21 @@ fn what_no_broker_could_take_is_refused() {
         (event().header("trace", "a\0b"), "header value: of \"trace\" must not contain NUL, CR or LF"),
     ];
     for (event, expected) in cases {
-        assert_eq!(refusal(event), expected);
+        assert_eq!(validation_error(event), expected);
     }
 }
 
 #[test]
-fn header_names_are_tokens_and_not_the_relays_own() {
+fn header_names_must_be_tokens_and_not_reserved() {
     event().header("X-Trace_1.a~b", "").header("Outboxed", "").header("outbox", "").validate().unwrap();
     for name in ["", "a b", "a:b", "a\r\nb", "naïve"] {
-        assert!(refusal(event().header(name, "")).starts_with("header name: "), "{name:?}");
+        assert!(validation_error(event().header(name, "")).starts_with("header name: "), "{name:?}");
     }
     for name in ["outbox-id", "OUTBOX-anything", "Outbox-"] {
-        assert!(refusal(event().header(name, "")).ends_with("names beginning outbox- are the relay's own"));
+        assert!(
+            validation_error(event().header(name, ""))
+                .ends_with("names beginning outbox- are the relay's own")
+        );
     }
 }
 
@@ -107,14 +110,17 @@ fn json_text_must_be_json() {
     event().json_text(r#"{"a": [1e999, "\u0000\ud800"]}"#).validate().unwrap();
     event().json_text("[".repeat(10_000) + &"]".repeat(10_000)).validate().unwrap();
     for text in ["", "{", "{} {}", "plain", "'x'", "\"\0\""] {
-        assert!(refusal(event().json_text(text)).starts_with("payload: not valid JSON: "), "{text:?}");
+        assert!(
+            validation_error(event().json_text(text)).starts_with("payload: not valid JSON: "),
+            "{text:?}"
+        );
     }
     // Bytes may be anything.
     event().bytes("plain\0").validate().unwrap();
 }
 
 #[test]
-fn what_serde_cannot_serialise_is_an_error_of_the_payload() {
+fn a_serialization_failure_is_a_payload_error() {
     let map = std::collections::HashMap::from([([1, 2], 3)]);
     let error = event().json(&map).unwrap_err();
     assert!(error.to_string().starts_with("payload: cannot be serialised to JSON: "), "{error}");

@@ -154,7 +154,7 @@ async fn many_events_keep_their_order_and_tell_duplicates_apart() {
 }
 
 #[tokio::test]
-async fn one_event_over_a_limit_keeps_all_out() {
+async fn one_invalid_event_rejects_the_whole_batch() {
     let mut connection = database().await;
     let events = [NewEvent::new("Order", "1"), NewEvent::new("Order", "")];
     let error = enqueue_all(&mut connection, events).await.unwrap_err();

@@ -48,30 +48,30 @@ impl ProcessedError {
     }
 
     #[cfg(any(feature = "postgres", feature = "_sqlite", feature = "tokio-postgres", feature = "_rusqlite"))]
-    fn of(try_again: bool, error: impl Error + Send + Sync + 'static) -> Self {
+    fn from_driver(try_again: bool, error: impl Error + Send + Sync + 'static) -> Self {
         if try_again { Self::TryAgain(error.into()) } else { Self::Database(error.into()) }
     }
 }
 
 /// Serialisation failure, deadlock, lock not available.
 #[cfg(any(feature = "postgres", feature = "tokio-postgres"))]
-fn postgres_says_try_again(code: &str) -> bool {
+fn is_retryable_sqlstate(code: &str) -> bool {
     matches!(code, "40001" | "40P01" | "55P03")
 }
 
 #[cfg(any(feature = "postgres", feature = "_sqlite"))]
 impl From<sqlx::Error> for ProcessedError {
     fn from(error: sqlx::Error) -> Self {
-        let try_again = error.as_database_error().is_some_and(sqlx_says_try_again);
-        Self::of(try_again, error)
+        let try_again = error.as_database_error().is_some_and(is_retryable_sqlx_error);
+        Self::from_driver(try_again, error)
     }
 }
 
 #[cfg(any(feature = "postgres", feature = "_sqlite"))]
-fn sqlx_says_try_again(error: &dyn sqlx::error::DatabaseError) -> bool {
+fn is_retryable_sqlx_error(error: &dyn sqlx::error::DatabaseError) -> bool {
     #[cfg(feature = "postgres")]
     if let Some(error) = error.try_downcast_ref::<sqlx::postgres::PgDatabaseError>() {
-        return postgres_says_try_again(error.code());
+        return is_retryable_sqlstate(error.code());
     }
     #[cfg(feature = "_sqlite")]
     if error.try_downcast_ref::<sqlx::sqlite::SqliteError>().is_some() {
@@ -86,8 +86,8 @@ fn sqlx_says_try_again(error: &dyn sqlx::error::DatabaseError) -> bool {
 #[cfg(feature = "tokio-postgres")]
 impl From<tokio_postgres::Error> for ProcessedError {
     fn from(error: tokio_postgres::Error) -> Self {
-        let try_again = error.code().is_some_and(|code| postgres_says_try_again(code.code()));
-        Self::of(try_again, error)
+        let try_again = error.code().is_some_and(|code| is_retryable_sqlstate(code.code()));
+        Self::from_driver(try_again, error)
     }
 }
 
@@ -95,6 +95,6 @@ impl From<tokio_postgres::Error> for ProcessedError {
 impl From<rusqlite::Error> for ProcessedError {
     fn from(error: rusqlite::Error) -> Self {
         let try_again = error.sqlite_error_code() == Some(rusqlite::ErrorCode::DatabaseBusy);
-        Self::of(try_again, error)
+        Self::from_driver(try_again, error)
     }
 }

@@ -1,7 +1,7 @@
 use crate::table::{Table, named_table};
 
 #[cfg(any(feature = "postgres", feature = "_sqlite"))]
-use crate::{Connection, Engine, ProcessedError, connection::sealed::Handle, given::checked_key};
+use crate::{Connection, Engine, ProcessedError, connection::sealed::Handle, validate::validate_key};
 
 /// Longest aggregate type and aggregate id together, in bytes: what outbox rows can have.
 pub const MAX_KEY_BYTES: usize = 255 + 1024;
@@ -76,7 +76,7 @@ impl SeqGuard {
         aggregate_id: &str,
         seq: i64,
     ) -> Result<Arrival, ProcessedError> {
-        let key = checked_key(aggregate_type, aggregate_id)?;
+        let key = validate_key(aggregate_type, aggregate_id)?;
         let last = match tx.handle() {
             #[cfg(feature = "postgres")]
             Handle::Postgres(connection) => {

@@ -20,7 +20,7 @@ pub(crate) fn explain(error: impl Into<ProcessedError>, table: &Table) -> Proces
     match error.into() {
         ProcessedError::Database(source) => ProcessedError::Database(match code_and_message(&*source) {
             Some((DATATYPE_MISMATCH, message)) if message.contains("event_id") => {
-                let fix = table.fill("ALTER TABLE {table} ALTER event_id TYPE text");
+                let fix = table.render("ALTER TABLE {table} ALTER event_id TYPE text");
                 Box::new(WrongIdType { message: message.to_owned(), fix, source })
             }
             _ => source,

@@ -42,8 +42,6 @@
 #[cfg(any(feature = "postgres", feature = "_sqlite"))]
 mod connection;
 mod error;
-#[cfg(any(feature = "postgres", feature = "_sqlite", feature = "tokio-postgres", feature = "_rusqlite"))]
-mod given;
 mod guard;
 #[cfg(any(feature = "postgres", feature = "tokio-postgres"))]
 mod id_column;
@@ -60,6 +58,8 @@ mod statements;
 mod table;
 #[cfg(feature = "tokio-postgres")]
 pub mod tokio_postgres;
+#[cfg(any(feature = "postgres", feature = "_sqlite", feature = "tokio-postgres", feature = "_rusqlite"))]
+mod validate;
 
 #[cfg(any(feature = "postgres", feature = "_sqlite"))]
 pub use connection::Connection;

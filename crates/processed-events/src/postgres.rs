@@ -22,7 +22,7 @@ pub(crate) async fn once(
     table: &Table,
     id: &str,
 ) -> Result<bool, ProcessedError> {
-    let query = sqlx::query(AssertSqlSafe(table.fill(sql::ONCE))).bind(id);
+    let query = sqlx::query(AssertSqlSafe(table.render(sql::ONCE))).bind(id);
     Ok(query.execute(connection).await.map_err(|error| explain(error, table))?.rows_affected() == 1)
 }
 
@@ -33,7 +33,7 @@ pub(crate) async fn first_of(
     ids: &[String],
     inserted: &mut HashSet<String>,
 ) -> Result<(), ProcessedError> {
-    let query = sqlx::query_scalar(AssertSqlSafe(table.fill(sql::FIRST_OF))).bind(ids);
+    let query = sqlx::query_scalar(AssertSqlSafe(table.render(sql::FIRST_OF))).bind(ids);
     inserted.extend(query.fetch_all(connection).await.map_err(|error| explain(error, table))?);
     Ok(())
 }
@@ -45,7 +45,8 @@ pub(crate) async fn purge(
     older_than_us: i64,
     batch: u32,
 ) -> Result<u64, sqlx::Error> {
-    let query = sqlx::query(AssertSqlSafe(table.fill(sql::PURGE))).bind(older_than_us).bind(i64::from(batch));
+    let query =
+        sqlx::query(AssertSqlSafe(table.render(sql::PURGE))).bind(older_than_us).bind(i64::from(batch));
     Ok(query.execute(connection).await?.rows_affected())
 }
 
@@ -56,7 +57,7 @@ pub(crate) async fn advance(
     key: (&str, &str),
     seq: i64,
 ) -> Result<bool, sqlx::Error> {
-    let query = sqlx::query(AssertSqlSafe(table.fill(sql::ADVANCE))).bind(key.0).bind(key.1).bind(seq);
+    let query = sqlx::query(AssertSqlSafe(table.render(sql::ADVANCE))).bind(key.0).bind(key.1).bind(seq);
     Ok(query.execute(connection).await?.rows_affected() == 1)
 }
 
@@ -65,6 +66,6 @@ pub(crate) async fn last_seen(
     table: &Table,
     key: (&str, &str),
 ) -> Result<i64, sqlx::Error> {
-    let query = sqlx::query_scalar(AssertSqlSafe(table.fill(sql::LAST_SEEN))).bind(key.0).bind(key.1);
+    let query = sqlx::query_scalar(AssertSqlSafe(table.render(sql::LAST_SEEN))).bind(key.0).bind(key.1);
     query.fetch_one(connection).await
 }

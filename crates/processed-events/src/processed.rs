@@ -7,7 +7,7 @@ use std::{collections::HashSet, time::Duration};
 use crate::{
     Connection, Engine, EventId, Outcome, ProcessedError,
     connection::sealed::Handle,
-    given::{Batch, checked, checked_purge},
+    validate::{Batch, validate_id, validate_purge},
 };
 
 /// A consumer's table of the events it has processed. One table a consumer: two that share one would each take the
@@ -51,7 +51,7 @@ impl ProcessedEvents {
         tx: &mut C,
         event_id: impl EventId,
     ) -> Result<Outcome, ProcessedError> {
-        let id = checked(&event_id)?;
+        let id = validate_id(&event_id)?;
         let inserted = match tx.handle() {
             #[cfg(feature = "postgres")]
             Handle::Postgres(connection) => crate::postgres::once(connection, &self.table, &id).await?,
@@ -105,7 +105,7 @@ impl ProcessedEvents {
         older_than: Duration,
         batch: u32,
     ) -> Result<u64, ProcessedError> {
-        checked_purge(older_than, batch)?;
+        validate_purge(older_than, batch)?;
         let mut purged = 0;
         loop {
             // Within i64: the horizon is limited.

@@ -20,9 +20,9 @@ use std::time::Duration;
 
 use rusqlite::{Connection, params, params_from_iter};
 
-use crate::given::{Batch, checked, checked_key, checked_purge};
 use crate::statements::sqlite as sql;
 use crate::table::{Table, named_table};
+use crate::validate::{Batch, validate_id, validate_key, validate_purge};
 use crate::{Arrival, Engine, EventId, Outcome, ProcessedError};
 
 /// A consumer's table of the events it has processed, as [`crate::ProcessedEvents`] is for sqlx.
@@ -47,8 +47,8 @@ impl ProcessedEvents {
     /// # Errors
     /// As [`once`].
     pub fn once(&self, tx: &Connection, event_id: impl EventId) -> Result<Outcome, ProcessedError> {
-        let id = checked(&event_id)?;
-        let inserted = tx.prepare_cached(&self.table.fill(sql::ONCE))?.execute([&*id])?;
+        let id = validate_id(&event_id)?;
+        let inserted = tx.prepare_cached(&self.table.render(sql::ONCE))?.execute([&*id])?;
         Ok(if inserted == 1 { Outcome::First } else { Outcome::Duplicate })
     }
 
@@ -64,7 +64,7 @@ impl ProcessedEvents {
         let batch = Batch::new(event_ids)?;
         let mut inserted = HashSet::new();
         for ids in batch.chunks() {
-            let mut statement = tx.prepare(&self.table.fill(&sql::first_of(ids.len())))?;
+            let mut statement = tx.prepare(&self.table.render(&sql::first_of(ids.len())))?;
             for id in statement.query_map(params_from_iter(ids), |row| row.get(0))? {
                 inserted.insert(id?);
             }
@@ -85,8 +85,8 @@ impl ProcessedEvents {
         older_than: Duration,
         batch: u32,
     ) -> Result<u64, ProcessedError> {
-        checked_purge(older_than, batch)?;
-        let mut statement = connection.prepare(&self.table.fill(sql::PURGE))?;
+        validate_purge(older_than, batch)?;
+        let mut statement = connection.prepare(&self.table.render(sql::PURGE))?;
         let mut purged = 0;
         loop {
             // Within i64: the horizon is limited.
@@ -129,12 +129,12 @@ impl SeqGuard {
         aggregate_id: &str,
         seq: i64,
     ) -> Result<Arrival, ProcessedError> {
-        checked_key(aggregate_type, aggregate_id)?;
-        let mut advance = tx.prepare_cached(&self.table.fill(sql::ADVANCE))?;
+        validate_key(aggregate_type, aggregate_id)?;
+        let mut advance = tx.prepare_cached(&self.table.render(sql::ADVANCE))?;
         if advance.execute(params![aggregate_type, aggregate_id, seq])? == 1 {
             return Ok(Arrival::InOrder);
         }
-        let mut last_seen = tx.prepare_cached(&self.table.fill(sql::LAST_SEEN))?;
+        let mut last_seen = tx.prepare_cached(&self.table.render(sql::LAST_SEEN))?;
         let last = last_seen.query_row(params![aggregate_type, aggregate_id], |row| row.get(0))?;
         Ok(Arrival::OutOfOrder { last })
     }

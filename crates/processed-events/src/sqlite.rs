@@ -18,7 +18,7 @@ pub(crate) async fn once(
     table: &Table,
     id: &str,
 ) -> Result<bool, sqlx::Error> {
-    let query = sqlx::query(AssertSqlSafe(table.fill(sql::ONCE))).bind(id);
+    let query = sqlx::query(AssertSqlSafe(table.render(sql::ONCE))).bind(id);
     Ok(query.execute(connection).await?.rows_affected() == 1)
 }
 
@@ -29,7 +29,7 @@ pub(crate) async fn first_of(
     ids: &[String],
     inserted: &mut HashSet<String>,
 ) -> Result<(), sqlx::Error> {
-    let statement = AssertSqlSafe(table.fill(&sql::first_of(ids.len())));
+    let statement = AssertSqlSafe(table.render(&sql::first_of(ids.len())));
     // One text a number of ids: not worth a place in the statement cache.
     let mut query = sqlx::query_scalar(statement).persistent(false);
     for id in ids {
@@ -46,7 +46,7 @@ pub(crate) async fn purge(
     older_than_ms: i64,
     batch: u32,
 ) -> Result<u64, sqlx::Error> {
-    let query = sqlx::query(AssertSqlSafe(table.fill(sql::PURGE))).bind(older_than_ms).bind(batch);
+    let query = sqlx::query(AssertSqlSafe(table.render(sql::PURGE))).bind(older_than_ms).bind(batch);
     Ok(query.execute(connection).await?.rows_affected())
 }
 
@@ -57,7 +57,7 @@ pub(crate) async fn advance(
     key: (&str, &str),
     seq: i64,
 ) -> Result<bool, sqlx::Error> {
-    let query = sqlx::query(AssertSqlSafe(table.fill(sql::ADVANCE))).bind(key.0).bind(key.1).bind(seq);
+    let query = sqlx::query(AssertSqlSafe(table.render(sql::ADVANCE))).bind(key.0).bind(key.1).bind(seq);
     Ok(query.execute(connection).await?.rows_affected() == 1)
 }
 
@@ -66,6 +66,6 @@ pub(crate) async fn last_seen(
     table: &Table,
     key: (&str, &str),
 ) -> Result<i64, sqlx::Error> {
-    let query = sqlx::query_scalar(AssertSqlSafe(table.fill(sql::LAST_SEEN))).bind(key.0).bind(key.1);
+    let query = sqlx::query_scalar(AssertSqlSafe(table.render(sql::LAST_SEEN))).bind(key.0).bind(key.1);
     query.fetch_one(connection).await
 }

@@ -49,7 +49,7 @@ macro_rules! named_table {
     ($type:ident, $default:literal, $migrations:ident) => {
         impl Default for $type {
             fn default() -> Self {
-                Self { table: $crate::table::Table::known($default, &$crate::table::$migrations) }
+                Self { table: $crate::table::Table::new_unchecked($default, &$crate::table::$migrations) }
             }
         }
 
@@ -91,7 +91,7 @@ pub(crate) use named_table;
 
 impl Table {
     /// One whose name is known to be good.
-    pub(crate) fn known(name: &str, migrations: &'static Migrations) -> Self {
+    pub(crate) fn new_unchecked(name: &str, migrations: &'static Migrations) -> Self {
         Self { schema: None, name: name.to_owned(), migrations }
     }
 
@@ -106,7 +106,7 @@ impl Table {
     }
 
     /// The statement on this table.
-    pub(crate) fn fill(&self, sql: &str) -> String {
+    pub(crate) fn render(&self, sql: &str) -> String {
         sql.replace("{table}", &self.qualified(&self.name))
     }
 
@@ -117,7 +117,7 @@ impl Table {
             Engine::Postgres => (self.migrations.postgres, quoted(&index)),
             Engine::Sqlite => (self.migrations.sqlite, self.qualified(&index)),
         };
-        self.fill(sql).replace("{index}", &index).replace("{name}", &quoted(&self.name))
+        self.render(sql).replace("{index}", &index).replace("{name}", &quoted(&self.name))
     }
 
     fn qualified(&self, name: &str) -> String {
@@ -155,9 +155,9 @@ mod tests {
     #[test]
     fn names_are_taken_literally() {
         let plain = table(None, "billing.processed").unwrap();
-        assert_eq!(plain.fill("DELETE FROM {table}"), "DELETE FROM \"billing.processed\"");
+        assert_eq!(plain.render("DELETE FROM {table}"), "DELETE FROM \"billing.processed\"");
         let odd = table(Some("my \"schema"), "a\"b").unwrap();
-        assert_eq!(odd.fill("{table}"), "\"my \"\"schema\".\"a\"\"b\"");
+        assert_eq!(odd.render("{table}"), "\"my \"\"schema\".\"a\"\"b\"");
         for (engine, index) in [
             (Engine::Postgres, "\"a\"\"b_processed_at\" ON \"my \"\"schema\".\"a\"\"b\""),
             (Engine::Sqlite, "\"my \"\"schema\".\"a\"\"b_processed_at\" ON \"a\"\"b\""),
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_cannot_be_are_refused() {
+    fn invalid_names_are_rejected() {
         for (schema, name, expected) in [
             (None, String::new(), "table: must not be empty"),
             (None, "a\0b".to_owned(), "table: must not be empty or contain NUL"),

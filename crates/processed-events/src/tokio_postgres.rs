@@ -20,10 +20,10 @@ use std::time::Duration;
 use tokio_postgres::GenericClient;
 use tokio_postgres::types::Type;
 
-use crate::given::{Batch, checked, checked_key, checked_purge};
 use crate::id_column::explain;
 use crate::statements::postgres as sql;
 use crate::table::{Table, named_table};
+use crate::validate::{Batch, validate_id, validate_key, validate_purge};
 use crate::{Arrival, Engine, EventId, Outcome, ProcessedError};
 
 /// A consumer's table of the events it has processed, as [`crate::ProcessedEvents`] is for sqlx.
@@ -52,9 +52,9 @@ impl ProcessedEvents {
         tx: &(impl GenericClient + Sync),
         event_id: impl EventId,
     ) -> Result<Outcome, ProcessedError> {
-        let id = checked(&event_id)?;
+        let id = validate_id(&event_id)?;
         let inserted = tx
-            .execute_typed(&self.table.fill(sql::ONCE), &[(&id, Type::TEXT)])
+            .execute_typed(&self.table.render(sql::ONCE), &[(&id, Type::TEXT)])
             .await
             .map_err(|error| explain(error, &self.table))?;
         Ok(if inserted == 1 { Outcome::First } else { Outcome::Duplicate })
@@ -70,7 +70,7 @@ impl ProcessedEvents {
         event_ids: impl IntoIterator<Item = I>,
     ) -> Result<Vec<Outcome>, ProcessedError> {
         let batch = Batch::new(event_ids)?;
-        let statement = self.table.fill(sql::FIRST_OF);
+        let statement = self.table.render(sql::FIRST_OF);
         let mut inserted = HashSet::new();
         for ids in batch.chunks() {
             let rows = tx.query_typed(&statement, &[(&ids, Type::TEXT_ARRAY)]).await;
@@ -94,8 +94,8 @@ impl ProcessedEvents {
         older_than: Duration,
         batch: u32,
     ) -> Result<u64, ProcessedError> {
-        checked_purge(older_than, batch)?;
-        let statement = self.table.fill(sql::PURGE);
+        validate_purge(older_than, batch)?;
+        let statement = self.table.render(sql::PURGE);
         // Within i64: the horizon is limited.
         let older_than_us = older_than.as_micros() as i64;
         let mut purged = 0;
@@ -141,13 +141,13 @@ impl SeqGuard {
         aggregate_id: &str,
         seq: i64,
     ) -> Result<Arrival, ProcessedError> {
-        checked_key(aggregate_type, aggregate_id)?;
+        validate_key(aggregate_type, aggregate_id)?;
         let parameters: [(&(dyn tokio_postgres::types::ToSql + Sync), Type); 3] =
             [(&aggregate_type, Type::TEXT), (&aggregate_id, Type::TEXT), (&seq, Type::INT8)];
-        if tx.execute_typed(&self.table.fill(sql::ADVANCE), &parameters).await? == 1 {
+        if tx.execute_typed(&self.table.render(sql::ADVANCE), &parameters).await? == 1 {
             return Ok(Arrival::InOrder);
         }
-        let row = tx.query_typed_one(&self.table.fill(sql::LAST_SEEN), &parameters[..2]).await?;
+        let row = tx.query_typed_one(&self.table.render(sql::LAST_SEEN), &parameters[..2]).await?;
         Ok(Arrival::OutOfOrder { last: row.try_get(0)? })
     }
 }

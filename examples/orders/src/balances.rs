@@ -58,7 +58,7 @@ impl Balances {
     }
 
     /// What an account stands at; nothing where no event has come.
-    pub(crate) async fn of(&self, account: &str) -> Result<Balance> {
+    pub(crate) async fn get(&self, account: &str) -> Result<Balance> {
         let row: Option<(i64, i64, i64)> = on_engine!(&self.database, Database, pool => {
             sqlx::query_as(include_str!("sql/balance_by_account.sql")).bind(account).fetch_optional(pool).await?
         });

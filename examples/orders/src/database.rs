@@ -8,7 +8,7 @@ use sqlx::postgres::{PgPool, PgPoolOptions, Postgres};
 use sqlx::sqlite::{Sqlite, SqliteConnectOptions, SqliteJournalMode, SqlitePool};
 
 /// How long a statement waits for another one's lock on SQLite, and a request for a connection.
-const PATIENCE: Duration = Duration::from_secs(30);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A pool of connections.
 #[derive(Clone, Debug)]
@@ -41,10 +41,12 @@ impl Database {
             let options: SqliteConnectOptions = url.parse()?;
             // In WAL mode, readers and the one writer do not wait for each other. The relay wants it too.
             let options = options.create_if_missing(true).journal_mode(SqliteJournalMode::Wal);
-            Self::Sqlite(SqlitePool::connect_with(options.busy_timeout(PATIENCE)).await.context(CANNOT_OPEN)?)
+            Self::Sqlite(
+                SqlitePool::connect_with(options.busy_timeout(WAIT_TIMEOUT)).await.context(CANNOT_OPEN)?,
+            )
         } else if url.starts_with("postgres:") || url.starts_with("postgresql:") {
             Self::Postgres(
-                PgPoolOptions::new().acquire_timeout(PATIENCE).connect(url).await.context(CANNOT_OPEN)?,
+                PgPoolOptions::new().acquire_timeout(WAIT_TIMEOUT).connect(url).await.context(CANNOT_OPEN)?,
             )
         } else {
             bail!("--database must begin with sqlite:// or postgres://");

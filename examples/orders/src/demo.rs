@@ -18,7 +18,7 @@ use crate::service;
 use crate::sources::{Address, EXCHANGE, stream_name};
 
 /// How long the last event may take to arrive.
-const PATIENCE: Duration = Duration::from_secs(60);
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What to run, and between what.
 #[derive(Debug, clap::Args)]
@@ -38,7 +38,7 @@ pub(crate) struct Demo {
 }
 
 /// What the customers of this run have ordered: orders and cents by account.
-type Ordered = BTreeMap<String, (i64, i64)>;
+type OrderTotals = BTreeMap<String, (i64, i64)>;
 
 impl Demo {
     pub(crate) async fn run(self) -> Result<()> {
@@ -51,16 +51,16 @@ impl Demo {
             Some(address) => address.clone(),
             None => Address::File(directory.path().join("events.jsonl")),
         };
-        let stage = Stage {
+        let environment = Environment {
             outbox: self.outbox_program().await?,
             config: directory.path().join("outbox.toml"),
             database,
             address,
         };
-        tokio::fs::write(&stage.config, stage.relay_config()).await?;
-        let migrated = stage.relay(&["migrate", "up"])?.wait().await?;
+        tokio::fs::write(&environment.config, environment.relay_config()).await?;
+        let migrated = environment.relay(&["migrate", "up"])?.wait().await?;
         ensure!(migrated.success(), "`outbox migrate up` has failed: {migrated}");
-        stage.play(self.orders).await
+        environment.run(self.orders).await
     }
 
     /// The relay's program, newly built where cargo runs this one.
@@ -79,15 +79,15 @@ impl Demo {
 }
 
 /// What the processes share.
-struct Stage {
+struct Environment {
     outbox: PathBuf,
     config: PathBuf,
     database: String,
     address: Address,
 }
 
-impl Stage {
-    async fn play(&self, orders: u32) -> Result<()> {
+impl Environment {
+    async fn run(&self, orders: u32) -> Result<()> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let service = listener.local_addr()?.to_string();
         let router = service::open(&self.database).await?;
@@ -95,14 +95,14 @@ impl Stage {
         let balances = Balances::open(&self.database, true).await?;
         let (mut relay, mut consumer) = (self.relay(&["run"])?, self.consumer()?);
 
-        let mut ordered = Ordered::new();
+        let mut ordered = OrderTotals::new();
         // Accounts that no earlier run on the same database has had.
         let run = &Uuid::new_v4().simple().to_string()[..8];
-        say(format_args!("placing {orders} orders at http://{service}"))?;
+        print_line(format_args!("placing {orders} orders at http://{service}"))?;
         for number in 0..orders {
             if number == orders / 2 {
                 until_one_is_counted(&balances, &ordered).await?;
-                say(format_args!("kill -9 to the relay and the consumer, and both start again"))?;
+                print_line(format_args!("kill -9 to the relay and the consumer, and both start again"))?;
                 relay.kill().await?;
                 consumer.kill().await?;
                 (relay, consumer) = (self.relay(&["run"])?, self.consumer()?);
@@ -191,28 +191,28 @@ async fn place_order(service: &str, account: &str, cents: i64) -> Result<()> {
     );
     let mut stream = TcpStream::connect(service).await?;
     stream.write_all((head + &body).as_bytes()).await?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await?;
-    ensure!(answer.starts_with("HTTP/1.1 201 "), "an order was not taken: {answer}");
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await?;
+    ensure!(response.starts_with("HTTP/1.1 201 "), "an order was not taken: {response}");
     Ok(())
 }
 
-async fn until_one_is_counted(balances: &Balances, ordered: &Ordered) -> Result<()> {
+async fn until_one_is_counted(balances: &Balances, ordered: &OrderTotals) -> Result<()> {
     let account = ordered.keys().next().context("nothing was ordered")?;
-    until("the first event", async || Ok(balances.of(account).await?.applied > 0)).await
+    until("the first event", async || Ok(balances.get(account).await?.applied > 0)).await
 }
 
-async fn until_all_are_counted(balances: &Balances, ordered: &Ordered) -> Result<()> {
+async fn until_all_are_counted(balances: &Balances, ordered: &OrderTotals) -> Result<()> {
     for (account, (orders, _)) in ordered {
-        until("the last event", async || Ok(balances.of(account).await?.applied >= *orders)).await?;
+        until("the last event", async || Ok(balances.get(account).await?.applied >= *orders)).await?;
     }
     Ok(())
 }
 
 async fn until(what: &str, mut done: impl AsyncFnMut() -> Result<bool>) -> Result<()> {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + DELIVERY_TIMEOUT;
     while !done().await? {
-        ensure!(Instant::now() < end, "{what} has not arrived within {PATIENCE:?}");
+        ensure!(Instant::now() < end, "{what} has not arrived within {DELIVERY_TIMEOUT:?}");
         sleep(Duration::from_millis(20)).await;
     }
     Ok(())
@@ -222,25 +222,25 @@ async fn until(what: &str, mut done: impl AsyncFnMut() -> Result<bool>) -> Resul
 ///
 /// # Errors
 /// When they differ.
-async fn compare(balances: &Balances, ordered: &Ordered) -> Result<()> {
+async fn compare(balances: &Balances, ordered: &OrderTotals) -> Result<()> {
     let (mut duplicates, mut wrong) = (0, 0);
-    say(format_args!(
+    print_line(format_args!(
         "{:12} {:>8} {:>8} {:>8} {:>10}",
         "account", "orders", "ordered", "balance", "duplicates"
     ))?;
     for (account, (orders, cents)) in ordered {
-        let balance = balances.of(account).await?;
+        let balance = balances.get(account).await?;
         let row = format!("{account:12} {orders:8} {cents:8} {:8} {:10}", balance.cents, balance.duplicates);
-        say(format_args!("{row}"))?;
+        print_line(format_args!("{row}"))?;
         duplicates += balance.duplicates;
         wrong += i32::from(balance.cents != *cents || balance.applied != *orders);
     }
     ensure!(wrong == 0, "{wrong} of {} balances differ from what was ordered", ordered.len());
-    say(format_args!("every balance is exact; {duplicates} duplicates were left out"))?;
+    print_line(format_args!("every balance is exact; {duplicates} duplicates were left out"))?;
     Ok(())
 }
 
-fn say(line: std::fmt::Arguments<'_>) -> io::Result<()> {
+fn print_line(line: std::fmt::Arguments<'_>) -> io::Result<()> {
     let mut out = io::stdout().lock();
     writeln!(out, "{line}")?;
     out.flush()

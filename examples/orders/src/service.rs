@@ -52,7 +52,7 @@ async fn place_order(
     body: Result<Json<NewOrder>, JsonRejection>,
 ) -> Result<Response, Failure> {
     let Json(NewOrder { amount_cents }) = body?;
-    if account_id.is_empty() || account_id.len() > 64 || !account_id.bytes().all(is_plain) {
+    if account_id.is_empty() || account_id.len() > 64 || !account_id.bytes().all(is_account_id_byte) {
         return Err(Failure::Request("an account's id is 1 to 64 letters, digits, - and _".to_owned()));
     }
     if !(1..=MAX_AMOUNT_CENTS).contains(&amount_cents) {
@@ -66,7 +66,7 @@ async fn place_order(
     Ok((StatusCode::CREATED, [(header::LOCATION, location)], Json(order)).into_response())
 }
 
-fn is_plain(byte: u8) -> bool {
+fn is_account_id_byte(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_'
 }
 

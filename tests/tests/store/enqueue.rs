@@ -159,8 +159,8 @@ async fn many_events_keep_their_order_and_tell_duplicates_apart() {
         assert!(inserted.iter().zip(&plain).all(|(one, event)| *one == Enqueued::Inserted(event.event_id())));
 
         let events = [keyed("new"), keyed("old"), keyed("new"), NewEvent::new("Order", "last")];
-        let refused = enqueue_all(&mut db.producer, events.clone()).await.unwrap_err();
-        assert!(refused.to_string().contains("permission denied"), "{refused}");
+        let error = enqueue_all(&mut db.producer, events.clone()).await.unwrap_err();
+        assert!(error.to_string().contains("permission denied"), "{error}");
         let producer: Vec<String> =
             sqlx::query_scalar("SELECT current_user::text").fetch_all(&mut db.producer).await.unwrap();
         let grant = format!("GRANT SELECT (id) ON outbox_tasks TO {}", producer[0]);
@@ -188,8 +188,8 @@ async fn the_outbox_may_be_in_a_schema_of_any_name() {
         tx.commit().await.unwrap();
         let rows = db.column("SELECT aggregate_id FROM \"my \"\"out box\".outbox_tasks ORDER BY seq").await;
         assert_eq!(rows, ["1", "2"]);
-        let unfound = enqueue(&mut db.producer, NewEvent::new("Order", "3")).await.unwrap_err();
-        assert!(unfound.to_string().contains("does not exist"), "{unfound}");
+        let error = enqueue(&mut db.producer, NewEvent::new("Order", "3")).await.unwrap_err();
+        assert!(error.to_string().contains("does not exist"), "{error}");
     }
 }
 

@@ -102,8 +102,8 @@ async fn payloads_keep_their_kind() {
             .column("SELECT concat_ws('|', payload::text, encode(payload_bytes, 'hex')) FROM outbox_tasks ORDER BY seq")
             .await;
         assert_eq!(stored, ["\"text\"", "00ff2700", "", "null"]);
-        let no_json = call(&mut db.producer, "'Order', '1', '{'").await.unwrap_err();
-        assert!(no_json.to_string().contains("type json"), "{no_json}");
+        let error = call(&mut db.producer, "'Order', '1', '{'").await.unwrap_err();
+        assert!(error.to_string().contains("type json"), "{error}");
     }
 }
 
@@ -198,7 +198,7 @@ async fn an_event_at_every_limit_is_accepted() {
 
 /// The crate's own words where it has the same limit.
 #[tokio::test]
-async fn a_refusal_names_the_argument_and_the_way_out() {
+async fn errors_name_the_argument_and_give_a_hint() {
     let cases = [
         ("NULL, '1'", "aggregate_type: must not be NULL"),
         ("'Order', NULL", "aggregate_id: must not be NULL"),
@@ -268,12 +268,12 @@ async fn a_refusal_names_the_argument_and_the_way_out() {
     for server in shared() {
         let mut db = database(server, "public").await;
         for (arguments, expected) in cases {
-            let refused = call(&mut db.producer, arguments).await.expect_err(arguments);
-            let refused = refused.into_database_error().expect("an error of the database");
-            assert_eq!(refused.message(), expected, "{arguments}");
-            assert_eq!(refused.code().as_deref(), Some("22023"), "{arguments}");
-            let refused = refused.downcast_ref::<sqlx::postgres::PgDatabaseError>();
-            assert!(refused.hint().is_some_and(|hint| hint.ends_with('.')), "{arguments}");
+            let error = call(&mut db.producer, arguments).await.expect_err(arguments);
+            let error = error.into_database_error().expect("an error of the database");
+            assert_eq!(error.message(), expected, "{arguments}");
+            assert_eq!(error.code().as_deref(), Some("22023"), "{arguments}");
+            let error = error.downcast_ref::<sqlx::postgres::PgDatabaseError>();
+            assert!(error.hint().is_some_and(|hint| hint.ends_with('.')), "{arguments}");
         }
         assert_eq!(db.column("SELECT id::text FROM outbox_tasks").await, [""; 0]);
     }
@@ -288,13 +288,13 @@ async fn without_the_right_to_insert_it_inserts_nothing() {
             sqlx::query_scalar("SELECT current_user::text").fetch_one(&mut db.producer).await.unwrap();
         let revoke = format!("REVOKE INSERT ON outbox_tasks FROM {role}");
         sqlx::raw_sql(AssertSqlSafe(revoke)).execute(&mut db.owner).await.unwrap();
-        let refused = call(&mut db.producer, "'Order', '1'").await.unwrap_err();
-        assert!(refused.to_string().contains("permission denied for table outbox_tasks"), "{refused}");
+        let error = call(&mut db.producer, "'Order', '1'").await.unwrap_err();
+        assert!(error.to_string().contains("permission denied for table outbox_tasks"), "{error}");
     }
 }
 
 #[tokio::test]
-async fn it_is_found_in_a_schema_of_any_name_whatever_the_session_says() {
+async fn it_works_in_any_schema_regardless_of_session_settings() {
     for server in shared() {
         let mut db = database(server, "my \"out box").await;
         // Neither a table of the same name nor an old way to write strings leads it astray.
@@ -354,7 +354,7 @@ const HEADERS: [&str; 16] = [
 
 /// Plain events are judged in one expression, all others argument by argument. A priority makes the difference.
 #[tokio::test]
-async fn the_short_judgement_is_that_of_the_long_one() {
+async fn the_fast_path_agrees_with_full_validation() {
     const PLAIN: &str =
         "SELECT outbox_enqueue($1, $2, $3::json, event_type => $4, headers => $5::json, destination => $6,
         queue => $7, content_type => $8, payload_bytes => $9)";
@@ -373,7 +373,7 @@ async fn the_short_judgement_is_that_of_the_long_one() {
         let headers = rng.random_ratio(1, 4).then(|| HEADERS[rng.random_range(0..HEADERS.len())]);
         let payload = rng.random_ratio(3, 4).then_some("{}");
         let bytes = rng.random_ratio(1, 8).then_some(&b"1"[..]);
-        let mut judged = Vec::new();
+        let mut results = Vec::new();
         for sql in [PLAIN, &long] {
             let [event_type, destination, queue, content_type] = &others;
             let id = sqlx::query_scalar::<_, Option<Uuid>>(AssertSqlSafe(sql.to_owned()))
@@ -386,14 +386,14 @@ async fn the_short_judgement_is_that_of_the_long_one() {
                 .bind(queue)
                 .bind(content_type)
                 .bind(bytes);
-            let answer = id.fetch_one(&mut db.producer).await;
-            judged.push(answer.map(|id| id.is_some()).map_err(|error| error.to_string()));
+            let result = id.fetch_one(&mut db.producer).await;
+            results.push(result.map(|id| id.is_some()).map_err(|error| error.to_string()));
         }
         assert_eq!(
-            judged[0], judged[1],
+            results[0], results[1],
             "seed {seed}, round {round}: {aggregate_type:?} {aggregate_id:?} {others:?} {headers:?}"
         );
-        accepted += u32::from(judged[0].is_ok());
+        accepted += u32::from(results[0].is_ok());
     }
     assert!((300..2700).contains(&accepted), "{accepted} of 3000 accepted");
 }

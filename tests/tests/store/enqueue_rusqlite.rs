@@ -121,8 +121,8 @@ fn many_events_keep_their_order_and_tell_duplicates_apart() {
 fn limits_are_checked_before_the_first_row() {
     let connection = database();
     let events = [NewEvent::new("Order", "1"), NewEvent::new("Order", "")];
-    let refused = enqueue_all(&connection, events).unwrap_err();
-    assert_eq!(refused.to_string(), "aggregate_id: must not be empty");
+    let error = enqueue_all(&connection, events).unwrap_err();
+    assert_eq!(error.to_string(), "aggregate_id: must not be empty");
     assert_eq!(column(&connection, "SELECT id FROM outbox_tasks"), [""; 0]);
     assert_eq!(enqueue_all(&connection, []).unwrap(), []);
 }
@@ -139,8 +139,8 @@ fn the_outbox_may_be_in_an_attached_database() {
     outbox.enqueue_all(&connection, [NewEvent::new("Order", "2")]).unwrap();
     assert_eq!(column(&connection, "SELECT aggregate_id FROM \"my \"\"box\".outbox_tasks"), ["1", "2"]);
     let empty = Connection::open_in_memory().unwrap();
-    let unfound = enqueue(&empty, NewEvent::new("Order", "3")).unwrap_err();
-    assert!(matches!(unfound, EnqueueError::Rusqlite(_)));
-    assert!(unfound.to_string().contains("no such table"), "{unfound}");
+    let error = enqueue(&empty, NewEvent::new("Order", "3")).unwrap_err();
+    assert!(matches!(error, EnqueueError::Rusqlite(_)));
+    assert!(error.to_string().contains("no such table"), "{error}");
     assert!(Outbox::in_schema(&"x".repeat(64)).is_err());
 }

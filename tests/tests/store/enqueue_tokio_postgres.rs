@@ -108,9 +108,9 @@ async fn many_events_keep_their_order_and_tell_duplicates_apart() {
         assert!(inserted.iter().zip(&plain).all(|(one, event)| *one == Enqueued::Inserted(event.event_id())));
 
         let events = [keyed("new"), NewEvent::new("Order", "last"), keyed("new")];
-        let refused = enqueue_all(&client, events.clone()).await.unwrap_err();
-        assert!(matches!(refused, EnqueueError::TokioPostgres(_)));
-        assert!(refused.to_string().contains("permission denied"), "{refused}");
+        let error = enqueue_all(&client, events.clone()).await.unwrap_err();
+        assert!(matches!(error, EnqueueError::TokioPostgres(_)));
+        assert!(error.to_string().contains("permission denied"), "{error}");
         let role: String = client.query_one("SELECT current_user::text", &[]).await.unwrap().get(0);
         let grant = format!("GRANT SELECT (id) ON outbox_tasks TO {role}");
         sqlx::raw_sql(AssertSqlSafe(grant)).execute(&mut db.owner).await.unwrap();
@@ -131,10 +131,10 @@ async fn limits_are_checked_before_anything_is_sent() {
     let mut client = client(&mut db).await;
     let tx = client.transaction().await.unwrap();
     let events = [NewEvent::new("Order", "1"), NewEvent::new("Order", "")];
-    let refused = enqueue_all(&tx, events).await.unwrap_err();
-    assert_eq!(refused.to_string(), "aggregate_id: must not be empty");
-    let refused = enqueue(&tx, NewEvent::new("Order", "1").json_text("{")).await.unwrap_err();
-    assert!(refused.to_string().starts_with("payload: not valid JSON: "), "{refused}");
+    let error = enqueue_all(&tx, events).await.unwrap_err();
+    assert_eq!(error.to_string(), "aggregate_id: must not be empty");
+    let error = enqueue(&tx, NewEvent::new("Order", "1").json_text("{")).await.unwrap_err();
+    assert!(error.to_string().starts_with("payload: not valid JSON: "), "{error}");
     enqueue(&tx, NewEvent::new("Order", "good")).await.unwrap();
     tx.commit().await.unwrap();
     assert_eq!(db.column("SELECT aggregate_id FROM outbox_tasks").await, ["good"]);
@@ -150,8 +150,8 @@ async fn the_outbox_may_be_in_a_schema_of_any_name() {
         outbox.enqueue_all(&client, [NewEvent::new("Order", "2")]).await.unwrap();
         let rows = db.column("SELECT aggregate_id FROM \"my \"\"out box\".outbox_tasks ORDER BY seq").await;
         assert_eq!(rows, ["1", "2"]);
-        let unfound = enqueue(&client, NewEvent::new("Order", "3")).await.unwrap_err();
-        assert!(unfound.to_string().contains("does not exist"), "{unfound}");
+        let error = enqueue(&client, NewEvent::new("Order", "3")).await.unwrap_err();
+        assert!(error.to_string().contains("does not exist"), "{error}");
         assert!(Outbox::in_schema("").is_err());
     }
 }

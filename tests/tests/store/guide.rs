@@ -44,7 +44,7 @@ async fn sqlx() {
 }
 
 #[tokio::test]
-async fn the_readmes() {
+async fn readme_example() {
     let mut db = with_orders().await;
     let mut tx = db.producer.begin().await.unwrap();
     assert_eq!(short::place_order(&mut tx, "101", 4200).await.unwrap(), created("101"));
@@ -79,7 +79,7 @@ fn rusqlite() {
 
 /// What the text says in passing.
 #[tokio::test]
-async fn a_schema_of_its_own() {
+async fn custom_schema() {
     let mut db = database(&shared()[0], "messaging").await;
     let outbox = Outbox::in_schema("messaging").unwrap();
     outbox.enqueue(&mut db.producer, outbox_schema::NewEvent::new("Order", "101")).await.unwrap();

@@ -41,7 +41,7 @@ impl Binding {
 /// Those headers of a message that say something about the event, as they came.
 #[derive(Debug)]
 pub(super) struct Headers {
-    outbox: Outbox,
+    outbox: RawEnvelope,
     attributes: Attributes,
     content_type: Option<String>,
     pub(super) traceparent: Option<String>,
@@ -49,7 +49,7 @@ pub(super) struct Headers {
 
 /// The raw envelope.
 #[derive(Debug, Default)]
-struct Outbox {
+struct RawEnvelope {
     id: Option<String>,
     seq: Option<String>,
     queue: Option<String>,
@@ -76,31 +76,31 @@ impl Headers {
         headers: impl IntoIterator<Item = (N, V)>,
     ) -> Self {
         let mut all = Self {
-            outbox: Outbox::default(),
+            outbox: RawEnvelope::default(),
             attributes: Attributes::default(),
             content_type: None,
             traceparent: None,
         };
         for (name, value) in headers {
-            all.take(binding, name.as_ref(), value.as_ref());
+            all.insert(binding, name.as_ref(), value.as_ref());
         }
         all
     }
 
-    fn take(&mut self, binding: Binding, name: &str, value: &[u8]) {
+    fn insert(&mut self, binding: Binding, name: &str, value: &[u8]) {
         let is_attribute = binding.attribute(name).is_some();
-        let Some(place) = self.place(binding, name) else { return };
+        let Some(slot) = self.slot(binding, name) else { return };
         // Of two with one name the first is the relay's.
-        if place.is_some() {
+        if slot.is_some() {
             return;
         }
         let text = String::from_utf8_lossy(value);
         let encoded = is_attribute && binding.is_percent_encoded();
-        *place = Some(if encoded { percent_decoded(&text).into_owned() } else { text.into_owned() });
+        *slot = Some(if encoded { percent_decoded(&text).into_owned() } else { text.into_owned() });
     }
 
     /// Where the header's value belongs.
-    fn place(&mut self, binding: Binding, name: &str) -> Option<&mut Option<String>> {
+    fn slot(&mut self, binding: Binding, name: &str) -> Option<&mut Option<String>> {
         if let Some(attribute) = binding.attribute(name) {
             let attributes = &mut self.attributes;
             return match attribute.to_ascii_lowercase().as_str() {
@@ -138,14 +138,14 @@ impl Headers {
     }
 }
 
-impl Outbox {
+impl RawEnvelope {
     fn meta(self) -> Result<EventMeta, MetaError> {
         Ok(EventMeta {
             id: id("outbox-id", self.id)?,
             seq: seq("outbox-seq", self.seq)?,
-            queue: Some(there("outbox-queue", self.queue)?),
-            aggregate_type: there("outbox-aggregate-type", self.aggregate_type)?,
-            aggregate_id: there("outbox-aggregate-id", self.aggregate_id)?,
+            queue: Some(required("outbox-queue", self.queue)?),
+            aggregate_type: required("outbox-aggregate-type", self.aggregate_type)?,
+            aggregate_id: required("outbox-aggregate-id", self.aggregate_id)?,
             event_type: self.event_type,
             created_at: created_at("outbox-created-at", self.created_at)?,
             content_type: None,
@@ -156,7 +156,7 @@ impl Outbox {
 
 impl Attributes {
     pub(super) fn meta(self) -> Result<EventMeta, MetaError> {
-        let source = there("source", self.source)?;
+        let source = required("source", self.source)?;
         let path = source
             .strip_prefix('/')
             .ok_or(MetaError::Invalid { name: "source", expected: "`/` and an aggregate type" })?;
@@ -167,7 +167,7 @@ impl Attributes {
             aggregate_type: percent_decoded(path).into_owned(),
             // An empty subject is not allowed, so there is none.
             aggregate_id: self.subject.unwrap_or_default(),
-            event_type: Some(there("type", self.kind)?),
+            event_type: Some(required("type", self.kind)?),
             created_at: created_at("time", self.time)?,
             content_type: None,
             traceparent: None,
@@ -175,22 +175,22 @@ impl Attributes {
     }
 }
 
-fn there(name: &'static str, value: Option<String>) -> Result<String, MetaError> {
+fn required(name: &'static str, value: Option<String>) -> Result<String, MetaError> {
     value.ok_or(MetaError::Missing(name))
 }
 
 fn id(name: &'static str, value: Option<String>) -> Result<Uuid, MetaError> {
-    let value = there(name, value)?;
+    let value = required(name, value)?;
     Uuid::parse_str(&value).map_err(|_| MetaError::Invalid { name, expected: "a UUID" })
 }
 
 fn seq(name: &'static str, value: Option<String>) -> Result<i64, MetaError> {
-    let value = there(name, value)?;
+    let value = required(name, value)?;
     value.parse().map_err(|_| MetaError::Invalid { name, expected: "a whole number" })
 }
 
 pub(super) fn created_at(name: &'static str, value: Option<String>) -> Result<OffsetDateTime, MetaError> {
-    let value = there(name, value)?;
+    let value = required(name, value)?;
     OffsetDateTime::parse(&value, &Rfc3339)
         .map_err(|_| MetaError::Invalid { name, expected: "a time as RFC 3339 has it" })
 }
@@ -203,14 +203,14 @@ fn percent_decoded(text: &str) -> Cow<'_, str> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
     while let [first, tail @ ..] = rest {
-        let escaped = tail.first_chunk().filter(|_| *first == b'%').and_then(byte);
+        let escaped = tail.first_chunk().filter(|_| *first == b'%').and_then(hex_byte);
         bytes.push(escaped.unwrap_or(*first));
         rest = if escaped.is_some() { &tail[2..] } else { tail };
     }
     String::from_utf8_lossy(&bytes).into_owned().into()
 }
 
-fn byte(digits: &[u8; 2]) -> Option<u8> {
+fn hex_byte(digits: &[u8; 2]) -> Option<u8> {
     let value = |digit: u8| char::from(digit).to_digit(16);
     u8::try_from(value(digits[0])? * 16 + value(digits[1])?).ok()
 }

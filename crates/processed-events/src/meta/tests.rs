@@ -50,8 +50,8 @@ fn expected_of_a_cloudevent() -> EventMeta {
 /// The CloudEvent's attributes under this prefix, and what is beside them.
 fn cloudevent(prefix: &str) -> Vec<(String, String)> {
     let attributes = ATTRIBUTES.map(|(name, value)| (format!("{prefix}{name}"), value.to_owned()));
-    let beside = RAW[7..].iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-    attributes.into_iter().chain(beside).collect()
+    let other_headers = RAW[7..].iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+    attributes.into_iter().chain(other_headers).collect()
 }
 
 #[test]
@@ -85,13 +85,13 @@ fn cloudevents_are_named_as_each_binding_says() {
 }
 
 #[test]
-fn what_is_optional_may_be_missing() {
-    let few: Vec<_> = RAW
+fn optional_headers_may_be_missing() {
+    let required: Vec<_> = RAW
         .into_iter()
         .filter(|(name, _)| name.starts_with("outbox-") && !name.ends_with("event-type"))
         .collect();
     let bare = EventMeta { event_type: None, content_type: None, traceparent: None, ..expected() };
-    assert_eq!(EventMeta::from_kafka(few), Ok(bare));
+    assert_eq!(EventMeta::from_kafka(required), Ok(bare));
     let mut without_subject = cloudevent("ce-");
     without_subject.remove(4);
     let no_key = EventMeta { aggregate_id: String::new(), ..expected_of_a_cloudevent() };
@@ -99,7 +99,7 @@ fn what_is_optional_may_be_missing() {
 }
 
 #[test]
-fn an_applications_own_headers_do_not_stand_in_for_the_relays() {
+fn application_headers_do_not_override_relay_headers() {
     let mut headers = RAW.to_vec();
     headers.extend([("ce_id", "x"), ("ce_outboxseq", "y"), ("outbox-seq", "7"), ("Content-Type", "a/b")]);
     assert_eq!(EventMeta::from_kafka(headers), Ok(expected()));
@@ -127,7 +127,7 @@ fn a_line_is_read_without_its_payload() {
 }
 
 #[test]
-fn errors_name_what_is_wrong_and_show_nothing() {
+fn errors_name_the_field_but_not_its_value() {
     let with = |name: &str, value: &str| {
         let mut headers = RAW.map(|(name, value)| (name, value.to_owned())).to_vec();
         headers.retain(|(one, _)| *one != name);
@@ -152,7 +152,7 @@ fn errors_name_what_is_wrong_and_show_nothing() {
 }
 
 #[test]
-fn what_is_no_percent_encoding_stays_as_it_is() {
+fn invalid_percent_escapes_are_left_unchanged() {
     let mut headers = cloudevent("ce-");
     headers[4].1 = "100%, %zz %c3%bc%".to_owned();
     assert_eq!(EventMeta::from_http(headers).unwrap().aggregate_id, "100%, %zz ü%");

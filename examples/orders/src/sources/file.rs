@@ -17,7 +17,7 @@ use super::Source;
 use crate::event::Event;
 
 /// Time between two looks for more.
-const POLL: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(super) struct Lines {
     path: PathBuf,
@@ -27,7 +27,7 @@ pub(super) struct Lines {
 }
 
 impl Lines {
-    pub(super) fn of(path: PathBuf) -> Self {
+    pub(super) fn new(path: PathBuf) -> Self {
         Self { path, file: None, line: Vec::new() }
     }
 }
@@ -42,7 +42,7 @@ impl Source for Lines {
         loop {
             file.read_until(b'\n', &mut self.line).await?;
             if self.line.last() != Some(&b'\n') {
-                sleep(POLL).await;
+                sleep(POLL_INTERVAL).await;
                 continue;
             }
             let line = std::mem::take(&mut self.line);
@@ -64,7 +64,7 @@ impl Source for Lines {
 async fn wait_for(path: &std::path::Path) -> Result<File> {
     loop {
         match File::open(path).await {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => sleep(POLL).await,
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => sleep(POLL_INTERVAL).await,
             opened => return opened.with_context(|| format!("cannot read {}", path.display())),
         }
     }

@@ -28,7 +28,7 @@ use crate::event::Event;
 pub(crate) const EXCHANGE: &str = "orders";
 /// Messages that a broker may send ahead of their acknowledgement.
 #[cfg(any(feature = "nats", feature = "rabbitmq", feature = "redis"))]
-const AHEAD: u16 = 100;
+const PREFETCH_COUNT: u16 = 100;
 
 /// JetStream's stream for a subject: its name has no dots.
 pub(crate) fn stream_name(subject: &str) -> String {
@@ -74,11 +74,11 @@ impl FromStr for Address {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let (scheme, rest) = text.split_once(':').unwrap_or_default();
-        let place = || rest.trim_start_matches("//").trim_end_matches('/').to_owned();
+        let authority = || rest.trim_start_matches("//").trim_end_matches('/').to_owned();
         Ok(match scheme {
             "file" => Self::File(rest.into()),
-            "http" => Self::Http(place()),
-            "kafka" => Self::Kafka(place()),
+            "http" => Self::Http(authority()),
+            "kafka" => Self::Kafka(authority()),
             "nats" => Self::Nats(text.to_owned()),
             "amqp" => Self::RabbitMq(text.to_owned()),
             "redis" => Self::Redis(text.to_owned()),
@@ -106,7 +106,7 @@ impl Address {
     /// Connects.
     pub(crate) async fn open(&self, subscription: &Subscription) -> Result<Box<dyn Source>> {
         Ok(match self {
-            Self::File(path) => Box::new(file::Lines::of(path.clone())),
+            Self::File(path) => Box::new(file::Lines::new(path.clone())),
             Self::Http(address) => Box::new(http::Webhook::listen(address).await?),
             #[cfg(feature = "kafka")]
             Self::Kafka(brokers) => Box::new(kafka::Group::join(brokers, subscription)?),

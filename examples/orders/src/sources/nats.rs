@@ -8,10 +8,10 @@ use async_trait::async_trait;
 use futures_util::StreamExt;
 use processed_events::EventMeta;
 
-use super::{AHEAD, Source, Subscription, stream_name};
+use super::{PREFETCH_COUNT, Source, Subscription, stream_name};
 use crate::event::Event;
 
-/// Longer than [`AHEAD`] events take.
+/// Longer than [`PREFETCH_COUNT`] events take.
 const ACK_WAIT: Duration = Duration::from_secs(5);
 
 pub(super) struct Durable {
@@ -30,11 +30,11 @@ impl Durable {
             durable_name: Some(subscription.group.clone()),
             filter_subject: subscription.topic.clone(),
             ack_wait: ACK_WAIT,
-            max_ack_pending: AHEAD.into(),
+            max_ack_pending: PREFETCH_COUNT.into(),
             ..consumer::pull::Config::default()
         };
         let consumer = stream.get_or_create_consumer(&subscription.group, config).await?;
-        let messages = consumer.stream().max_messages_per_batch(AHEAD.into()).messages().await?;
+        let messages = consumer.stream().max_messages_per_batch(PREFETCH_COUNT.into()).messages().await?;
         Ok(Self { messages, unacknowledged: None })
     }
 }

@@ -13,7 +13,7 @@ use lapin::types::{AMQPValue, FieldTable, LongString, ShortString};
 use lapin::{Connection, ConnectionProperties, Consumer, ExchangeKind};
 use processed_events::EventMeta;
 
-use super::{AHEAD, EXCHANGE, Source, Subscription};
+use super::{EXCHANGE, PREFETCH_COUNT, Source, Subscription};
 use crate::event::Event;
 
 pub(super) struct Queue {
@@ -36,7 +36,7 @@ impl Queue {
         channel.queue_declare(queue.into(), QueueDeclareOptions::durable(), quorum).await?;
         let bind = QueueBindOptions::default();
         channel.queue_bind(queue.into(), EXCHANGE.into(), routing_key.into(), bind, none()).await?;
-        channel.basic_qos(AHEAD, BasicQosOptions::default()).await?;
+        channel.basic_qos(PREFETCH_COUNT, BasicQosOptions::default()).await?;
         let tag = ShortString::default();
         let consumer =
             channel.basic_consume(queue.into(), tag, BasicConsumeOptions::default(), none()).await?;

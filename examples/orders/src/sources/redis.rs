@@ -10,11 +10,11 @@ use redis::aio::MultiplexedConnection;
 use redis::streams::{StreamId, StreamReadOptions};
 use redis::{AsyncConnectionConfig, AsyncTypedCommands, Client, Value};
 
-use super::{AHEAD, Source, Subscription};
+use super::{PREFETCH_COUNT, Source, Subscription};
 use crate::event::Event;
 
 /// The consumer's name in its group. One that comes back under its name finds what it left.
-const MEMBER: &str = "1";
+const CONSUMER_NAME: &str = "1";
 
 /// Milliseconds that a read waits for an entry.
 const BLOCK_MS: usize = 1000;
@@ -24,7 +24,7 @@ pub(super) struct Group {
     subscription: Subscription,
     entries: VecDeque<StreamId>,
     /// What was left unacknowledged may not all have been read yet: it is, after this entry.
-    left: Option<String>,
+    pending_cursor: Option<String>,
     unacknowledged: Option<String>,
 }
 
@@ -39,19 +39,28 @@ impl Group {
             Err(error) if error.code() == Some("BUSYGROUP") => {}
             created => created?,
         }
-        let (entries, left) = (VecDeque::new(), Some("0".to_owned()));
-        Ok(Self { connection, subscription: subscription.clone(), entries, left, unacknowledged: None })
+        let (entries, pending_cursor) = (VecDeque::new(), Some("0".to_owned()));
+        Ok(Self {
+            connection,
+            subscription: subscription.clone(),
+            entries,
+            pending_cursor,
+            unacknowledged: None,
+        })
     }
 
     /// Reads more entries, if there are any.
     async fn read(&mut self) -> Result<()> {
         let Subscription { topic, group } = &self.subscription;
-        let options = StreamReadOptions::default().group(group, MEMBER).count(AHEAD.into()).block(BLOCK_MS);
-        let after = self.left.as_deref().unwrap_or(">");
+        let options = StreamReadOptions::default()
+            .group(group, CONSUMER_NAME)
+            .count(PREFETCH_COUNT.into())
+            .block(BLOCK_MS);
+        let after = self.pending_cursor.as_deref().unwrap_or(">");
         let reply = self.connection.xread_options(&[topic], &[after], &options).await?;
         self.entries.extend(reply.into_iter().flat_map(|reply| reply.keys).flat_map(|stream| stream.ids));
-        if self.left.is_some() {
-            self.left = self.entries.back().map(|last| last.id.clone());
+        if self.pending_cursor.is_some() {
+            self.pending_cursor = self.entries.back().map(|last| last.id.clone());
         }
         Ok(())
     }

@@ -2,7 +2,7 @@
 
 use processed_events::Outcome::{self, Duplicate, First};
 
-use super::client::{Base, LIBRARIES};
+use super::client::{Database, LIBRARIES};
 
 fn owned(ids: &[&str]) -> Vec<String> {
     ids.iter().map(|&id| id.to_owned()).collect()
@@ -10,11 +10,11 @@ fn owned(ids: &[&str]) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn answers_are_in_the_order_of_the_ids() {
-    for base in Base::all().await {
+    for db in Database::all().await {
         for library in LIBRARIES {
-            let mut client = base.connect(library).await;
+            let mut client = db.connect(library).await;
             client.execute("DELETE FROM processed_events").await.unwrap();
-            client.execute(base.begin()).await.unwrap();
+            client.execute(db.begin()).await.unwrap();
             assert_eq!(client.once("old").await.unwrap(), First);
             let ids = owned(&["z", "old", "a", "z", "ü", "a", "new"]);
             let outcomes = client.first_of(&ids).await.unwrap();
@@ -29,9 +29,9 @@ async fn answers_are_in_the_order_of_the_ids() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn there_may_be_more_ids_than_go_into_a_statement() {
-    for base in Base::all().await {
+    for db in Database::all().await {
         for library in LIBRARIES {
-            let mut client = base.connect(library).await;
+            let mut client = db.connect(library).await;
             client.execute("DELETE FROM processed_events").await.unwrap();
             let half: Vec<String> = (0..2500).step_by(2).map(|n| n.to_string()).collect();
             assert!(client.first_of(&half).await.unwrap().into_iter().all(Outcome::is_first));
@@ -44,11 +44,11 @@ async fn there_may_be_more_ids_than_go_into_a_statement() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_id_that_cannot_be_one_costs_nothing() {
-    for base in Base::all().await {
+async fn an_invalid_id_does_not_abort_the_transaction() {
+    for db in Database::all().await {
         for library in LIBRARIES {
-            let mut client = base.connect(library).await;
-            client.execute(base.begin()).await.unwrap();
+            let mut client = db.connect(library).await;
+            client.execute(db.begin()).await.unwrap();
             for bad in ["", "a\0b", &"x".repeat(1025)] {
                 let error = client.first_of(&owned(&["good", bad])).await.unwrap_err();
                 assert!(error.to_string().starts_with("event id: "), "{error}");

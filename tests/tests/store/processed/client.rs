@@ -12,13 +12,13 @@ use tempfile::TempDir;
 use tokio::task::block_in_place;
 
 /// Waiting for a lock has an end, however wrong things go.
-const WAIT: Duration = Duration::from_secs(60);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Every consumer's effect is counted here.
 const EFFECTS: &str = "CREATE TABLE effects (event_id TEXT NOT NULL)";
 
 /// An empty consumer's database.
-pub(super) enum Base {
+pub(super) enum Database {
     Postgres { server: &'static Postgres, url: String },
     Sqlite(TempDir),
 }
@@ -33,7 +33,7 @@ pub(super) enum Library {
 
 pub(super) const LIBRARIES: [Library; 2] = [Library::Sqlx, Library::Native];
 
-impl Base {
+impl Database {
     /// One on each server there is, and one on SQLite, with the default tables and `effects`.
     pub(super) async fn all() -> Vec<Self> {
         // In memory where there is such a place: what is killed here is processes, not the machine.
@@ -42,9 +42,9 @@ impl Base {
         for server in shared() {
             all.push(Self::postgres(server).await);
         }
-        for base in &all {
-            let mut client = base.connect(Library::Sqlx).await;
-            if !base.is_postgres() {
+        for db in &all {
+            let mut client = db.connect(Library::Sqlx).await;
+            if !db.is_postgres() {
                 client.execute("PRAGMA journal_mode = WAL").await.unwrap();
             }
             client.migrate("processed_events").await.unwrap();
@@ -97,11 +97,11 @@ impl Base {
             (Self::Sqlite(directory), Library::Sqlx) => {
                 let path = directory.path().join("app.db");
                 let options = SqliteConnectOptions::new().filename(path).create_if_missing(true);
-                Client::SqlxSqlite(options.busy_timeout(WAIT).connect().await.unwrap())
+                Client::SqlxSqlite(options.busy_timeout(LOCK_TIMEOUT).connect().await.unwrap())
             }
             (Self::Sqlite(directory), Library::Native) => {
                 let connection = ::rusqlite::Connection::open(directory.path().join("app.db")).unwrap();
-                connection.busy_timeout(WAIT).unwrap();
+                connection.busy_timeout(LOCK_TIMEOUT).unwrap();
                 Client::Rusqlite(connection)
             }
         }
@@ -220,7 +220,7 @@ impl Client {
     pub(super) async fn until_waiting(&mut self, sessions: i64) {
         let waiting = "SELECT count(*) FROM pg_stat_activity
             WHERE datname = current_database() AND wait_event_type = 'Lock'";
-        let end = tokio::time::Instant::now() + WAIT;
+        let end = tokio::time::Instant::now() + LOCK_TIMEOUT;
         while self.number(waiting).await < sessions {
             assert!(tokio::time::Instant::now() < end, "nobody waits for a lock");
             tokio::time::sleep(Duration::from_millis(2)).await;

@@ -2,26 +2,26 @@
 
 use processed_events::Arrival::{InOrder, OutOfOrder};
 
-use super::client::{Base, Client, LIBRARIES, Library};
-use super::tables::from_the_guide;
+use super::client::{Client, Database, LIBRARIES, Library};
+use super::tables::guide_sql;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_comes_behind_a_later_event_of_its_aggregate_is_told() {
-    for base in Base::all().await {
+async fn out_of_order_events_are_detected() {
+    for db in Database::all().await {
         for library in LIBRARIES {
-            let mut client = base.connect(library).await;
+            let mut client = db.connect(library).await;
             client.migrate_guard().await.unwrap();
             client.migrate_guard().await.unwrap();
             client.execute("DELETE FROM processed_seqs").await.unwrap();
             let mut arrivals = Vec::new();
             for (id, seq) in [("a", 3), ("a", 7), ("b", 5), ("a", 5), ("a", 7), ("a", 8), ("b", 6)] {
-                client.execute(base.begin()).await.unwrap();
+                client.execute(db.begin()).await.unwrap();
                 arrivals.push(client.advance(id, seq).await.unwrap());
                 client.execute("COMMIT").await.unwrap();
             }
             let late = OutOfOrder { last: 7 };
             assert_eq!(arrivals, [InOrder, InOrder, InOrder, late, late, InOrder, InOrder]);
-            client.execute(base.begin()).await.unwrap();
+            client.execute(db.begin()).await.unwrap();
             assert_eq!(client.advance("a", 100).await.unwrap(), InOrder);
             client.execute("ROLLBACK").await.unwrap();
             assert_eq!(client.advance("a", 9).await.unwrap(), InOrder);
@@ -36,9 +36,9 @@ async fn what_comes_behind_a_later_event_of_its_aggregate_is_told() {
 /// The SQL of the guide for other languages and the library keep the same seqs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn plain_sql_advances_the_guard() {
-    let sql = from_the_guide("INSERT INTO processed_seqs");
-    for base in Base::all().await {
-        let mut client = base.connect(Library::Sqlx).await;
+    let sql = guide_sql("INSERT INTO processed_seqs");
+    for db in Database::all().await {
+        let mut client = db.connect(Library::Sqlx).await;
         client.migrate_guard().await.unwrap();
         assert_eq!(client.advance("101", 11).await.unwrap(), InOrder);
         client.execute(sql).await.unwrap();
@@ -52,8 +52,8 @@ async fn plain_sql_advances_the_guard() {
 /// The later event's transaction is open when the earlier one comes, or the other way round.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn events_of_an_aggregate_wait_for_each_other() {
-    for base in Base::all().await {
-        let mut observer = base.connect(Library::Sqlx).await;
+    for db in Database::all().await {
+        let mut observer = db.connect(Library::Sqlx).await;
         observer.migrate_guard().await.unwrap();
         for (round, library) in LIBRARIES.into_iter().enumerate() {
             // Whether the aggregate is known already, what is open, how that ends, what waits, and its answer.
@@ -73,11 +73,11 @@ async fn events_of_an_aggregate_wait_for_each_other() {
                 if known {
                     assert_eq!(observer.advance(&id, 2).await.unwrap(), InOrder);
                 }
-                let (mut a, b) = (base.connect(library).await, base.connect(library).await);
-                a.execute(base.begin()).await.unwrap();
+                let (mut a, b) = (db.connect(library).await, db.connect(library).await);
+                a.execute(db.begin()).await.unwrap();
                 let _ = a.advance(&id, open).await.unwrap();
-                let waiting = tokio::spawn(advance(b, base.begin(), id.clone(), waits));
-                if base.is_postgres() {
+                let waiting = tokio::spawn(advance(b, db.begin(), id.clone(), waits));
+                if db.is_postgres() {
                     observer.until_waiting(1).await;
                 }
                 a.execute(end).await.unwrap();
@@ -96,12 +96,12 @@ async fn advance(mut client: Client, begin: &str, id: String, seq: i64) -> proce
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_snapshot_older_than_the_last_seq_says_try_again() {
-    for base in Base::all().await {
+    for db in Database::all().await {
         for (round, library) in LIBRARIES.into_iter().enumerate() {
             let id = round.to_string();
-            let (mut a, mut b) = (base.connect(library).await, base.connect(library).await);
+            let (mut a, mut b) = (db.connect(library).await, db.connect(library).await);
             a.migrate_guard().await.unwrap();
-            b.execute(base.dialect("BEGIN ISOLATION LEVEL REPEATABLE READ", "BEGIN")).await.unwrap();
+            b.execute(db.dialect("BEGIN ISOLATION LEVEL REPEATABLE READ", "BEGIN")).await.unwrap();
             b.number("SELECT count(*) FROM effects").await;
             assert_eq!(a.advance(&id, 5).await.unwrap(), InOrder);
             let error = b.advance(&id, 6).await.unwrap_err();

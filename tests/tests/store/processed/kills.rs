@@ -6,7 +6,7 @@ use std::process::{Child, ChildStdout, Stdio};
 use outbox_tests::process::{bound, spawn};
 use tokio::task::JoinSet;
 
-use super::client::{Base, Library};
+use super::client::{Database, Library};
 
 /// Killed when effect and mark are done and not committed.
 const KILLS: usize = 200;
@@ -15,32 +15,32 @@ const KILLS_AROUND_COMMIT: usize = 40;
 
 struct Consumer {
     child: Child,
-    said: Lines<BufReader<ChildStdout>>,
+    stdout: Lines<BufReader<ChildStdout>>,
 }
 
 impl Consumer {
-    fn start(base: &Base) -> Self {
+    fn start(db: &Database) -> Self {
         let mut command = bound(env!("CARGO_BIN_EXE_once-consumer"));
-        command.arg(base.url()).stdin(Stdio::piped()).stdout(Stdio::piped());
+        command.arg(db.url()).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = spawn(command).unwrap();
-        let said = BufReader::new(child.stdout.take().unwrap()).lines();
-        Self { child, said }
+        let stdout = BufReader::new(child.stdout.take().unwrap()).lines();
+        Self { child, stdout }
     }
 
-    fn tell(&mut self, line: &str) {
+    fn send_line(&mut self, line: &str) {
         writeln!(self.child.stdin.as_mut().unwrap(), "{line}").unwrap();
     }
 
-    fn hear(&mut self) -> String {
-        self.said.next().expect("an answer: the consumer ended").unwrap()
+    fn read_line(&mut self) -> String {
+        self.stdout.next().expect("an answer: the consumer ended").unwrap()
     }
 
     /// Delivers an event and returns what it is to this consumer, which then commits.
     fn process(&mut self, id: &str) -> String {
-        self.tell(id);
-        let outcome = self.hear();
-        self.tell("commit");
-        assert_eq!(self.hear(), "committed");
+        self.send_line(id);
+        let outcome = self.read_line();
+        self.send_line("commit");
+        assert_eq!(self.read_line(), "committed");
         outcome
     }
 
@@ -53,31 +53,31 @@ impl Consumer {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_consumer_killed_between_effect_and_commit_leaves_one_effect() {
     let mut all = JoinSet::new();
-    for base in Base::all().await {
+    for db in Database::all().await {
         all.spawn_blocking(move || {
-            kill_many(&base);
-            base
+            kill_many(&db);
+            db
         });
     }
     let total = (KILLS + KILLS_AROUND_COMMIT) as i64;
-    for base in all.join_all().await {
-        let mut client = base.connect(Library::Sqlx).await;
+    for db in all.join_all().await {
+        let mut client = db.connect(Library::Sqlx).await;
         assert_eq!(client.number("SELECT count(*) FROM effects").await, total);
         assert_eq!(client.number("SELECT count(DISTINCT event_id) FROM effects").await, total);
         assert_eq!(client.number("SELECT count(*) FROM processed_events").await, total);
     }
 }
 
-fn kill_many(base: &Base) {
-    let mut survivor = Consumer::start(base);
+fn kill_many(db: &Database) {
+    let mut survivor = Consumer::start(db);
     for n in 0..KILLS + KILLS_AROUND_COMMIT {
         let id = format!("event-{n}");
-        let mut victim = Consumer::start(base);
-        victim.tell(&id);
-        assert_eq!(victim.hear(), "first");
+        let mut victim = Consumer::start(db);
+        victim.send_line(&id);
+        assert_eq!(victim.read_line(), "first");
         let commits = n >= KILLS;
         if commits {
-            victim.tell("commit");
+            victim.send_line("commit");
         }
         victim.kill();
         // The broker delivers again what was not acknowledged, and once more for good measure.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use processed_events::{Engine, Outcome, ProcessedEvents, SeqGuard, rusqlite, tokio_postgres};
 use tokio::task::JoinSet;
 
-use super::client::{Base, Client, LIBRARIES, Library};
+use super::client::{Client, Database, LIBRARIES, Library};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
@@ -15,7 +15,7 @@ const SQLITE: &str = "INSERT INTO processed_events (event_id, processed_at) \
     VALUES ('e1', CAST((julianday('now') - 2440587.5) * 86400000 AS INTEGER)) ON CONFLICT (event_id) DO NOTHING";
 
 /// The statement of docs/consuming.md with this in it.
-pub(super) fn from_the_guide(part: &str) -> &'static str {
+pub(super) fn guide_sql(part: &str) -> &'static str {
     let guide = include_str!("../../../../docs/consuming.md");
     let mut blocks = guide.split("```sql\n").skip(1).filter_map(|rest| Some(rest.split_once("```")?.0));
     blocks.find(|block| block.contains(part)).expect(part)
@@ -23,10 +23,10 @@ pub(super) fn from_the_guide(part: &str) -> &'static str {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn plain_sql_and_the_helper_see_each_others_marks() {
-    for base in Base::all().await {
-        let statement = base.dialect(POSTGRES, SQLITE);
+    for db in Database::all().await {
+        let statement = db.dialect(POSTGRES, SQLITE);
         for library in LIBRARIES {
-            let mut client = base.connect(library).await;
+            let mut client = db.connect(library).await;
             client.execute("DELETE FROM processed_events").await.unwrap();
             for _ in 0..2 {
                 client.execute(statement).await.unwrap();
@@ -36,7 +36,7 @@ async fn plain_sql_and_the_helper_see_each_others_marks() {
             client.execute(&statement.replace("e1", "e2")).await.unwrap();
             assert_eq!(client.number("SELECT count(*) FROM processed_events").await, 2);
             // The time is the same, whoever wrote it.
-            let spread = base.dialect(
+            let spread = db.dialect(
                 "SELECT count(*) FROM processed_events WHERE processed_at NOT BETWEEN now() - interval '1 min' AND now()",
                 "SELECT count(*) FROM processed_events WHERE processed_at NOT BETWEEN (julianday('now') - 2440587.5) * 86400000 - 60000 AND (julianday('now') - 2440587.5) * 86400000",
             );
@@ -47,10 +47,10 @@ async fn plain_sql_and_the_helper_see_each_others_marks() {
 
 /// What would defeat the table is refused: the same id twice, or never purged.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn plain_sql_cannot_store_what_would_not_be_found_again() {
-    for base in Base::all().await {
-        let mut client = base.connect(Library::Sqlx).await;
-        let values: &[&str] = if base.is_postgres() {
+async fn constraints_reject_invalid_ids_and_timestamps() {
+    for db in Database::all().await {
+        let mut client = db.connect(Library::Sqlx).await;
+        let values: &[&str] = if db.is_postgres() {
             &["('', now())", "(NULL, now())", "('a', NULL)"]
         } else {
             &["('', 1)", "(NULL, 1)", "('a', NULL)", "(x'61', 1)", "('a', CURRENT_TIMESTAMP)", "('a', 1.5)"]
@@ -66,20 +66,20 @@ async fn plain_sql_cannot_store_what_would_not_be_found_again() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn many_may_migrate_at_once() {
-    for base in Base::all().await {
+    for db in Database::all().await {
         for round in 0..10 {
             let table = format!("round_{round}");
             let mut all = JoinSet::new();
             for n in 0..6 {
-                let mut client = base.connect(LIBRARIES[n % 2]).await;
+                let mut client = db.connect(LIBRARIES[n % 2]).await;
                 let table = table.clone();
                 all.spawn(async move { client.migrate(&table).await });
             }
             for migrated in all.join_all().await {
                 migrated.unwrap();
             }
-            let mut client = base.connect(Library::Sqlx).await;
-            let indexes = base.dialect("pg_indexes WHERE indexname", "sqlite_master WHERE name");
+            let mut client = db.connect(Library::Sqlx).await;
+            let indexes = db.dialect("pg_indexes WHERE indexname", "sqlite_master WHERE name");
             let index = format!("SELECT count(*) FROM {indexes} = '{table}_processed_at'");
             assert_eq!(client.number(&index).await, 1);
         }
@@ -90,13 +90,12 @@ async fn many_may_migrate_at_once() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_consumer_has_its_table() {
     let longest = "x".repeat(50);
-    for base in Base::all().await {
-        let schema =
-            base.dialect("CREATE SCHEMA \"my \"\"schema\"", "ATTACH ':memory:' AS \"my \"\"schema\"");
+    for db in Database::all().await {
+        let schema = db.dialect("CREATE SCHEMA \"my \"\"schema\"", "ATTACH ':memory:' AS \"my \"\"schema\"");
         for (round, library) in LIBRARIES.into_iter().enumerate() {
             for name in ["Billing.\"processed", &longest] {
-                let mut client = base.connect(library).await;
-                if !base.is_postgres() || (round == 0 && name != longest) {
+                let mut client = db.connect(library).await;
+                if !db.is_postgres() || (round == 0 && name != longest) {
                     client.execute(schema).await.unwrap();
                 }
                 assert_eq!(client.once("e").await.unwrap().is_first(), round == 0 && name != longest);
@@ -162,8 +161,8 @@ async fn in_named_tables(client: &mut Client, name: &str, round: usize) {
 }
 
 /// Rows of given ages, by the database's clock.
-async fn fill(client: &mut Client, base: &Base, name: &str, rows: u32, hours: u32) {
-    let insert = if base.is_postgres() {
+async fn fill(client: &mut Client, db: &Database, name: &str, rows: u32, hours: u32) {
+    let insert = if db.is_postgres() {
         format!(
             "INSERT INTO processed_events SELECT '{name}' || n, now() - interval '{hours} hours' FROM generate_series(1, {rows}) n"
         )
@@ -179,13 +178,13 @@ async fn fill(client: &mut Client, base: &Base, name: &str, rows: u32, hours: u3
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_purge_takes_what_is_older_than_the_horizon_and_nothing_else() {
-    for base in Base::all().await {
+    for db in Database::all().await {
         for library in LIBRARIES {
-            let mut client = base.connect(library).await;
+            let mut client = db.connect(library).await;
             client.execute("DELETE FROM processed_events").await.unwrap();
-            fill(&mut client, &base, "old", 250, 25).await;
-            fill(&mut client, &base, "young", 30, 23).await;
-            fill(&mut client, &base, "new", 5, 0).await;
+            fill(&mut client, &db, "old", 250, 25).await;
+            fill(&mut client, &db, "young", 30, 23).await;
+            fill(&mut client, &db, "new", 5, 0).await;
             assert_eq!(client.purge(10 * DAY, 100).await.unwrap(), 0);
             assert_eq!(client.purge(DAY, 100).await.unwrap(), 250);
             assert_eq!(client.purge(DAY, 100).await.unwrap(), 0);
@@ -202,17 +201,17 @@ async fn a_purge_takes_what_is_older_than_the_horizon_and_nothing_else() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn plain_sql_purges_as_the_guide_says() {
-    let guide = from_the_guide("DELETE FROM processed_events");
+    let guide = guide_sql("DELETE FROM processed_events");
     let (comment, on_postgres) = guide.split_once('\n').unwrap();
     let on_sqlite = comment.split_once("On SQLite: ").unwrap().1;
     let on_sqlite = on_postgres.replace("processed_at < now() - interval '30 days'", on_sqlite);
-    for base in Base::all().await {
-        let mut client = base.connect(Library::Sqlx).await;
+    for db in Database::all().await {
+        let mut client = db.connect(Library::Sqlx).await;
         client.execute("DELETE FROM processed_events").await.unwrap();
-        fill(&mut client, &base, "old", 1100, 24 * 30 + 1).await;
-        fill(&mut client, &base, "young", 5, 24 * 30 - 1).await;
+        fill(&mut client, &db, "old", 1100, 24 * 30 + 1).await;
+        fill(&mut client, &db, "young", 5, 24 * 30 - 1).await;
         for left in [105, 5, 5] {
-            client.execute(base.dialect(on_postgres, &on_sqlite)).await.unwrap();
+            client.execute(db.dialect(on_postgres, &on_sqlite)).await.unwrap();
             assert_eq!(client.number("SELECT count(*) FROM processed_events").await, left);
         }
     }
@@ -221,14 +220,14 @@ async fn plain_sql_purges_as_the_guide_says() {
 /// Rows that another purge has in hand are left to it; a consumer that meets one waits and is first.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn purges_share_the_work_and_consumers_wait_for_them() {
-    for base in Base::all().await.into_iter().filter(Base::is_postgres) {
-        let (mut a, mut b) = (base.connect(Library::Sqlx).await, base.connect(Library::Native).await);
-        fill(&mut a, &base, "old", 100, 25).await;
+    for db in Database::all().await.into_iter().filter(Database::is_postgres) {
+        let (mut a, mut b) = (db.connect(Library::Sqlx).await, db.connect(Library::Native).await);
+        fill(&mut a, &db, "old", 100, 25).await;
         // A purge that waited would wait for ever.
         b.execute("SET lock_timeout = '10s'").await.unwrap();
         a.execute("BEGIN; DELETE FROM processed_events WHERE event_id IN ('old1', 'old2')").await.unwrap();
         assert_eq!(b.purge(DAY, 10).await.unwrap(), 98);
-        let mut c = base.connect(Library::Sqlx).await;
+        let mut c = db.connect(Library::Sqlx).await;
         let waiting = tokio::spawn(async move { c.once("old1").await });
         b.until_waiting(1).await;
         a.execute("COMMIT").await.unwrap();
@@ -242,10 +241,10 @@ const PURGE_SQLITE: &str = include_str!("../../../../crates/processed-events/src
 /// With a large table of which little is old, a purge reads little.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_purge_finds_old_rows_by_the_index() {
-    for base in Base::all().await {
-        let mut client = base.connect(Library::Sqlx).await;
-        fill(&mut client, &base, "young", 20_000, 1).await;
-        fill(&mut client, &base, "old", 50, 25).await;
+    for db in Database::all().await {
+        let mut client = db.connect(Library::Sqlx).await;
+        fill(&mut client, &db, "young", 20_000, 1).await;
+        fill(&mut client, &db, "old", 50, 25).await;
         let plan: Vec<String> = match &mut client {
             Client::SqlxPostgres(connection) => {
                 sqlx::raw_sql("ANALYZE processed_events").execute(&mut *connection).await.unwrap();
@@ -264,7 +263,7 @@ async fn a_purge_finds_old_rows_by_the_index() {
             _ => unreachable!("sqlx was asked for"),
         };
         let plan = plan.join("\n");
-        let (index, scan) = ("processed_events_processed_at", base.dialect("Seq Scan", "SCAN"));
+        let (index, scan) = ("processed_events_processed_at", db.dialect("Seq Scan", "SCAN"));
         assert!(plan.contains(index) && !plan.contains(scan), "{plan}");
     }
 }
@@ -272,10 +271,10 @@ async fn a_purge_finds_old_rows_by_the_index() {
 /// A migration tool runs what `sql` prints.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_printed_migration_makes_the_same_table() {
-    for base in Base::all().await {
-        let engine = if base.is_postgres() { Engine::Postgres } else { Engine::Sqlite };
+    for db in Database::all().await {
+        let engine = if db.is_postgres() { Engine::Postgres } else { Engine::Sqlite };
         for library in LIBRARIES {
-            let mut client = base.connect(library).await;
+            let mut client = db.connect(library).await;
             client.execute("DROP TABLE processed_events; DROP TABLE IF EXISTS processed_seqs").await.unwrap();
             let missing = client.once("e").await.unwrap_err();
             assert!(
@@ -301,14 +300,14 @@ async fn a_uuid_column_is_reported_with_the_statement_that_converts_it() {
          CREATE TABLE processed_events (event_id uuid PRIMARY KEY, processed_at timestamptz DEFAULT now());
          INSERT INTO processed_events VALUES ('{ID}')"
     );
-    for base in Base::all().await.into_iter().filter(Base::is_postgres) {
+    for db in Database::all().await.into_iter().filter(Database::is_postgres) {
         for library in LIBRARIES {
-            let mut client = base.connect(library).await;
+            let mut client = db.connect(library).await;
             client.execute(&existing).await.unwrap();
             let error = client.once(ID).await.unwrap_err().to_string();
             assert_eq!(client.first_of(&[ID.to_owned()]).await.unwrap_err().to_string(), error);
             let (_, fix) = error.rsplit_once(": ").unwrap();
-            assert_eq!(fix.replace('"', ""), from_the_guide("ALTER event_id").trim());
+            assert_eq!(fix.replace('"', ""), guide_sql("ALTER event_id").trim());
 
             client.execute(fix).await.unwrap();
             assert_eq!(client.once(ID).await.unwrap(), Outcome::Duplicate);

@@ -9,10 +9,10 @@ use crate::{
 };
 
 /// Most ids in one statement.
-const CHUNK_IDS: usize = 1000;
+const MAX_CHUNK_IDS: usize = 1000;
 
 /// The id's text, if it can be one.
-pub(crate) fn checked(id: &(impl EventId + ?Sized)) -> Result<Cow<'_, str>, ProcessedError> {
+pub(crate) fn validate_id(id: &(impl EventId + ?Sized)) -> Result<Cow<'_, str>, ProcessedError> {
     let id = id.as_text();
     if id.is_empty() || id.contains('\0') {
         let reason = "must not be empty or contain NUL: is it the id of an event?".to_owned();
@@ -37,7 +37,7 @@ pub(crate) struct Batch {
 impl Batch {
     pub(crate) fn new<I: EventId>(ids: impl IntoIterator<Item = I>) -> Result<Self, ProcessedError> {
         let ids: Vec<String> =
-            ids.into_iter().map(|id| checked(&id).map(Cow::into_owned)).collect::<Result<_, _>>()?;
+            ids.into_iter().map(|id| validate_id(&id).map(Cow::into_owned)).collect::<Result<_, _>>()?;
         let mut sorted = ids.clone();
         // Two transactions that insert the same ids in opposite orders each end up waiting for the other.
         sorted.sort_unstable();
@@ -47,7 +47,7 @@ impl Batch {
 
     /// What goes into one statement each.
     pub(crate) fn chunks(&self) -> impl Iterator<Item = &[String]> {
-        self.sorted.chunks(CHUNK_IDS)
+        self.sorted.chunks(MAX_CHUNK_IDS)
     }
 
     /// An answer for each id as given, from the ids that were inserted: the first with such an id is the first.
@@ -58,7 +58,7 @@ impl Batch {
 }
 
 /// A purge's arguments, if they can be.
-pub(crate) fn checked_purge(older_than: Duration, batch: u32) -> Result<(), ProcessedError> {
+pub(crate) fn validate_purge(older_than: Duration, batch: u32) -> Result<(), ProcessedError> {
     if older_than > MAX_HORIZON {
         let (actual, limit) = (older_than.as_secs(), MAX_HORIZON.as_secs());
         return Err(ProcessedError::TooLarge { field: "older_than", actual, limit, unit: "seconds" });
@@ -75,7 +75,7 @@ pub(crate) fn checked_purge(older_than: Duration, batch: u32) -> Result<(), Proc
 }
 
 /// The key, if it can be one.
-pub(crate) fn checked_key<'a>(
+pub(crate) fn validate_key<'a>(
     aggregate_type: &'a str,
     aggregate_id: &'a str,
 ) -> Result<(&'a str, &'a str), ProcessedError> {
@@ -100,21 +100,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_are_text_as_it_is_and_uuids_as_the_relay_writes_them() {
+    fn text_ids_are_unchanged_and_uuids_are_lowercase() {
         let id = Uuid::from_u128(0x0198_ABCD_0000_7000_8000_0000_0000_0001);
         let text = "0198abcd-0000-7000-8000-000000000001";
-        assert_eq!(checked(&id).unwrap(), text);
-        assert_eq!(checked(text).unwrap(), text);
-        assert_eq!(checked(&text.to_uppercase()).unwrap(), text.to_uppercase());
-        assert!(checked("").unwrap_err().to_string().starts_with("event id: must not be empty"));
-        assert!(checked("a\0").unwrap_err().to_string().contains("NUL"));
-        assert!(checked(&"x".repeat(1024)).is_ok());
-        let long = checked(&"x".repeat(1025)).unwrap_err().to_string();
+        assert_eq!(validate_id(&id).unwrap(), text);
+        assert_eq!(validate_id(text).unwrap(), text);
+        assert_eq!(validate_id(&text.to_uppercase()).unwrap(), text.to_uppercase());
+        assert!(validate_id("").unwrap_err().to_string().starts_with("event id: must not be empty"));
+        assert!(validate_id("a\0").unwrap_err().to_string().contains("NUL"));
+        assert!(validate_id(&"x".repeat(1024)).is_ok());
+        let long = validate_id(&"x".repeat(1025)).unwrap_err().to_string();
         assert_eq!(long, "event id: 1025 bytes, at most 1024 are allowed");
     }
 
     #[test]
-    fn a_batch_is_inserted_in_order_and_answered_as_given() {
+    fn a_batch_is_inserted_sorted_and_reported_in_input_order() {
         let batch = Batch::new(["c", "a", "c", "b", "a"]).unwrap();
         assert_eq!(batch.chunks().collect::<Vec<_>>(), [["a", "b", "c"]]);
         let inserted = ["a", "c"].map(str::to_owned).into();
@@ -128,13 +128,13 @@ mod tests {
 
     #[test]
     fn a_purge_has_limits() {
-        assert!(checked_purge(Duration::from_secs(1), 1).is_ok());
+        assert!(validate_purge(Duration::from_secs(1), 1).is_ok());
         for (older_than, batch, expected) in [
             (Duration::ZERO, 0, "batch: must be 1 to 100000 rows"),
             (Duration::ZERO, 100_001, "batch: 100001 rows, at most 100000 are allowed"),
             (Duration::MAX, 1, "older_than: 18446744073709551615 seconds, at most 315360000 are allowed"),
         ] {
-            assert_eq!(checked_purge(older_than, batch).unwrap_err().to_string(), expected);
+            assert_eq!(validate_purge(older_than, batch).unwrap_err().to_string(), expected);
         }
     }
 }
