@@ -29,7 +29,7 @@ pub enum EnqueueError {
     #[error("payload: cannot be serialised to JSON: {0}")]
     Serialize(#[source] serde_json::Error),
     /// The payload given as JSON text is not JSON.
-    #[error("payload: not valid JSON: {0}; give other text with bytes() and a content_type")]
+    #[error("payload: not valid JSON: {0}; for other formats, use bytes() and set a content_type")]
     NotJson(#[source] serde_json::Error),
     /// The database refused the insert. Without outbox tables: `outbox migrate up` makes them.
     #[cfg(any(feature = "postgres", feature = "_sqlite"))]

@@ -45,7 +45,7 @@ impl NewEvent {
 
 fn check(event: &NewEvent) -> Result<(), EnqueueError> {
     if event.event_id().is_nil() {
-        return Err(invalid("id", "must not be the nil UUID, which stands for an id that was never set"));
+        return Err(invalid("id", "must not be the nil UUID, which usually means that the id was never set"));
     }
     check_text("aggregate_type", Some(&event.aggregate_type), MAX_AGGREGATE_TYPE_BYTES)?;
     check_text("aggregate_id", Some(&event.aggregate_id), MAX_AGGREGATE_ID_BYTES)?;
@@ -86,14 +86,17 @@ fn check_header(name: &str, value: &str) -> Result<(), EnqueueError> {
     if name.is_empty() || !name.bytes().all(is_token_byte) {
         return Err(invalid(
             "header name",
-            format!("{name:?} must be made of ASCII letters, digits and !#$%&'*+-.^_`|~ (as in HTTP)"),
+            format!("{name:?} must consist of ASCII letters, digits and !#$%&'*+-.^_`|~ (as in HTTP)"),
         ));
     }
     if name.get(..7).is_some_and(|prefix| prefix.eq_ignore_ascii_case("outbox-")) {
-        return Err(invalid("header name", format!("{name:?}: names beginning outbox- are the relay's own")));
+        return Err(invalid(
+            "header name",
+            format!("{name:?}: the prefix outbox- is reserved for the relay"),
+        ));
     }
     if value.contains(['\0', '\r', '\n']) {
-        return Err(invalid("header value", format!("of {name:?} must not contain NUL, CR or LF")));
+        return Err(invalid("header value", format!("must not contain NUL, CR or LF (header {name:?})")));
     }
     Ok(())
 }

@@ -9,7 +9,7 @@ fn event() -> NewEvent {
 }
 
 fn validation_error(event: NewEvent) -> String {
-    event.validate().expect_err("must be refused").to_string()
+    event.validate().expect_err("the event should be invalid").to_string()
 }
 
 #[test]
@@ -76,15 +76,15 @@ fn undeliverable_values_are_rejected() {
         (NewEvent::new("Order", ""), "aggregate_id: must not be empty"),
         (
             event().id(uuid::Uuid::nil()),
-            "id: must not be the nil UUID, which stands for an id that was never set",
+            "id: must not be the nil UUID, which usually means that the id was never set",
         ),
         (event().queue(""), "queue: must not be empty"),
         (event().event_type(""), "event_type: must not be empty"),
         (event().idempotency_key(""), "idempotency_key: must not be empty"),
         (NewEvent::new("Order", "1\0"), "aggregate_id: must not contain NUL, CR or LF"),
         (event().destination("a\r\nb"), "destination: must not contain NUL, CR or LF"),
-        (event().header("trace", "a\nb"), "header value: of \"trace\" must not contain NUL, CR or LF"),
-        (event().header("trace", "a\0b"), "header value: of \"trace\" must not contain NUL, CR or LF"),
+        (event().header("trace", "a\nb"), "header value: must not contain NUL, CR or LF (header \"trace\")"),
+        (event().header("trace", "a\0b"), "header value: must not contain NUL, CR or LF (header \"trace\")"),
     ];
     for (event, expected) in cases {
         assert_eq!(validation_error(event), expected);
@@ -100,7 +100,7 @@ fn header_names_must_be_tokens_and_not_reserved() {
     for name in ["outbox-id", "OUTBOX-anything", "Outbox-"] {
         assert!(
             validation_error(event().header(name, ""))
-                .ends_with("names beginning outbox- are the relay's own")
+                .ends_with("the prefix outbox- is reserved for the relay")
         );
     }
 }

@@ -36,7 +36,7 @@ pub enum ProcessedError {
     #[error("try the transaction again: {0}")]
     TryAgain(#[source] Box<dyn Error + Send + Sync>),
     /// The database refused the statement or cannot be reached. Without the table: `migrate` makes it.
-    #[error("the database failed: {0}")]
+    #[error("database operation failed: {0}")]
     Database(#[source] Box<dyn Error + Send + Sync>),
 }
 

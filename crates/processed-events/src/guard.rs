@@ -8,7 +8,7 @@ pub const MAX_KEY_BYTES: usize = 255 + 1024;
 
 /// Whether an event came in its aggregate's order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[must_use = "an event that came late may have to be left out"]
+#[must_use = "an out-of-order event may need to be skipped"]
 pub enum Arrival {
     /// Its seq is the highest so far, and now the aggregate's last.
     InOrder,

@@ -16,7 +16,7 @@ pub const MAX_HORIZON: Duration = Duration::from_secs(3650 * 24 * 3600);
 
 /// Whether this transaction is the first to process an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[must_use = "a duplicate must have no effect"]
+#[must_use = "a duplicate event must be skipped"]
 pub enum Outcome {
     /// Nobody has processed it: let it have its effect, in this transaction.
     First,

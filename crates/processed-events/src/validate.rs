@@ -15,7 +15,8 @@ const MAX_CHUNK_IDS: usize = 1000;
 pub(crate) fn validate_id(id: &(impl EventId + ?Sized)) -> Result<Cow<'_, str>, ProcessedError> {
     let id = id.as_text();
     if id.is_empty() || id.contains('\0') {
-        let reason = "must not be empty or contain NUL: is it the id of an event?".to_owned();
+        let reason =
+            "must not be empty or contain NUL; pass the id that was delivered with the event".to_owned();
         return Err(ProcessedError::Invalid { field: "event id", reason });
     }
     if id.len() > MAX_EVENT_ID_BYTES {

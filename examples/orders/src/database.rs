@@ -78,4 +78,4 @@ impl Tx {
     }
 }
 
-const CANNOT_OPEN: &str = "cannot open the database of --database";
+const CANNOT_OPEN: &str = "cannot open the database given by --database";

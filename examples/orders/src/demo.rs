@@ -59,7 +59,7 @@ impl Demo {
         };
         tokio::fs::write(&environment.config, environment.relay_config()).await?;
         let migrated = environment.relay(&["migrate", "up"])?.wait().await?;
-        ensure!(migrated.success(), "`outbox migrate up` has failed: {migrated}");
+        ensure!(migrated.success(), "`outbox migrate up` failed: {migrated}");
         environment.run(self.orders).await
     }
 
@@ -73,7 +73,11 @@ impl Demo {
             ensure!(built.success(), "cannot build the relay");
         }
         let program = std::env::current_exe()?.with_file_name("outbox");
-        ensure!(program.exists(), "no relay at {}: name it with --outbox PATH", program.display());
+        ensure!(
+            program.exists(),
+            "cannot find the relay binary at {}; pass its location with --outbox PATH",
+            program.display()
+        );
         Ok(program)
     }
 }
@@ -102,7 +106,9 @@ impl Environment {
         for number in 0..orders {
             if number == orders / 2 {
                 until_one_is_counted(&balances, &ordered).await?;
-                print_line(format_args!("kill -9 to the relay and the consumer, and both start again"))?;
+                print_line(format_args!(
+                    "killing the relay and the consumer with SIGKILL, then restarting both"
+                ))?;
                 relay.kill().await?;
                 consumer.kill().await?;
                 (relay, consumer) = (self.relay(&["run"])?, self.consumer()?);
@@ -193,12 +199,12 @@ async fn place_order(service: &str, account: &str, cents: i64) -> Result<()> {
     stream.write_all((head + &body).as_bytes()).await?;
     let mut response = String::new();
     stream.read_to_string(&mut response).await?;
-    ensure!(response.starts_with("HTTP/1.1 201 "), "an order was not taken: {response}");
+    ensure!(response.starts_with("HTTP/1.1 201 "), "the service rejected an order: {response}");
     Ok(())
 }
 
 async fn until_one_is_counted(balances: &Balances, ordered: &OrderTotals) -> Result<()> {
-    let account = ordered.keys().next().context("nothing was ordered")?;
+    let account = ordered.keys().next().context("no orders were placed")?;
     until("the first event", async || Ok(balances.get(account).await?.applied > 0)).await
 }
 
@@ -212,7 +218,7 @@ async fn until_all_are_counted(balances: &Balances, ordered: &OrderTotals) -> Re
 async fn until(what: &str, mut done: impl AsyncFnMut() -> Result<bool>) -> Result<()> {
     let end = Instant::now() + DELIVERY_TIMEOUT;
     while !done().await? {
-        ensure!(Instant::now() < end, "{what} has not arrived within {DELIVERY_TIMEOUT:?}");
+        ensure!(Instant::now() < end, "{what} did not arrive within {DELIVERY_TIMEOUT:?}");
         sleep(Duration::from_millis(20)).await;
     }
     Ok(())
@@ -235,8 +241,8 @@ async fn compare(balances: &Balances, ordered: &OrderTotals) -> Result<()> {
         duplicates += balance.duplicates;
         wrong += i32::from(balance.cents != *cents || balance.applied != *orders);
     }
-    ensure!(wrong == 0, "{wrong} of {} balances differ from what was ordered", ordered.len());
-    print_line(format_args!("every balance is exact; {duplicates} duplicates were left out"))?;
+    ensure!(wrong == 0, "{wrong} of {} balances differ from the order totals", ordered.len());
+    print_line(format_args!("every balance is exact; {duplicates} duplicates were skipped"))?;
     Ok(())
 }
 

@@ -29,8 +29,6 @@ impl Event {
             return Ok(None);
         }
         let parsed = serde_json::from_slice(&self.payload);
-        parsed
-            .map(Some)
-            .with_context(|| format!("event {} is no {ORDER_PLACED} as this consumer knows it", self.meta.id))
+        parsed.map(Some).with_context(|| format!("cannot parse event {} as {ORDER_PLACED}", self.meta.id))
     }
 }

@@ -82,7 +82,7 @@ async fn run(command: Command) -> Result<()> {
             let service = service::open(&database).await?;
             let listener =
                 TcpListener::bind(&listen).await.with_context(|| format!("cannot listen on {listen}"))?;
-            tracing::info!(address = %listener.local_addr()?, "taking orders");
+            tracing::info!(address = %listener.local_addr()?, "accepting orders");
             Ok(axum::serve(listener, service).await?)
         }
         Command::Consume { database, from, subscription, without_deduplication } => {

@@ -53,7 +53,7 @@ async fn place_order(
 ) -> Result<Response, Failure> {
     let Json(NewOrder { amount_cents }) = body?;
     if account_id.is_empty() || account_id.len() > 64 || !account_id.bytes().all(is_account_id_byte) {
-        return Err(Failure::Request("an account's id is 1 to 64 letters, digits, - and _".to_owned()));
+        return Err(Failure::Request("account id must be 1 to 64 letters, digits, - or _".to_owned()));
     }
     if !(1..=MAX_AMOUNT_CENTS).contains(&amount_cents) {
         return Err(Failure::Request(format!("amount_cents must be 1 to {MAX_AMOUNT_CENTS}")));
@@ -137,10 +137,10 @@ impl IntoResponse for Failure {
     fn into_response(self) -> Response {
         let (status, error) = match self {
             Self::Request(error) => (StatusCode::BAD_REQUEST, error),
-            Self::NotFound => (StatusCode::NOT_FOUND, "there is no such thing".to_owned()),
+            Self::NotFound => (StatusCode::NOT_FOUND, "not found".to_owned()),
             Self::Internal(error) => {
                 tracing::error!(error = format!("{error:#}"), "a request failed");
-                (StatusCode::INTERNAL_SERVER_ERROR, "the database cannot be used".to_owned())
+                (StatusCode::INTERNAL_SERVER_ERROR, "database operation failed".to_owned())
             }
         };
         (status, Json(serde_json::json!({ "error": error }))).into_response()

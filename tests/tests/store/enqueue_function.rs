@@ -269,7 +269,7 @@ async fn errors_name_the_argument_and_give_a_hint() {
         let mut db = database(server, "public").await;
         for (arguments, expected) in cases {
             let error = call(&mut db.producer, arguments).await.expect_err(arguments);
-            let error = error.into_database_error().expect("an error of the database");
+            let error = error.into_database_error().expect("expected a database error");
             assert_eq!(error.message(), expected, "{arguments}");
             assert_eq!(error.code().as_deref(), Some("22023"), "{arguments}");
             let error = error.downcast_ref::<sqlx::postgres::PgDatabaseError>();

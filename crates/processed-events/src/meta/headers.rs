@@ -159,7 +159,7 @@ impl Attributes {
         let source = required("source", self.source)?;
         let path = source
             .strip_prefix('/')
-            .ok_or(MetaError::Invalid { name: "source", expected: "`/` and an aggregate type" })?;
+            .ok_or(MetaError::Invalid { name: "source", expected: "`/` followed by an aggregate type" })?;
         Ok(EventMeta {
             id: id("id", self.id)?,
             seq: seq("outboxseq", self.outboxseq)?,
@@ -192,7 +192,7 @@ fn seq(name: &'static str, value: Option<String>) -> Result<i64, MetaError> {
 pub(super) fn created_at(name: &'static str, value: Option<String>) -> Result<OffsetDateTime, MetaError> {
     let value = required(name, value)?;
     OffsetDateTime::parse(&value, &Rfc3339)
-        .map_err(|_| MetaError::Invalid { name, expected: "a time as RFC 3339 has it" })
+        .map_err(|_| MetaError::Invalid { name, expected: "an RFC 3339 timestamp" })
 }
 
 /// Without its percent-encoding; what is none stays as it is.

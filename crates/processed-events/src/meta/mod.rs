@@ -14,11 +14,11 @@ use headers::{Binding, Headers};
 pub enum MetaError {
     /// There is neither an `outbox-id` nor the attribute `id` of a CloudEvent in binary mode.
     #[error(
-        "no `outbox-id` and no CloudEvents attribute `id`: not a message of the relay, or a CloudEvent in structured mode, whose body from_cloudevent reads"
+        "the message has neither an `outbox-id` header nor a CloudEvents `id` attribute; check that it came from the relay, or use from_cloudevent for a structured-mode CloudEvent"
     )]
     NotAnEvent,
     /// Something that the relay always writes is not there.
-    #[error("`{0}` is missing: the relay always writes it")]
+    #[error("`{0}` is missing; check that the message came from the relay")]
     Missing(&'static str),
     /// Something is not in the form in which the relay writes it.
     #[error("`{name}` is not {expected}")]

@@ -136,14 +136,17 @@ fn errors_name_the_field_but_not_its_value() {
         }
         EventMeta::from_kafka(headers).unwrap_err().to_string()
     };
-    assert!(with("outbox-id", "").starts_with("no `outbox-id` and no CloudEvents attribute `id`"));
+    assert!(
+        with("outbox-id", "")
+            .starts_with("the message has neither an `outbox-id` header nor a CloudEvents `id` attribute")
+    );
     assert_eq!(with("outbox-id", "secret"), "`outbox-id` is not a UUID");
     assert_eq!(with("outbox-seq", "secret"), "`outbox-seq` is not a whole number");
-    assert_eq!(with("outbox-seq", ""), "`outbox-seq` is missing: the relay always writes it");
-    assert_eq!(with("outbox-created-at", "secret"), "`outbox-created-at` is not a time as RFC 3339 has it");
+    assert_eq!(with("outbox-seq", ""), "`outbox-seq` is missing; check that the message came from the relay");
+    assert_eq!(with("outbox-created-at", "secret"), "`outbox-created-at` is not an RFC 3339 timestamp");
     let foreign = cloudevent("ce_").into_iter().map(|(name, value)| (name, value.replace("/Order", "urn:x")));
     let foreign = EventMeta::from_kafka(foreign).unwrap_err().to_string();
-    assert_eq!(foreign, "`source` is not `/` and an aggregate type");
+    assert_eq!(foreign, "`source` is not `/` followed by an aggregate type");
     let not_json = EventMeta::from_line(b"{\"id\":\"secret\"}").unwrap_err().to_string();
     assert_eq!(not_json, "not the expected JSON document (line 1, column 14)");
     assert!(

@@ -52,7 +52,7 @@ async fn receive(
 #[async_trait]
 impl Source for Webhook {
     async fn next(&mut self) -> Result<Event> {
-        let (event, done) = self.requests.recv().await.context("the webhook's listener has ended")?;
+        let (event, done) = self.requests.recv().await.context("the webhook listener stopped")?;
         self.waiting = Some(done);
         Ok(event)
     }

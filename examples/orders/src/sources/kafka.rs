@@ -42,7 +42,7 @@ impl Source for Group {
             match self.consumer.recv().await {
                 Ok(message) => break message.detach(),
                 Err(KafkaError::MessageConsumption(RDKafkaErrorCode::UnknownTopicOrPartition)) => {
-                    tracing::info!("the topic is not there yet");
+                    tracing::info!("the topic does not exist yet");
                 }
                 Err(error) => return Err(error.into()),
             }

@@ -85,7 +85,7 @@ impl FromStr for Address {
             _ => {
                 let known =
                     "file:PATH, kafka://HOST:PORT, amqp://…, redis://…, nats://… or http://LISTEN:PORT";
-                return Err(format!("write {known}"));
+                return Err(format!("expected {known}"));
             }
         })
     }
@@ -116,12 +116,10 @@ impl Address {
             Self::RabbitMq(url) => Box::new(rabbitmq::Queue::open(url, subscription).await?),
             #[cfg(feature = "redis")]
             Self::Redis(url) => Box::new(redis::Group::join(url, subscription).await?),
-            #[allow(unreachable_patterns, reason = "with every feature there is nothing left")]
+            #[allow(unreachable_patterns, reason = "unreachable when all features are enabled")]
             _ => {
                 let _ = subscription;
-                anyhow::bail!(
-                    "this build cannot read from there: build it with the cargo feature of the broker's name"
-                )
+                anyhow::bail!("this build does not support that broker; enable its Cargo feature and rebuild")
             }
         })
     }

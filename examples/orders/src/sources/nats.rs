@@ -42,7 +42,7 @@ impl Durable {
 #[async_trait]
 impl Source for Durable {
     async fn next(&mut self) -> Result<Event> {
-        let message = self.messages.next().await.context("the server has ended the stream")??;
+        let message = self.messages.next().await.context("NATS closed the message stream")??;
         let headers = message.headers.iter().flat_map(|headers| headers.iter());
         let pairs = headers.filter_map(|(name, values)| Some((name.to_string(), values.first()?.as_str())));
         let event = Event { meta: EventMeta::from_nats(pairs)?, payload: message.payload.to_vec() };

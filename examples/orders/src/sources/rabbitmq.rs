@@ -47,7 +47,7 @@ impl Queue {
 #[async_trait]
 impl Source for Queue {
     async fn next(&mut self) -> Result<Event> {
-        let delivery = self.consumer.next().await.context("RabbitMQ has ended the consumer")??;
+        let delivery = self.consumer.next().await.context("RabbitMQ closed the consumer")??;
         let headers = delivery.properties.headers().iter().flat_map(lapin::types::FieldTable::inner);
         let pairs = headers.filter_map(|(name, value)| match value {
             AMQPValue::LongString(text) => Some((name.as_str(), text.as_bytes())),

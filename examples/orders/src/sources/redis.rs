@@ -30,7 +30,7 @@ pub(super) struct Group {
 
 impl Group {
     pub(super) async fn join(url: &str, subscription: &Subscription) -> Result<Self> {
-        let client = Client::open(url).context("--from is no address of Redis")?;
+        let client = Client::open(url).context("--from is not a valid Redis URL")?;
         // A read that blocks takes longer than the client's half second.
         let config = AsyncConnectionConfig::new().set_response_timeout(None);
         let mut connection = client.get_multiplexed_async_connection_with_config(&config).await?;

@@ -222,7 +222,10 @@ impl Client {
             WHERE datname = current_database() AND wait_event_type = 'Lock'";
         let end = tokio::time::Instant::now() + LOCK_TIMEOUT;
         while self.number(waiting).await < sessions {
-            assert!(tokio::time::Instant::now() < end, "nobody waits for a lock");
+            assert!(
+                tokio::time::Instant::now() < end,
+                "timed out before {sessions} sessions were blocked on a lock"
+            );
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     }

@@ -32,7 +32,7 @@ impl Consumer {
     }
 
     fn read_line(&mut self) -> String {
-        self.stdout.next().expect("an answer: the consumer ended").unwrap()
+        self.stdout.next().expect("the consumer exited without responding").unwrap()
     }
 
     /// Delivers an event and returns what it is to this consumer, which then commits.
@@ -82,7 +82,10 @@ fn kill_many(db: &Database) {
         victim.kill();
         // The broker delivers again what was not acknowledged, and once more for good measure.
         let redelivered = survivor.process(&id);
-        assert!(commits || redelivered == "first", "{id}: the mark outlived its effect");
+        assert!(
+            commits || redelivered == "first",
+            "{id}: the event is marked as processed, but was never committed"
+        );
         assert_eq!(survivor.process(&id), "duplicate");
     }
     survivor.kill();

@@ -40,7 +40,7 @@ async fn of_two_transactions_the_second_waits_for_the_firsts_end() {
                 if db.is_postgres() {
                     observer.until_waiting(1).await;
                 }
-                assert!(!waiting.is_finished(), "{one:?}, {other:?}: it did not wait");
+                assert!(!waiting.is_finished(), "{one:?}, {other:?}: the second transaction did not wait");
                 a.execute(end).await.unwrap();
                 let outcome = waiting.await.unwrap().unwrap();
                 assert_eq!(outcome, expected, "{one:?}, {other:?}, {end}");
@@ -124,7 +124,7 @@ async fn a_deadlock_says_try_again() {
             b.execute("ROLLBACK").await.unwrap();
             let (won, lost) = match (crossing.await.unwrap(), outcome) {
                 (Ok(won), lost) | (lost, Ok(won)) => (won, lost),
-                (one, other) => panic!("both lost: {one:?}, {other:?}"),
+                (one, other) => panic!("both transactions failed: {one:?}, {other:?}"),
             };
             assert_eq!(won, Outcome::First);
             assert_try_again(lost);

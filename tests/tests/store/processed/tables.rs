@@ -260,7 +260,7 @@ async fn a_purge_finds_old_rows_by_the_index() {
                     explain.bind(1000_i64).fetch_all(connection).await.unwrap();
                 rows.into_iter().map(|row| row.3).collect()
             }
-            _ => unreachable!("sqlx was asked for"),
+            _ => unreachable!("the client was opened with sqlx"),
         };
         let plan = plan.join("\n");
         let (index, scan) = ("processed_events_processed_at", db.dialect("Seq Scan", "SCAN"));
@@ -278,7 +278,7 @@ async fn the_printed_migration_makes_the_same_table() {
             client.execute("DROP TABLE processed_events; DROP TABLE IF EXISTS processed_seqs").await.unwrap();
             let missing = client.once("e").await.unwrap_err();
             assert!(
-                !missing.is_try_again() && missing.to_string().starts_with("the database failed"),
+                !missing.is_try_again() && missing.to_string().starts_with("database operation failed"),
                 "{missing}"
             );
             for _ in 0..2 {
