@@ -1,4 +1,4 @@
-//! What inserting has in common whatever the library.
+//! Insert logic shared by all drivers: table names, validation, chunking and duplicate detection.
 
 use std::collections::HashSet;
 
@@ -6,12 +6,12 @@ use uuid::Uuid;
 
 use crate::{EnqueueError, Enqueued, NewEvent};
 
-/// Most events in one statement: 13 parameters each on SQLite, which allows 32,766 in all.
+/// Maximum number of events per statement. On SQLite, each event uses 12 of the 32,766 allowed parameters.
 const MAX_CHUNK_EVENTS: usize = 1000;
-/// Payload bytes after which a statement takes no further event.
+/// A chunk is complete once its payloads add up to this many bytes.
 const CHUNK_BYTES_THRESHOLD: usize = 32 << 20;
 
-/// `outbox_tasks` as it stands in SQL, with the quoted schema before it if there is one.
+/// The SQL name of `outbox_tasks`, optionally qualified with a quoted schema.
 #[derive(Clone, Debug)]
 pub(crate) struct Table(String);
 
@@ -34,13 +34,13 @@ impl Table {
         Ok(Self(format!("\"{}\".outbox_tasks", schema.replace('"', "\"\""))))
     }
 
-    /// The text of an SQL file for this table.
+    /// Replaces `{table}` in `sql` with this table's name.
     pub(crate) fn render(&self, sql: &str) -> String {
         sql.replace("{table}", &self.0)
     }
 }
 
-/// The event as it is to be inserted, its limits checked.
+/// Adds the trace context, if that feature is enabled, and validates the event.
 pub(crate) fn prepare(event: NewEvent) -> Result<NewEvent, EnqueueError> {
     #[cfg(feature = "opentelemetry")]
     let event = event.traced();
@@ -48,29 +48,29 @@ pub(crate) fn prepare(event: NewEvent) -> Result<NewEvent, EnqueueError> {
     Ok(event)
 }
 
-/// All of them, before the first row is inserted.
+/// Prepares all events up front, so that nothing is inserted if one of them is invalid.
 pub(crate) fn prepare_all(events: impl IntoIterator<Item = NewEvent>) -> Result<Vec<NewEvent>, EnqueueError> {
     events.into_iter().map(prepare).collect()
 }
 
-/// Of one event, by how many rows were inserted.
+/// Returns the outcome of a single-event insert, given the number of rows inserted.
 pub(crate) fn outcome(event: &NewEvent, inserted: u64) -> Enqueued {
     let id = event.event_id();
     if inserted == 1 { Enqueued::Inserted(id) } else { Enqueued::Duplicate(id) }
 }
 
-/// True where it must be read back which of the events were inserted.
+/// Returns `true` if any event could be a duplicate, in which case the inserted ids must be read back.
 pub(crate) fn may_have_duplicates(events: &[NewEvent]) -> bool {
     events.iter().any(NewEvent::may_be_duplicate)
 }
 
-/// Of many events, none of which can be a duplicate.
+/// Reports every event as inserted. Only valid if none of them can be a duplicate.
 pub(crate) fn all_inserted(events: &[NewEvent]) -> impl Iterator<Item = Enqueued> {
     events.iter().map(|event| Enqueued::Inserted(event.event_id()))
 }
 
-/// Of many events, by the ids that were inserted. The first event with such an id is the one that was; the same id again
-/// is its duplicate.
+/// Returns each event's outcome, given the inserted ids. If several events share an id, all but the first are
+/// duplicates.
 pub(crate) fn outcomes(events: &[NewEvent], mut inserted: HashSet<Uuid>) -> impl Iterator<Item = Enqueued> {
     events.iter().map(move |event| {
         let id = event.event_id();
@@ -78,7 +78,7 @@ pub(crate) fn outcomes(events: &[NewEvent], mut inserted: HashSet<Uuid>) -> impl
     })
 }
 
-/// The events in order, in as many statements as they take.
+/// Splits the events into consecutive chunks, one per statement.
 pub(crate) fn chunks(events: &[NewEvent]) -> impl Iterator<Item = &[NewEvent]> {
     let mut rest = events;
     std::iter::from_fn(move || {
@@ -112,7 +112,7 @@ mod tests {
 
         assert_eq!(lengths(&[]), [0_usize; 0]);
         assert_eq!(lengths(&vec![event(0); 2001]), [1000, 1000, 1]);
-        // 16 MiB each: the second one fills the statement.
+        // Two 16 MiB payloads fill a chunk.
         assert_eq!(lengths(&vec![event(16 << 20); 5]), [2, 2, 1]);
     }
 }

@@ -1,4 +1,6 @@
-//! PostgreSQL: the parameters of the statements, for one event or, as one array a column, for any number with the same text.
+//! PostgreSQL insert statements and their parameters.
+//!
+//! A batch binds one array per column, so its SQL is the same for any number of events.
 
 use uuid::Uuid;
 
@@ -8,7 +10,7 @@ pub(crate) const INSERT_ONE: &str = include_str!("sql/postgres_insert_one.sql");
 pub(crate) const INSERT: &str = include_str!("sql/postgres_insert.sql");
 pub(crate) const INSERT_RETURNING: &str = include_str!("sql/postgres_insert_returning.sql");
 
-/// The parameters of [`INSERT_ONE`], in their order.
+/// The parameters of [`INSERT_ONE`], in bind order.
 pub(crate) struct Fields<'a> {
     pub(crate) id: Uuid,
     pub(crate) queue: &'a str,
@@ -25,7 +27,7 @@ pub(crate) struct Fields<'a> {
     pub(crate) delay_us: Option<i64>,
 }
 
-/// The parameters of the others, in their order.
+/// The parameters of [`INSERT`] and [`INSERT_RETURNING`], in bind order.
 #[derive(Default)]
 pub(crate) struct Columns<'a> {
     pub(crate) ids: Vec<Uuid>,
@@ -56,7 +58,7 @@ impl<'a> Fields<'a> {
             content_type: event.content_type.as_deref(),
             headers: event.headers_json(),
             destination: event.destination.as_deref(),
-            // Within i32 and i64: the limits are checked before.
+            // These casts cannot overflow, because the event has been validated.
             max_retries: event.max_retries.map(|retries| retries as i32),
             priority: event.priority,
             delay_us: event.delay.map(|delay| delay.as_micros() as i64),

@@ -1,3 +1,5 @@
+//! The public API for enqueueing events through sqlx.
+
 use std::collections::HashSet;
 
 use uuid::Uuid;
@@ -5,10 +7,11 @@ use uuid::Uuid;
 use crate::batch::{self, Table};
 use crate::{EnqueueError, Enqueued, NewEvent};
 
-/// What events can be enqueued on: sqlx transactions, connections and pooled connections of the engines whose feature
-/// is on. Sealed.
+/// A sqlx transaction, connection or pooled connection that can enqueue events.
 ///
-/// Use the transaction that writes the business data. On a connection without one the insert commits alone.
+/// Pass the transaction that writes your business data. Outside a transaction, the event commits immediately.
+///
+/// This trait is sealed. It is implemented for each database whose Cargo feature is enabled.
 pub trait Connection: sealed::Sealed {}
 
 pub(crate) mod sealed {
@@ -56,31 +59,35 @@ macro_rules! connections {
 connections!("postgres", Postgres, sqlx::Postgres, sqlx::PgConnection);
 connections!("_sqlite", Sqlite, sqlx::Sqlite, sqlx::SqliteConnection);
 
-/// Where the outbox tables are, for applications that keep them in a schema of their own. The functions
-/// [`enqueue`](crate::enqueue()) and [`enqueue_all`] are for those that do not.
+/// A handle for enqueueing into an outbox in a specific schema.
+///
+/// For the default schema, use the free functions [`enqueue`](crate::enqueue()) and [`enqueue_all`].
 #[derive(Clone, Debug, Default)]
 pub struct Outbox {
     table: Table,
 }
 
 impl Outbox {
-    /// The outbox in this schema: on PostgreSQL the relay's `[store.postgres] schema`, on SQLite the name of an
-    /// attached database. The name is taken literally and quoted.
+    /// Returns a handle to the outbox in `schema`. The name is quoted and used verbatim.
     ///
-    /// On SQLite a commit to several files is not atomic in WAL mode, which the relay needs: only an outbox in the file of
-    /// the application's own tables is sure to have the event of every change, and of no other.
+    /// On PostgreSQL, pass the relay's `store.postgres.schema` setting. On SQLite, pass the name of an
+    /// attached database.
+    ///
+    /// Prefer to keep the outbox in the same SQLite file as your own tables. The relay needs WAL mode, in
+    /// which a commit to several files is not atomic. A crash could keep a change without its event, or the
+    /// reverse.
     ///
     /// # Errors
-    /// [`EnqueueError::Invalid`] for an empty name and one with NUL in it, [`EnqueueError::TooLarge`] above 63 bytes,
-    /// which PostgreSQL would cut off.
+    /// Returns [`EnqueueError::Invalid`] if the name is empty or contains NUL, and [`EnqueueError::TooLarge`]
+    /// if it is longer than 63 bytes. PostgreSQL would truncate a longer name.
     pub fn in_schema(schema: &str) -> Result<Self, EnqueueError> {
         Ok(Self { table: Table::in_schema(schema)? })
     }
 
-    /// Inserts one event; see [`enqueue`](crate::enqueue()).
+    /// Inserts one event into this outbox. See [`enqueue`](crate::enqueue()).
     ///
     /// # Errors
-    /// As [`enqueue`](crate::enqueue()).
+    /// Returns the same errors as [`enqueue`](crate::enqueue()).
     pub async fn enqueue<C: Connection + ?Sized>(
         &self,
         connection: &mut C,
@@ -91,10 +98,10 @@ impl Outbox {
         Ok(batch::outcome(&event, inserted))
     }
 
-    /// Inserts many events; see [`enqueue_all`].
+    /// Inserts several events into this outbox. See [`enqueue_all`].
     ///
     /// # Errors
-    /// As [`enqueue_all`].
+    /// Returns the same errors as [`enqueue_all`].
     pub async fn enqueue_all<C: Connection + ?Sized>(
         &self,
         connection: &mut C,
@@ -115,15 +122,16 @@ impl Outbox {
     }
 }
 
-/// Inserts one event into the outbox, in the transaction at hand.
+/// Inserts one event into the outbox as part of the caller's transaction.
 ///
-/// A role that may INSERT into `outbox_tasks` and nothing else is enough.
+/// The PostgreSQL role needs only `INSERT` on `outbox_tasks`.
 ///
-/// On PostgreSQL a second insert of an id whose first is not yet committed waits for that transaction to end; under
-/// REPEATABLE READ and SERIALIZABLE it may then fail with a serialization error, as any insert of a taken key.
+/// If another open PostgreSQL transaction has inserted the same id, this call waits for it to finish. Under
+/// REPEATABLE READ or SERIALIZABLE it may then fail with a serialization error, like any conflicting insert.
 ///
 /// # Errors
-/// A limit of the event, or the database's error. After the latter a PostgreSQL transaction can only be rolled back.
+/// Returns an error if the event fails [validation](NewEvent::validate) or the insert fails. After a failed
+/// insert, a PostgreSQL transaction must be rolled back.
 pub async fn enqueue<C: Connection + ?Sized>(
     connection: &mut C,
     event: NewEvent,
@@ -131,15 +139,17 @@ pub async fn enqueue<C: Connection + ?Sized>(
     Outbox::default().enqueue(connection, event).await
 }
 
-/// Inserts many events, in the given order, in one statement for each 1,000 events or 32 MiB of payload. Answers in
-/// the same order. All limits are checked before the first row is inserted.
+/// Inserts several events in order and returns their outcomes in the same order.
 ///
-/// With idempotency keys or ids of the application's own among them, the statement reads back which ids it inserted:
-/// on PostgreSQL the role then needs `GRANT SELECT (id)` besides INSERT.
+/// All events are validated before the first is inserted. Large batches are split into one statement per
+/// 1,000 events or 32 MiB of payload.
+///
+/// If any event has an idempotency key or an explicit id, the statement reads back the inserted ids. The
+/// PostgreSQL role then needs `SELECT (id)` in addition to `INSERT`.
 ///
 /// # Errors
-/// As [`enqueue`](crate::enqueue()). Where there are more events than go into one statement and there is no
-/// transaction around, an error may leave the first ones inserted.
+/// Returns the same errors as [`enqueue`](crate::enqueue()). Outside a transaction, a batch that needs
+/// several statements may be left partly inserted.
 pub async fn enqueue_all<C: Connection + ?Sized>(
     connection: &mut C,
     events: impl IntoIterator<Item = NewEvent>,

@@ -1,16 +1,18 @@
+//! Defines [`Enqueued`], which distinguishes new events from duplicates.
+
 use uuid::Uuid;
 
-/// What became of an event.
+/// The outcome of enqueueing an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Enqueued {
-    /// A row with this id was inserted; it counts once the transaction commits.
+    /// The event was inserted with this id. The relay can deliver it once the transaction commits.
     Inserted(Uuid),
-    /// A row with this id was there already and was left as it is.
+    /// An event with this id already exists and was left unchanged.
     Duplicate(Uuid),
 }
 
 impl Enqueued {
-    /// The event's id, either way.
+    /// Returns the event's id.
     #[must_use]
     pub fn id(self) -> Uuid {
         match self {
@@ -18,7 +20,7 @@ impl Enqueued {
         }
     }
 
-    /// True when the row was there already.
+    /// Returns `true` if an event with the same id already existed.
     #[must_use]
     pub fn is_duplicate(self) -> bool {
         matches!(self, Self::Duplicate(_))

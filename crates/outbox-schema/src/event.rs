@@ -1,3 +1,5 @@
+//! The [`NewEvent`] builder, and the derivation of event ids from idempotency keys.
+
 use std::fmt;
 use std::time::Duration;
 
@@ -7,9 +9,10 @@ use uuid::Uuid;
 
 use crate::EnqueueError;
 
-/// An event to be inserted. Limits are checked by [`validate`](Self::validate), which every `enqueue` calls.
+/// A builder for an event to insert into the outbox.
 ///
-/// Its Debug form leaves payload and header values out.
+/// Limits are checked by [`validate`](Self::validate), which `enqueue` calls for you. The `Debug` output
+/// omits the payload and header values.
 #[derive(Clone)]
 pub struct NewEvent {
     pub(crate) identity: Identity,
@@ -35,19 +38,19 @@ pub(crate) enum Identity {
 
 #[derive(Clone)]
 pub(crate) enum Payload {
-    /// Serialised here, so known to be JSON.
+    /// JSON serialised by this crate, which needs no syntax check.
     Json(String),
-    /// JSON by the caller's word.
+    /// JSON text supplied by the caller, which must be validated.
     JsonText(String),
     Bytes(Vec<u8>),
     Tombstone,
 }
 
 impl NewEvent {
-    /// An event about one aggregate, say `("Order", "101")`; the two together are the ordering key.
+    /// Creates an event for an aggregate, such as `("Order", "101")`. The two values form the ordering key.
     ///
-    /// It has a new UUIDv7, no payload (a tombstone), the queue `default`, and is deliverable as soon as it is
-    /// committed.
+    /// By default the event has a new UUIDv7, has no payload (it is a tombstone), and uses the queue
+    /// `default`. It can be delivered as soon as it is committed.
     #[must_use]
     pub fn new(aggregate_type: impl Into<String>, aggregate_id: impl Into<String>) -> Self {
         Self {
@@ -66,60 +69,64 @@ impl NewEvent {
         }
     }
 
-    /// The id to insert under instead of a new one. An id that is in the table already makes the event a duplicate.
-    /// Takes the place of an idempotency key set before.
+    /// Sets the event's id, replacing any idempotency key. If the id already exists in the outbox, the event
+    /// is reported as a duplicate.
     #[must_use]
     pub fn id(mut self, id: Uuid) -> Self {
         self.identity = Identity::Explicit(id);
         self
     }
 
-    /// Derives the id from the queue and this key, so that inserting it again is a duplicate while the first row is
-    /// kept: see [`idempotent_id`] and the crate's introduction. Takes the place of an id set before.
+    /// Derives the event's id from the queue and `key`, replacing any explicit id.
+    ///
+    /// Enqueueing the same key again reports a duplicate for as long as the first event remains in the
+    /// outbox. See [`idempotent_id`] and the [crate documentation](crate).
     #[must_use]
     pub fn idempotency_key(mut self, key: impl Into<String>) -> Self {
         self.identity = Identity::Key(key.into());
         self
     }
 
-    /// What happened, in the application's words: `OrderCreated`.
+    /// Sets the event type, such as `OrderCreated`.
     #[must_use]
     pub fn event_type(mut self, event_type: impl Into<String>) -> Self {
         self.event_type = Some(event_type.into());
         self
     }
 
-    /// The payload, serialised to JSON.
+    /// Sets the payload to `value`, serialised as JSON.
     ///
     /// # Errors
-    /// [`EnqueueError::Serialize`] when serde cannot.
+    /// Returns [`EnqueueError::Serialize`] if serialisation fails.
     pub fn json(mut self, value: &(impl Serialize + ?Sized)) -> Result<Self, EnqueueError> {
         self.payload = Payload::Json(serde_json::to_string(value).map_err(EnqueueError::Serialize)?);
         Ok(self)
     }
 
-    /// The payload as JSON text, delivered byte for byte as given. That it is JSON is checked with the limits.
+    /// Sets the payload to JSON text, which is delivered byte for byte. [`validate`](Self::validate) checks
+    /// its syntax.
     #[must_use]
     pub fn json_text(mut self, text: impl Into<String>) -> Self {
         self.payload = Payload::JsonText(text.into());
         self
     }
 
-    /// The payload as bytes of any kind. Say what they are with [`content_type`](Self::content_type).
+    /// Sets a binary payload. Use [`content_type`](Self::content_type) to declare its format.
     #[must_use]
     pub fn bytes(mut self, bytes: impl Into<Vec<u8>>) -> Self {
         self.payload = Payload::Bytes(bytes.into());
         self
     }
 
-    /// Media type of the payload; without it `application/json` or `application/octet-stream`.
+    /// Sets the payload's media type. The default is `application/json` for JSON and
+    /// `application/octet-stream` for bytes.
     #[must_use]
     pub fn content_type(mut self, content_type: impl Into<String>) -> Self {
         self.content_type = Some(content_type.into());
         self
     }
 
-    /// A header that travels with the event. The same name again replaces it.
+    /// Adds a header to deliver with the event, replacing any header with the same name.
     #[must_use]
     pub fn header(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         let (name, value) = (name.into(), value.into());
@@ -130,7 +137,7 @@ impl NewEvent {
         self
     }
 
-    /// Several headers, each as by [`header`](Self::header).
+    /// Adds several headers. See [`header`](Self::header).
     #[must_use]
     pub fn headers<N: Into<String>, V: Into<String>>(
         self,
@@ -139,46 +146,53 @@ impl NewEvent {
         headers.into_iter().fold(self, |event, (name, value)| event.header(name, value))
     }
 
-    /// Where it goes, instead of where the queue's template says: topic, routing key, stream or subject.
+    /// Sets the topic, routing key, stream or subject, overriding the queue's destination template.
     #[must_use]
     pub fn destination(mut self, destination: impl Into<String>) -> Self {
         self.destination = Some(destination.into());
         self
     }
 
-    /// The queue that delivers it; `default` unless set. Some relay must be configured for it.
+    /// Sets the queue, which is `default` otherwise. At least one relay must be configured to serve it.
     #[must_use]
     pub fn queue(mut self, queue: impl Into<String>) -> Self {
         self.queue = queue.into();
         self
     }
 
-    /// Not to be delivered before this time from now has passed, by the database's clock. Holds nothing back: later
-    /// events of its key overtake it. Its seq is that of its insertion, so a consumer that leaves out what is older than the
-    /// last event, as `SeqGuard` does, leaves it out too: keep delayed events from such a guard.
-    /// Resolution: 1 us on PostgreSQL, 1 ms (rounded up) on SQLite.
+    /// Delays delivery until `delay` after the insert, measured by the database's clock.
+    ///
+    /// A delayed event does not block its ordering key, so later events can overtake it. It keeps the `seq`
+    /// assigned at insertion, so `SeqGuard` would then report it as out of order. Do not pass delayed events
+    /// through such a check.
+    ///
+    /// The resolution is 1 µs on PostgreSQL and 1 ms (rounded up) on SQLite.
     #[must_use]
     pub fn delay(mut self, delay: Duration) -> Self {
         self.delay = (!delay.is_zero()).then_some(delay);
         self
     }
 
-    /// Retries before it is FAILED, instead of the queue's setting; 0 means one try.
+    /// Sets how many retries are allowed before the event becomes a dead letter, overriding the queue's
+    /// setting. With 0, the event gets a single attempt.
     #[must_use]
     pub fn max_retries(mut self, max_retries: u32) -> Self {
         self.max_retries = Some(max_retries);
         self
     }
 
-    /// Higher goes first, in queues with `ordering = "none"`; others ignore it. Only values above 0 are urgent.
+    /// Sets the priority. Events with a priority above 0 are delivered first, highest first. Only queues with
+    /// `ordering = "none"` use priorities.
     #[must_use]
     pub fn priority(mut self, priority: i16) -> Self {
         self.priority = priority;
         self
     }
 
-    /// With the current span's `traceparent` among its headers, unless it has one or there is no trace. Every
-    /// `enqueue` does it; call it where the event is made in another span than it is enqueued in.
+    /// Adds the current span's `traceparent` header, unless the header is already set or no trace is active.
+    ///
+    /// `enqueue` does this automatically. Call it yourself if you build the event in one span and enqueue it
+    /// in another.
     #[cfg(feature = "opentelemetry")]
     #[must_use]
     pub fn traced(self) -> Self {
@@ -191,7 +205,7 @@ impl NewEvent {
         }
     }
 
-    /// The id that the row will have.
+    /// Returns the id that the event will be inserted with.
     #[must_use]
     pub fn event_id(&self) -> Uuid {
         match &self.identity {
@@ -235,11 +249,12 @@ impl fmt::Debug for NewEvent {
     }
 }
 
-/// The id that an idempotency key stands for: a UUIDv8 of the first 16 bytes of SHA-256 over the queue's name, a NUL
-/// and the key, all UTF-8, with version and variant set.
+/// Returns the event id for an idempotency key.
 ///
-/// Other languages that write to the same outbox compute the same. `("default", "invoice:123:send-email")` gives
-/// `16eaf48c-094e-86b1-943e-b7ee0b31fd8c`.
+/// The id is a UUIDv8. To compute it in another language, concatenate the queue name, a NUL byte and the key
+/// as UTF-8. Take the first 16 bytes of their SHA-256 hash, then set the version and variant bits.
+///
+/// For example, `("default", "invoice:123:send-email")` gives `16eaf48c-094e-86b1-943e-b7ee0b31fd8c`.
 #[must_use]
 pub fn idempotent_id(queue: &str, key: &str) -> Uuid {
     let mut hash = Sha256::new();

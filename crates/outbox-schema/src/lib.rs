@@ -1,7 +1,6 @@
-//! Writes outbox rows inside the application's own transaction.
+//! Writes events to the outbox inside your application's transaction.
 //!
-//! The row commits or rolls back together with the business data it tells about; the relay delivers every row that
-//! was committed.
+//! An event commits or rolls back together with your business data. The relay delivers every committed event.
 //!
 //! ```
 //! # #[cfg(feature = "_sqlite")]
@@ -22,33 +21,36 @@
 //! # }
 //! ```
 //!
-//! The aggregate's type and id together are the ordering key: events of one key are delivered in the order of their
-//! insertion, provided that the application lets only one transaction at a time write for a key. It usually does
-//! anyway, by locking or versioning the aggregate.
+//! The aggregate type and id form the ordering key. Events with the same key are delivered in insertion
+//! order, provided that only one transaction at a time writes events for that key. Most applications already
+//! ensure this by locking or versioning the aggregate.
 //!
-//! # Sending something once: idempotency keys
+//! # Idempotency keys
 //!
-//! [`NewEvent::idempotency_key`] derives the event's id from the queue and a key of the application's choice, such as
-//! `invoice:123:send-email`. Inserting it again is [`Enqueued::Duplicate`], not an error. This guards for as long as
-//! the first row is kept (the queue's `published` and `keep_for`). Once it is gone a second insert makes a second
-//! delivery, with the same id: then the consumers' deduplication on the id is what guards.
+//! [`NewEvent::idempotency_key`] derives the event's id from the queue and a key that you choose, such as
+//! `invoice:123:send-email`. Enqueueing the same key again returns [`Enqueued::Duplicate`] instead of an
+//! error.
+//!
+//! Duplicates are detected while the first event remains in the outbox, which depends on the queue's
+//! `published` and `keep_for` settings. After that, the event is inserted and delivered again with the same
+//! id, so consumers can still deduplicate it.
 //!
 //! # Features
 //!
-//! * `postgres`: `enqueue` on sqlx PostgreSQL transactions and connections
-//! * `sqlite`: the same for SQLite
-//! * `tokio-postgres`: `tokio_postgres::enqueue` on tokio-postgres transactions and clients
-//! * `rusqlite`: `rusqlite::enqueue` on rusqlite transactions and connections
-//! * `sqlite-unbundled` and `rusqlite-unbundled`: the same two without a SQLite of their own, for applications that link the
-//!   system's; the first needs libclang to build
-//! * `opentelemetry`: events carry the current span's `traceparent`
+//! * `postgres`: supports sqlx with PostgreSQL.
+//! * `sqlite`: supports sqlx with SQLite.
+//! * `tokio-postgres`: enables the `tokio_postgres` module.
+//! * `rusqlite`: enables the synchronous `rusqlite` module.
+//! * `sqlite-unbundled`, `rusqlite-unbundled`: like `sqlite` and `rusqlite`, but link the system's SQLite
+//!   instead of a bundled copy. Building with `sqlite-unbundled` requires libclang.
+//! * `opentelemetry`: adds the current span's `traceparent` header to each event.
 //!
-//! Without an engine there is only the builder, for applications that insert in their own way.
+//! Without a driver feature, you can still build and validate events and compute their ids.
 //!
-//! # Versions
+//! # Driver versions
 //!
-//! Transactions, connections and errors are those of sqlx 0.9, tokio-postgres 0.7 and rusqlite 0.39: an application has the
-//! same, and another one of these is a breaking change here.
+//! The public API uses types from sqlx 0.9, tokio-postgres 0.7 and rusqlite 0.39, so your application must
+//! use the same versions. Moving to an incompatible version of a driver is a breaking change for this crate.
 
 #[cfg(any(feature = "postgres", feature = "_sqlite", feature = "tokio-postgres", feature = "_rusqlite"))]
 mod batch;

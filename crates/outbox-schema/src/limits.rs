@@ -1,43 +1,47 @@
-//! What an event may have. Two reasons: a row that cannot be delivered is better refused where it is made, and
-//! PostgreSQL's indexes on queue and key hold at most about 2,700 bytes an entry.
+//! Size limits and validation for events.
+//!
+//! Validation rejects an undeliverable event early, while the application can still handle the error. It also
+//! keeps the queue name and ordering key within PostgreSQL's limit of about 2,700 bytes per index entry.
 
 use std::time::Duration;
 
 use crate::EnqueueError;
 use crate::event::{NewEvent, Payload};
 
-/// Longest `aggregate_type`, in bytes.
+/// Maximum length of `aggregate_type`, in bytes.
 pub const MAX_AGGREGATE_TYPE_BYTES: usize = 255;
-/// Longest `aggregate_id`, in bytes.
+/// Maximum length of `aggregate_id`, in bytes.
 pub const MAX_AGGREGATE_ID_BYTES: usize = 1024;
-/// Longest `event_type`, in bytes.
+/// Maximum length of `event_type`, in bytes.
 pub const MAX_EVENT_TYPE_BYTES: usize = 255;
-/// Longest `queue`, in bytes.
+/// Maximum length of `queue`, in bytes.
 pub const MAX_QUEUE_BYTES: usize = 128;
-/// Longest `destination`, in bytes.
+/// Maximum length of `destination`, in bytes.
 pub const MAX_DESTINATION_BYTES: usize = 1024;
-/// Longest `content_type`, in bytes.
+/// Maximum length of `content_type`, in bytes.
 pub const MAX_CONTENT_TYPE_BYTES: usize = 255;
-/// Longest idempotency key, in bytes.
+/// Maximum length of an idempotency key, in bytes.
 pub const MAX_IDEMPOTENCY_KEY_BYTES: usize = 1024;
-/// Most headers of one event.
+/// Maximum number of headers per event.
 pub const MAX_HEADERS: usize = 64;
-/// Longest header name, in bytes.
+/// Maximum length of a header name, in bytes.
 pub const MAX_HEADER_NAME_BYTES: usize = 255;
-/// Longest header value, in bytes.
+/// Maximum length of a header value, in bytes.
 pub const MAX_HEADER_VALUE_BYTES: usize = 4096;
-/// Largest payload, in bytes. Many brokers accept less by default; put larger things elsewhere and send where.
+/// Maximum payload size, in bytes. Many brokers have a lower limit by default. Store larger data elsewhere
+/// and send a reference to it.
 pub const MAX_PAYLOAD_BYTES: usize = 16 << 20;
-/// Longest delay.
+/// Maximum delivery delay.
 pub const MAX_DELAY: Duration = Duration::from_secs(3650 * 24 * 60 * 60);
 
 const MAX_RETRIES: u32 = i32::MAX.unsigned_abs();
 
 impl NewEvent {
-    /// Checks the limits, before any statement is sent. Every `enqueue` does it; call it to know earlier.
+    /// Validates the event without accessing the database. `enqueue` calls this for you, but you can call it
+    /// to detect errors earlier.
     ///
     /// # Errors
-    /// Names the field and what is allowed.
+    /// Returns an error that names the first invalid field and the rule that it violates.
     pub fn validate(&self) -> Result<(), EnqueueError> {
         check(self)
     }
@@ -73,7 +77,8 @@ fn check_text(field: &'static str, text: Option<&str>, limit: usize) -> Result<(
     if text.is_empty() {
         return Err(invalid(field, "must not be empty"));
     }
-    // All of these may end up in a broker's header or address; PostgreSQL has no text with NUL in it.
+    // These fields may end up in a broker header or address, where CR and LF are unsafe. PostgreSQL cannot
+    // store NUL in text.
     if text.contains(['\0', '\r', '\n']) {
         return Err(invalid(field, "must not contain NUL, CR or LF"));
     }

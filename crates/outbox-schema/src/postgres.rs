@@ -1,3 +1,5 @@
+//! Inserts events into PostgreSQL through sqlx.
+
 use std::collections::HashSet;
 
 use sqlx::postgres::PgArguments;
@@ -8,7 +10,7 @@ use crate::batch::Table;
 use crate::columns::{Columns, Fields, INSERT, INSERT_ONE, INSERT_RETURNING};
 use crate::{EnqueueError, NewEvent};
 
-/// How many rows were inserted.
+/// Inserts the events and returns the number of new rows.
 pub(crate) async fn insert(
     connection: &mut PgConnection,
     table: &Table,
@@ -22,7 +24,7 @@ pub(crate) async fn insert(
     Ok(query.execute(connection).await?.rows_affected())
 }
 
-/// The ids that were inserted.
+/// Inserts the events and returns the ids of the new rows.
 pub(crate) async fn insert_returning(
     connection: &mut PgConnection,
     table: &Table,

@@ -1,4 +1,4 @@
-//! An event as the columns of its row.
+//! Converts an event's fields to column values.
 
 use serde_json::Value;
 
@@ -6,7 +6,7 @@ use crate::NewEvent;
 use crate::event::{Identity, Payload};
 
 impl NewEvent {
-    /// False where a second row with the id cannot be, short of a broken random generator.
+    /// Returns `true` unless the id was generated randomly. Random ids are assumed never to collide.
     pub(crate) fn may_be_duplicate(&self) -> bool {
         !matches!(self.identity, Identity::Random(_))
     }
@@ -15,7 +15,7 @@ impl NewEvent {
         self.payload.len()
     }
 
-    /// The `headers` column: a JSON object of strings in the order of their setting, or nothing.
+    /// Returns the headers as a JSON object in insertion order, or `None` if there are no headers.
     pub(crate) fn headers_json(&self) -> Option<String> {
         let headers = (!self.headers.is_empty()).then_some(&self.headers)?;
         let pairs: Vec<String> = headers

@@ -1,4 +1,6 @@
-//! Enqueueing on rusqlite: [`enqueue`] and [`enqueue_all`] take a `Transaction`, a `Savepoint` or a `Connection`.
+//! Enqueues events through rusqlite.
+//!
+//! [`enqueue`] and [`enqueue_all`] accept a `Transaction`, a `Savepoint` or a `Connection`.
 //!
 //! ```
 //! # fn example(connection: &mut rusqlite::Connection) -> Result<(), Box<dyn std::error::Error>> {
@@ -24,39 +26,43 @@ use crate::batch::{self, Table};
 use crate::values::{self, Value};
 use crate::{EnqueueError, Enqueued, NewEvent};
 
-/// Where the outbox tables are, for applications that keep them in an attached database. The functions of this module are
-/// for those that do not.
+/// A handle for enqueueing into an outbox in an attached database.
+///
+/// For the main database, use this module's free functions.
 #[derive(Clone, Debug, Default)]
 pub struct Outbox {
     table: Table,
 }
 
 impl Outbox {
-    /// The outbox in the attached database of this name, which is taken literally and quoted.
+    /// Returns a handle to the outbox in the attached database `schema`. The name is quoted and used
+    /// verbatim.
     ///
-    /// A commit to several files is not atomic in WAL mode, which the relay needs: only an outbox in the file of the
-    /// application's own tables is sure to have the event of every change, and of no other.
+    /// Prefer to keep the outbox in the same SQLite file as your own tables. The relay needs WAL mode, in
+    /// which a commit to several files is not atomic. A crash could keep a change without its event, or the
+    /// reverse.
     ///
     /// # Errors
-    /// [`EnqueueError::Invalid`] for an empty name and one with NUL in it, [`EnqueueError::TooLarge`] above 63 bytes.
+    /// Returns [`EnqueueError::Invalid`] if the name is empty or contains NUL, and [`EnqueueError::TooLarge`]
+    /// if it is longer than 63 bytes.
     pub fn in_schema(schema: &str) -> Result<Self, EnqueueError> {
         Ok(Self { table: Table::in_schema(schema)? })
     }
 
-    /// Inserts one event; see [`enqueue`].
+    /// Inserts one event into this outbox. See [`enqueue`].
     ///
     /// # Errors
-    /// As [`enqueue`].
+    /// Returns the same errors as [`enqueue`].
     pub fn enqueue(&self, connection: &Connection, event: NewEvent) -> Result<Enqueued, EnqueueError> {
         let event = batch::prepare(event)?;
         let inserted = insert(connection, &self.table, std::slice::from_ref(&event))?;
         Ok(batch::outcome(&event, inserted))
     }
 
-    /// Inserts many events; see [`enqueue_all`].
+    /// Inserts several events into this outbox. See [`enqueue_all`].
     ///
     /// # Errors
-    /// As [`enqueue_all`].
+    /// Returns the same errors as [`enqueue_all`].
     pub fn enqueue_all(
         &self,
         connection: &Connection,
@@ -77,20 +83,23 @@ impl Outbox {
     }
 }
 
-/// Inserts one event into the outbox, in the transaction at hand. On a connection without one the insert commits alone.
+/// Inserts one event into the outbox as part of the caller's transaction. Outside a transaction, the event
+/// commits immediately.
 ///
 /// # Errors
-/// A limit of the event, or the database's error.
+/// Returns an error if the event fails [validation](NewEvent::validate) or the insert fails.
 pub fn enqueue(connection: &Connection, event: NewEvent) -> Result<Enqueued, EnqueueError> {
     Outbox::default().enqueue(connection, event)
 }
 
-/// Inserts many events, in the given order, in one statement for each 1,000 events or 32 MiB of payload. Answers in
-/// the same order. All limits are checked before the first row is inserted.
+/// Inserts several events in order and returns their outcomes in the same order.
+///
+/// All events are validated before the first is inserted. Large batches are split into one statement per
+/// 1,000 events or 32 MiB of payload.
 ///
 /// # Errors
-/// As [`enqueue`]. Where there are more events than go into one statement and there is no transaction around, an error
-/// may leave the first ones inserted.
+/// Returns the same errors as [`enqueue`]. Outside a transaction, a batch that needs several statements may
+/// be left partly inserted.
 pub fn enqueue_all(
     connection: &Connection,
     events: impl IntoIterator<Item = NewEvent>,
@@ -98,10 +107,10 @@ pub fn enqueue_all(
     Outbox::default().enqueue_all(connection, events)
 }
 
-/// How many rows were inserted.
+/// Inserts the events and returns the number of new rows.
 fn insert(connection: &Connection, table: &Table, events: &[NewEvent]) -> Result<u64, EnqueueError> {
     let sql = values::insert(table, events.len());
-    // One text a number of events: only the usual one is worth a place in the statement cache.
+    // The SQL differs for each batch size, so only the common single-event statement is cached.
     let inserted = if events.len() == 1 {
         let mut statement = connection.prepare_cached(&sql)?;
         bind(&mut statement, events)?;
@@ -114,7 +123,7 @@ fn insert(connection: &Connection, table: &Table, events: &[NewEvent]) -> Result
     Ok(inserted as u64)
 }
 
-/// The ids that were inserted.
+/// Inserts the events and returns the ids of the new rows.
 fn insert_returning(
     connection: &Connection,
     table: &Table,

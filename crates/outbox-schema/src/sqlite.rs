@@ -1,3 +1,5 @@
+//! Inserts events into SQLite through sqlx.
+
 use std::collections::HashSet;
 
 use sqlx::sqlite::SqliteArguments;
@@ -8,19 +10,19 @@ use crate::batch::Table;
 use crate::values::{self, Value};
 use crate::{EnqueueError, NewEvent};
 
-/// How many rows were inserted.
+/// Inserts the events and returns the number of new rows.
 pub(crate) async fn insert(
     connection: &mut SqliteConnection,
     table: &Table,
     events: &[NewEvent],
 ) -> Result<u64, EnqueueError> {
     let sql = AssertSqlSafe(values::insert(table, events.len()));
-    // One text a number of events: only the usual one is worth a place in the statement cache.
+    // The SQL differs for each batch size, so only the common single-event statement is cached.
     let query = sqlx::query_with(sql, arguments(events)?).persistent(events.len() == 1);
     Ok(query.execute(connection).await?.rows_affected())
 }
 
-/// The ids that were inserted.
+/// Inserts the events and returns the ids of the new rows.
 pub(crate) async fn insert_returning(
     connection: &mut SqliteConnection,
     table: &Table,

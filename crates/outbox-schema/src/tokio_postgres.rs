@@ -1,5 +1,6 @@
-//! Enqueueing on tokio-postgres: [`enqueue`] and [`enqueue_all`] take a `Transaction`, a `Client`, or what a pool makes of
-//! them.
+//! Enqueues events through tokio-postgres.
+//!
+//! [`enqueue`] and [`enqueue_all`] accept a `Transaction` or a `Client`, including one borrowed from a pool.
 //!
 //! ```
 //! # async fn example(client: &mut tokio_postgres::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -14,7 +15,8 @@
 //! # }
 //! ```
 //!
-//! Each statement is one round trip and is not prepared under a name, so it also works behind a transaction pooler.
+//! Each statement takes one round trip. No named prepared statements are used, so this module also works
+//! behind a transaction pooler.
 
 use std::collections::HashSet;
 
@@ -26,27 +28,29 @@ use crate::batch::{self, Table};
 use crate::columns::{Columns, Fields, INSERT, INSERT_ONE, INSERT_RETURNING};
 use crate::{EnqueueError, Enqueued, NewEvent};
 
-/// Where the outbox tables are, for applications that keep them in a schema of their own. The functions of this module
-/// are for those that do not.
+/// A handle for enqueueing into an outbox in a specific schema.
+///
+/// For the default schema, use this module's free functions.
 #[derive(Clone, Debug, Default)]
 pub struct Outbox {
     table: Table,
 }
 
 impl Outbox {
-    /// The outbox in this schema, the relay's `[store.postgres] schema`. The name is taken literally and quoted.
+    /// Returns a handle to the outbox in `schema`, which must match the relay's `store.postgres.schema`
+    /// setting. The name is quoted and used verbatim.
     ///
     /// # Errors
-    /// [`EnqueueError::Invalid`] for an empty name and one with NUL in it, [`EnqueueError::TooLarge`] above 63 bytes,
-    /// which PostgreSQL would cut off.
+    /// Returns [`EnqueueError::Invalid`] if the name is empty or contains NUL, and [`EnqueueError::TooLarge`]
+    /// if it is longer than 63 bytes. PostgreSQL would truncate a longer name.
     pub fn in_schema(schema: &str) -> Result<Self, EnqueueError> {
         Ok(Self { table: Table::in_schema(schema)? })
     }
 
-    /// Inserts one event; see [`enqueue`].
+    /// Inserts one event into this outbox. See [`enqueue`].
     ///
     /// # Errors
-    /// As [`enqueue`].
+    /// Returns the same errors as [`enqueue`].
     pub async fn enqueue<C: GenericClient + Sync + ?Sized>(
         &self,
         client: &C,
@@ -57,10 +61,10 @@ impl Outbox {
         Ok(batch::outcome(&event, inserted))
     }
 
-    /// Inserts many events; see [`enqueue_all`].
+    /// Inserts several events into this outbox. See [`enqueue_all`].
     ///
     /// # Errors
-    /// As [`enqueue_all`].
+    /// Returns the same errors as [`enqueue_all`].
     pub async fn enqueue_all<C: GenericClient + Sync + ?Sized>(
         &self,
         client: &C,
@@ -81,14 +85,17 @@ impl Outbox {
     }
 }
 
-/// Inserts one event into the outbox, in the transaction at hand. On a client without one the insert commits alone.
+/// Inserts one event into the outbox as part of the caller's transaction. Outside a transaction, the event
+/// commits immediately.
 ///
-/// A role that may INSERT into `outbox_tasks` and nothing else is enough. A second insert of an id whose first is not yet
-/// committed waits for that transaction to end; under REPEATABLE READ and SERIALIZABLE it may then fail with a
-/// serialization error, as any insert of a taken key.
+/// The PostgreSQL role needs only `INSERT` on `outbox_tasks`.
+///
+/// If another open PostgreSQL transaction has inserted the same id, this call waits for it to finish. Under
+/// REPEATABLE READ or SERIALIZABLE it may then fail with a serialization error, like any conflicting insert.
 ///
 /// # Errors
-/// A limit of the event, or the database's error. After the latter the transaction can only be rolled back.
+/// Returns an error if the event fails [validation](NewEvent::validate) or the insert fails. After a failed
+/// insert, the transaction must be rolled back.
 pub async fn enqueue<C: GenericClient + Sync + ?Sized>(
     client: &C,
     event: NewEvent,
@@ -96,15 +103,17 @@ pub async fn enqueue<C: GenericClient + Sync + ?Sized>(
     Outbox::default().enqueue(client, event).await
 }
 
-/// Inserts many events, in the given order, in one statement for each 1,000 events or 32 MiB of payload. Answers in
-/// the same order. All limits are checked before the first row is inserted.
+/// Inserts several events in order and returns their outcomes in the same order.
 ///
-/// With idempotency keys or ids of the application's own among them, the statement reads back which ids it inserted: the
-/// role then needs `GRANT SELECT (id)` besides INSERT.
+/// All events are validated before the first is inserted. Large batches are split into one statement per
+/// 1,000 events or 32 MiB of payload.
+///
+/// If any event has an idempotency key or an explicit id, the statement reads back the inserted ids. The
+/// PostgreSQL role then needs `SELECT (id)` in addition to `INSERT`.
 ///
 /// # Errors
-/// As [`enqueue`]. Where there are more events than go into one statement and there is no transaction around, an error
-/// may leave the first ones inserted.
+/// Returns the same errors as [`enqueue`]. Outside a transaction, a batch that needs several statements may
+/// be left partly inserted.
 pub async fn enqueue_all<C: GenericClient + Sync + ?Sized>(
     client: &C,
     events: impl IntoIterator<Item = NewEvent>,
@@ -112,7 +121,7 @@ pub async fn enqueue_all<C: GenericClient + Sync + ?Sized>(
     Outbox::default().enqueue_all(client, events).await
 }
 
-/// How many rows were inserted.
+/// Inserts the events and returns the number of new rows.
 async fn insert<C: GenericClient + Sync + ?Sized>(
     client: &C,
     table: &Table,
@@ -126,7 +135,7 @@ async fn insert<C: GenericClient + Sync + ?Sized>(
     Ok(client.execute_typed(&table.render(INSERT), &arguments(&columns)).await?)
 }
 
-/// The ids that were inserted.
+/// Inserts the events and returns the ids of the new rows.
 async fn insert_returning<C: GenericClient + Sync + ?Sized>(
     client: &C,
     table: &Table,

@@ -1,7 +1,9 @@
+//! Reads the OpenTelemetry trace context from the current `tracing` span.
+
 use opentelemetry::trace::TraceContextExt;
 use tracing_opentelemetry::OpenTelemetrySpanExt;
 
-/// The current span as a W3C `traceparent`; `None` outside of any trace.
+/// Returns the current span as a W3C `traceparent`, or `None` if no trace is active.
 pub(crate) fn current_traceparent() -> Option<String> {
     let context = tracing::Span::current().context();
     let span = context.span();
@@ -23,7 +25,7 @@ mod tests {
         NewEvent::new("Order", "101")
     }
 
-    /// Runs in a span that continues a trace from elsewhere.
+    /// Runs `body` in a span that has a remote parent.
     fn in_traced_span<T>(body: impl FnOnce() -> T) -> T {
         let parent = SpanContext::new(
             TraceId::from_hex("0af7651916cd43dd8448eb211c80319c").unwrap(),

@@ -1,4 +1,4 @@
-//! SQLite: one row of values an event.
+//! SQLite insert statements and their parameters, with one `VALUES` row per event.
 
 use std::borrow::Cow;
 
@@ -9,7 +9,7 @@ const INSERT: &str = include_str!("sql/sqlite_insert.sql");
 const INSERT_RETURNING: &str = include_str!("sql/sqlite_insert_returning.sql");
 const ROW: &str = include_str!("sql/sqlite_row.sql");
 
-/// A value as SQLite stores it.
+/// A SQLite parameter value that either driver can bind.
 pub(crate) enum Value<'a> {
     Text(Option<Cow<'a, str>>),
     Blob(&'a [u8]),
@@ -34,7 +34,7 @@ fn statement(table: &Table, sql: &str, rows: usize) -> String {
     table.render(sql).replace("{rows}", &vec![ROW.trim_end(); rows].join(",\n"))
 }
 
-/// The parameters of both statements, in their order.
+/// Returns the parameters for [`insert`] or [`insert_returning`], in bind order.
 pub(crate) fn values(events: &[NewEvent]) -> impl Iterator<Item = Value<'_>> {
     events.iter().flat_map(row)
 }
@@ -46,7 +46,7 @@ fn row(event: &NewEvent) -> [Value<'_>; 12] {
         Value::text(Some(&event.aggregate_type)),
         Value::text(Some(&event.aggregate_id)),
         Value::text(event.event_type.as_deref()),
-        // One column without a type: TEXT is JSON, BLOB is bytes.
+        // SQLite has a single untyped payload column. JSON is stored as TEXT and binary data as BLOB.
         match event.payload.bytes() {
             Some(bytes) => Value::Blob(bytes),
             None => Value::text(event.payload.json()),
@@ -56,7 +56,7 @@ fn row(event: &NewEvent) -> [Value<'_>; 12] {
         Value::text(event.destination.as_deref()),
         Value::Integer(event.max_retries.map(i64::from)),
         Value::Integer(Some(event.priority.into())),
-        // Within i64: the limits are checked before.
+        // The cast cannot overflow, because the delay has been validated.
         Value::Integer(event.delay.map(|delay| delay.as_nanos().div_ceil(1_000_000) as i64)),
     ]
 }

@@ -1,4 +1,4 @@
-//! What `NewEvent` refuses, and how it says so.
+//! Tests `NewEvent` validation, its error messages and id generation.
 
 use std::time::Duration;
 
@@ -115,7 +115,7 @@ fn json_text_must_be_json() {
             "{text:?}"
         );
     }
-    // Bytes may be anything.
+    // Binary payloads are not parsed.
     event().bytes("plain\0").validate().unwrap();
 }
 
@@ -128,16 +128,16 @@ fn a_serialization_failure_is_a_payload_error() {
 
 #[test]
 fn idempotent_ids_are_as_documented() {
-    // Computed with another implementation: Python's hashlib and uuid.
+    // The expected value was computed independently with Python's hashlib and uuid modules.
     let id = idempotent_id("default", "invoice:123:send-email");
     assert_eq!(id.to_string(), "16eaf48c-094e-86b1-943e-b7ee0b31fd8c");
     assert_eq!(id.get_version_num(), 8);
     assert_eq!(event().idempotency_key("invoice:123:send-email").event_id(), id);
-    // The queue counts, whichever is set first.
+    // The id depends on the queue, whether the queue is set before or after the key.
     let mail = event().idempotency_key("invoice:123:send-email").queue("mail");
     assert_ne!(mail.event_id(), id);
     assert_eq!(mail.event_id(), event().queue("mail").idempotency_key("invoice:123:send-email").event_id());
-    // The separator keeps (queue, key) pairs apart.
+    // The NUL separator prevents collisions between pairs that concatenate to the same string.
     assert_ne!(idempotent_id("a", "bc"), idempotent_id("ab", "c"));
 }
 

@@ -1,4 +1,4 @@
-//! Enqueueing on SQLite, against the shipped migration.
+//! Tests enqueueing through sqlx on a SQLite database created by the real migrations.
 #![cfg(feature = "_sqlite")]
 
 use std::time::Duration;
@@ -96,7 +96,7 @@ async fn payloads_keep_their_kind() {
 #[tokio::test]
 async fn a_delay_counts_from_the_databases_clock() {
     let mut connection = database().await;
-    // Rounded up to a millisecond.
+    // SQLite delays are rounded up to a whole millisecond.
     let delay = Duration::from_millis(3_599_999) + Duration::from_micros(1);
     enqueue(&mut connection, NewEvent::new("Order", "1").delay(delay)).await.unwrap();
     let after: i64 = sqlx::query_scalar("SELECT available_at - created_at FROM outbox_tasks")

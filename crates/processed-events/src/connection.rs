@@ -1,10 +1,11 @@
-//! What sqlx has that an event can be marked on.
+//! Abstracts over sqlx's connection and transaction types.
 
-/// What events can be marked on: sqlx transactions, connections and pooled connections of the engines whose feature is
-/// on. Sealed.
+/// A sqlx transaction, connection or pooled connection that can mark events as processed.
 ///
-/// Use the transaction in which the event has its effect. On a connection without one the mark commits alone, and a
-/// crash before the effect's commit loses the event.
+/// Pass the transaction that applies the event. Outside a transaction, the event is marked immediately, so it
+/// is lost if the consumer crashes before applying it.
+///
+/// This trait is sealed. It is implemented for each database whose Cargo feature is enabled.
 pub trait Connection: sealed::Sealed {}
 
 pub(crate) mod sealed {

@@ -1,47 +1,52 @@
+//! Defines [`ProcessedError`] and classifies driver errors as retryable or not.
+
 use std::error::Error;
 
-/// Why an event was not marked.
+/// An error from an operation on a consumer's tables.
 ///
-/// After `TryAgain` and `Database` a PostgreSQL transaction can only be rolled back. Everything else is found before a
-/// statement is sent, so the transaction is still good.
+/// After `TryAgain` or `Database`, a PostgreSQL transaction must be rolled back. The other variants are
+/// returned before any SQL is sent, so they leave the transaction usable.
 ///
-/// A database library's own error converts into it, told apart in the same way, so that a consumer's whole transaction
-/// can have this one error: its own statements and the commit may fail with a serialisation failure as well.
+/// Driver errors convert into this type and are classified in the same way. You can therefore use it for your
+/// whole transaction, including your own statements and the commit, which can also hit a serialisation
+/// failure.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ProcessedError {
-    /// A field is longer or larger than allowed.
+    /// A field exceeds its limit.
     #[error("{field}: {actual} {unit}, at most {limit} are allowed")]
     TooLarge {
         /// The field's name.
         field: &'static str,
-        /// What it has.
+        /// The actual size or value.
         actual: u64,
-        /// What it may have.
+        /// The maximum allowed.
         limit: u64,
-        /// What is counted: bytes, rows, seconds.
+        /// The unit of `actual` and `limit`: bytes, rows or seconds.
         unit: &'static str,
     },
-    /// A field holds what cannot be stored.
+    /// A field has an invalid value.
     #[error("{field}: {reason}")]
     Invalid {
         /// The field's name.
         field: &'static str,
-        /// What is wrong with it, and what is allowed.
+        /// The rule that the value violates.
         reason: String,
     },
-    /// Another transaction was in the way: a serialisation failure, a deadlock or a lock that was not to be had in time
-    /// (PostgreSQL 40001, 40P01, 55P03; any SQLITE_BUSY). Nothing is wrong with the event or the consumer: roll back and
-    /// try the same transaction again, from its beginning.
+    /// The transaction conflicted with another one. Roll back and retry it from the beginning.
+    ///
+    /// This covers serialisation failures, deadlocks and lock timeouts: PostgreSQL codes 40001, 40P01 and
+    /// 55P03, and all `SQLITE_BUSY` codes.
     #[error("try the transaction again: {0}")]
     TryAgain(#[source] Box<dyn Error + Send + Sync>),
-    /// The database refused the statement or cannot be reached. Without the table: `migrate` makes it.
+    /// The database rejected the statement or is unreachable. If the table is missing, create it with
+    /// `migrate`.
     #[error("database operation failed: {0}")]
     Database(#[source] Box<dyn Error + Send + Sync>),
 }
 
 impl ProcessedError {
-    /// True when nothing is wrong but that another transaction was in the way: try the same transaction again.
+    /// Returns `true` if the transaction conflicted with another one and should be retried.
     #[must_use]
     pub fn is_try_again(&self) -> bool {
         matches!(self, Self::TryAgain(_))
@@ -53,7 +58,7 @@ impl ProcessedError {
     }
 }
 
-/// Serialisation failure, deadlock, lock not available.
+/// Returns `true` for `serialization_failure`, `deadlock_detected` and `lock_not_available`.
 #[cfg(any(feature = "postgres", feature = "tokio-postgres"))]
 fn is_retryable_sqlstate(code: &str) -> bool {
     matches!(code, "40001" | "40P01" | "55P03")
@@ -75,7 +80,7 @@ fn is_retryable_sqlx_error(error: &dyn sqlx::error::DatabaseError) -> bool {
     }
     #[cfg(feature = "_sqlite")]
     if error.try_downcast_ref::<sqlx::sqlite::SqliteError>().is_some() {
-        // An extended code has the primary one in its lowest byte.
+        // The lowest byte of an extended result code is the primary result code.
         const SQLITE_BUSY: u32 = 5;
         let code = error.code().and_then(|code| code.parse::<u32>().ok());
         return code.is_some_and(|code| code & 0xff == SQLITE_BUSY);

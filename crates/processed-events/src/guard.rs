@@ -1,38 +1,39 @@
+//! Detects out-of-order events by tracking the highest `seq` of each aggregate.
+
 use crate::table::{Table, named_table};
 
 #[cfg(any(feature = "postgres", feature = "_sqlite"))]
 use crate::{Connection, Engine, ProcessedError, connection::sealed::Handle, validate::validate_key};
 
-/// Longest aggregate type and aggregate id together, in bytes: what outbox rows can have.
+/// Maximum combined length of the aggregate type and id, in bytes. This matches the limits of
+/// `outbox-schema`.
 pub const MAX_KEY_BYTES: usize = 255 + 1024;
 
-/// Whether an event came in its aggregate's order.
+/// Whether an event arrived in order relative to other events of its aggregate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use = "an out-of-order event may need to be skipped"]
 pub enum Arrival {
-    /// Its seq is the highest so far, and now the aggregate's last.
+    /// The event has the highest `seq` seen for its aggregate, and that `seq` has been recorded.
     InOrder,
-    /// A later event of the aggregate was seen before, or this one was. Nothing is changed.
+    /// This event, or a later one of the same aggregate, has already been seen. Nothing was recorded.
     OutOfOrder {
-        /// The highest seq so far.
+        /// The highest `seq` seen for the aggregate.
         last: i64,
     },
 }
 
 impl Arrival {
-    /// True when no later event was seen before.
+    /// Returns `true` if the event is newer than all events previously seen for its aggregate.
     #[must_use]
     pub fn is_in_order(self) -> bool {
         self == Self::InOrder
     }
 }
 
-/// A consumer's table of the last seq it has seen of each aggregate: tells events that arrive behind a later one of
-/// their aggregate.
+/// Detects out-of-order events, using a table that stores the highest `seq` seen for each aggregate.
 ///
-/// The default is the table `processed_seqs`. Like [`ProcessedEvents`](crate::ProcessedEvents) it is one table a consumer,
-/// and one a queue: seqs of an aggregate's events in different queues are not delivered in a common order. A new outbox
-/// begins to count anew, so with another producer's database begins another table.
+/// The default table is `processed_seqs`. Use a separate table for each combination of consumer, queue and
+/// producer database. Events are not ordered across queues, and every outbox has its own sequence.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SeqGuard {
     table: Table,
@@ -42,10 +43,10 @@ named_table!(SeqGuard, "processed_seqs", PROCESSED_SEQS);
 
 #[cfg(any(feature = "postgres", feature = "_sqlite"))]
 impl SeqGuard {
-    /// Makes the table, unless it is there. Several consumers may do so at once.
+    /// Creates the table if it does not exist. Several consumers can call this concurrently.
     ///
     /// # Errors
-    /// The database's.
+    /// Returns an error if the database is unreachable or rejects the statement.
     pub async fn migrate<C: Connection + ?Sized>(&self, connection: &mut C) -> Result<(), ProcessedError> {
         match connection.handle() {
             #[cfg(feature = "postgres")]
@@ -60,15 +61,17 @@ impl SeqGuard {
         Ok(())
     }
 
-    /// Makes `seq` the aggregate's last, in the transaction at hand, if it is higher than the last one.
+    /// Records `seq` for the aggregate if it is the highest so far, and returns whether the event is in
+    /// order. The update is part of the caller's transaction.
     ///
-    /// Until the transaction ends others wait here for this aggregate, so its events have their effects one by one;
-    /// aggregates do not wait for each other. A transaction with events of several aggregates takes them in a fixed
-    /// order, such as sorted, or it may deadlock with another.
+    /// The aggregate's row stays locked until the transaction ends, so its events are applied one at a time.
+    /// This lock does not block other aggregates. If a transaction handles several aggregates, process them
+    /// in sorted order to avoid deadlocks.
     ///
     /// # Errors
-    /// As [`ProcessedEvents::once`](crate::ProcessedEvents::once); [`ProcessedError::TooLarge`] when type and id have
-    /// more than [`MAX_KEY_BYTES`] together, [`ProcessedError::Invalid`] when there is NUL in them.
+    /// Returns [`ProcessedError::TooLarge`] if the aggregate type and id together exceed [`MAX_KEY_BYTES`],
+    /// and [`ProcessedError::Invalid`] if either contains NUL. Database errors are the same as for
+    /// [`ProcessedEvents::once`](crate::ProcessedEvents::once).
     pub async fn advance<C: Connection + ?Sized>(
         &self,
         tx: &mut C,

@@ -1,7 +1,7 @@
-//! Consumers process each event once: effect and mark commit together.
+//! Deduplicates events in a consumer, so that each event is applied only once.
 //!
-//! A relay delivers at least once. A consumer that inserts the event's id into a table of its own, in the transaction in
-//! which the event has its effect, sees each event once in effect:
+//! The relay delivers at least once, so an event can arrive again. To detect this, record the event's id in
+//! the same transaction that applies the event:
 //!
 //! ```
 //! # #[cfg(feature = "postgres")]
@@ -14,30 +14,32 @@
 //!     sqlx::query("UPDATE balances SET cents = cents + 4200 WHERE account = 'a'").execute(&mut *tx).await?;
 //! }
 //! tx.commit().await?;
-//! // Only now acknowledge it to the broker.
+//! // Acknowledge the message only after the commit.
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! [`ProcessedEvents`] names the table, makes it and forgets old events; [`EventMeta`] reads what the relay's sinks say
-//! about an event; [`SeqGuard`] tells events that arrive behind a later one of their aggregate. The guide is
-//! `docs/consuming.md`.
+//! * [`ProcessedEvents`] creates and purges the table of processed ids.
+//! * [`EventMeta`] parses the metadata that the relay sends with each event.
+//! * [`SeqGuard`] detects events that arrive out of order.
+//!
+//! See `docs/consuming.md` for the full guide.
 //!
 //! # Features
 //!
-//! * `postgres`: sqlx transactions and connections of PostgreSQL
-//! * `sqlite`: the same of SQLite
-//! * `tokio-postgres`: the module `tokio_postgres`, the same for that library
-//! * `rusqlite`: the module `rusqlite`, the same for that library, not async
-//! * `sqlite-unbundled` and `rusqlite-unbundled`: `sqlite` and `rusqlite` without a SQLite of their own, for applications that
-//!   link the system's; the first needs libclang to build
+//! * `postgres`: supports sqlx with PostgreSQL.
+//! * `sqlite`: supports sqlx with SQLite.
+//! * `tokio-postgres`: enables the `tokio_postgres` module.
+//! * `rusqlite`: enables the synchronous `rusqlite` module.
+//! * `sqlite-unbundled`, `rusqlite-unbundled`: like `sqlite` and `rusqlite`, but link the system's SQLite
+//!   instead of a bundled copy. Building with `sqlite-unbundled` requires libclang.
 //!
-//! Without any there is [`EventMeta`], and the tables' SQL.
+//! Without a driver feature, you can still use [`EventMeta`] and generate the SQL that creates the tables.
 //!
-//! # Versions
+//! # Driver versions
 //!
-//! Transactions, connections and errors are those of sqlx 0.9, tokio-postgres 0.7 and rusqlite 0.39: an application has the
-//! same, and another one of these is a breaking change here.
+//! The public API uses types from sqlx 0.9, tokio-postgres 0.7 and rusqlite 0.39, so your application must
+//! use the same versions. Moving to an incompatible version of a driver is a breaking change for this crate.
 
 #[cfg(any(feature = "postgres", feature = "_sqlite"))]
 mod connection;
@@ -72,7 +74,7 @@ pub use processed::ProcessedEvents;
 pub use processed::{first_of, once};
 pub use table::{Engine, MAX_SCHEMA_BYTES, MAX_TABLE_BYTES};
 
-/// The guide's code compiles.
+/// Compiles the Rust examples in the consumer guide as doctests.
 #[cfg(all(
     doctest,
     feature = "postgres",

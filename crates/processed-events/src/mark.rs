@@ -1,46 +1,48 @@
-//! What all libraries have in common: ids, outcomes, limits.
+//! Event ids, outcomes and limits shared by all drivers.
 
 use std::borrow::Cow;
 use std::time::Duration;
 
 use uuid::Uuid;
 
-/// Longest event id in bytes.
+/// Maximum length of an event id, in bytes.
 pub const MAX_EVENT_ID_BYTES: usize = 1024;
 
-/// Most rows that a purge deletes in one statement.
+/// Maximum number of rows that `purge` can delete per statement.
 pub const MAX_PURGE_BATCH: u32 = 100_000;
 
-/// Longest horizon of a purge: ten years.
+/// Maximum retention period (`older_than`) that `purge` accepts: 3,650 days.
 pub const MAX_HORIZON: Duration = Duration::from_secs(3650 * 24 * 3600);
 
 /// Whether this transaction is the first to process an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use = "a duplicate event must be skipped"]
 pub enum Outcome {
-    /// Nobody has processed it: let it have its effect, in this transaction.
+    /// The event has not been processed before. Apply it in this transaction.
     First,
-    /// It was processed: skip it, and acknowledge it to the broker.
+    /// The event has already been processed. Skip it and acknowledge it to the broker.
     Duplicate,
 }
 
 impl Outcome {
-    /// True when the event is to have its effect.
+    /// Returns `true` if the event is new and should be applied.
     #[must_use]
     pub fn is_first(self) -> bool {
         self == Self::First
     }
 
-    /// True when the event had its effect already.
+    /// Returns `true` if the event has already been processed.
     #[must_use]
     pub fn is_duplicate(self) -> bool {
         self == Self::Duplicate
     }
 }
 
-/// What an event's id can be given as: text, taken as it is, or a UUID, in the form in which the relay writes it.
+/// A type that can be used as an event id.
+///
+/// Strings are stored unchanged. UUIDs are stored in lowercase with hyphens, as the relay formats them.
 pub trait EventId {
-    /// The id as it is stored.
+    /// Returns the text to store for this id.
     fn as_text(&self) -> Cow<'_, str>;
 }
 

@@ -1,4 +1,4 @@
-//! PostgreSQL through sqlx.
+//! Runs the consumer's statements on PostgreSQL through sqlx.
 
 use std::collections::HashSet;
 
@@ -10,13 +10,13 @@ use crate::statements::postgres as sql;
 use crate::table::Table;
 
 pub(crate) async fn migrate(connection: &mut PgConnection, migration: String) -> Result<(), sqlx::Error> {
-    // One string, hence one transaction: the lock is held until all of it is done.
+    // Statements sent in one string share a transaction, so the lock is held until the migration finishes.
     let locked = format!("{}{migration}", sql::LOCK);
     sqlx::raw_sql(AssertSqlSafe(locked)).execute(connection).await?;
     Ok(())
 }
 
-/// Whether it was inserted.
+/// Inserts `id` and returns `true` if it was new.
 pub(crate) async fn once(
     connection: &mut PgConnection,
     table: &Table,
@@ -26,7 +26,7 @@ pub(crate) async fn once(
     Ok(query.execute(connection).await.map_err(|error| explain(error, table))?.rows_affected() == 1)
 }
 
-/// Which ones were inserted.
+/// Inserts `ids` and adds the new ones to `inserted`.
 pub(crate) async fn first_of(
     connection: &mut PgConnection,
     table: &Table,
@@ -38,7 +38,7 @@ pub(crate) async fn first_of(
     Ok(())
 }
 
-/// How many were deleted.
+/// Deletes one batch of expired rows and returns the number deleted.
 pub(crate) async fn purge(
     connection: &mut PgConnection,
     table: &Table,
@@ -50,7 +50,7 @@ pub(crate) async fn purge(
     Ok(query.execute(connection).await?.rows_affected())
 }
 
-/// Whether the seq was higher than the last one; the row is locked either way.
+/// Records `seq` and returns `true` if it is the highest so far. Locks the aggregate's row in either case.
 pub(crate) async fn advance(
     connection: &mut PgConnection,
     table: &Table,

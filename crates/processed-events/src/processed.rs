@@ -1,3 +1,5 @@
+//! The public API for deduplicating events through sqlx.
+
 use crate::table::{Table, named_table};
 
 #[cfg(any(feature = "postgres", feature = "_sqlite"))]
@@ -10,11 +12,13 @@ use crate::{
     validate::{Batch, validate_id, validate_purge},
 };
 
-/// A consumer's table of the events it has processed. One table a consumer: two that share one would each take the
-/// other's events for its own duplicates.
+/// A handle to the table in which a consumer records the ids of processed events.
 ///
-/// The default is the table `processed_events`, which is also what the functions [`once`](crate::once()) and
-/// [`first_of`](crate::first_of()) use.
+/// Give each consumer its own table. With a shared table, one consumer would skip events that another has
+/// processed.
+///
+/// The default table is `processed_events`, which the free functions [`once`](crate::once()) and
+/// [`first_of`](crate::first_of()) also use.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProcessedEvents {
     table: Table,
@@ -24,10 +28,10 @@ named_table!(ProcessedEvents, "processed_events", PROCESSED_EVENTS);
 
 #[cfg(any(feature = "postgres", feature = "_sqlite"))]
 impl ProcessedEvents {
-    /// Makes the table, unless it is there. Several consumers may do so at once.
+    /// Creates the table if it does not exist. Several consumers can call this concurrently.
     ///
     /// # Errors
-    /// The database's.
+    /// Returns an error if the database is unreachable or rejects the statement.
     pub async fn migrate<C: Connection + ?Sized>(&self, connection: &mut C) -> Result<(), ProcessedError> {
         match connection.handle() {
             #[cfg(feature = "postgres")]
@@ -42,10 +46,10 @@ impl ProcessedEvents {
         Ok(())
     }
 
-    /// Marks one event; see [`once`](crate::once()).
+    /// Marks one event as processed in this table. See [`once`](crate::once()).
     ///
     /// # Errors
-    /// As [`once`](crate::once()).
+    /// Returns the same errors as [`once`](crate::once()).
     pub async fn once<C: Connection + ?Sized>(
         &self,
         tx: &mut C,
@@ -61,10 +65,10 @@ impl ProcessedEvents {
         Ok(if inserted { Outcome::First } else { Outcome::Duplicate })
     }
 
-    /// Marks many events; see [`first_of`](crate::first_of()).
+    /// Marks several events as processed in this table. See [`first_of`](crate::first_of()).
     ///
     /// # Errors
-    /// As [`first_of`](crate::first_of()).
+    /// Returns the same errors as [`first_of`](crate::first_of()).
     pub async fn first_of<C: Connection + ?Sized, I: EventId>(
         &self,
         tx: &mut C,
@@ -87,18 +91,20 @@ impl ProcessedEvents {
         Ok(batch.outcomes(inserted))
     }
 
-    /// Forgets events that were processed longer ago than `older_than` by the database's clock, in statements of at most
-    /// `batch` rows, until none is left; answers how many there were.
+    /// Deletes the ids of events processed more than `older_than` ago, and returns the number deleted. Each
+    /// statement deletes at most `batch` rows. Age is measured by the database's clock.
     ///
-    /// An event that is delivered again after its mark is gone has its effect a second time: `older_than` must exceed
-    /// the longest time in which that can happen. `docs/consuming.md` says how to find it.
+    /// An event that is redelivered after its id was purged is applied again, so `older_than` must exceed the
+    /// longest possible redelivery delay. `docs/consuming.md` explains how to choose it.
     ///
-    /// Give it a connection, not a transaction: then each batch commits by itself. Several consumers may purge at once.
+    /// Call this outside a transaction, so that each batch commits separately. Several consumers can purge
+    /// concurrently.
     ///
     /// # Errors
-    /// The database's; what was deleted before stays so. [`ProcessedError::Invalid`] and [`ProcessedError::TooLarge`]
-    /// for a batch of 0 or more than [`MAX_PURGE_BATCH`](crate::MAX_PURGE_BATCH) rows and a horizon beyond
-    /// [`MAX_HORIZON`](crate::MAX_HORIZON).
+    /// Returns [`ProcessedError::Invalid`] if `batch` is 0. Returns [`ProcessedError::TooLarge`] if `batch`
+    /// exceeds [`MAX_PURGE_BATCH`](crate::MAX_PURGE_BATCH) or `older_than` exceeds
+    /// [`MAX_HORIZON`](crate::MAX_HORIZON). If a statement fails, its error is returned and earlier batches
+    /// stay deleted.
     pub async fn purge<C: Connection + ?Sized>(
         &self,
         connection: &mut C,
@@ -108,7 +114,7 @@ impl ProcessedEvents {
         validate_purge(older_than, batch)?;
         let mut purged = 0;
         loop {
-            // Within i64: the horizon is limited.
+            // Casting to i64 cannot overflow, because `older_than` is at most `MAX_HORIZON`.
             let deleted = match connection.handle() {
                 #[cfg(feature = "postgres")]
                 Handle::Postgres(connection) => {
@@ -129,21 +135,27 @@ impl ProcessedEvents {
     }
 }
 
-/// Marks an event as processed in the table `processed_events`, in the transaction at hand, and says whether it is the
-/// first to do so. On [`Outcome::First`] let the event have its effect in the same transaction, and commit.
+/// Marks an event as processed in the `processed_events` table, as part of the caller's transaction.
 ///
-/// While another transaction that has marked the event is open, this waits for its end: if it commits the answer is
-/// [`Outcome::Duplicate`], if it rolls back [`Outcome::First`]. On SQLite begin with `BEGIN IMMEDIATE`, which is where
-/// the waiting happens.
+/// If this returns [`Outcome::First`], apply the event in the same transaction and commit.
+///
+/// If another open transaction has marked the same event, this call waits for it. The result is
+/// [`Outcome::Duplicate`] if that transaction commits, and [`Outcome::First`] if it rolls back. On SQLite,
+/// start the transaction with `BEGIN IMMEDIATE`, which waits for other writers up front.
 ///
 /// # Errors
-/// [`ProcessedError::TryAgain`] when the answer cannot be had in this transaction: roll back and try it again. That is
-/// so on PostgreSQL under REPEATABLE READ and SERIALIZABLE, when the event was marked by a transaction that committed
-/// after this one began; under READ COMMITTED on a deadlock with a transaction that marks the same events in another
-/// order; on SQLite when the database stays locked, or has changed since a transaction begun without IMMEDIATE read it.
+/// Returns [`ProcessedError::TryAgain`] on a conflict with another transaction. Roll back and retry. The
+/// causes are:
 ///
-/// [`ProcessedError::Invalid`] and [`ProcessedError::TooLarge`] for an id that is empty, has NUL in it or more than
-/// [`MAX_EVENT_ID_BYTES`](crate::MAX_EVENT_ID_BYTES); otherwise the database's error.
+/// * Under REPEATABLE READ or SERIALIZABLE, another transaction marked the event and committed after this one
+///   took its snapshot.
+/// * Two transactions deadlocked by marking the same events in different orders, or `lock_timeout` expired.
+/// * The SQLite database stayed locked for longer than `busy_timeout`.
+/// * A deferred SQLite transaction read the database, and another connection has written to it since.
+///
+/// Returns [`ProcessedError::Invalid`] if the id is empty or contains NUL, and [`ProcessedError::TooLarge`]
+/// if it exceeds [`MAX_EVENT_ID_BYTES`](crate::MAX_EVENT_ID_BYTES). Any other failure is a
+/// [`ProcessedError::Database`].
 #[cfg(any(feature = "postgres", feature = "_sqlite"))]
 pub async fn once<C: Connection + ?Sized>(
     tx: &mut C,
@@ -152,14 +164,15 @@ pub async fn once<C: Connection + ?Sized>(
     ProcessedEvents::default().once(tx, event_id).await
 }
 
-/// Marks many events in the table `processed_events`, in the transaction at hand, in one statement for each 1,000, and
-/// answers in the order of the ids. An id that is there twice is First, then Duplicate.
+/// Marks several events as processed in the `processed_events` table, as part of the caller's transaction.
 ///
-/// The ids are inserted in sorted order, so two transactions with one batch each cannot deadlock, whatever order their
-/// events came in.
+/// Returns one outcome per id, in input order. Repeats of an id within the batch are duplicates. Each
+/// statement inserts up to 1,000 ids.
+///
+/// The ids are inserted in sorted order, so transactions that each mark one batch cannot deadlock on them.
 ///
 /// # Errors
-/// As [`once`]. All ids are checked before the first is inserted.
+/// Returns the same errors as [`once`]. All ids are validated before the first is inserted.
 #[cfg(any(feature = "postgres", feature = "_sqlite"))]
 pub async fn first_of<C: Connection + ?Sized, I: EventId>(
     tx: &mut C,

@@ -1,4 +1,4 @@
-//! The same on [`rusqlite`] transactions and connections (feature `rusqlite`). Nothing here is async.
+//! Deduplicates events synchronously through [`rusqlite`]. Requires the `rusqlite` feature.
 //!
 //! ```
 //! # fn example(connection: &mut rusqlite::Connection) -> Result<(), Box<dyn std::error::Error>> {
@@ -25,7 +25,8 @@ use crate::table::{Table, named_table};
 use crate::validate::{Batch, validate_id, validate_key, validate_purge};
 use crate::{Arrival, Engine, EventId, Outcome, ProcessedError};
 
-/// A consumer's table of the events it has processed, as [`crate::ProcessedEvents`] is for sqlx.
+/// A handle to a consumer's table of processed ids. This is the rusqlite version of
+/// [`crate::ProcessedEvents`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProcessedEvents {
     table: Table,
@@ -34,28 +35,28 @@ pub struct ProcessedEvents {
 named_table!(ProcessedEvents, "processed_events", PROCESSED_EVENTS);
 
 impl ProcessedEvents {
-    /// Makes the table, unless it is there. Several consumers may do so at once.
+    /// Creates the table if it does not exist. Several consumers can call this concurrently.
     ///
     /// # Errors
-    /// The database's.
+    /// Returns an error if the database is unreachable or rejects the statement.
     pub fn migrate(&self, connection: &Connection) -> Result<(), ProcessedError> {
         Ok(connection.execute_batch(&self.table.migration(Engine::Sqlite))?)
     }
 
-    /// Marks one event; see [`once`].
+    /// Marks one event as processed in this table. See [`once`].
     ///
     /// # Errors
-    /// As [`once`].
+    /// Returns the same errors as [`once`].
     pub fn once(&self, tx: &Connection, event_id: impl EventId) -> Result<Outcome, ProcessedError> {
         let id = validate_id(&event_id)?;
         let inserted = tx.prepare_cached(&self.table.render(sql::ONCE))?.execute([&*id])?;
         Ok(if inserted == 1 { Outcome::First } else { Outcome::Duplicate })
     }
 
-    /// Marks many events; see [`first_of`].
+    /// Marks several events as processed in this table. See [`first_of`].
     ///
     /// # Errors
-    /// As [`first_of`].
+    /// Returns the same errors as [`first_of`].
     pub fn first_of<I: EventId>(
         &self,
         tx: &Connection,
@@ -72,13 +73,16 @@ impl ProcessedEvents {
         Ok(batch.outcomes(inserted))
     }
 
-    /// Forgets events that were processed longer ago than `older_than`, in statements of at most `batch` rows; see
-    /// `ProcessedEvents::purge` at the crate's root. Give it a connection without a transaction.
+    /// Deletes the ids of events processed more than `older_than` ago, and returns the number deleted. Each
+    /// statement deletes at most `batch` rows.
+    ///
+    /// Call this outside a transaction. See `purge` on [`crate::ProcessedEvents`] for details.
     ///
     /// # Errors
-    /// The database's; what was deleted before stays so. [`ProcessedError::Invalid`] and [`ProcessedError::TooLarge`]
-    /// for a batch of 0 or more than [`MAX_PURGE_BATCH`](crate::MAX_PURGE_BATCH) rows and a horizon beyond
-    /// [`MAX_HORIZON`](crate::MAX_HORIZON).
+    /// Returns [`ProcessedError::Invalid`] if `batch` is 0. Returns [`ProcessedError::TooLarge`] if `batch`
+    /// exceeds [`MAX_PURGE_BATCH`](crate::MAX_PURGE_BATCH) or `older_than` exceeds
+    /// [`MAX_HORIZON`](crate::MAX_HORIZON). If a statement fails, its error is returned and earlier batches
+    /// stay deleted.
     pub fn purge(
         &self,
         connection: &Connection,
@@ -89,7 +93,7 @@ impl ProcessedEvents {
         let mut statement = connection.prepare(&self.table.render(sql::PURGE))?;
         let mut purged = 0;
         loop {
-            // Within i64: the horizon is limited.
+            // Casting to i64 cannot overflow, because `older_than` is at most `MAX_HORIZON`.
             let deleted = statement.execute(params![older_than.as_millis() as i64, batch])? as u64;
             purged += deleted;
             if deleted < u64::from(batch) {
@@ -99,7 +103,7 @@ impl ProcessedEvents {
     }
 }
 
-/// A consumer's table of the last seq of each aggregate, as [`crate::SeqGuard`] is for sqlx.
+/// Detects out-of-order events. This is the rusqlite version of [`crate::SeqGuard`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SeqGuard {
     table: Table,
@@ -108,20 +112,22 @@ pub struct SeqGuard {
 named_table!(SeqGuard, "processed_seqs", PROCESSED_SEQS);
 
 impl SeqGuard {
-    /// Makes the table, unless it is there. Several consumers may do so at once.
+    /// Creates the table if it does not exist. Several consumers can call this concurrently.
     ///
     /// # Errors
-    /// The database's.
+    /// Returns an error if the database is unreachable or rejects the statement.
     pub fn migrate(&self, connection: &Connection) -> Result<(), ProcessedError> {
         Ok(connection.execute_batch(&self.table.migration(Engine::Sqlite))?)
     }
 
-    /// Makes `seq` the aggregate's last, in the transaction at hand, if it is higher than the last one; see
-    /// `SeqGuard::advance` at the crate's root.
+    /// Records `seq` for the aggregate if it is the highest so far, and returns whether the event is in
+    /// order. The update is part of the caller's transaction. See `advance` on [`crate::SeqGuard`] for
+    /// details.
     ///
     /// # Errors
-    /// As [`once`]; [`ProcessedError::TooLarge`] when type and id have more than
-    /// [`MAX_KEY_BYTES`](crate::MAX_KEY_BYTES) together, [`ProcessedError::Invalid`] when there is NUL in them.
+    /// Returns [`ProcessedError::TooLarge`] if the aggregate type and id together exceed
+    /// [`MAX_KEY_BYTES`](crate::MAX_KEY_BYTES), and [`ProcessedError::Invalid`] if either contains NUL.
+    /// Database errors are the same as for [`once`].
     pub fn advance(
         &self,
         tx: &Connection,
@@ -140,27 +146,34 @@ impl SeqGuard {
     }
 }
 
-/// Marks an event as processed in the table `processed_events`, in the transaction at hand, and says whether it is the
-/// first to do so. On [`Outcome::First`] let the event have its effect in the same transaction, and commit.
+/// Marks an event as processed in the `processed_events` table, as part of the caller's transaction.
 ///
-/// Begin with `TransactionBehavior::Immediate`: then a transaction that has marked the event and is still open is waited
-/// for at the beginning, as long as `busy_timeout` allows.
+/// If this returns [`Outcome::First`], apply the event in the same transaction and commit.
+///
+/// Start the transaction with `TransactionBehavior::Immediate`. It then waits up to `busy_timeout` for other
+/// writers, including one that is processing the same event.
 ///
 /// # Errors
-/// [`ProcessedError::TryAgain`] when the database stays locked, or has changed since a transaction begun without
-/// Immediate read it: roll back and try it again.
+/// Returns [`ProcessedError::TryAgain`] on a conflict with another transaction. Roll back and retry. The
+/// causes are:
 ///
-/// [`ProcessedError::Invalid`] and [`ProcessedError::TooLarge`] for an id that is empty, has NUL in it or more than
-/// [`MAX_EVENT_ID_BYTES`](crate::MAX_EVENT_ID_BYTES); otherwise the database's error.
+/// * The SQLite database stayed locked for longer than `busy_timeout`.
+/// * A deferred SQLite transaction read the database, and another connection has written to it since.
+///
+/// Returns [`ProcessedError::Invalid`] if the id is empty or contains NUL, and [`ProcessedError::TooLarge`]
+/// if it exceeds [`MAX_EVENT_ID_BYTES`](crate::MAX_EVENT_ID_BYTES). Any other failure is a
+/// [`ProcessedError::Database`].
 pub fn once(tx: &Connection, event_id: impl EventId) -> Result<Outcome, ProcessedError> {
     ProcessedEvents::default().once(tx, event_id)
 }
 
-/// Marks many events in the table `processed_events`, in the transaction at hand, in one statement for each 1,000, and
-/// answers in the order of the ids. An id that is there twice is First, then Duplicate.
+/// Marks several events as processed in the `processed_events` table, as part of the caller's transaction.
+///
+/// Returns one outcome per id, in input order. Repeats of an id within the batch are duplicates. Each
+/// statement inserts up to 1,000 ids.
 ///
 /// # Errors
-/// As [`once`]. All ids are checked before the first is inserted.
+/// Returns the same errors as [`once`]. All ids are validated before the first is inserted.
 pub fn first_of<I: EventId>(
     tx: &Connection,
     event_ids: impl IntoIterator<Item = I>,

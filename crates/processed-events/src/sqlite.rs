@@ -1,4 +1,4 @@
-//! SQLite through sqlx.
+//! Runs the consumer's statements on SQLite through sqlx.
 
 use std::collections::HashSet;
 
@@ -12,7 +12,7 @@ pub(crate) async fn migrate(connection: &mut SqliteConnection, migration: String
     Ok(())
 }
 
-/// Whether it was inserted.
+/// Inserts `id` and returns `true` if it was new.
 pub(crate) async fn once(
     connection: &mut SqliteConnection,
     table: &Table,
@@ -22,7 +22,7 @@ pub(crate) async fn once(
     Ok(query.execute(connection).await?.rows_affected() == 1)
 }
 
-/// Which ones were inserted.
+/// Inserts `ids` and adds the new ones to `inserted`.
 pub(crate) async fn first_of(
     connection: &mut SqliteConnection,
     table: &Table,
@@ -30,7 +30,7 @@ pub(crate) async fn first_of(
     inserted: &mut HashSet<String>,
 ) -> Result<(), sqlx::Error> {
     let statement = AssertSqlSafe(table.render(&sql::first_of(ids.len())));
-    // One text a number of ids: not worth a place in the statement cache.
+    // The SQL differs for each batch size, so the statement is not cached.
     let mut query = sqlx::query_scalar(statement).persistent(false);
     for id in ids {
         query = query.bind(id);
@@ -39,7 +39,7 @@ pub(crate) async fn first_of(
     Ok(())
 }
 
-/// How many were deleted.
+/// Deletes one batch of expired rows and returns the number deleted.
 pub(crate) async fn purge(
     connection: &mut SqliteConnection,
     table: &Table,
@@ -50,7 +50,7 @@ pub(crate) async fn purge(
     Ok(query.execute(connection).await?.rows_affected())
 }
 
-/// Whether the seq was higher than the last one.
+/// Records `seq` and returns `true` if it is the highest so far.
 pub(crate) async fn advance(
     connection: &mut SqliteConnection,
     table: &Table,

@@ -1,4 +1,4 @@
-//! The SQL of each engine, one file a statement; `{table}` stands for the table.
+//! Embeds the SQL statements for each database. `{table}` is a placeholder for the table name.
 
 #[cfg(any(feature = "postgres", feature = "tokio-postgres"))]
 pub(crate) mod postgres {

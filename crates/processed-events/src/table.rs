@@ -1,16 +1,17 @@
-//! A table's name, and SQL with it filled in.
+//! Validates and quotes table names, and substitutes them into SQL.
 
 use crate::ProcessedError;
 
-/// Longest name of a schema in bytes; PostgreSQL would cut off the rest.
+/// Maximum length of a schema name, in bytes. PostgreSQL would truncate a longer name.
 pub const MAX_SCHEMA_BYTES: usize = 63;
 
-/// Longest name of a table in bytes: PostgreSQL's 63, less what the index's name adds to it.
+/// Maximum length of a table name, in bytes. The index name adds a suffix and must fit PostgreSQL's 63-byte
+/// limit.
 pub const MAX_TABLE_BYTES: usize = 63 - INDEX_SUFFIX.len();
 
 const INDEX_SUFFIX: &str = "_processed_at";
 
-/// Whose SQL.
+/// The database engine to generate SQL for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Engine {
     /// PostgreSQL.
@@ -19,7 +20,7 @@ pub enum Engine {
     Sqlite,
 }
 
-/// The SQL that makes a table.
+/// The SQL templates that create a table on each engine.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Migrations {
     postgres: &'static str,
@@ -36,7 +37,7 @@ pub(crate) static PROCESSED_SEQS: Migrations = Migrations {
     sqlite: include_str!("../migrations/sqlite/0001_processed_seqs.sql"),
 };
 
-/// A table by its name.
+/// A validated table name and the SQL that creates the table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Table {
     schema: Option<String>,
@@ -44,7 +45,7 @@ pub(crate) struct Table {
     migrations: &'static Migrations,
 }
 
-/// How a type that stands for a table is made: the same for every library.
+/// Implements `Default`, `in_table`, `in_schema` and `sql` for a driver's table handle.
 macro_rules! named_table {
     ($type:ident, $default:literal, $migrations:ident) => {
         impl Default for $type {
@@ -54,31 +55,34 @@ macro_rules! named_table {
         }
 
         impl $type {
-            /// A table of this name, where the connection finds it: on PostgreSQL by its search_path. The name is
-            /// taken literally and quoted, dots and upper case included.
+            /// Returns a handle to the table named `table`. PostgreSQL looks it up in the `search_path`.
+            ///
+            /// The name is quoted and used verbatim, including dots and uppercase letters.
             ///
             /// # Errors
-            /// [`ProcessedError::Invalid`](crate::ProcessedError::Invalid) for an empty name and one with NUL or braces
-            /// in it, [`ProcessedError::TooLarge`](crate::ProcessedError::TooLarge) above
-            /// [`MAX_TABLE_BYTES`](crate::MAX_TABLE_BYTES).
+            /// Returns [`ProcessedError::Invalid`](crate::ProcessedError::Invalid) if the name is empty or
+            /// contains NUL or braces. Returns [`ProcessedError::TooLarge`](crate::ProcessedError::TooLarge)
+            /// if it exceeds [`MAX_TABLE_BYTES`](crate::MAX_TABLE_BYTES).
             pub fn in_table(table: &str) -> Result<Self, $crate::ProcessedError> {
                 Ok(Self { table: $crate::table::Table::new(None, table, &$crate::table::$migrations)? })
             }
 
-            /// A table of this name in a schema, which must be there: on SQLite the name of an attached database. In WAL
-            /// mode a commit to several files is not atomic: there only a table in the file of the effects has a mark
-            /// exactly where there is an effect.
+            /// Returns a handle to a table in an existing schema. On SQLite, `schema` names an attached
+            /// database.
+            ///
+            /// On SQLite, keep this table in the same file as the data that your consumer changes. In WAL
+            /// mode, a commit to several files is not atomic.
             ///
             /// # Errors
-            /// As [`Self::in_table`], for either name; a schema's may have
-            /// [`MAX_SCHEMA_BYTES`](crate::MAX_SCHEMA_BYTES).
+            /// Returns the same errors as [`Self::in_table`] for either name. The limit for the schema name
+            /// is [`MAX_SCHEMA_BYTES`](crate::MAX_SCHEMA_BYTES).
             pub fn in_schema(schema: &str, table: &str) -> Result<Self, $crate::ProcessedError> {
                 Ok(Self {
                     table: $crate::table::Table::new(Some(schema), table, &$crate::table::$migrations)?,
                 })
             }
 
-            /// The migration that makes the table, for a migration tool. It may run any number of times.
+            /// Returns idempotent SQL that creates the table, for use in a migration tool.
             #[must_use]
             pub fn sql(&self, engine: $crate::Engine) -> String {
                 self.table.migration(engine)
@@ -90,7 +94,7 @@ macro_rules! named_table {
 pub(crate) use named_table;
 
 impl Table {
-    /// One whose name is known to be good.
+    /// Creates a handle for a built-in default name, which needs no validation.
     pub(crate) fn new_unchecked(name: &str, migrations: &'static Migrations) -> Self {
         Self { schema: None, name: name.to_owned(), migrations }
     }
@@ -105,12 +109,15 @@ impl Table {
         Ok(Self { schema: schema.map(str::to_owned), name: name.to_owned(), migrations })
     }
 
-    /// The statement on this table.
+    /// Replaces `{table}` in `sql` with this table's quoted name.
     pub(crate) fn render(&self, sql: &str) -> String {
         sql.replace("{table}", &self.qualified(&self.name))
     }
 
-    /// What makes it. PostgreSQL puts an index where its table is, SQLite where the index's name says.
+    /// Returns the SQL that creates the table.
+    ///
+    /// In `CREATE INDEX`, PostgreSQL expects the schema on the table name, whereas SQLite expects it on the
+    /// index name.
     pub(crate) fn migration(&self, engine: Engine) -> String {
         let index = format!("{}{INDEX_SUFFIX}", self.name);
         let (sql, index) = match engine {

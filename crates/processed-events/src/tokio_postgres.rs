@@ -1,4 +1,4 @@
-//! The same on [`tokio_postgres`] transactions and clients (feature `tokio-postgres`).
+//! Deduplicates events through [`tokio_postgres`]. Requires the `tokio-postgres` feature.
 //!
 //! ```
 //! # async fn example(client: &mut tokio_postgres::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -26,7 +26,8 @@ use crate::table::{Table, named_table};
 use crate::validate::{Batch, validate_id, validate_key, validate_purge};
 use crate::{Arrival, Engine, EventId, Outcome, ProcessedError};
 
-/// A consumer's table of the events it has processed, as [`crate::ProcessedEvents`] is for sqlx.
+/// A handle to a consumer's table of processed ids. This is the tokio-postgres version of
+/// [`crate::ProcessedEvents`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProcessedEvents {
     table: Table,
@@ -35,18 +36,18 @@ pub struct ProcessedEvents {
 named_table!(ProcessedEvents, "processed_events", PROCESSED_EVENTS);
 
 impl ProcessedEvents {
-    /// Makes the table, unless it is there. Several consumers may do so at once.
+    /// Creates the table if it does not exist. Several consumers can call this concurrently.
     ///
     /// # Errors
-    /// The database's.
+    /// Returns an error if the database is unreachable or rejects the statement.
     pub async fn migrate(&self, client: &(impl GenericClient + Sync)) -> Result<(), ProcessedError> {
         migrate(client, &self.table).await
     }
 
-    /// Marks one event; see [`once`].
+    /// Marks one event as processed in this table. See [`once`].
     ///
     /// # Errors
-    /// As [`once`].
+    /// Returns the same errors as [`once`].
     pub async fn once(
         &self,
         tx: &(impl GenericClient + Sync),
@@ -60,10 +61,10 @@ impl ProcessedEvents {
         Ok(if inserted == 1 { Outcome::First } else { Outcome::Duplicate })
     }
 
-    /// Marks many events; see [`first_of`].
+    /// Marks several events as processed in this table. See [`first_of`].
     ///
     /// # Errors
-    /// As [`first_of`].
+    /// Returns the same errors as [`first_of`].
     pub async fn first_of<I: EventId>(
         &self,
         tx: &(impl GenericClient + Sync),
@@ -81,13 +82,16 @@ impl ProcessedEvents {
         Ok(batch.outcomes(inserted))
     }
 
-    /// Forgets events that were processed longer ago than `older_than`, in statements of at most `batch` rows; see
-    /// `ProcessedEvents::purge` at the crate's root. Give it a client, not a transaction.
+    /// Deletes the ids of events processed more than `older_than` ago, and returns the number deleted. Each
+    /// statement deletes at most `batch` rows.
+    ///
+    /// Call this outside a transaction. See `purge` on [`crate::ProcessedEvents`] for details.
     ///
     /// # Errors
-    /// The database's; what was deleted before stays so. [`ProcessedError::Invalid`] and [`ProcessedError::TooLarge`]
-    /// for a batch of 0 or more than [`MAX_PURGE_BATCH`](crate::MAX_PURGE_BATCH) rows and a horizon beyond
-    /// [`MAX_HORIZON`](crate::MAX_HORIZON).
+    /// Returns [`ProcessedError::Invalid`] if `batch` is 0. Returns [`ProcessedError::TooLarge`] if `batch`
+    /// exceeds [`MAX_PURGE_BATCH`](crate::MAX_PURGE_BATCH) or `older_than` exceeds
+    /// [`MAX_HORIZON`](crate::MAX_HORIZON). If a statement fails, its error is returned and earlier batches
+    /// stay deleted.
     pub async fn purge(
         &self,
         client: &(impl GenericClient + Sync),
@@ -96,7 +100,7 @@ impl ProcessedEvents {
     ) -> Result<u64, ProcessedError> {
         validate_purge(older_than, batch)?;
         let statement = self.table.render(sql::PURGE);
-        // Within i64: the horizon is limited.
+        // Casting to i64 cannot overflow, because `older_than` is at most `MAX_HORIZON`.
         let older_than_us = older_than.as_micros() as i64;
         let mut purged = 0;
         loop {
@@ -111,7 +115,7 @@ impl ProcessedEvents {
     }
 }
 
-/// A consumer's table of the last seq of each aggregate, as [`crate::SeqGuard`] is for sqlx.
+/// Detects out-of-order events. This is the tokio-postgres version of [`crate::SeqGuard`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SeqGuard {
     table: Table,
@@ -120,20 +124,22 @@ pub struct SeqGuard {
 named_table!(SeqGuard, "processed_seqs", PROCESSED_SEQS);
 
 impl SeqGuard {
-    /// Makes the table, unless it is there. Several consumers may do so at once.
+    /// Creates the table if it does not exist. Several consumers can call this concurrently.
     ///
     /// # Errors
-    /// The database's.
+    /// Returns an error if the database is unreachable or rejects the statement.
     pub async fn migrate(&self, client: &(impl GenericClient + Sync)) -> Result<(), ProcessedError> {
         migrate(client, &self.table).await
     }
 
-    /// Makes `seq` the aggregate's last, in the transaction at hand, if it is higher than the last one; see
-    /// `SeqGuard::advance` at the crate's root.
+    /// Records `seq` for the aggregate if it is the highest so far, and returns whether the event is in
+    /// order. The update is part of the caller's transaction. See `advance` on [`crate::SeqGuard`] for
+    /// details.
     ///
     /// # Errors
-    /// As [`once`]; [`ProcessedError::TooLarge`] when type and id have more than
-    /// [`MAX_KEY_BYTES`](crate::MAX_KEY_BYTES) together, [`ProcessedError::Invalid`] when there is NUL in them.
+    /// Returns [`ProcessedError::TooLarge`] if the aggregate type and id together exceed
+    /// [`MAX_KEY_BYTES`](crate::MAX_KEY_BYTES), and [`ProcessedError::Invalid`] if either contains NUL.
+    /// Database errors are the same as for [`once`].
     pub async fn advance(
         &self,
         tx: &(impl GenericClient + Sync),
@@ -153,24 +159,29 @@ impl SeqGuard {
 }
 
 async fn migrate(client: &(impl GenericClient + Sync), table: &Table) -> Result<(), ProcessedError> {
-    // One string, hence one transaction: the lock is held until all of it is done.
+    // Statements sent in one string share a transaction, so the lock is held until the migration finishes.
     let locked = format!("{}{}", sql::LOCK, table.migration(Engine::Postgres));
     Ok(client.batch_execute(&locked).await?)
 }
 
-/// Marks an event as processed in the table `processed_events`, in the transaction at hand, and says whether it is the
-/// first to do so. On [`Outcome::First`] let the event have its effect in the same transaction, and commit.
+/// Marks an event as processed in the `processed_events` table, as part of the caller's transaction.
 ///
-/// While another transaction that has marked the event is open, this waits for its end: if it commits the answer is
-/// [`Outcome::Duplicate`], if it rolls back [`Outcome::First`].
+/// If this returns [`Outcome::First`], apply the event in the same transaction and commit.
+///
+/// If another open transaction has marked the same event, this call waits for it. The result is
+/// [`Outcome::Duplicate`] if that transaction commits, and [`Outcome::First`] if it rolls back.
 ///
 /// # Errors
-/// [`ProcessedError::TryAgain`] when the answer cannot be had in this transaction: roll back and try it again. That is
-/// so under REPEATABLE READ and SERIALIZABLE, when the event was marked by a transaction that committed after this one
-/// began; under READ COMMITTED on a deadlock with a transaction that marks the same events in another order.
+/// Returns [`ProcessedError::TryAgain`] on a conflict with another transaction. Roll back and retry. The
+/// causes are:
 ///
-/// [`ProcessedError::Invalid`] and [`ProcessedError::TooLarge`] for an id that is empty, has NUL in it or more than
-/// [`MAX_EVENT_ID_BYTES`](crate::MAX_EVENT_ID_BYTES); otherwise the database's error.
+/// * Under REPEATABLE READ or SERIALIZABLE, another transaction marked the event and committed after this one
+///   took its snapshot.
+/// * Two transactions deadlocked by marking the same events in different orders, or `lock_timeout` expired.
+///
+/// Returns [`ProcessedError::Invalid`] if the id is empty or contains NUL, and [`ProcessedError::TooLarge`]
+/// if it exceeds [`MAX_EVENT_ID_BYTES`](crate::MAX_EVENT_ID_BYTES). Any other failure is a
+/// [`ProcessedError::Database`].
 pub async fn once(
     tx: &(impl GenericClient + Sync),
     event_id: impl EventId,
@@ -178,14 +189,15 @@ pub async fn once(
     ProcessedEvents::default().once(tx, event_id).await
 }
 
-/// Marks many events in the table `processed_events`, in the transaction at hand, in one statement for each 1,000, and
-/// answers in the order of the ids. An id that is there twice is First, then Duplicate.
+/// Marks several events as processed in the `processed_events` table, as part of the caller's transaction.
 ///
-/// The ids are inserted in sorted order, so two transactions with one batch each cannot deadlock, whatever order their
-/// events came in.
+/// Returns one outcome per id, in input order. Repeats of an id within the batch are duplicates. Each
+/// statement inserts up to 1,000 ids.
+///
+/// The ids are inserted in sorted order, so transactions that each mark one batch cannot deadlock on them.
 ///
 /// # Errors
-/// As [`once`]. All ids are checked before the first is inserted.
+/// Returns the same errors as [`once`]. All ids are validated before the first is inserted.
 pub async fn first_of<I: EventId>(
     tx: &(impl GenericClient + Sync),
     event_ids: impl IntoIterator<Item = I>,

@@ -1,4 +1,4 @@
-//! What callers give, checked before a statement is sent.
+//! Validates arguments and prepares batches of ids before any SQL is sent.
 
 use std::borrow::Cow;
 use std::collections::HashSet;
@@ -8,10 +8,10 @@ use crate::{
     EventId, MAX_EVENT_ID_BYTES, MAX_HORIZON, MAX_KEY_BYTES, MAX_PURGE_BATCH, Outcome, ProcessedError,
 };
 
-/// Most ids in one statement.
+/// Maximum number of ids per statement.
 const MAX_CHUNK_IDS: usize = 1000;
 
-/// The id's text, if it can be one.
+/// Validates an event id and returns it as text.
 pub(crate) fn validate_id(id: &(impl EventId + ?Sized)) -> Result<Cow<'_, str>, ProcessedError> {
     let id = id.as_text();
     if id.is_empty() || id.contains('\0') {
@@ -26,12 +26,12 @@ pub(crate) fn validate_id(id: &(impl EventId + ?Sized)) -> Result<Cow<'_, str>, 
     Ok(id)
 }
 
-/// A batch of ids in two orders.
+/// A batch of validated event ids.
 #[derive(Debug)]
 pub(crate) struct Batch {
-    /// As given.
+    /// The ids in input order, which is the order of the outcomes.
     ids: Vec<String>,
-    /// Each once, in the order in which every batch inserts.
+    /// The ids to insert, sorted and deduplicated.
     sorted: Vec<String>,
 }
 
@@ -40,25 +40,25 @@ impl Batch {
         let ids: Vec<String> =
             ids.into_iter().map(|id| validate_id(&id).map(Cow::into_owned)).collect::<Result<_, _>>()?;
         let mut sorted = ids.clone();
-        // Two transactions that insert the same ids in opposite orders each end up waiting for the other.
+        // Sorting prevents deadlocks between transactions that receive the same ids in different orders.
         sorted.sort_unstable();
         sorted.dedup();
         Ok(Self { ids, sorted })
     }
 
-    /// What goes into one statement each.
+    /// Splits the sorted ids into chunks, one per statement.
     pub(crate) fn chunks(&self) -> impl Iterator<Item = &[String]> {
         self.sorted.chunks(MAX_CHUNK_IDS)
     }
 
-    /// An answer for each id as given, from the ids that were inserted: the first with such an id is the first.
+    /// Returns the outcomes in input order. Only the first occurrence of an inserted id is `First`.
     pub(crate) fn outcomes(self, mut inserted: HashSet<String>) -> Vec<Outcome> {
         let outcome = |id: &String| if inserted.remove(id) { Outcome::First } else { Outcome::Duplicate };
         self.ids.iter().map(outcome).collect()
     }
 }
 
-/// A purge's arguments, if they can be.
+/// Checks that the retention period and batch size are within their limits.
 pub(crate) fn validate_purge(older_than: Duration, batch: u32) -> Result<(), ProcessedError> {
     if older_than > MAX_HORIZON {
         let (actual, limit) = (older_than.as_secs(), MAX_HORIZON.as_secs());
@@ -75,7 +75,7 @@ pub(crate) fn validate_purge(older_than: Duration, batch: u32) -> Result<(), Pro
     Ok(())
 }
 
-/// The key, if it can be one.
+/// Validates an ordering key and returns it as a pair.
 pub(crate) fn validate_key<'a>(
     aggregate_type: &'a str,
     aggregate_id: &'a str,

@@ -1,4 +1,4 @@
-//! The consumer's effect: what each account has ordered for, each event counted once.
+//! The consumer's business logic: adds each order to its account's balance exactly once.
 
 use anyhow::Result;
 use processed_events::{Outcome, ProcessedEvents};
@@ -10,22 +10,22 @@ use crate::event::Event;
 #[derive(Clone, Debug)]
 pub(crate) struct Balances {
     database: Database,
-    /// `None` counts every delivery, to show what then goes wrong.
+    /// `None` disables deduplication, to demonstrate how duplicates corrupt the balances.
     processed: Option<ProcessedEvents>,
 }
 
-/// One account's balance, and how many deliveries made it.
+/// An account's balance and delivery counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Balance {
     pub(crate) cents: i64,
-    /// Events that were added.
+    /// The number of events added to the balance.
     pub(crate) applied: i64,
-    /// Deliveries that were not, because their event had been added before.
+    /// The number of deliveries skipped as duplicates.
     pub(crate) duplicates: i64,
 }
 
 impl Balances {
-    /// The balances in this database; the tables are made when they are missing.
+    /// Opens the consumer's database and creates any missing tables.
     pub(crate) async fn open(url: &str, deduplicate: bool) -> Result<Self> {
         let database = Database::open(url, include_str!("sql/consumer_tables.sql")).await?;
         let processed = if deduplicate { Some(ProcessedEvents::default()) } else { None };
@@ -35,9 +35,10 @@ impl Balances {
         Ok(Self { database, processed })
     }
 
-    /// Adds an event's amount to its account, unless this event has been here before. The mark and the sum commit
-    /// together: killed at any point, this has either happened, and the event's next delivery is a duplicate, or it
-    /// has not, and its next delivery is the first.
+    /// Adds the order's amount to its account, unless the event has already been processed.
+    ///
+    /// The event's id and the new balance commit in one transaction. After a crash, a redelivered event is
+    /// therefore skipped if and only if its amount was added.
     pub(crate) async fn apply(&self, event: &Event) -> Result<()> {
         let Some(order) = event.order_placed()? else { return Ok(()) };
         let mut tx = self.database.begin().await?;
@@ -57,7 +58,7 @@ impl Balances {
         Ok(())
     }
 
-    /// What an account stands at; nothing where no event has come.
+    /// Returns the account's balance, which is zero if no event has arrived for it.
     pub(crate) async fn get(&self, account: &str) -> Result<Balance> {
         let row: Option<(i64, i64, i64)> = on_engine!(&self.database, Database, pool => {
             sqlx::query_as(include_str!("sql/balance_by_account.sql")).bind(account).fetch_optional(pool).await?

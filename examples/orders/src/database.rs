@@ -1,4 +1,4 @@
-//! SQLite or PostgreSQL behind one type. The statements are the same on both; only how to begin is not.
+//! Wraps SQLite and PostgreSQL in one type. Both use the same SQL, except to begin a transaction.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use sqlx::Transaction;
 use sqlx::postgres::{PgPool, PgPoolOptions, Postgres};
 use sqlx::sqlite::{Sqlite, SqliteConnectOptions, SqliteJournalMode, SqlitePool};
 
-/// How long a statement waits for another one's lock on SQLite, and a request for a connection.
+/// Maximum time to wait for a SQLite lock or a pooled PostgreSQL connection.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A pool of connections.
@@ -23,7 +23,7 @@ pub(crate) enum Tx {
     Sqlite(Transaction<'static, Sqlite>),
 }
 
-/// `on_engine!(tx: Tx, tx => …)` runs the same expression on either engine.
+/// Runs the same expression on either engine, as in `on_engine!(&mut tx, Tx, tx => …)`.
 macro_rules! on_engine {
     ($value:expr, $kind:ident, $inner:ident => $body:expr) => {
         match $value {
@@ -35,11 +35,12 @@ macro_rules! on_engine {
 pub(crate) use on_engine;
 
 impl Database {
-    /// Opens `sqlite://FILE` (made when it is missing) or `postgres://…`, and makes these tables.
+    /// Opens `sqlite://FILE` or `postgres://…` and runs the DDL in `tables`. Creates the SQLite file if
+    /// needed.
     pub(crate) async fn open(url: &str, tables: &'static str) -> Result<Self> {
         let database = if url.starts_with("sqlite:") {
             let options: SqliteConnectOptions = url.parse()?;
-            // In WAL mode, readers and the one writer do not wait for each other. The relay wants it too.
+            // In WAL mode, readers and the writer do not block each other. The relay also requires this mode.
             let options = options.create_if_missing(true).journal_mode(SqliteJournalMode::Wal);
             Self::Sqlite(
                 SqlitePool::connect_with(options.busy_timeout(WAIT_TIMEOUT)).await.context(CANNOT_OPEN)?,
@@ -53,7 +54,7 @@ impl Database {
         };
         let mut tx = database.begin().await?;
         if let Tx::Postgres(tx) = &mut tx {
-            // IF NOT EXISTS alone fails when two processes find nothing at the same time.
+            // Without the lock, CREATE TABLE IF NOT EXISTS can fail when two processes run it concurrently.
             sqlx::query("SELECT pg_advisory_xact_lock(7241)").execute(&mut **tx).await?;
         }
         on_engine!(&mut tx, Tx, tx => sqlx::raw_sql(tables).execute(&mut **tx).await.map(|_| ())?);
@@ -61,8 +62,10 @@ impl Database {
         Ok(database)
     }
 
-    /// Begins a transaction that will write. On SQLite it waits here for the one write lock: begun as a reader, it
-    /// could find at its first write that another writer was faster, and only start again.
+    /// Begins a write transaction.
+    ///
+    /// On SQLite, this takes the write lock immediately. A deferred transaction would have to restart if
+    /// another writer committed between its first read and its first write.
     pub(crate) async fn begin(&self) -> Result<Tx, sqlx::Error> {
         Ok(match self {
             Self::Postgres(pool) => Tx::Postgres(pool.begin().await?),
@@ -72,7 +75,7 @@ impl Database {
 }
 
 impl Tx {
-    /// Makes everything since `begin` true at once. Dropped instead, nothing of it ever was.
+    /// Commits the transaction. Dropping it without committing rolls it back.
     pub(crate) async fn commit(self) -> Result<(), sqlx::Error> {
         on_engine!(self, Tx, tx => tx.commit().await)
     }

@@ -1,4 +1,5 @@
-//! All of it at once: the service in this process, a relay and a consumer beside it, each killed once on the way.
+//! The `demo` command. Runs the service in this process, and a relay and a consumer as child processes. Both
+//! children are killed and restarted halfway through.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -17,27 +18,28 @@ use crate::balances::Balances;
 use crate::service;
 use crate::sources::{Address, EXCHANGE, stream_name};
 
-/// How long the last event may take to arrive.
+/// Maximum time to wait for events to reach the consumer.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What to run, and between what.
+/// Arguments of the `demo` command.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Demo {
-    /// Database of service and consumer, sqlite://FILE or postgres://…; a temporary SQLite file unless given
+    /// Database for the service and the consumer: sqlite://FILE or postgres://… (default: a temporary SQLite
+    /// file)
     #[arg(long, env = "DATABASE_URL", hide_env_values = true)]
     database: Option<String>,
-    /// What lies between relay and consumer, as `consume --from` takes it; a temporary file unless given
+    /// Broker address, in the same format as `consume --from` (default: a temporary file)
     #[arg(long)]
     broker: Option<Address>,
-    /// How many orders are placed
+    /// Number of orders to place
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u32).range(2..=100_000))]
     orders: u32,
-    /// The relay's program; built with cargo unless given
+    /// Path to the relay binary (default: build it with Cargo)
     #[arg(long, value_name = "PATH")]
     outbox: Option<PathBuf>,
 }
 
-/// What the customers of this run have ordered: orders and cents by account.
+/// The number of orders placed in this run and their total in cents, by account.
 type OrderTotals = BTreeMap<String, (i64, i64)>;
 
 impl Demo {
@@ -63,7 +65,7 @@ impl Demo {
         environment.run(self.orders).await
     }
 
-    /// The relay's program, newly built where cargo runs this one.
+    /// Returns the path of the relay binary. Builds it first if the demo runs under Cargo without `--outbox`.
     async fn outbox_program(&self) -> Result<PathBuf> {
         if let Some(program) = &self.outbox {
             return Ok(program.clone());
@@ -82,7 +84,7 @@ impl Demo {
     }
 }
 
-/// What the processes share.
+/// The paths and addresses needed to start the demo's processes.
 struct Environment {
     outbox: PathBuf,
     config: PathBuf,
@@ -100,7 +102,7 @@ impl Environment {
         let (mut relay, mut consumer) = (self.relay(&["run"])?, self.consumer()?);
 
         let mut ordered = OrderTotals::new();
-        // Accounts that no earlier run on the same database has had.
+        // A random prefix keeps these accounts separate from those of earlier runs on the same database.
         let run = &Uuid::new_v4().simple().to_string()[..8];
         print_line(format_args!("placing {orders} orders at http://{service}"))?;
         for number in 0..orders {
@@ -136,8 +138,10 @@ impl Environment {
         start(command).context("cannot start the consumer")
     }
 
-    /// Short leases: what a killed relay held is soon another one's. Short delays: the first events may come before the
-    /// consumer has made the place where they go.
+    /// Returns the relay's configuration as TOML.
+    ///
+    /// Leases are short so that the killed relay's events are recovered quickly. Retry delays are short
+    /// because the first events may be sent before the consumer has created their destination.
     fn relay_config(&self) -> String {
         format!(
             "[store]\nurl = {}\n[queues.default]\nsink = \"broker\"\n\
@@ -150,7 +154,8 @@ impl Environment {
     }
 }
 
-/// The relay's sink that delivers to where this source reads. It makes what is missing, as suits a trial.
+/// Returns the sink settings that deliver to `address`. For convenience, the sink creates missing
+/// destinations.
 fn sink(address: &Address) -> String {
     match address {
         Address::File(path) => format!("type = \"file\"\npath = {}", quoted(&path.to_string_lossy())),
@@ -170,7 +175,7 @@ fn sink(address: &Address) -> String {
     }
 }
 
-/// A string as TOML writes it, and JSON too.
+/// Quotes `text` for TOML, using JSON's compatible string syntax.
 fn quoted(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }
@@ -187,7 +192,7 @@ fn start(mut command: Command) -> io::Result<Child> {
     command.stdin(Stdio::null()).stdout(Stdio::null()).kill_on_drop(true).spawn()
 }
 
-/// Places an order, as any HTTP client would.
+/// Places an order through the service's HTTP API.
 async fn place_order(service: &str, account: &str, cents: i64) -> Result<()> {
     let body = format!("{{\"amount_cents\": {cents}}}");
     let head = format!(
@@ -224,10 +229,10 @@ async fn until(what: &str, mut done: impl AsyncFnMut() -> Result<bool>) -> Resul
     Ok(())
 }
 
-/// Shows the books of both sides.
+/// Prints each account's order total next to the consumer's balance.
 ///
 /// # Errors
-/// When they differ.
+/// Returns an error if any balance differs from its order total.
 async fn compare(balances: &Balances, ordered: &OrderTotals) -> Result<()> {
     let (mut duplicates, mut wrong) = (0, 0);
     print_line(format_args!(

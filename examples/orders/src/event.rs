@@ -1,4 +1,4 @@
-//! What the service tells and the consumer hears.
+//! Event types shared by the service and the consumer.
 
 use anyhow::{Context, Result};
 use processed_events::EventMeta;
@@ -8,14 +8,14 @@ use uuid::Uuid;
 /// The type of the event whose payload is [`OrderPlaced`].
 pub(crate) const ORDER_PLACED: &str = "OrderPlaced";
 
-/// The payload. The account is the event's aggregate.
+/// The payload of an `OrderPlaced` event. The account id is sent as the event's aggregate id.
 #[derive(Debug, Deserialize, Serialize)]
 pub(crate) struct OrderPlaced {
     pub(crate) order_id: Uuid,
     pub(crate) amount_cents: i64,
 }
 
-/// An event as it arrives, from whichever broker.
+/// A received event, independent of the broker.
 #[derive(Debug)]
 pub(crate) struct Event {
     pub(crate) meta: EventMeta,
@@ -23,7 +23,7 @@ pub(crate) struct Event {
 }
 
 impl Event {
-    /// The order that it tells of; `None` for events of other types.
+    /// Parses the payload as an order. Returns `None` for other event types.
     pub(crate) fn order_placed(&self) -> Result<Option<OrderPlaced>> {
         if self.meta.event_type.as_deref() != Some(ORDER_PLACED) {
             return Ok(None);

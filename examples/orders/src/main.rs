@@ -1,7 +1,7 @@
-//! An order service and a consumer that keeps balances, joined by the outbox.
+//! An example order service and a consumer that tracks account balances, connected by the outbox.
 //!
-//! `service` writes orders and their events in one transaction, the relay delivers the events, `balances` counts each of
-//! them once. `sources` is what brokers differ in, `demo` starts all of it.
+//! `service` writes each order and its event in one transaction. The relay delivers the events, `sources`
+//! reads them from a broker, and `balances` applies each one once. `demo` runs everything together.
 
 mod balances;
 mod database;
@@ -22,7 +22,7 @@ use crate::balances::Balances;
 use crate::demo::Demo;
 use crate::sources::{Address, Subscription};
 
-/// An order service and a consumer that keeps balances, joined by the outbox.
+/// An example order service and a consumer that tracks account balances, connected by the outbox
 #[derive(Debug, Parser)]
 struct Arguments {
     #[command(subcommand)]
@@ -31,29 +31,30 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Serves orders over HTTP. The database has its outbox tables already: `outbox migrate up`
+    /// Run the HTTP order service (create the outbox tables first with `outbox migrate up`)
     Serve {
-        /// sqlite://FILE or postgres://…
+        /// The service's database: sqlite://FILE or postgres://…
         #[arg(long, env = "DATABASE_URL", hide_env_values = true)]
         database: String,
         #[arg(long, default_value = "127.0.0.1:8080")]
         listen: String,
     },
-    /// Keeps balances of what the relay delivers
+    /// Consume order events and update account balances
     Consume {
         /// The consumer's own database: sqlite://FILE or postgres://…
         #[arg(long, env = "DATABASE_URL", hide_env_values = true)]
         database: String,
-        /// file:PATH, kafka://HOST:PORT, amqp://…, redis://…, nats://… or http://LISTEN:PORT, a webhook
+        /// Event source: file:PATH, kafka://HOST:PORT, amqp://…, redis://…, nats://…, or http://LISTEN:PORT
+        /// to receive webhooks
         #[arg(long)]
         from: Address,
         #[command(flatten)]
         subscription: Subscription,
-        /// Counts every delivery, to see balances go wrong
+        /// Apply duplicate deliveries too, to demonstrate how they corrupt the balances
         #[arg(long)]
         without_deduplication: bool,
     },
-    /// Runs the service, a relay and a consumer, kills the latter two in between, and compares the books
+    /// Run the service, a relay and a consumer, simulate a crash, and verify the balances
     Demo(Demo),
 }
 
@@ -68,7 +69,7 @@ async fn main() -> Result<()> {
     let command = run(Arguments::parse().command);
     let mut terminated = signal(SignalKind::terminate())?;
     let mut interrupted = signal(SignalKind::interrupt())?;
-    // What is under way is dropped where it stands, as a crash would do it: no transaction is half done.
+    // A signal cancels work in progress. This is safe because uncommitted transactions roll back.
     tokio::select! {
         result = command => result,
         _ = terminated.recv() => Ok(()),

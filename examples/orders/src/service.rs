@@ -1,4 +1,4 @@
-//! The order service: an order and the event that tells of it are written in one transaction.
+//! The HTTP order service, which writes each order and its event in one transaction.
 
 use anyhow::Result;
 use axum::extract::rejection::JsonRejection;
@@ -14,7 +14,7 @@ use uuid::Uuid;
 use crate::database::{Database, Tx, on_engine};
 use crate::event::{ORDER_PLACED, OrderPlaced};
 
-/// Most cents of one order.
+/// Maximum amount of a single order.
 const MAX_AMOUNT_CENTS: i64 = 100_000_000;
 
 #[derive(Debug, Deserialize)]
@@ -36,7 +36,7 @@ struct Account {
     total_cents: i64,
 }
 
-/// The service on this database.
+/// Opens the database and returns the service's router.
 pub(crate) async fn open(url: &str) -> Result<Router> {
     let database = Database::open(url, include_str!("sql/service_tables.sql")).await?;
     Ok(Router::new()
@@ -70,14 +70,14 @@ fn is_account_id_byte(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_'
 }
 
-/// The order and its event: both or neither, by the caller's commit.
+/// Inserts the order and its event in the caller's transaction.
 async fn write_order(tx: &mut Tx, order: &Order) -> Result<(), Failure> {
     let id = order.id.to_string();
     let placed = OrderPlaced { order_id: order.id, amount_cents: order.amount_cents };
     let event = NewEvent::new("Account", &order.account_id).event_type(ORDER_PLACED).json(&placed)?;
     on_engine!(tx, Tx, tx => {
-        // This locks the account's row until the commit. So one transaction at a time writes events of an account, and
-        // they are delivered in the order of their commits.
+        // Lock the account's row until the commit. Only one transaction at a time can then write events for
+        // the account, so they are delivered in commit order.
         sqlx::query(include_str!("sql/account_lock.sql")).bind(&order.account_id).execute(&mut **tx).await?;
         let insert = sqlx::query(include_str!("sql/order_insert.sql"));
         insert.bind(id).bind(&order.account_id).bind(order.amount_cents).execute(&mut **tx).await?;
@@ -105,13 +105,13 @@ async fn show_account(
     Ok(Json(Account { id, orders, total_cents }))
 }
 
-/// Why there is no order.
+/// An error from a request handler.
 #[derive(Debug)]
 enum Failure {
-    /// The client's request is wrong.
+    /// The request is invalid.
     Request(String),
     NotFound,
-    /// The database, which the client can do nothing about.
+    /// A server-side failure, such as a database error.
     Internal(anyhow::Error),
 }
 

@@ -1,10 +1,10 @@
-//! An order and its event with rusqlite.
+//! Writes an order and its event with rusqlite.
 
 // docs: begin
 use outbox_schema::rusqlite::enqueue;
 use outbox_schema::{Enqueued, NewEvent};
 
-/// Inserts the order and tells of it, in the caller's transaction.
+/// Inserts the order and its event in the caller's transaction.
 pub(crate) fn place_order(
     tx: &rusqlite::Transaction<'_>,
     order_id: &str,

@@ -1,4 +1,4 @@
-//! The shortest of the Rust writers, as README.md shows it: the function between the marks.
+//! A minimal sqlx producer. README.md shows the code between the `docs:` markers.
 
 // docs: begin
 use outbox_schema::{EnqueueError, Enqueued, NewEvent, enqueue};

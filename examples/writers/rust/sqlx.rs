@@ -1,4 +1,4 @@
-//! Orders and their events with sqlx; SQLite is the same with its own types.
+//! Writes orders and their events with sqlx on PostgreSQL. For SQLite, only the transaction type changes.
 
 // docs: begin
 use std::time::Duration;
@@ -10,7 +10,7 @@ struct OrderCreated {
     total_cents: i64,
 }
 
-/// Inserts the order and tells of it, in the caller's transaction.
+/// Inserts the order and its event in the caller's transaction.
 pub(crate) async fn place_order(
     tx: &mut sqlx::PgTransaction<'_>,
     order_id: &str,
@@ -29,13 +29,13 @@ pub(crate) async fn place_order(
     enqueue(tx, event).await
 }
 
-/// Many events in one statement (a further one for each 1,000 events or 32 MiB).
+/// Enqueues a payment reminder for each order, as one batch.
 pub(crate) async fn remind(
     tx: &mut sqlx::PgTransaction<'_>,
     order_ids: &[&str],
 ) -> Result<Vec<Enqueued>, EnqueueError> {
     let reminders = order_ids.iter().map(|order_id| {
-        // The delay counts by the database's clock.
+        // The delay is measured by the database's clock.
         NewEvent::new("Order", *order_id).event_type("PaymentDue").delay(Duration::from_secs(24 * 60 * 60))
     });
     enqueue_all(tx, reminders).await

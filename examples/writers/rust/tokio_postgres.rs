@@ -1,10 +1,10 @@
-//! An order and its event with tokio-postgres.
+//! Writes an order and its event with tokio-postgres.
 
 // docs: begin
 use outbox_schema::tokio_postgres::enqueue;
 use outbox_schema::{Enqueued, NewEvent};
 
-/// Inserts the order and tells of it, in the caller's transaction.
+/// Inserts the order and its event in the caller's transaction.
 pub(crate) async fn place_order(
     tx: &tokio_postgres::Transaction<'_>,
     order_id: &str,

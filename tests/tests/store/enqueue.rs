@@ -1,4 +1,5 @@
-//! Enqueueing on PostgreSQL: what outbox-schema writes and what rights it needs, on every version there is.
+//! Tests the rows that `outbox-schema` writes through sqlx and the privileges it needs, on each PostgreSQL
+//! test server.
 
 use std::time::Duration;
 
@@ -7,11 +8,11 @@ use outbox_schema::{Enqueued, NewEvent, Outbox, enqueue, enqueue_all};
 use outbox_tests::postgres::{Postgres, shared};
 use sqlx::{AssertSqlSafe, Connection, PgConnection, Row};
 
-/// A database with the outbox in this schema, and a connection as a role that may only INSERT.
+/// A database with an outbox. The `producer` connection uses a role that has only the INSERT privilege.
 pub(crate) struct Database {
     pub(crate) owner: PgConnection,
     pub(crate) producer: PgConnection,
-    /// As that role.
+    /// The connection URL for the producer role.
     pub(crate) url: String,
 }
 
@@ -66,7 +67,7 @@ async fn every_field_is_stored_by_a_role_that_may_only_insert() {
         assert_eq!(row.get::<String, _>("aggregate_type"), "Order");
         assert_eq!(row.get::<String, _>("aggregate_id"), "101");
         assert_eq!(row.get::<String, _>("event_type"), "OrderCreated");
-        // Byte for byte, white space included.
+        // The payload is stored byte for byte, including whitespace.
         assert_eq!(row.get::<String, _>("json"), "{\"total\": 1.0,  \"note\": \"ü\"}");
         assert_eq!(row.get::<Option<Vec<u8>>, _>("payload_bytes"), None);
         assert_eq!(row.get::<String, _>("content_type"), "application/vnd.order+json");
@@ -125,7 +126,7 @@ async fn an_idempotency_key_inserts_once() {
         let first = enqueue(&mut db.producer, event(1)).await.unwrap();
         let mut tx = db.producer.begin().await.unwrap();
         let again = enqueue(&mut tx, event(2)).await.unwrap();
-        // The transaction is still good.
+        // The transaction is still usable.
         enqueue(&mut tx, NewEvent::new("Invoice", "2")).await.unwrap();
         tx.commit().await.unwrap();
         assert_eq!(again, Enqueued::Duplicate(first.id()));
@@ -154,7 +155,7 @@ async fn many_events_keep_their_order_and_tell_duplicates_apart() {
         let keyed = |key: &str| NewEvent::new("Order", "keyed").idempotency_key(key);
         enqueue(&mut db.producer, keyed("old")).await.unwrap();
         let plain: Vec<NewEvent> = (0..2500).map(|n| NewEvent::new("Order", n.to_string())).collect();
-        // Without keys among them INSERT is right enough.
+        // The INSERT privilege is sufficient for a batch without idempotency keys.
         let inserted = enqueue_all(&mut db.producer, plain.clone()).await.unwrap();
         assert!(inserted.iter().zip(&plain).all(|(one, event)| *one == Enqueued::Inserted(event.event_id())));
 

@@ -1,4 +1,5 @@
-//! `outbox_enqueue`, the function that other languages call: as the crate outbox-schema does it, on every version there is.
+//! Tests that the SQL function `outbox_enqueue` behaves like the `outbox-schema` crate, on each PostgreSQL
+//! test server.
 
 use outbox_schema::{NewEvent, idempotent_id};
 use outbox_store::SchemaState;
@@ -12,7 +13,7 @@ use uuid::Uuid;
 
 use crate::enqueue::database;
 
-/// Calls the function with these arguments; `None` when the row was there already.
+/// Calls `outbox_enqueue` and returns the event's id, or `None` for a duplicate.
 async fn call(connection: &mut PgConnection, arguments: &str) -> Result<Option<Uuid>, sqlx::Error> {
     let sql = format!("SELECT outbox_enqueue({arguments})");
     sqlx::query_scalar(AssertSqlSafe(sql)).fetch_one(connection).await
@@ -41,7 +42,7 @@ async fn every_argument_is_stored_for_a_role_that_may_only_insert() {
         assert_eq!(text("aggregate_type"), "Order");
         assert_eq!(text("aggregate_id"), "101");
         assert_eq!(text("event_type"), "OrderCreated");
-        // Byte for byte, white space included.
+        // The payload is stored byte for byte, including whitespace.
         assert_eq!(text("json"), "{\"total\": 1.0,  \"note\": \"ü\"}");
         assert_eq!(text("content_type"), "application/vnd.order+json");
         assert_eq!(text("head"), r#"{"traceparent":"00-1-2-01", "quoted":"a\"b\\c"}"#);
@@ -107,7 +108,7 @@ async fn payloads_keep_their_kind() {
     }
 }
 
-/// Keys give the same ids as in Rust, and so are duplicates whichever way the first came.
+/// SQL and Rust derive the same id from an idempotency key, so they detect each other's duplicates.
 #[tokio::test]
 async fn idempotency_keys_are_those_of_the_crate() {
     let long = "k".repeat(1024);
@@ -164,7 +165,7 @@ async fn times_count_from_the_databases_clock() {
             call(&mut tx, &format!("'Order', '1', {when}")).await.unwrap().unwrap();
         }
         tx.commit().await.unwrap();
-        // now() is the transaction's start, which lies before the pause.
+        // `created_at` is the transaction's start time, so the measured delay includes the sleep.
         let waits = db
             .column(
                 "SELECT CASE WHEN available_at IS NULL THEN 'ready'
@@ -191,12 +192,12 @@ async fn an_event_at_every_limit_is_accepted() {
             call(&mut db.producer, arguments).await.unwrap(),
             Some(idempotent_id(&"x".repeat(128), &"x".repeat(1024)))
         );
-        // A backslash and letters are no NUL.
+        // An escaped backslash followed by `u0000` must not be mistaken for NUL.
         call(&mut db.producer, "'Order', '1', headers => '{\"a\": \"\\\\u0000\"}'").await.unwrap();
     }
 }
 
-/// The crate's own words where it has the same limit.
+/// For limits that `outbox-schema` also enforces, the function uses the same wording as the crate.
 #[tokio::test]
 async fn errors_name_the_argument_and_give_a_hint() {
     let cases = [
@@ -279,7 +280,7 @@ async fn errors_name_the_argument_and_give_a_hint() {
     }
 }
 
-/// Everybody may call it, and nobody gets a right by it.
+/// Any role can call the function, but it runs with the caller's privileges.
 #[tokio::test]
 async fn without_the_right_to_insert_it_inserts_nothing() {
     for server in shared() {
@@ -297,7 +298,8 @@ async fn without_the_right_to_insert_it_inserts_nothing() {
 async fn it_works_in_any_schema_regardless_of_session_settings() {
     for server in shared() {
         let mut db = database(server, "my \"out box").await;
-        // Neither a table of the same name nor an old way to write strings leads it astray.
+        // The function must be unaffected by a temporary table of the same name and by legacy string
+        // escaping.
         let session = "CREATE TEMP TABLE outbox_tasks (id uuid); SET standard_conforming_strings = off";
         sqlx::raw_sql(session).execute(&mut db.producer).await.unwrap();
         let id: Option<Uuid> = sqlx::query_scalar(
@@ -311,7 +313,7 @@ async fn it_works_in_any_schema_regardless_of_session_settings() {
     }
 }
 
-/// A database from before it existed is behind, and gets it by `migrate`.
+/// A database that predates the function is reported as out of date, and `migrate` installs the function.
 #[tokio::test]
 async fn it_is_added_to_a_database_that_lacks_it() {
     for server in shared() {
@@ -326,7 +328,7 @@ async fn it_is_added_to_a_database_that_lacks_it() {
     }
 }
 
-/// What a text argument may be, and what not.
+/// Returns a mix of valid and invalid values for a text argument.
 fn texts() -> Vec<Option<String>> {
     let short = ["", "a", "Order", "ü b", "\u{1}", "a\u{1}b", "a\rb", "a\n", "\r"].map(str::to_owned);
     let long = [127, 128, 129, 255, 256, 1024, 1025].map(|length| "x".repeat(length));
@@ -352,7 +354,8 @@ const HEADERS: [&str; 16] = [
     "\"a\"",
 ];
 
-/// Plain events are judged in one expression, all others argument by argument. A priority makes the difference.
+/// The function validates simple events with one expression, and other events argument by argument. Passing a
+/// priority forces the slower path.
 #[tokio::test]
 async fn the_fast_path_agrees_with_full_validation() {
     const PLAIN: &str =

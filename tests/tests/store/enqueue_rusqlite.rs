@@ -1,4 +1,4 @@
-//! Enqueueing through rusqlite: the same rows and answers as through sqlx.
+//! Tests that enqueueing through rusqlite produces the same rows and outcomes as through sqlx.
 
 use std::time::Duration;
 
@@ -46,7 +46,7 @@ async fn every_field_is_stored_as_through_sqlx() {
             .priority(-3)
     };
     let bytes = || NewEvent::new("Order", "1").bytes(vec![0, 0xff, b'\'', 0]);
-    // Rounded up to a millisecond.
+    // SQLite delays are rounded up to a whole millisecond.
     let delayed =
         || NewEvent::new("Order", "1").delay(Duration::from_millis(3_599_999) + Duration::from_micros(1));
     for event in [event(), bytes(), delayed()] {

@@ -1,4 +1,5 @@
-//! Enqueueing through tokio-postgres: the same rows, rights and answers as through sqlx, on every version there is.
+//! Tests that enqueueing through tokio-postgres behaves like sqlx and needs the same privileges, on each
+//! PostgreSQL test server.
 
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use tokio_postgres::{Client, NoTls};
 
 use crate::enqueue::{Database, database};
 
-/// A client as the role that may only INSERT, which may also write the application's own table.
+/// Connects as the INSERT-only producer role, and creates an `orders` table that it can write to.
 async fn client(db: &mut Database) -> Client {
     let (client, connection) = tokio_postgres::connect(&db.url, NoTls).await.unwrap();
     tokio::spawn(connection);
@@ -45,7 +46,7 @@ async fn every_field_is_stored_by_a_role_that_may_only_insert() {
         outbox_schema::enqueue(&mut db.producer, NewEvent::new("Order", "101").bytes([0, 0xff, b'\'']))
             .await
             .unwrap();
-        // Each is as what sqlx has written: all columns but identity and times.
+        // Both drivers must write identical rows, except for ids, sequence numbers and timestamps.
         let rows = db
             .column(
                 "SELECT (to_jsonb(t) - '{id,seq,created_at,updated_at,available_at}'::text[])::text || payload::text ||
@@ -89,7 +90,7 @@ async fn an_idempotency_key_inserts_once() {
         let first = enqueue(&client, keyed()).await.unwrap();
         let tx = client.transaction().await.unwrap();
         assert_eq!(enqueue(&tx, keyed()).await.unwrap(), Enqueued::Duplicate(first.id()));
-        // The transaction is still good.
+        // The transaction is still usable.
         enqueue(&tx, NewEvent::new("Invoice", "2")).await.unwrap();
         tx.commit().await.unwrap();
         assert_eq!(db.column("SELECT aggregate_id FROM outbox_tasks ORDER BY seq").await, ["1", "2"]);
@@ -103,7 +104,7 @@ async fn many_events_keep_their_order_and_tell_duplicates_apart() {
         let client = client(&mut db).await;
         let keyed = |key: &str| NewEvent::new("Order", "keyed").idempotency_key(key);
         let plain: Vec<NewEvent> = (0..2500).map(|n| NewEvent::new("Order", n.to_string())).collect();
-        // Without keys among them INSERT is right enough.
+        // The INSERT privilege is sufficient for a batch without idempotency keys.
         let inserted = enqueue_all(&client, plain.clone()).await.unwrap();
         assert!(inserted.iter().zip(&plain).all(|(one, event)| *one == Enqueued::Inserted(event.event_id())));
 

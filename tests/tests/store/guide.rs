@@ -1,4 +1,5 @@
-//! The Rust of `README.md` and `docs/writing.md`: the files that it shows are compiled here, and run.
+//! Runs the Rust examples in `README.md` and `docs/writing.md`, and the SQL in the producer and consumer
+//! guides.
 
 use outbox_schema::{Enqueued, Outbox, idempotent_id};
 use outbox_tests::postgres::shared;
@@ -77,7 +78,7 @@ fn rusqlite() {
     assert_eq!(payload, "{\"total_cents\":4200}");
 }
 
-/// What the text says in passing.
+/// The producer guide describes these two calls in prose, without a code block.
 #[tokio::test]
 async fn custom_schema() {
     let mut db = database(&shared()[0], "messaging").await;
@@ -89,7 +90,7 @@ async fn custom_schema() {
     assert_eq!(rows, ["101", "102"]);
 }
 
-/// Every SQL statement that the guide shows, on the engine that it names.
+/// Runs every SQL block of the producer guide on the engine that it names, or else on PostgreSQL.
 #[tokio::test]
 async fn sql() {
     let guide = include_str!("../../../docs/writing.md");

@@ -1,5 +1,5 @@
--- No conflict target: naming one takes the right to read the column, and a producer may have only INSERT. Ordered, so
--- that seq follows the order of the events.
+-- ON CONFLICT names no column, because that would require the SELECT privilege and a producer may have only
+-- INSERT. ORDER BY ensures that seq values are assigned in input order.
 INSERT INTO {table} (id, queue, aggregate_type, aggregate_id, event_type, payload, payload_bytes, content_type,
     headers, destination, max_retries, priority, available_at)
 SELECT id, queue, aggregate_type, aggregate_id, event_type, payload::json, payload_bytes, content_type,

@@ -1,4 +1,4 @@
--- As postgres_insert.sql, and says which ids are new.
+-- Like postgres_insert.sql, but returns the ids of the new rows.
 INSERT INTO {table} (id, queue, aggregate_type, aggregate_id, event_type, payload, payload_bytes, content_type,
     headers, destination, max_retries, priority, available_at)
 SELECT id, queue, aggregate_type, aggregate_id, event_type, payload::json, payload_bytes, content_type,

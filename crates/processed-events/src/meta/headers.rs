@@ -1,4 +1,4 @@
-//! Metadata in headers.
+//! Parses event metadata from message headers.
 
 use std::borrow::Cow;
 
@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::{EventMeta, MetaError};
 
-/// Whose headers: what CloudEvents attributes are called, and how their values are written.
+/// A CloudEvents protocol binding, which determines how attributes are named and encoded in headers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Binding {
     Kafka,
@@ -19,11 +19,11 @@ pub(super) enum Binding {
 }
 
 impl Binding {
-    /// The attribute's name, if the header is one.
+    /// Returns the CloudEvents attribute name if `header` starts with this binding's prefix.
     fn attribute(self, header: &str) -> Option<&str> {
         let prefixes: &[&str] = match self {
             Self::Kafka => &["ce_"],
-            // The AMQP binding has both; the relay writes the first.
+            // The AMQP binding allows both prefixes. The relay uses the first.
             Self::Amqp => &["cloudEvents_", "cloudEvents:"],
             Self::Redis | Self::Nats | Self::Http => &["ce-"],
         };
@@ -38,7 +38,7 @@ impl Binding {
     }
 }
 
-/// Those headers of a message that say something about the event, as they came.
+/// The values of a message's metadata headers, before validation.
 #[derive(Debug)]
 pub(super) struct Headers {
     outbox: RawEnvelope,
@@ -47,7 +47,7 @@ pub(super) struct Headers {
     pub(super) traceparent: Option<String>,
 }
 
-/// The raw envelope.
+/// The `outbox-*` headers of the raw envelope.
 #[derive(Debug, Default)]
 struct RawEnvelope {
     id: Option<String>,
@@ -59,7 +59,7 @@ struct RawEnvelope {
     created_at: Option<String>,
 }
 
-/// A CloudEvent's.
+/// The context attributes of a CloudEvent.
 #[derive(Debug, Default)]
 pub(super) struct Attributes {
     pub(super) id: Option<String>,
@@ -90,7 +90,7 @@ impl Headers {
     fn insert(&mut self, binding: Binding, name: &str, value: &[u8]) {
         let is_attribute = binding.attribute(name).is_some();
         let Some(slot) = self.slot(binding, name) else { return };
-        // Of two with one name the first is the relay's.
+        // Keep the first of two headers with the same name, because the relay writes its headers first.
         if slot.is_some() {
             return;
         }
@@ -99,7 +99,7 @@ impl Headers {
         *slot = Some(if encoded { percent_decoded(&text).into_owned() } else { text.into_owned() });
     }
 
-    /// Where the header's value belongs.
+    /// Returns the field that stores this header, or `None` if the header is unknown.
     fn slot(&mut self, binding: Binding, name: &str) -> Option<&mut Option<String>> {
         if let Some(attribute) = binding.attribute(name) {
             let attributes = &mut self.attributes;
@@ -127,7 +127,8 @@ impl Headers {
         }
     }
 
-    /// A raw event may carry attributes of the application's own: what is the relay's decides.
+    /// Builds the metadata. The `outbox-*` headers take precedence, because an application may add its own
+    /// CloudEvents headers to a raw event.
     pub(super) fn meta(self) -> Result<EventMeta, MetaError> {
         let meta = match (self.outbox.id.is_some(), self.attributes.id.is_some()) {
             (true, _) => self.outbox.meta()?,
@@ -165,7 +166,7 @@ impl Attributes {
             seq: seq("outboxseq", self.outboxseq)?,
             queue: None,
             aggregate_type: percent_decoded(path).into_owned(),
-            // An empty subject is not allowed, so there is none.
+            // CloudEvents forbids an empty subject, so the relay omits it when the aggregate id is empty.
             aggregate_id: self.subject.unwrap_or_default(),
             event_type: Some(required("type", self.kind)?),
             created_at: created_at("time", self.time)?,
@@ -195,7 +196,7 @@ pub(super) fn created_at(name: &'static str, value: Option<String>) -> Result<Of
         .map_err(|_| MetaError::Invalid { name, expected: "an RFC 3339 timestamp" })
 }
 
-/// Without its percent-encoding; what is none stays as it is.
+/// Decodes percent-encoding, leaving invalid escape sequences unchanged.
 fn percent_decoded(text: &str) -> Cow<'_, str> {
     if !text.contains('%') {
         return text.into();

@@ -1,4 +1,4 @@
-//! Metadata in documents. Payloads are passed over, not read.
+//! Parses event metadata from structured-mode CloudEvents and from file sink lines. Payloads are skipped.
 
 use std::collections::BTreeMap;
 
@@ -64,7 +64,7 @@ pub(super) fn from_line(line: &[u8]) -> Result<EventMeta, MetaError> {
     })
 }
 
-/// serde's own text may show what it found: only the place is passed on.
+/// Parses JSON. An error reports only its position, because serde's message could reveal the content.
 fn parse<T: DeserializeOwned>(json: &[u8]) -> Result<T, MetaError> {
     serde_json::from_slice(json)
         .map_err(|error| MetaError::NotJson { line: error.line(), column: error.column() })

@@ -1,4 +1,4 @@
-//! What the relay's sinks say about an event.
+//! Parses the metadata that the relay sends with each event.
 
 mod headers;
 mod json;
@@ -8,40 +8,40 @@ use uuid::Uuid;
 
 use headers::{Binding, Headers};
 
-/// Why a message's metadata could not be read. It never shows what a message holds.
+/// An error from parsing a message's metadata. It never includes header values or the payload.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum MetaError {
-    /// There is neither an `outbox-id` nor the attribute `id` of a CloudEvent in binary mode.
+    /// The message has neither an `outbox-id` header nor a binary-mode CloudEvents `id` attribute.
     #[error(
         "the message has neither an `outbox-id` header nor a CloudEvents `id` attribute; check that it came from the relay, or use from_cloudevent for a structured-mode CloudEvent"
     )]
     NotAnEvent,
-    /// Something that the relay always writes is not there.
+    /// A required header or attribute is missing.
     #[error("`{0}` is missing; check that the message came from the relay")]
     Missing(&'static str),
-    /// Something is not in the form in which the relay writes it.
+    /// A header or attribute has an invalid format.
     #[error("`{name}` is not {expected}")]
     Invalid {
-        /// What it is called in the message.
+        /// The name of the header or attribute.
         name: &'static str,
-        /// The form in which the relay writes it.
+        /// A description of the expected format.
         expected: &'static str,
     },
-    /// The document is no JSON object of the expected form.
+    /// The input is not a JSON object with the expected structure.
     #[error("not the expected JSON document (line {line}, column {column})")]
     NotJson {
-        /// Where, from 1.
+        /// The line of the error, starting at 1.
         line: usize,
-        /// Where, from 1.
+        /// The column of the error, starting at 1.
         column: usize,
     },
 }
 
-/// What the relay says about an event, whatever the sink and the envelope.
+/// The metadata of a delivered event, independent of the sink and envelope.
 ///
-/// The constructors named after brokers take names and values of a message's headers and read both the raw envelope and
-/// CloudEvents in binary mode. Names are compared without regard to case; headers they do not know are passed over.
+/// The broker-specific constructors take the message's headers as name-value pairs. They support both the raw
+/// envelope and binary-mode CloudEvents. Header names are case-insensitive, and unknown headers are ignored.
 ///
 /// ```
 /// use processed_events::EventMeta;
@@ -61,42 +61,45 @@ pub enum MetaError {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct EventMeta {
-    /// The event's identity: what to give to `once`.
+    /// The event's unique id. Pass it to `once` to deduplicate.
     pub id: Uuid,
-    /// Its place in the order of its outbox: what to give to [`SeqGuard`](crate::SeqGuard).
+    /// The event's sequence number in the outbox. Pass it to [`SeqGuard`](crate::SeqGuard) to check ordering.
     pub seq: i64,
-    /// The queue of the outbox; CloudEvents do not say it.
+    /// The outbox queue, or `None` for CloudEvents, which do not include it.
     pub queue: Option<String>,
-    /// What kind of thing the event is about.
+    /// The type of entity that the event describes, such as `Order`.
     pub aggregate_type: String,
-    /// Which of them. With the type, it is the ordering key.
+    /// The id of the entity. Together with `aggregate_type`, it forms the ordering key.
     pub aggregate_id: String,
-    /// What happened, if its row says so. A CloudEvent must have a type: there the aggregate's stands in for none.
+    /// The event type, if the producer set one. CloudEvents require a type, so they fall back to the
+    /// aggregate type.
     pub event_type: Option<String>,
-    /// When its row was written, by the database's clock.
+    /// The time when the event was enqueued, according to the database's clock.
     pub created_at: OffsetDateTime,
-    /// Media type of the payload. The lines of the file and stdout sinks have it only where the application set the
-    /// header `content-type`.
+    /// The payload's media type.
+    ///
+    /// The file and stdout sinks do not write the event's `content_type` column. For them, this field is set
+    /// only if the producer added a `content-type` header.
     pub content_type: Option<String>,
-    /// Trace context of the transaction that wrote it, if the application passed it on.
+    /// The producer's W3C trace context, if it attached one.
     pub traceparent: Option<String>,
 }
 
 impl EventMeta {
-    /// From the headers of a Kafka record; a header without a value counts as an empty one.
+    /// Parses the headers of a Kafka record. Pass a null header value as an empty one.
     ///
     /// # Errors
-    /// [`MetaError`], when it is no message of the relay.
+    /// Returns a [`MetaError`] if the relay's metadata is missing or malformed.
     pub fn from_kafka<N: AsRef<str>, V: AsRef<[u8]>>(
         headers: impl IntoIterator<Item = (N, V)>,
     ) -> Result<Self, MetaError> {
         Headers::collect(Binding::Kafka, headers).meta()
     }
 
-    /// From the `content_type` property of an AMQP 0.9.1 message and those of its headers that are strings.
+    /// Parses the `content_type` property and the string-valued headers of an AMQP 0.9.1 message.
     ///
     /// # Errors
-    /// [`MetaError`], when it is no message of the relay.
+    /// Returns a [`MetaError`] if the relay's metadata is missing or malformed.
     pub fn from_amqp<N: AsRef<str>, V: AsRef<[u8]>>(
         content_type: Option<&str>,
         headers: impl IntoIterator<Item = (N, V)>,
@@ -106,54 +109,56 @@ impl EventMeta {
         Ok(meta)
     }
 
-    /// From the fields of an entry of a Redis stream; `payload` may be among them.
+    /// Parses the fields of a Redis stream entry. The `payload` field is ignored.
     ///
     /// # Errors
-    /// [`MetaError`], when it is no message of the relay.
+    /// Returns a [`MetaError`] if the relay's metadata is missing or malformed.
     pub fn from_redis<N: AsRef<str>, V: AsRef<[u8]>>(
         fields: impl IntoIterator<Item = (N, V)>,
     ) -> Result<Self, MetaError> {
         Headers::collect(Binding::Redis, fields).meta()
     }
 
-    /// From the headers of a NATS message.
+    /// Parses the headers of a NATS message.
     ///
     /// # Errors
-    /// [`MetaError`], when it is no message of the relay.
+    /// Returns a [`MetaError`] if the relay's metadata is missing or malformed.
     pub fn from_nats<N: AsRef<str>, V: AsRef<[u8]>>(
         headers: impl IntoIterator<Item = (N, V)>,
     ) -> Result<Self, MetaError> {
         Headers::collect(Binding::Nats, headers).meta()
     }
 
-    /// From the headers of an HTTP request.
+    /// Parses the headers of an HTTP request.
     ///
     /// # Errors
-    /// [`MetaError`], when it is no message of the relay.
+    /// Returns a [`MetaError`] if the relay's metadata is missing or malformed.
     pub fn from_http<N: AsRef<str>, V: AsRef<[u8]>>(
         headers: impl IntoIterator<Item = (N, V)>,
     ) -> Result<Self, MetaError> {
         Headers::collect(Binding::Http, headers).meta()
     }
 
-    /// From the body of a CloudEvent in structured mode (`application/cloudevents+json`), by any broker. Its
-    /// [`traceparent`](Self::traceparent) is not in the document: [`with_headers`](Self::with_headers) adds it.
+    /// Parses the body of a structured-mode CloudEvent (`application/cloudevents+json`) from any broker.
+    ///
+    /// The body does not contain the [`traceparent`](Self::traceparent). Add it with
+    /// [`with_headers`](Self::with_headers).
     ///
     /// # Errors
-    /// [`MetaError`], when it is no document of the relay.
+    /// Returns a [`MetaError`] if the relay's metadata is missing or malformed.
     pub fn from_cloudevent(body: &[u8]) -> Result<Self, MetaError> {
         json::from_cloudevent(body)
     }
 
-    /// From a line of the file or stdout sink.
+    /// Parses a line written by the file or stdout sink.
     ///
     /// # Errors
-    /// [`MetaError`], when it is no line of the relay.
+    /// Returns a [`MetaError`] if the relay's metadata is missing or malformed.
     pub fn from_line(line: &[u8]) -> Result<Self, MetaError> {
         json::from_line(line)
     }
 
-    /// The same with the `traceparent` of these headers, if they have one.
+    /// Sets `traceparent` from `headers`, if they contain one.
     #[must_use]
     pub fn with_headers<N: AsRef<str>, V: AsRef<[u8]>>(
         mut self,

@@ -1,4 +1,4 @@
-//! What the relay writes, spelled out; that it does write so is seen with real brokers, in the end-to-end tests.
+//! Tests metadata parsing with fixed messages. The end-to-end tests cover messages from real brokers.
 
 use time::macros::datetime;
 
@@ -47,7 +47,7 @@ fn expected_of_a_cloudevent() -> EventMeta {
     EventMeta { queue: None, ..expected() }
 }
 
-/// The CloudEvent's attributes under this prefix, and what is beside them.
+/// Returns the headers of a binary-mode CloudEvent whose attribute names start with `prefix`.
 fn cloudevent(prefix: &str) -> Vec<(String, String)> {
     let attributes = ATTRIBUTES.map(|(name, value)| (format!("{prefix}{name}"), value.to_owned()));
     let other_headers = RAW[7..].iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));

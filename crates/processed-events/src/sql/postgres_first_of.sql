@@ -1,4 +1,4 @@
--- In the order of the array, which is sorted: two batches wait for each other in one direction only.
+-- Inserts in array order. The caller sorts the array, so two batches cannot deadlock.
 INSERT INTO {table} (event_id, processed_at)
 SELECT event_id, now()
 FROM unnest($1::text[]) WITH ORDINALITY AS batch (event_id, position)

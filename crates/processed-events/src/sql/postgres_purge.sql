@@ -1,5 +1,5 @@
--- SKIP LOCKED: two purges at once share the work. Rows are never updated, so a ctid stays what it is. $1 is in
--- microseconds.
+-- SKIP LOCKED lets concurrent purges share the work. Rows are never updated, so their ctid is stable.
+-- $1 is the retention period in microseconds.
 DELETE FROM {table} WHERE ctid = ANY (ARRAY(
     SELECT ctid FROM {table}
     WHERE processed_at < now() - $1::bigint * interval '1 microsecond'

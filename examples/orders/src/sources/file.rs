@@ -1,5 +1,7 @@
-//! The file sink's lines. Nothing remembers how far they were read: a consumer begins at the first line, and what it has
-//! processed before are duplicates.
+//! Reads events from the file sink's output.
+//!
+//! The read position is not stored. After a restart, the consumer reads the whole file again and skips
+//! processed events as duplicates.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -16,13 +18,13 @@ use tokio::time::sleep;
 use super::Source;
 use crate::event::Event;
 
-/// Time between two looks for more.
+/// How often to check the file for new lines.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(super) struct Lines {
     path: PathBuf,
     file: Option<BufReader<File>>,
-    /// What has been read of the next line.
+    /// The part of the next line that has been read so far.
     line: Vec<u8>,
 }
 
@@ -48,7 +50,7 @@ impl Source for Lines {
             let line = std::mem::take(&mut self.line);
             match event(&line) {
                 Ok(event) => return Ok(event),
-                // A relay was killed while it wrote. It has not counted as delivered, so it is delivered again.
+                // A relay was killed while writing this line. It will deliver the event again.
                 Err(error) => {
                     tracing::warn!(error = format!("{error:#}"), "skipping an incomplete line");
                 }

@@ -1,5 +1,7 @@
-//! A webhook that the relay's HTTP sink posts to. The answer is the acknowledgement: 204 once the transaction has
-//! committed; anything else, a lost connection too, and the relay posts the event again.
+//! Receives events as webhooks from the relay's HTTP sink.
+//!
+//! The endpoint acknowledges an event with status 204 after the transaction commits. After a 503 response or
+//! a lost connection, the relay sends the event again.
 
 use anyhow::{Context, Result};
 use async_trait::async_trait;
@@ -15,7 +17,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::Source;
 use crate::event::Event;
 
-/// An event, and whom to tell that it is processed.
+/// An event, and the channel that notifies its HTTP handler once the event is processed.
 type Request = (Event, oneshot::Sender<()>);
 
 pub(super) struct Webhook {
@@ -58,7 +60,7 @@ impl Source for Webhook {
     }
 
     async fn acknowledge(&mut self) -> Result<()> {
-        // A relay that is gone asks again.
+        // Sending fails if the relay has disconnected, in which case it will redeliver the event.
         let _ = self.waiting.take().map(|done| done.send(()));
         Ok(())
     }

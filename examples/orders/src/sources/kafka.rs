@@ -1,4 +1,6 @@
-//! A Kafka consumer group. Only offsets of processed events are stored; librdkafka commits them from there.
+//! Reads events as a member of a Kafka consumer group.
+//!
+//! An offset is stored only after its event is processed. librdkafka commits stored offsets periodically.
 
 use anyhow::Result;
 use async_trait::async_trait;
@@ -22,12 +24,13 @@ impl Group {
             .set("bootstrap.servers", brokers)
             .set("group.id", &subscription.group)
             .set("auto.offset.reset", "earliest")
-            // By default an offset is stored before the event is processed: a crash would then lose it.
+            // By default, the offset is stored before the event is processed, so a crash could lose the
+            // event.
             .set("enable.auto.offset.store", "false")
             .set("auto.commit.interval.ms", "1000")
-            // A topic that is not there yet is looked for again.
+            // Refresh often, because the topic may not exist yet.
             .set("topic.metadata.refresh.interval.ms", "1000")
-            // A consumer that was killed gives its partitions up after this.
+            // The partitions of a killed consumer are reassigned after this timeout.
             .set("session.timeout.ms", "6000")
             .create()?;
         consumer.subscribe(&[&subscription.topic])?;

@@ -1,7 +1,7 @@
-//! Where events come from: a module for each of the relay's sinks.
+//! Event sources for the consumer, with one module per sink type.
 //!
-//! Every source hands out an event again until it is acknowledged, which the consumer does after its transaction. What a
-//! crash in between leaves behind is a duplicate, and never a gap.
+//! Every source redelivers an event until it is acknowledged. The consumer acknowledges after it commits, so
+//! a crash can cause a duplicate but cannot lose an event.
 
 mod file;
 mod http;
@@ -24,45 +24,45 @@ use async_trait::async_trait;
 use crate::balances::Balances;
 use crate::event::Event;
 
-/// RabbitMQ's exchange, to which the relay publishes and consumers bind their queues.
+/// The RabbitMQ exchange that the relay publishes to and that consumers bind their queues to.
 pub(crate) const EXCHANGE: &str = "orders";
-/// Messages that a broker may send ahead of their acknowledgement.
+/// Maximum number of unacknowledged messages that the broker may send.
 #[cfg(any(feature = "nats", feature = "rabbitmq", feature = "redis"))]
 const PREFETCH_COUNT: u16 = 100;
 
-/// JetStream's stream for a subject: its name has no dots.
+/// Returns the JetStream stream name for a subject. Stream names cannot contain dots.
 pub(crate) fn stream_name(subject: &str) -> String {
     subject.replace('.', "-")
 }
 
-/// A stream of events, one at a time.
+/// A stream of events that are received and acknowledged one at a time.
 #[async_trait]
 pub(crate) trait Source: Send {
     /// Waits for the next event.
     async fn next(&mut self) -> Result<Event>;
 
-    /// The event that `next` gave last is done with: it need not come again.
+    /// Acknowledges the event that `next` returned last.
     async fn acknowledge(&mut self) -> Result<()>;
 }
 
-/// Which events a consumer wants, and in whose name it reads them.
+/// The topic to read and the consumer group to join.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Subscription {
     /// Topic, routing key, stream or subject that the relay delivers to.
     #[arg(long, default_value = "account.events")]
     pub(crate) topic: String,
-    /// Consumer group, or on RabbitMQ the queue: where the broker remembers how far this consumer is.
+    /// Consumer group (on RabbitMQ, the queue) in which the broker tracks this consumer's progress.
     #[arg(long, default_value = "balances")]
     pub(crate) group: String,
 }
 
-/// A source by its address.
+/// The address of an event source.
 #[derive(Clone, Debug)]
 pub(crate) enum Address {
     File(PathBuf),
-    /// Where to listen for the relay's requests: `host:port`.
+    /// The `host:port` on which to listen for webhooks.
     Http(String),
-    /// `host:port`, several with commas.
+    /// A comma-separated list of `host:port` broker addresses.
     Kafka(String),
     Nats(String),
     RabbitMq(String),
@@ -103,7 +103,7 @@ impl fmt::Display for Address {
 }
 
 impl Address {
-    /// Connects.
+    /// Connects to the source and subscribes to its events.
     pub(crate) async fn open(&self, subscription: &Subscription) -> Result<Box<dyn Source>> {
         Ok(match self {
             Self::File(path) => Box::new(file::Lines::new(path.clone())),
@@ -125,8 +125,10 @@ impl Address {
     }
 }
 
-/// Applies events until something fails. Then nothing is retried here: the process ends, and whoever supervises it
-/// starts it again. Events that were not acknowledged come again.
+/// Applies events until an error occurs.
+///
+/// Errors are not retried. The process exits and relies on a supervisor to restart it, after which
+/// unacknowledged events are redelivered.
 pub(crate) async fn consume(source: &mut dyn Source, balances: &Balances) -> Result<()> {
     loop {
         let event = source.next().await?;

@@ -1,4 +1,5 @@
-//! A durable JetStream consumer. What is not acknowledged within [`ACK_WAIT`] is delivered again.
+//! Reads events through a durable JetStream consumer. Messages not acknowledged within [`ACK_WAIT`] are
+//! redelivered.
 
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use processed_events::EventMeta;
 use super::{PREFETCH_COUNT, Source, Subscription, stream_name};
 use crate::event::Event;
 
-/// Longer than [`PREFETCH_COUNT`] events take.
+/// The acknowledgement timeout. It must exceed the time needed to process [`PREFETCH_COUNT`] events.
 const ACK_WAIT: Duration = Duration::from_secs(5);
 
 pub(super) struct Durable {

@@ -1,5 +1,5 @@
-//! A RabbitMQ queue of the consumer's own, bound to the exchange. What is not acknowledged when the connection ends is
-//! put back.
+//! Reads events from a RabbitMQ queue that the consumer declares and binds to the exchange. RabbitMQ requeues
+//! unacknowledged messages when the connection closes.
 
 use anyhow::{Context, Result};
 use async_trait::async_trait;

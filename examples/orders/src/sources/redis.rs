@@ -1,5 +1,5 @@
-//! A consumer group on a Redis stream. After a crash a consumer reads first what it had been given and did not
-//! acknowledge.
+//! Reads events from a Redis stream through a consumer group. After a restart, the consumer first reads its
+//! pending (unacknowledged) entries.
 
 use std::collections::VecDeque;
 
@@ -13,17 +13,17 @@ use redis::{AsyncConnectionConfig, AsyncTypedCommands, Client, Value};
 use super::{PREFETCH_COUNT, Source, Subscription};
 use crate::event::Event;
 
-/// The consumer's name in its group. One that comes back under its name finds what it left.
+/// The consumer's name within its group. It is fixed so that a restarted consumer finds its pending entries.
 const CONSUMER_NAME: &str = "1";
 
-/// Milliseconds that a read waits for an entry.
+/// Maximum time that a read waits for a new entry, in milliseconds.
 const BLOCK_MS: usize = 1000;
 
 pub(super) struct Group {
     connection: MultiplexedConnection,
     subscription: Subscription,
     entries: VecDeque<StreamId>,
-    /// What was left unacknowledged may not all have been read yet: it is, after this entry.
+    /// The id after which to continue reading pending entries, or `None` once all of them have been read.
     pending_cursor: Option<String>,
     unacknowledged: Option<String>,
 }
@@ -31,7 +31,7 @@ pub(super) struct Group {
 impl Group {
     pub(super) async fn join(url: &str, subscription: &Subscription) -> Result<Self> {
         let client = Client::open(url).context("--from is not a valid Redis URL")?;
-        // A read that blocks takes longer than the client's half second.
+        // A blocking read can exceed the client's default response timeout of 500 ms.
         let config = AsyncConnectionConfig::new().set_response_timeout(None);
         let mut connection = client.get_multiplexed_async_connection_with_config(&config).await?;
         let Subscription { topic, group } = subscription;

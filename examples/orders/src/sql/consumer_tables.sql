@@ -1,4 +1,4 @@
--- applied and duplicates count deliveries, so that one can see what deduplication has done.
+-- The applied and duplicates columns count deliveries, to show the effect of deduplication.
 CREATE TABLE IF NOT EXISTS balances (
     account_id TEXT PRIMARY KEY,
     cents BIGINT NOT NULL,

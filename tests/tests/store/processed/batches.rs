@@ -1,4 +1,4 @@
-//! Many events at once.
+//! Tests marking batches of events with `first_of`.
 
 use processed_events::Outcome::{self, Duplicate, First};
 
@@ -54,7 +54,7 @@ async fn an_invalid_id_does_not_abort_the_transaction() {
                 assert!(error.to_string().starts_with("event id: "), "{error}");
                 assert!(!client.once(bad).await.unwrap_err().is_try_again());
             }
-            // The transaction is still good.
+            // The transaction is still usable.
             assert_eq!(client.once("good").await.unwrap(), First);
             assert_eq!(client.once(&"x".repeat(1024)).await.unwrap(), First);
             client.execute("ROLLBACK").await.unwrap();

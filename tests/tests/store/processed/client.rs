@@ -1,4 +1,4 @@
-//! A consumer's connection through any of the four libraries, and the databases to connect to.
+//! Test databases for consumers, and a client that wraps any of the four drivers.
 
 use std::time::Duration;
 
@@ -11,19 +11,19 @@ use sqlx::{AssertSqlSafe, ConnectOptions, Connection, PgConnection, SqliteConnec
 use tempfile::TempDir;
 use tokio::task::block_in_place;
 
-/// Waiting for a lock has an end, however wrong things go.
+/// Limits lock waits, so that a failing test cannot hang.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Every consumer's effect is counted here.
+/// Test consumers insert a row into this table each time they apply an event.
 const EFFECTS: &str = "CREATE TABLE effects (event_id TEXT NOT NULL)";
 
-/// An empty consumer's database.
+/// A fresh database for a consumer.
 pub(super) enum Database {
     Postgres { server: &'static Postgres, url: String },
     Sqlite(TempDir),
 }
 
-/// A library of two that an engine has.
+/// Selects one of the two drivers that each engine supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Library {
     Sqlx,
@@ -34,9 +34,10 @@ pub(super) enum Library {
 pub(super) const LIBRARIES: [Library; 2] = [Library::Sqlx, Library::Native];
 
 impl Database {
-    /// One on each server there is, and one on SQLite, with the default tables and `effects`.
+    /// Creates a database on SQLite and on each PostgreSQL test server, with the tables `processed_events`
+    /// and `effects`.
     pub(super) async fn all() -> Vec<Self> {
-        // In memory where there is such a place: what is killed here is processes, not the machine.
+        // Prefer a RAM disk. These tests only kill processes, so the data need not survive a power failure.
         let directory = TempDir::new_in("/dev/shm").or_else(|_| TempDir::new()).unwrap();
         let mut all = vec![Self::Sqlite(directory)];
         for server in shared() {
@@ -61,17 +62,17 @@ impl Database {
         matches!(self, Self::Postgres { .. })
     }
 
-    /// The statement that begins a transaction as the guide recommends it.
+    /// Returns the `BEGIN` statement that the consumer guide recommends for this engine.
     pub(super) fn begin(&self) -> &'static str {
         if self.is_postgres() { "BEGIN" } else { "BEGIN IMMEDIATE" }
     }
 
-    /// The same thing in either dialect.
+    /// Returns the SQL variant for this database's engine.
     pub(super) fn dialect<'a>(&self, postgres: &'a str, sqlite: &'a str) -> &'a str {
         if self.is_postgres() { postgres } else { sqlite }
     }
 
-    /// What sqlx connects to.
+    /// Returns the connection URL for sqlx.
     pub(super) fn url(&self) -> String {
         match self {
             Self::Postgres { url, .. } => url.clone(),
@@ -90,7 +91,7 @@ impl Database {
                     format!("host=127.0.0.1 port={} user=postgres dbname={database}", server.port());
                 let connecting = ::tokio_postgres::connect(&options, ::tokio_postgres::NoTls);
                 let (client, connection) = connecting.await.unwrap();
-                // Its errors are the client's as well.
+                // Connection errors also surface through the client, so they can be ignored here.
                 tokio::spawn(async { drop(connection.await) });
                 Client::TokioPostgres(client)
             }
@@ -108,7 +109,7 @@ impl Database {
     }
 }
 
-/// A connection. Transactions are begun and ended in SQL, so that all libraries are driven alike.
+/// A connection through any driver. Tests control transactions with plain SQL, which works for all of them.
 pub(super) enum Client {
     SqlxPostgres(PgConnection),
     TokioPostgres(::tokio_postgres::Client),
@@ -117,20 +118,20 @@ pub(super) enum Client {
 }
 
 impl Client {
-    /// Runs a statement, or several.
+    /// Runs one or more statements.
     pub(super) async fn execute(&mut self, sql: &str) -> Result<(), ProcessedError> {
         let text = AssertSqlSafe(sql.to_owned());
         match self {
             Self::SqlxPostgres(connection) => sqlx::raw_sql(text).execute(connection).await.map(|_| ())?,
             Self::TokioPostgres(client) => client.batch_execute(sql).await?,
             Self::SqlxSqlite(connection) => sqlx::raw_sql(text).execute(connection).await.map(|_| ())?,
-            // The pragmas among them answer with a row, which execute_batch bears.
+            // Some pragmas return a row, which `execute_batch` tolerates.
             Self::Rusqlite(connection) => block_in_place(|| connection.execute_batch(sql))?,
         }
         Ok(())
     }
 
-    /// The number that a query answers with.
+    /// Runs a query that returns a single integer.
     pub(super) async fn number(&mut self, sql: &str) -> i64 {
         let text = AssertSqlSafe(sql.to_owned());
         match self {
@@ -216,7 +217,7 @@ impl Client {
         }
     }
 
-    /// Waits until so many sessions of this PostgreSQL database wait for a lock.
+    /// Waits until at least `sessions` sessions in this PostgreSQL database are blocked on a lock.
     pub(super) async fn until_waiting(&mut self, sessions: i64) {
         let waiting = "SELECT count(*) FROM pg_stat_activity
             WHERE datname = current_database() AND wait_event_type = 'Lock'";

@@ -1,4 +1,4 @@
-//! The guard against arrival out of order.
+//! Tests that `SeqGuard` detects out-of-order events.
 
 use processed_events::Arrival::{InOrder, OutOfOrder};
 
@@ -33,7 +33,7 @@ async fn out_of_order_events_are_detected() {
     }
 }
 
-/// The SQL of the guide for other languages and the library keep the same seqs.
+/// The SQL in the consumer guide and `SeqGuard` can share a table.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn plain_sql_advances_the_guard() {
     let sql = guide_sql("INSERT INTO processed_seqs");
@@ -49,21 +49,22 @@ async fn plain_sql_advances_the_guard() {
     }
 }
 
-/// The later event's transaction is open when the earlier one comes, or the other way round.
+/// An event arrives while another event of the same aggregate is in an open transaction.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn events_of_an_aggregate_wait_for_each_other() {
     for db in Database::all().await {
         let mut observer = db.connect(Library::Sqlx).await;
         observer.migrate_guard().await.unwrap();
         for (round, library) in LIBRARIES.into_iter().enumerate() {
-            // Whether the aggregate is known already, what is open, how that ends, what waits, and its answer.
+            // Columns: whether the aggregate has a row, the open transaction's seq, how that transaction
+            // ends, the waiting transaction's seq, and its expected result.
             for (case, (known, open, end, waits, expected)) in [
                 (false, 5, "COMMIT", 4, OutOfOrder { last: 5 }),
                 (true, 5, "COMMIT", 4, OutOfOrder { last: 5 }),
                 (true, 5, "ROLLBACK", 4, InOrder),
                 (false, 5, "ROLLBACK", 4, InOrder),
                 (true, 4, "COMMIT", 5, InOrder),
-                // Nothing was written, and still the row is locked.
+                // The row is locked even though the open transaction did not update it.
                 (true, 1, "COMMIT", 4, InOrder),
             ]
             .into_iter()

@@ -1,4 +1,4 @@
-//! Consumer processes that are killed between an event's effect and its commit.
+//! Tests consumers that are killed after applying an event, before or during the commit.
 
 use std::io::{BufRead, BufReader, Lines, Write};
 use std::process::{Child, ChildStdout, Stdio};
@@ -8,9 +8,9 @@ use tokio::task::JoinSet;
 
 use super::client::{Database, Library};
 
-/// Killed when effect and mark are done and not committed.
+/// Number of consumers killed after applying and marking an event, but before committing.
 const KILLS: usize = 200;
-/// Killed with the commit on its way.
+/// Number of consumers killed while their commit is in progress.
 const KILLS_AROUND_COMMIT: usize = 40;
 
 struct Consumer {
@@ -35,7 +35,7 @@ impl Consumer {
         self.stdout.next().expect("the consumer exited without responding").unwrap()
     }
 
-    /// Delivers an event and returns what it is to this consumer, which then commits.
+    /// Delivers an event, has the consumer commit, and returns its outcome: `first` or `duplicate`.
     fn process(&mut self, id: &str) -> String {
         self.send_line(id);
         let outcome = self.read_line();
@@ -80,7 +80,7 @@ fn kill_many(db: &Database) {
             victim.send_line("commit");
         }
         victim.kill();
-        // The broker delivers again what was not acknowledged, and once more for good measure.
+        // Simulate a broker that redelivers the unacknowledged event twice.
         let redelivered = survivor.process(&id);
         assert!(
             commits || redelivered == "first",

@@ -1,4 +1,4 @@
-//! Consumers that process each event once: on every PostgreSQL there is and on SQLite, through all four libraries.
+//! Tests the `processed-events` crate with all four drivers, on SQLite and each PostgreSQL test server.
 
 mod batches;
 mod client;

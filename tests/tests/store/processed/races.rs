@@ -1,4 +1,4 @@
-//! Transactions that meet on one event.
+//! Tests concurrent transactions that mark the same events.
 
 use processed_events::{Outcome, ProcessedError};
 use rand::rngs::StdRng;
@@ -9,7 +9,8 @@ use tokio::task::JoinSet;
 
 use super::client::{Client, Database, LIBRARIES};
 
-/// Begins and marks the event in a task of its own; the channel tells when it is about to.
+/// Spawns a task that marks the event in a new transaction. The channel fires just before the transaction
+/// begins.
 fn spawn_mark(db: &Database, mut client: Client, id: String) -> (oneshot::Receiver<()>, MarkTask) {
     let (notify_started, started) = oneshot::channel();
     let begin = db.begin();
@@ -84,7 +85,7 @@ fn assert_try_again<T: std::fmt::Debug>(result: Result<T, ProcessedError>) {
     assert!(error.is_try_again() && error.to_string().starts_with("try the transaction again: "), "{error}");
 }
 
-/// Waiting that is cut short, by the helper's statement and by the consumer's own, whose errors convert.
+/// A lock timeout becomes `TryAgain`, both in the crate's statements and in the consumer's own.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_lock_timeout_is_retryable() {
     for db in Database::all().await {
@@ -104,7 +105,7 @@ async fn a_lock_timeout_is_retryable() {
     }
 }
 
-/// Two single marks in opposite orders: what the batch form avoids.
+/// Two transactions deadlock by calling `once` in opposite orders. `first_of` avoids this by sorting.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_deadlock_says_try_again() {
     for db in Database::all().await.into_iter().filter(Database::is_postgres) {
@@ -135,8 +136,8 @@ async fn a_deadlock_says_try_again() {
 const EVENTS: usize = 120;
 const CONSUMERS: u64 = 6;
 
-/// Every consumer gets every event, in an order of its own, gives up a third of its transactions, and gets what it gave
-/// up again.
+/// Each consumer receives all events in a different order. It rolls back a third of its transactions and
+/// retries those events later.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn consumers_that_race_on_all_events_leave_one_effect_each() {
     for db in Database::all().await {
@@ -153,7 +154,7 @@ async fn consumers_that_race_on_all_events_leave_one_effect_each() {
     }
 }
 
-/// How many events it was the first to process.
+/// Processes all events and returns the number that this consumer applied.
 async fn consume(mut client: Client, begin: &str, seed: u64) -> usize {
     let mut rng = StdRng::seed_from_u64(seed);
     let mut pending: Vec<usize> = (0..EVENTS).collect();
@@ -176,7 +177,7 @@ async fn consume(mut client: Client, begin: &str, seed: u64) -> usize {
     firsts
 }
 
-/// Batches over the same ids in opposite orders, long enough to be several statements.
+/// Two batches contain the same ids in opposite orders, and each needs several statements.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn batches_in_opposite_orders_never_deadlock() {
     const ROUNDS: usize = 12;

@@ -1,4 +1,4 @@
-//! The tables themselves: made, named, written in plain SQL, purged.
+//! Tests creating, naming and purging the consumer's tables, and writing to them with plain SQL.
 
 use std::time::Duration;
 
@@ -9,12 +9,12 @@ use super::client::{Client, Database, LIBRARIES, Library};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
-// As docs/consuming.md shows them.
+// These match the statements in docs/consuming.md, except for the id.
 const POSTGRES: &str = "INSERT INTO processed_events (event_id, processed_at) VALUES ('e1', NOW()) ON CONFLICT (event_id) DO NOTHING";
 const SQLITE: &str = "INSERT INTO processed_events (event_id, processed_at) \
     VALUES ('e1', CAST((julianday('now') - 2440587.5) * 86400000 AS INTEGER)) ON CONFLICT (event_id) DO NOTHING";
 
-/// The statement of docs/consuming.md with this in it.
+/// Returns the first SQL block in docs/consuming.md that contains `part`.
 pub(super) fn guide_sql(part: &str) -> &'static str {
     let guide = include_str!("../../../../docs/consuming.md");
     let mut blocks = guide.split("```sql\n").skip(1).filter_map(|rest| Some(rest.split_once("```")?.0));
@@ -35,7 +35,7 @@ async fn plain_sql_and_the_helper_see_each_others_marks() {
             assert_eq!(client.once("e2").await.unwrap(), Outcome::First);
             client.execute(&statement.replace("e1", "e2")).await.unwrap();
             assert_eq!(client.number("SELECT count(*) FROM processed_events").await, 2);
-            // The time is the same, whoever wrote it.
+            // Plain SQL and the crate must both store the current time, in the same format.
             let spread = db.dialect(
                 "SELECT count(*) FROM processed_events WHERE processed_at NOT BETWEEN now() - interval '1 min' AND now()",
                 "SELECT count(*) FROM processed_events WHERE processed_at NOT BETWEEN (julianday('now') - 2440587.5) * 86400000 - 60000 AND (julianday('now') - 2440587.5) * 86400000",
@@ -45,7 +45,7 @@ async fn plain_sql_and_the_helper_see_each_others_marks() {
     }
 }
 
-/// What would defeat the table is refused: the same id twice, or never purged.
+/// The table rejects values that would break deduplication or that a purge would never delete.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn constraints_reject_invalid_ids_and_timestamps() {
     for db in Database::all().await {
@@ -86,7 +86,7 @@ async fn many_may_migrate_at_once() {
     }
 }
 
-/// A name that needs quoting everywhere, in a schema that does too; the default table is another one.
+/// Uses table and schema names that need quoting. These tables must be independent of the default table.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_consumer_has_its_table() {
     let longest = "x".repeat(50);
@@ -160,7 +160,7 @@ async fn in_named_tables(client: &mut Client, name: &str, round: usize) {
     assert_eq!(outcomes, [Outcome::First, Outcome::First, Outcome::Duplicate], "{name}");
 }
 
-/// Rows of given ages, by the database's clock.
+/// Inserts `rows` ids that were processed `hours` ago, according to the database's clock.
 async fn fill(client: &mut Client, db: &Database, name: &str, rows: u32, hours: u32) {
     let insert = if db.is_postgres() {
         format!(
@@ -191,7 +191,7 @@ async fn a_purge_takes_what_is_older_than_the_horizon_and_nothing_else() {
             assert_eq!(client.number("SELECT count(*) FROM processed_events").await, 35);
             assert_eq!(client.once("old1").await.unwrap(), Outcome::First);
             assert_eq!(client.once("young1").await.unwrap(), Outcome::Duplicate);
-            // A whole number of batches ends too.
+            // The purge also terminates when the row count is a multiple of the batch size.
             assert_eq!(client.purge(DAY / 2, 15).await.unwrap(), 30);
             let error = client.purge(DAY, 0).await.unwrap_err().to_string();
             assert_eq!(error, "batch: must be 1 to 100000 rows");
@@ -217,13 +217,14 @@ async fn plain_sql_purges_as_the_guide_says() {
     }
 }
 
-/// Rows that another purge has in hand are left to it; a consumer that meets one waits and is first.
+/// A purge skips rows that another purge has locked. A consumer that marks such an id waits, then gets
+/// `First`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn purges_share_the_work_and_consumers_wait_for_them() {
     for db in Database::all().await.into_iter().filter(Database::is_postgres) {
         let (mut a, mut b) = (db.connect(Library::Sqlx).await, db.connect(Library::Native).await);
         fill(&mut a, &db, "old", 100, 25).await;
-        // A purge that waited would wait for ever.
+        // Fail instead of hanging if the purge waits for the locked rows.
         b.execute("SET lock_timeout = '10s'").await.unwrap();
         a.execute("BEGIN; DELETE FROM processed_events WHERE event_id IN ('old1', 'old2')").await.unwrap();
         assert_eq!(b.purge(DAY, 10).await.unwrap(), 98);
@@ -238,7 +239,7 @@ async fn purges_share_the_work_and_consumers_wait_for_them() {
 const PURGE_POSTGRES: &str = include_str!("../../../../crates/processed-events/src/sql/postgres_purge.sql");
 const PURGE_SQLITE: &str = include_str!("../../../../crates/processed-events/src/sql/sqlite_purge.sql");
 
-/// With a large table of which little is old, a purge reads little.
+/// A purge must not scan a large table in which few rows have expired.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_purge_finds_old_rows_by_the_index() {
     for db in Database::all().await {
@@ -268,7 +269,7 @@ async fn a_purge_finds_old_rows_by_the_index() {
     }
 }
 
-/// A migration tool runs what `sql` prints.
+/// Runs the output of `sql`, as a migration tool would.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_printed_migration_makes_the_same_table() {
     for db in Database::all().await {
