@@ -17,6 +17,6 @@ pub(crate) async fn place_order(
         .event_type("OrderCreated")
         .idempotency_key(format!("order:{id}:created"))
         .json(&serde_json::json!({ "total_cents": total_cents }))?;
-    enqueue(tx, event).await // in the caller's transaction; its commit is the event's
+    enqueue(tx, event).await // The event commits with the caller's transaction.
 }
 // docs: end

@@ -3,6 +3,7 @@
 
 use outbox_schema::{Enqueued, Outbox, idempotent_id};
 use outbox_tests::postgres::shared;
+use processed_events::{Engine, ProcessedEvents, SeqGuard};
 use sqlx::{AssertSqlSafe, Connection};
 
 use crate::enqueue::{Database, database};
@@ -17,6 +18,21 @@ mod with_sqlx;
 mod with_tokio_postgres;
 
 const ORDERS: &str = include_str!("../../../examples/writers/orders.sql");
+pub(crate) const CONSUMER_GUIDE: &str = include_str!("../../../docs/consuming.md");
+
+/// Returns the SQL code blocks of a Markdown page, in order.
+pub(crate) fn sql_blocks(page: &str) -> impl Iterator<Item = &str> {
+    page.split("```sql\n").skip(1).filter_map(|rest| Some(rest.split_once("```")?.0))
+}
+
+/// Returns the consumer guide's SQL blocks for `engine`. A block that names no engine applies to both.
+fn consumer_blocks(engine: Engine) -> impl Iterator<Item = &'static str> {
+    let other_engine = match engine {
+        Engine::Postgres => "-- SQLite",
+        Engine::Sqlite => "-- PostgreSQL",
+    };
+    sql_blocks(CONSUMER_GUIDE).filter(move |block| !block.starts_with(other_engine))
+}
 
 fn created(order_id: &str) -> Enqueued {
     Enqueued::Inserted(idempotent_id("default", &format!("order:{order_id}:created")))
@@ -92,12 +108,10 @@ async fn custom_schema() {
 
 /// Runs every SQL block of the producer guide on the engine that it names, or else on PostgreSQL.
 #[tokio::test]
-async fn sql() {
+async fn producer_sql() {
     let guide = include_str!("../../../docs/writing.md");
-    let blocks: Vec<&str> =
-        guide.split("```sql\n").skip(1).filter_map(|rest| Some(rest.split_once("```")?.0)).collect();
     let (on_sqlite, on_postgres): (Vec<&str>, Vec<&str>) =
-        blocks.into_iter().partition(|block| block.starts_with("-- SQLite"));
+        sql_blocks(guide).partition(|block| block.starts_with("-- SQLite"));
     assert_eq!((on_sqlite.len(), on_postgres.len()), (1, 4));
     for server in shared() {
         let mut db = database(server, "public").await;
@@ -106,8 +120,48 @@ async fn sql() {
         }
         let rows = db.column("SELECT aggregate_type FROM outbox_tasks ORDER BY seq").await;
         assert_eq!(rows, ["Order", "Order", "Invoice", "Invoice"]);
+        // An event in any other queue would make `outbox check` fail with the quickstart configuration.
+        assert_eq!(db.column("SELECT DISTINCT queue FROM outbox_tasks").await, ["default"]);
     }
     let connection = rusqlite::Connection::open_in_memory().unwrap();
     connection.execute_batch(include_str!("../../../migrations/sqlite/0001_outbox.sql")).unwrap();
     connection.execute_batch(on_sqlite[0]).unwrap();
+}
+
+/// Runs the consumer guide's SQL verbatim on an empty database, then again to simulate a redelivery.
+#[tokio::test]
+async fn consumer_sql() {
+    const ROW_COUNTS: &str =
+        "SELECT (SELECT count(*) FROM processed_events), (SELECT count(*) FROM processed_seqs)";
+    let twice = |engine| consumer_blocks(engine).chain(consumer_blocks(engine));
+    for server in shared() {
+        let url = server.create_database(None).await.unwrap();
+        let mut connection = sqlx::PgConnection::connect(&url).await.unwrap();
+        for block in twice(Engine::Postgres) {
+            sqlx::raw_sql(block).execute(&mut connection).await.expect(block);
+        }
+        let counts: (i64, i64) = sqlx::query_as(ROW_COUNTS).fetch_one(&mut connection).await.unwrap();
+        assert_eq!(counts, (1, 1));
+    }
+    let connection = rusqlite::Connection::open_in_memory().unwrap();
+    for block in twice(Engine::Sqlite) {
+        connection.execute_batch(block).expect(block);
+    }
+    let counts: (i64, i64) = connection.query_row(ROW_COUNTS, [], |row| row.try_into()).unwrap();
+    assert_eq!(counts, (1, 1));
+}
+
+#[test]
+fn the_consumer_guide_creates_the_same_tables_as_the_crate() {
+    /// Splits SQL into words, ignoring comments and identifier quotes.
+    fn words(sql: &str) -> Vec<String> {
+        let code = sql.lines().filter_map(|line| line.split("--").next());
+        code.flat_map(str::split_whitespace).map(|word| word.replace('"', "")).collect()
+    }
+    for engine in [Engine::Postgres, Engine::Sqlite] {
+        let documented: String =
+            consumer_blocks(engine).filter(|block| block.contains("CREATE TABLE")).collect();
+        let migrations = ProcessedEvents::default().sql(engine) + &SeqGuard::default().sql(engine);
+        assert_eq!(words(&documented), words(&migrations), "{engine:?}");
+    }
 }

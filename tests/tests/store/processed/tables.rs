@@ -6,19 +6,18 @@ use processed_events::{Engine, Outcome, ProcessedEvents, SeqGuard, rusqlite, tok
 use tokio::task::JoinSet;
 
 use super::client::{Client, Database, LIBRARIES, Library};
+use crate::guide::{CONSUMER_GUIDE, sql_blocks};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
-// These match the statements in docs/consuming.md, except for the id.
+// Inserts that a consumer without the crate might run, with an explicit timestamp.
 const POSTGRES: &str = "INSERT INTO processed_events (event_id, processed_at) VALUES ('e1', NOW()) ON CONFLICT (event_id) DO NOTHING";
 const SQLITE: &str = "INSERT INTO processed_events (event_id, processed_at) \
     VALUES ('e1', CAST((julianday('now') - 2440587.5) * 86400000 AS INTEGER)) ON CONFLICT (event_id) DO NOTHING";
 
 /// Returns the first SQL block in docs/consuming.md that contains `part`.
 pub(super) fn guide_sql(part: &str) -> &'static str {
-    let guide = include_str!("../../../../docs/consuming.md");
-    let mut blocks = guide.split("```sql\n").skip(1).filter_map(|rest| Some(rest.split_once("```")?.0));
-    blocks.find(|block| block.contains(part)).expect(part)
+    sql_blocks(CONSUMER_GUIDE).find(|block| block.contains(part)).expect(part)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -201,17 +200,15 @@ async fn a_purge_takes_what_is_older_than_the_horizon_and_nothing_else() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn plain_sql_purges_as_the_guide_says() {
-    let guide = guide_sql("DELETE FROM processed_events");
-    let (comment, on_postgres) = guide.split_once('\n').unwrap();
-    let on_sqlite = comment.split_once("On SQLite: ").unwrap().1;
-    let on_sqlite = on_postgres.replace("processed_at < now() - interval '30 days'", on_sqlite);
+    let on_postgres = guide_sql("-- PostgreSQL\nDELETE FROM processed_events");
+    let on_sqlite = guide_sql("-- SQLite\nDELETE FROM processed_events");
     for db in Database::all().await {
         let mut client = db.connect(Library::Sqlx).await;
         client.execute("DELETE FROM processed_events").await.unwrap();
         fill(&mut client, &db, "old", 1100, 24 * 30 + 1).await;
         fill(&mut client, &db, "young", 5, 24 * 30 - 1).await;
         for left in [105, 5, 5] {
-            client.execute(db.dialect(on_postgres, &on_sqlite)).await.unwrap();
+            client.execute(db.dialect(on_postgres, on_sqlite)).await.unwrap();
             assert_eq!(client.number("SELECT count(*) FROM processed_events").await, left);
         }
     }
@@ -308,7 +305,7 @@ async fn a_uuid_column_is_reported_with_the_statement_that_converts_it() {
             let error = client.once(ID).await.unwrap_err().to_string();
             assert_eq!(client.first_of(&[ID.to_owned()]).await.unwrap_err().to_string(), error);
             let (_, fix) = error.rsplit_once(": ").unwrap();
-            assert_eq!(fix.replace('"', ""), guide_sql("ALTER event_id").trim());
+            assert_eq!(format!("-- PostgreSQL\n{};\n", fix.replace('"', "")), guide_sql("ALTER event_id"));
 
             client.execute(fix).await.unwrap();
             assert_eq!(client.once(ID).await.unwrap(), Outcome::Duplicate);
