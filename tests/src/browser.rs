@@ -1,4 +1,4 @@
-//! A browser without a window, steered as a person would use it.
+//! Runs a headless browser for the web console tests.
 
 use std::process::{Child, Stdio};
 
@@ -8,23 +8,24 @@ use tempfile::TempDir;
 use crate::brokers::free_port;
 use crate::process::{START, bound, spawn, wait_until};
 
-/// Chromium's driver with a profile of its own; both end with the test.
+/// A `chromedriver` process and a temporary browser profile. Both are cleaned up on drop.
 pub struct Browser {
-    /// Where the driver listens.
+    /// The URL of the WebDriver server.
     pub driver: String,
-    /// How the browser is to be started.
+    /// The command-line arguments to start Chromium with.
     pub arguments: Vec<String>,
     child: Child,
     _profile: TempDir,
 }
 
 impl Browser {
-    /// Starts the driver.
+    /// Starts `chromedriver`.
     ///
     /// # Errors
-    /// When Debian's packages chromium and chromium-driver are not installed.
+    /// Returns an error if it does not start. On Debian, install the `chromium` and `chromium-driver`
+    /// packages.
     pub fn start(width: u32, height: u32) -> Result<Self> {
-        // The driver's client wants one, although it speaks without TLS.
+        // The WebDriver client requires a crypto provider even though it does not use TLS here.
         outbox_sinks::install_crypto_provider();
         let profile = TempDir::new()?;
         let port = free_port()?;
@@ -32,7 +33,7 @@ impl Browser {
         command.arg(format!("--port={port}")).stdout(Stdio::null()).stderr(Stdio::null());
         let child = spawn(command).context("chromedriver: is the package chromium-driver installed?")?;
         let listens = || std::net::TcpStream::connect(("127.0.0.1", port)).is_ok();
-        wait_until("chromedriver listens", START, listens)?;
+        wait_until("chromedriver to listen", START, listens)?;
         let flags = [
             "headless=new",
             "no-sandbox",

@@ -1,4 +1,4 @@
-//! Certificates of an authority that nobody else knows.
+//! Generates TLS certificates signed by a throwaway certificate authority (CA).
 
 use std::path::Path;
 use std::process::Command;
@@ -20,13 +20,17 @@ const SCRIPT: &str = r"
     cp ca.crt clients.pem
 ";
 
-/// Makes, in `directory`: the authority `ca.crt` and what it has signed, `server.crt` with `server.key` for the name
-/// localhost and no address, `client.crt` with `client.key`; another authority, `stranger.crt`, that has signed
-/// nothing; `server.pem` (certificate and key) and `clients.pem` (the authority) for servers that want them so.
-/// No, where there is no openssl.
+/// Generates test certificates in `directory`. Returns `false` if `openssl` is not installed.
+///
+/// - `ca.crt`: the CA that signs the server and client certificates.
+/// - `server.crt` and `server.key`: valid for the name `localhost`, but not for any IP address.
+/// - `client.crt` and `client.key`: a client certificate.
+/// - `stranger.crt`: an unrelated CA that has signed neither certificate.
+/// - `server.pem`: the server certificate and key in one file, for use as a key store.
+/// - `clients.pem`: a copy of `ca.crt`, for use as a trust store.
 ///
 /// # Errors
-/// When openssl fails; what it said is in the text.
+/// Returns an error if `openssl` fails. The error includes its output.
 pub fn make_certificates(directory: &Path) -> Result<bool> {
     if Command::new("openssl").arg("version").output().is_err() {
         return Ok(false);

@@ -1,6 +1,8 @@
--- One line for each violated table invariant. Runs on both engines; see invariants.rs for the placeholders.
+-- Returns one row per violation of a table invariant. Runs on both engines. invariants.rs fills in the
+-- placeholders.
 WITH changed AS ({changed_keys}),
--- A key is exempt from the rules about blocks while its change waits for the next claim, and so is an unordered queue.
+-- The rules for blocked keys do not apply to unordered queues, or to changed keys that the next claim has yet
+-- to repair.
 tasks AS (
     SELECT t.seq, t.available_at, b.hold_after, b.follow_from
     FROM outbox_tasks t LEFT JOIN outbox_blocked_keys b USING (queue, aggregate_type, aggregate_id)
@@ -17,7 +19,7 @@ UNION ALL
 SELECT 'row ' || seq || ': parked without a block that covers it' FROM tasks
 WHERE available_at = {infinity} AND (hold_after IS NULL OR seq <= hold_after OR seq < follow_from)
 UNION ALL
-SELECT 'key ' || aggregate_id || ': block without a live head' FROM outbox_blocked_keys b
+SELECT 'key ' || aggregate_id || ': blocked, but the blocking event is neither unsettled nor a dead letter' FROM outbox_blocked_keys b
 WHERE NOT released AND (queue, aggregate_type, aggregate_id) NOT IN (SELECT * FROM changed)
   AND (queue, aggregate_type, aggregate_id, hold_after) NOT IN (
       SELECT queue, aggregate_type, aggregate_id, seq FROM outbox_tasks WHERE settled_at IS NULL OR failed_at IS NOT NULL)

@@ -1,4 +1,4 @@
-//! A private Kerberos realm: its key distribution centre, and keytabs for whoever logs in there.
+//! Runs a temporary Kerberos key distribution centre (KDC) and creates keytabs for its principals.
 
 use std::fs;
 use std::path::PathBuf;
@@ -11,24 +11,24 @@ use crate::process::{START, bound, spawn};
 
 const REALM: &str = "OUTBOX.TEST";
 
-/// How `setpriv` ends where there is no such program.
-const NOT_FOUND: i32 = 127;
+/// The exit code of `setpriv` when the program does not exist.
+const NOT_FOUND_EXIT_CODE: i32 = 127;
 
-/// A realm whose programs see nothing of this machine's own, nor this machine of it.
+/// A Kerberos realm that is isolated from the machine's own Kerberos configuration.
 #[derive(Debug)]
 pub struct Realm {
     server: Child,
-    // Last: the server ends before its data goes.
+    // Declared last, so that the server stops before its data is removed.
     directory: Directory,
 }
 
 impl Realm {
-    /// Starts it; nothing where MIT Kerberos is not installed.
+    /// Starts the KDC. Returns `None` if MIT Kerberos is not installed.
     ///
     /// # Errors
-    /// When the server does not start; what it said is in the text.
+    /// Returns an error if the realm's database cannot be created or the KDC does not start.
     pub fn start() -> Result<Option<Self>> {
-        if program("krb5kdc").arg("-h").output()?.status.code() == Some(NOT_FOUND) {
+        if program("krb5kdc").arg("-h").output()?.status.code() == Some(NOT_FOUND_EXIT_CODE) {
             return Ok(None);
         }
         let (directory, port) = (Directory::new("outbox-kerberos")?, free_port()?);
@@ -51,8 +51,8 @@ impl Realm {
         )?;
         let mut create = program("kdb5_util");
         create.args(["create", "-s", "-r", REALM, "-P", "master"]);
-        run(inside(create, &directory))?;
-        let mut server = inside(program("krb5kdc"), &directory);
+        run(with_realm_config(create, &directory))?;
+        let mut server = with_realm_config(program("krb5kdc"), &directory);
         server.arg("-n").stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         let server = spawn(server).context("cannot start krb5kdc")?;
         let realm = Self { server, directory };
@@ -60,40 +60,41 @@ impl Realm {
         Ok(Some(realm))
     }
 
-    /// The file for `KRB5_CONFIG`, or Java's `java.security.krb5.conf`.
+    /// Returns the path to use for `KRB5_CONFIG` or Java's `java.security.krb5.conf`.
     #[must_use]
     pub fn config(&self) -> PathBuf {
         self.directory.path().join("krb5.conf")
     }
 
-    /// Makes new keys for a principal, which is made too where there is none, and a keytab with them. Older keytabs of it are worth
-    /// nothing from then on.
+    /// Generates new keys for `principal` and writes them to a keytab, which invalidates its older keytabs.
+    /// Creates the principal if it does not exist.
     ///
     /// # Errors
-    /// When `kadmin.local` fails; what it said is in the text.
+    /// Returns an error if `kadmin.kadmin` fails. The error includes its output.
     pub fn keytab(&self, principal: &str, file: &str) -> Result<PathBuf> {
         let path = self.directory.path().join(file);
-        let local = |query: &str| {
+        let kadmin = |query: &str| {
             let mut command = program("kadmin.local");
             command.args(["-r", REALM, "-q", query]);
-            run(inside(command, &self.directory))
+            run(with_realm_config(command, &self.directory))
         };
-        // It says so when there is one already, and does nothing.
-        local(&format!("addprinc -randkey {principal}"))?;
-        local(&format!("ktadd -k {} {principal}", path.display()))?;
-        ensure!(path.exists(), "kadmin.local has made no keytab for {principal}");
+        // If the principal already exists, this only prints a message.
+        kadmin(&format!("addprinc -randkey {principal}"))?;
+        kadmin(&format!("ktadd -k {} {principal}", path.display()))?;
+        ensure!(path.exists(), "kadmin.local did not create a keytab for {principal}");
         Ok(path)
     }
 }
 
 impl Drop for Realm {
     fn drop(&mut self) {
-        // Nothing can be done about one that does not end.
+        // Cleanup is best effort.
         let _ = kill(&mut self.server);
     }
 }
 
-/// Servers' programs lie where only root looks for them.
+/// Returns a command for a Kerberos server tool. Adds the `sbin` directories, which are usually only on
+/// root's `PATH`.
 fn program(name: &str) -> Command {
     let mut command = bound(name);
     let path = std::env::var("PATH").unwrap_or_default();
@@ -101,7 +102,7 @@ fn program(name: &str) -> Command {
     command
 }
 
-fn inside(mut command: Command, directory: &Directory) -> Command {
+fn with_realm_config(mut command: Command, directory: &Directory) -> Command {
     command.env("KRB5_CONFIG", directory.path().join("krb5.conf"));
     command.env("KRB5_KDC_PROFILE", directory.path().join("kdc.conf"));
     command
@@ -109,7 +110,7 @@ fn inside(mut command: Command, directory: &Directory) -> Command {
 
 fn run(mut command: Command) -> Result<()> {
     let output = command.stdin(Stdio::null()).output()?;
-    let said = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{command:?}: {said}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{command:?}: {stderr}");
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Private servers, relay processes and the harnesses of the store contract, for the tests in `tests/`.
+//! Support code for the integration tests: temporary servers, relay processes and store contract harnesses.
 
 pub mod brokers;
 pub mod browser;
@@ -12,20 +12,25 @@ pub mod process;
 pub mod protocol;
 pub mod proxy;
 
-/// Says that the test on this thread could not run, and why, so that it does not count as passed: in the file named by
-/// `OUTBOX_TEST_SKIPS`, which `scripts/test` reads, and on stderr. The test returns afterwards.
+/// Records that the current test was skipped, so that it is not counted as passed.
+///
+/// Writes the reason to stderr and to the file named by `OUTBOX_TEST_SKIPS`, which `scripts/test` reads. The
+/// test should return after calling this.
 ///
 /// # Panics
-/// When the file cannot be written, or the thread has no test's name.
-#[allow(clippy::print_stderr, reason = "a test that checks nothing must be seen to")]
+/// Panics if the file cannot be written or the current thread has no name.
+#[allow(clippy::print_stderr, reason = "skipped tests must be visible in the output")]
 pub fn skip(reason: &str) {
     use std::io::Write;
     let thread = std::thread::current();
-    let test = thread.name().expect("a test's thread has its name");
+    let test = thread.name().expect("test threads are named after their test");
     eprintln!("SKIPPED: {test}: {reason}");
     if let Some(path) = std::env::var_os("OUTBOX_TEST_SKIPS") {
-        let mut file =
-            std::fs::File::options().create(true).append(true).open(path).expect("the file of skips");
-        file.write_all(format!("{test}: {reason}\n").as_bytes()).expect("the file of skips");
+        let mut file = std::fs::File::options()
+            .create(true)
+            .append(true)
+            .open(path)
+            .expect("cannot open OUTBOX_TEST_SKIPS");
+        file.write_all(format!("{test}: {reason}\n").as_bytes()).expect("cannot write to OUTBOX_TEST_SKIPS");
     }
 }

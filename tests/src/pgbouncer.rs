@@ -1,4 +1,4 @@
-//! pgbouncer in front of a private server.
+//! Runs PgBouncer in front of a temporary PostgreSQL server.
 
 use std::fs;
 use std::net::TcpStream;
@@ -21,10 +21,11 @@ pub struct Pgbouncer {
 }
 
 impl Pgbouncer {
-    /// Starts one; `settings` are further lines for its configuration, such as `pool_mode = transaction`.
+    /// Starts PgBouncer. `settings` holds extra configuration lines, such as `pool_mode = transaction`.
     ///
     /// # Errors
-    /// When it is not installed or does not listen; its log is in the text.
+    /// Returns an error if PgBouncer is not installed or does not start listening. The error includes its
+    /// log.
     pub fn start(server: &Postgres, settings: &str) -> Result<Self> {
         let directory = TempDir::new()?;
         let (port, user) = (free_port()?, server_user()?);
@@ -40,7 +41,7 @@ impl Pgbouncer {
         if let Some((uid, gid)) = user {
             chown(directory.path(), Some(uid), Some(gid))?;
         }
-        // What changes its user forgets its parent: that comes first.
+        // Changing the user clears the parent-death signal, so change the user first.
         let mut arguments = as_user(user);
         arguments.extend(["setpriv", "--pdeathsig", "KILL", "--", "pgbouncer"].map(str::to_owned));
         let log = fs::File::create(file("log"))?;
@@ -50,20 +51,22 @@ impl Pgbouncer {
         let child = spawn(command).context("cannot start pgbouncer")?;
         let mut pooler = Self { child, port, directory };
         let listens = || TcpStream::connect(("127.0.0.1", port)).is_ok();
-        wait_until("pgbouncer's port", START, || listens() || !matches!(pooler.child.try_wait(), Ok(None)))
-            .with_context(|| pooler.log())?;
+        wait_until("pgbouncer to listen", START, || {
+            listens() || !matches!(pooler.child.try_wait(), Ok(None))
+        })
+        .with_context(|| pooler.log())?;
         ensure!(listens(), "pgbouncer exited: {}", pooler.log());
         Ok(pooler)
     }
 
-    /// The way through it to a database of the server behind it, given the direct one.
+    /// Converts the direct URL of a database into a URL that connects through PgBouncer.
     #[must_use]
     pub fn url(&self, direct: &str) -> String {
         let database = direct.rsplit('/').next().unwrap_or_default();
         format!("postgres://postgres@127.0.0.1:{}/{database}", self.port)
     }
 
-    /// What it has said so far.
+    /// Returns the log output so far.
     #[must_use]
     pub fn log(&self) -> String {
         fs::read_to_string(self.directory.path().join("log")).unwrap_or_default()

@@ -1,4 +1,5 @@
-//! Private PostgreSQL servers: own data directory, free port, gone with the tests.
+//! Temporary PostgreSQL servers. Each has its own data directory and port, and is removed when the tests
+//! exit.
 
 use std::fs;
 use std::io::Write;
@@ -17,22 +18,23 @@ use tokio::sync::OnceCell;
 use crate::brokers::free_port;
 use crate::process::{START, cpu_time, spawn, wait_until};
 
-/// How a private server is to run.
+/// Options for a temporary server.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Directory of `initdb` and `postgres`.
+    /// The directory that contains `initdb` and `postgres`.
     pub bin: PathBuf,
-    /// Off is faster and enough where no crash of the machine is tested.
+    /// Whether to enable `fsync`. Disabling it is faster, and safe unless the test involves a machine crash.
     pub fsync: bool,
-    /// Further settings, `name=value`.
+    /// Extra server settings, each as `name=value`.
     pub settings: Vec<String>,
 }
 
 impl Options {
-    /// The newest installed server (or `OUTBOX_TEST_POSTGRES_BIN`), with fsync on.
+    /// Returns options for the newest installed PostgreSQL version, with `fsync` enabled. Set
+    /// `OUTBOX_TEST_POSTGRES_BIN` to use another installation.
     ///
     /// # Errors
-    /// When none is installed.
+    /// Returns an error if PostgreSQL is not installed.
     pub fn installed() -> anyhow::Result<Self> {
         Ok(Self { bin: installed_bin()?, fsync: true, settings: Vec::new() })
     }
@@ -51,25 +53,26 @@ fn installed_bin() -> anyhow::Result<PathBuf> {
         .context("no PostgreSQL in /usr/lib/postgresql: install it (Debian: apt-get install postgresql) or set OUTBOX_TEST_POSTGRES_BIN")
 }
 
-/// The servers that the contract runs on: the installed one, and another version when `OUTBOX_TEST_POSTGRES18_BIN`
-/// names its programs. Each is started once per test binary, with fsync off.
+/// Returns the servers for the store contract tests: the installed version, and a second version if
+/// `OUTBOX_TEST_POSTGRES18_BIN` is set. Each starts once per test binary, with `fsync` disabled.
 ///
 /// # Panics
-/// When one cannot be started.
+/// Panics if a server cannot be started.
 pub fn shared() -> &'static [Postgres] {
     static SERVERS: LazyLock<Vec<Postgres>> = LazyLock::new(|| {
-        let mut bins = vec![installed_bin().expect("PostgreSQL")];
+        let mut bins = vec![installed_bin().expect("cannot find PostgreSQL")];
         bins.extend(std::env::var_os("OUTBOX_TEST_POSTGRES18_BIN").map(PathBuf::from));
         bins.into_iter().map(start_shared).collect()
     });
     &SERVERS
 }
 
-/// A server of the oldest supported version, started once per test binary. Without `OUTBOX_TEST_POSTGRES13_BIN` the calling test
-/// is recorded as skipped.
+/// Returns a server running the oldest supported version. It starts once per test binary.
+///
+/// If `OUTBOX_TEST_POSTGRES13_BIN` is not set, records the calling test as skipped and returns `None`.
 ///
 /// # Panics
-/// When it cannot be started.
+/// Panics if the server cannot be started.
 pub fn oldest() -> Option<&'static Postgres> {
     static SERVER: LazyLock<Option<Postgres>> =
         LazyLock::new(|| std::env::var_os("OUTBOX_TEST_POSTGRES13_BIN").map(|bin| start_shared(bin.into())));
@@ -80,18 +83,18 @@ pub fn oldest() -> Option<&'static Postgres> {
 }
 
 fn start_shared(bin: PathBuf) -> Postgres {
-    Postgres::start(Options { bin, fsync: false, settings: Vec::new() }).expect("private server")
+    Postgres::start(Options { bin, fsync: false, settings: Vec::new() }).expect("cannot start PostgreSQL")
 }
 
-/// Waits until an SQL expression or a one-value query is true.
+/// Waits until a SQL expression or scalar query evaluates to true.
 ///
 /// # Errors
-/// When the query fails, or is still false after a minute.
+/// Returns an error if the query fails or is still not true after a minute.
 pub async fn until_true(connection: &mut PgConnection, condition: &str) -> anyhow::Result<()> {
     let deadline = tokio::time::Instant::now() + Duration::from_secs(60);
     let query = || sqlx::query_scalar::<_, bool>(AssertSqlSafe(format!("select ({condition}) is true")));
     while !query().fetch_one(&mut *connection).await? {
-        ensure!(tokio::time::Instant::now() < deadline, "still false: {condition}");
+        ensure!(tokio::time::Instant::now() < deadline, "timed out waiting for: {condition}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     Ok(())
@@ -100,7 +103,7 @@ pub async fn until_true(connection: &mut PgConnection, condition: &str) -> anyho
 /// Runs a script with `psql`, which sends one statement at a time.
 ///
 /// # Errors
-/// When a statement fails.
+/// Returns an error if a statement fails.
 pub fn psql(url: &str, script: &str) -> anyhow::Result<()> {
     let mut file = tempfile::NamedTempFile::new()?;
     file.write_all(script.as_bytes())?;
@@ -110,9 +113,11 @@ pub fn psql(url: &str, script: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Starts the server whenever a line arrives and tidies up when the pipe closes, which it does however this process
-/// ends. $1 is the directory, the rest the server's command line.
-const KEEPER: &str = r#"
+/// A shell script that starts the server each time it reads a line from stdin. When stdin closes, it stops
+/// the server and removes its directory, so cleanup runs even if the test process is killed.
+///
+/// `$1` is the directory. The remaining arguments are the server's command line.
+const SUPERVISOR_SCRIPT: &str = r#"
 trap '' INT TERM HUP
 dir=$1; shift
 while read -r _; do "$@" >>"$dir/log" 2>&1 & done
@@ -121,12 +126,13 @@ wait
 rm -rf "$dir"
 "#;
 
-/// A private PostgreSQL server on 127.0.0.1 and a unix socket, superuser `postgres`, no password.
+/// A temporary PostgreSQL server that listens on 127.0.0.1 and a Unix socket. The superuser is `postgres` and
+/// has no password.
 #[derive(Debug)]
 pub struct Postgres {
     dir: PathBuf,
     port: u16,
-    keeper: Mutex<Child>,
+    supervisor: Mutex<Child>,
     databases: AtomicU32,
     template: OnceCell<String>,
 }
@@ -135,7 +141,8 @@ impl Postgres {
     /// Initialises a data directory and starts a server on it.
     ///
     /// # Errors
-    /// When the programs are missing or the server does not come up; its log is in the text.
+    /// Returns an error if PostgreSQL is not installed or the server does not start. The error includes its
+    /// log.
     pub fn start(options: Options) -> anyhow::Result<Self> {
         let dir = tempfile::Builder::new().prefix("outbox-pg").tempdir()?.keep();
         let user = server_user()?;
@@ -144,66 +151,67 @@ impl Postgres {
         }
         initdb(&options.bin, &dir, user)?;
         let port = free_port()?;
-        let mut keeper = Command::new("sh");
-        keeper.arg("-c").arg(KEEPER).arg("sh").arg(&dir);
-        keeper.args(as_user(user)).arg(options.bin.join("postgres"));
-        keeper.arg("-D").arg(dir.join("data"));
+        let mut supervisor = Command::new("sh");
+        supervisor.arg("-c").arg(SUPERVISOR_SCRIPT).arg("sh").arg(&dir);
+        supervisor.args(as_user(user)).arg(options.bin.join("postgres"));
+        supervisor.arg("-D").arg(dir.join("data"));
         for setting in settings(&options, &dir, port) {
-            keeper.arg("-c").arg(setting);
+            supervisor.arg("-c").arg(setting);
         }
-        keeper.current_dir("/").stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
-        let keeper = Mutex::new(spawn(keeper)?);
-        let server = Self { dir, port, keeper, databases: AtomicU32::new(0), template: OnceCell::new() };
+        supervisor.current_dir("/").stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+        let supervisor = Mutex::new(spawn(supervisor)?);
+        let server = Self { dir, port, supervisor, databases: AtomicU32::new(0), template: OnceCell::new() };
         server.launch()?;
         Ok(server)
     }
 
-    /// Starts the server again after [`Postgres::kill`] or [`Postgres::stop`], on the same port and data.
+    /// Restarts the server with the same port and data after [`Postgres::kill`] or [`Postgres::stop`].
     ///
     /// # Errors
-    /// When it does not come up; its log is in the text.
+    /// Returns an error if the server does not start. The error includes its log.
     pub fn launch(&self) -> anyhow::Result<()> {
-        let mut keeper = self.keeper.lock().unwrap_or_else(PoisonError::into_inner);
-        keeper.stdin.as_mut().context("no pipe")?.write_all(b"start\n")?;
-        // The last line of the file says how far the start has come; pg_ctl waits for the same.
+        let mut supervisor = self.supervisor.lock().unwrap_or_else(PoisonError::into_inner);
+        supervisor.stdin.as_mut().context("the supervisor has no stdin")?.write_all(b"start\n")?;
+        // The last line of postmaster.pid holds the startup status. pg_ctl polls the same line.
         let ready = || {
             let pid_file = fs::read_to_string(self.dir.join("data/postmaster.pid")).unwrap_or_default();
             pid_file.lines().nth(7).is_some_and(|status| status.trim() == "ready")
         };
-        wait_until("PostgreSQL's start", START, ready)
+        wait_until("PostgreSQL to start", START, ready)
             .with_context(|| fs::read_to_string(self.dir.join("log")).unwrap_or_default())
     }
 
-    /// SIGKILL to the whole server, as a power cut would end it; returns when it is gone.
+    /// Simulates a crash: sends SIGKILL to every server process and waits for them to exit.
     ///
     /// # Errors
-    /// When it does not run.
+    /// Returns an error if the server is not running.
     pub fn kill(&self) -> anyhow::Result<()> {
-        self.end(Signal::KILL)?;
-        // A killed server leaves its pid file, which would look like a ready one.
+        self.signal_and_wait(Signal::KILL)?;
+        // Remove the stale pid file, or `launch` would conclude that the server is already ready.
         Ok(fs::remove_file(self.dir.join("data/postmaster.pid"))?)
     }
 
-    /// Fast shutdown: connections are cut, nothing is lost.
+    /// Performs a fast shutdown, which disconnects clients and exits cleanly.
     ///
     /// # Errors
-    /// When it does not run or does not end.
+    /// Returns an error if the server is not running or does not exit.
     pub fn stop(&self) -> anyhow::Result<()> {
-        self.end(Signal::INT)
+        self.signal_and_wait(Signal::INT)
     }
 
-    /// Immediate shutdown: nothing is written any more, the next start recovers.
+    /// Performs an immediate shutdown, which skips the checkpoint. The next start runs crash recovery.
     ///
     /// # Errors
-    /// When it does not run or does not end.
+    /// Returns an error if the server is not running or does not exit.
     pub fn stop_immediately(&self) -> anyhow::Result<()> {
-        self.end(Signal::QUIT)
+        self.signal_and_wait(Signal::QUIT)
     }
 
-    /// SIGSTOP or SIGCONT to the postmaster and its children: nothing answers, no connection is closed.
+    /// Freezes (SIGSTOP) or resumes (SIGCONT) every server process. A frozen server keeps its connections
+    /// open but does not respond.
     ///
     /// # Errors
-    /// When it does not run.
+    /// Returns an error if the server is not running.
     pub fn freeze(&self, frozen: bool) -> anyhow::Result<()> {
         let signal = if frozen { Signal::STOP } else { Signal::CONT };
         for pid in self.processes()? {
@@ -212,20 +220,20 @@ impl Postgres {
         Ok(())
     }
 
-    fn end(&self, signal: Signal) -> anyhow::Result<()> {
+    fn signal_and_wait(&self, signal: Signal) -> anyhow::Result<()> {
         let pids = self.processes()?;
         let targets = if signal == Signal::KILL { &pids[..] } else { &pids[..1] };
         for &pid in targets {
             let _ = kill_process(pid, signal);
         }
-        wait_until("PostgreSQL's end", Duration::from_secs(60), || pids.iter().all(|&pid| gone(pid)))
-            .with_context(|| left_over(&pids))
+        wait_until("PostgreSQL to exit", Duration::from_secs(60), || pids.iter().all(|&pid| has_exited(pid)))
+            .with_context(|| describe_running(&pids))
     }
 
-    /// The postmaster first, then its children.
+    /// Returns the process IDs of the server, starting with the postmaster.
     fn processes(&self) -> anyhow::Result<Vec<Pid>> {
         let pid_file =
-            fs::read_to_string(self.dir.join("data/postmaster.pid")).context("PostgreSQL does not run")?;
+            fs::read_to_string(self.dir.join("data/postmaster.pid")).context("PostgreSQL is not running")?;
         let postmaster: i32 = pid_file.lines().next().context("empty pid file")?.parse()?;
         let children = fs::read_to_string(format!("/proc/{postmaster}/task/{postmaster}/children"))?;
         let pids =
@@ -233,36 +241,36 @@ impl Postgres {
         Ok(pids.filter_map(Pid::from_raw).collect())
     }
 
-    /// CPU time that all processes of the server have used, those that have ended included.
+    /// Returns the CPU time used by all server processes, including those that have exited.
     ///
     /// # Errors
-    /// When it does not run.
+    /// Returns an error if the server is not running.
     pub fn cpu_time(&self) -> anyhow::Result<Duration> {
         cpu_time(&self.processes()?)
     }
 
-    /// Port on 127.0.0.1.
+    /// Returns the server's port on 127.0.0.1.
     #[must_use]
     pub fn port(&self) -> u16 {
         self.port
     }
 
-    /// Connection URL of one of its databases over TCP.
+    /// Returns the URL for connecting to `database` over TCP.
     #[must_use]
     pub fn url(&self, database: &str) -> String {
         format!("postgres://postgres@127.0.0.1:{}/{database}", self.port)
     }
 
-    /// The same over its unix socket.
+    /// Returns the URL for connecting to `database` over the Unix socket.
     #[must_use]
     pub fn socket_url(&self, database: &str) -> String {
         format!("postgres:///{database}?host={}&port={}&user=postgres", self.dir.display(), self.port)
     }
 
-    /// Creates a database and returns its URL; a copy of `template` when one is named.
+    /// Creates a database, optionally as a copy of `template`, and returns its URL.
     ///
     /// # Errors
-    /// When the server refuses.
+    /// Returns an error if the connection or `CREATE DATABASE` fails.
     pub async fn create_database(&self, template: Option<&str>) -> anyhow::Result<String> {
         let name = format!("t{}", self.databases.fetch_add(1, Ordering::Relaxed));
         let template = template.unwrap_or("template0");
@@ -273,7 +281,8 @@ impl Postgres {
         Ok(self.url(&name))
     }
 
-    /// Name of a database that `prepare` has filled, given its URL; made once, to be copied many times.
+    /// Returns the name of the server's template database. The first call creates the database and passes its
+    /// URL to `prepare` to populate it.
     pub async fn template<F: Future<Output = ()>>(&self, prepare: impl FnOnce(String) -> F) -> &str {
         let make = async || {
             let url = self.create_database(None).await.expect("template");
@@ -286,32 +295,34 @@ impl Postgres {
 
 impl Drop for Postgres {
     fn drop(&mut self) {
-        let keeper = self.keeper.get_mut().unwrap_or_else(PoisonError::into_inner);
-        drop(keeper.stdin.take());
-        let _ = keeper.wait();
+        let supervisor = self.supervisor.get_mut().unwrap_or_else(PoisonError::into_inner);
+        drop(supervisor.stdin.take());
+        let _ = supervisor.wait();
     }
 }
 
-fn gone(pid: Pid) -> bool {
-    // A zombie is as good as gone: its parent just has not looked yet.
+fn has_exited(pid: Pid) -> bool {
+    // A zombie has exited and is only waiting for its parent to reap it.
     let stat = fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_nonzero())).unwrap_or_default();
     test_kill_process(pid).is_err()
         || stat.rsplit(')').next().is_some_and(|rest| rest.trim_start().starts_with('Z'))
 }
 
-/// What those are doing that are not gone.
-fn left_over(pids: &[Pid]) -> String {
+/// Describes the processes that are still running, for use in an error message.
+fn describe_running(pids: &[Pid]) -> String {
     let read = |pid: Pid, name: &str| {
         let text = fs::read_to_string(format!("/proc/{}/{name}", pid.as_raw_nonzero())).unwrap_or_default();
         text.replace('\0', " ").trim().to_owned()
     };
-    let left = pids.iter().filter(|&&pid| !gone(pid));
-    left.map(|&pid| format!("{}\n{}\n{}", read(pid, "cmdline"), read(pid, "stat"), read(pid, "wchan")))
+    let running = pids.iter().filter(|&&pid| !has_exited(pid));
+    running
+        .map(|&pid| format!("{}\n{}\n{}", read(pid, "cmdline"), read(pid, "stat"), read(pid, "wchan")))
         .collect::<Vec<_>>()
         .join("\n")
 }
 
-/// PostgreSQL refuses to run as root: then it runs as the user that its package has made.
+/// Returns the UID and GID of the `postgres` user if the tests run as root, because PostgreSQL cannot run as
+/// root. Returns `None` otherwise.
 pub(crate) fn server_user() -> anyhow::Result<Option<(u32, u32)>> {
     if !rustix::process::geteuid().is_root() {
         return Ok(None);
@@ -320,15 +331,15 @@ pub(crate) fn server_user() -> anyhow::Result<Option<(u32, u32)>> {
     let fields =
         passwd.lines().map(|line| line.split(':').collect::<Vec<_>>()).find(|fields| fields[0] == "postgres");
     let Some(fields) = fields.filter(|fields| fields.len() > 3) else {
-        bail!("running as root needs a user postgres to run the server as (useradd --system postgres)");
+        bail!("cannot run PostgreSQL as root: create a postgres user with `useradd --system postgres`");
     };
     Ok(Some((fields[2].parse()?, fields[3].parse()?)))
 }
 
-/// Makes a file the server's own, as it demands of its key.
+/// Makes the server's user the owner of `file`. PostgreSQL requires this for its TLS private key.
 ///
 /// # Errors
-/// When the file cannot be changed.
+/// Returns an error if the owner cannot be changed.
 pub fn give_to_server(file: &Path) -> anyhow::Result<()> {
     if let Some((uid, gid)) = server_user()? {
         chown(file, Some(uid), Some(gid))?;

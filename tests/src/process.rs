@@ -1,4 +1,4 @@
-//! Child processes that never outlive the tests, and the relay binary as one of them.
+//! Runs the relay and other programs as child processes that cannot outlive the tests.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -11,33 +11,34 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 
-type Job = (Command, mpsc::Sender<io::Result<Child>>);
+type SpawnRequest = (Command, mpsc::Sender<io::Result<Child>>);
 
-/// Starts a program that the kernel kills when this process ends, however it ends.
+/// Spawns `command` from a thread that lives as long as this process.
 ///
-/// The signal is bound to the *thread* that starts the program, so one thread that lives as long as the process
-/// starts them all: a test's own threads are gone before its servers should be.
+/// The kernel sends the parent-death signal (see [`bound`]) when the spawning *thread* exits. Spawning from a
+/// test's own thread would kill shared servers as soon as that test finishes.
 ///
 /// # Errors
-/// When `setpriv` (util-linux) or the program cannot be started.
+/// Returns an error if the command cannot be started.
 pub fn spawn(command: Command) -> io::Result<Child> {
-    static SPAWNER: OnceLock<mpsc::Sender<Job>> = OnceLock::new();
+    static SPAWNER: OnceLock<mpsc::Sender<SpawnRequest>> = OnceLock::new();
     let spawner = SPAWNER.get_or_init(|| {
-        let (jobs, queue) = mpsc::channel::<Job>();
+        let (requests, queue) = mpsc::channel::<SpawnRequest>();
         std::thread::spawn(move || {
-            for (mut command, answer) in queue {
-                // The receiver is waiting in this very function; if its thread is gone nobody wants the child.
-                let _ = answer.send(command.spawn());
+            for (mut command, reply) in queue {
+                // Sending fails only if the calling thread has exited and no longer needs the child.
+                let _ = reply.send(command.spawn());
             }
         });
-        jobs
+        requests
     });
-    let (answer, child) = mpsc::channel();
-    spawner.send((command, answer)).map_err(io::Error::other)?;
+    let (reply, child) = mpsc::channel();
+    spawner.send((command, reply)).map_err(io::Error::other)?;
     child.recv().map_err(io::Error::other)?
 }
 
-/// A command that runs `program` under `setpriv` so that it dies with its parent.
+/// Returns a command that runs `program` under `setpriv` (util-linux), so that it is killed when its parent
+/// exits.
 #[must_use]
 pub fn bound(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new("setpriv");
@@ -45,58 +46,58 @@ pub fn bound(program: impl AsRef<OsStr>) -> Command {
     command
 }
 
-/// How long a server may take to start: where others are at work too, some take more than a minute.
+/// The startup timeout for servers. On a busy machine, some take more than a minute to start.
 pub const START: Duration = Duration::from_secs(300);
 
-/// Polls `ready` until it says yes, or fails with what was waited for.
+/// Polls `ready` until it returns `true`.
 ///
 /// # Errors
-/// When the time is over.
-pub fn wait_until(what: &str, at_most: Duration, mut ready: impl FnMut() -> bool) -> anyhow::Result<()> {
-    let end = Instant::now() + at_most;
+/// Returns an error if the timeout expires. The error includes `what`, which describes the condition.
+pub fn wait_until(what: &str, timeout: Duration, mut ready: impl FnMut() -> bool) -> anyhow::Result<()> {
+    let deadline = Instant::now() + timeout;
     while !ready() {
-        ensure!(Instant::now() < end, "waited {at_most:?} in vain: {what}");
+        ensure!(Instant::now() < deadline, "timed out after {timeout:?} waiting for: {what}");
         std::thread::sleep(Duration::from_millis(5));
     }
     Ok(())
 }
 
-/// The `outbox` binary to test: `OUTBOX_BIN`, or the one beside the test binaries.
+/// Returns the path of the `outbox` binary, from `OUTBOX_BIN` or else the target directory.
 ///
 /// # Errors
-/// When there is none; the text says how to build it.
+/// Returns an error if the binary is missing. The error includes the build command.
 pub fn outbox_bin() -> anyhow::Result<PathBuf> {
-    built("outbox", "OUTBOX_BIN", "cargo build -p outbox-relay --features scripted-sink")
+    find_binary("outbox", "OUTBOX_BIN", "cargo build -p outbox-relay --features scripted-sink")
 }
 
-/// The `orders` binary of the example: `OUTBOX_ORDERS_BIN`, or the one beside the test binaries.
+/// Returns the path of the `orders` example binary, from `OUTBOX_ORDERS_BIN` or else the target directory.
 ///
 /// # Errors
-/// When there is none; the text says how to build it.
+/// Returns an error if the binary is missing. The error includes the build command.
 pub fn orders_bin() -> anyhow::Result<PathBuf> {
-    built("orders", "OUTBOX_ORDERS_BIN", "cargo build -p orders")
+    find_binary("orders", "OUTBOX_ORDERS_BIN", "cargo build -p orders")
 }
 
-/// The application that a released version of the libraries was written for: `OUTBOX_RELEASED_APP_BIN`, or the one beside the test
-/// binaries.
+/// Returns the path of the compatibility test application, which is written against the released library API.
+/// The path comes from `OUTBOX_RELEASED_APP_BIN` or else the target directory.
 ///
 /// # Errors
-/// When there is none; the text says how to build it.
+/// Returns an error if the binary is missing. The error includes the build command.
 pub fn released_app_bin() -> anyhow::Result<PathBuf> {
     let build = "cargo build --manifest-path tests/released/app/Cargo.toml --target-dir target";
-    built("compat", "OUTBOX_RELEASED_APP_BIN", build)
+    find_binary("compat", "OUTBOX_RELEASED_APP_BIN", build)
 }
 
-/// CPU time that these processes have used, and those of their children that have ended, to the kernel's tick.
+/// Returns the CPU time used by these processes and their exited children, at clock tick resolution.
 ///
 /// # Errors
-/// When a figure cannot be read.
+/// Returns an error if `/proc/PID/stat` cannot be parsed.
 pub fn cpu_time(pids: &[Pid]) -> anyhow::Result<Duration> {
     let mut ticks = 0;
     for pid in pids {
-        // One that has ended meanwhile counts at its parent.
+        // If the process has just exited, its CPU time is attributed to its parent.
         let Ok(stat) = fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_nonzero())) else { continue };
-        let (_, fields) = stat.rsplit_once(')').context("no name in /proc/…/stat")?;
+        let (_, fields) = stat.rsplit_once(')').context("cannot parse /proc/PID/stat")?;
         // utime, stime, cutime, cstime
         for field in fields.split_whitespace().skip(11).take(4) {
             ticks += field.parse::<u64>()?;
@@ -105,7 +106,7 @@ pub fn cpu_time(pids: &[Pid]) -> anyhow::Result<Duration> {
     Ok(Duration::from_secs_f64(ticks as f64 / rustix::param::clock_ticks_per_second() as f64))
 }
 
-/// The library that changes what a program takes for the time, where it is installed.
+/// Returns the path of libfaketime, if it is installed.
 #[must_use]
 pub fn fake_clock() -> Option<PathBuf> {
     let libraries = fs::read_dir("/usr/lib").ok()?.flatten();
@@ -114,12 +115,12 @@ pub fn fake_clock() -> Option<PathBuf> {
         .find(|library| library.exists())
 }
 
-fn built(name: &str, variable: &str, build: &str) -> anyhow::Result<PathBuf> {
+fn find_binary(name: &str, variable: &str, build: &str) -> anyhow::Result<PathBuf> {
     if let Some(path) = std::env::var_os(variable) {
         return Ok(path.into());
     }
     let exe = std::env::current_exe()?;
-    let path = exe.ancestors().nth(2).context("the test binary lies in no target directory")?.join(name);
+    let path = exe.ancestors().nth(2).context("the test binary is not in a target directory")?.join(name);
     ensure!(path.exists(), "no {name} at {}: build it with `{build}`, or set {variable}", path.display());
     Ok(path)
 }
@@ -132,18 +133,19 @@ pub struct Relay {
 }
 
 impl Relay {
-    /// Runs `outbox --config CONFIG ARGS…`; both output streams go to `log`. `RUST_LOG` is passed on, `OUTBOX_*` are not.
+    /// Runs `outbox --config CONFIG ARGS…` and appends its stdout and stderr to `log`. The process inherits
+    /// `RUST_LOG`, but not the `OUTBOX_*` variables.
     ///
     /// # Errors
-    /// When there is no binary or it cannot be started.
+    /// Returns an error if the binary is missing or cannot be started.
     pub fn start(config: &Path, args: &[&str], log: &Path) -> anyhow::Result<Self> {
         Self::start_in(config, args, log, &[])
     }
 
-    /// The same with these variables in its environment.
+    /// Starts the relay like [`Relay::start`], with extra environment variables.
     ///
     /// # Errors
-    /// The same.
+    /// Returns an error if the binary is missing or cannot be started.
     pub fn start_in(
         config: &Path,
         args: &[&str],
@@ -155,24 +157,30 @@ impl Relay {
         Self::run(command, log)
     }
 
-    /// The same with a wall clock that is so many seconds off; the monotonic one is right.
+    /// Starts the relay like [`Relay::start`], with its wall clock shifted by `offset_secs`. The monotonic
+    /// clock is unaffected.
     ///
     /// # Errors
-    /// The same, and when there is no [`fake_clock`].
-    pub fn start_with_clock(config: &Path, args: &[&str], log: &Path, off: i32) -> anyhow::Result<Self> {
+    /// Returns an error if the relay cannot be started or libfaketime is not installed.
+    pub fn start_with_clock(
+        config: &Path,
+        args: &[&str],
+        log: &Path,
+        offset_secs: i32,
+    ) -> anyhow::Result<Self> {
         let library =
             fake_clock().context("libfaketime is not installed (Debian: apt-get install faketime)")?;
         let mut command = bound(outbox_bin()?);
-        command.env("LD_PRELOAD", library).env("FAKETIME", format!("{off:+}"));
+        command.env("LD_PRELOAD", library).env("FAKETIME", format!("{offset_secs:+}"));
         command.env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
         command.arg("--config").arg(config).args(args);
         Self::run(command, log)
     }
 
-    /// Runs another program in the same way: `PROGRAM ARGS…`.
+    /// Runs another program, handling its output and environment like [`Relay::start`].
     ///
     /// # Errors
-    /// When it cannot be started.
+    /// Returns an error if the program cannot be started.
     pub fn start_program(program: &Path, args: &[&str], log: &Path) -> anyhow::Result<Self> {
         let mut command = bound(program);
         command.args(args);
@@ -191,81 +199,82 @@ impl Relay {
         Ok(Self { child, log: log.to_owned() })
     }
 
-    /// The process id.
+    /// Returns the process ID.
     #[must_use]
     pub fn pid(&self) -> u32 {
         self.child.id()
     }
 
-    /// Everything it has written so far.
+    /// Returns the process's output so far.
     #[must_use]
     pub fn log(&self) -> String {
         fs::read_to_string(&self.log).unwrap_or_default()
     }
 
-    /// What it has written once these words are in it: it may do something before it says so.
+    /// Waits until the log contains `text`, then returns the whole log. This avoids a race when the effect of
+    /// an action is visible before the relay logs it.
     ///
     /// # Errors
-    /// When the time is over; with what it has written.
-    pub async fn says(&self, words: &str, at_most: Duration) -> anyhow::Result<String> {
-        let end = Instant::now() + at_most;
+    /// Returns an error if the timeout expires. The error includes the log.
+    pub async fn says(&self, text: &str, timeout: Duration) -> anyhow::Result<String> {
+        let deadline = Instant::now() + timeout;
         loop {
             let log = self.log();
-            if log.contains(words) {
+            if log.contains(text) {
                 return Ok(log);
             }
-            ensure!(Instant::now() < end, "no word of {words:?} within {at_most:?}: {log}");
+            ensure!(Instant::now() < deadline, "{text:?} was not logged within {timeout:?}: {log}");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
 
     fn signal(&self, signal: Signal) {
         let pid = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw);
-        // The process may have ended meanwhile; whoever cares looks at its exit status.
+        // The process may already have exited. Callers can detect that from its exit status.
         let _ = pid.map(|pid| kill_process(pid, signal));
     }
 
-    /// SIGKILL, and waits for the end.
+    /// Sends SIGKILL and waits for the process to exit.
     pub fn kill(&mut self) {
         self.signal(Signal::KILL);
         let _ = self.child.wait();
     }
 
-    /// SIGSTOP: everything it holds stays held while time goes on.
+    /// Suspends the process with SIGSTOP. It keeps its connections and locks while suspended.
     pub fn pause(&self) {
         self.signal(Signal::STOP);
     }
 
-    /// SIGCONT.
+    /// Resumes the process with SIGCONT.
     pub fn resume(&self) {
         self.signal(Signal::CONT);
     }
 
-    /// SIGTERM: the polite end.
+    /// Requests a graceful shutdown with SIGTERM.
     pub fn terminate(&self) {
         self.signal(Signal::TERM);
     }
 
-    /// The exit status, if it has ended.
+    /// Returns the exit status, or `None` if the process is still running.
     ///
     /// # Errors
-    /// When the process cannot be waited for.
+    /// Returns an error if the status cannot be read.
     pub fn try_status(&mut self) -> io::Result<Option<ExitStatus>> {
         self.child.try_wait()
     }
 
-    /// Waits for the end.
+    /// Waits for the process to exit.
     ///
     /// # Errors
-    /// With the log in the text, when it has not ended in time.
-    pub fn wait(&mut self, at_most: Duration) -> anyhow::Result<ExitStatus> {
+    /// Returns an error if the timeout expires. The error includes the log.
+    pub fn wait(&mut self, timeout: Duration) -> anyhow::Result<ExitStatus> {
         let mut status = None;
-        let ended = wait_until("the relay's end", at_most, || {
+        let exited = wait_until("the relay to exit", timeout, || {
             status = self.child.try_wait().ok().flatten();
             status.is_some()
         });
-        ended.with_context(|| self.log())?;
-        status.context("ended without a status")
+        exited.with_context(|| self.log())?;
+        status.context("the process exited without a status")
     }
 }
 

@@ -1,4 +1,4 @@
-//! A TCP proxy between a relay and a server, whose links a test cuts, silences and slows down.
+//! A TCP proxy that injects network faults between a relay and a server.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -9,54 +9,55 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 
-/// What the links do.
+/// The network condition that the proxy simulates.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Weather {
-    /// Everything passes.
+    /// Forwards all traffic normally.
     #[default]
     Clear,
-    /// Each chunk, of at most 4 KiB, is that late.
+    /// Delays each chunk of up to 4 KiB by the given duration.
     Slow(Duration),
-    /// Requests pass, answers are swallowed, and the link is dead for good.
+    /// Forwards requests but drops responses. Affected connections never recover.
     Deaf,
-    /// Nothing passes and nothing is closed, and the link is dead for good: a half-open connection.
+    /// Drops all traffic but keeps connections open, which leaves them half-open. They never recover.
     Silent,
-    /// Links are reset, and new ones at once.
+    /// Resets existing connections, and resets new connections as soon as they are accepted.
     Reset,
-    /// Links go on, but new ones are not served until it clears up: a pooler whose connections are all taken.
+    /// Simulates an exhausted connection pooler. Existing connections keep working, but new connections wait
+    /// until the condition changes.
     Full,
 }
 
-/// Listens on a free port of 127.0.0.1 until it is dropped; its links end with it.
+/// A proxy on a free port of 127.0.0.1. Dropping it closes the listener and all connections.
 #[derive(Debug)]
 pub struct Proxy {
     address: SocketAddr,
-    weather: watch::Sender<Weather>,
+    condition: watch::Sender<Weather>,
     listener: JoinHandle<()>,
 }
 
 impl Proxy {
-    /// Listens for links to `127.0.0.1:port`. Needs a tokio runtime.
+    /// Starts a proxy that forwards to `127.0.0.1:port`. Requires a Tokio runtime.
     ///
     /// # Errors
-    /// When no port can be had.
+    /// Returns an error if the listener cannot be bound.
     pub async fn to(port: u16) -> std::io::Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let address = listener.local_addr()?;
-        let (weather, sight) = watch::channel(Weather::Clear);
-        let listener = tokio::spawn(accept(listener, port, sight));
-        Ok(Self { address, weather, listener })
+        let (condition, conditions) = watch::channel(Weather::Clear);
+        let listener = tokio::spawn(accept(listener, port, conditions));
+        Ok(Self { address, condition, listener })
     }
 
-    /// Where it listens.
+    /// Returns the port that the proxy listens on.
     #[must_use]
     pub fn port(&self) -> u16 {
         self.address.port()
     }
 
-    /// What its links do from now on, new ones too.
-    pub fn turn(&self, weather: Weather) {
-        self.weather.send_replace(weather);
+    /// Sets the network condition for both existing and new connections.
+    pub fn turn(&self, condition: Weather) {
+        self.condition.send_replace(condition);
     }
 }
 
@@ -66,24 +67,24 @@ impl Drop for Proxy {
     }
 }
 
-async fn accept(listener: TcpListener, port: u16, sight: watch::Receiver<Weather>) {
-    let mut links = JoinSet::new();
+async fn accept(listener: TcpListener, port: u16, conditions: watch::Receiver<Weather>) {
+    let mut connections = JoinSet::new();
     loop {
         tokio::select! {
             Ok((client, _)) = listener.accept() => {
-                links.spawn(link(client, port, sight.clone()));
+                connections.spawn(serve(client, port, conditions.clone()));
             }
-            Some(_) = links.join_next() => {}
+            Some(_) = connections.join_next() => {}
         }
     }
 }
 
-/// Ends when either side closes, by a reset to both: nothing waits for a link that is gone.
-async fn link(client: TcpStream, port: u16, mut sight: watch::Receiver<Weather>) {
-    if sight.wait_for(|weather| *weather != Weather::Full).await.is_err() {
+/// Proxies one connection. When either side closes, both are reset so that the other side does not hang.
+async fn serve(client: TcpStream, port: u16, mut conditions: watch::Receiver<Weather>) {
+    if conditions.wait_for(|condition| *condition != Weather::Full).await.is_err() {
         return;
     }
-    // A server that is down refuses: so does the link.
+    // If the server is down, close the client connection too.
     let Ok(server) = TcpStream::connect(("127.0.0.1", port)).await else { return };
     for stream in [&client, &server] {
         let _ = stream.set_nodelay(true);
@@ -91,23 +92,23 @@ async fn link(client: TcpStream, port: u16, mut sight: watch::Receiver<Weather>)
     }
     let ((from_client, to_client), (from_server, to_server)) = (client.into_split(), server.into_split());
     tokio::select! {
-        () = carry(from_client, to_server, sight.clone(), false) => {}
-        () = carry(from_server, to_client, sight.clone(), true) => {}
-        () = reset(sight) => {}
+        () = forward(from_client, to_server, conditions.clone(), false) => {}
+        () = forward(from_server, to_client, conditions.clone(), true) => {}
+        () = reset(conditions) => {}
     }
 }
 
-async fn reset(mut sight: watch::Receiver<Weather>) {
-    // The proxy is gone, and the link with it, when the sender is.
-    let _ = sight.wait_for(|weather| *weather == Weather::Reset).await;
+async fn reset(mut conditions: watch::Receiver<Weather>) {
+    // An error means that the proxy was dropped, which also closes the connection.
+    let _ = conditions.wait_for(|condition| *condition == Weather::Reset).await;
 }
 
-/// Carries one direction until its source is closed.
-async fn carry(
+/// Forwards data in one direction until the source closes.
+async fn forward(
     mut from: OwnedReadHalf,
     mut to: OwnedWriteHalf,
-    mut sight: watch::Receiver<Weather>,
-    answers: bool,
+    mut conditions: watch::Receiver<Weather>,
+    is_response: bool,
 ) {
     let (mut chunk, mut dead) = (vec![0; 4096], false);
     loop {
@@ -116,13 +117,13 @@ async fn carry(
                 Ok(length) if length > 0 => length,
                 _ => return,
             },
-            // A link that carries nothing in bad weather is dead all the same.
-            Ok(()) = sight.changed() => 0,
+            // Wake up on every change, so that a fault also breaks idle connections.
+            Ok(()) = conditions.changed() => 0,
         };
-        let weather = *sight.borrow_and_update();
-        dead |= weather == Weather::Silent || (answers && weather == Weather::Deaf);
-        if let Weather::Slow(late) = weather {
-            tokio::time::sleep(late).await;
+        let condition = *conditions.borrow_and_update();
+        dead |= condition == Weather::Silent || (is_response && condition == Weather::Deaf);
+        if let Weather::Slow(delay) = condition {
+            tokio::time::sleep(delay).await;
         }
         if !dead && to.write_all(&chunk[..length]).await.is_err() {
             return;
@@ -135,8 +136,8 @@ mod tests {
     use super::*;
 
     async fn echo() -> u16 {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let port = listener.local_addr().expect("an address").port();
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
+        let port = listener.local_addr().expect("local address").port();
         tokio::spawn(async move {
             while let Ok((mut stream, _)) = listener.accept().await {
                 tokio::spawn(async move {
@@ -148,38 +149,44 @@ mod tests {
         port
     }
 
-    async fn said(stream: &mut TcpStream) -> std::io::Result<u8> {
+    async fn round_trip(stream: &mut TcpStream) -> std::io::Result<u8> {
         stream.write_u8(7).await?;
         stream.read_u8().await
     }
 
     #[tokio::test]
-    async fn links_break_as_they_are_told_and_new_ones_work() {
-        let proxy = Proxy::to(echo().await).await.expect("a proxy");
+    async fn faults_affect_connections_and_reconnecting_recovers() {
+        let proxy = Proxy::to(echo().await).await.expect("start proxy");
         let connect = || TcpStream::connect(("127.0.0.1", proxy.port()));
-        let mut link = connect().await.expect("a link");
-        assert_eq!(said(&mut link).await.expect("an answer"), 7);
+        let mut connection = connect().await.expect("connect");
+        assert_eq!(round_trip(&mut connection).await.expect("echo"), 7);
         proxy.turn(Weather::Slow(Duration::from_millis(20)));
-        let begun = tokio::time::Instant::now();
-        assert_eq!(said(&mut link).await.expect("an answer"), 7);
-        assert!(begun.elapsed() >= Duration::from_millis(40), "late both ways");
+        let started = tokio::time::Instant::now();
+        assert_eq!(round_trip(&mut connection).await.expect("echo"), 7);
+        assert!(started.elapsed() >= Duration::from_millis(40), "both directions should be delayed");
         proxy.turn(Weather::Full);
-        assert_eq!(said(&mut link).await.expect("an answer"), 7);
-        let mut waiting = connect().await.expect("a link");
-        let answer = tokio::time::timeout(Duration::from_millis(100), said(&mut waiting)).await;
-        assert!(answer.is_err(), "a new link is served");
+        assert_eq!(round_trip(&mut connection).await.expect("echo"), 7);
+        let mut waiting = connect().await.expect("connect");
+        let response = tokio::time::timeout(Duration::from_millis(100), round_trip(&mut waiting)).await;
+        assert!(response.is_err(), "a new connection should have to wait");
         proxy.turn(Weather::Reset);
-        assert!(said(&mut link).await.is_err(), "the link is reset");
-        for weather in [Weather::Silent, Weather::Deaf] {
+        assert!(round_trip(&mut connection).await.is_err(), "the connection should be reset");
+        for condition in [Weather::Silent, Weather::Deaf] {
             proxy.turn(Weather::Clear);
-            let mut link = connect().await.expect("a link");
-            assert_eq!(said(&mut link).await.expect("an answer"), 7);
-            proxy.turn(weather);
-            let silence = Duration::from_millis(100);
-            assert!(tokio::time::timeout(silence, said(&mut link)).await.is_err(), "nothing comes back");
+            let mut connection = connect().await.expect("connect");
+            assert_eq!(round_trip(&mut connection).await.expect("echo"), 7);
+            proxy.turn(condition);
+            let timeout = Duration::from_millis(100);
+            assert!(
+                tokio::time::timeout(timeout, round_trip(&mut connection)).await.is_err(),
+                "expected no response"
+            );
             proxy.turn(Weather::Clear);
-            assert!(tokio::time::timeout(silence, said(&mut link)).await.is_err(), "nor later");
-            assert_eq!(said(&mut connect().await.expect("a link")).await.expect("an answer"), 7);
+            assert!(
+                tokio::time::timeout(timeout, round_trip(&mut connection)).await.is_err(),
+                "the connection should stay broken"
+            );
+            assert_eq!(round_trip(&mut connect().await.expect("connect")).await.expect("echo"), 7);
         }
     }
 }

@@ -1,7 +1,8 @@
-//! A consumer for tests to kill: `once-consumer URL`.
+//! A consumer that tests can kill in the middle of a transaction. Usage: `once-consumer URL`.
 //!
-//! Reads an event's id as a line, lets the event have its effect (a row in `effects`) unless it is a duplicate, says
-//! `first` or `duplicate`, and stays in the middle of its transaction until it reads `commit`; then it says `committed`.
+//! For each event ID on stdin, it begins a transaction, inserts a row into `effects` unless the event is a
+//! duplicate, and prints `first` or `duplicate`. The transaction stays open until it reads `commit`. It then
+//! commits and prints `committed`.
 
 use std::io::{BufRead, Write};
 
@@ -21,7 +22,7 @@ impl Database {
         } else {
             Self::Sqlite(SqliteConnection::connect(url).await?)
         };
-        // Waiting for what the killed one held has an end, however wrong things go.
+        // Limit the wait for a killed consumer's locks, so that a failing test cannot hang.
         database.execute("SET lock_timeout = '60s'", "PRAGMA busy_timeout = 60000").await?;
         Ok(database)
     }
@@ -58,16 +59,16 @@ async fn main() -> Result<()> {
             let effect = format!("INSERT INTO effects VALUES ('{id}')");
             database.execute(&effect, &effect).await?;
         }
-        say(if outcome.is_first() { "first" } else { "duplicate" })?;
+        print_line(if outcome.is_first() { "first" } else { "duplicate" })?;
         ensure!(lines.next().transpose()?.as_deref() == Some("commit"), "the next line must be `commit`");
         database.execute("COMMIT", "COMMIT").await?;
-        say("committed")?;
+        print_line("committed")?;
     }
     Ok(())
 }
 
-fn say(word: &str) -> Result<()> {
+fn print_line(line: &str) -> Result<()> {
     let mut out = std::io::stdout().lock();
-    writeln!(out, "{word}")?;
+    writeln!(out, "{line}")?;
     Ok(out.flush()?)
 }

@@ -1,4 +1,4 @@
-//! Private Kafka servers: KRaft, one node or several, each broker and controller in one process.
+//! Runs temporary Kafka clusters in KRaft mode. Each node acts as both a broker and a controller.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -11,18 +11,18 @@ use super::{Directory, free_port, kill, wait_for_port};
 use crate::kerberos::Realm;
 use crate::process::{START, bound, spawn, wait_until};
 
-/// Any 16 bytes, as Kafka writes them.
+/// An arbitrary 16-byte ID, encoded as base64 as Kafka requires.
 const CLUSTER_ID: &str = "b3V0Ym94LXRlc3RzLTAwMQ";
 
-/// What a node writes when it serves requests.
-const READY: &str = "Kafka Server started";
+/// The message that a node logs when it is ready to serve requests.
+const READY_MESSAGE: &str = "Kafka Server started";
 
-/// A cluster of private nodes that ends with it.
+/// A temporary Kafka cluster. Dropping it kills its nodes.
 #[derive(Debug)]
 pub struct Kafka {
     nodes: Vec<Node>,
-    doors: Vec<Door>,
-    // Last: the nodes end before their data goes.
+    extra_listeners: Vec<Listener>,
+    // Declared last, so that the nodes stop before their data is removed.
     _directory: Directory,
 }
 
@@ -31,38 +31,37 @@ struct Node {
     id: usize,
     port: u16,
     directory: PathBuf,
-    /// Further arguments of `java`.
+    /// Extra JVM arguments.
     java: Vec<String>,
     child: Mutex<Option<Child>>,
 }
 
-/// A further way into the first node.
+/// An additional listener for a single-node cluster.
 #[derive(Debug)]
-struct Door {
-    /// The listener's name.
+struct Listener {
     name: &'static str,
     protocol: &'static str,
-    /// By which name clients are to come.
+    /// The host name advertised to clients.
     host: &'static str,
     port: u16,
-    /// What else it needs in `server.properties`.
+    /// Extra lines that this listener needs in `server.properties`.
     properties: String,
 }
 
-/// The directory with Kafka's jars: `OUTBOX_TEST_KAFKA_LIBS`, which `scripts/test` sets.
+/// Returns the directory of Kafka's JAR files from `OUTBOX_TEST_KAFKA_LIBS`, which `scripts/test` sets.
 fn libs() -> Result<PathBuf> {
     let libs = std::env::var_os("OUTBOX_TEST_KAFKA_LIBS").map(PathBuf::from).context(
-        "OUTBOX_TEST_KAFKA_LIBS does not name the directory with Kafka's jars: \
+        "set OUTBOX_TEST_KAFKA_LIBS to the directory of Kafka's JAR files. To download them, run: \
          mvn -f tests/kafka/pom.xml dependency:copy-dependencies -DoutputDirectory=DIR",
     )?;
-    ensure!(libs.is_dir(), "OUTBOX_TEST_KAFKA_LIBS names {}, which is no directory", libs.display());
+    ensure!(libs.is_dir(), "OUTBOX_TEST_KAFKA_LIBS is not a directory: {}", libs.display());
     Ok(libs)
 }
 
 fn java(heap_mib: u32) -> Result<Command> {
     let mut command = bound("java");
     command.arg(format!("-Xmx{heap_mib}m")).args(["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]);
-    // Log4j's own default configuration writes to the standard output, errors only.
+    // Log4j logs only errors by default, but the readiness check needs an INFO message.
     command.arg("-Dorg.apache.logging.log4j.level=INFO");
     command.arg("-cp").arg(libs()?.join("*"));
     command.stdin(Stdio::null());
@@ -70,19 +69,20 @@ fn java(heap_mib: u32) -> Result<Command> {
 }
 
 impl Kafka {
-    /// Starts `nodes` nodes. With three, internal topics have three replicas, two of which must be in sync.
+    /// Starts a cluster of `nodes` nodes. In a three-node cluster, topics have three replicas, two of which
+    /// must be in sync.
     ///
     /// # Errors
-    /// When Java or the jars are missing, or a node does not start.
+    /// Returns an error if Java or the JAR files are missing, or a node does not start.
     pub fn start(nodes: usize) -> Result<Self> {
         Self::launch(nodes, Vec::new(), &[])
     }
 
-    /// Starts one node that speaks TLS too, with the certificates that `make_certificates` has put into `files`, and at a third
-    /// port asks for an unsigned token (OAUTHBEARER).
+    /// Starts one node with two additional listeners. One uses TLS, with the certificates that
+    /// `make_certificates` wrote to `files`. The other requires an unsigned OAUTHBEARER token.
     ///
     /// # Errors
-    /// The same.
+    /// Returns an error if Java or the JAR files are missing, or the node does not start.
     pub fn start_with_tls(files: &Path) -> Result<Self> {
         let file = |name: &str| files.join(name).display().to_string();
         let tls = format!(
@@ -95,9 +95,9 @@ impl Kafka {
                      listener.name.token.oauthbearer.sasl.jaas.config=\
                      org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required \
                      unsecuredLoginStringClaim_sub=\"broker\";\n";
-        let doors = vec![
-            Door { name: "SSL", protocol: "SSL", host: "localhost", port: free_port()?, properties: tls },
-            Door {
+        let extra_listeners = vec![
+            Listener { name: "SSL", protocol: "SSL", host: "localhost", port: free_port()?, properties: tls },
+            Listener {
                 name: "TOKEN",
                 protocol: "SASL_PLAINTEXT",
                 host: "127.0.0.1",
@@ -105,13 +105,13 @@ impl Kafka {
                 properties: token.to_owned(),
             },
         ];
-        Self::launch(1, doors, &[])
+        Self::launch(1, extra_listeners, &[])
     }
 
-    /// Starts one node that at a second port takes logins by Kerberos (GSSAPI).
+    /// Starts one node with an additional listener for Kerberos (GSSAPI) authentication.
     ///
     /// # Errors
-    /// The same.
+    /// Returns an error if the keytab cannot be created or the node does not start.
     pub fn start_with_kerberos(realm: &Realm) -> Result<Self> {
         let principal = "kafka/localhost";
         let keytab = realm.keytab(principal, "broker.keytab")?;
@@ -122,17 +122,17 @@ impl Kafka {
              useKeyTab=true storeKey=true keyTab=\"{}\" principal=\"{principal}\";\n",
             keytab.display()
         );
-        let door = Door {
+        let listener = Listener {
             name: "KERBEROS",
             protocol: "SASL_PLAINTEXT",
             host: "localhost",
             port: free_port()?,
             properties,
         };
-        Self::launch(1, vec![door], &[format!("-Djava.security.krb5.conf={}", realm.config().display())])
+        Self::launch(1, vec![listener], &[format!("-Djava.security.krb5.conf={}", realm.config().display())])
     }
 
-    fn launch(nodes: usize, doors: Vec<Door>, java: &[String]) -> Result<Self> {
+    fn launch(nodes: usize, extra_listeners: Vec<Listener>, java: &[String]) -> Result<Self> {
         let directory = Directory::new("outbox-kafka")?;
         let ports: Vec<(u16, u16)> =
             (0..nodes).map(|_| Ok((free_port()?, free_port()?))).collect::<Result<_>>()?;
@@ -140,7 +140,7 @@ impl Kafka {
         for id in 1..=nodes {
             let home = directory.path().join(format!("node{id}"));
             fs::create_dir(&home)?;
-            fs::write(home.join("server.properties"), properties(id, &ports, &home, &doors))?;
+            fs::write(home.join("server.properties"), properties(id, &ports, &home, &extra_listeners))?;
             let (port, java) = (ports[id - 1].0, java.to_vec());
             cluster.push(Node { id, port, directory: home, java, child: Mutex::new(None) });
         }
@@ -153,48 +153,48 @@ impl Kafka {
         for node in &cluster {
             node.wait_until_ready()?;
         }
-        Ok(Self { nodes: cluster, doors, _directory: directory })
+        Ok(Self { nodes: cluster, extra_listeners, _directory: directory })
     }
 
-    /// `host:port` of every node, separated by commas.
+    /// Returns the `host:port` of every node, separated by commas.
     #[must_use]
     pub fn brokers(&self) -> String {
         self.nodes.iter().map(|node| format!("127.0.0.1:{}", node.port)).collect::<Vec<_>>().join(",")
     }
 
-    /// `host:port` where the first node speaks TLS, by the name in its certificate.
+    /// Returns the `host:port` of the TLS listener. The host name matches its certificate.
     #[must_use]
     pub fn tls_broker(&self) -> Option<String> {
-        self.door("SSL")
+        self.listener_address("SSL")
     }
 
-    /// `host:port` where it asks for a token.
+    /// Returns the `host:port` of the OAUTHBEARER listener.
     #[must_use]
     pub fn token_broker(&self) -> Option<String> {
-        self.door("TOKEN")
+        self.listener_address("TOKEN")
     }
 
-    /// `host:port` where it takes logins by Kerberos.
+    /// Returns the `host:port` of the Kerberos listener.
     #[must_use]
     pub fn kerberos_broker(&self) -> Option<String> {
-        self.door("KERBEROS")
+        self.listener_address("KERBEROS")
     }
 
-    fn door(&self, name: &str) -> Option<String> {
-        let door = self.doors.iter().find(|door| door.name == name);
-        door.map(|Door { host, port, .. }| format!("{host}:{port}"))
+    fn listener_address(&self, name: &str) -> Option<String> {
+        let listener = self.extra_listeners.iter().find(|listener| listener.name == name);
+        listener.map(|Listener { host, port, .. }| format!("{host}:{port}"))
     }
 
-    /// How many nodes there are.
+    /// Returns the number of nodes.
     #[must_use]
     pub fn nodes(&self) -> usize {
         self.nodes.len()
     }
 
-    /// SIGKILL for the node with this index.
+    /// Sends SIGKILL to the node at this index and waits for it to exit.
     ///
     /// # Errors
-    /// When its process cannot be waited for.
+    /// Returns an error if killing or waiting for the process fails.
     pub fn kill(&self, node: usize) -> Result<()> {
         match self.nodes[node].child().take() {
             Some(mut child) => kill(&mut child),
@@ -202,10 +202,10 @@ impl Kafka {
         }
     }
 
-    /// Starts a killed node again on its data and its port; it is ready afterwards.
+    /// Restarts a killed node with the same data and port, and waits until it is ready.
     ///
     /// # Errors
-    /// When it does not start.
+    /// Returns an error if the node does not start.
     pub fn start_again(&self, node: usize) -> Result<()> {
         self.nodes[node].spawn()?;
         self.nodes[node].wait_until_ready()
@@ -216,7 +216,7 @@ impl Drop for Kafka {
     fn drop(&mut self) {
         for node in &self.nodes {
             if let Some(mut child) = node.child().take() {
-                // Nothing can be done about one that does not end.
+                // Cleanup is best effort.
                 let _ = kill(&mut child);
             }
         }
@@ -238,7 +238,11 @@ impl Node {
         command.arg(self.directory.join("server.properties"));
         let output = command.output().context("cannot start java: install default-jre-headless")?;
         let text = String::from_utf8_lossy(&output.stdout);
-        ensure!(output.status.success(), "format: {text}{}", String::from_utf8_lossy(&output.stderr));
+        ensure!(
+            output.status.success(),
+            "cannot format Kafka storage: {text}{}",
+            String::from_utf8_lossy(&output.stderr)
+        );
         Ok(())
     }
 
@@ -252,23 +256,27 @@ impl Node {
     }
 
     fn wait_until_ready(&self) -> Result<()> {
-        let is_ready = || fs::read_to_string(self.log()).is_ok_and(|log| log.contains(READY));
+        let is_ready = || fs::read_to_string(self.log()).is_ok_and(|log| log.contains(READY_MESSAGE));
         let started = wait_until(&format!("Kafka node {}", self.id), START, is_ready);
         started.with_context(|| fs::read_to_string(self.log()).unwrap_or_default())?;
         wait_for_port(self.port, START)
     }
 }
 
-fn properties(id: usize, ports: &[(u16, u16)], home: &Path, doors: &[Door]) -> String {
+fn properties(id: usize, ports: &[(u16, u16)], home: &Path, extra_listeners: &[Listener]) -> String {
     let (port, controller) = ports[id - 1];
     let nodes = ports.len();
-    let voters: Vec<String> =
-        ports.iter().enumerate().map(|(at, (_, port))| format!("{}@127.0.0.1:{port}", at + 1)).collect();
+    let voters: Vec<String> = ports
+        .iter()
+        .enumerate()
+        .map(|(index, (_, port))| format!("{}@127.0.0.1:{port}", index + 1))
+        .collect();
     let in_sync = if nodes > 2 { 2 } else { 1 };
-    let own = |write: fn(&Door) -> String| doors.iter().map(write).collect::<String>();
-    let listeners = own(|door| format!(",{}://127.0.0.1:{}", door.name, door.port));
-    let advertised = own(|door| format!(",{}://{}:{}", door.name, door.host, door.port));
-    let protocols = own(|door| format!(",{}:{}", door.name, door.protocol));
+    let join_extra = |write: fn(&Listener) -> String| extra_listeners.iter().map(write).collect::<String>();
+    let listeners = join_extra(|listener| format!(",{}://127.0.0.1:{}", listener.name, listener.port));
+    let advertised =
+        join_extra(|listener| format!(",{}://{}:{}", listener.name, listener.host, listener.port));
+    let protocols = join_extra(|listener| format!(",{}:{}", listener.name, listener.protocol));
     let lines = [
         "process.roles=broker,controller".to_owned(),
         format!("node.id={id}"),
@@ -286,9 +294,9 @@ fn properties(id: usize, ports: &[(u16, u16)], home: &Path, doors: &[Door]) -> S
         "group.initial.rebalance.delay.ms=0".to_owned(),
         "auto.create.topics.enable=false".to_owned(),
         "num.partitions=4".to_owned(),
-        // A killed node is to be missed soon, or a short test would not see its partitions move.
+        // Detect a killed node quickly, so that its partitions fail over during a short test.
         "broker.session.timeout.ms=3000".to_owned(),
         "broker.heartbeat.interval.ms=500".to_owned(),
     ];
-    lines.join("\n") + "\n" + &own(|door| door.properties.clone())
+    lines.join("\n") + "\n" + &join_extra(|listener| listener.properties.clone())
 }

@@ -1,4 +1,4 @@
-//! Private brokers: own directory, free port, gone with the tests.
+//! Temporary message brokers. Each has its own directory and port, and stops when the tests exit.
 
 pub mod kafka;
 pub mod nats;
@@ -15,34 +15,36 @@ use anyhow::{Context, Result};
 
 use crate::process::wait_until;
 
-/// Removes the directory $1 when the pipe closes, again until nothing writes into it any more.
-const KEEPER: &str = r#"
+/// A shell script that removes the directory `$1` when stdin closes. It retries because a server may still be
+/// writing to the directory.
+const CLEANUP_SCRIPT: &str = r#"
 cat >/dev/null
 until rm -rf "$1" 2>/dev/null; do sleep 0.1; done
 "#;
 
-/// A temporary directory that is gone with this process, however it ends: what lies in a `static` is never dropped.
+/// A temporary directory that is removed on drop or when this process exits. `Drop` alone is not enough,
+/// because it does not run for a `static` or when the process is killed.
 #[derive(Debug)]
 pub struct Directory {
     path: PathBuf,
-    keeper: Mutex<Child>,
+    cleaner: Mutex<Child>,
 }
 
 impl Directory {
-    /// Makes one whose name begins so.
+    /// Creates a directory whose name starts with `prefix`.
     ///
     /// # Errors
-    /// When it cannot be made, or there is no shell.
+    /// Returns an error if the directory cannot be created or `sh` cannot be started.
     pub fn new(prefix: &str) -> Result<Self> {
         let path = tempfile::Builder::new().prefix(prefix).tempdir()?.keep();
-        let mut keeper = Command::new("sh");
-        keeper.arg("-c").arg(KEEPER).arg("sh").arg(&path).current_dir("/");
-        keeper.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
-        let keeper = Mutex::new(keeper.spawn().context("cannot start sh")?);
-        Ok(Self { path, keeper })
+        let mut cleaner = Command::new("sh");
+        cleaner.arg("-c").arg(CLEANUP_SCRIPT).arg("sh").arg(&path).current_dir("/");
+        cleaner.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+        let cleaner = Mutex::new(cleaner.spawn().context("cannot start sh")?);
+        Ok(Self { path, cleaner })
     }
 
-    /// Where it is.
+    /// Returns the directory's path.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
@@ -51,18 +53,18 @@ impl Directory {
 
 impl Drop for Directory {
     fn drop(&mut self) {
-        let keeper = self.keeper.get_mut().unwrap_or_else(PoisonError::into_inner);
-        drop(keeper.stdin.take());
-        // Nothing can be done about what it cannot remove.
-        let _ = keeper.wait();
+        let cleaner = self.cleaner.get_mut().unwrap_or_else(PoisonError::into_inner);
+        drop(cleaner.stdin.take());
+        // Cleanup is best effort.
+        let _ = cleaner.wait();
     }
 }
 
-/// A port that is free now, below the range from which the system gives ports to clients, so that a server that was
-/// killed finds it free again.
+/// Returns an unused port below the ephemeral range, so that no client socket takes it while a killed server
+/// restarts.
 ///
 /// # Errors
-/// When there is none.
+/// Never returns an error. It keeps trying until it finds a port.
 pub fn free_port() -> Result<u16> {
     loop {
         let port = rand::random_range(10_000..30_000);
@@ -72,20 +74,20 @@ pub fn free_port() -> Result<u16> {
     }
 }
 
-/// Waits until something listens.
+/// Waits until `port` accepts connections.
 ///
 /// # Errors
-/// When nothing does in time.
-pub fn wait_for_port(port: u16, at_most: Duration) -> Result<()> {
-    wait_until(&format!("a server at port {port}"), at_most, || {
+/// Returns an error if the timeout expires.
+pub fn wait_for_port(port: u16, timeout: Duration) -> Result<()> {
+    wait_until(&format!("a server on port {port}"), timeout, || {
         TcpStream::connect(("127.0.0.1", port)).is_ok()
     })
 }
 
-/// SIGKILL, and waits for the end.
+/// Sends SIGKILL and waits for the process to exit.
 ///
 /// # Errors
-/// When the process cannot be waited for.
+/// Returns an error if killing or waiting for the process fails.
 pub fn kill(child: &mut Child) -> Result<()> {
     child.kill()?;
     child.wait()?;

@@ -1,4 +1,4 @@
-//! A private nats server.
+//! Runs a temporary NATS server.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Read, Write};
@@ -24,10 +24,11 @@ pub struct Nats {
 }
 
 impl Nats {
-    /// Starts one (`OUTBOX_TEST_NATS_SERVER`, or the one in PATH); `settings` are further lines of its configuration.
+    /// Starts a server. `settings` holds extra configuration lines. Set `OUTBOX_TEST_NATS_SERVER` to use a
+    /// binary other than the installed one.
     ///
     /// # Errors
-    /// When `nats-server` is not installed or does not come up.
+    /// Returns an error if `nats-server` is not installed or does not start.
     pub fn start(settings: &str) -> Result<Self> {
         let directory = tempfile::Builder::new().prefix("outbox-nats").tempdir()?;
         let port = free_port()?;
@@ -41,93 +42,94 @@ impl Nats {
         Ok(Self { directory, port, child })
     }
 
-    /// Where it listens.
+    /// Returns the port that the server listens on.
     #[must_use]
     pub fn port(&self) -> u16 {
         self.port
     }
 
-    /// SIGKILL.
+    /// Sends SIGKILL and waits for the server to exit.
     ///
     /// # Errors
-    /// When it cannot be waited for.
+    /// Returns an error if killing or waiting for the process fails.
     pub fn kill(&self) -> Result<()> {
         kill(&mut self.child.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// SIGSTOP: connections stay, and nobody answers.
+    /// Suspends the server with SIGSTOP. Connections stay open but get no responses.
     ///
     /// # Errors
-    /// When it is gone.
+    /// Returns an error if the server has exited.
     pub fn pause(&self) -> Result<()> {
         self.signal(Signal::STOP)
     }
 
-    /// SIGCONT.
+    /// Resumes the server with SIGCONT.
     ///
     /// # Errors
-    /// When it is gone.
+    /// Returns an error if the server has exited.
     pub fn resume(&self) -> Result<()> {
         self.signal(Signal::CONT)
     }
 
     fn signal(&self, signal: Signal) -> Result<()> {
         let pid = self.child.lock().unwrap_or_else(PoisonError::into_inner).id();
-        let pid = i32::try_from(pid).ok().and_then(Pid::from_raw).context("no process id")?;
+        let pid = i32::try_from(pid).ok().and_then(Pid::from_raw).context("invalid process ID")?;
         Ok(kill_process(pid, signal)?)
     }
 
-    /// Starts it again on the same data and port.
+    /// Restarts a killed server with the same data and port.
     ///
     /// # Errors
-    /// When it does not come up.
+    /// Returns an error if the server does not start.
     pub fn start_again(&self) -> Result<()> {
         let child = launch(&self.directory, self.port)?;
         *self.child.lock().unwrap_or_else(PoisonError::into_inner) = child;
         Ok(())
     }
 
-    /// Makes a stream of this name for the subject of the same name; `more` are further settings.
+    /// Creates a stream that captures the subject of the same name. `overrides` holds extra stream settings.
     ///
     /// # Errors
-    /// When the server refuses.
-    pub fn create_stream(&self, name: &str, more: Value) -> Result<()> {
-        self.set_stream("CREATE", name, more)
+    /// Returns an error if the server rejects the request.
+    pub fn create_stream(&self, name: &str, overrides: Value) -> Result<()> {
+        self.set_stream("CREATE", name, overrides)
     }
 
-    /// Gives it other settings.
+    /// Replaces a stream's settings with the defaults plus `overrides`.
     ///
     /// # Errors
-    /// When the server refuses.
-    pub fn edit_stream(&self, name: &str, more: Value) -> Result<()> {
-        self.set_stream("UPDATE", name, more)
+    /// Returns an error if the server rejects the request.
+    pub fn edit_stream(&self, name: &str, overrides: Value) -> Result<()> {
+        self.set_stream("UPDATE", name, overrides)
     }
 
-    fn set_stream(&self, how: &str, name: &str, more: Value) -> Result<()> {
+    fn set_stream(&self, operation: &str, name: &str, overrides: Value) -> Result<()> {
         let mut config = json!({"name": name, "subjects": [name], "storage": "file", "num_replicas": 1,
             "retention": "limits", "discard": "old", "max_msgs": -1, "max_bytes": -1, "max_age": 0, "max_consumers": -1});
-        if let (Some(config), Value::Object(more)) = (config.as_object_mut(), more) {
-            config.extend(more);
+        if let (Some(config), Value::Object(overrides)) = (config.as_object_mut(), overrides) {
+            config.extend(overrides);
         }
-        let answer = request(self.port, &format!("$JS.API.STREAM.{how}.{name}"), &config.to_string())?;
-        ensure!(answer.get("error").is_none(), "stream {name}: {answer}");
+        let response =
+            request(self.port, &format!("$JS.API.STREAM.{operation}.{name}"), &config.to_string())?;
+        ensure!(response.get("error").is_none(), "stream {name}: {response}");
         Ok(())
     }
 
-    /// What the server says of a stream.
+    /// Returns the server's `STREAM.INFO` response for a stream.
     ///
     /// # Errors
-    /// When there is none.
+    /// Returns an error if the stream does not exist.
     pub fn stream_info(&self, name: &str) -> Result<Value> {
-        let answer = request(self.port, &format!("$JS.API.STREAM.INFO.{name}"), "")?;
-        ensure!(answer.get("error").is_none(), "stream {name}: {answer}");
-        Ok(answer)
+        let response = request(self.port, &format!("$JS.API.STREAM.INFO.{name}"), "")?;
+        ensure!(response.get("error").is_none(), "stream {name}: {response}");
+        Ok(response)
     }
 }
 
 impl Drop for Nats {
     fn drop(&mut self) {
-        // It may have been killed already.
+        // The test may already have killed the server.
         let _ = self.kill();
     }
 }
@@ -138,8 +140,9 @@ fn launch(directory: &TempDir, port: u16) -> Result<Child> {
     let mut command = bound(program);
     command.arg("-c").arg(directory.path().join("nats.conf"));
     command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-    let mut child = spawn(command).context("nats-server (Debian: apt-get install nats-server)")?;
-    let ready = wait_until("nats-server", START, || hello(port).is_ok());
+    let mut child =
+        spawn(command).context("cannot start nats-server (Debian: apt-get install nats-server)")?;
+    let ready = wait_until("nats-server", START, || connect(port).is_ok());
     if let Err(error) = ready {
         kill(&mut child)?;
         return Err(error.context(fs::read_to_string(directory.path().join("log"))?));
@@ -147,26 +150,26 @@ fn launch(directory: &TempDir, port: u16) -> Result<Child> {
     Ok(child)
 }
 
-/// Debian installs it where only root looks.
+/// Returns the path of `nats-server`. Debian installs it in `/usr/sbin`, which is only on root's `PATH`.
 fn program() -> PathBuf {
     let debian = PathBuf::from("/usr/sbin/nats-server");
     if debian.exists() { debian } else { "nats-server".into() }
 }
 
 /// Connects and returns the server's greeting.
-fn hello(port: u16) -> Result<(BufReader<TcpStream>, String)> {
+fn connect(port: u16) -> Result<(BufReader<TcpStream>, String)> {
     let stream = TcpStream::connect(("127.0.0.1", port))?;
     stream.set_read_timeout(Some(START))?;
     let mut reader = BufReader::new(stream);
     let mut info = String::new();
     reader.read_line(&mut info)?;
-    ensure!(info.starts_with("INFO "), "no NATS server: {info}");
+    ensure!(info.starts_with("INFO "), "expected a NATS INFO greeting, got: {info}");
     Ok((reader, info))
 }
 
-/// One request of the server's API, without a login.
+/// Sends an unauthenticated API request and returns the response.
 fn request(port: u16, subject: &str, body: &str) -> Result<Value> {
-    let (mut reader, _) = hello(port)?;
+    let (mut reader, _) = connect(port)?;
     let length = body.len();
     let lines = format!(
         "CONNECT {{\"verbose\":false}}\r\nSUB answer 1\r\nPUB {subject} answer {length}\r\n{body}\r\n"
@@ -177,10 +180,11 @@ fn request(port: u16, subject: &str, body: &str) -> Result<Value> {
         ensure!(reader.read_line(&mut line)? > 0, "{subject}: the server closed the connection");
         ensure!(!line.starts_with("-ERR"), "{subject}: {line}");
         if line.starts_with("MSG ") {
-            let length: usize = line.split_whitespace().next_back().context("a length")?.parse()?;
-            let mut answer = vec![0; length];
-            reader.read_exact(&mut answer)?;
-            return Ok(serde_json::from_slice(&answer)?);
+            let length: usize =
+                line.split_whitespace().next_back().context("MSG line has no length")?.parse()?;
+            let mut response = vec![0; length];
+            reader.read_exact(&mut response)?;
+            return Ok(serde_json::from_slice(&response)?);
         }
     }
 }

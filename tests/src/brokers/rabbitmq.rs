@@ -1,4 +1,4 @@
-//! A private RabbitMQ node, with its own Erlang port mapper and cookie.
+//! Runs temporary RabbitMQ nodes. Each cluster has its own Erlang port mapper (`epmd`) and cookie.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,47 +12,48 @@ use super::{Directory, free_port, kill, wait_for_port};
 use crate::certificates::make_certificates;
 use crate::process::{START, bound, spawn};
 
-/// The package's own script; the one in PATH changes the user.
+/// The server's start script. The wrapper on `PATH` is unsuitable because it switches to another user.
 const SERVER: &str = "/usr/lib/rabbitmq/bin/rabbitmq-server";
 
-/// The tool that talks to a running node.
-const CONTROL: &str = "/usr/lib/rabbitmq/bin/rabbitmqctl";
+const RABBITMQCTL: &str = "/usr/lib/rabbitmq/bin/rabbitmqctl";
 
-/// Virtual hosts that a node has from the start.
-const VHOSTS: usize = 40;
+/// The number of virtual hosts created when a node starts.
+const VHOST_COUNT: usize = 40;
 
-/// Largest message that a node takes, in bytes.
+/// The maximum message size that a node accepts, in bytes.
 pub const MAX_MESSAGE_BYTES: usize = 1_000_000;
 
-/// A private node on 127.0.0.1. User `guest` may do everything; `limited` may write only to what is called `open…`.
+/// A temporary node on 127.0.0.1. The user `guest` has all permissions. The user `limited` can write only to
+/// resources whose names start with `open`.
 #[derive(Debug)]
 pub struct RabbitMq {
     directory: Directory,
     port: u16,
-    /// Where it speaks TLS and asks clients for a certificate; not where there is no openssl.
+    /// The TLS port, which requires a client certificate. `None` if `openssl` is not installed.
     tls_port: Option<u16>,
     dist_port: u16,
     mapper_port: u16,
     server: Mutex<Child>,
-    /// Of the first node of a cluster, for all.
+    /// The port mapper process. The first node of a cluster owns it, and the other nodes share it.
     mapper: Option<Mutex<Child>>,
     next_vhost: AtomicUsize,
 }
 
-/// The node that all tests of a binary share. No test stops it; each takes virtual hosts of its own.
+/// Returns the node shared by all tests in this binary. Tests must use their own virtual hosts and must not
+/// stop the node.
 ///
 /// # Panics
-/// When it cannot be started.
+/// Panics if the node cannot be started.
 pub fn shared() -> &'static RabbitMq {
-    static NODE: LazyLock<RabbitMq> = LazyLock::new(|| RabbitMq::start().expect("a private RabbitMQ node"));
+    static NODE: LazyLock<RabbitMq> = LazyLock::new(|| RabbitMq::start().expect("cannot start RabbitMQ"));
     &NODE
 }
 
 impl RabbitMq {
-    /// Starts a node and waits until it takes connections.
+    /// Starts a node and waits until it accepts connections.
     ///
     /// # Errors
-    /// When the programs are missing or it does not come up; its log is in the text.
+    /// Returns an error if RabbitMQ is not installed or the node does not start. The error includes its log.
     pub fn start() -> Result<Self> {
         ensure!(
             Path::new(SERVER).exists(),
@@ -60,22 +61,24 @@ impl RabbitMq {
         );
         let directory = Directory::new("outbox-rabbitmq")?;
         let mapper_port = free_port()?;
-        // A port mapper that the node started by itself would outlive it, and be shared with strangers.
+        // Start epmd explicitly. If the node started it, epmd would outlive the tests and be shared with
+        // unrelated Erlang nodes.
         let mut mapper = bound("epmd");
         mapper.args(["-port", &mapper_port.to_string()]).env("ERL_EPMD_ADDRESS", "127.0.0.1");
-        let mapper = spawn(quiet(mapper, &directory.path().join("out"))?).context("epmd")?;
+        let mapper =
+            spawn(redirect_output(mapper, &directory.path().join("out"))?).context("cannot start epmd")?;
         wait_for_port(mapper_port, START)?;
         Self::start_in(directory, mapper_port, Some(mapper))
     }
 
-    /// Starts another node, which joins this one's cluster. It ends before this one.
+    /// Starts another node and joins it to this node's cluster. Drop the new node before this one.
     ///
     /// # Errors
-    /// When it does not come up, or cannot join.
+    /// Returns an error if the new node does not start or cannot join the cluster.
     pub fn start_second(&self) -> Result<Self> {
         let directory = Directory::new("outbox-rabbitmq")?;
         let cookie = |directory: &Directory| directory.path().join(".erlang.cookie");
-        // With its permissions: it must be secret.
+        // `fs::copy` preserves permissions. Erlang rejects a cookie that other users can read.
         fs::copy(cookie(&self.directory), cookie(&directory))?;
         let node = Self::start_in(directory, self.mapper_port, None)?;
         node.control(&["stop_app"])?;
@@ -109,58 +112,59 @@ impl RabbitMq {
         wait_for_port(self.port, START).with_context(log)
     }
 
-    /// SIGKILL to the whole node; returns when it is gone.
+    /// Sends SIGKILL and waits for the node to exit.
     ///
     /// # Errors
-    /// When it cannot be waited for.
+    /// Returns an error if killing or waiting for the process fails.
     pub fn kill(&self) -> Result<()> {
         kill(&mut self.server.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Starts it again on the same port and data, and waits until it takes connections.
+    /// Restarts a killed node with the same port and data, and waits until it accepts connections.
     ///
     /// # Errors
-    /// When it does not come up; its log is in the text.
+    /// Returns an error if the node does not start. The error includes its log.
     pub fn start_again(&self) -> Result<()> {
         let command = server(self.directory.path(), self.port, self.dist_port, self.mapper_port)?;
         *self.server.lock().unwrap_or_else(PoisonError::into_inner) = spawn(command)?;
         self.wait_until_ready()
     }
 
-    /// A virtual host that no other test has, by its URL for this user; the password is the user's name.
+    /// Reserves a virtual host for the calling test.
     ///
     /// # Panics
-    /// When there is none left.
+    /// Panics if all virtual hosts are in use.
     #[must_use]
     pub fn vhost(&self) -> Vhost {
         let number = self.next_vhost.fetch_add(1, Ordering::Relaxed);
-        assert!(number < VHOSTS, "no virtual host is left: raise VHOSTS");
+        assert!(number < VHOST_COUNT, "all virtual hosts are in use: increase VHOST_COUNT");
         Vhost { port: self.port, name: format!("v{number}") }
     }
 
-    /// The port of AMQP.
+    /// Returns the AMQP port.
     #[must_use]
     pub fn port(&self) -> u16 {
         self.port
     }
 
-    /// The URL of a virtual host by TLS, and the directory with `ca.crt`, `client.crt` and `client.key`.
+    /// Returns the TLS URL of `vhost` and the directory that contains `ca.crt`, `client.crt` and
+    /// `client.key`.
     #[must_use]
     pub fn tls(&self, vhost: &Vhost) -> Option<(String, &Path)> {
         let url = format!("amqps://guest:guest@localhost:{}/{}", self.tls_port?, vhost.name);
         Some((url, self.directory.path()))
     }
 
-    /// Runs `rabbitmqctl ARGUMENTS…` on this node.
+    /// Runs `rabbitmqctl ARGUMENTS…` against this node.
     ///
     /// # Errors
-    /// When it does not succeed; what it printed is in the text.
+    /// Returns an error if the command fails. The error includes its output.
     pub fn control(&self, arguments: &[&str]) -> Result<()> {
-        let mut command = bound(CONTROL);
+        let mut command = bound(RABBITMQCTL);
         environment(&mut command, self.directory.path(), self.port, self.dist_port, self.mapper_port);
         let out = self.directory.path().join("control");
         command.args(arguments);
-        let mut child = spawn(quiet(command, &out)?)?;
+        let mut child = spawn(redirect_output(command, &out)?)?;
         let status = child.wait()?;
         ensure!(status.success(), "rabbitmqctl {arguments:?}: {}", fs::read_to_string(out)?);
         Ok(())
@@ -170,7 +174,7 @@ impl RabbitMq {
 impl Drop for RabbitMq {
     fn drop(&mut self) {
         for child in [Some(&self.server), self.mapper.as_ref()].into_iter().flatten() {
-            // Whether it was still there is of no interest.
+            // The process may already have exited.
             let _ = kill(&mut child.lock().unwrap_or_else(PoisonError::into_inner));
         }
     }
@@ -184,13 +188,14 @@ pub struct Vhost {
 }
 
 impl Vhost {
-    /// Its URL for the user who may do everything.
+    /// Returns the URL for `guest`, the user with all permissions.
     #[must_use]
     pub fn url(&self) -> String {
         self.url_at("guest", self.port)
     }
 
-    /// Its URL for a user at another port, such as a proxy's.
+    /// Returns the URL for the given user and port, such as a proxy's port. The password equals the user
+    /// name.
     #[must_use]
     pub fn url_at(&self, user: &str, port: u16) -> String {
         format!("amqp://{user}:{user}@127.0.0.1:{port}/{}", self.name)
@@ -210,7 +215,7 @@ fn write_files(directory: &Path, port: u16, tls_port: Option<u16>) -> Result<()>
     )?;
     fs::write(directory.join("enabled_plugins"), "[].\n")?;
     fs::write(directory.join("env"), "")?;
-    let names = || (0..VHOSTS).map(|number| format!("v{number}"));
+    let names = || (0..VHOST_COUNT).map(|number| format!("v{number}"));
     let vhosts: Vec<_> = names().map(|name| serde_json::json!({ "name": name })).collect();
     let permissions: Vec<_> = names()
         .flat_map(|vhost| {
@@ -243,9 +248,9 @@ fn tls_settings(directory: &Path, port: u16) -> String {
 fn server(directory: &Path, port: u16, dist_port: u16, mapper_port: u16) -> Result<Command> {
     let mut command = bound(SERVER);
     environment(&mut command, directory, port, dist_port, mapper_port);
-    // The script then becomes the server instead of waiting for it: a signal reaches the right process.
+    // This makes the script `exec` the server instead of forking it, so signals reach the server itself.
     command.env("RUNNING_UNDER_SYSTEMD", "true");
-    quiet(command, &directory.join("out"))
+    redirect_output(command, &directory.join("out"))
 }
 
 fn name(port: u16) -> String {
@@ -275,12 +280,12 @@ fn environment(command: &mut Command, directory: &Path, port: u16, dist_port: u1
         ("RABBITMQ_DIST_PORT", dist_port.to_string()),
         ("ERL_EPMD_PORT", mapper_port.to_string()),
         ("ERL_EPMD_ADDRESS", "127.0.0.1".to_owned()),
-        // Idle schedulers sleep instead of spinning.
+        // Make idle Erlang schedulers sleep instead of busy-waiting.
         ("RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS", "+sbwt none +sbwtdcpu none +sbwtdio none".to_owned()),
     ]);
 }
 
-fn quiet(mut command: Command, out: &Path) -> Result<Command> {
+fn redirect_output(mut command: Command, out: &Path) -> Result<Command> {
     let file = fs::File::options().create(true).append(true).open(out)?;
     command.stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file);
     Ok(command)

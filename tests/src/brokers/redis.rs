@@ -1,4 +1,4 @@
-//! A private redis server.
+//! Runs a temporary Redis server.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Write};
@@ -22,10 +22,10 @@ pub struct Redis {
 }
 
 impl Redis {
-    /// Starts one; `settings` are further arguments, `--name value`.
+    /// Starts a server. `settings` holds extra command-line arguments in the form `--name value`.
     ///
     /// # Errors
-    /// When `redis-server` is not installed or does not come up.
+    /// Returns an error if `redis-server` is not installed or does not start.
     pub fn start(settings: &[&str]) -> Result<Self> {
         let directory = tempfile::Builder::new().prefix("outbox-redis").tempdir()?;
         let port = free_port()?;
@@ -34,44 +34,44 @@ impl Redis {
         Ok(Self { directory, port, settings, child })
     }
 
-    /// Where it listens.
+    /// Returns the port that the server listens on.
     #[must_use]
     pub fn port(&self) -> u16 {
         self.port
     }
 
-    /// SIGKILL.
+    /// Sends SIGKILL and waits for the server to exit.
     ///
     /// # Errors
-    /// When it cannot be waited for.
+    /// Returns an error if killing or waiting for the process fails.
     pub fn kill(&self) -> Result<()> {
         kill(&mut self.child.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Starts it again on the same data and port.
+    /// Restarts a killed server with the same data and port.
     ///
     /// # Errors
-    /// When it does not come up.
+    /// Returns an error if the server does not start.
     pub fn start_again(&self) -> Result<()> {
         let child = launch(&self.directory, self.port, &self.settings)?;
         *self.child.lock().unwrap_or_else(PoisonError::into_inner) = child;
         Ok(())
     }
 
-    /// Sends one command, words separated by spaces, and returns the first line of the answer.
+    /// Sends a command with space-separated arguments and returns the first line of the reply.
     ///
     /// # Errors
-    /// When it cannot be asked or answers with an error.
+    /// Returns an error if the server is unreachable or replies with an error.
     pub fn command(&self, command: &str) -> Result<String> {
-        let answer = ask(self.port, command)?;
-        ensure!(!answer.starts_with('-'), "{command}: {answer}");
-        Ok(answer)
+        let reply = send_command(self.port, command)?;
+        ensure!(!reply.starts_with('-'), "{command}: {reply}");
+        Ok(reply)
     }
 }
 
 impl Drop for Redis {
     fn drop(&mut self) {
-        // It may have been killed already.
+        // The test may already have killed the server.
         let _ = self.kill();
     }
 }
@@ -82,10 +82,11 @@ fn launch(directory: &TempDir, port: u16, settings: &[String]) -> Result<Child> 
     command.args(["--bind", "127.0.0.1", "--save", "", "--appendonly", "yes", "--appendfsync", "always"]);
     command.args(["--port", &port.to_string(), "--dir"]).arg(directory.path()).args(settings);
     command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-    let mut child = spawn(command).context("redis-server (Debian: apt-get install redis-server)")?;
-    // While it loads its file it answers with an error.
+    let mut child =
+        spawn(command).context("cannot start redis-server (Debian: apt-get install redis-server)")?;
+    // Redis replies with an error until it has loaded its append-only file.
     let ready = wait_until("redis-server", START, || {
-        ask(port, "PING").is_ok_and(|answer| answer == "+PONG" || answer.starts_with("-NOAUTH"))
+        send_command(port, "PING").is_ok_and(|reply| reply == "+PONG" || reply.starts_with("-NOAUTH"))
     });
     if let Err(error) = ready {
         kill(&mut child)?;
@@ -94,7 +95,7 @@ fn launch(directory: &TempDir, port: u16, settings: &[String]) -> Result<Child> 
     Ok(child)
 }
 
-fn ask(port: u16, command: &str) -> Result<String> {
+fn send_command(port: u16, command: &str) -> Result<String> {
     let mut stream = TcpStream::connect(("127.0.0.1", port))?;
     stream.set_read_timeout(Some(START))?;
     stream.write_all(format!("{command}\r\n").as_bytes())?;
