@@ -1,7 +1,6 @@
 //! Both stores against their contract, a random model, and the protocol itself searched exhaustively.
 
 mod blocked;
-mod by_hand;
 mod contract;
 mod copies;
 mod dead_letter_defaults;
@@ -10,7 +9,8 @@ mod enqueue_function;
 mod enqueue_rusqlite;
 mod enqueue_tokio_postgres;
 mod guide;
-mod look_back;
+mod interference;
+mod manual_updates;
 mod model;
 mod oldest_postgres;
 mod orphans;
@@ -22,5 +22,5 @@ mod processed;
 mod protocol;
 mod released;
 mod repairs;
-mod rough;
+mod scan_cursor;
 mod wake_up;
