@@ -1,4 +1,4 @@
-//! The store contract's harness on each engine.
+//! Implements the store contract's test harness for PostgreSQL and SQLite.
 
 mod postgres;
 mod sqlite;
@@ -11,25 +11,25 @@ use outbox_store::contract::{Available, Harness, When};
 pub use postgres::PostgresHarness;
 pub use sqlite::SqliteHarness;
 
-/// What tests need from either engine beyond the store contract.
+/// Extends the contract's [`Harness`] with direct SQL access and invariant checks.
 #[async_trait]
 pub trait SqlHarness: Harness {
     /// Runs a statement, as an operator would in a SQL shell.
     async fn sql(&self, sql: &str);
 
-    /// Empties every table.
+    /// Deletes all events, claims and blocks, and resumes paused queues.
     async fn clear(&self);
 
-    /// The table invariants that do not hold.
+    /// Returns a description of each violation of a table invariant.
     async fn violations(&self) -> Vec<String>;
 
     /// Panics unless all table invariants hold.
     async fn assert_invariants(&self) {
-        assert_eq!(self.violations().await, [""; 0], "table invariants");
+        assert_eq!(self.violations().await, [""; 0], "table invariants are violated");
     }
 }
 
-/// A fresh database on each engine and server version.
+/// Creates a fresh database on SQLite and on each shared PostgreSQL server.
 pub async fn each_engine() -> Vec<Box<dyn SqlHarness>> {
     let mut all: Vec<Box<dyn SqlHarness>> = vec![Box::new(SqliteHarness::new().await)];
     for server in crate::postgres::shared() {
@@ -38,7 +38,7 @@ pub async fn each_engine() -> Vec<Box<dyn SqlHarness>> {
     all
 }
 
-/// Milliseconds from now until the row may go out; `None` when it is not about a time.
+/// Returns the offset of `available_at` from now in milliseconds, or `None` for ready and parked rows.
 fn delay_ms(when: When) -> Option<i64> {
     let ms = |duration: Duration| i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
     match when {
@@ -48,7 +48,7 @@ fn delay_ms(when: When) -> Option<i64> {
     }
 }
 
-/// From the seconds until `available_at`, infinity included.
+/// Classifies a row by the number of seconds until its `available_at`, which is infinite for parked rows.
 fn available(seconds: Option<f64>) -> Available {
     match seconds {
         None => Available::Ready,

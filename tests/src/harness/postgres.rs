@@ -1,3 +1,5 @@
+//! The store contract's test harness for PostgreSQL.
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -12,20 +14,20 @@ use tokio::sync::Mutex;
 use super::{SqlHarness, available, delay_ms};
 use crate::postgres::Postgres;
 
-/// Connections of writers that are done.
-type Writers = Arc<std::sync::Mutex<Vec<PgConnection>>>;
+/// Idle connections from finished writer transactions, kept for reuse.
+type IdleConnections = Arc<std::sync::Mutex<Vec<PgConnection>>>;
 
-/// A database of its own on a shared server.
+/// A test database on a shared PostgreSQL server.
 pub struct PostgresHarness {
     server: &'static Postgres,
     url: String,
-    editor: Mutex<PgConnection>,
-    writers: Writers,
+    admin: Mutex<PgConnection>,
+    writers: IdleConnections,
     relays: AtomicU32,
     clears: AtomicU32,
 }
 
-/// A store on the database at `url`, in its `public` schema.
+/// Opens a store on the `public` schema of the database at `url`.
 async fn open(url: &str, relay: &str) -> PostgresStore {
     let mut options = PostgresOptions::from_url(url).expect("options");
     relay.clone_into(&mut options.relay);
@@ -33,26 +35,26 @@ async fn open(url: &str, relay: &str) -> PostgresStore {
 }
 
 async fn run(db: impl PgExecutor<'_>, sql: String) {
-    sqlx::query(AssertSqlSafe(sql)).execute(db).await.expect("edit");
+    sqlx::query(AssertSqlSafe(sql)).execute(db).await.expect("execute statement");
 }
 
 impl PostgresHarness {
-    /// A migrated database on the server.
+    /// Creates a migrated database on `server`.
     pub async fn new(server: &'static Postgres) -> Self {
         let template = server.template(migrate).await;
         let url = server.create_database(Some(template)).await.expect("database");
-        let editor = Mutex::new(PgConnection::connect(&url).await.expect("connect"));
+        let admin = Mutex::new(PgConnection::connect(&url).await.expect("connect"));
         Self {
             server,
             url,
-            editor,
-            writers: Writers::default(),
+            admin,
+            writers: IdleConnections::default(),
             relays: AtomicU32::new(0),
             clears: AtomicU32::new(0),
         }
     }
 
-    /// Connection URL of the database.
+    /// Returns the database's connection URL.
     #[must_use]
     pub fn url(&self) -> &str {
         &self.url
@@ -60,7 +62,7 @@ impl PostgresHarness {
 
     /// Runs a statement on the harness's own connection.
     pub async fn edit(&self, sql: &str) {
-        run(&mut *self.editor.lock().await, sql.to_owned()).await;
+        run(&mut *self.admin.lock().await, sql.to_owned()).await;
     }
 }
 
@@ -76,7 +78,7 @@ impl SqlHarness for PostgresHarness {
         self.edit(sql).await;
     }
 
-    /// Cheap in most cases; now and then the dead rows go as well.
+    /// Uses `DELETE`, which is fast on small tables. Every 64th call also truncates them to remove dead rows.
     async fn clear(&self) {
         if self.clears.fetch_add(1, Ordering::Relaxed) % 64 == 63 {
             self.edit("TRUNCATE outbox_tasks, outbox_claims, outbox_blocked_keys, outbox_changed_keys").await;
@@ -89,7 +91,7 @@ impl SqlHarness for PostgresHarness {
 
     async fn violations(&self) -> Vec<String> {
         let query = sqlx::query_scalar(AssertSqlSafe(crate::invariants::postgres()));
-        query.fetch_all(&mut *self.editor.lock().await).await.expect("invariants")
+        query.fetch_all(&mut *self.admin.lock().await).await.expect("invariants")
     }
 }
 
@@ -126,7 +128,7 @@ impl Harness for PostgresHarness {
               WHEN available_at IS NOT NULL THEN 'infinity'::float8 END AS seconds, \
             claim_token, settled_at IS NOT NULL AS settled, failed_at IS NOT NULL AS failed, \
             (extract(epoch FROM updated_at) * 1000000)::bigint AS updated_at FROM outbox_tasks ORDER BY outbox_tasks.seq";
-        let rows = sqlx::query(select).fetch_all(&mut *self.editor.lock().await).await.expect("rows");
+        let rows = sqlx::query(select).fetch_all(&mut *self.admin.lock().await).await.expect("rows");
         rows.iter()
             .map(|row| Row {
                 id: row.get("id"),
@@ -151,7 +153,7 @@ impl Harness for PostgresHarness {
     async fn blocks(&self) -> Vec<Block> {
         let select =
             "SELECT aggregate_id, hold_after, released FROM outbox_blocked_keys ORDER BY queue, aggregate_id";
-        let rows = sqlx::query(select).fetch_all(&mut *self.editor.lock().await).await.expect("blocks");
+        let rows = sqlx::query(select).fetch_all(&mut *self.admin.lock().await).await.expect("blocks");
         rows.iter()
             .map(|row| Block { key: row.get(0), hold_after: row.get(1), released: row.get(2) })
             .collect()
@@ -159,24 +161,25 @@ impl Harness for PostgresHarness {
 
     async fn claims(&self) -> Vec<i64> {
         let select = sqlx::query_scalar("SELECT token FROM outbox_claims ORDER BY token");
-        select.fetch_all(&mut *self.editor.lock().await).await.expect("claims")
+        select.fetch_all(&mut *self.admin.lock().await).await.expect("claims")
     }
 
     async fn in_flight(&self) -> Vec<(i64, String, Duration)> {
         let select = "SELECT seq, relay, extract(epoch FROM lease_until - clock_timestamp())::float8 \
             FROM outbox_in_flight ORDER BY seq";
-        let rows = sqlx::query(select).fetch_all(&mut *self.editor.lock().await).await.expect("in flight");
-        let left = |seconds: f64| Duration::from_secs_f64(seconds.max(0.0));
-        rows.iter().map(|row| (row.get(0), row.get(1), left(row.get(2)))).collect()
+        let rows = sqlx::query(select).fetch_all(&mut *self.admin.lock().await).await.expect("in flight");
+        let remaining = |seconds: f64| Duration::from_secs_f64(seconds.max(0.0));
+        rows.iter().map(|row| (row.get(0), row.get(1), remaining(row.get(2)))).collect()
     }
 
     async fn expire_claims(&self) {
         self.edit("UPDATE outbox_claims SET lease_until = clock_timestamp() - interval '1 second'").await;
     }
 
-    /// As the relay itself makes rows claimable again: the time is read once the transaction has its id.
+    /// Acquires a transaction ID before reading the clock, as the relay does. Otherwise the scan cursor could
+    /// move past the new `available_at` without watching this transaction.
     async fn make_due(&self, seqs: &[i64]) {
-        let mut db = self.editor.lock().await;
+        let mut db = self.admin.lock().await;
         let mut tx = db.begin().await.expect("begin");
         run(&mut *tx, "SELECT pg_current_xact_id()".to_owned()).await;
         let update = "UPDATE outbox_tasks SET available_at = clock_timestamp() \
@@ -193,7 +196,7 @@ impl Harness for PostgresHarness {
         let blocks = "UPDATE outbox_blocked_keys SET since = since - make_interval(secs => $1)";
         for update in [rows, blocks] {
             let query = sqlx::query(update).bind(by.as_secs_f64());
-            query.execute(&mut *self.editor.lock().await).await.expect("age");
+            query.execute(&mut *self.admin.lock().await).await.expect("age");
         }
     }
 
@@ -214,7 +217,7 @@ impl Harness for PostgresHarness {
         let update = "UPDATE outbox_tasks SET last_error = $2, \
             available_at = coalesce(clock_timestamp() + $3 * interval '1 ms', 'infinity') WHERE seq = $1";
         let query = sqlx::query(update).bind(seq).bind(error).bind(delay_ms(when));
-        query.execute(&mut *self.editor.lock().await).await.expect("park");
+        query.execute(&mut *self.admin.lock().await).await.expect("park");
     }
 
     async fn put_block(&self, key: &str, hold_after: i64, released: bool) {
@@ -222,23 +225,23 @@ impl Harness for PostgresHarness {
             (queue, aggregate_type, aggregate_id, hold_after, released, follow_from) \
             VALUES ('default', 'Order', $1, $2, $3, $2)";
         let query = sqlx::query(insert).bind(key).bind(hold_after).bind(released);
-        query.execute(&mut *self.editor.lock().await).await.expect("block");
+        query.execute(&mut *self.admin.lock().await).await.expect("block");
     }
 }
 
 struct PostgresWriter {
     conn: PgConnection,
-    writers: Writers,
+    writers: IdleConnections,
 }
 
 impl PostgresWriter {
-    async fn end(mut self, how: &str) {
-        run(&mut self.conn, how.to_owned()).await;
+    async fn end(mut self, statement: &str) {
+        run(&mut self.conn, statement.to_owned()).await;
         self.writers.lock().expect("writers").push(self.conn);
     }
 }
 
-// now() as an application would use it: the start of its transaction.
+// Uses now(), the start time of the transaction, because applications typically do.
 const INSERT: &str = "INSERT INTO outbox_tasks (id, queue, aggregate_type, aggregate_id, event_type, payload, payload_bytes, \
     content_type, headers, destination, max_retries, priority, available_at) \
     VALUES ($1, $2, $3, $4, $5, $6::text::json, $7, $8, $9::text::json, $10, $11, $12, \
@@ -270,7 +273,7 @@ impl Writer for PostgresWriter {
             .bind(&row.content_type)
             .bind(&row.headers)
             .bind(&row.destination)
-            .bind(row.max_retries.map(|n| i32::try_from(n).expect("small")))
+            .bind(row.max_retries.map(|n| i32::try_from(n).expect("max_retries fits in i32")))
             .bind(row.priority)
             .bind(delay)
             .fetch_one(&mut self.conn)

@@ -1,3 +1,5 @@
+//! The store contract's test harness for SQLite.
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -17,48 +19,49 @@ use super::{SqlHarness, available, delay_ms};
 const INFINITY: i64 = i64::MAX;
 const NOW: &str = "CAST((julianday('now') - 2440587.5) * 86400000 AS INTEGER)";
 
-/// Connections of writers that are done.
-type Writers = Arc<std::sync::Mutex<Vec<SqliteConnection>>>;
+/// Idle connections from finished writer transactions, kept for reuse.
+type IdleConnections = Arc<std::sync::Mutex<Vec<SqliteConnection>>>;
 
-/// A database file of its own.
+/// A test database in a temporary directory.
 pub struct SqliteHarness {
     dir: TempDir,
-    editor: Mutex<SqliteConnection>,
-    writers: Writers,
+    admin: Mutex<SqliteConnection>,
+    writers: IdleConnections,
     relays: AtomicU32,
 }
 
-fn options(harness: &TempDir, file: &str) -> SqliteConnectOptions {
-    let path = harness.path().join(file);
+fn options(dir: &TempDir, file: &str) -> SqliteConnectOptions {
+    let path = dir.path().join(file);
     SqliteConnectOptions::new().filename(path).busy_timeout(Duration::from_secs(30))
 }
 
 async fn run(db: impl SqliteExecutor<'_>, sql: String) {
-    sqlx::query(sqlx::AssertSqlSafe(sql)).execute(db).await.expect("edit");
+    sqlx::query(sqlx::AssertSqlSafe(sql)).execute(db).await.expect("execute statement");
 }
 
 impl SqliteHarness {
-    /// A migrated database.
+    /// Creates a migrated database.
     pub async fn new() -> Self {
-        Self::within(TempDir::new().expect("directory")).await
+        Self::in_directory(TempDir::new().expect("directory")).await
     }
 
-    /// A migrated database whose file lies in memory where there is such a place: each claim is flushed.
+    /// Creates a migrated database in `/dev/shm` if available. This is faster because every claim flushes the
+    /// file.
     pub async fn in_memory_if_possible() -> Self {
-        Self::within(TempDir::new_in("/dev/shm").or_else(|_| TempDir::new()).expect("directory")).await
+        Self::in_directory(TempDir::new_in("/dev/shm").or_else(|_| TempDir::new()).expect("directory")).await
     }
 
-    async fn within(dir: TempDir) -> Self {
-        let mut options_ = SqliteOptions::new(dir.path().join("outbox.db"), "migrate");
-        options_.create = true;
-        let store = SqliteStore::open(options_).await.expect("open");
+    async fn in_directory(dir: TempDir) -> Self {
+        let mut store_options = SqliteOptions::new(dir.path().join("outbox.db"), "migrate");
+        store_options.create = true;
+        let store = SqliteStore::open(store_options).await.expect("open");
         store.migrate().await.expect("migrate");
         store.close().await;
-        let editor = Mutex::new(options(&dir, "outbox.db").connect().await.expect("connect"));
-        Self { dir, editor, writers: Writers::default(), relays: AtomicU32::new(0) }
+        let admin = Mutex::new(options(&dir, "outbox.db").connect().await.expect("connect"));
+        Self { dir, admin, writers: IdleConnections::default(), relays: AtomicU32::new(0) }
     }
 
-    /// Path of the database file.
+    /// Returns the path of the database file.
     #[must_use]
     pub fn path(&self) -> std::path::PathBuf {
         self.dir.path().join("outbox.db")
@@ -66,7 +69,7 @@ impl SqliteHarness {
 
     /// Runs a statement on the harness's own connection.
     pub async fn edit(&self, sql: &str) {
-        run(&mut *self.editor.lock().await, sql.to_owned()).await;
+        run(&mut *self.admin.lock().await, sql.to_owned()).await;
     }
 }
 
@@ -85,7 +88,7 @@ impl SqlHarness for SqliteHarness {
 
     async fn violations(&self) -> Vec<String> {
         let query = sqlx::query_scalar(sqlx::AssertSqlSafe(crate::invariants::sqlite()));
-        query.fetch_all(&mut *self.editor.lock().await).await.expect("invariants")
+        query.fetch_all(&mut *self.admin.lock().await).await.expect("invariants")
     }
 }
 
@@ -122,7 +125,7 @@ impl Harness for SqliteHarness {
              last_error, receipt, available_at, claim_token, settled_at IS NOT NULL AS settled, \
              failed_at IS NOT NULL AS failed, updated_at, {NOW} AS now FROM outbox_tasks ORDER BY seq"
         );
-        let mut db = self.editor.lock().await;
+        let mut db = self.admin.lock().await;
         let rows = sqlx::query(sqlx::AssertSqlSafe(select)).fetch_all(&mut *db).await.expect("rows");
         rows.iter()
             .map(|row| {
@@ -153,7 +156,7 @@ impl Harness for SqliteHarness {
     }
 
     async fn blocks(&self) -> Vec<Block> {
-        let mut db = self.editor.lock().await;
+        let mut db = self.admin.lock().await;
         let select =
             "SELECT aggregate_id, hold_after, released FROM outbox_blocked_keys ORDER BY queue, aggregate_id";
         let rows = sqlx::query(select).fetch_all(&mut *db).await.expect("blocks");
@@ -163,7 +166,7 @@ impl Harness for SqliteHarness {
     }
 
     async fn claims(&self) -> Vec<i64> {
-        let mut db = self.editor.lock().await;
+        let mut db = self.admin.lock().await;
         sqlx::query_scalar("SELECT token FROM outbox_claims ORDER BY token")
             .fetch_all(&mut *db)
             .await
@@ -171,11 +174,11 @@ impl Harness for SqliteHarness {
     }
 
     async fn in_flight(&self) -> Vec<(i64, String, Duration)> {
-        let mut db = self.editor.lock().await;
+        let mut db = self.admin.lock().await;
         let select = format!("SELECT seq, relay, lease_until - {NOW} FROM outbox_in_flight ORDER BY seq");
         let rows = sqlx::query(sqlx::AssertSqlSafe(select)).fetch_all(&mut *db).await.expect("in flight");
-        let left = |ms: i64| Duration::from_millis(u64::try_from(ms).unwrap_or(0));
-        rows.iter().map(|row| (row.get(0), row.get(1), left(row.get(2)))).collect()
+        let remaining = |ms: i64| Duration::from_millis(u64::try_from(ms).unwrap_or(0));
+        rows.iter().map(|row| (row.get(0), row.get(1), remaining(row.get(2)))).collect()
     }
 
     async fn expire_claims(&self) {
@@ -183,13 +186,13 @@ impl Harness for SqliteHarness {
     }
 
     async fn make_due(&self, seqs: &[i64]) {
-        let named = if seqs.is_empty() {
+        let seq_filter = if seqs.is_empty() {
             String::new()
         } else {
             format!("AND seq IN ({})", seqs.iter().map(i64::to_string).collect::<Vec<_>>().join(", "))
         };
         let later = format!("settled_at IS NULL AND available_at < {INFINITY} AND available_at > {NOW}");
-        self.edit(&format!("UPDATE outbox_tasks SET available_at = {NOW} WHERE {later} {named}")).await;
+        self.edit(&format!("UPDATE outbox_tasks SET available_at = {NOW} WHERE {later} {seq_filter}")).await;
     }
 
     async fn age(&self, by: Duration) {
@@ -219,7 +222,7 @@ impl Harness for SqliteHarness {
         let at = delay_ms(when).map_or_else(|| INFINITY.to_string(), |ms| format!("{NOW} + {ms}"));
         let update = format!("UPDATE outbox_tasks SET available_at = {at}, last_error = ? WHERE seq = ?");
         let query = sqlx::query(sqlx::AssertSqlSafe(update)).bind(error.map(str::to_owned)).bind(seq);
-        query.execute(&mut *self.editor.lock().await).await.expect("park");
+        query.execute(&mut *self.admin.lock().await).await.expect("park");
     }
 
     async fn put_block(&self, key: &str, hold_after: i64, released: bool) {
@@ -227,18 +230,18 @@ impl Harness for SqliteHarness {
             (queue, aggregate_type, aggregate_id, hold_after, released, follow_from) \
             VALUES ('default', 'Order', ?, ?, ?, ?)";
         let query = sqlx::query(insert).bind(key.to_owned()).bind(hold_after).bind(released).bind(hold_after);
-        query.execute(&mut *self.editor.lock().await).await.expect("block");
+        query.execute(&mut *self.admin.lock().await).await.expect("block");
     }
 }
 
 struct SqliteWriter {
     conn: SqliteConnection,
-    writers: Writers,
+    writers: IdleConnections,
 }
 
 impl SqliteWriter {
-    async fn end(mut self, how: &str) {
-        run(&mut self.conn, how.to_owned()).await;
+    async fn end(mut self, statement: &str) {
+        run(&mut self.conn, statement.to_owned()).await;
         self.writers.lock().expect("writers").push(self.conn);
     }
 }
@@ -280,11 +283,11 @@ impl Writer for SqliteWriter {
     }
 
     async fn lock_row(&mut self, _seq: i64) {
-        unreachable!("SQLite locks no rows");
+        unreachable!("SQLite has no row locks");
     }
 
     async fn lock_queue(&mut self, _queue: &str) {
-        unreachable!("SQLite locks no rows");
+        unreachable!("SQLite has no row locks");
     }
 
     async fn commit(self: Box<Self>) {

@@ -1,23 +1,26 @@
+//! Models a claim: the follower walk, the scan, and the selection of rows to claim or park.
+
 use std::fmt::Arguments;
 
-use super::World;
-use super::state::{Block, Hand, List, MAX_ROWS, Parked, Relay, Row, State, Status};
+use super::ModelConfig;
+use super::state::{Availability, Batch, Block, List, MAX_ROWS, Relay, Row, State, Status};
 
-/// What the walk over a released key's parked and failed rows came to.
+/// The result of the follower walk, which visits the parked rows and dead letters of a released key.
 struct Walk {
     block: Option<Block>,
     followers: Vec<u8>,
     busy: bool,
 }
 
-fn walk(world: &World, state: &State) -> Walk {
-    let rows = &state.rows[..world.rows];
+fn walk(config: &ModelConfig, state: &State) -> Walk {
+    let rows = &state.rows[..config.rows];
     let mut walk = Walk { block: state.block, followers: Vec::new(), busy: false };
     let Some(block) = state.block.filter(|block| block.released) else { return walk };
     for (i, row) in (0..).zip(rows) {
-        let in_retry =
-            i > block.hold_after && row.unsettled() && matches!(row.parked, Parked::Backoff | Parked::Due);
-        if world.block && row.status == Status::Failed || world.rules.stop && in_retry {
+        let in_retry = i > block.hold_after
+            && row.unsettled()
+            && matches!(row.availability, Availability::Backoff | Availability::Due);
+        if config.block && row.status == Status::Failed || config.rules.stop_walk_at_retry && in_retry {
             if row.status == Status::Processing {
                 walk.busy = true;
             } else if walk.followers.is_empty() && !walk.busy {
@@ -25,17 +28,17 @@ fn walk(world: &World, state: &State) -> Walk {
             }
             return walk;
         }
-        match (row.parked, row.status) {
-            (Parked::Follower, Status::Processing) => walk.busy = true,
-            (Parked::Follower, Status::Pending) if walk.followers.len() < world.followers => {
+        match (row.availability, row.status) {
+            (Availability::Follower, Status::Processing) => walk.busy = true,
+            (Availability::Follower, Status::Pending) if walk.followers.len() < config.followers => {
                 walk.followers.push(i);
             }
             _ => {}
         }
     }
     let waiting = |row: &Row| {
-        let in_flight = world.rules.fresh && row.status == Status::Processing;
-        row.parked == Parked::Follower && (row.status == Status::Pending || in_flight)
+        let in_flight = config.rules.keep_block_in_flight && row.status == Status::Processing;
+        row.availability == Availability::Follower && (row.status == Status::Pending || in_flight)
     };
     if !rows.iter().any(waiting) {
         walk.block = None;
@@ -43,100 +46,113 @@ fn walk(world: &World, state: &State) -> Walk {
     walk
 }
 
-/// What one look at the table shows, before other keys' rows decide how much of it fits.
+/// The candidates found by one scan, before the due rows are limited by competition from other keys.
 struct Scan {
     walk: Walk,
     start: u8,
     ready: Vec<u8>,
     due: Vec<u8>,
-    /// The ready window was cut off.
-    short: bool,
+    /// Whether there were more ready rows than fit in the window.
+    truncated: bool,
 }
 
-fn scan(world: &World, state: &State, relay: &Relay) -> Scan {
-    let rows = &state.rows[..world.rows];
-    let ended = |i: usize| rows[i].status != Status::Open;
-    let watched = (0..world.rows).filter(|&i| world.rules.watch && ended(i)).filter_map(|i| relay.watch[i]);
+fn scan(config: &ModelConfig, state: &State, relay: &Relay) -> Scan {
+    let rows = &state.rows[..config.rows];
+    let ended = |i: usize| rows[i].status != Status::Uncommitted;
+    let watched = (0..config.rows)
+        .filter(|&i| config.rules.watch_transactions && ended(i))
+        .filter_map(|i| relay.watch[i]);
     let start = watched.chain([relay.start]).min().unwrap_or(0);
     let at = |i: u8| rows[i as usize];
-    let count = world.rows as u8;
+    let count = config.rows as u8;
     let mut ready: Vec<u8> =
-        (start..count).filter(|&i| at(i).unsettled() && at(i).parked == Parked::Ready).collect();
-    let window = world.batch + rows.iter().filter(|row| row.status == Status::Processing).count();
-    let short = ready.len() > window;
+        (start..count).filter(|&i| at(i).unsettled() && at(i).availability == Availability::Ready).collect();
+    let window = config.batch + rows.iter().filter(|row| row.status == Status::Processing).count();
+    let truncated = ready.len() > window;
     ready.truncate(window);
-    let beyond = |i: u8| short && ready.last().is_some_and(|&last| i > last);
-    let due =
-        (0..count).filter(|&i| at(i).unsettled() && at(i).parked == Parked::Due && !beyond(i)).collect();
-    Scan { walk: walk(world, state), start, ready, due, short }
+    let beyond = |i: u8| truncated && ready.last().is_some_and(|&last| i > last);
+    let due = (0..count)
+        .filter(|&i| at(i).unsettled() && at(i).availability == Availability::Due && !beyond(i))
+        .collect();
+    Scan { walk: walk(config, state), start, ready, due, truncated }
 }
 
-/// Takes what the rules allow of the candidates and parks what waits; returns the rows taken.
-fn take(world: &World, scan: &Scan, due: &[u8], rows: &mut [Row; MAX_ROWS]) -> Vec<u8> {
+/// Returns the candidates that can be claimed, and parks those that are blocked.
+fn select(config: &ModelConfig, scan: &Scan, due: &[u8], rows: &mut [Row; MAX_ROWS]) -> Vec<u8> {
     let before = *rows;
     let followers = &scan.walk.followers;
     let mut candidates: Vec<u8> = scan.ready.iter().chain(due).chain(followers).copied().collect();
     candidates.sort_unstable();
     let in_flight = |&i: &u8| before[i as usize].status == Status::Processing;
     let busy = scan.walk.busy || candidates.iter().any(in_flight);
-    let waiting = before.iter().any(|row| row.parked == Parked::Follower && row.status == Status::Pending);
-    let (mut taken, mut parked) = (Vec::new(), Vec::new());
+    let waiting =
+        before.iter().any(|row| row.availability == Availability::Follower && row.status == Status::Pending);
+    let (mut claimed, mut parked) = (Vec::new(), Vec::new());
     for i in candidates.into_iter().filter(|i| !in_flight(i)) {
-        let held_by = scan.walk.block.filter(|block| i > block.hold_after && !followers.contains(&i));
-        if let Some(block) = held_by.filter(|_| world.rules.park_all) {
-            // Behind the last followers in flight it is left where it is.
+        let blocked_by = scan.walk.block.filter(|block| i > block.hold_after && !followers.contains(&i));
+        if let Some(block) = blocked_by.filter(|_| config.rules.park_all) {
+            // If the key's last followers are already in flight, the row stays ready.
             if !block.released || waiting {
                 parked.push(i);
             }
-        } else if !busy && taken.len() < world.batch {
-            taken.push(i);
+        } else if !busy && claimed.len() < config.batch {
+            claimed.push(i);
         }
     }
-    let is_free = |i: &u8| !before[*i as usize].locked;
-    if world.rules.park_in_order {
-        parked.truncate(parked.iter().take_while(|i| is_free(i)).count());
+    let is_unlocked = |i: &u8| !before[*i as usize].locked;
+    if config.rules.park_in_order {
+        parked.truncate(parked.iter().take_while(|i| is_unlocked(i)).count());
     }
-    for i in parked.into_iter().filter(is_free) {
-        rows[i as usize] = before[i as usize].with(Status::Pending, Parked::Follower);
+    for i in parked.into_iter().filter(is_unlocked) {
+        rows[i as usize] = before[i as usize].with(Status::Pending, Availability::Follower);
     }
-    taken.into_iter().take_while(is_free).collect()
+    claimed.into_iter().take_while(is_unlocked).collect()
 }
 
-/// All outcomes of one claim: other keys decide how many due rows fit into the window and where the next scan starts.
+/// Calls `outcome` with every possible result of one claim. There are several, because rows of other keys
+/// affect how many due rows fit in the window and where the next scan starts.
 pub(super) fn claim(
-    world: &World,
+    config: &ModelConfig,
     state: &State,
     relay: usize,
     mut outcome: impl FnMut(Arguments<'_>, State),
 ) {
-    let me = state.relays[relay];
-    let scan = scan(world, state, &me);
-    let drawn = state.rows.iter().filter(|row| row.status != Status::Unborn).count() as u8;
-    let end = if scan.short { scan.ready.last().map_or(drawn, |&last| last + 1) } else { drawn };
-    let open = |i: usize| i < world.rows && state.rows[i].status == Status::Open;
-    let watch = std::array::from_fn(|i| open(i).then(|| me.watch[i].unwrap_or(me.start)));
-    for cut in 0..=scan.due.len() {
+    let current = state.relays[relay];
+    let scan = scan(config, state, &current);
+    let inserted = state.rows.iter().filter(|row| row.status != Status::NotInserted).count() as u8;
+    let end = if scan.truncated { scan.ready.last().map_or(inserted, |&last| last + 1) } else { inserted };
+    let open = |i: usize| i < config.rows && state.rows[i].status == Status::Uncommitted;
+    let watch = std::array::from_fn(|i| open(i).then(|| current.watch[i].unwrap_or(current.start)));
+    for due_count in 0..=scan.due.len() {
         let mut next = *state;
-        let taken = take(world, &scan, &scan.due[..cut], &mut next.rows);
-        let still_ready = |&&i: &&u8| next.rows[i as usize].parked == Parked::Ready;
-        let idle = |&&i: &&u8| state.rows[i as usize].status != Status::Processing && !taken.contains(&i);
-        let lowest = scan.ready.iter().filter(still_ready).filter(|i| world.rules.hold || idle(i)).min();
+        let claimed = select(config, &scan, &scan.due[..due_count], &mut next.rows);
+        let still_ready = |&&i: &&u8| next.rows[i as usize].availability == Availability::Ready;
+        let idle = |&&i: &&u8| state.rows[i as usize].status != Status::Processing && !claimed.contains(&i);
+        let lowest = scan
+            .ready
+            .iter()
+            .filter(still_ready)
+            .filter(|i| config.rules.pin_cursor_in_flight || idle(i))
+            .min();
         let starts = lowest.map_or(scan.start..=end, |&lowest| lowest..=lowest);
         let token = state.new_token();
-        for &i in &taken {
+        for &i in &claimed {
             next.rows[i as usize].status = Status::Processing;
             next.rows[i as usize].token = token;
         }
-        let todo: List = taken.iter().copied().collect();
+        let unsent: List = claimed.iter().copied().collect();
         next.block = scan.walk.block;
-        if !taken.is_empty() {
+        if !claimed.is_empty() {
             next.claims.push(token);
         }
         for start in starts {
-            let hand = Hand { token, todo, acked: List::default(), bad: List::default() };
-            next.relays[relay] = Relay { start, watch, hand: (!taken.is_empty()).then_some(hand) };
+            let batch = Batch { token, unsent, acked: List::default(), unacked: List::default() };
+            next.relays[relay] = Relay { start, watch, batch: (!claimed.is_empty()).then_some(batch) };
             outcome(
-                format_args!("relay {relay} claims {taken:?} from {}, next from {start}", scan.start),
+                format_args!(
+                    "relay {relay} claims {claimed:?} scanning from {}, cursor moves to {start}",
+                    scan.start
+                ),
                 next,
             );
         }

@@ -1,14 +1,20 @@
-//! The claim protocol, searched exhaustively.
+//! An exhaustive model checker for the claim protocol in `docs/state-machine.md`.
 //!
-//! The world: relays, one ordered key with a few rows among other keys' rows (which only move the scan's start), claims
-//! of at most a few rows, followers parked behind a head in retry and let out once it is delivered, writers that draw
-//! their seq early and commit late. One action is one database transaction or one publish. A relay may act on a claim
-//! after it ran out, answers get lost after delivery, relays crash and forget, a head runs out of retries (and is
-//! skipped, or blocks until the operator acts). An application's transaction may lock a row, one at a time: a claim passes
-//! it by, everything else waits for it. A claim is one atomic step, and there are no delayed rows.
+//! The model has up to two relays and a few rows that share one ordering key. Other keys appear only through
+//! their effect on the scan. Each step is one database transaction or one publish. The model covers:
 //!
-//! What is checked: *order* — rows whose commits came in some order are first delivered in that order (with serialised
-//! writers that is seq order); *live* — from every reachable state all rows can still end with nothing left blocked.
+//! - Writers that are assigned a `seq` early and commit late.
+//! - Followers that are parked behind a retried event and released once it is delivered.
+//! - Relays that keep publishing after their claim expires, or crash and lose their scan cursor.
+//! - Acknowledgements that are lost after delivery.
+//! - Dead letters, which are either skipped or block the key until an operator acts.
+//! - An application that locks one row at a time. Claims skip the row, while settles and sweeps wait.
+//!
+//! A claim is a single atomic step, and delayed events are not modelled. The search checks two properties:
+//!
+//! - **Ordering:** if one row precedes another in both `seq` and commit order, it is also delivered first.
+//!   Redeliveries are ignored. With serialised writers, the two orders are the same.
+//! - **Liveness:** from every reachable state, all rows can still be settled with none left waiting.
 
 mod claim;
 mod search;
@@ -17,54 +23,60 @@ mod step;
 
 pub use search::{Outcome, search};
 
-/// Size of the world, and which of the protocol's rules hold in it.
+/// The size of the model, the faults that it includes and the protocol rules that it applies.
 #[derive(Clone, Copy, Debug)]
-pub struct World {
-    /// Rows of the key, at most 5.
+pub struct ModelConfig {
+    /// The number of rows with the modelled key, at most 5.
     pub rows: usize,
-    /// Most rows in a claim.
+    /// The maximum number of rows in a claim.
     pub batch: usize,
-    /// Most followers in a claim.
+    /// The maximum number of followers in a claim.
     pub followers: usize,
-    /// Retries until a row is given up.
+    /// The number of retries before a row becomes a dead letter.
     pub retries: u8,
-    /// 1 or 2 relays.
+    /// The number of relays, either 1 or 2.
     pub relays: usize,
-    /// The key's writers are serialised: a seq is drawn only when the one before has committed.
+    /// Whether writers are serialised, so that each row is inserted only after the previous one commits.
     pub serial: bool,
-    /// A row that is given up blocks its key.
+    /// Whether a dead letter blocks its key, as with `on_failed = "block"`.
     pub block: bool,
-    /// Relays may crash.
+    /// Whether relays can crash.
     pub crash: bool,
-    /// Applications may lock a row for a while, as a foreign key to it does.
+    /// Whether an application can lock a row temporarily, for example through a foreign key check.
     pub locks: bool,
-    /// Stop after so many states.
+    /// The number of states after which the search stops.
     pub max_states: usize,
-    /// The rules.
+    /// The protocol rules that are enabled.
     pub rules: Rules,
 }
 
-/// Rules of the protocol, each of which can be dropped to see that it is needed.
+/// The protocol's rules. Tests disable each rule in turn to show that it is necessary.
 #[derive(Clone, Copy, Debug)]
 pub struct Rules {
-    /// The scan's start goes back for transactions that were in progress.
-    pub watch: bool,
-    /// The walk over followers never passes a row that is itself in retry.
-    pub stop: bool,
-    /// A block stays while followers are in flight.
-    pub fresh: bool,
-    /// Ready rows behind a head in retry are parked.
+    /// The scan cursor rewinds when a transaction that was open during an earlier scan ends.
+    pub watch_transactions: bool,
+    /// The follower walk stops at a row that is itself being retried.
+    pub stop_walk_at_retry: bool,
+    /// A block is not deleted while its followers are in flight.
+    pub keep_block_in_flight: bool,
+    /// Ready rows behind a blocking event are parked.
     pub park_all: bool,
-    /// Rows in flight hold the scan's start down.
-    pub hold: bool,
-    /// Nothing is parked behind a row of its key that another transaction has locked.
+    /// The scan cursor does not advance past rows that are in flight.
+    pub pin_cursor_in_flight: bool,
+    /// If a row cannot be parked because it is locked, later rows with the same key are not parked either.
     pub park_in_order: bool,
 }
 
-impl Default for World {
+impl Default for ModelConfig {
     fn default() -> Self {
-        let rules =
-            Rules { watch: true, stop: true, fresh: true, park_all: true, hold: true, park_in_order: true };
+        let rules = Rules {
+            watch_transactions: true,
+            stop_walk_at_retry: true,
+            keep_block_in_flight: true,
+            park_all: true,
+            pin_cursor_in_flight: true,
+            park_in_order: true,
+        };
         Self {
             rows: 3,
             batch: 2,

@@ -1,74 +1,76 @@
+//! Explores the model's state space and checks ordering and liveness.
+
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 
-use super::World;
+use super::ModelConfig;
 use super::state::State;
 use super::step::steps;
 
-/// What a search came to. Traces say one action a line, from the first state on.
+/// The result of a search. A trace lists one action per line, starting from the initial state.
 #[derive(Debug)]
 pub enum Outcome {
-    /// All states were seen; the order always holds and every state can finish.
+    /// Ordering and liveness hold in every reachable state.
     Holds {
-        /// How many.
+        /// The number of states visited.
         states: usize,
     },
-    /// The bound on states was reached, without a fault so far.
+    /// The search reached `max_states` without finding an ordering violation. Liveness was not checked.
     Bounded,
-    /// A later row was first delivered before an earlier one.
+    /// A row was delivered out of order. Contains the trace.
     Inversion(String),
-    /// From this state on nothing leads to an end.
+    /// The model reached a state from which it cannot finish. Contains the trace.
     Stuck(String),
 }
 
-/// A state and how it was first reached.
-struct Seen {
+/// A visited state, with the predecessor and action that first led to it.
+struct Node {
     state: State,
     from: usize,
     action: String,
 }
 
-/// Searches all reachable states, nearest first.
+/// Searches all reachable states breadth-first.
 #[must_use]
-pub fn search(world: &World) -> Outcome {
+pub fn search(config: &ModelConfig) -> Outcome {
     let first = State::default();
-    let mut seen = vec![Seen { state: first, from: 0, action: String::new() }];
-    let mut number = HashMap::from([(first, 0)]);
-    // (to, from), to walk back from the ends.
+    let mut seen = vec![Node { state: first, from: 0, action: String::new() }];
+    let mut index_of = HashMap::from([(first, 0)]);
+    // Edges are stored as (to, from), so that the liveness check can search backwards from the final states.
     let mut edges = Vec::new();
-    let mut at = 0;
-    while at < seen.len() {
-        let state = seen[at].state;
-        if state.inverted(world) {
-            return Outcome::Inversion(trace(&seen, at));
+    let mut index = 0;
+    while index < seen.len() {
+        let state = seen[index].state;
+        if state.inverted(config) {
+            return Outcome::Inversion(trace(&seen, index));
         }
-        if seen.len() > world.max_states {
+        if seen.len() > config.max_states {
             return Outcome::Bounded;
         }
-        steps(world, &state, &mut |action, after| {
-            let after = after.normal(world);
-            let to = match number.entry(after) {
+        steps(config, &state, &mut |action, after| {
+            let after = after.canonicalize(config);
+            let to = match index_of.entry(after) {
                 Entry::Occupied(known) => *known.get(),
                 Entry::Vacant(new) => {
-                    seen.push(Seen { state: after, from: at, action: action.to_string() });
+                    seen.push(Node { state: after, from: index, action: action.to_string() });
                     *new.insert(seen.len() - 1)
                 }
             };
-            edges.push((to, at));
+            edges.push((to, index));
         });
-        at += 1;
+        index += 1;
     }
-    match stuck(world, &seen, edges) {
-        Some(at) => Outcome::Stuck(trace(&seen, at)),
+    match first_stuck_state(config, &seen, edges) {
+        Some(index) => Outcome::Stuck(trace(&seen, index)),
         None => Outcome::Holds { states: seen.len() },
     }
 }
 
-/// The first state from which no end can be reached.
-fn stuck(world: &World, seen: &[Seen], mut edges: Vec<(usize, usize)>) -> Option<usize> {
+/// Returns the index of the first state from which no final state is reachable.
+fn first_stuck_state(config: &ModelConfig, seen: &[Node], mut edges: Vec<(usize, usize)>) -> Option<usize> {
     edges.sort_unstable();
-    let mut can_finish: Vec<bool> = seen.iter().map(|seen| seen.state.finished(world)).collect();
-    let mut open: Vec<usize> = (0..seen.len()).filter(|&at| can_finish[at]).collect();
+    let mut can_finish: Vec<bool> = seen.iter().map(|seen| seen.state.finished(config)).collect();
+    let mut open: Vec<usize> = (0..seen.len()).filter(|&index| can_finish[index]).collect();
     while let Some(to) = open.pop() {
         let first = edges.partition_point(|edge| edge.0 < to);
         for &(_, from) in edges[first..].iter().take_while(|edge| edge.0 == to) {
@@ -81,19 +83,19 @@ fn stuck(world: &World, seen: &[Seen], mut edges: Vec<(usize, usize)>) -> Option
     can_finish.iter().position(|can| !can)
 }
 
-fn trace(seen: &[Seen], mut at: usize) -> String {
+fn trace(seen: &[Node], mut index: usize) -> String {
     let mut lines = Vec::new();
-    while at > 0 {
-        let Seen { state, from, action } = &seen[at];
+    while index > 0 {
+        let Node { state, from, action } = &seen[index];
         let rows: Vec<_> =
-            state.rows.iter().map(|row| format!("{:?}/{:?}", row.status, row.parked)).collect();
+            state.rows.iter().map(|row| format!("{:?}/{:?}", row.status, row.availability)).collect();
         lines.push(format!(
             "{action} -> {} block {:?} delivered {:?}",
             rows.join(" "),
             state.block,
             state.delivered.as_slice()
         ));
-        at = *from;
+        index = *from;
     }
     lines.reverse();
     lines.join("\n")

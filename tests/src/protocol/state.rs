@@ -1,25 +1,27 @@
-use super::World;
+//! The state of the protocol model: rows, claims, the key's block, and each relay's in-memory state.
 
-/// Most rows of a world: states are plain arrays.
+use super::ModelConfig;
+
+/// The maximum number of rows in the model. A fixed limit lets states use arrays instead of allocating.
 pub(super) const MAX_ROWS: usize = 5;
 pub(super) const MAX_RELAYS: usize = 2;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) enum Status {
-    /// No seq drawn yet.
+    /// The row has not been assigned a `seq` yet.
     #[default]
-    Unborn,
-    /// Its transaction is open.
-    Open,
+    NotInserted,
+    /// The row has been inserted but not committed.
+    Uncommitted,
     Pending,
     Processing,
     Delivered,
     Failed,
 }
 
-/// What available_at says.
+/// The meaning of a row's `available_at` column.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(super) enum Parked {
+pub(super) enum Availability {
     #[default]
     Ready,
     Backoff,
@@ -30,16 +32,16 @@ pub(super) enum Parked {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) struct Row {
     pub(super) status: Status,
-    pub(super) parked: Parked,
+    pub(super) availability: Availability,
     pub(super) token: u8,
     pub(super) attempts: u8,
-    /// An application's transaction has locked it.
+    /// Whether an application's transaction has locked the row.
     pub(super) locked: bool,
 }
 
 impl Row {
-    pub(super) fn with(self, status: Status, parked: Parked) -> Self {
-        Self { status, parked, token: 0, ..self }
+    pub(super) fn with(self, status: Status, availability: Availability) -> Self {
+        Self { status, availability, token: 0, ..self }
     }
 
     pub(super) fn unsettled(self) -> bool {
@@ -47,7 +49,7 @@ impl Row {
     }
 }
 
-/// A short list of row numbers or tokens; what lies beyond its length is 0, so that equal lists are equal values.
+/// A fixed-capacity list of row numbers or tokens. Unused slots are 0, so the derived `Eq` and `Hash` work.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) struct List {
     len: u8,
@@ -96,61 +98,62 @@ pub(super) struct Block {
     pub(super) released: bool,
 }
 
-/// A claim as its relay sees it.
+/// A relay's in-memory view of its claim, which may already have expired in the database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(super) struct Hand {
+pub(super) struct Batch {
     pub(super) token: u8,
-    pub(super) todo: List,
+    pub(super) unsent: List,
     pub(super) acked: List,
-    pub(super) bad: List,
+    pub(super) unacked: List,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) struct Relay {
-    /// Where its next scan starts.
+    /// The position at which the relay's next scan starts.
     pub(super) start: u8,
-    /// For each row whose transaction it watches: the start when it first saw it.
+    /// For each uncommitted row, the cursor position when the relay first saw its transaction open.
     pub(super) watch: [Option<u8>; MAX_ROWS],
-    pub(super) hand: Option<Hand>,
+    pub(super) batch: Option<Batch>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct State {
     pub(super) rows: [Row; MAX_ROWS],
-    /// Tokens of the claims that the database knows.
+    /// The tokens of the claims that exist in the database.
     pub(super) claims: List,
     pub(super) block: Option<Block>,
     pub(super) relays: [Relay; MAX_RELAYS],
     /// Rows in the order of their first delivery.
     pub(super) delivered: List,
-    /// Rows in the order of their commits; empty when that is seq order.
+    /// Rows in commit order. Empty with serialised writers, which always commit in `seq` order.
     pub(super) committed: List,
 }
 
 impl State {
-    /// Renumbers tokens and sorts relays: states that differ in names alone are one.
-    pub(super) fn normal(mut self, world: &World) -> Self {
+    /// Renumbers tokens and sorts relays, so that states that differ only in numbering compare equal.
+    pub(super) fn canonicalize(mut self, config: &ModelConfig) -> Self {
         let mut used = [false; 16];
         self.tokens().for_each(|token| used[token as usize] = true);
-        let mut names = [0; 16];
+        let mut renumbered = [0; 16];
         let mut next = 0;
         for token in 1..16 {
             if used[token] {
                 next += 1;
-                names[token] = next;
+                renumbered[token] = next;
             }
         }
-        self.rows.iter_mut().for_each(|row| row.token = names[row.token as usize]);
-        let mut claims: Vec<u8> = self.claims.as_slice().iter().map(|&token| names[token as usize]).collect();
+        self.rows.iter_mut().for_each(|row| row.token = renumbered[row.token as usize]);
+        let mut claims: Vec<u8> =
+            self.claims.as_slice().iter().map(|&token| renumbered[token as usize]).collect();
         claims.sort_unstable();
         self.claims = claims.into_iter().collect();
         for relay in &mut self.relays {
-            if let Some(hand) = &mut relay.hand {
-                hand.token = names[hand.token as usize];
+            if let Some(batch) = &mut relay.batch {
+                batch.token = renumbered[batch.token as usize];
             }
         }
-        self.relays[..world.relays].sort_unstable();
-        if world.serial {
+        self.relays[..config.relays].sort_unstable();
+        if config.serial {
             self.committed = List::default();
         }
         self
@@ -158,9 +161,9 @@ impl State {
 
     fn tokens(&self) -> impl Iterator<Item = u8> {
         let rows = self.rows.into_iter().map(|row| row.token);
-        let hands = self.relays.into_iter().filter_map(|relay| relay.hand).map(|hand| hand.token);
+        let batches = self.relays.into_iter().filter_map(|relay| relay.batch).map(|batch| batch.token);
         let claims = self.claims;
-        rows.chain(hands)
+        rows.chain(batches)
             .chain((0..claims.len as usize).map(move |n| claims.items[n]))
             .filter(|&token| token > 0)
     }
@@ -169,31 +172,32 @@ impl State {
         self.tokens().max().unwrap_or(0) + 1
     }
 
-    /// A row was first delivered before another one that comes before it.
-    pub(super) fn inverted(&self, world: &World) -> bool {
+    /// Returns whether a row was delivered ahead of one that precedes it in both `seq` and commit order.
+    pub(super) fn inverted(&self, config: &ModelConfig) -> bool {
         let delivered = self.delivered.as_slice();
-        let place = |row: u8| match world.serial {
+        let commit_position = |row: u8| match config.serial {
             true => Some(row as usize),
             false => self.committed.as_slice().iter().position(|&other| other == row),
         };
-        let places: Vec<_> = delivered.iter().map(|&row| (row, place(row))).collect();
-        let inverts =
-            |n: usize| places[n + 1..].iter().any(|later| later.0 < places[n].0 && later.1 < places[n].1);
-        (0..places.len()).any(inverts)
+        let positions: Vec<_> = delivered.iter().map(|&row| (row, commit_position(row))).collect();
+        let inverts = |n: usize| {
+            positions[n + 1..].iter().any(|later| later.0 < positions[n].0 && later.1 < positions[n].1)
+        };
+        (0..positions.len()).any(inverts)
     }
 
-    /// Nothing is left to do.
-    pub(super) fn finished(&self, world: &World) -> bool {
-        let rows = &self.rows[..world.rows];
+    /// Returns whether all rows are settled, all relays are idle and no stale block remains.
+    pub(super) fn finished(&self, config: &ModelConfig) -> bool {
+        let rows = &self.rows[..config.rows];
         rows.iter().all(|row| matches!(row.status, Status::Delivered | Status::Failed))
-            && (world.block || self.block.is_none_or(|block| block.released))
-            && self.relays.iter().all(|relay| relay.hand.is_none())
+            && (config.block || self.block.is_none_or(|block| block.released))
+            && self.relays.iter().all(|relay| relay.batch.is_none())
     }
 }
 
-/// A non-ack of a row holds its key from there on. A released block below it stays: the walk over the followers stops
-/// at the row and makes it the hold.
-pub(super) fn hold(block: Option<Block>, row: u8) -> Option<Block> {
+/// Blocks the key at `row`, which was not acknowledged. A released block at an earlier row is kept, because
+/// the follower walk will stop at `row` and make it the blocking event.
+pub(super) fn block_at(block: Option<Block>, row: u8) -> Option<Block> {
     match block {
         Some(block) if block.released && block.hold_after < row => Some(block),
         _ => {
@@ -202,8 +206,8 @@ pub(super) fn hold(block: Option<Block>, row: u8) -> Option<Block> {
     }
 }
 
-/// The head is done with: its followers may go.
-pub(super) fn finish(block: Option<Block>, row: u8) -> Option<Block> {
+/// Releases the block if `row` is its blocking event, so that the followers can be claimed.
+pub(super) fn release_block(block: Option<Block>, row: u8) -> Option<Block> {
     match block {
         Some(block) if block.hold_after == row => Some(Block { released: true, ..block }),
         other => other,

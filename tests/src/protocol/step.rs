@@ -1,29 +1,31 @@
+//! The model's transitions: the actions of applications, relays, operators, the clock and the sweeper.
+
 use std::fmt::Arguments;
 
-use super::World;
+use super::ModelConfig;
 use super::claim::claim;
-use super::state::{Hand, List, Parked, Relay, State, Status, finish, hold};
+use super::state::{Availability, Batch, List, Relay, State, Status, block_at, release_block};
 
-/// Calls `next` with every action that is possible in a state, and the state after it.
-pub(super) fn steps(world: &World, state: &State, next: &mut impl FnMut(Arguments<'_>, State)) {
-    for i in 0..world.rows {
-        application(world, state, i, next);
-        clock_and_operator(world, state, i, next);
-        if world.locks {
+/// Calls `next` with every action that is possible in `state`, together with the resulting state.
+pub(super) fn steps(config: &ModelConfig, state: &State, next: &mut impl FnMut(Arguments<'_>, State)) {
+    for i in 0..config.rows {
+        application(config, state, i, next);
+        clock_and_operator(config, state, i, next);
+        if config.locks {
             lock(state, i, next);
         }
     }
-    for relay in 0..world.relays {
-        match state.relays[relay].hand {
-            None => claim(world, state, relay, |action, after| {
+    for relay in 0..config.relays {
+        match state.relays[relay].batch {
+            None => claim(config, state, relay, |action, after| {
                 if after != *state {
                     next(action, after);
                 }
             }),
-            Some(hand) => {
-                publish(world, state, relay, hand, next);
-                settle(world, state, relay, hand, next);
-                if world.crash {
+            Some(batch) => {
+                publish(config, state, relay, batch, next);
+                settle(config, state, relay, batch, next);
+                if config.crash {
                     let mut after = *state;
                     after.relays[relay] = Relay::default();
                     next(format_args!("relay {relay} crashes"), after);
@@ -36,16 +38,16 @@ pub(super) fn steps(world: &World, state: &State, next: &mut impl FnMut(Argument
     }
 }
 
-fn application(world: &World, state: &State, i: usize, next: &mut impl FnMut(Arguments<'_>, State)) {
+fn application(config: &ModelConfig, state: &State, i: usize, next: &mut impl FnMut(Arguments<'_>, State)) {
     let mut after = *state;
     let before = &state.rows[..i];
-    let waits = |status| status == Status::Unborn || world.serial && status == Status::Open;
+    let waits = |status| status == Status::NotInserted || config.serial && status == Status::Uncommitted;
     match state.rows[i].status {
-        Status::Unborn if !before.iter().any(|row| waits(row.status)) => {
-            after.rows[i].status = Status::Open;
-            next(format_args!("seq {i} drawn"), after);
+        Status::NotInserted if !before.iter().any(|row| waits(row.status)) => {
+            after.rows[i].status = Status::Uncommitted;
+            next(format_args!("row {i} is inserted"), after);
         }
-        Status::Open => {
+        Status::Uncommitted => {
             after.rows[i].status = Status::Pending;
             after.committed.push(i as u8);
             next(format_args!("{i} commits"), after);
@@ -54,7 +56,7 @@ fn application(world: &World, state: &State, i: usize, next: &mut impl FnMut(Arg
     }
 }
 
-/// An application locks a row that is there, or lets go of it.
+/// Models an application locking or unlocking an unsettled row.
 fn lock(state: &State, i: usize, next: &mut impl FnMut(Arguments<'_>, State)) {
     let mut after = *state;
     let row = &mut after.rows[i];
@@ -67,101 +69,107 @@ fn lock(state: &State, i: usize, next: &mut impl FnMut(Arguments<'_>, State)) {
     }
 }
 
-fn clock_and_operator(world: &World, state: &State, i: usize, next: &mut impl FnMut(Arguments<'_>, State)) {
+fn clock_and_operator(
+    config: &ModelConfig,
+    state: &State,
+    i: usize,
+    next: &mut impl FnMut(Arguments<'_>, State),
+) {
     let row = state.rows[i];
     let mut after = *state;
-    if row.parked == Parked::Backoff {
-        after.rows[i] = row.with(Status::Pending, Parked::Due);
+    if row.availability == Availability::Backoff {
+        after.rows[i] = row.with(Status::Pending, Availability::Due);
         next(format_args!("{i} is due"), after);
-    } else if world.block && row.status == Status::Failed {
-        after.rows[i] = row.with(Status::Pending, Parked::Due);
+    } else if config.block && row.status == Status::Failed {
+        after.rows[i] = row.with(Status::Pending, Availability::Due);
         after.rows[i].attempts = 0;
         next(format_args!("operator retries {i}"), after);
-        after.rows[i] = after.rows[i].with(Status::Delivered, Parked::Ready);
-        after.block = finish(state.block, i as u8);
+        after.rows[i] = after.rows[i].with(Status::Delivered, Availability::Ready);
+        after.block = release_block(state.block, i as u8);
         next(format_args!("operator discards {i}"), after);
     }
 }
 
-/// The next row of the claim: acknowledged, refused, or delivered with its answer lost. After a non-ack the relay sends
-/// no more of the key.
+/// Publishes the next row of the claim. The row is acknowledged, rejected, or delivered with its
+/// acknowledgement lost. Without an acknowledgement, the relay does not send the key's remaining rows.
 fn publish(
-    world: &World,
+    config: &ModelConfig,
     state: &State,
     relay: usize,
-    hand: Hand,
+    batch: Batch,
     next: &mut impl FnMut(Arguments<'_>, State),
 ) {
-    if hand.todo == List::default() || hand.bad != List::default() {
+    if batch.unsent == List::default() || batch.unacked != List::default() {
         return;
     }
-    let i = hand.todo.as_slice()[0];
+    let i = batch.unsent.as_slice()[0];
     let row = state.rows[i as usize];
-    // A stale owner may still send a row that was delivered or given up: no first delivery.
-    let given_up = row.status == Status::Failed && !world.block;
-    let again = state.delivered.contains(i) || row.status == Status::Delivered || given_up;
-    let delivered = if again { state.delivered } else { state.delivered.with(i) };
-    let acked = Hand { todo: hand.todo.rest(), acked: hand.acked.with(i), ..hand };
-    let bad = Hand { todo: hand.todo.rest(), bad: hand.bad.with(i), ..hand };
-    for (what, hand, delivered) in [
+    // A relay with an expired claim may send a row that is already delivered or dead-lettered. That does not
+    // count as a first delivery.
+    let skipped = row.status == Status::Failed && !config.block;
+    let is_redelivery = state.delivered.contains(i) || row.status == Status::Delivered || skipped;
+    let delivered = if is_redelivery { state.delivered } else { state.delivered.with(i) };
+    let acked = Batch { unsent: batch.unsent.rest(), acked: batch.acked.with(i), ..batch };
+    let unacked = Batch { unsent: batch.unsent.rest(), unacked: batch.unacked.with(i), ..batch };
+    for (action, batch, delivered) in [
         ("publishes", acked, delivered),
-        ("gets a nack for", bad, state.delivered),
-        ("loses the answer for", bad, delivered),
+        ("gets a nack for", unacked, state.delivered),
+        ("loses the ack for", unacked, delivered),
     ] {
         let mut after = *state;
-        after.relays[relay].hand = Some(hand);
+        after.relays[relay].batch = Some(batch);
         after.delivered = delivered;
-        next(format_args!("relay {relay} {what} {i}"), after);
+        next(format_args!("relay {relay} {action} {i}"), after);
     }
 }
 
 fn settle(
-    world: &World,
+    config: &ModelConfig,
     state: &State,
     relay: usize,
-    hand: Hand,
+    batch: Batch,
     next: &mut impl FnMut(Arguments<'_>, State),
 ) {
     let mut after = *state;
-    after.relays[relay].hand = None;
-    if !state.claims.contains(hand.token) {
+    after.relays[relay].batch = None;
+    if !state.claims.contains(batch.token) {
         next(format_args!("relay {relay} settles too late"), after);
         return;
     }
-    if is_locked(state, hand.token) {
+    if is_locked(state, batch.token) {
         return;
     }
-    after.claims = state.claims.without(hand.token);
-    for &i in hand.todo.as_slice() {
+    after.claims = state.claims.without(batch.token);
+    for &i in batch.unsent.as_slice() {
         let row = &mut after.rows[i as usize];
-        *row = row.with(Status::Pending, row.parked);
+        *row = row.with(Status::Pending, row.availability);
     }
-    for &i in hand.acked.as_slice() {
-        after.rows[i as usize] = after.rows[i as usize].with(Status::Delivered, Parked::Ready);
+    for &i in batch.acked.as_slice() {
+        after.rows[i as usize] = after.rows[i as usize].with(Status::Delivered, Availability::Ready);
         after.rows[i as usize].attempts = 0;
-        after.block = finish(after.block, i);
+        after.block = release_block(after.block, i);
     }
-    for &i in hand.bad.as_slice() {
+    for &i in batch.unacked.as_slice() {
         let row = &mut after.rows[i as usize];
-        if row.attempts >= world.retries {
-            *row = row.with(Status::Failed, Parked::Ready);
+        if row.attempts >= config.retries {
+            *row = row.with(Status::Failed, Availability::Ready);
             row.attempts = 0;
-            after.block = if world.block { hold(after.block, i) } else { finish(after.block, i) };
+            after.block = if config.block { block_at(after.block, i) } else { release_block(after.block, i) };
         } else {
-            *row = row.with(Status::Pending, Parked::Backoff);
+            *row = row.with(Status::Pending, Availability::Backoff);
             row.attempts += 1;
-            after.block = hold(after.block, i);
+            after.block = block_at(after.block, i);
         }
     }
     next(format_args!("relay {relay} settles"), after);
 }
 
-/// Whether the rows of this claim cannot be changed before an application's transaction ends.
+/// Returns whether an application has locked any row of this claim.
 fn is_locked(state: &State, token: u8) -> bool {
     state.rows.iter().any(|row| row.locked && row.status == Status::Processing && row.token == token)
 }
 
-/// A lease may run out at any time.
+/// Expires a claim and requeues its rows. In the model, a lease can expire at any time.
 fn expire(state: &State, token: u8, next: &mut impl FnMut(Arguments<'_>, State)) {
     if is_locked(state, token) {
         return;
@@ -170,7 +178,7 @@ fn expire(state: &State, token: u8, next: &mut impl FnMut(Arguments<'_>, State))
     after.claims = state.claims.without(token);
     for row in &mut after.rows {
         if row.status == Status::Processing && row.token == token {
-            *row = row.with(Status::Pending, row.parked);
+            *row = row.with(Status::Pending, row.availability);
         }
     }
     next(format_args!("claim {token} is swept"), after);

@@ -1,97 +1,100 @@
-//! The protocol holds in small worlds, and no rule of it can be left out.
+//! Model-checks the claim protocol in small configurations, and shows that each of its rules is necessary.
 
-use outbox_tests::protocol::{Outcome, Rules, World, search};
+use outbox_tests::protocol::{ModelConfig, Outcome, Rules, search};
 
-fn holds(world: &World) {
-    match search(world) {
-        Outcome::Holds { states } => assert!(states > 1000, "only {states} states: is this a search at all?"),
-        Outcome::Bounded => panic!("{world:?} has more than {} states", world.max_states),
-        Outcome::Inversion(trace) => panic!("{world:?}: out of order\n{trace}"),
-        Outcome::Stuck(trace) => panic!("{world:?}: stuck\n{trace}"),
+fn assert_holds(config: &ModelConfig) {
+    match search(config) {
+        Outcome::Holds { states } => assert!(states > 1000, "the search visited only {states} states"),
+        Outcome::Bounded => panic!("{config:?} has more than {} states", config.max_states),
+        Outcome::Inversion(trace) => panic!("{config:?}: out of order\n{trace}"),
+        Outcome::Stuck(trace) => panic!("{config:?}: stuck\n{trace}"),
     }
 }
 
-fn needs(world: &World, without: impl FnOnce(&mut Rules)) {
-    let mut broken = *world;
-    without(&mut broken.rules);
+fn assert_rule_is_needed(config: &ModelConfig, disable: impl FnOnce(&mut Rules)) {
+    let mut broken = *config;
+    disable(&mut broken.rules);
     let outcome = search(&broken);
-    assert!(matches!(outcome, Outcome::Inversion(_) | Outcome::Stuck(_)), "nothing found: {outcome:?}");
+    assert!(
+        matches!(outcome, Outcome::Inversion(_) | Outcome::Stuck(_)),
+        "expected a violation with the rule disabled, got {outcome:?}"
+    );
 }
 
-/// Serialised writers, one relay: the smallest world in which each rule is needed.
-fn small() -> World {
-    World { relays: 1, serial: true, ..World::default() }
+/// Returns the smallest configuration that needs every rule: one relay and serialised writers.
+fn small() -> ModelConfig {
+    ModelConfig { relays: 1, serial: true, ..ModelConfig::default() }
 }
 
 #[test]
 fn one_relay() {
-    holds(&small());
+    assert_holds(&small());
 }
 
 #[test]
 fn one_relay_where_failed_rows_block() {
-    holds(&World { block: true, ..small() });
+    assert_holds(&ModelConfig { block: true, ..small() });
 }
 
 #[test]
 fn two_relays() {
-    holds(&World { rows: 2, relays: 2, ..small() });
-    holds(&World { rows: 2, relays: 2, block: true, ..small() });
+    assert_holds(&ModelConfig { rows: 2, relays: 2, ..small() });
+    assert_holds(&ModelConfig { rows: 2, relays: 2, block: true, ..small() });
 }
 
 #[test]
 fn two_relays_and_writers_in_any_order() {
-    holds(&World { rows: 2, serial: false, relays: 2, ..small() });
+    assert_holds(&ModelConfig { rows: 2, serial: false, relays: 2, ..small() });
 }
 
 #[test]
 fn one_relay_beside_applications_that_lock_rows() {
-    holds(&World { locks: true, ..small() });
-    holds(&World { locks: true, block: true, ..small() });
+    assert_holds(&ModelConfig { locks: true, ..small() });
+    assert_holds(&ModelConfig { locks: true, block: true, ..small() });
 }
 
-/// `OUTBOX_TEST_PROTOCOL_ROWS=4` searches further: minutes, and gigabytes of memory.
+/// Set `OUTBOX_TEST_PROTOCOL_ROWS=4` to run this test. It takes minutes and uses gigabytes of memory.
 #[test]
 fn larger_worlds_when_asked_for() {
     let Some(rows) = std::env::var("OUTBOX_TEST_PROTOCOL_ROWS").ok().and_then(|rows| rows.parse().ok())
     else {
-        outbox_tests::skip("set OUTBOX_TEST_PROTOCOL_ROWS to search further");
+        outbox_tests::skip("set OUTBOX_TEST_PROTOCOL_ROWS to check larger models");
         return;
     };
     let max_states = 100_000_000;
     for block in [false, true] {
-        holds(&World { rows, block, max_states, followers: 2, ..small() });
-        holds(&World { rows, block, max_states, relays: 2, ..small() });
-        holds(&World { rows, block, max_states, serial: false, ..small() });
+        assert_holds(&ModelConfig { rows, block, max_states, followers: 2, ..small() });
+        assert_holds(&ModelConfig { rows, block, max_states, relays: 2, ..small() });
+        assert_holds(&ModelConfig { rows, block, max_states, serial: false, ..small() });
     }
 }
 
 #[test]
 fn watched_transactions_are_needed() {
-    needs(&small(), |rules| rules.watch = false);
+    assert_rule_is_needed(&small(), |rules| rules.watch_transactions = false);
 }
 
 #[test]
 fn the_walks_stop_at_the_next_head_is_needed() {
-    needs(&small(), |rules| rules.stop = false);
+    assert_rule_is_needed(&small(), |rules| rules.stop_walk_at_retry = false);
 }
 
 #[test]
 fn the_block_staying_while_followers_are_in_flight_is_needed() {
-    needs(&small(), |rules| rules.fresh = false);
+    assert_rule_is_needed(&small(), |rules| rules.keep_block_in_flight = false);
 }
 
 #[test]
 fn parking_ready_rows_is_needed() {
-    needs(&small(), |rules| rules.park_all = false);
+    assert_rule_is_needed(&small(), |rules| rules.park_all = false);
 }
 
 #[test]
 fn rows_in_flight_holding_the_start_down_is_needed() {
-    needs(&small(), |rules| rules.hold = false);
+    assert_rule_is_needed(&small(), |rules| rules.pin_cursor_in_flight = false);
 }
 
 #[test]
 fn parking_nothing_behind_a_locked_row_is_needed() {
-    needs(&World { locks: true, ..small() }, |rules| rules.park_in_order = false);
+    assert_rule_is_needed(&ModelConfig { locks: true, ..small() }, |rules| rules.park_in_order = false);
 }
