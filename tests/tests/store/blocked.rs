@@ -1,5 +1,5 @@
-//! A blocked key with many followers: what it makes the claims of the other keys read.
-#![allow(clippy::print_stderr)] // the figures of a run
+//! Measures how a blocked key with many followers affects the pages read to deliver other keys.
+#![allow(clippy::print_stderr)] // The test prints its measurements.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,69 +10,74 @@ use outbox_tests::harness::PostgresHarness;
 use outbox_tests::postgres::{Postgres, shared};
 use sqlx::{Connection, PgConnection};
 
-use super::pages::{Pages, alone};
+use super::pages::{PageCounter, lock_measurements};
 
 const TABLES: &[&str] = &["outbox_tasks", "outbox_claims", "outbox_queues", "outbox_blocked_keys"];
 
-const HOT: &str = "hot";
+const HOT_KEY: &str = "hot";
 
-/// What the key's followers go through, and how much dearer a row of the other keys may be meanwhile. Each follower that
-/// is met is moved out of the way once, which takes new entries in two indexes; to claim and settle it takes none.
-const PHASES: [(&str, f64); 3] = [("met", 1.35), ("held", 1.1), ("released", 1.1)];
+/// The phases of the test, each with the maximum allowed ratio of page accesses to an unblocked baseline. The
+/// first phase allows more, because parking a follower adds entries to two indexes, whereas claiming and
+/// settling it adds none.
+const PHASES: [(&str, f64); 3] = [("parking", 1.35), ("blocked", 1.1), ("released", 1.1)];
 
-/// Followers, and rows of other keys in each phase.
+/// Returns the number of followers, which is also the number of rows with other keys in each phase.
 fn rows() -> usize {
     if std::env::var_os("OUTBOX_TEST_LONG").is_some() { 100_000 } else { 20_000 }
 }
 
-/// The same backlog costs as many pages whether one of its keys is blocked or not.
+/// Delivering a backlog accesses about as many pages whether or not one of its keys is blocked.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_blocked_key_does_not_make_the_others_claims_read_more() {
-    let _alone = alone().await;
+    let _guard = lock_measurements().await;
     for server in shared() {
-        let (free, blocked) = (pages_of_a_row(server, false).await, pages_of_a_row(server, true).await);
-        // The last two are the same work where nothing is blocked; it reads less when a vacuum comes late.
-        let usual = free[1].max(free[2]);
-        let free = [free[0], usual, usual];
-        for ((phase, most), (free, blocked)) in PHASES.into_iter().zip(free.into_iter().zip(blocked)) {
-            eprintln!("{phase}: {blocked:.2} pages a row, {free:.2} with nothing blocked");
+        let (baseline, blocked) = (pages_per_row(server, false).await, pages_per_row(server, true).await);
+        // Without a blocked key, the last two phases do the same work. Use the higher count for both, because
+        // a late vacuum can lower one of them.
+        let steady = baseline[1].max(baseline[2]);
+        let baseline = [baseline[0], steady, steady];
+        for ((phase, max_ratio), (baseline, blocked)) in
+            PHASES.into_iter().zip(baseline.into_iter().zip(blocked))
+        {
+            eprintln!("{phase}: {blocked:.2} pages per row, {baseline:.2} with nothing blocked");
             assert!(
-                blocked < free * most,
-                "{phase}: {blocked:.2} pages a row, {free:.2} with nothing blocked"
+                blocked < baseline * max_ratio,
+                "{phase}: {blocked:.2} pages per row, {baseline:.2} with nothing blocked"
             );
         }
     }
 }
 
-/// Of the other keys, in each phase.
-async fn pages_of_a_row(server: &'static Postgres, blocked: bool) -> [f64; 3] {
+/// Returns the page accesses in each phase, divided by the number of delivered rows with other keys.
+async fn pages_per_row(server: &'static Postgres, blocked: bool) -> [f64; 3] {
     let h = PostgresHarness::new(server).await;
-    let mut pages = Pages::of(&h, TABLES).await;
+    let mut pages = PageCounter::start(&h, TABLES).await;
     let mut costs = [0.0; 3];
     for ((phase, _), cost) in PHASES.iter().zip(&mut costs) {
-        fill(h.url(), *phase == "met").await;
-        pages.since().await;
+        fill(h.url(), *phase == "parking").await;
+        pages.take_count().await;
         deliver(h.url(), blocked && *phase != "released").await;
-        *cost = pages.since().await as f64 / rows() as f64;
+        *cost = pages.take_count().await as f64 / rows() as f64;
     }
     costs
 }
 
-/// Rows of other keys, at first with one of the blocked key before each of them. Its head is due again.
+/// Inserts rows with other keys and makes the blocking event due. If `hot` is set, also inserts a row with
+/// the hot key before each of them.
 async fn fill(url: &str, hot: bool) {
     let mut db = PgConnection::connect(url).await.expect("connect");
     let insert = "INSERT INTO outbox_tasks (aggregate_type, aggregate_id, payload) \
         SELECT 'Order', key, '{}' FROM generate_series(1, $1) i, unnest(ARRAY[$2, (i % 1000)::text]) key \
         WHERE key IS NOT NULL";
     let rows = i64::try_from(rows()).expect("rows");
-    sqlx::query(insert).bind(rows).bind(hot.then_some(HOT)).execute(&mut db).await.expect("insert");
+    sqlx::query(insert).bind(rows).bind(hot.then_some(HOT_KEY)).execute(&mut db).await.expect("insert");
     let due = "UPDATE outbox_tasks SET available_at = now() WHERE last_error IS NOT NULL";
     sqlx::query(due).execute(&mut db).await.expect("due");
     sqlx::raw_sql("VACUUM ANALYZE outbox_tasks").execute(&mut db).await.expect("vacuum");
     db.close().await.expect("close");
 }
 
-/// Until all rows of the other keys are delivered.
+/// Claims and settles batches until all rows with other keys are delivered.
 async fn deliver(url: &str, blocked: bool) {
     let store = PostgresStore::connect(PostgresOptions::from_url(url).expect("url")).await.expect("connect");
     let mut policy = QueuePolicy::named("default");
@@ -85,9 +90,9 @@ async fn deliver(url: &str, blocked: bool) {
             Claimed::Rows(claim) => {
                 let verdicts = verdicts(&claim, blocked);
                 assert_eq!(store.settle(&policy, &claim, &verdicts).await.expect("settle"), Settled::Done);
-                delivered += claim.events.iter().filter(|event| event.aggregate_id != HOT).count();
+                delivered += claim.events.iter().filter(|event| event.aggregate_id != HOT_KEY).count();
             }
-            // Followers were parked, and that was all.
+            // The claim only parked followers.
             Claimed::Busy => {}
             other => panic!("{other:?} after {delivered} rows"),
         }
@@ -96,14 +101,15 @@ async fn deliver(url: &str, blocked: bool) {
     store.close().await;
 }
 
-/// While the key is blocked its head is retried, twice at once and then after a long time.
+/// Returns the verdicts for a claim. If `blocked` is set, the hot key's first event is retried twice
+/// immediately and then after an hour.
 fn verdicts(claim: &Claim, blocked: bool) -> Vec<Verdict> {
-    let mut head = true;
+    let mut is_first = true;
     let verdict = |event: &outbox_store::Event| {
-        if !blocked || event.aggregate_id != HOT {
+        if !blocked || event.aggregate_id != HOT_KEY {
             return Verdict::Published { receipt: None };
         }
-        if !std::mem::take(&mut head) {
+        if !std::mem::take(&mut is_first) {
             return Verdict::Release;
         }
         let after = Duration::from_secs(if event.retry_count % 3 == 2 { 3600 } else { 0 });

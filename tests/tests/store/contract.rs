@@ -1,4 +1,4 @@
-//! Every case of the store contract on every engine and server version.
+//! Runs every store contract case on SQLite and on each shared PostgreSQL server.
 
 use outbox_store::contract;
 use outbox_store::for_each_case;
@@ -42,7 +42,7 @@ mod postgres {
     for_each_case!(case);
 }
 
-/// A case that the list forgets would be written and never run.
+/// A case that is missing from `for_each_case!` would compile but never run.
 #[test]
 fn every_case_is_listed() {
     let list = include_str!("../../../crates/outbox-store/src/contract/mod.rs");

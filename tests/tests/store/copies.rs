@@ -1,4 +1,4 @@
-//! What copies and restores leave out: the list of migrations, triggers, the sequence's place.
+//! Tests copied and restored databases that have lost their migration history, triggers or sequence value.
 
 use std::process::Command;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ async fn run(url: &str, sql: &str) {
     raw_sql(AssertSqlSafe(sql.to_owned())).execute(&mut db).await.expect("sql");
 }
 
-/// A copy of the schema of one database in a new one.
+/// Copies a database's schema, without rows, into a new database and returns the new URL.
 async fn schema_only(from: &str) -> String {
     let to = shared()[0].create_database(None).await.expect("database");
     let bin = Options::installed().expect("PostgreSQL").bin;
@@ -46,7 +46,7 @@ async fn a_copy_of_the_schema_is_migrated_and_delivers() {
     let versions = store.migrate().await.expect("migrate");
     assert!(versions.iter().copied().eq(1..=versions.len() as i64), "{versions:?}");
     assert!(matches!(store.schema_state().await.expect("state"), SchemaState::Current { .. }));
-    assert_eq!(store.flaws().await.expect("flaws"), [""; 0]);
+    assert_eq!(store.flaws().await.expect("check schema"), [""; 0]);
 
     store.register_queues(&["default"]).await.expect("register");
     run(&url, "insert into outbox_tasks (aggregate_type, aggregate_id) values ('Order', '1')").await;
@@ -54,19 +54,20 @@ async fn a_copy_of_the_schema_is_migrated_and_delivers() {
     assert!(matches!(&claimed, Claimed::Rows(claim) if claim.events.len() == 1), "{claimed:?}");
 }
 
-/// Without functions and triggers order and wake-up would be gone without a word.
+/// Without the functions and triggers, ordering and wake-up notifications would silently stop working.
 #[tokio::test]
-async fn tables_that_were_copied_alone_are_refused() {
+async fn a_copy_without_functions_is_rejected() {
     let h = PostgresHarness::new(&shared()[0]).await;
     let url = schema_only(h.url()).await;
     run(&url, "drop function outbox_wake_up").await;
-    let refused = store(&url).await.migrate().await.expect_err("a function is missing");
-    assert!(matches!(&refused, StoreError::Unfit(text) if text.contains("outbox_wake_up")), "{refused}");
-    assert!(!refused.to_string().contains("drop"), "{refused}");
+    let error =
+        store(&url).await.migrate().await.expect_err("migrating without a required function should fail");
+    assert!(matches!(&error, StoreError::Unfit(text) if text.contains("outbox_wake_up")), "{error}");
+    assert!(!error.to_string().contains("drop"), "{error}");
 }
 
 #[tokio::test]
-async fn triggers_that_were_not_copied_are_made() {
+async fn migrate_recreates_missing_triggers() {
     let h = PostgresHarness::new(&shared()[0]).await;
     let url = schema_only(h.url()).await;
     for trigger in ["on_insert", "xid_first", "put_back", "moved"] {
@@ -74,47 +75,48 @@ async fn triggers_that_were_not_copied_are_made() {
     }
     let store = store(&url).await;
     store.migrate().await.expect("migrate");
-    assert_eq!(store.flaws().await.expect("flaws"), [""; 0]);
+    assert_eq!(store.flaws().await.expect("check schema"), [""; 0]);
 }
 
 #[tokio::test]
-async fn triggers_that_do_not_always_fire_are_flaws() {
+async fn triggers_that_do_not_always_fire_are_reported() {
     for server in shared() {
         let h = PostgresHarness::new(server).await;
         let store = store(h.url()).await;
-        assert_eq!(store.flaws().await.expect("flaws"), [""; 0]);
+        assert_eq!(store.flaws().await.expect("check schema"), [""; 0]);
         h.edit("ALTER TABLE outbox_tasks ENABLE TRIGGER outbox_xid_first").await;
         h.edit("DROP TRIGGER outbox_on_insert ON outbox_tasks").await;
-        let flaws = store.flaws().await.expect("flaws");
-        assert_eq!(flaws.len(), 2, "{flaws:?}");
-        assert!(flaws[0].contains("outbox_on_insert is missing"), "{flaws:?}");
-        // What it advises is what it takes.
-        let (_, advice) = flaws[1].split_once(": ").expect("advice");
-        h.edit(advice).await;
-        assert_eq!(store.flaws().await.expect("flaws").len(), 1);
+        let problems = store.flaws().await.expect("check schema");
+        assert_eq!(problems.len(), 2, "{problems:?}");
+        assert!(problems[0].contains("outbox_on_insert is missing"), "{problems:?}");
+        // The SQL suggested in the message must fix the problem.
+        let (_, fix_sql) = problems[1].split_once(": ").expect("the message should end with SQL");
+        h.edit(fix_sql).await;
+        assert_eq!(store.flaws().await.expect("check schema").len(), 1);
     }
 }
 
-/// After logical replication, or a restore of rows alone, the sequence begins anew.
+/// The sequence restarts from 1 after logical replication, or after a restore that includes only rows.
 #[tokio::test]
-async fn a_sequence_below_its_rows_is_a_flaw_until_it_is_set() {
+async fn a_sequence_behind_its_rows_is_reported_until_fixed() {
     const SETTLED: &str = "UPDATE outbox_tasks SET status = 'PUBLISHED', settled_at = now()";
     const DELAYED: &str = "UPDATE outbox_tasks SET available_at = now() + interval '1 hour'";
-    for (server, state) in shared().iter().flat_map(|one| [(one, "SELECT 1"), (one, SETTLED), (one, DELAYED)])
+    for (server, state) in
+        shared().iter().flat_map(|server| [(server, "SELECT 1"), (server, SETTLED), (server, DELAYED)])
     {
         let h = PostgresHarness::new(server).await;
         insert(&h, &[row("A", "A1")]).await;
         let store = store(h.url()).await;
-        assert_eq!(store.flaws().await.expect("flaws"), [""; 0]);
+        assert_eq!(store.flaws().await.expect("check schema"), [""; 0]);
         h.edit(
             "INSERT INTO outbox_tasks (aggregate_type, aggregate_id, seq) OVERRIDING SYSTEM VALUE VALUES ('Order', '1', 1000)",
         )
         .await;
         h.edit(state).await;
-        let flaws = store.flaws().await.expect("flaws");
-        assert!(flaws.len() == 1 && flaws[0].contains("1000"), "{state}: {flaws:?}");
-        let (_, advice) = flaws[0].rsplit_once(": ").expect("advice");
-        h.edit(advice).await;
-        assert_eq!(store.flaws().await.expect("flaws"), [""; 0]);
+        let problems = store.flaws().await.expect("check schema");
+        assert!(problems.len() == 1 && problems[0].contains("1000"), "{state}: {problems:?}");
+        let (_, fix_sql) = problems[0].rsplit_once(": ").expect("the message should end with SQL");
+        h.edit(fix_sql).await;
+        assert_eq!(store.flaws().await.expect("check schema"), [""; 0]);
     }
 }

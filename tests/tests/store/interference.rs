@@ -1,4 +1,5 @@
-//! PostgreSQL as applications and people treat it: what they write, empty, copy and forbid.
+//! Tests the PostgreSQL store under interference from applications and operators: unusual values, truncated
+//! tables, custom triggers, table locks and bulk retries.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,20 +12,21 @@ use outbox_tests::postgres::shared;
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
 use tokio_util::sync::CancellationToken;
 
-async fn refused(h: &PostgresHarness, sql: &str) -> String {
+async fn statement_error(h: &PostgresHarness, sql: &str) -> String {
     let mut db = PgConnection::connect(h.url()).await.expect("connect");
     match sqlx::query(AssertSqlSafe(sql.to_owned())).execute(&mut db).await {
         Err(error) => error.to_string(),
-        Ok(_) => panic!("it is taken: {sql}"),
+        Ok(_) => panic!("expected the statement to fail: {sql}"),
     }
 }
 
-/// An SQL expression for text that does not compress.
-const NOISE: &str = "(SELECT string_agg(md5(i::text), '') FROM generate_series(1, 110) i)";
+/// A SQL expression that produces 3,520 bytes of text that PostgreSQL cannot compress.
+const INCOMPRESSIBLE_TEXT: &str = "(SELECT string_agg(md5(i::text), '') FROM generate_series(1, 110) i)";
 
-/// What no index could hold once the event has failed is refused where it is written; what compresses is not.
+/// A key is indexed only after its event fails, so a key that is too large to index must be rejected on
+/// insert. A long key is accepted if it compresses enough.
 #[tokio::test]
-async fn keys_that_no_index_holds_are_refused_at_the_insert() {
+async fn keys_too_large_to_index_are_rejected_on_insert() {
     for server in shared() {
         let h = PostgresHarness::new(server).await;
         let key = |key: &str| {
@@ -32,10 +34,10 @@ async fn keys_that_no_index_holds_are_refused_at_the_insert() {
                 "INSERT INTO outbox_tasks (aggregate_type, aggregate_id, event_type) VALUES ('Page', {key}, 'P')"
             )
         };
-        let error = refused(&h, &key(NOISE)).await;
+        let error = statement_error(&h, &key(INCOMPRESSIBLE_TEXT)).await;
         assert!(error.contains("aggregate_id: 3520 bytes"), "{error}");
         h.edit(&key("repeat('https://example.org/', 200)")).await;
-        // It can wait in every index.
+        // Fail and retry the event to check that its key fits in every index.
         let mut relay = Relay::with(&h, |policy| policy.on_failed = outbox_store::OnFailed::Block).await;
         let claim = relay.rows().await;
         relay.settle_all(&claim, Verdict::Failed { error: "no".into() }).await;
@@ -45,9 +47,9 @@ async fn keys_that_no_index_holds_are_refused_at_the_insert() {
     }
 }
 
-/// What some libraries write for a field that was not set.
+/// Some libraries write an empty string or the nil UUID for a field that was not set.
 #[tokio::test]
-async fn an_empty_queue_is_the_default_and_the_nil_id_is_none() {
+async fn an_empty_queue_name_means_default_and_a_nil_id_is_rejected() {
     for server in shared() {
         let h = PostgresHarness::new(server).await;
         let columns = "INSERT INTO outbox_tasks (id, queue, aggregate_type, aggregate_id, event_type)";
@@ -56,13 +58,13 @@ async fn an_empty_queue_is_the_default_and_the_nil_id_is_none() {
         let nil = format!(
             "{columns} VALUES ('00000000-0000-0000-0000-000000000000', 'default', 'Order', '1', 'A2')"
         );
-        let error = refused(&h, &nil).await;
+        let error = statement_error(&h, &nil).await;
         assert!(error.contains("nil UUID"), "{error}");
     }
 }
 
-/// Copied from a column of the application, a payload arrives as it lay there: compressed. A batch is bounded by what it
-/// will be in the relay's memory.
+/// A payload copied from an application's table may arrive already compressed. `batch_bytes` must apply to
+/// its uncompressed size, because that determines the relay's memory use.
 #[tokio::test]
 async fn copied_payloads_count_with_their_full_size() {
     for server in shared() {
@@ -89,9 +91,9 @@ async fn copied_payloads_count_with_their_full_size() {
     }
 }
 
-/// Test suites empty tables between tests while a relay runs.
+/// Application test suites often truncate tables between tests while a relay is running.
 #[tokio::test]
-async fn emptied_tables_stop_nothing() {
+async fn delivery_continues_after_truncate() {
     for server in shared() {
         let h = PostgresHarness::new(server).await;
         for ordering in [outbox_store::Ordering::Key, outbox_store::Ordering::None] {
@@ -108,7 +110,8 @@ async fn emptied_tables_stop_nothing() {
                 insert(&h, &[row("A", "first")]).await;
                 assert_eq!(relay.drain().await, ["first"], "{ordering:?} after {truncate}");
                 h.edit(truncate).await;
-                // More than there were before.
+                // Insert more rows than before, so that the restarted sequence passes the old cursor
+                // position.
                 insert(&h, &["1", "2", "3", "4", "5", "6"].map(|key| row(key, key))).await;
                 assert_eq!(relay.drain().await.len(), 6, "{ordering:?} after {truncate}");
             }
@@ -116,9 +119,9 @@ async fn emptied_tables_stop_nothing() {
     }
 }
 
-/// A trigger of the application refuses what the sweep wants to do to one claim: the others are recovered all the same.
+/// If an application's trigger makes the sweep fail for one claim, the other claims are still recovered.
 #[tokio::test]
-async fn a_claim_that_cannot_be_recovered_keeps_no_other_waiting() {
+async fn an_unrecoverable_claim_does_not_block_other_recoveries() {
     for server in shared() {
         let h = PostgresHarness::new(server).await;
         h.edit(
@@ -142,7 +145,7 @@ async fn a_claim_that_cannot_be_recovered_keeps_no_other_waiting() {
         let error = loop {
             match relay.store.sweep(&relay.policy).await {
                 Ok(Some(swept)) => recovered += swept.recovered,
-                Ok(None) => panic!("the claim that cannot be recovered is forgotten"),
+                Ok(None) => panic!("the sweep did not report the unrecoverable claim"),
                 Err(error) => break error,
             }
         };
@@ -154,32 +157,37 @@ async fn a_claim_that_cannot_be_recovered_keeps_no_other_waiting() {
     }
 }
 
-/// A sweep that waits for the database does not keep a relay from stopping.
+/// A sweep that is blocked in the database does not delay shutdown.
 #[tokio::test]
 async fn a_stop_does_not_wait_for_a_sweep() {
-    /// Far less than the sweep's statement may take.
-    const SOON: Duration = Duration::from_secs(20);
+    /// Much shorter than the sweep's statement timeout.
+    const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(20);
     for server in shared() {
         let h = PostgresHarness::new(server).await;
         let mut db = PgConnection::connect(h.url()).await.expect("connect");
-        let mut stranger = db.begin().await.expect("begin");
+        let mut other_session = db.begin().await.expect("begin");
         let lock = "LOCK TABLE outbox_claims IN ACCESS EXCLUSIVE MODE";
-        sqlx::query(lock).execute(&mut *stranger).await.expect("lock");
+        sqlx::query(lock).execute(&mut *other_session).await.expect("lock");
         let policy = Arc::new(QueuePolicy::named("default"));
         let sweeper = Sweeper::new(h.store().await, vec![policy], SweeperSettings::default());
         let stop = CancellationToken::new();
         let sweeping = tokio::spawn(sweeper.run(stop.clone(), || {}));
         let waiting =
             "SELECT count(*) FROM pg_locks WHERE NOT granted AND relation = 'outbox_claims'::regclass";
-        while sqlx::query_scalar::<_, i64>(waiting).fetch_one(&mut *stranger).await.expect("locks") == 0 {
+        while sqlx::query_scalar::<_, i64>(waiting).fetch_one(&mut *other_session).await.expect("locks") == 0
+        {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         stop.cancel();
-        tokio::time::timeout(SOON, sweeping).await.expect("it waits for the sweep").expect("join");
+        tokio::time::timeout(SHUTDOWN_TIMEOUT, sweeping)
+            .await
+            .expect("it waits for the sweep")
+            .expect("shutdown waited for the blocked sweep");
     }
 }
 
-/// An application's trigger works in its own sessions, but not where no schema is searched: the relay names it.
+/// A trigger that relies on the application's `search_path` fails in the relay's statements. The error must
+/// name the trigger function.
 #[tokio::test]
 async fn a_trigger_that_does_not_find_its_table_is_named() {
     for server in shared() {
@@ -193,16 +201,16 @@ async fn a_trigger_that_does_not_find_its_table_is_named() {
         h.edit("CREATE TRIGGER audit AFTER INSERT OR UPDATE ON outbox_tasks FOR EACH ROW EXECUTE FUNCTION audit()").await;
         insert(&h, &[row("A", "A1")]).await;
         let mut relay = Relay::new(&h, 10).await;
-        let error = relay.try_claim().await.expect_err("the trigger works").to_string();
+        let error = relay.try_claim().await.expect_err("the trigger should fail").to_string();
         assert!(error.contains("public.audit of a trigger") && !error.contains("migrate up"), "{error}");
         h.edit("ALTER FUNCTION audit() SET search_path = public").await;
         assert_eq!(relay.drain().await, ["A1"]);
     }
 }
 
-/// Thousands of FAILED rows are tried again in parts: a new event of their queue does not wait for the last of them.
+/// A bulk retry runs in batches, so new events in the same queue are delivered before it finishes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn new_events_go_out_while_thousands_are_retried() {
+async fn new_events_are_delivered_during_a_bulk_retry() {
     for server in shared() {
         let h = PostgresHarness::new(server).await;
         h.edit(
@@ -220,15 +228,15 @@ async fn new_events_go_out_while_thousands_are_retried() {
         let mut new = 0;
         while new < 3 && !retry.is_finished() {
             insert(&h, &[row("new", "new")]).await;
-            new += delivered_new(store.as_ref(), &policy, claimer.as_mut()).await;
+            new += deliver_until_new(store.as_ref(), &policy, claimer.as_mut()).await;
         }
-        assert!(!retry.is_finished(), "new events waited for the last retry");
+        assert!(!retry.is_finished(), "new events were delayed until the bulk retry finished");
         assert_eq!(retry.await.expect("join").expect("retry"), 30_000);
     }
 }
 
-/// Claims until a new event comes.
-async fn delivered_new(store: &dyn Store, policy: &Arc<QueuePolicy>, claimer: &mut dyn Claimer) -> usize {
+/// Claims and settles batches until one contains events labelled `new`, and returns their number.
+async fn deliver_until_new(store: &dyn Store, policy: &Arc<QueuePolicy>, claimer: &mut dyn Claimer) -> usize {
     loop {
         match claimer.claim().await {
             Ok(Claimed::Rows(claim)) => {

@@ -1,4 +1,5 @@
-//! Both stores against their contract, a random model, and the protocol itself searched exhaustively.
+//! Database tests: the store contract, a randomised model test, protocol model checks and the client
+//! libraries.
 
 mod blocked;
 mod contract;

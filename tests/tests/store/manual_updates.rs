@@ -1,15 +1,16 @@
-//! What people do to events in SQL, with no more words than they need: it works as if they had used the commands.
+//! Tests that simple SQL updates of `status` or `queue` have the same effect as the operator commands.
 
 use outbox_store::contract::{Relay, insert, row};
 use outbox_store::{OnFailed, Published, QueuePolicy, Verdict};
 use outbox_tests::harness::{SqlHarness, each_engine};
 
-/// A relay that has seen all there is, and a newer event that was delivered: it looks beyond the older ones.
+/// Returns a relay that keeps published events, so that tests can requeue them.
 async fn relay(h: &dyn SqlHarness, on_failed: OnFailed) -> Relay {
     Relay::with(h, |policy| (policy.on_failed, policy.published) = (on_failed, Published::Keep)).await
 }
 
-async fn deliver_one_more(h: &dyn SqlHarness, relay: &mut Relay) {
+/// Delivers a new event, which moves the relay's scan cursor past all older rows.
+async fn advance_cursor(h: &dyn SqlHarness, relay: &mut Relay) {
     insert(h, &[row("Z", "Z")]).await;
     assert_eq!(relay.drain().await, ["Z"]);
     relay.expect_nothing().await;
@@ -20,7 +21,7 @@ fn failed() -> Verdict {
 }
 
 #[tokio::test]
-async fn what_is_set_to_pending_goes_out_again() {
+async fn events_set_to_pending_are_delivered_again() {
     for h in each_engine().await {
         let h = h.as_ref();
         for on_failed in [OnFailed::Block, OnFailed::Skip] {
@@ -29,15 +30,16 @@ async fn what_is_set_to_pending_goes_out_again() {
             let claim = relay.rows().await;
             relay.settle_all(&claim, failed()).await;
             relay.drain().await;
-            deliver_one_more(h, &mut relay).await;
+            advance_cursor(h, &mut relay).await;
             h.sql("UPDATE outbox_tasks SET status = 'PENDING' WHERE status = 'FAILED'").await;
             let mut delivered = relay.drain().await;
             assert!(
-                delivered.iter().position(|one| one == "A1") < delivered.iter().position(|one| one == "A2")
+                delivered.iter().position(|label| label == "A1")
+                    < delivered.iter().position(|label| label == "A2")
             );
             delivered.sort();
             assert_eq!(delivered, ["A1", "A2", "B1"], "{on_failed:?}");
-            // Delivered ones too.
+            // Published events can be requeued in the same way.
             h.sql("UPDATE outbox_tasks SET status = 'PENDING' WHERE event_type IN ('A1', 'B1')").await;
             assert_eq!(relay.drain().await, ["A1", "B1"], "{on_failed:?}");
             assert_eq!(h.blocks().await, []);
@@ -46,10 +48,11 @@ async fn what_is_set_to_pending_goes_out_again() {
     }
 }
 
-/// Some take the columns of the state along.
+/// Some operators reset the bookkeeping columns along with `status`.
 #[tokio::test]
-async fn a_state_that_was_cleared_by_hand_does_no_harm() {
-    const CLEARED: &str = "UPDATE outbox_tasks SET status = 'PENDING', settled_at = NULL, failed_at = NULL,
+async fn resetting_bookkeeping_columns_is_harmless() {
+    const RESET_COLUMNS: &str =
+        "UPDATE outbox_tasks SET status = 'PENDING', settled_at = NULL, failed_at = NULL,
         claim_token = NULL, retry_count = 0 WHERE event_type <> 'Z'";
     for h in each_engine().await {
         let h = h.as_ref();
@@ -57,26 +60,26 @@ async fn a_state_that_was_cleared_by_hand_does_no_harm() {
         insert(h, &[row("A", "A1"), row("B", "B1")]).await;
         let claim = relay.rows().await;
         relay.settle(&claim, &[failed(), outbox_store::contract::published()]).await;
-        deliver_one_more(h, &mut relay).await;
-        h.sql(CLEARED).await;
+        advance_cursor(h, &mut relay).await;
+        h.sql(RESET_COLUMNS).await;
         assert_eq!(relay.drain().await, ["A1", "B1"]);
     }
 }
 
-/// As when a queue's name was misspelt: the events wait there, some behind others of their key.
+/// Simulates fixing a misspelt queue name. Some of the moved events are waiting behind a blocking event.
 #[tokio::test]
-async fn what_is_moved_to_another_queue_goes_out_there() {
+async fn moved_events_are_delivered_from_the_new_queue() {
     for h in each_engine().await {
         let h = h.as_ref();
         let mut relay = relay(h, OnFailed::Skip).await;
-        let elsewhere = Relay::with(h, |policy| "ordres".clone_into(&mut policy.name));
-        let mut elsewhere = elsewhere.await;
+        let other_relay = Relay::with(h, |policy| "ordres".clone_into(&mut policy.name));
+        let mut other_relay = other_relay.await;
         insert(h, &[row("A", "A1").queue("ordres"), row("A", "A2").queue("ordres")]).await;
-        let claim = elsewhere.rows().await;
-        elsewhere.settle_all(&claim, outbox_store::contract::retry()).await;
+        let claim = other_relay.rows().await;
+        other_relay.settle_all(&claim, outbox_store::contract::retry()).await;
         insert(h, &[row("A", "A3").queue("ordres"), row("B", "B1").queue("ordres")]).await;
-        elsewhere.expect(&["B1"]).await;
-        deliver_one_more(h, &mut relay).await;
+        other_relay.expect(&["B1"]).await;
+        advance_cursor(h, &mut relay).await;
         h.sql("UPDATE outbox_tasks SET queue = 'default' WHERE queue = 'ordres' AND status = 'PENDING'")
             .await;
         assert_eq!(relay.drain().await, ["A1", "A2", "A3"]);
@@ -84,7 +87,7 @@ async fn what_is_moved_to_another_queue_goes_out_there() {
 }
 
 #[tokio::test]
-async fn more_than_one_claim_takes_keep_their_order() {
+async fn requeued_events_keep_their_order_across_claims() {
     const LABELS: [&str; 5] = ["A1", "A2", "A3", "A4", "A5"];
     for h in each_engine().await {
         let h = h.as_ref();
@@ -92,7 +95,7 @@ async fn more_than_one_claim_takes_keep_their_order() {
         let mut relay = Relay::with(h, small).await;
         insert(h, &LABELS.map(|label| row("A", label))).await;
         assert_eq!(relay.drain().await, LABELS);
-        deliver_one_more(h, &mut relay).await;
+        advance_cursor(h, &mut relay).await;
         h.sql("UPDATE outbox_tasks SET status = 'PENDING' WHERE event_type <> 'Z'").await;
         assert_eq!(relay.drain().await, LABELS);
     }

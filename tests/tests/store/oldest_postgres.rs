@@ -1,4 +1,4 @@
-//! The store contract and every SQL file on the oldest supported PostgreSQL.
+//! Runs the store contract and prepares every SQL file on the oldest supported PostgreSQL version.
 
 use std::fs;
 use std::path::Path;
@@ -21,8 +21,8 @@ macro_rules! case {
 
 for_each_case!(case);
 
-/// Covers statements that the contract does not reach, and those whose errors are only logged. Templates and scripts cannot be
-/// prepared on any version, so the results are compared with those of a newer server.
+/// Covers statements that the contract does not run, and those whose errors are only logged. Templates and
+/// scripts cannot be prepared on any version, so the test checks only files that a newer server can prepare.
 #[tokio::test]
 async fn every_statement_can_be_prepared() {
     let Some(server) = oldest() else { return };

@@ -1,4 +1,5 @@
-//! The look for orphans goes through a queue of any size in parts.
+//! Tests that orphan recovery scans a large queue in bounded batches. An orphan is a PROCESSING row that has
+//! no claim.
 
 use std::sync::Arc;
 
@@ -9,9 +10,9 @@ use outbox_tests::harness::{PostgresHarness, SqliteHarness};
 use outbox_tests::postgres::shared;
 use sqlx::{Connection, PgConnection, Row};
 
-/// Of each ten rows two are orphans, one of them in retry, and two more are parked; another queue has the same. All keys are
-/// held, only one of them by a row that is there.
-const ROWS: &str = "
+/// Fills two queues with the same rows. Of every ten rows, two are orphans (one of them a retry), one is
+/// delayed and one is parked. All keys in the default queue are blocked, but only key 3 has a blocking event.
+const FIXTURE_SQL: &str = "
     INSERT INTO outbox_tasks (queue, aggregate_type, aggregate_id, status, claim_token, available_at, last_error, updated_at)
     SELECT queue, 'Order', (i % 40)::text,
       CASE WHEN i % 10 IN (1, 2) THEN 'PROCESSING' ELSE 'PENDING' END::outbox_status,
@@ -24,7 +25,8 @@ const ROWS: &str = "
         SELECT max(seq) FROM outbox_tasks WHERE queue = 'default' AND aggregate_id = '3') END, 0
     FROM generate_series(0, 39) i";
 
-/// By this session since it last told its figures, which it does between transactions.
+/// Returns the number of rows that this session has fetched through indexes since it last flushed its
+/// statistics. PostgreSQL flushes them only between transactions.
 async fn rows_read(db: &mut PgConnection) -> i64 {
     let sql = "SELECT sum(pg_stat_get_xact_tuples_fetched(indexrelid))::bigint FROM pg_index
         WHERE indrelid = 'outbox_tasks'::regclass";
@@ -32,43 +34,43 @@ async fn rows_read(db: &mut PgConnection) -> i64 {
 }
 
 #[tokio::test]
-async fn each_part_reads_few_rows_and_all_of_them_everything() {
+async fn bounded_batches_recover_every_orphan() {
     const LIMIT: i32 = 30;
     for server in shared() {
         let h = PostgresHarness::new(server).await;
         let mut db = PgConnection::connect(h.url()).await.expect("connect");
-        sqlx::raw_sql(ROWS).execute(&mut db).await.expect("rows");
+        sqlx::raw_sql(FIXTURE_SQL).execute(&mut db).await.expect("rows");
         let (mut step, mut kind, mut id, mut seq) = (Some(0), String::new(), String::new(), 0_i64);
-        let (mut recovered, mut parts) = (0, 0);
-        while let Some(at) = step {
-            let mut part = db.begin().await.expect("begin");
-            let before = rows_read(&mut part).await;
+        let (mut recovered, mut batches) = (0, 0);
+        while let Some(current_step) = step {
+            let mut batch = db.begin().await.expect("begin");
+            let before = rows_read(&mut batch).await;
             let query = "SELECT * FROM outbox_recover_orphans_v2('default', 60000, true, $1, $2, $3, $4, $5)";
-            let row = sqlx::query(query).bind(at).bind(&kind).bind(&id).bind(seq).bind(LIMIT);
-            let row = row.fetch_one(&mut *part).await.expect("part");
-            let read = rows_read(&mut part).await - before;
-            assert!(read <= i64::from(LIMIT) * 2, "{read} rows read in one part of step {at}");
-            part.commit().await.expect("commit");
-            (recovered, parts) = (recovered + row.get::<i64, _>("recovered"), parts + 1);
+            let row = sqlx::query(query).bind(current_step).bind(&kind).bind(&id).bind(seq).bind(LIMIT);
+            let row = row.fetch_one(&mut *batch).await.expect("recover batch");
+            let read = rows_read(&mut batch).await - before;
+            assert!(read <= i64::from(LIMIT) * 2, "one batch of step {current_step} read {read} rows");
+            batch.commit().await.expect("commit");
+            (recovered, batches) = (recovered + row.get::<i64, _>("recovered"), batches + 1);
             step = row.get("next_step");
             if step.is_some() {
                 (kind, id, seq) = (row.get("next_type"), row.get("next_id"), row.get("next_seq"));
             }
         }
         assert_eq!(recovered, 80);
-        assert!(parts > 400 / LIMIT, "{parts} parts");
-        let left = "SELECT queue, count(*) FROM outbox_tasks WHERE status = 'PROCESSING' GROUP BY queue";
-        let left: Vec<(String, i64)> = sqlx::query_as(left).fetch_all(&mut db).await.expect("rows");
-        assert_eq!(left, [("other".to_owned(), 80)]);
-        let held = "SELECT aggregate_id FROM outbox_blocked_keys WHERE NOT released";
-        let held: Vec<String> = sqlx::query_scalar(held).fetch_all(&mut db).await.expect("keys");
-        assert_eq!(held, ["3"], "the one whose head is there");
+        assert!(batches > 400 / LIMIT, "recovery took only {batches} batches");
+        let remaining = "SELECT queue, count(*) FROM outbox_tasks WHERE status = 'PROCESSING' GROUP BY queue";
+        let remaining: Vec<(String, i64)> = sqlx::query_as(remaining).fetch_all(&mut db).await.expect("rows");
+        assert_eq!(remaining, [("other".to_owned(), 80)]);
+        let blocked = "SELECT aggregate_id FROM outbox_blocked_keys WHERE NOT released";
+        let blocked: Vec<String> = sqlx::query_scalar(blocked).fetch_all(&mut db).await.expect("keys");
+        assert_eq!(blocked, ["3"], "only the key with a blocking event should stay blocked");
     }
 }
 
-/// More parts than one round of the sweeper takes.
+/// The queue needs more batches than the sweeper processes in one round.
 #[tokio::test]
-async fn a_sweep_goes_on_until_the_last_row() {
+async fn a_sweep_continues_to_the_last_row() {
     let h = PostgresHarness::new(&shared()[0]).await;
     h.edit("ALTER TABLE outbox_tasks DISABLE TRIGGER USER").await;
     h.edit("INSERT INTO outbox_tasks (aggregate_type, aggregate_id) SELECT 'Order', '1' FROM generate_series(1, 210000)").await;
@@ -78,9 +80,9 @@ async fn a_sweep_goes_on_until_the_last_row() {
     assert_eq!((report.orphans, report.errors.len()), (1, 0));
 }
 
-/// Parked and ready rows in turn, one of each 250 an orphan, of keys that are no UTF-8.
+/// Delayed and ready rows alternate, and one in 250 is an orphan. The keys are not valid UTF-8.
 #[tokio::test]
-async fn no_part_of_a_sqlite_file_is_left_out_or_read_twice() {
+async fn sqlite_batches_neither_skip_nor_repeat_rows() {
     let h = SqliteHarness::new().await;
     h.edit(
         "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 42000)
@@ -92,12 +94,13 @@ async fn no_part_of_a_sqlite_file_is_left_out_or_read_twice() {
     let (store, policy) = (h.store().await, QueuePolicy::named("default"));
     let (mut recovered, mut next) = (Vec::new(), Some(OrphansFrom::default()));
     while let Some(from) = next {
-        let part = store.recover_some_orphans(&policy, &from).await.expect("part");
-        recovered.push(part.0);
-        next = part.1;
+        let batch = store.recover_some_orphans(&policy, &from).await.expect("recover batch");
+        recovered.push(batch.0);
+        next = batch.1;
     }
-    // 21,000 of each kind, 10,000 a part; then the keys whose head is gone.
+    // The 21,000 rows of each kind take three batches of up to 10,000. A seventh batch releases keys whose
+    // blocking event no longer exists.
     assert_eq!(recovered.len(), 7, "{recovered:?}");
     assert_eq!(recovered.iter().sum::<u64>(), 168, "{recovered:?}");
-    assert_eq!(store.recover_orphans(&policy).await.expect("again"), 0);
+    assert_eq!(store.recover_orphans(&policy).await.expect("second recovery"), 0);
 }

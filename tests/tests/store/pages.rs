@@ -1,4 +1,5 @@
-//! Counts the pages that PostgreSQL looks at: what work costs, however busy the machine is.
+//! Counts the pages that PostgreSQL accesses. Unlike timing, this measure of cost does not depend on machine
+//! load.
 
 use std::time::Duration;
 
@@ -6,59 +7,62 @@ use outbox_tests::harness::PostgresHarness;
 use sqlx::{Connection, PgConnection};
 use tokio::sync::{Mutex, MutexGuard};
 
-const LOOKED_AT: &str = "SELECT sum(heap_blks_read + heap_blks_hit + idx_blks_read + idx_blks_hit)::bigint \
+const COUNT_PAGE_ACCESSES: &str = "SELECT sum(heap_blks_read + heap_blks_hit + idx_blks_read + idx_blks_hit)::bigint \
     FROM pg_statio_user_tables WHERE relname = ANY($1)";
 
-const OTHERS: &str = "SELECT count(*) FROM pg_stat_activity \
+const COUNT_OTHER_SESSIONS: &str = "SELECT count(*) FROM pg_stat_activity \
     WHERE datname = current_database() AND backend_type = 'client backend' AND pid <> pg_backend_pid()";
 
-static ALONE: Mutex<()> = Mutex::const_new(());
+static MEASUREMENT_LOCK: Mutex<()> = Mutex::const_new(());
 
-/// Until it is dropped no other test counts pages. Their long transactions make claims of every database of the server look
-/// back once they end.
-pub(super) async fn alone() -> MutexGuard<'static, ()> {
-    ALONE.lock().await
+/// Prevents other page-counting tests from running until the guard is dropped. When their long transactions
+/// end, scan cursors rewind in every database on the server, which would distort the counts.
+pub(super) async fn lock_measurements() -> MutexGuard<'static, ()> {
+    MEASUREMENT_LOCK.lock().await
 }
 
-/// Pages of some tables and of their indexes.
-pub(super) struct Pages {
+/// Counts page accesses for a set of tables and their indexes.
+pub(super) struct PageCounter {
     tables: &'static [&'static str],
     observer: PgConnection,
-    /// Sessions that were there before: they say what they have looked at only when they end.
-    standing: i64,
+    /// The number of sessions that were already open. Page counts are complete only after a session exits, so
+    /// the counter waits until just these sessions remain.
+    initial_sessions: i64,
     counted: i64,
 }
 
-impl Pages {
-    /// From now on, by sessions that begin from now on.
-    pub(super) async fn of(h: &PostgresHarness, tables: &'static [&'static str]) -> Self {
-        // Autovacuum would be counted too.
+impl PageCounter {
+    /// Starts counting. The work to be measured must use sessions opened after this call.
+    pub(super) async fn start(h: &PostgresHarness, tables: &'static [&'static str]) -> Self {
+        // Disable autovacuum, because its page accesses would be counted too.
         for table in ["tasks", "claims", "blocked_keys", "queues"] {
             h.edit(&format!("ALTER TABLE outbox_{table} SET (autovacuum_enabled = false)")).await;
         }
         let mut observer = PgConnection::connect(h.url()).await.expect("connect");
-        let standing = others(&mut observer).await;
-        let mut pages = Self { tables, observer, standing, counted: 0 };
-        pages.since().await;
+        let initial_sessions = count_other_sessions(&mut observer).await;
+        let mut pages = Self { tables, observer, initial_sessions, counted: 0 };
+        pages.take_count().await;
         pages
     }
 
-    /// Since the last call, once the sessions that began meanwhile have ended.
-    pub(super) async fn since(&mut self) -> i64 {
+    /// Waits for the measured sessions to exit, then returns the number of page accesses since the last call.
+    pub(super) async fn take_count(&mut self) -> i64 {
         let ended = async {
-            while others(&mut self.observer).await > self.standing {
+            while count_other_sessions(&mut self.observer).await > self.initial_sessions {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };
-        tokio::time::timeout(Duration::from_secs(30), ended).await.expect("the sessions end");
-        let query = sqlx::query_scalar(LOOKED_AT).bind(self.tables);
+        tokio::time::timeout(Duration::from_secs(30), ended)
+            .await
+            .expect("the measured sessions did not exit");
+        let query = sqlx::query_scalar(COUNT_PAGE_ACCESSES).bind(self.tables);
         let counted: i64 = query.fetch_one(&mut self.observer).await.expect("pages");
         counted - std::mem::replace(&mut self.counted, counted)
     }
 }
 
-/// Vacuums `outbox_tasks` until no dead row is left. That takes a while when somebody has an old snapshot, as autovacuum does at
-/// work on the catalogue.
+/// Vacuums `outbox_tasks` until no dead rows remain. This takes several attempts if another session holds an
+/// old snapshot, as autovacuum does while it processes the system catalogues.
 pub(super) async fn vacuum(db: &mut PgConnection) {
     const CLEAN: &str = "SELECT relallvisible = relpages FROM pg_class WHERE oid = 'outbox_tasks'::regclass";
     let clean = async {
@@ -69,9 +73,9 @@ pub(super) async fn vacuum(db: &mut PgConnection) {
             }
         }
     };
-    tokio::time::timeout(Duration::from_secs(60), clean).await.expect("the dead rows go");
+    tokio::time::timeout(Duration::from_secs(60), clean).await.expect("vacuum did not remove all dead rows");
 }
 
-async fn others(observer: &mut PgConnection) -> i64 {
-    sqlx::query_scalar(OTHERS).fetch_one(observer).await.expect("sessions")
+async fn count_other_sessions(observer: &mut PgConnection) -> i64 {
+    sqlx::query_scalar(COUNT_OTHER_SESSIONS).fetch_one(observer).await.expect("sessions")
 }

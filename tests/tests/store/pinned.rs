@@ -1,5 +1,6 @@
-//! A snapshot that somebody holds keeps vacuum from removing anything; claims must not read again and again what it leaves.
-#![allow(clippy::print_stderr)] // the figures of a run
+//! Tests that claims and statistics do not keep rereading dead rows while a long-running transaction's
+//! snapshot prevents vacuum from removing them.
+#![allow(clippy::print_stderr)] // The test prints its measurements.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,53 +11,55 @@ use outbox_tests::harness::PostgresHarness;
 use outbox_tests::postgres::{Postgres, shared};
 use sqlx::{Connection, PgConnection};
 
-use super::pages::{Pages, alone};
+use super::pages::{PageCounter, lock_measurements};
 
-const BATCH: i64 = 50;
+const BATCH_SIZE: i64 = 50;
 
-/// So many batches are measured.
-const MEASURED: i64 = 20;
+const MEASURED_BATCHES: i64 = 20;
 
-/// How much dearer a row may get.
-const MOST: f64 = 1.1;
+/// The maximum factor by which page accesses per row may grow.
+const MAX_GROWTH_FACTOR: f64 = 1.1;
 
 const TABLES: &[&str] = &["outbox_tasks", "outbox_claims", "outbox_queues", "outbox_blocked_keys"];
 
-/// A row of a batch costs no more pages when ten times as many rows lie behind the pinned snapshot.
+/// Page accesses per row stay flat when the snapshot retains ten times as many dead rows.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_pinned_snapshot_does_not_make_claims_read_more() {
-    let _alone = alone().await;
+    let _guard = lock_measurements().await;
     for server in shared() {
-        let few = pages_of_a_row(server, 20).await;
-        let many = pages_of_a_row(server, 200).await;
-        eprintln!("pages a row: {few:.1} after 20 batches, {many:.1} after 200");
-        assert!(many < few * MOST, "pages a row: {few:.1} after 20 batches, {many:.1} after 200");
+        let early = pages_per_row(server, 20).await;
+        let late = pages_per_row(server, 200).await;
+        eprintln!("pages per row: {early:.1} after 20 batches, {late:.1} after 200");
+        assert!(
+            late < early * MAX_GROWTH_FACTOR,
+            "pages per row: {early:.1} after 20 batches, {late:.1} after 200"
+        );
     }
 }
 
-/// Statistics pass over what was delivered. They read the entries of retried rows, which are few.
+/// The statistics query skips delivered rows. It reads only the few dead index entries of retried rows.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_pinned_snapshot_does_not_make_statistics_read_everything() {
-    let _alone = alone().await;
+    let _guard = lock_measurements().await;
     const BATCHES: i64 = 200;
-    const LOOKS: u32 = 10;
+    const STATS_CALLS: u32 = 10;
     for server in shared() {
-        let all = pages(server, BATCHES, LOOKS).await - pages(server, BATCHES, 0).await;
-        let (a_look, rows) = (all / i64::from(LOOKS), BATCHES * BATCH);
-        eprintln!("{a_look} pages a look at the statistics after {rows} rows");
-        assert!(a_look < rows / 5, "{a_look} pages a look at the statistics after {rows} rows");
+        let all = pages(server, BATCHES, STATS_CALLS).await - pages(server, BATCHES, 0).await;
+        let (per_call, rows) = (all / i64::from(STATS_CALLS), BATCHES * BATCH_SIZE);
+        eprintln!("{per_call} pages per statistics query after {rows} rows");
+        assert!(per_call < rows / 5, "{per_call} pages per statistics query after {rows} rows");
     }
 }
 
-/// Of the batches that come after so many.
-async fn pages_of_a_row(server: &'static Postgres, batches: i64) -> f64 {
+/// Returns the page accesses per row, measured after `batches` batches have already been delivered.
+async fn pages_per_row(server: &'static Postgres, batches: i64) -> f64 {
     let before = pages(server, batches, 0).await;
-    let after = pages(server, batches + MEASURED, 0).await;
-    (after - before) as f64 / (MEASURED * BATCH) as f64
+    let after = pages(server, batches + MEASURED_BATCHES, 0).await;
+    (after - before) as f64 / (MEASURED_BATCHES * BATCH_SIZE) as f64
 }
 
-/// That so many batches look at, from an empty table on, and then so many looks at the queue.
-async fn pages(server: &'static Postgres, batches: i64, looks: u32) -> i64 {
+/// Returns the page accesses needed to run the workload on an empty table while a snapshot is held.
+async fn pages(server: &'static Postgres, batches: i64, stats_calls: u32) -> i64 {
     let h = PostgresHarness::new(server).await;
     let mut pin = PgConnection::connect(h.url()).await.expect("connect");
     let mut pinned = pin.begin_with("BEGIN ISOLATION LEVEL REPEATABLE READ").await.expect("begin");
@@ -64,15 +67,16 @@ async fn pages(server: &'static Postgres, batches: i64, looks: u32) -> i64 {
         .fetch_one(&mut *pinned)
         .await
         .expect("pin");
-    let mut pages = Pages::of(&h, TABLES).await;
-    work(h.url(), batches, looks).await;
-    let pages = pages.since().await;
+    let mut pages = PageCounter::start(&h, TABLES).await;
+    run_workload(h.url(), batches, stats_calls).await;
+    let pages = pages.take_count().await;
     pinned.rollback().await.expect("rollback");
     pages
 }
 
-/// Inserts, claims and settles so many batches, and takes statistics, on sessions that end with it.
-async fn work(url: &str, batches: i64, looks: u32) {
+/// Inserts, claims and settles `batches` batches, queries the statistics `stats_calls` times, and
+/// disconnects.
+async fn run_workload(url: &str, batches: i64, stats_calls: u32) {
     let store = PostgresStore::connect(PostgresOptions::from_url(url).expect("url")).await.expect("connect");
     let mut producer = PgConnection::connect(url).await.expect("connect");
     let mut policy = QueuePolicy::named("default");
@@ -82,10 +86,10 @@ async fn work(url: &str, batches: i64, looks: u32) {
     for _ in 0..batches {
         let insert = "INSERT INTO outbox_tasks (aggregate_type, aggregate_id, payload) \
             SELECT 'Order', i::text, '{}' FROM generate_series(1, $1) i";
-        sqlx::query(insert).bind(BATCH).execute(&mut producer).await.expect("insert");
+        sqlx::query(insert).bind(BATCH_SIZE).execute(&mut producer).await.expect("insert");
         drain(claimer.as_mut(), &store, &policy).await;
     }
-    for _ in 0..looks {
+    for _ in 0..stats_calls {
         let stats = store.stats().await.expect("stats");
         assert_eq!((stats.len(), stats[0].pending), (1, 0), "{stats:?}");
     }
@@ -101,7 +105,7 @@ async fn drain(claimer: &mut dyn Claimer, store: &PostgresStore, policy: &QueueP
     }
 }
 
-/// Every thirtieth row is retried once.
+/// Retries every thirtieth row once and publishes the rest.
 fn verdict(event: &Event) -> Verdict {
     if event.seq % 30 == 0 && event.retry_count == 0 {
         Verdict::Retry { after: Duration::ZERO, error: "unclear".to_owned() }

@@ -1,4 +1,4 @@
-//! Rows from any language: the documented INSERT, as it stands, through the tools that people have.
+//! Tests that events can be written with a plain `INSERT` from `psql`, the `sqlite3` shell and Python.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -8,12 +8,12 @@ use outbox_store::contract::{Harness, Relay};
 use outbox_tests::harness::{PostgresHarness, SqliteHarness};
 use outbox_tests::postgres::shared;
 
-const POSTGRES: &str = "INSERT INTO outbox_tasks (id, aggregate_type, aggregate_id, payload) \
+const POSTGRES_INSERT: &str = "INSERT INTO outbox_tasks (id, aggregate_type, aggregate_id, payload) \
     VALUES (gen_random_uuid(), 'Order', '101', '{\"event\": \"OrderCreated\"}'::jsonb);";
-const SQLITE: &str = "INSERT INTO outbox_tasks (id, aggregate_type, aggregate_id, payload) \
+const SQLITE_INSERT: &str = "INSERT INTO outbox_tasks (id, aggregate_type, aggregate_id, payload) \
     VALUES ('01980a3c-5f5e-7c3b-9c57-0c5b1f1e7a01', 'Order', '101', '{\"event\": \"OrderCreated\"}');";
 
-/// Runs a tool; false, and the test is skipped, when there is none.
+/// Runs a program and asserts that it succeeds. If it cannot be started, records a skip and returns `false`.
 fn run(program: &str, args: &[&str]) -> bool {
     match Command::new(program).args(args).stdin(Stdio::null()).output() {
         Ok(output) => {
@@ -21,13 +21,13 @@ fn run(program: &str, args: &[&str]) -> bool {
             true
         }
         Err(error) => {
-            outbox_tests::skip(&format!("{program} cannot be run ({error}); install it"));
+            outbox_tests::skip(&format!("cannot run {program} ({error}); install it"));
             false
         }
     }
 }
 
-async fn delivered(h: &dyn Harness) {
+async fn assert_delivered(h: &dyn Harness) {
     let mut relay = Relay::new(h, 10).await;
     let claim = relay.rows().await;
     let event = &claim.events[0];
@@ -47,25 +47,26 @@ async fn postgres_through_psql_by_a_role_that_may_only_insert() {
         h.edit(&format!("CREATE ROLE {role} LOGIN")).await;
         h.edit(&format!("GRANT INSERT ON outbox_tasks TO {role}")).await;
         let url = h.url().replace("//postgres@", &format!("//{role}@"));
-        if run("psql", &["-X", "-v", "ON_ERROR_STOP=1", "-d", &url, "-c", POSTGRES]) {
-            delivered(&h).await;
+        if run("psql", &["-X", "-v", "ON_ERROR_STOP=1", "-d", &url, "-c", POSTGRES_INSERT]) {
+            assert_delivered(&h).await;
         }
     }
 }
 
-fn text(path: &Path) -> &str {
+fn path_str(path: &Path) -> &str {
     path.to_str().expect("UTF-8")
 }
 
 #[tokio::test]
 async fn sqlite_through_its_shell() {
     let h = SqliteHarness::new().await;
-    if run("sqlite3", &[text(&h.path()), SQLITE]) {
-        delivered(&h).await;
+    if run("sqlite3", &[path_str(&h.path()), SQLITE_INSERT]) {
+        assert_delivered(&h).await;
     }
 }
 
-/// The relay runs in the application's own process, which has a connection too, while shells come and go.
+/// An embedded relay shares its process with an application connection, while short-lived `sqlite3` processes
+/// open and close the same file.
 #[tokio::test]
 async fn sqlite_through_many_shells_beside_an_embedded_relay() {
     let h = SqliteHarness::new().await;
@@ -73,7 +74,7 @@ async fn sqlite_through_many_shells_beside_an_embedded_relay() {
     for n in 1..=30 {
         let insert =
             format!("INSERT INTO outbox_tasks (aggregate_type, aggregate_id) VALUES ('Order', '{n}')");
-        if !run("sqlite3", &["-cmd", ".timeout 30000", text(&h.path()), &insert]) {
+        if !run("sqlite3", &["-cmd", ".timeout 30000", path_str(&h.path()), &insert]) {
             return;
         }
         let claim = relay.rows().await;
@@ -81,7 +82,7 @@ async fn sqlite_through_many_shells_beside_an_embedded_relay() {
         relay.publish(&claim).await;
         relay.store.checkpoint().await.expect("checkpoint");
     }
-    assert!(run("sqlite3", &[text(&h.path()), "PRAGMA wal_checkpoint"]));
+    assert!(run("sqlite3", &[path_str(&h.path()), "PRAGMA wal_checkpoint"]));
     let rows = h.rows().await;
     assert_eq!(rows.iter().filter(|row| row.status == "PUBLISHED").count(), 30);
 }
@@ -90,14 +91,15 @@ async fn sqlite_through_many_shells_beside_an_embedded_relay() {
 async fn sqlite_through_python() {
     let h = SqliteHarness::new().await;
     let script = "import sqlite3, sys\nwith sqlite3.connect(sys.argv[1]) as db: db.execute(sys.argv[2])";
-    if run("python3", &["-c", script, text(&h.path()), SQLITE]) {
-        delivered(&h).await;
+    if run("python3", &["-c", script, path_str(&h.path()), SQLITE_INSERT]) {
+        assert_delivered(&h).await;
     }
 }
 
-/// Random ones would cost every insert and every delete a page of the index of their own.
+/// Default IDs are time-ordered (UUIDv7). With random IDs, each insert and delete would touch a different
+/// index page.
 #[tokio::test]
-async fn ids_that_sqlite_makes_begin_with_their_time() {
+async fn sqlite_generates_time_ordered_ids() {
     let h = SqliteHarness::new().await;
     h.edit(
         "INSERT INTO outbox_tasks (aggregate_type, aggregate_id) VALUES ('Order', '101'), ('Order', '102')",
@@ -107,7 +109,7 @@ async fn ids_that_sqlite_makes_begin_with_their_time() {
     assert_eq!(claim.events.len(), 2);
     for event in &claim.events {
         let created_ms = event.created_at.unix_timestamp_nanos() / 1_000_000;
-        let id_ms = i128::try_from(event.id.as_u128() >> 80).expect("48 bits");
+        let id_ms = i128::try_from(event.id.as_u128() >> 80).expect("the timestamp has 48 bits");
         assert_eq!((event.id.get_version_num(), id_ms), (7, created_ms), "{}", event.id);
     }
 }

@@ -1,4 +1,5 @@
-//! What only PostgreSQL has: schemas, rows that move, server settings, plans.
+//! Tests PostgreSQL-specific behaviour: schemas, row locations (`ctid`), locks, server settings and query
+//! plans.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,8 +19,8 @@ use uuid::Uuid;
 
 use super::pages::vacuum;
 
-/// The schema of the first release.
-const OLDEST: [&str; 8] = [
+/// The migrations of the first release.
+const FIRST_RELEASE_MIGRATIONS: [&str; 8] = [
     include_str!("../../../migrations/postgres/0001_outbox.sql"),
     include_str!("../../../migrations/postgres/0002_claim.sql"),
     include_str!("../../../migrations/postgres/0003_claim_unordered.sql"),
@@ -51,8 +52,8 @@ async fn run(db: &mut PgConnection, sql: impl Into<String>) {
     raw_sql(AssertSqlSafe(sql.into())).execute(db).await.expect("sql");
 }
 
-/// The printed script, run by another tool in a schema of any name, is as good as `migrate`; an application that may only
-/// insert is served from there, and a relay behind a transaction pooler too.
+/// Running the printed script is equivalent to `migrate`, even if the schema name needs quoting. The
+/// resulting schema works for an insert-only producer and for a relay configured for a transaction pooler.
 #[tokio::test]
 async fn printed_migrations_in_an_odd_schema() {
     const SCHEMA: &str = "we\"ird 'x' 5%s";
@@ -90,7 +91,8 @@ async fn printed_migrations_in_an_odd_schema() {
     }
 }
 
-/// A stranger's update moves a row, a stranger's delete takes one away: the rest is settled all the same.
+/// Another session updates one claimed row, which changes its `ctid`, and deletes a second. The remaining
+/// rows must still be settled.
 #[tokio::test]
 async fn rows_that_moved_are_settled() {
     for server in shared() {
@@ -109,16 +111,17 @@ async fn rows_that_moved_are_settled() {
     }
 }
 
-/// CLUSTER gives rows in flight each other's places: each keeps its own verdict.
+/// `CLUSTER` makes rows in flight swap their `ctid` values. Each row must still get its own verdict.
 #[tokio::test]
 async fn rows_that_changed_places_keep_their_verdicts() {
-    const PLACES: &str = "SELECT ctid::text FROM outbox_tasks ORDER BY seq";
+    const SELECT_CTIDS: &str = "SELECT ctid::text FROM outbox_tasks ORDER BY seq";
     for (server, published) in
         shared().iter().flat_map(|one| [(one, Published::Keep), (one, Published::Delete)])
     {
         let h = PostgresHarness::new(server).await;
         let mut db = PgConnection::connect(h.url()).await.expect("connect");
-        // Free places in front, as where events come and go: the claim's versions take them, in the order of seq.
+        // Leave free slots at the start of the page, as in a busy table. The row versions that the claim
+        // writes fill these slots in seq order.
         run(
             &mut db,
             "ALTER TABLE outbox_tasks SET (autovacuum_enabled = false);
@@ -135,18 +138,23 @@ async fn rows_that_changed_places_keep_their_verdicts() {
         let store = open(&h, Duration::from_secs(10)).await;
         let policy = Arc::new(QueuePolicy { published, ..QueuePolicy::named("default") });
         let claim = claim(&store, &policy).await;
-        let before: Vec<String> = sqlx::query_scalar(PLACES).fetch_all(&mut db).await.expect("places");
+        let before: Vec<String> =
+            sqlx::query_scalar(SELECT_CTIDS).fetch_all(&mut db).await.expect("read ctids");
         let swapped = async {
             loop {
                 run(&mut db, "CLUSTER outbox_tasks USING outbox_tasks_pkey").await;
-                let after: Vec<String> = sqlx::query_scalar(PLACES).fetch_all(&mut db).await.expect("places");
-                // The ids fall while the seqs rise. Versions that an old snapshot might still see take places too.
+                let after: Vec<String> =
+                    sqlx::query_scalar(SELECT_CTIDS).fetch_all(&mut db).await.expect("read ctids");
+                // The IDs descend as seq ascends, so clustering reverses the rows. It may take several
+                // attempts, because row versions that an old snapshot can still see also occupy slots.
                 if after.iter().rev().eq(&before) {
                     return;
                 }
             }
         };
-        tokio::time::timeout(Duration::from_secs(60), swapped).await.expect("they change places");
+        tokio::time::timeout(Duration::from_secs(60), swapped)
+            .await
+            .expect("CLUSTER did not reverse the rows");
 
         let receipt = |text: &str| Verdict::Published { receipt: Some(text.to_owned()) };
         let error = || "refused".to_owned();
@@ -172,20 +180,20 @@ async fn rows_that_changed_places_keep_their_verdicts() {
             ("A5", "PUBLISHED", 0, Some("fifth")),
             ("A6", "PUBLISHED", 0, Some("sixth")),
         ];
-        let is_left =
+        let is_retained =
             |row: &&(&str, &str, i64, Option<&str>)| published == Published::Keep || row.3.is_none();
-        assert_eq!(found, expected.iter().filter(is_left).copied().collect::<Vec<_>>(), "{published:?}");
+        assert_eq!(found, expected.iter().filter(is_retained).copied().collect::<Vec<_>>(), "{published:?}");
     }
 }
 
-/// Who upgrades with a migration tool of their own runs what is newer. New functions then belong to the others' owner, and a
-/// relay that was given its rights one by one may call them, whatever rights functions have by default.
+/// Applies only the newer migrations, as an external migration tool would. New functions must get the owner
+/// and `EXECUTE` grants of the existing functions, regardless of the default privileges.
 #[tokio::test]
 async fn an_upgrade_by_another_tool() {
     for server in shared() {
         let url = server.create_database(None).await.expect("database");
         let mut db = PgConnection::connect(&url).await.expect("connect");
-        for file in OLDEST {
+        for file in FIRST_RELEASE_MIGRATIONS {
             run(&mut db, file.replace("{schema}", "public")).await;
         }
         let list = "create table outbox_migrations (version bigint primary key, name text not null, \
@@ -194,32 +202,32 @@ async fn an_upgrade_by_another_tool() {
         run(&mut db, list).await;
         let number = rand::random::<u32>();
         let (owner, relay) = (format!("owner_{number}"), format!("relay_{number}"));
-        let rights = format!(
+        let privileges = format!(
             "create role {owner}; create role {relay}; grant create on schema public to {owner}; \
              alter function outbox_claim_v1 owner to {owner}; grant execute on function outbox_claim_v1 to {relay}; \
              alter default privileges revoke execute on functions from public"
         );
-        run(&mut db, rights).await;
+        run(&mut db, privileges).await;
 
         let store =
             PostgresStore::connect(PostgresOptions::from_url(&url).expect("url")).await.expect("connect");
         let SchemaState::Behind { applied: 8, needed } = store.schema_state().await.expect("state") else {
-            panic!("it is behind");
+            panic!("expected an outdated schema at version 8");
         };
         run(&mut db, migrations_sql_after("public", 8).expect("script")).await;
         assert_eq!(store.schema_state().await.expect("state"), SchemaState::Current { applied: needed });
-        let nothing = migrations_sql_after("public", needed).expect("script");
-        assert!(nothing.starts_with("-- Nothing to do") && nothing.lines().count() == 1, "{nothing}");
-        let may = "select proowner::regrole::text, has_function_privilege($1, oid, 'execute'), \
+        let script = migrations_sql_after("public", needed).expect("script");
+        assert!(script.starts_with("-- Nothing to do") && script.lines().count() == 1, "{script}");
+        let select_privileges = "select proowner::regrole::text, has_function_privilege($1, oid, 'execute'), \
                    has_function_privilege('public', oid, 'execute') from pg_proc where proname = 'outbox_settle_v2'";
-        let rights: (String, bool, bool) =
-            sqlx::query_as(may).bind(&relay).fetch_one(&mut db).await.expect("rights");
-        assert_eq!(rights, (owner.clone(), true, false));
+        let privileges: (String, bool, bool) =
+            sqlx::query_as(select_privileges).bind(&relay).fetch_one(&mut db).await.expect("read privileges");
+        assert_eq!(privileges, (owner.clone(), true, false));
         run(&mut db, format!("drop owned by {owner}, {relay} cascade; drop role {owner}, {relay}")).await;
     }
 }
 
-/// A tool that runs the script in a transaction of its own decides whether it counts.
+/// The script must not commit by itself, so that a migration tool can commit it or roll it back.
 #[tokio::test]
 async fn printed_migrations_in_the_transaction_of_a_tool() {
     for server in shared() {
@@ -239,26 +247,27 @@ async fn printed_migrations_in_the_transaction_of_a_tool() {
     }
 }
 
-/// A statement that cannot go on ends by the server's timeout, and leaves nothing behind.
+/// A settle that waits for a row lock times out on the server, changes nothing and can be retried.
 #[tokio::test]
-async fn waiting_for_a_lock_ends() {
+async fn waiting_for_a_row_lock_times_out() {
     for server in shared() {
         let h = PostgresHarness::new(server).await;
         let seqs = insert(&h, &[row("A", "A1")]).await;
         let store = open(&h, Duration::from_millis(300)).await;
         let policy = Arc::new(QueuePolicy::named("default"));
         let claim = claim(&store, &policy).await;
-        let mut stranger = h.begin().await;
-        stranger.lock_row(seqs[0]).await;
-        let refused = store.settle(&policy, &claim, &published(&claim)).await;
-        assert!(matches!(refused, Err(StoreError::Unavailable(_))), "{refused:?}");
+        let mut other_session = h.begin().await;
+        other_session.lock_row(seqs[0]).await;
+        let result = store.settle(&policy, &claim, &published(&claim)).await;
+        assert!(matches!(result, Err(StoreError::Unavailable(_))), "{result:?}");
         assert_eq!(h.claims().await, [claim.token]);
-        stranger.rollback().await;
+        other_session.rollback().await;
         assert_eq!(store.settle(&policy, &claim, &published(&claim)).await.expect("settle"), Settled::Done);
     }
 }
 
-/// While a claim waits it keeps the queue's lock from the other relays: it gives up soon, whatever a statement may take.
+/// A waiting claim holds the queue lock and so blocks other relays. It must fail quickly, even if the
+/// statement timeout is long.
 #[tokio::test]
 async fn a_claim_waits_for_no_lock() {
     for server in shared() {
@@ -276,17 +285,17 @@ async fn a_claim_waits_for_no_lock() {
     }
 }
 
-/// A settle that cannot have its row does not keep the queue's lock from the claims of other keys.
+/// A settle that waits for a locked row must release the queue lock, so that other keys can be claimed.
 #[tokio::test]
-async fn a_row_locked_by_a_stranger_does_not_stop_its_queue() {
+async fn a_row_locked_by_another_session_does_not_stop_its_queue() {
     for server in shared() {
         let h = PostgresHarness::new(server).await;
         let seqs = insert(&h, &[row("A", "A1")]).await;
         let store = open(&h, Duration::from_secs(120)).await;
         let policy = Arc::new(QueuePolicy::named("default"));
         let held = claim(&store, &policy).await;
-        let mut stranger = h.begin().await;
-        stranger.lock_row(seqs[0]).await;
+        let mut other_session = h.begin().await;
+        other_session.lock_row(seqs[0]).await;
         insert(&h, &[row("B", "B1")]).await;
         let verdicts = [Verdict::Retry { after: Duration::ZERO, error: "nack".to_owned() }];
         let settle =
@@ -298,31 +307,37 @@ async fn a_row_locked_by_a_stranger_does_not_stop_its_queue() {
             while !sqlx::query_scalar::<_, bool>(waiting).fetch_one(&mut observer).await.expect("waiting") {}
             let mut claimer = store.claimer(Arc::clone(&policy));
             while !matches!(claimer.claim().await.expect("claim"), Claimed::Rows(_)) {}
-            stranger.rollback().await;
+            other_session.rollback().await;
         };
         let both = async { tokio::join!(settle, claims) };
-        tokio::time::timeout(Duration::from_secs(60), both).await.expect("both get on");
+        tokio::time::timeout(Duration::from_secs(60), both)
+            .await
+            .expect("the settle and the claim should both finish");
     }
 }
 
-/// A link that goes silent while nothing is asked costs long work seconds, and not as long as the longest may take.
+/// If an idle connection becomes half-open, the next slow operation must detect that within seconds, instead
+/// of waiting for its own much longer timeout.
 #[tokio::test]
-async fn long_work_does_not_wait_for_a_link_that_went_silent() {
+async fn slow_operations_detect_half_open_connections() {
     let server = &shared()[0];
     let h = PostgresHarness::new(server).await;
-    let link = Proxy::to(server.port()).await.expect("a proxy");
-    let url = h.url().replace(&format!(":{}/", server.port()), &format!(":{}/", link.port()));
+    let proxy = Proxy::to(server.port()).await.expect("start proxy");
+    let url = h.url().replace(&format!(":{}/", server.port()), &format!(":{}/", proxy.port()));
     let mut options = PostgresOptions::from_url(&url).expect("url");
     options.statement_timeout = Duration::from_secs(1);
     let store = PostgresStore::connect(options).await.expect("connect");
     store.stats().await.expect("stats");
-    link.turn(Weather::Silent);
-    assert!(tokio::time::timeout(Duration::from_millis(100), store.ping()).await.is_err(), "it is silent");
-    link.turn(Weather::Clear);
-    store.stats().await.expect("stats over a new link");
+    proxy.turn(Weather::Silent);
+    assert!(
+        tokio::time::timeout(Duration::from_millis(100), store.ping()).await.is_err(),
+        "the proxy should drop the ping"
+    );
+    proxy.turn(Weather::Clear);
+    store.stats().await.expect("stats should succeed on a new connection");
 }
 
-/// A call that is dropped half way does not leave its statement on a connection that somebody else then uses.
+/// When a call is cancelled, its connection must not be reused while the statement is still running.
 #[tokio::test]
 async fn dropped_calls_leave_no_connection_behind() {
     for server in shared() {
@@ -331,25 +346,27 @@ async fn dropped_calls_leave_no_connection_behind() {
         let store = open(&h, Duration::from_secs(10)).await;
         let policy = Arc::new(QueuePolicy::named("default"));
         let claim = claim(&store, &policy).await;
-        let mut stranger = h.begin().await;
-        stranger.lock_row(seqs[0]).await;
+        let mut other_session = h.begin().await;
+        other_session.lock_row(seqs[0]).await;
         for _ in 0..20 {
             let verdicts = published(&claim);
             let settle = store.settle(&policy, &claim, &verdicts);
             assert!(
                 tokio::time::timeout(Duration::from_millis(20), settle).await.is_err(),
-                "it cannot get the row"
+                "the settle should block on the row lock"
             );
             store.ping().await.expect("ping");
         }
-        stranger.rollback().await;
-        // One of the dropped statements may still get the row; either way it is settled once.
+        other_session.rollback().await;
+        // One of the cancelled statements may still acquire the row lock. Either way, the claim is settled
+        // once.
         store.settle(&policy, &claim, &published(&claim)).await.expect("settle");
         assert_eq!(h.rows().await[0].status, "PUBLISHED");
     }
 }
 
-/// Under another isolation than READ COMMITTED a claim would not see what its lock waited for.
+/// At isolation levels above READ COMMITTED, a claim would not see the changes made by the previous holder of
+/// the queue lock.
 #[tokio::test]
 async fn other_isolation_is_refused() {
     for server in shared() {
@@ -362,15 +379,16 @@ async fn other_isolation_is_refused() {
              'repeatable read'); end $$",
         )
         .await;
-        let refused = PostgresStore::connect(PostgresOptions::from_url(url).expect("url")).await.err();
+        let result = PostgresStore::connect(PostgresOptions::from_url(url).expect("url")).await.err();
         assert!(
-            matches!(&refused, Some(StoreError::Unfit(text)) if text.contains("READ COMMITTED")),
-            "{refused:?}"
+            matches!(&result, Some(StoreError::Unfit(text)) if text.contains("READ COMMITTED")),
+            "{result:?}"
         );
     }
 }
 
-/// A claim changes no indexed column: its updates are HOT. One index on status, and none would be.
+/// A claim changes no indexed column, so all its updates are heap-only tuple (HOT) updates. An index on
+/// `status` would prevent that.
 #[tokio::test]
 async fn claims_are_hot_updates() {
     for server in shared() {
@@ -396,7 +414,7 @@ async fn claims_are_hot_updates() {
     }
 }
 
-/// A row that only a scan from the beginning finds is delivered, and counted as a miss; others are not.
+/// A safety scan claims the rows before the scan cursor and counts only those rows as misses.
 #[tokio::test]
 async fn safety_scan_counts_what_only_it_finds() {
     for server in shared() {
@@ -412,19 +430,20 @@ async fn safety_scan_counts_what_only_it_finds() {
                 ))
             };
             let mut transaction = db.begin().await.expect("begin");
-            let usual: (String, i64) =
+            let regular: (String, i64) =
                 sqlx::query_as(missed(false)).fetch_one(&mut *transaction).await.expect("claim");
             transaction.rollback().await.expect("rollback");
             let mut transaction = db.begin().await.expect("begin");
             let full: (String, i64) =
                 sqlx::query_as(missed(true)).fetch_one(&mut *transaction).await.expect("claim");
             transaction.rollback().await.expect("rollback");
-            assert_eq!((usual, full), (("Rows".into(), 0), ("Rows".into(), 2)), "{ordering}");
+            assert_eq!((regular, full), (("Rows".into(), 0), ("Rows".into(), 2)), "{ordering}");
         }
     }
 }
 
-/// A big backlog is not read whole to be counted: what lies beyond is estimated where it can be, else left out.
+/// Statistics count only the first 10,000 rows of each kind. Further ready rows are estimated from their
+/// `seq` range, and further delayed rows are omitted.
 #[tokio::test]
 async fn big_backlogs_are_estimated() {
     for server in shared() {
@@ -436,16 +455,17 @@ async fn big_backlogs_are_estimated() {
         )
         .await;
         let stats = store.stats().await.expect("stats");
-        // The 20,000 beyond the count and the 15,000 delayed ones behind them, then the 10,000 delayed ones that are counted.
+        // The total is 10,000 counted ready rows, an estimated 35,000 later rows (20,000 ready and 15,000
+        // delayed), and 10,000 counted delayed rows.
         assert_eq!(stats[0].pending, 10_000 + 35_000 + 10_000, "{stats:?}");
         h.edit("DELETE FROM outbox_tasks WHERE seq > 9000").await;
         assert_eq!(store.stats().await.expect("stats")[0].pending, 9000);
     }
 }
 
-/// Queues with rows that nobody has registered show too, wherever their names lie among those that are.
+/// Statistics include unregistered queues, whether their names sort before, between or after registered ones.
 #[tokio::test]
-async fn statistics_show_queues_that_nobody_has_registered() {
+async fn statistics_include_unregistered_queues() {
     for server in shared() {
         let h = PostgresHarness::new(server).await;
         h.edit("INSERT INTO outbox_queues (queue) VALUES ('m')").await;
@@ -464,9 +484,9 @@ async fn statistics_show_queues_that_nobody_has_registered() {
     }
 }
 
-/// Who gives rows up by the function of the first release chooses the word that they keep.
+/// `outbox_discard_failed_v1`, from the first release, stores the receipt text that its caller passes.
 #[tokio::test]
-async fn discarded_rows_keep_the_word_of_who_gave_them_up() {
+async fn discarded_rows_store_the_given_receipt() {
     for server in shared() {
         let h = PostgresHarness::new(server).await;
         h.edit(
@@ -487,7 +507,7 @@ async fn discarded_rows_keep_the_word_of_who_gave_them_up() {
     }
 }
 
-/// Retention reads the rows that it deletes, and not what other queues keep.
+/// Retention reads the rows that it deletes without scanning the retained rows of other queues.
 #[tokio::test]
 async fn retention_reads_its_own_queue() {
     for server in shared() {
@@ -511,14 +531,14 @@ async fn retention_reads_its_own_queue() {
     }
 }
 
-/// What has happened to one connection is not met again on it, nor on those that idled beside it.
+/// After a connection fails, the pool discards its other idle connections too, so only one call fails.
 #[tokio::test]
-async fn a_server_that_ends_its_sessions_costs_one_error() {
+async fn terminated_sessions_cause_only_one_error() {
     for server in shared() {
         let h = PostgresHarness::new(server).await;
         let store = open(&h, Duration::from_secs(10)).await;
         let (one, other) = tokio::join!(store.ping(), store.ping());
-        one.and(other).expect("two connections");
+        one.and(other).expect("open two connections");
         h.edit(
             "SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity
              WHERE datname = current_database() AND application_name = 'outbox' AND pid <> pg_backend_pid()",
@@ -526,6 +546,6 @@ async fn a_server_that_ends_its_sessions_costs_one_error() {
         .await;
         assert!(matches!(store.ping().await, Err(StoreError::Unavailable(_))));
         let (one, other) = tokio::join!(store.ping(), store.ping());
-        one.and(other).expect("one error is enough");
+        one.and(other).expect("the pool should reconnect after one error");
     }
 }

@@ -1,5 +1,7 @@
-//! What databases have already stays as it was: `migrations/released.txt` has the checksum of each file, as `sha256sum` prints
-//! it, and of all functions together for each migration that installs them.
+//! Checks that released migrations never change.
+//!
+//! `migrations/released.txt` lists the checksum of each migration file in `sha256sum` format. For each
+//! migration that installs the PostgreSQL functions, it also lists one checksum over all function files.
 
 use std::path::{Path, PathBuf};
 
@@ -17,7 +19,7 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-/// The files of a directory in the order of their names.
+/// Returns the entries of a directory, sorted by name.
 fn files(directory: &str) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(root().join(directory)).expect(directory);
     let mut files: Vec<PathBuf> = entries.map(|entry| entry.expect(directory).path()).collect();
@@ -33,26 +35,30 @@ fn sha256(text: &str) -> String {
     Sha256::digest(text).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Checksums and what each is of.
+/// Parses `migrations/released.txt` into pairs of checksum and name.
 fn released() -> Vec<(String, String)> {
     let lines = read(&root().join("migrations/released.txt"));
-    let line = |line: &str| line.split_once("  ").map(|(sum, of)| (sum.to_owned(), of.to_owned()));
-    lines.lines().map(|text| line(text).unwrap_or_else(|| panic!("{text:?} is no checksum"))).collect()
+    let line =
+        |line: &str| line.split_once("  ").map(|(checksum, name)| (checksum.to_owned(), name.to_owned()));
+    lines
+        .lines()
+        .map(|text| line(text).unwrap_or_else(|| panic!("invalid checksum line: {text:?}")))
+        .collect()
 }
 
 #[test]
-fn released_migrations_are_followed_and_never_edited() {
+fn released_migrations_are_listed_and_unchanged() {
     let released = released();
-    let paths = released.iter().filter(|(_, of)| !of.contains(" at "));
+    let paths = released.iter().filter(|(_, name)| !name.contains(" at "));
     for file in MIGRATIONS.iter().flat_map(|directory| files(directory)).filter(|path| path.is_file()) {
         let listed = paths.clone().any(|(_, path)| root().join(path) == file);
-        assert!(listed, "{} has no line in migrations/released.txt", file.display());
+        assert!(listed, "{} is not listed in migrations/released.txt", file.display());
     }
-    for (sum, path) in paths {
+    for (checksum, path) in paths {
         assert_eq!(
-            *sum,
+            *checksum,
             sha256(&read(&root().join(path))),
-            "{path} is released: write a new migration instead"
+            "{path} is released and must not change: write a new migration instead"
         );
     }
 }
@@ -62,18 +68,18 @@ fn functions_that_have_changed_come_with_a_migration() {
     const DIRECTORY: &str = "migrations/postgres/functions";
     let files: Vec<String> = files(DIRECTORY).iter().map(|path| read(path)).collect();
     let released = released();
-    let (sum, version) = released
+    let (checksum, version) = released
         .iter()
-        .filter_map(|(sum, of)| {
-            Some((sum, of.strip_prefix(DIRECTORY)?.strip_prefix(" at ")?.parse::<i64>().ok()?))
+        .filter_map(|(checksum, name)| {
+            Some((checksum, name.strip_prefix(DIRECTORY)?.strip_prefix(" at ")?.parse::<i64>().ok()?))
         })
         .max_by_key(|(_, version)| *version)
-        .expect("a line for the functions");
+        .expect("migrations/released.txt has no checksum for the functions");
     assert_eq!(
-        *sum,
+        *checksum,
         sha256(&files.concat()),
-        "databases at migration {version} have other functions: append one of the kind `Change::Functions`, and its line to \
-         migrations/released.txt; correct that line only while no release has the migration"
+        "the functions changed after migration {version}: append a `Change::Functions` migration and list it in \
+         migrations/released.txt. Update an existing checksum only if its migration is unreleased"
     );
     let installed = migrations_sql_after("public", version - 1).expect("script");
     for file in files {
@@ -81,5 +87,8 @@ fn functions_that_have_changed_come_with_a_migration() {
         assert!(installed.contains(&rendered), "migration {version} does not install {file}");
     }
     let later = migrations_sql_after("public", version).expect("script");
-    assert!(!later.contains("outbox_claim_v1"), "a later migration installs functions and has no line");
+    assert!(
+        !later.contains("outbox_claim_v1"),
+        "a later migration installs functions but is not listed in migrations/released.txt"
+    );
 }

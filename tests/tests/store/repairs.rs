@@ -1,5 +1,5 @@
-//! Manual changes in situations that the model test does not reach: open transactions, rows left by older releases,
-//! unordered queues and retention.
+//! Tests manual changes in situations that the model test does not cover: open transactions, rows left by
+//! older releases, unordered queues and retention.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ async fn a_moved_backlog_delays_only_its_own_keys() {
         let h = h.as_ref();
         let mut relay = Relay::new(h, 100).await;
         relay.expect_nothing().await;
-        // More changes than one claim processes on PostgreSQL.
+        // Move more events than a single PostgreSQL claim can rebuild blocks for.
         insert_backlog(h, "ordres", 2500).await;
         insert(h, &[row("A", "A1").queue("ordres")]).await;
         h.sql("UPDATE outbox_tasks SET queue = 'default'").await;
@@ -37,7 +37,7 @@ async fn a_moved_backlog_delays_only_its_own_keys() {
         assert_eq!(
             relay.store.stats().await.expect("stats")[0].blocked_keys,
             0,
-            "no key waits for a failure"
+            "moved keys should not be reported as blocked"
         );
         relay.publish(&claim).await;
         let mut rest = relay.drain().await;
@@ -97,14 +97,14 @@ async fn events_enter_an_unordered_queue_before_and_after_its_first_claim() {
         insert_backlog(h, "ordres", 30).await;
         for change in ["queue = 'default'", "status = 'PENDING'"] {
             h.sql(&format!("UPDATE outbox_tasks SET {change}")).await;
-            // The first claim may only unpark the rows.
+            // Drain twice, because the first claim may do nothing but unpark the rows.
             assert_eq!(relay.drain().await.len() + relay.drain().await.len(), 30, "{change}");
             assert_eq!(h.blocks().await, []);
         }
     }
 }
 
-/// Older releases requeued events as due rows without a block.
+/// Older releases requeued an event by making it due, without adding a row to `outbox_blocked_keys`.
 #[tokio::test]
 async fn events_requeued_by_an_older_release_are_delivered_in_order() {
     for h in each_engine().await {
@@ -199,7 +199,10 @@ async fn the_invariant_checker_reports_damaged_tables() {
     for h in each_engine().await {
         insert(h.as_ref(), &[row("A", "A1").when(When::Parked)]).await;
         h.put_block("B", 7, false).await;
-        let expected = ["row 1: parked without a block that covers it", "key B: block without a live head"];
+        let expected = [
+            "row 1: parked without a block that covers it",
+            "key B: blocked, but the blocking event is neither unsettled nor a dead letter",
+        ];
         assert_eq!(h.violations().await, expected);
     }
 }
@@ -277,7 +280,8 @@ async fn a_queue_that_becomes_ordered_during_a_pause_orders_its_repairs() {
     }
 }
 
-/// The claim's walk advances the block. A trigger there updates the first follower, as another session could at that moment.
+/// Simulates another session updating the first follower in the middle of a claim. A trigger performs the
+/// update when the follower walk advances the key's block.
 #[tokio::test]
 async fn a_follower_that_is_updated_during_a_claim_is_not_overtaken() {
     for server in shared() {

@@ -1,4 +1,4 @@
-//! What a claimer on PostgreSQL remembers of its last scan, and when it must not trust that.
+//! Tests that a PostgreSQL claimer recovers when claimable rows appear before its scan cursor.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use outbox_store::{Claimed, Claimer, Published, QueuePolicy, Settled, Store, Ver
 use outbox_tests::harness::PostgresHarness;
 use outbox_tests::postgres::shared;
 
-/// A store whose claimer has delivered everything, so that its next scan starts beyond all rows.
+/// Returns a store and a claimer that has delivered every event, so that its cursor is past all rows.
 async fn drained(h: &PostgresHarness, safety_scan: Duration) -> (PostgresStore, Box<dyn Claimer>) {
     let mut options = PostgresOptions::from_url(h.url()).expect("url");
     options.safety_scan = safety_scan;
@@ -20,7 +20,7 @@ async fn drained(h: &PostgresHarness, safety_scan: Duration) -> (PostgresStore, 
     let mut claimer = store.claimer(Arc::clone(&policy));
     for label in ["A1", "A2", "A3"] {
         insert(h, &[row("A", label)]).await;
-        let Claimed::Rows(claim) = claimer.claim().await.expect("claim") else { panic!("no rows") };
+        let Claimed::Rows(claim) = claimer.claim().await.expect("claim") else { panic!("expected rows") };
         let verdicts = vec![Verdict::Published { receipt: None }; claim.events.len()];
         assert_eq!(store.settle(&policy, &claim, &verdicts).await.expect("settle"), Settled::Done);
     }
@@ -28,9 +28,9 @@ async fn drained(h: &PostgresHarness, safety_scan: Duration) -> (PostgresStore, 
     (store, claimer)
 }
 
-/// As a crash does that undoes a settle which was not flushed yet.
-async fn put_back(h: &PostgresHarness, label: &str) {
-    // A crash fires no trigger.
+/// Makes an event PENDING again, simulating a server crash that loses an unflushed settle.
+async fn undo_settle(h: &PostgresHarness, label: &str) {
+    // Disable the trigger, because crash recovery would not fire it.
     h.edit("ALTER TABLE outbox_tasks DISABLE TRIGGER outbox_put_back").await;
     h.edit(&format!(
         "UPDATE outbox_tasks SET status = 'PENDING', settled_at = NULL, claim_token = NULL WHERE event_type = '{label}'"
@@ -47,34 +47,36 @@ async fn claimed(claimer: &mut dyn Claimer) -> Vec<String> {
     }
 }
 
-/// The server has gone and come back, and somebody else than the claimer has noticed: its next scan starts anew.
+/// A lost connection may mean that the server crashed. The cursor must be reset even if a different
+/// operation, here a ping, detected the loss.
 #[tokio::test]
-async fn a_lost_connection_ends_the_memory() {
+async fn a_lost_connection_resets_the_cursor() {
     for server in shared() {
         let (h, store, mut claimer) = loop {
             let h = PostgresHarness::new(server).await;
             let (store, mut claimer) = drained(&h, Duration::from_secs(3600)).await;
-            put_back(&h, "A2").await;
-            // Found already when a transaction of any database has just ended that was open before: that shows nothing.
+            undo_settle(&h, "A2").await;
+            // The cursor also rewinds when a watched transaction ends in any database on the server. If that
+            // has already revealed the row, the test would prove nothing, so start over.
             if claimed(claimer.as_mut()).await.is_empty() {
                 break (h, store, claimer);
             }
         };
-        let others = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity \
+        let terminate_others = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity \
             WHERE datname = current_database() AND pid <> pg_backend_pid()";
-        h.edit(others).await;
+        h.edit(terminate_others).await;
         while store.ping().await.is_err() {}
         assert_eq!(claimed(claimer.as_mut()).await, ["A2"]);
     }
 }
 
-/// A row before the start that no rule has foreseen is found all the same.
+/// The safety scan finds a row before the cursor even if nothing causes the cursor to rewind.
 #[tokio::test]
-async fn a_safety_scan_finds_what_the_memory_misses() {
+async fn a_safety_scan_finds_rows_before_the_cursor() {
     for server in shared() {
         let h = PostgresHarness::new(server).await;
         let (_store, mut claimer) = drained(&h, Duration::ZERO).await;
-        put_back(&h, "A2").await;
+        undo_settle(&h, "A2").await;
         let found = async {
             loop {
                 let found = claimed(claimer.as_mut()).await;
@@ -84,7 +86,9 @@ async fn a_safety_scan_finds_what_the_memory_misses() {
                 tokio::task::yield_now().await;
             }
         };
-        let found = tokio::time::timeout(Duration::from_secs(30), found).await.expect("found in time");
+        let found = tokio::time::timeout(Duration::from_secs(30), found)
+            .await
+            .expect("the safety scan did not find the event");
         assert_eq!(found, ["A2"]);
     }
 }

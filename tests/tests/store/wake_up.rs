@@ -1,4 +1,5 @@
-//! Wake-up on PostgreSQL: producers notify while a claimer sleeps, and only then; nothing comes unseen.
+//! Tests wake-up notifications on PostgreSQL. Producers must notify only while a claimer is asleep, and a
+//! claimer must never sleep through a new event.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,9 +14,9 @@ use sqlx::postgres::PgListener;
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
 use tokio::time::timeout;
 
-/// A wait that polling or its limit would end is far longer than the test.
+/// A wait limit far longer than any test, so that a missed wake-up makes the test time out.
 const FOREVER: Duration = Duration::from_secs(3600);
-const GIVE_UP: Duration = Duration::from_secs(60);
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 async fn store(h: &PostgresHarness) -> PostgresStore {
     PostgresStore::connect(PostgresOptions::from_url(h.url()).expect("options")).await.expect("connect")
@@ -25,7 +26,7 @@ fn claimer(store: &PostgresStore) -> Box<dyn Claimer> {
     store.claimer(Arc::new(QueuePolicy::named("default")))
 }
 
-async fn sleepers(h: &PostgresHarness) -> i64 {
+async fn count_sleepers(h: &PostgresHarness) -> i64 {
     let sql =
         "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND mode = 'ExclusiveLock' AND granted
                AND database = (SELECT oid FROM pg_database WHERE datname = current_database())";
@@ -45,19 +46,19 @@ async fn expect_rows(claimer: &mut Box<dyn Claimer>, rows: usize) {
     }
 }
 
-/// Finds nothing and waits until its next wait will be a sleep.
+/// Claims and waits on an empty queue until the claimer holds the advisory lock that marks it as asleep.
 async fn fall_asleep(h: &PostgresHarness, claimer: &mut Box<dyn Claimer>) {
-    let end = Instant::now() + GIVE_UP;
-    while sleepers(h).await == 0 {
-        assert!(Instant::now() < end, "it does not fall asleep");
+    let deadline = Instant::now() + TEST_TIMEOUT;
+    while count_sleepers(h).await == 0 {
+        assert!(Instant::now() < deadline, "the claimer did not go to sleep");
         expect_empty(claimer).await;
-        timeout(GIVE_UP, claimer.wait(FOREVER)).await.expect("it slept without a last look");
+        timeout(TEST_TIMEOUT, claimer.wait(FOREVER)).await.expect("the claimer slept without a final claim");
     }
     expect_empty(claimer).await;
 }
 
-/// What was notified since the last call, up to a notification of the caller's own.
-async fn notified(h: &PostgresHarness, listener: &mut PgListener) -> usize {
+/// Counts the notifications since the last call. Sends a marker notification to know when all have arrived.
+async fn count_notifications(h: &PostgresHarness, listener: &mut PgListener) -> usize {
     h.edit("SELECT pg_notify('outbox_wake_up', 'mark')").await;
     let mut count = 0;
     while listener.recv().await.expect("notification").payload() != "mark" {
@@ -81,7 +82,7 @@ async fn a_commit_wakes_a_sleeper_with_one_notification() {
         let mut claimer = claimer(&store);
         fall_asleep(&h, &mut claimer).await;
 
-        // Not for what was rolled back, nor for another queue.
+        // Neither a rolled-back insert nor an insert into another queue sends a notification.
         let mut writer = h.begin().await;
         writer.insert(&row("A", "A0")).await;
         writer.rollback().await;
@@ -89,7 +90,7 @@ async fn a_commit_wakes_a_sleeper_with_one_notification() {
             "INSERT INTO outbox_tasks (queue, aggregate_type, aggregate_id) VALUES ('other', 'Order', 'B')",
         )
         .await;
-        assert_eq!(notified(&h, &mut listener).await, 0);
+        assert_eq!(count_notifications(&h, &mut listener).await, 0);
 
         let role = format!("writer_{}", std::process::id());
         h.edit(&format!("CREATE ROLE {role}")).await;
@@ -99,8 +100,8 @@ async fn a_commit_wakes_a_sleeper_with_one_notification() {
         sqlx::query(AssertSqlSafe(as_role)).execute(&mut db).await.expect("role");
         let rows = "INSERT INTO outbox_tasks (aggregate_type, aggregate_id) SELECT 'Order', i::text FROM generate_series(1, 50) i";
         sqlx::query(rows).execute(&mut db).await.expect("insert");
-        timeout(GIVE_UP, claimer.wait(FOREVER)).await.expect("nobody woke it");
-        assert_eq!(notified(&h, &mut listener).await, 1);
+        timeout(TEST_TIMEOUT, claimer.wait(FOREVER)).await.expect("the claimer was not woken");
+        assert_eq!(count_notifications(&h, &mut listener).await, 1);
         expect_rows(&mut claimer, 50).await;
         drop(db);
         h.edit(&format!("DROP OWNED BY {role}")).await;
@@ -108,9 +109,10 @@ async fn a_commit_wakes_a_sleeper_with_one_notification() {
     }
 }
 
-/// Test suites empty tables while a relay runs, behind a pooler too, where nobody notifies.
+/// Application test suites truncate tables while a relay is running. The relay must still find new events
+/// without notifications, which are unavailable behind a pooler.
 #[tokio::test]
-async fn what_comes_after_a_truncate_is_seen_without_a_notification() {
+async fn polling_finds_events_inserted_after_a_truncate() {
     for server in shared() {
         let h = PostgresHarness::new(server).await;
         let mut options = PostgresOptions::from_url(h.url()).expect("options");
@@ -130,45 +132,45 @@ async fn what_comes_after_a_truncate_is_seen_without_a_notification() {
 
         h.edit("TRUNCATE outbox_tasks RESTART IDENTITY").await;
         insert(&h, &rows).await;
-        timeout(GIVE_UP, claimer.wait(FOREVER)).await.expect("nobody saw them");
+        timeout(TEST_TIMEOUT, claimer.wait(FOREVER)).await.expect("polling missed the new events");
         expect_rows(&mut claimer, 3).await;
     }
 }
 
 #[tokio::test]
-async fn nobody_notifies_while_all_are_awake() {
+async fn producers_do_not_notify_while_claimers_are_awake() {
     for server in shared() {
         let h = PostgresHarness::new(server).await;
         let (store, mut listener) = (store(&h).await, listen(&h).await);
         store.register_queues(&["default"]).await.expect("register");
         let mut claimer = claimer(&store);
         insert(&h, &[row("A", "A1")]).await;
-        assert_eq!(notified(&h, &mut listener).await, 0);
+        assert_eq!(count_notifications(&h, &mut listener).await, 0);
 
         expect_rows(&mut claimer, 1).await;
         h.edit("DELETE FROM outbox_claims").await;
         h.edit("DELETE FROM outbox_tasks").await;
         fall_asleep(&h, &mut claimer).await;
-        // Work that goes on ends the sleep.
+        // After several non-empty claims, the claimer stops requesting notifications.
         for key in ["B", "C", "D"] {
             insert(&h, &[row(key, key)]).await;
             expect_rows(&mut claimer, 1).await;
         }
-        let end = Instant::now() + GIVE_UP;
-        while sleepers(&h).await > 0 {
-            assert!(Instant::now() < end, "producers still notify");
+        let deadline = Instant::now() + TEST_TIMEOUT;
+        while count_sleepers(&h).await > 0 {
+            assert!(Instant::now() < deadline, "the busy claimer still requests notifications");
             tokio::task::yield_now().await;
         }
-        notified(&h, &mut listener).await;
+        count_notifications(&h, &mut listener).await;
         insert(&h, &[row("E", "E1")]).await;
-        assert_eq!(notified(&h, &mut listener).await, 0);
+        assert_eq!(count_notifications(&h, &mut listener).await, 0);
     }
 }
 
-/// A transaction that began while all were awake does not notify. While it is open nobody falls asleep; what it commits
-/// at the last moment is found by the look after falling asleep.
+/// A transaction that inserts while all claimers are awake does not notify, so no claimer may sleep while it
+/// is open. If it commits just before a claimer goes to sleep, the claimer's final claim finds its events.
 #[tokio::test]
-async fn a_transaction_that_did_not_notify_is_not_overslept() {
+async fn a_transaction_that_did_not_notify_is_not_missed() {
     for server in shared() {
         let h = PostgresHarness::new(server).await;
         let (store, mut listener) = (store(&h).await, listen(&h).await);
@@ -179,13 +181,13 @@ async fn a_transaction_that_did_not_notify_is_not_overslept() {
         for _ in 0..8 {
             expect_empty(&mut claimer).await;
             claimer.wait(FOREVER).await;
-            assert_eq!(sleepers(&h).await, 0);
+            assert_eq!(count_sleepers(&h).await, 0);
         }
         expect_empty(&mut claimer).await;
         writer.commit().await;
-        assert_eq!(notified(&h, &mut listener).await, 0);
-        timeout(GIVE_UP, claimer.wait(FOREVER)).await.expect("it overslept");
-        assert_eq!(sleepers(&h).await, 1);
+        assert_eq!(count_notifications(&h, &mut listener).await, 0);
+        timeout(TEST_TIMEOUT, claimer.wait(FOREVER)).await.expect("the claimer slept through the commit");
+        assert_eq!(count_sleepers(&h).await, 1);
         expect_rows(&mut claimer, 1).await;
     }
 }
@@ -203,20 +205,20 @@ async fn a_sleeper_whose_session_is_lost_wakes_up_and_polls() {
              AND database = (SELECT oid FROM pg_database WHERE datname = current_database())",
         )
         .await;
-        timeout(GIVE_UP, claimer.wait(FOREVER)).await.expect("nobody woke it");
+        timeout(TEST_TIMEOUT, claimer.wait(FOREVER)).await.expect("the claimer was not woken");
         insert(&h, &[row("A", "A1")]).await;
         expect_rows(&mut claimer, 1).await;
     }
 }
 
-/// The next connection for notifications is accepted, and then not served: nobody waits for it.
+/// The proxy accepts the `LISTEN` connection but never serves it. Claims must continue in the meantime.
 #[tokio::test]
-async fn a_claimer_does_not_wait_for_a_connection_to_be_woken_by() {
-    /// Less than a connection is given.
-    const SOON: Duration = Duration::from_secs(8);
+async fn a_stalled_listen_connection_does_not_block_claims() {
+    /// Shorter than the store's connection timeout.
+    const CLAIM_TIMEOUT: Duration = Duration::from_secs(8);
     for server in shared() {
         let h = PostgresHarness::new(server).await;
-        let proxy = Proxy::to(server.port()).await.expect("a proxy");
+        let proxy = Proxy::to(server.port()).await.expect("start proxy");
         let url = h.url().replace(&format!(":{}/", server.port()), &format!(":{}/", proxy.port()));
         let store =
             PostgresStore::connect(PostgresOptions::from_url(&url).expect("options")).await.expect("connect");
@@ -236,13 +238,17 @@ async fn a_claimer_does_not_wait_for_a_connection_to_be_woken_by() {
                 }
             }
         };
-        assert_eq!(timeout(SOON, waits).await.expect("it waits for the connection"), 1);
+        assert_eq!(
+            timeout(CLAIM_TIMEOUT, waits).await.expect("the claimer blocked on the LISTEN connection"),
+            1
+        );
     }
 }
 
-/// Behind a transaction pooler a session keeps no lock and hears nothing; with `wake_up = "poll"` it is not to.
+/// A claimer polls if `wake_up = "poll"` is set. It also polls behind a transaction pooler, where session
+/// locks and `LISTEN` do not work.
 #[tokio::test]
-async fn those_that_may_not_ask_to_be_woken_poll() {
+async fn claimers_poll_when_notifications_are_disabled() {
     for server in shared() {
         for (behind_pooler, wake_up) in [(true, true), (false, false)] {
             let h = PostgresHarness::new(server).await;
@@ -252,16 +258,16 @@ async fn those_that_may_not_ask_to_be_woken_poll() {
                 (PostgresStore::connect(options).await.expect("connect"), listen(&h).await);
             store.register_queues(&["default"]).await.expect("register");
             let mut claimer = claimer(&store);
-            // Twice as many as it takes others to fall asleep.
+            // Run twice as many empty claims as it normally takes for a claimer to go to sleep.
             for _ in 0..8 {
                 expect_empty(&mut claimer).await;
                 claimer.wait(Duration::from_millis(20)).await;
-                assert_eq!(sleepers(&h).await, 0);
+                assert_eq!(count_sleepers(&h).await, 0);
             }
             insert(&h, &[row("A", "A1")]).await;
-            timeout(GIVE_UP, claimer.wait(FOREVER)).await.expect("it waits for somebody to wake it");
+            timeout(TEST_TIMEOUT, claimer.wait(FOREVER)).await.expect("the claimer did not poll");
             expect_rows(&mut claimer, 1).await;
-            assert_eq!(notified(&h, &mut listener).await, 0);
+            assert_eq!(count_notifications(&h, &mut listener).await, 0);
         }
     }
 }

@@ -1,3 +1,5 @@
+//! Runs one randomised case, applying each step to both the store and the reference model.
+
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -10,22 +12,22 @@ use outbox_tests::harness::SqlHarness;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::manual::Manual;
-use super::reference::{Place, QUEUES, Reference};
+use super::manual::ManualChange;
+use super::reference::{QUEUES, Reference, State};
 
 const HOUR: Duration = Duration::from_secs(3600);
 const KEYS: [&str; 3] = ["A", "B", "C"];
-/// A claim looks at up to this many batches of rows.
-const MAX_WINDOW: u32 = 64;
+/// The maximum size of a claim's scan window, in batches.
+const MAX_WINDOW_BATCHES: u32 = 64;
 
-/// A claim in a relay's hand, dead or alive.
-struct Hand {
+/// A claim that a relay has not settled yet. It may already have expired.
+struct Batch {
     relay: usize,
     claim: Claim,
 }
 
-/// An application's transaction that is not done yet.
-struct Open {
+/// An application transaction that has inserted rows but not yet committed.
+struct OpenTransaction {
     writer: Box<dyn Writer>,
     key: &'static str,
     rows: Vec<(i64, String, bool)>,
@@ -35,16 +37,16 @@ struct Case<'a> {
     h: Arc<dyn SqlHarness>,
     rng: StdRng,
     policy: Arc<QueuePolicy>,
-    /// The last one serves the second queue.
+    /// The last relay serves the second queue. All others serve the default queue.
     relays: Vec<Relay>,
     model: Reference,
-    hands: Vec<Hand>,
-    open: Vec<Open>,
+    batches: Vec<Batch>,
+    open: Vec<OpenTransaction>,
     paused: bool,
     log: &'a Mutex<Vec<String>>,
 }
 
-/// One case: random steps, then everything is brought to its end and compared.
+/// Runs random steps, then drains the queues and compares the database with the model.
 pub(super) async fn run(
     h: Arc<dyn SqlHarness>,
     stores: &[Arc<dyn Store>],
@@ -66,8 +68,8 @@ pub(super) async fn run(
     relays.push(Relay::on(Arc::clone(&stores[0]), Arc::new(other)));
     let model = Reference::new(&policy);
     let mut case =
-        Case { h, rng, policy, relays, model, hands: Vec::new(), open: Vec::new(), paused: false, log };
-    case.note(format!("{:?}", case.policy));
+        Case { h, rng, policy, relays, model, batches: Vec::new(), open: Vec::new(), paused: false, log };
+    case.log_step(format!("{:?}", case.policy));
     let large = case.policy.batch <= 2 && case.rng.random_bool(0.05);
     if large {
         case.insert_backlog().await;
@@ -83,8 +85,8 @@ pub(super) async fn run(
 }
 
 impl Case<'_> {
-    fn note(&self, what: String) {
-        self.log.lock().expect("log").push(what);
+    fn log_step(&self, step: String) {
+        self.log.lock().expect("log").push(step);
     }
 
     async fn step(&mut self) {
@@ -99,13 +101,14 @@ impl Case<'_> {
             83..87 => self.expire().await,
             87..94 => self.make_due().await,
             94..96 => self.pause(!self.paused).await,
-            96..98 => self.operate().await,
+            96..98 => self.retry_or_discard().await,
             _ => self.compare().await,
         }
     }
 
-    /// A key without an open transaction: writers of a key are serialised.
-    fn free_key(&mut self) -> Option<&'static str> {
+    /// Picks a random key. Returns `None` if it has an open transaction, because a key's writers are
+    /// serialised.
+    fn pick_writable_key(&mut self) -> Option<&'static str> {
         let key = KEYS[self.rng.random_range(0..KEYS.len())];
         self.open.iter().all(|open| open.key != key).then_some(key)
     }
@@ -126,52 +129,54 @@ impl Case<'_> {
     }
 
     async fn insert(&mut self) {
-        let Some(key) = self.free_key() else { return };
+        let Some(key) = self.pick_writable_key() else { return };
         let mut writer = self.h.begin().await;
         let rows = self.insert_into(&mut *writer, key).await;
         if self.rng.random_bool(0.1) {
-            self.note(format!("{key} rolls back {rows:?}"));
+            self.log_step(format!("{key} rolls back {rows:?}"));
             writer.rollback().await;
         } else {
-            self.note(format!("{key} commits {rows:?}"));
+            self.log_step(format!("{key} commits {rows:?}"));
             writer.commit().await;
             self.model.commit(QUEUES[0], rows);
         }
     }
 
-    /// More rows, and sometimes more keys, than the largest window of a claim.
+    /// Inserts more rows, and sometimes more keys, than fit in a claim's largest scan window.
     async fn insert_backlog(&mut self) {
-        let window = MAX_WINDOW * self.policy.batch;
+        let window = MAX_WINDOW_BATCHES * self.policy.batch;
         let keys = [1, 5, 2 * window][self.rng.random_range(0..3)];
         let rows: Vec<_> =
             (0..2 * window).map(|_| row(&self.rng.random_range(0..keys).to_string(), "x")).collect();
         let seqs = insert(&*self.h, &rows).await;
         let rows = seqs.into_iter().zip(rows).map(|(seq, row)| (seq, row.aggregate_id, false)).collect();
-        self.note(format!("backlog {rows:?}"));
+        self.log_step(format!("backlog {rows:?}"));
         self.model.commit(QUEUES[0], rows);
     }
 
     /// Applies a command or a plain SQL update to a random selection of rows in any state.
     async fn change_manually(&mut self) {
-        let manual = Manual::random(&mut self.rng);
-        let copies = matches!(manual, Manual::Command(Change::Copy));
+        let manual = ManualChange::random(&mut self.rng);
+        let copies = matches!(manual, ManualChange::Command(Change::Copy));
         let share = [0.2, 0.5, 1.0][self.rng.random_range(0..3)];
         let mut rows = self.h.rows().await;
         rows.retain(|_| self.rng.random_bool(share));
-        // A copy is an insert, and the writers of a key are serialised.
+        // A copy inserts rows, so it must not overlap another writer of the same key.
         if rows.is_empty() || copies && !self.open.is_empty() {
             return;
         }
         let seqs = rows.iter().map(|row| row.seq.to_string()).collect::<Vec<_>>().join(", ");
-        self.note(format!("{manual:?} of {seqs}"));
+        self.log_step(format!("{manual:?} of {seqs}"));
         let ids: Vec<_> = rows.iter().map(|row| row.id).collect();
-        rows.retain(|row| manual.apply(self.model.rows.get_mut(&row.seq).expect("a known row")));
+        rows.retain(|row| {
+            manual.apply(self.model.rows.get_mut(&row.seq).expect("the row exists in the model"))
+        });
         let update =
             |column, value| format!("UPDATE outbox_tasks SET {column} = '{value}' WHERE seq IN ({seqs})");
         match &manual {
-            Manual::SetStatus(status) => self.h.sql(&update("status", status)).await,
-            Manual::SetQueue(queue) => self.h.sql(&update("queue", queue)).await,
-            Manual::Command(change) => {
+            ManualChange::SetStatus(status) => self.h.sql(&update("status", status)).await,
+            ManualChange::SetQueue(queue) => self.h.sql(&update("queue", queue)).await,
+            ManualChange::Command(change) => {
                 let operate = self.relays[0].store.operate().expect("operate");
                 assert_eq!(operate.change(change, &ids, None).await.expect("change"), rows.len() as u64);
             }
@@ -188,11 +193,11 @@ impl Case<'_> {
         if !self.h.concurrent_writers() || self.open.len() >= 2 {
             return;
         }
-        let Some(key) = self.free_key() else { return };
+        let Some(key) = self.pick_writable_key() else { return };
         let mut writer = self.h.begin().await;
         let rows = self.insert_into(&mut *writer, key).await;
-        self.note(format!("{key} has inserted {rows:?}"));
-        self.open.push(Open { writer, key, rows });
+        self.log_step(format!("{key} has inserted {rows:?}"));
+        self.open.push(OpenTransaction { writer, key, rows });
     }
 
     async fn end_transaction(&mut self) {
@@ -201,10 +206,10 @@ impl Case<'_> {
         }
         let open = self.open.swap_remove(self.rng.random_range(0..self.open.len()));
         if self.rng.random_bool(0.2) {
-            self.note(format!("{} rolls back late {:?}", open.key, open.rows));
+            self.log_step(format!("{} rolls back late {:?}", open.key, open.rows));
             open.writer.rollback().await;
         } else {
-            self.note(format!("{} commits late {:?}", open.key, open.rows));
+            self.log_step(format!("{} commits late {:?}", open.key, open.rows));
             open.writer.commit().await;
             self.model.commit(QUEUES[0], open.rows);
         }
@@ -215,37 +220,39 @@ impl Case<'_> {
         self.claim(relay).await;
     }
 
-    /// Claims, and checks the answer against the model; says whether there were rows.
+    /// Claims a batch and checks the result against the model. Returns whether any rows were claimed.
     async fn claim(&mut self, relay: usize) -> bool {
         let claimed = self.relays[relay].claim().await;
         let queue = &self.relays[relay].policy.name;
         match claimed {
             Claimed::Rows(claim) => {
                 let seqs: Vec<i64> = claim.events.iter().map(|event| event.seq).collect();
-                self.note(format!("relay {relay} claims {seqs:?} as {}", claim.token));
-                assert!(!self.paused, "rows of a paused queue");
+                self.log_step(format!("relay {relay} claims {seqs:?} as {}", claim.token));
+                assert!(!self.paused, "claimed rows from a paused queue");
                 assert!(labels(&claim.events).len() <= self.policy.batch as usize);
                 self.model.claimed(queue, &claim);
-                self.hands.push(Hand { relay, claim });
+                self.batches.push(Batch { relay, claim });
                 return true;
             }
-            Claimed::Paused => assert!(self.paused, "the queue is not paused"),
+            Claimed::Paused => assert!(self.paused, "the claim returned Paused, but the queue is not paused"),
             other => {
-                self.note(format!("relay {relay} claims: {other:?}"));
-                assert!(!self.paused, "{other:?} of a paused queue");
-                let free = self.model.free_keys(queue);
-                // Held is a promise to look again after a settle: it needs something in flight.
-                let waits = matches!(other, Claimed::Held) && !self.model.live.is_empty();
+                self.log_step(format!("relay {relay} claims: {other:?}"));
+                assert!(!self.paused, "expected Paused, got {other:?}");
+                let free = self.model.claimable_keys(queue);
+                // `Held` tells the relay to claim again after a settle, so it is valid only while a claim is
+                // in flight.
+                let waits = matches!(other, Claimed::Held) && !self.model.active_claims.is_empty();
                 if !free.is_empty() && !waits {
                     let (rows, blocks) = (self.h.rows().await, self.h.blocks().await);
-                    panic!("{other:?} although keys {free:?} have rows to claim: {rows:#?} {blocks:?}");
+                    panic!("got {other:?}, but keys {free:?} have claimable rows: {rows:#?} {blocks:?}");
                 }
             }
         }
         false
     }
 
-    /// Random verdicts as the pipeline gives them: after a non-ack the rest of the key is not sent.
+    /// Generates random verdicts. As in the real pipeline, once an event is not acknowledged, later events
+    /// with the same key are requeued unsent.
     fn verdicts(&mut self, claim: &Claim) -> Vec<Verdict> {
         let mut stopped: HashSet<String> = HashSet::new();
         let mut verdicts = Vec::new();
@@ -262,7 +269,7 @@ impl Case<'_> {
                 _ => Verdict::Release,
             };
             let published = matches!(verdict, Verdict::Published { .. });
-            // An answer may be lost after the delivery.
+            // The sink may have received the event even though no acknowledgement arrived.
             if published
                 || matches!(verdict, Verdict::Retry { .. } | Verdict::Release) && self.rng.random_bool(0.3)
             {
@@ -277,56 +284,57 @@ impl Case<'_> {
     }
 
     async fn settle_any(&mut self) {
-        if self.hands.is_empty() {
+        if self.batches.is_empty() {
             return;
         }
-        let hand = self.hands.swap_remove(self.rng.random_range(0..self.hands.len()));
-        let verdicts = self.verdicts(&hand.claim);
-        self.settle(&hand, &verdicts).await;
+        let batch = self.batches.swap_remove(self.rng.random_range(0..self.batches.len()));
+        let verdicts = self.verdicts(&batch.claim);
+        self.settle(&batch, &verdicts).await;
     }
 
-    /// The sink is slow to answer for the last key of a claim, whose rows get a claim of their own.
+    /// Moves the rows of a claim's last key to a new claim, as a relay does when their acknowledgements are
+    /// slow.
     async fn split_any(&mut self) {
-        let Some(Hand { relay, claim }) = self.hands.last() else { return };
+        let Some(Batch { relay, claim }) = self.batches.last() else { return };
         let slow_key = &claim.events[claim.events.len() - 1].aggregate_id;
-        let apart: Vec<_> = claim.events.iter().map(|event| event.aggregate_id == *slow_key).collect();
-        if !apart.contains(&false) {
+        let slow: Vec<_> = claim.events.iter().map(|event| event.aggregate_id == *slow_key).collect();
+        if !slow.contains(&false) {
             return;
         }
         let (relay, Relay { store, policy, .. }) = (*relay, &self.relays[*relay]);
-        self.note(format!("relay {relay} splits {}: {apart:?}", claim.token));
-        if let Some((rest, apart)) = store.split(policy, claim, &apart).await.expect("split") {
-            self.model.split(&rest, &apart);
-            self.hands.pop();
-            self.hands.extend([rest, apart].map(|claim| Hand { relay, claim }));
+        self.log_step(format!("relay {relay} splits {}: {slow:?}", claim.token));
+        if let Some((rest, slow)) = store.split(policy, claim, &slow).await.expect("split") {
+            self.model.split(&rest, &slow);
+            self.batches.pop();
+            self.batches.extend([rest, slow].map(|claim| Batch { relay, claim }));
         }
     }
 
-    async fn settle(&mut self, hand: &Hand, verdicts: &[Verdict]) {
-        let token = hand.claim.token;
-        self.note(format!("relay {} settles {token}: {verdicts:?}", hand.relay));
-        let settled = self.relays[hand.relay].try_settle(&hand.claim, verdicts).await;
-        if self.model.live.contains_key(&token) {
+    async fn settle(&mut self, batch: &Batch, verdicts: &[Verdict]) {
+        let token = batch.claim.token;
+        self.log_step(format!("relay {} settles {token}: {verdicts:?}", batch.relay));
+        let settled = self.relays[batch.relay].try_settle(&batch.claim, verdicts).await;
+        if self.model.active_claims.contains_key(&token) {
             assert_eq!(settled, Settled::Done, "claim {token}");
-            self.model.settled(&hand.claim, verdicts);
+            self.model.settled(&batch.claim, verdicts);
         } else {
             assert_eq!(settled, Settled::LeaseLost, "claim {token}");
         }
     }
 
-    /// A relay dies in the middle of what it does: some rows may have been delivered.
+    /// Crashes a random relay. It may have delivered some of its claimed rows without settling them.
     fn crash(&mut self) {
         let relay = self.rng.random_range(0..self.relays.len());
-        self.note(format!("relay {relay} crashes"));
-        let (lost, kept) = self.hands.drain(..).partition::<Vec<_>, _>(|hand| hand.relay == relay);
-        self.hands = kept;
-        for hand in lost {
-            self.verdicts(&hand.claim);
+        self.log_step(format!("relay {relay} crashes"));
+        let (lost, kept) = self.batches.drain(..).partition::<Vec<_>, _>(|batch| batch.relay == relay);
+        self.batches = kept;
+        for batch in lost {
+            self.verdicts(&batch.claim);
         }
         self.relays[relay].crash();
     }
 
-    /// One relay of each queue.
+    /// Picks one relay for each queue.
     fn relay_per_queue(&mut self) -> [usize; 2] {
         let last = self.relays.len() - 1;
         [self.rng.random_range(0..last), last]
@@ -334,17 +342,17 @@ impl Case<'_> {
 
     async fn expire(&mut self) {
         let [relay, other] = self.relay_per_queue();
-        self.note(format!("leases run out, relay {relay} sweeps"));
+        self.log_step(format!("leases expire, relay {relay} sweeps"));
         self.h.expire_claims().await;
         for swept in self.relays[relay].sweep().await.into_iter().chain(self.relays[other].sweep().await) {
-            self.note(format!("swept {swept:?}"));
+            self.log_step(format!("swept {swept:?}"));
             self.model.swept(swept.token, swept.recovered, swept.failed.is_some());
         }
-        assert!(self.model.live.is_empty(), "an expired claim was not swept");
+        assert!(self.model.active_claims.is_empty(), "an expired claim was not swept");
     }
 
     async fn make_due(&mut self) {
-        let waiting = self.model.rows.iter().filter(|(_, entry)| entry.place == Place::Waiting);
+        let waiting = self.model.rows.iter().filter(|(_, entry)| entry.state == State::Waiting);
         let mut seqs: Vec<i64> = waiting.map(|(seq, _)| *seq).collect();
         let rng = &mut self.rng;
         seqs.retain(|_| rng.random_bool(0.6));
@@ -354,33 +362,33 @@ impl Case<'_> {
     }
 
     async fn make_these_due(&mut self, seqs: &[i64]) {
-        self.note(format!("due: {seqs:?}"));
+        self.log_step(format!("due: {seqs:?}"));
         self.h.make_due(seqs).await;
         self.model.made_due(seqs);
     }
 
     async fn pause(&mut self, paused: bool) {
-        self.note(format!("paused: {paused}"));
+        self.log_step(format!("paused: {paused}"));
         for queue in QUEUES {
             self.relays[0].store.set_paused(queue, paused).await.expect("pause");
         }
         self.paused = paused;
     }
 
-    async fn operate(&mut self) {
-        let retries = self.rng.random_bool(0.6);
-        self.operator(retries).await;
+    async fn retry_or_discard(&mut self) {
+        let retry = self.rng.random_bool(0.6);
+        self.resolve_dead_letters(retry).await;
     }
 
-    async fn operator(&mut self, retries: bool) {
-        self.note(format!("the operator {} all failed rows", if retries { "retries" } else { "discards" }));
+    async fn resolve_dead_letters(&mut self, retry: bool) {
+        self.log_step(format!("the operator {} all failed rows", if retry { "retries" } else { "discards" }));
         let store = &self.relays[0].store;
-        let done = match retries {
+        let done = match retry {
             true => store.retry_failed(&Selection::All).await,
             false => store.discard_failed(&Selection::All).await,
         };
-        assert_eq!(done.expect("operator"), self.model.failed() as u64);
-        self.model.operator(retries);
+        assert_eq!(done.expect("retry or discard"), self.model.failed() as u64);
+        self.model.resolve_dead_letters(retry);
     }
 
     async fn compare(&mut self) {
@@ -388,9 +396,10 @@ impl Case<'_> {
         self.h.assert_invariants().await;
     }
 
-    /// Everything comes to its end: a relay as it is, memory and all, must find whatever is left.
+    /// Drains both queues and checks the final state. The relays keep their scan cursors, so this fails if a
+    /// cursor has skipped a row.
     async fn finish(&mut self) {
-        self.note("the end begins".to_owned());
+        self.log_step("draining the queues".to_owned());
         while !self.open.is_empty() {
             self.end_transaction().await;
         }
@@ -399,19 +408,19 @@ impl Case<'_> {
         self.compare().await;
         let last = self.relay_per_queue();
         for round in 0.. {
-            assert!(round < 20, "rows are left: {:?}", self.model.rows);
+            assert!(round < 20, "the queues did not drain: {:?}", self.model.rows);
             self.make_these_due(&[]).await;
             for relay in last {
                 while self.claim(relay).await {
-                    let hand = self.hands.pop().expect("the claim");
-                    hand.claim.events.iter().for_each(|event| self.model.deliver(event.seq));
-                    let verdicts = vec![Verdict::Published { receipt: None }; hand.claim.events.len()];
-                    self.settle(&hand, &verdicts).await;
+                    let batch = self.batches.pop().expect("a batch was just claimed");
+                    batch.claim.events.iter().for_each(|event| self.model.deliver(event.seq));
+                    let verdicts = vec![Verdict::Published { receipt: None }; batch.claim.events.len()];
+                    self.settle(&batch, &verdicts).await;
                 }
             }
             if self.model.failed() > 0 {
-                self.operator(round % 2 == 0).await;
-            } else if self.model.rows.values().all(|entry| entry.place.is_done()) {
+                self.resolve_dead_letters(round % 2 == 0).await;
+            } else if self.model.rows.values().all(|entry| entry.state.is_done()) {
                 break;
             }
         }
@@ -423,12 +432,12 @@ impl Case<'_> {
         assert_eq!(self.relays[0].expect_empty().await, None);
     }
 
-    /// Owners that come back at the very end change nothing.
+    /// Settles the remaining expired claims, which must have no effect.
     async fn settle_stale(&mut self) {
-        while let Some(hand) = self.hands.pop() {
+        while let Some(batch) = self.batches.pop() {
             let verdicts =
-                vec![Verdict::Retry { after: HOUR, error: "late".to_owned() }; hand.claim.events.len()];
-            self.settle(&hand, &verdicts).await;
+                vec![Verdict::Retry { after: HOUR, error: "late".to_owned() }; batch.claim.events.len()];
+            self.settle(&batch, &verdicts).await;
         }
     }
 }

@@ -1,21 +1,21 @@
-//! Manual changes: every operator command and plain SQL update, and what each does to the reference model.
+//! Generates random operator commands and plain SQL updates, and applies them to the reference model.
 
 use outbox_store::Change;
 use rand::Rng;
 use rand::seq::IndexedRandom;
 
-use super::reference::{Entry, Place, QUEUES};
+use super::reference::{Entry, QUEUES, State};
 
 #[derive(Debug)]
-pub(super) enum Manual {
+pub(super) enum ManualChange {
     Command(Change),
     SetStatus(&'static str),
     SetQueue(&'static str),
 }
 
-impl Manual {
+impl ManualChange {
     pub(super) fn random(rng: &mut impl Rng) -> Self {
-        let queue = QUEUES.choose(rng).expect("a queue");
+        let queue = QUEUES.choose(rng).expect("QUEUES is not empty");
         match rng.random_range(0..16) {
             0 => Self::Command(Change::Retry),
             1 => Self::Command(Change::Discard),
@@ -33,32 +33,32 @@ impl Manual {
 
     /// Applies the change to a row of the model. Returns whether it applies to the row's state.
     pub(super) fn apply(&self, entry: &mut Entry) -> bool {
-        use Place::{Cancelled, Discarded, Failed, InFlight, Pending, Published, Waiting};
-        match (self, entry.place) {
+        use State::{Cancelled, Discarded, Failed, InFlight, Pending, Published, Waiting};
+        match (self, entry.state) {
             (Self::Command(Change::Copy), Published) => return true,
             (Self::Command(Change::Retry), Failed)
             | (Self::Command(Change::Replay), Published)
             | (Self::SetStatus("PENDING"), Published | Failed | Discarded | Cancelled) => {
                 (entry.retry_count, entry.lost_count) = (0, 0);
-                entry.enter();
+                entry.requeue();
             }
             (Self::Command(Change::Restore), Cancelled) | (Self::SetStatus("PENDING"), InFlight(_)) => {
-                entry.enter();
+                entry.requeue();
             }
-            (Self::Command(Change::Discard), Failed) => entry.place = Discarded,
-            (Self::Command(Change::Cancel), Pending | Waiting) => entry.place = Cancelled,
+            (Self::Command(Change::Discard), Failed) => entry.state = Discarded,
+            (Self::Command(Change::Cancel), Pending | Waiting) => entry.state = Cancelled,
             (Self::Command(Change::Restore), Discarded)
             | (Self::SetStatus("FAILED"), Pending | Waiting | InFlight(_) | Published) => {
-                entry.place = Failed;
+                entry.state = Failed;
             }
-            (Self::SetStatus("PUBLISHED"), _) => entry.place = Published,
+            (Self::SetStatus("PUBLISHED"), _) => entry.state = Published,
             (Self::Command(Change::Move { to }), Pending | Waiting | Failed) if *to != entry.queue => {
                 entry.move_to(to);
             }
             (Self::SetQueue(to), _) if *to != entry.queue => entry.move_to(to),
             _ => return false,
         }
-        // Later events of its key may have been sent already.
+        // Later events with the same key may already have been sent.
         entry.out_of_order = true;
         true
     }

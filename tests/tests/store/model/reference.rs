@@ -1,3 +1,5 @@
+//! An in-memory reference model that tracks the expected state of each row and checks delivery order.
+
 use std::collections::{BTreeMap, HashMap};
 
 use outbox_store::contract::{Available, Row};
@@ -6,22 +8,22 @@ use outbox_store::{Claim, Event, OnFailed, Published, QueuePolicy, Verdict};
 /// Applications write to the first queue. Events reach the second by being moved.
 pub(super) const QUEUES: [&str; 2] = ["default", "other"];
 
-/// Where the model thinks a committed row is.
+/// The expected state of a committed row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum State {
     Pending,
-    /// Not before it is made due: delayed, or in backoff.
+    /// Delayed or in backoff. The row cannot be claimed until the test makes it due.
     Waiting,
     InFlight(i64),
     Published,
-    /// Published in a queue that keeps no delivered events.
+    /// Delivered and then removed, because the queue has `published = "delete"`.
     Deleted,
     Failed,
     Discarded,
     Cancelled,
 }
 
-impl Place {
+impl State {
     pub(super) fn is_done(self) -> bool {
         matches!(self, Self::Published | Self::Deleted | Self::Discarded | Self::Cancelled)
     }
@@ -31,12 +33,13 @@ impl Place {
 pub(super) struct Entry {
     pub(super) queue: String,
     pub(super) key: String,
-    pub(super) place: Place,
-    /// Written with a delay, so it is exempt from the order of its key.
+    pub(super) state: State,
+    /// Whether the row was inserted with a delay, which exempts it from per-key ordering.
     delayed: bool,
-    /// Its delay is not over. Manual changes keep it.
+    /// Whether the initial delay has yet to elapse. Manual changes preserve this delay.
     delay_left: bool,
-    /// Delayed, or changed manually: later events of its key may reach the sink first.
+    /// Whether later events with the same key may be delivered first. Set for delayed and manually changed
+    /// rows.
     pub(super) out_of_order: bool,
     pub(super) delivered: bool,
     pub(super) retry_count: i64,
@@ -44,15 +47,15 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    /// The row enters its queue. A backoff ends, and a delay stays.
-    pub(super) fn enter(&mut self) {
-        self.place = if self.delay_left { Place::Waiting } else { Place::Pending };
+    /// Returns the row to its queue. This cancels a retry backoff but preserves the initial delay.
+    pub(super) fn requeue(&mut self) {
+        self.state = if self.delay_left { State::Waiting } else { State::Pending };
     }
 
     pub(super) fn move_to(&mut self, queue: &str) {
         queue.clone_into(&mut self.queue);
-        if matches!(self.place, Place::Pending | Place::Waiting | Place::InFlight(_)) {
-            self.enter();
+        if matches!(self.state, State::Pending | State::Waiting | State::InFlight(_)) {
+            self.requeue();
         }
     }
 
@@ -61,15 +64,15 @@ impl Entry {
     }
 }
 
-/// What ought to be true of the queues, in the simplest words.
+/// The expected contents of the queues.
 pub(super) struct Reference {
     on_failed: OnFailed,
     max_retries: i64,
-    /// Where an acknowledged row ends.
-    acked: Place,
+    /// The state that a row enters when the sink acknowledges it.
+    acked: State,
     pub(super) rows: BTreeMap<i64, Entry>,
-    /// Rows of each claim that nobody has settled or swept.
-    pub(super) live: HashMap<i64, Vec<i64>>,
+    /// The rows of each claim that has not been settled or swept, by claim token.
+    pub(super) active_claims: HashMap<i64, Vec<i64>>,
 }
 
 impl Reference {
@@ -77,19 +80,19 @@ impl Reference {
         Self {
             on_failed: policy.on_failed,
             max_retries: i64::from(policy.max_retries),
-            acked: if policy.published == Published::Keep { Place::Published } else { Place::Deleted },
+            acked: if policy.published == Published::Keep { State::Published } else { State::Deleted },
             rows: BTreeMap::new(),
-            live: HashMap::new(),
+            active_claims: HashMap::new(),
         }
     }
 
     pub(super) fn commit(&mut self, queue: &str, rows: Vec<(i64, String, bool)>) {
         for (seq, key, delayed) in rows {
-            let place = if delayed { Place::Waiting } else { Place::Pending };
+            let state = if delayed { State::Waiting } else { State::Pending };
             let entry = Entry {
                 queue: queue.to_owned(),
                 key,
-                place,
+                state,
                 delayed,
                 delay_left: delayed,
                 out_of_order: delayed,
@@ -101,65 +104,69 @@ impl Reference {
         }
     }
 
-    /// A claim took only rows that were there to take, in order, and no key that another claim holds.
+    /// Records a claim. Asserts that its rows were claimable and in order, and that no other claim holds
+    /// their keys.
     pub(super) fn claimed(&mut self, queue: &str, claim: &Claim) {
         assert!(claim.events.is_sorted_by_key(|event| event.seq), "the claim is not in seq order");
         let seqs: Vec<i64> = claim.events.iter().map(|event| event.seq).collect();
         for event in &claim.events {
             let Event { seq, .. } = *event;
             let entry = self.rows.get(&seq).unwrap_or_else(|| panic!("row {seq} was never committed"));
-            assert_eq!(entry.place, Place::Pending, "row {seq} was claimed");
+            assert_eq!(entry.state, State::Pending, "row {seq} was claimed but was not claimable");
             assert_eq!((entry.queue.as_str(), &entry.key), (queue, &event.aggregate_id));
             self.assert_first_of_key(seq, &seqs);
             assert_eq!(i64::from(event.retry_count), entry.retry_count, "retry_count of row {seq}");
             assert_eq!(i64::from(event.lost_count), entry.lost_count, "lost_count of row {seq}");
             let ordered =
                 |other: &&Entry| other.shares_key(entry) && !other.out_of_order && !entry.out_of_order;
-            let others = self.rows.values().filter(ordered).map(|other| other.place);
-            let busy = others.filter(|place| matches!(place, Place::InFlight(_))).count();
+            let others = self.rows.values().filter(ordered).map(|other| other.state);
+            let busy = others.filter(|state| matches!(state, State::InFlight(_))).count();
             assert_eq!(busy, 0, "row {seq} was claimed while its key {} is in flight", entry.key);
         }
         for seq in &seqs {
-            self.entry(*seq).place = Place::InFlight(claim.token);
+            self.entry(*seq).state = State::InFlight(claim.token);
         }
-        assert!(self.live.insert(claim.token, seqs).is_none(), "a token was drawn twice");
+        assert!(self.active_claims.insert(claim.token, seqs).is_none(), "two claims have the same token");
     }
 
-    /// The waiting events of a key are claimed in `seq` order, however they came to be waiting.
+    /// Asserts that the claim did not skip an earlier row with the same key, even one that was requeued
+    /// manually.
     fn assert_first_of_key(&self, seq: i64, claim: &[i64]) {
         let entry = &self.rows[&seq];
         for (earlier, other) in self.rows.range(..seq).filter(|(_, other)| other.shares_key(entry)) {
-            let skipped = other.place == Place::Failed && self.on_failed == OnFailed::Skip;
+            let skipped = other.state == State::Failed && self.on_failed == OnFailed::Skip;
             assert!(
-                entry.delayed || other.delayed || other.place.is_done() || skipped || claim.contains(earlier),
+                entry.delayed || other.delayed || other.state.is_done() || skipped || claim.contains(earlier),
                 "row {seq} was claimed before row {earlier}: {other:?}"
             );
         }
     }
 
-    /// A claim was split into these two.
-    pub(super) fn split(&mut self, rest: &Claim, apart: &Claim) {
-        for claim in [rest, apart] {
-            self.live.insert(claim.token, claim.events.iter().map(|event| event.seq).collect());
+    /// Records that a claim was split into `rest`, which keeps the original token, and `slow`.
+    pub(super) fn split(&mut self, rest: &Claim, slow: &Claim) {
+        for claim in [rest, slow] {
+            self.active_claims.insert(claim.token, claim.events.iter().map(|event| event.seq).collect());
         }
-        for event in &apart.events {
+        for event in &slow.events {
             let entry = self.entry(event.seq);
-            if entry.place == Place::InFlight(rest.token) {
-                entry.place = Place::InFlight(apart.token);
+            if entry.state == State::InFlight(rest.token) {
+                entry.state = State::InFlight(slow.token);
             }
         }
     }
 
     fn entry(&mut self, seq: i64) -> &mut Entry {
-        self.rows.get_mut(&seq).expect("a known row")
+        self.rows.get_mut(&seq).expect("the row exists in the model")
     }
 
-    /// A sink has the event now. The first time, everything of its key before it is done with.
+    /// Records that the sink received an event. On its first delivery, asserts that it did not overtake an
+    /// earlier event with the same key.
     pub(super) fn deliver(&mut self, seq: i64) {
         let entry = self.rows[&seq].clone();
         let skips = self.on_failed == OnFailed::Skip;
-        // A stale owner may still send what was delivered, given up or discarded.
-        let settled = entry.place.is_done() || skips && entry.place == Place::Failed;
+        // A relay with an expired claim may still send an event that was delivered, dead-lettered or
+        // discarded.
+        let settled = entry.state.is_done() || skips && entry.state == State::Failed;
         if entry.delivered || settled {
             return;
         }
@@ -167,126 +174,127 @@ impl Reference {
             let done = |other: &Entry| {
                 other.delivered
                     || other.out_of_order
-                    || other.place.is_done()
-                    || skips && other.place == Place::Failed
+                    || other.state.is_done()
+                    || skips && other.state == State::Failed
             };
             let before = self.rows.range(..seq).filter(|(_, other)| other.shares_key(&entry) && !done(other));
-            let before: Vec<_> = before.map(|(seq, other)| (seq, other.place)).collect();
+            let before: Vec<_> = before.map(|(seq, other)| (seq, other.state)).collect();
             assert!(before.is_empty(), "row {seq} of key {} was delivered before {before:?}", entry.key);
         }
         self.entry(seq).delivered = true;
     }
 
-    /// The settle of a claim that was still there.
+    /// Applies the verdicts of a claim that was settled successfully.
     pub(super) fn settled(&mut self, claim: &Claim, verdicts: &[Verdict]) {
-        self.live.remove(&claim.token).expect("a live claim");
+        self.active_claims.remove(&claim.token).expect("the claim is active");
         for (event, verdict) in claim.events.iter().zip(verdicts) {
             let (acked, entry) = (self.acked, self.entry(event.seq));
-            if entry.place != Place::InFlight(claim.token) {
-                continue; // plain SQL took it out of the claim
+            if entry.state != State::InFlight(claim.token) {
+                continue; // A manual SQL update removed the row from the claim.
             }
             match verdict {
-                Verdict::Published { .. } => entry.place = acked,
+                Verdict::Published { .. } => entry.state = acked,
                 Verdict::Retry { .. } => {
-                    entry.place = Place::Waiting;
+                    entry.state = State::Waiting;
                     entry.retry_count += 1;
                 }
-                Verdict::Hold { .. } => entry.place = Place::Waiting,
-                Verdict::Failed { .. } => entry.place = Place::Failed,
-                Verdict::Release => entry.place = Place::Pending,
+                Verdict::Hold { .. } => entry.state = State::Waiting,
+                Verdict::Failed { .. } => entry.state = State::Failed,
+                Verdict::Release => entry.state = State::Pending,
             }
         }
     }
 
-    /// A claim was taken apart; `failed` when its row was given up.
+    /// Records that the sweep removed an expired claim. `failed` means that its only row became a dead
+    /// letter.
     pub(super) fn swept(&mut self, token: i64, recovered: u64, failed: bool) {
-        let mut seqs = self.live.remove(&token).expect("swept a claim that was not there");
+        let mut seqs = self.active_claims.remove(&token).expect("swept a claim that was not active");
         let (max_retries, alone) = (self.max_retries, seqs.len() == 1);
-        seqs.retain(|seq| self.rows[seq].place == Place::InFlight(token));
+        seqs.retain(|seq| self.rows[seq].state == State::InFlight(token));
         assert_eq!(recovered, if failed { 0 } else { seqs.len() as u64 }, "rows recovered");
         for seq in seqs {
             let entry = self.entry(seq);
             assert_eq!(
                 failed,
                 alone && entry.lost_count >= max_retries,
-                "row {seq} lost {} times",
+                "unexpected dead-letter decision for row {seq} with lost_count {}",
                 entry.lost_count
             );
             entry.lost_count += 1;
-            entry.place = if failed { Place::Failed } else { Place::Pending };
+            entry.state = if failed { State::Failed } else { State::Pending };
         }
     }
 
     pub(super) fn made_due(&mut self, seqs: &[i64]) {
         for (seq, entry) in &mut self.rows {
-            if entry.place == Place::Waiting && (seqs.is_empty() || seqs.contains(seq)) {
-                (entry.place, entry.delay_left) = (Place::Pending, false);
+            if entry.state == State::Waiting && (seqs.is_empty() || seqs.contains(seq)) {
+                (entry.state, entry.delay_left) = (State::Pending, false);
             }
         }
     }
 
     pub(super) fn failed(&self) -> usize {
-        self.rows.values().filter(|entry| entry.place == Place::Failed).count()
+        self.rows.values().filter(|entry| entry.state == State::Failed).count()
     }
 
-    pub(super) fn operator(&mut self, retries: bool) {
+    pub(super) fn resolve_dead_letters(&mut self, retry: bool) {
         let blocks = self.on_failed == OnFailed::Block;
-        for entry in self.rows.values_mut().filter(|entry| entry.place == Place::Failed) {
-            if !retries {
-                entry.place = Place::Discarded;
+        for entry in self.rows.values_mut().filter(|entry| entry.state == State::Failed) {
+            if !retry {
+                entry.state = State::Discarded;
                 continue;
             }
             (entry.retry_count, entry.lost_count) = (0, 0);
-            entry.enter();
+            entry.requeue();
             entry.out_of_order |= !blocks;
         }
     }
 
-    /// Keys that surely have a row to claim: some row is pending, none is in flight, in backoff, delayed, or failed and
-    /// blocking.
-    pub(super) fn free_keys(&self, queue: &str) -> Vec<&str> {
+    /// Returns the keys that definitely have a claimable row. Such a key has a pending row, and no row that
+    /// is in flight, in backoff, delayed or a blocking dead letter.
+    pub(super) fn claimable_keys(&self, queue: &str) -> Vec<&str> {
         let mut keys: BTreeMap<&str, (bool, bool)> = BTreeMap::new();
         for entry in self.rows.values().filter(|entry| entry.queue == queue) {
             let (free, pending) = keys.entry(&entry.key).or_insert((true, false));
-            match entry.place {
-                Place::Published | Place::Deleted | Place::Discarded | Place::Cancelled => {}
-                Place::Failed => *free &= self.on_failed == OnFailed::Skip,
-                Place::Pending if !entry.delayed => *pending = true,
-                Place::Pending | Place::Waiting | Place::InFlight(_) => *free = false,
+            match entry.state {
+                State::Published | State::Deleted | State::Discarded | State::Cancelled => {}
+                State::Failed => *free &= self.on_failed == OnFailed::Skip,
+                State::Pending if !entry.delayed => *pending = true,
+                State::Pending | State::Waiting | State::InFlight(_) => *free = false,
             }
         }
         keys.into_iter().filter(|&(_, (free, pending))| free && pending).map(|(key, _)| key).collect()
     }
 
-    /// The database says the same.
+    /// Asserts that the stored rows match the model.
     pub(super) fn assert_same(&self, stored: &[Row]) {
         let stored: BTreeMap<i64, &Row> = stored.iter().map(|row| (row.seq, row)).collect();
         for seq in stored.keys() {
-            assert!(self.rows.contains_key(seq), "row {seq} is stored and was never committed");
+            assert!(self.rows.contains_key(seq), "row {seq} is stored but was never committed");
         }
         for (seq, entry) in &self.rows {
             let Some(row) = stored.get(seq) else {
-                assert!(entry.place == Place::Deleted, "row {seq} is lost: {entry:?}");
+                assert!(entry.state == State::Deleted, "row {seq} is missing from the database: {entry:?}");
                 continue;
             };
-            let status = match entry.place {
-                Place::Pending | Place::Waiting => "PENDING",
-                Place::InFlight(_) => "PROCESSING",
-                Place::Published => "PUBLISHED",
-                Place::Failed | Place::Discarded | Place::Cancelled => "FAILED",
-                Place::Deleted => panic!("row {seq} was not deleted"),
+            let status = match entry.state {
+                State::Pending | State::Waiting => "PENDING",
+                State::InFlight(_) => "PROCESSING",
+                State::Published => "PUBLISHED",
+                State::Failed | State::Discarded | State::Cancelled => "FAILED",
+                State::Deleted => panic!("row {seq} was not deleted"),
             };
             assert_eq!(row.status, status, "row {seq}: {entry:?}, {row:?}");
             assert_eq!(row.queue, entry.queue, "row {seq}");
-            assert_eq!(row.failed, entry.place == Place::Failed, "row {seq}: {row:?}");
+            assert_eq!(row.failed, entry.state == State::Failed, "row {seq}: {row:?}");
             assert_eq!(row.lost_count, entry.lost_count, "lost_count of row {seq}");
             if status == "PENDING" || status == "PROCESSING" {
                 assert_eq!(row.retry_count, entry.retry_count, "retry_count of row {seq}");
             }
-            if let Place::InFlight(token) = entry.place {
+            if let State::InFlight(token) = entry.state {
                 assert_eq!(row.claim_token, Some(token), "row {seq}");
             }
-            if entry.place == Place::Waiting {
+            if entry.state == State::Waiting {
                 assert!(
                     matches!(row.available, Available::Later(_) | Available::Parked),
                     "row {seq}: {row:?}"
