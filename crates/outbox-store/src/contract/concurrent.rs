@@ -79,9 +79,11 @@ async fn run(mut relay: Relay, sink: Arc<Mutex<Sink>>, total: usize, fails: fn(&
             }
             Err(error) => panic!("claim: {error}"),
         };
+        sink.lock().expect("sink").begin_claim(&claim.events, claim.token, ordered);
+        // Keep the claim open while the other relays run, so that an overlapping claim is detected.
+        tokio::time::sleep(Duration::from_millis(5)).await;
         let verdicts = {
             let mut sink = sink.lock().expect("sink");
-            sink.begin_claim(&claim.events, claim.token, ordered);
             let verdicts = sink.deliver(&claim.events, fails, ordered);
             sink.end_claim(&claim.events);
             verdicts
