@@ -34,3 +34,12 @@ pub fn skip(reason: &str) {
         file.write_all(format!("{test}: {reason}\n").as_bytes()).expect("cannot write to OUTBOX_TEST_SKIPS");
     }
 }
+
+/// Waits until fewer than two CPU-heavy tests are running. Hold the permit for the whole test.
+///
+/// Call this in soak tests, memory tests and tests that start their own Kafka or RabbitMQ. More of them at once
+/// would cause timeouts on a small machine.
+pub async fn heavy_test_permit() -> tokio::sync::SemaphorePermit<'static> {
+    static PERMITS: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(2);
+    PERMITS.acquire().await.expect("the semaphore is never closed")
+}

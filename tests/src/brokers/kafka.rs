@@ -61,6 +61,8 @@ fn libs() -> Result<PathBuf> {
 fn java(heap_mib: u32) -> Result<Command> {
     let mut command = bound("java");
     command.arg(format!("-Xmx{heap_mib}m")).args(["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]);
+    // Skipping bytecode verification shortens each start.
+    command.args(["-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote"]);
     // Log4j logs only errors by default, but the readiness check needs an INFO message.
     command.arg("-Dorg.apache.logging.log4j.level=INFO");
     command.arg("-cp").arg(libs()?.join("*"));

@@ -5,6 +5,7 @@ pub mod nats;
 pub mod rabbitmq;
 pub mod redis;
 
+use std::collections::BTreeSet;
 use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -66,9 +67,12 @@ impl Drop for Directory {
 /// # Errors
 /// Never returns an error. It keeps trying until it finds a port.
 pub fn free_port() -> Result<u16> {
+    // A server binds its port some time later, so never give the same port to two concurrent tests.
+    static ASSIGNED: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
+    let mut assigned = ASSIGNED.lock().unwrap_or_else(PoisonError::into_inner);
     loop {
         let port = rand::random_range(10_000..30_000);
-        if TcpListener::bind(("127.0.0.1", port)).is_ok() {
+        if assigned.insert(port) && TcpListener::bind(("127.0.0.1", port)).is_ok() {
             return Ok(port);
         }
     }

@@ -17,8 +17,11 @@ const SERVER: &str = "/usr/lib/rabbitmq/bin/rabbitmq-server";
 
 const RABBITMQCTL: &str = "/usr/lib/rabbitmq/bin/rabbitmqctl";
 
-/// The number of virtual hosts created when a node starts.
-const VHOST_COUNT: usize = 40;
+/// The number of virtual hosts on the shared node.
+const SHARED_VHOSTS: usize = 40;
+
+/// The number of virtual hosts on a node that one test owns. Each of them slows down every start and restart.
+const PRIVATE_VHOSTS: usize = 2;
 
 /// The maximum message size that a node accepts, in bytes.
 pub const MAX_MESSAGE_BYTES: usize = 1_000_000;
@@ -36,6 +39,7 @@ pub struct RabbitMq {
     server: Mutex<Child>,
     /// The port mapper process. The first node of a cluster owns it, and the other nodes share it.
     mapper: Option<Mutex<Child>>,
+    vhosts: usize,
     next_vhost: AtomicUsize,
 }
 
@@ -45,7 +49,8 @@ pub struct RabbitMq {
 /// # Panics
 /// Panics if the node cannot be started.
 pub fn shared() -> &'static RabbitMq {
-    static NODE: LazyLock<RabbitMq> = LazyLock::new(|| RabbitMq::start().expect("cannot start RabbitMQ"));
+    static NODE: LazyLock<RabbitMq> =
+        LazyLock::new(|| RabbitMq::with_vhosts(SHARED_VHOSTS).expect("cannot start RabbitMQ"));
     &NODE
 }
 
@@ -55,6 +60,10 @@ impl RabbitMq {
     /// # Errors
     /// Returns an error if RabbitMQ is not installed or the node does not start. The error includes its log.
     pub fn start() -> Result<Self> {
+        Self::with_vhosts(PRIVATE_VHOSTS)
+    }
+
+    fn with_vhosts(vhosts: usize) -> Result<Self> {
         ensure!(
             Path::new(SERVER).exists(),
             "no RabbitMQ at {SERVER}: install it (Debian: apt-get install rabbitmq-server)"
@@ -68,7 +77,7 @@ impl RabbitMq {
         let mapper =
             spawn(redirect_output(mapper, &directory.path().join("out"))?).context("cannot start epmd")?;
         wait_for_port(mapper_port, START)?;
-        Self::start_in(directory, mapper_port, Some(mapper))
+        Self::start_in(directory, mapper_port, Some(mapper), vhosts)
     }
 
     /// Starts another node and joins it to this node's cluster. Drop the new node before this one.
@@ -80,7 +89,7 @@ impl RabbitMq {
         let cookie = |directory: &Directory| directory.path().join(".erlang.cookie");
         // `fs::copy` preserves permissions. Erlang rejects a cookie that other users can read.
         fs::copy(cookie(&self.directory), cookie(&directory))?;
-        let node = Self::start_in(directory, self.mapper_port, None)?;
+        let node = Self::start_in(directory, self.mapper_port, None, self.vhosts)?;
         node.control(&["stop_app"])?;
         node.control(&["join_cluster", &name(self.port)])?;
         node.control(&["start_app"])?;
@@ -88,10 +97,15 @@ impl RabbitMq {
         Ok(node)
     }
 
-    fn start_in(directory: Directory, mapper_port: u16, mapper: Option<Child>) -> Result<Self> {
+    fn start_in(
+        directory: Directory,
+        mapper_port: u16,
+        mapper: Option<Child>,
+        vhosts: usize,
+    ) -> Result<Self> {
         let (port, dist_port) = (free_port()?, free_port()?);
         let tls_port = if make_certificates(directory.path())? { Some(free_port()?) } else { None };
-        write_files(directory.path(), port, tls_port)?;
+        write_files(directory.path(), port, tls_port, vhosts)?;
         let server = spawn(server(directory.path(), port, dist_port, mapper_port)?)?;
         let node = Self {
             directory,
@@ -101,6 +115,7 @@ impl RabbitMq {
             mapper_port,
             server: Mutex::new(server),
             mapper: mapper.map(Mutex::new),
+            vhosts,
             next_vhost: AtomicUsize::new(0),
         };
         node.wait_until_ready()?;
@@ -137,7 +152,10 @@ impl RabbitMq {
     #[must_use]
     pub fn vhost(&self) -> Vhost {
         let number = self.next_vhost.fetch_add(1, Ordering::Relaxed);
-        assert!(number < VHOST_COUNT, "all virtual hosts are in use: increase VHOST_COUNT");
+        assert!(
+            number < self.vhosts,
+            "all virtual hosts are in use: increase SHARED_VHOSTS or PRIVATE_VHOSTS"
+        );
         Vhost { port: self.port, name: format!("v{number}") }
     }
 
@@ -202,7 +220,7 @@ impl Vhost {
     }
 }
 
-fn write_files(directory: &Path, port: u16, tls_port: Option<u16>) -> Result<()> {
+fn write_files(directory: &Path, port: u16, tls_port: Option<u16>, vhost_count: usize) -> Result<()> {
     let definitions = directory.join("definitions.json");
     fs::write(
         directory.join("rabbitmq.conf"),
@@ -215,7 +233,7 @@ fn write_files(directory: &Path, port: u16, tls_port: Option<u16>) -> Result<()>
     )?;
     fs::write(directory.join("enabled_plugins"), "[].\n")?;
     fs::write(directory.join("env"), "")?;
-    let names = || (0..VHOST_COUNT).map(|number| format!("v{number}"));
+    let names = || (0..vhost_count).map(|number| format!("v{number}"));
     let vhosts: Vec<_> = names().map(|name| serde_json::json!({ "name": name })).collect();
     let permissions: Vec<_> = names()
         .flat_map(|vhost| {
