@@ -7,24 +7,24 @@ use crate::engine::{Database, Engine, Server, open_sqlite};
 use crate::in_process;
 use crate::workload::Workload;
 
-const WAITING_POSTGRES: &str = "
+const INSERT_PENDING_POSTGRES: &str = "
 INSERT INTO outbox_tasks (aggregate_type, aggregate_id, payload)
 SELECT 'Order', (i::bigint * 7919 % $2)::text, json_build_object('n', i, 'pad', repeat('x', $3))
 FROM generate_series(1, $1::int) i";
 
-const WAITING_SQLITE: &str = "
+const INSERT_PENDING_SQLITE: &str = "
 WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ?1)
 INSERT INTO outbox_tasks (id, aggregate_type, aggregate_id, payload)
 SELECT printf('%08x-0000-4000-8000-%012x', i, i), 'Order', i * 7919 % ?2,
   json_object('n', i, 'pad', printf('%.*c', ?3, 'x'))
 FROM n";
 
-const KEPT_POSTGRES: &str = "
+const INSERT_PUBLISHED_POSTGRES: &str = "
 INSERT INTO outbox_tasks (aggregate_type, aggregate_id, payload, status, settled_at)
 SELECT 'Order', (i::bigint * 7919 % $2)::text, json_build_object('n', i, 'pad', repeat('x', $3)), 'PUBLISHED', now()
 FROM generate_series(1, $1::int) i";
 
-const KEPT_SQLITE: &str = "
+const INSERT_PUBLISHED_SQLITE: &str = "
 WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ?1)
 INSERT INTO outbox_tasks (id, aggregate_type, aggregate_id, payload, status, settled_at)
 SELECT printf('%08x-0000-4000-9000-%012x', i, i), 'Order', i * 7919 % ?2,
@@ -33,7 +33,7 @@ FROM n";
 
 /// Commits the workload's rows at once.
 pub(crate) async fn insert(engine: Engine, url: &str, work: &Workload) -> Result<()> {
-    load(engine, url, work, WAITING_POSTGRES, WAITING_SQLITE).await
+    load(engine, url, work, INSERT_PENDING_POSTGRES, INSERT_PENDING_SQLITE).await
 }
 
 /// The same, and leaves the table as if the rows had been there for long.
@@ -51,11 +51,11 @@ pub(crate) async fn fill(engine: Engine, url: &str, work: &Workload) -> Result<(
 }
 
 /// A database whose table holds so many PUBLISHED rows.
-pub(crate) async fn with_kept_rows(server: &Server, work: &Workload, rows: u32) -> Result<Database> {
+pub(crate) async fn with_retained_rows(server: &Server, work: &Workload, rows: u32) -> Result<Database> {
     let database = server.fresh_database().await?;
     in_process::open(server.engine(), &database).await?.close().await;
     let kept = Workload { rows, ..*work };
-    load(server.engine(), &database.url, &kept, KEPT_POSTGRES, KEPT_SQLITE).await?;
+    load(server.engine(), &database.url, &kept, INSERT_PUBLISHED_POSTGRES, INSERT_PUBLISHED_SQLITE).await?;
     Ok(database)
 }
 

@@ -22,35 +22,35 @@ use crate::in_process;
 use crate::report::Report;
 use crate::workload::Workload;
 
-const HOT: &str = "hot";
+const HOT_KEY: &str = "hot";
 /// Several retries come while a phase lasts.
-const RETRY: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Room for the followers beside the others: what is measured is the relay's work, not what the disk adds to it.
-const CACHE: &str = "shared_buffers=1GB";
-const GIVE_UP: Duration = Duration::from_secs(300);
+const SHARED_BUFFERS: &str = "shared_buffers=1GB";
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Accepts everything, but the hot key only while the gate is open.
-struct Gate {
+struct GateSink {
     open: bool,
     others: watch::Sender<u64>,
-    hot: Mutex<Hot>,
+    hot: Mutex<HotKeyStats>,
 }
 
 /// What was seen of the hot key.
 #[derive(Clone, Copy, Default)]
-struct Hot {
+struct HotKeyStats {
     refused: u64,
     delivered: u64,
     last_seq: i64,
     inversions: u64,
 }
 
-impl Gate {
+impl GateSink {
     fn new(open: bool) -> Arc<Self> {
         Arc::new(Self { open, others: watch::Sender::new(0), hot: Mutex::default() })
     }
 
-    fn answer_hot(&self, message: &Message<'_>, refused_before: &mut bool) -> Answer {
+    fn publish_hot(&self, message: &Message<'_>, refused_before: &mut bool) -> Answer {
         let mut hot = self.hot.lock().unwrap_or_else(PoisonError::into_inner);
         if *refused_before {
             return Answer::Unsent;
@@ -66,13 +66,13 @@ impl Gate {
         Answer::Acked { receipt: None }
     }
 
-    fn hot(&self) -> Hot {
+    fn hot(&self) -> HotKeyStats {
         *self.hot.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 #[async_trait]
-impl Sink for Gate {
+impl Sink for GateSink {
     fn kind(&self) -> &'static str {
         "gate"
     }
@@ -85,8 +85,8 @@ impl Sink for Gate {
         let mut refused = false;
         let mut others = 0;
         let answers = batch.iter().map(|message| {
-            if message.event.aggregate_id == HOT {
-                return self.answer_hot(message, &mut refused);
+            if message.event.aggregate_id == HOT_KEY {
+                return self.publish_hot(message, &mut refused);
             }
             others += 1;
             Answer::Acked { receipt: None }
@@ -112,7 +112,7 @@ struct Rates {
 
 /// Measures.
 pub(crate) async fn run(engine: Engine, work: Workload) -> Result<Report> {
-    let server = Server::with_settings(engine, &[CACHE])?;
+    let server = Server::with_settings(engine, &[SHARED_BUFFERS])?;
     let mut phases = [Rates::default(), Rates::default(), Rates::default()];
     for round in 0..work.runs {
         // The machine may get faster or slower meanwhile: each goes first as often as the other.
@@ -150,29 +150,29 @@ async fn blocked_round(server: &Server, work: &Workload) -> Result<[f64; 3]> {
     let database = server.fresh_database().await?;
     let store = in_process::open(server.engine(), &database).await?;
     fill(server.engine(), &database, work, true).await?;
-    let met = Gate::new(false);
-    let met_rate = drain_others(&store, work, &met).await?;
+    let parking = GateSink::new(false);
+    let parking_rate = drain_others(&store, work, &parking).await?;
 
-    park_the_rest(&store, server.engine(), &database, work).await?;
+    park_remaining_followers(&store, server.engine(), &database, work).await?;
     fill(server.engine(), &database, work, false).await?;
-    let held = Gate::new(false);
-    let held_rate = drain_others(&store, work, &held).await?;
-    let refused = met.hot().refused + held.hot().refused;
+    let parked = GateSink::new(false);
+    let parked_rate = drain_others(&store, work, &parked).await?;
+    let refused = parking.hot().refused + parked.hot().refused;
     ensure!(refused >= 3, "the head was tried {refused} times: too few retries to show anything");
 
     fill(server.engine(), &database, work, false).await?;
-    let released = Gate::new(true);
-    let released_rate = drain_others(&store, work, &released).await?;
-    let rest = drain_everything(&store, work, &released).await?;
+    let resumed = GateSink::new(true);
+    let resumed_rate = drain_others(&store, work, &resumed).await?;
+    let stats = drain_everything(&store, work, &resumed).await?;
     ensure!(
-        rest.delivered == u64::from(work.rows),
+        stats.delivered == u64::from(work.rows),
         "{} of the key's {} rows came",
-        rest.delivered,
+        stats.delivered,
         work.rows
     );
-    ensure!(rest.inversions == 0, "{} inversions on the released key", rest.inversions);
+    ensure!(stats.inversions == 0, "{} inversions on the released key", stats.inversions);
     store.close().await;
-    Ok([met_rate, held_rate, released_rate])
+    Ok([parking_rate, parked_rate, resumed_rate])
 }
 
 /// The same backlogs with the gate open from the start.
@@ -182,7 +182,7 @@ async fn unblocked_round(server: &Server, work: &Workload) -> Result<[f64; 3]> {
     let mut rates = [0.0; 3];
     for (phase, rate) in rates.iter_mut().enumerate() {
         fill(server.engine(), &database, work, phase == 0).await?;
-        let gate = Gate::new(true);
+        let gate = GateSink::new(true);
         *rate = drain_others(&store, work, &gate).await?;
         drain_everything(&store, work, &gate).await?;
     }
@@ -191,13 +191,13 @@ async fn unblocked_round(server: &Server, work: &Workload) -> Result<[f64; 3]> {
 }
 
 /// Rate of the other keys until the last of them is acknowledged.
-async fn drain_others(store: &Arc<dyn Store>, work: &Workload, gate: &Arc<Gate>) -> Result<f64> {
+async fn drain_others(store: &Arc<dyn Store>, work: &Workload, gate: &Arc<GateSink>) -> Result<f64> {
     let shutdown = CancellationToken::new();
     let mut others = gate.others.subscribe();
     let start = Instant::now();
     let relay = tokio::spawn(relay(store, work, gate)?.run(shutdown.clone()));
     let all = others.wait_for(|count| *count >= u64::from(work.rows));
-    let seen = tokio::time::timeout(GIVE_UP, all).await.context("the other keys were not drained")?;
+    let seen = tokio::time::timeout(DRAIN_TIMEOUT, all).await.context("the other keys were not drained")?;
     seen.context("the sink is gone")?;
     let elapsed = start.elapsed();
     shutdown.cancel();
@@ -205,25 +205,29 @@ async fn drain_others(store: &Arc<dyn Store>, work: &Workload, gate: &Arc<Gate>)
     Ok(f64::from(work.rows) / elapsed.as_secs_f64())
 }
 
-async fn drain_everything(store: &Arc<dyn Store>, work: &Workload, gate: &Arc<Gate>) -> Result<Hot> {
+async fn drain_everything(
+    store: &Arc<dyn Store>,
+    work: &Workload,
+    gate: &Arc<GateSink>,
+) -> Result<HotKeyStats> {
     relay(store, work, gate)?.run_once(CancellationToken::new()).await?;
     Ok(gate.hot())
 }
 
 /// Followers that the first phase has not come to: all are parked before the second begins.
-async fn park_the_rest(
+async fn park_remaining_followers(
     store: &Arc<dyn Store>,
     engine: Engine,
     database: &Database,
     work: &Workload,
 ) -> Result<()> {
-    let gate = Gate::new(false);
+    let gate = GateSink::new(false);
     let shutdown = CancellationToken::new();
     let running = tokio::spawn(relay(store, work, &gate)?.run(shutdown.clone()));
-    let end = Instant::now() + GIVE_UP;
+    let end = Instant::now() + DRAIN_TIMEOUT;
     while ready_rows(engine, database).await? > 0 {
         if Instant::now() > end {
-            bail!("followers are still not parked after {GIVE_UP:?}");
+            bail!("followers are still not parked after {DRAIN_TIMEOUT:?}");
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
@@ -241,14 +245,14 @@ async fn ready_rows(engine: Engine, database: &Database) -> Result<i64> {
     })
 }
 
-fn relay(store: &Arc<dyn Store>, work: &Workload, gate: &Arc<Gate>) -> Result<Relay> {
-    in_process::relay(store, work.batch, RETRY, Arc::clone(gate) as _)
+fn relay(store: &Arc<dyn Store>, work: &Workload, gate: &Arc<GateSink>) -> Result<Relay> {
+    in_process::relay(store, work.batch, RETRY_DELAY, Arc::clone(gate) as _)
 }
 
 /// Rows of other keys; with `hot`, a row of the one key before each of them.
 async fn fill(engine: Engine, database: &Database, work: &Workload, hot: bool) -> Result<()> {
     let (rows, keys, pad, step) = (work.rows, work.keys, work.pad(), if hot { 2 } else { 1 });
-    let key = format!("CASE WHEN {step} = 2 AND i % 2 = 1 THEN '{HOT}' ELSE ");
+    let key = format!("CASE WHEN {step} = 2 AND i % 2 = 1 THEN '{HOT_KEY}' ELSE ");
     match engine {
         Engine::Postgres => {
             let mut db = PgConnection::connect(&database.url).await?;

@@ -25,29 +25,29 @@ use crate::workload::Workload;
 
 const MEASURED: &str = "measured";
 const OTHER: &str = "other";
-const GIVE_UP: Duration = Duration::from_secs(300);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// What the other queue's sink is like.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Beside {
+enum OtherQueue {
     /// There are no other rows.
-    Nothing,
+    Empty,
     Up,
     /// Nobody listens.
-    Gone,
+    Down,
     /// Somebody listens and never answers.
-    Silent,
+    Unresponsive,
 }
 
-impl Beside {
-    const ALL: [Self; 4] = [Self::Nothing, Self::Up, Self::Gone, Self::Silent];
+impl OtherQueue {
+    const ALL: [Self; 4] = [Self::Empty, Self::Up, Self::Down, Self::Unresponsive];
 }
 
 /// Accepts everything and counts it.
-struct Counter(watch::Sender<u64>);
+struct CountingSink(watch::Sender<u64>);
 
 #[async_trait]
-impl Sink for Counter {
+impl Sink for CountingSink {
     fn kind(&self) -> &'static str {
         "counter"
     }
@@ -71,11 +71,11 @@ impl Sink for Counter {
 /// Measures.
 pub(crate) async fn run(engine: Engine, work: Workload) -> Result<Report> {
     let server = Server::start(engine)?;
-    let mut rates = Beside::ALL.map(|_| Vec::new());
+    let mut rates = OtherQueue::ALL.map(|_| Vec::new());
     for round in 0..work.runs {
-        for (beside, rates) in Beside::ALL.iter().zip(&mut rates) {
-            let rate = measure(&server, &work, *beside).await?;
-            eprintln!("run {}, {beside:?}: {rate:.0}/s", round + 1);
+        for (state, rates) in OtherQueue::ALL.iter().zip(&mut rates) {
+            let rate = measure(&server, &work, *state).await?;
+            eprintln!("run {}, {state:?}: {rate:.0}/s", round + 1);
             rates.push(rate);
         }
     }
@@ -83,9 +83,9 @@ pub(crate) async fn run(engine: Engine, work: Workload) -> Result<Report> {
         "{engine:?}: {} rows of {} B over {} keys beside as many of another queue, batch {}, {} runs",
         work.rows, work.payload, work.keys, work.batch, work.runs
     ));
-    let [nothing, up, gone, silent] = &rates;
-    for (name, rates) in [("other gone", gone), ("other silent", silent)] {
-        report.ratio(format!("{name} / no other rows"), rates, nothing);
+    let [empty, up, down, unresponsive] = &rates;
+    for (name, rates) in [("other gone", down), ("other silent", unresponsive)] {
+        report.ratio(format!("{name} / no other rows"), rates, empty);
         report.ratio(format!("{name} / other up"), rates, up);
     }
     let names = ["no other rows", "other up", "other gone", "other silent"];
@@ -96,22 +96,22 @@ pub(crate) async fn run(engine: Engine, work: Workload) -> Result<Report> {
 }
 
 /// Events of the measured queue a second, until the last of them is acknowledged.
-async fn measure(server: &Server, work: &Workload, beside: Beside) -> Result<f64> {
+async fn measure(server: &Server, work: &Workload, state: OtherQueue) -> Result<f64> {
     let database = server.fresh_database().await?;
     let store = in_process::open(server.engine(), &database).await?;
     fill(server.engine(), &database, work, MEASURED).await?;
-    if beside != Beside::Nothing {
+    if state != OtherQueue::Empty {
         fill(server.engine(), &database, work, OTHER).await?;
     }
-    let redis = if beside == Beside::Up { Some(Redis::start(&[])?) } else { None };
+    let redis = if state == OtherQueue::Up { Some(Redis::start(&[])?) } else { None };
     // Connections wait here, accepted by the system and by nobody else.
     let listener = TcpListener::bind("127.0.0.1:0").await?;
-    let silent = listener.local_addr()?.port();
-    if beside == Beside::Gone {
+    let unresponsive = listener.local_addr()?.port();
+    if state == OtherQueue::Down {
         drop(listener);
     }
-    let other = other_sink(redis.as_ref().map_or(silent, Redis::port))?;
-    let counter = Arc::new(Counter(watch::Sender::new(0)));
+    let other = other_sink(redis.as_ref().map_or(unresponsive, Redis::port))?;
+    let counter = Arc::new(CountingSink(watch::Sender::new(0)));
     let mut counted = counter.0.subscribe();
     let relay = relay(&store, work, counter, other)?;
     let health = relay.health();
@@ -119,10 +119,10 @@ async fn measure(server: &Server, work: &Workload, beside: Beside) -> Result<f64
     let start = Instant::now();
     let running = tokio::spawn(relay.run(shutdown.clone()));
     let all = counted.wait_for(|count| *count >= u64::from(work.rows));
-    let seen = tokio::time::timeout(GIVE_UP, all).await.context("the queue was not drained")?;
+    let seen = tokio::time::timeout(DRAIN_TIMEOUT, all).await.context("the queue was not drained")?;
     seen.context("the sink is gone")?;
     let elapsed = start.elapsed();
-    if beside == Beside::Gone {
+    if state == OtherQueue::Down {
         let snapshot = health.snapshot();
         ensure!(
             !snapshot.is_ready() && !snapshot.sinks[OTHER].up,
@@ -145,7 +145,7 @@ fn other_sink(port: u16) -> Result<Arc<dyn Sink>> {
 fn relay(
     store: &Arc<dyn Store>,
     work: &Workload,
-    counter: Arc<Counter>,
+    counter: Arc<CountingSink>,
     other: Arc<dyn Sink>,
 ) -> Result<Relay> {
     let queue = |name: &str| {

@@ -7,8 +7,8 @@ use tokio::time::sleep;
 
 use crate::backlog;
 use crate::engine::{Engine, Server};
-use crate::probe::Probed;
 use crate::report::Report;
+use crate::timed_relay::TimedRelay;
 use crate::workload::{Workload, percentile};
 
 /// Measures.
@@ -24,9 +24,10 @@ pub(crate) async fn run(engine: Engine, rows: u32, runs: u32) -> Result<Report> 
         "{engine:?}: {rows} rows of {} B over {} keys committed at once beside an idle relay, batch {}, {runs} runs",
         work.payload, work.keys, work.batch
     ));
-    let at = |share| bursts.iter().map(|waits_ms| percentile(waits_ms, share)).collect::<Vec<_>>();
-    for (name, share) in [("p50", 0.5), ("p99", 0.99), ("p99.9", 0.999), ("the last", 1.0)] {
-        report.line(format!("commit to acknowledgement: {name}"), "ms", at(share));
+    let at =
+        |quantile| bursts.iter().map(|latencies_ms| percentile(latencies_ms, quantile)).collect::<Vec<_>>();
+    for (name, quantile) in [("p50", 0.5), ("p99", 0.99), ("p99.9", 0.999), ("the last", 1.0)] {
+        report.line(format!("commit to acknowledgement: {name}"), "ms", at(quantile));
     }
     let rates = at(1.0).into_iter().map(|last_ms| f64::from(rows) * 1000.0 / last_ms);
     report.line("rate until all are delivered", "events/s", rates.collect());
@@ -35,16 +36,16 @@ pub(crate) async fn run(engine: Engine, rows: u32, runs: u32) -> Result<Report> 
 
 /// What each event waited, sorted.
 async fn burst(server: &Server, work: &Workload) -> Result<Vec<f64>> {
-    let mut relay = Probed::start(server, work.batch).await?;
+    let mut relay = TimedRelay::start(server, work.batch).await?;
     // Until it idles.
     sleep(Duration::from_secs(1)).await;
     backlog::insert(server.engine(), &relay.database.url, work).await?;
     let committed = Instant::now();
-    let mut waits_ms = Vec::new();
+    let mut latencies_ms = Vec::new();
     for _ in 0..work.rows {
-        waits_ms.push(relay.latency_ms(committed).await?);
+        latencies_ms.push(relay.latency_ms(committed).await?);
     }
-    waits_ms.sort_by(f64::total_cmp);
-    relay.end().await?;
-    Ok(waits_ms)
+    latencies_ms.sort_by(f64::total_cmp);
+    relay.stop().await?;
+    Ok(latencies_ms)
 }

@@ -42,7 +42,7 @@ pub(crate) struct Meter {
 
 impl Meter {
     pub(crate) async fn start(server: &Server) -> Result<Self> {
-        let used = server_use(server).await?;
+        let used = server_usage(server).await?;
         let client_cpu = cpu_time(&[rustix::process::getpid()])?;
         Ok(Self { server: used, client_cpu, broker: None, start: Instant::now() })
     }
@@ -62,7 +62,7 @@ impl Meter {
         let broker_cpu = self.broker.map(|(pids, cpu)| anyhow::Ok(cpu_time(&pids)? - cpu)).transpose()?;
         let events = events as f64;
         let used =
-            self.server.zip(server_use(server).await?).map(|((cpu, wal), (cpu_now, wal_now))| ServerCost {
+            self.server.zip(server_usage(server).await?).map(|((cpu, wal), (cpu_now, wal_now))| ServerCost {
                 cpu: (cpu_now - cpu).as_secs_f64() * 1e6 / events,
                 wal: (wal_now - wal) as f64 / events,
             });
@@ -87,7 +87,7 @@ pub(crate) fn children() -> Result<Vec<Pid>> {
 }
 
 /// CPU time of all the server's processes, and where its WAL ends.
-async fn server_use(server: &Server) -> Result<Option<(Duration, i64)>> {
+async fn server_usage(server: &Server) -> Result<Option<(Duration, i64)>> {
     let Server::Postgres(server) = server else { return Ok(None) };
     let mut db = PgConnection::connect(&server.url("postgres")).await?;
     let wal = "SELECT (pg_current_wal_insert_lsn() - '0/0')::bigint";
@@ -115,7 +115,7 @@ pub(crate) fn describe(report: &mut Report, name: &str, costs: &[Cost]) {
 }
 
 /// How a table's updates went.
-pub(crate) struct TableUse {
+pub(crate) struct TableStats {
     /// Share of updates that touched no index.
     pub(crate) hot: f64,
     /// Dead rows left behind, autovacuum at work.
@@ -123,7 +123,7 @@ pub(crate) struct TableUse {
 }
 
 /// Of the outbox's tasks, once the sessions that worked on them have ended.
-pub(crate) async fn table_use(url: &str) -> Result<TableUse> {
+pub(crate) async fn table_stats(url: &str) -> Result<TableStats> {
     let mut db = PgConnection::connect(url).await?;
     let others = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() \
                   AND backend_type = 'client backend' AND pid <> pg_backend_pid()";
@@ -134,8 +134,8 @@ pub(crate) async fn table_use(url: &str) -> Result<TableUse> {
         anyhow::Ok(())
     };
     tokio::time::timeout(Duration::from_secs(30), ended).await.context("sessions do not end")??;
-    let figures = "SELECT n_tup_hot_upd::float8 / greatest(n_tup_upd, 1), n_dead_tup::float8 \
+    let sql = "SELECT n_tup_hot_upd::float8 / greatest(n_tup_upd, 1), n_dead_tup::float8 \
                    FROM pg_stat_user_tables WHERE relname = 'outbox_tasks'";
-    let (hot, dead) = sqlx::query_as(figures).fetch_one(&mut db).await?;
-    Ok(TableUse { hot, dead })
+    let (hot, dead) = sqlx::query_as(sql).fetch_one(&mut db).await?;
+    Ok(TableStats { hot, dead })
 }

@@ -9,8 +9,8 @@ use rustix::process::Pid;
 use serde_json::{Value, json};
 use sqlx::{Connection, PgConnection};
 
-use crate::backlog::{fill, unsettled, with_kept_rows};
-use crate::cost::{Cost, Meter, children, describe, rates, table_use};
+use crate::backlog::{fill, unsettled, with_retained_rows};
+use crate::cost::{Cost, Meter, children, describe, rates, table_stats};
 use crate::engine::{Database, Engine, Server, open_sqlite};
 use crate::peers::Peer;
 use crate::report::Report;
@@ -63,11 +63,11 @@ pub(crate) struct Options {
 
 /// Who drains.
 #[derive(Clone, Debug)]
-enum Contender {
+enum Variant {
     /// So many relays at once.
     Relays(u32),
     /// One relay, on a table with the kept rows.
-    BesideKept,
+    WithRetainedRows,
     /// The relay's statements without a relay.
     Statements,
     /// The least that PostgreSQL can do.
@@ -80,12 +80,12 @@ enum Contender {
     Peer(Peer),
 }
 
-impl Contender {
+impl Variant {
     fn name(&self) -> String {
         match self {
             Self::Relays(1) => "relay".to_owned(),
             Self::Relays(relays) => format!("{relays} relays"),
-            Self::BesideKept => "relay beside kept rows".to_owned(),
+            Self::WithRetainedRows => "relay beside kept rows".to_owned(),
             Self::Statements => "shipped statements alone".to_owned(),
             Self::Sketch => "sketch of the statements alone".to_owned(),
             Self::SqlLoop(synchronous) => format!("SQL loop, synchronous = {synchronous}"),
@@ -102,7 +102,7 @@ impl Contender {
     fn all(engine: Engine, work: &Workload, options: &Options, peers: Vec<Peer>) -> Vec<Self> {
         let mut all: Vec<_> = options.relays.iter().copied().map(Self::Relays).collect();
         if options.kept > 0 {
-            all.push(Self::BesideKept);
+            all.push(Self::WithRetainedRows);
         }
         all.push(Self::Statements);
         // They delete.
@@ -129,7 +129,7 @@ struct Destination {
 }
 
 /// Where the runs take place.
-struct Place {
+struct Fixture {
     server: Server,
     work: Workload,
     published: Published,
@@ -145,66 +145,66 @@ pub(crate) async fn run(engine: Engine, work: Workload, options: Options) -> Res
     let peers = options.peers.iter().map(|name| Peer::build(name)).collect::<Result<_>>()?;
     let server = Server::start(engine)?;
     let kept =
-        if options.kept > 0 { Some(with_kept_rows(&server, &work, options.kept).await?) } else { None };
+        if options.kept > 0 { Some(with_retained_rows(&server, &work, options.kept).await?) } else { None };
     let before = children()?;
     let broker = options.sink.map(Broker::start).transpose()?;
     let broker_processes = children()?.into_iter().filter(|pid| !before.contains(pid)).collect();
     let destination = Destination { sink: json!({ "type": "null" }), name: "nowhere".to_owned() };
     let published = options.published;
-    let mut place = Place { server, work, published, kept, broker, broker_processes, destination };
-    let contenders = Contender::all(engine, &work, &options, peers);
-    let mut costs = vec![Vec::new(); contenders.len()];
+    let mut fixture = Fixture { server, work, published, kept, broker, broker_processes, destination };
+    let variants = Variant::all(engine, &work, &options, peers);
+    let mut costs = vec![Vec::new(); variants.len()];
     let (mut clients, mut hot, mut dead) = (Vec::new(), Vec::new(), Vec::new());
     for run in 0..work.runs as usize {
-        if let Some(broker) = &place.broker {
+        if let Some(broker) = &fixture.broker {
             let (rate, name) = sinks::client_round(broker, &work, run).await?;
-            place.destination = Destination { sink: broker.options(), name };
+            fixture.destination = Destination { sink: broker.options(), name };
             clients.push(rate);
         }
-        for (contender, costs) in contenders.iter().zip(&mut costs) {
-            let (cost, database) = place.round(contender).await?;
-            eprintln!("run {}, {}: {:.0}/s", run + 1, contender.name(), cost.rate);
+        for (variant, costs) in variants.iter().zip(&mut costs) {
+            let (cost, database) = fixture.round(variant).await?;
+            eprintln!("run {}, {}: {:.0}/s", run + 1, variant.name(), cost.rate);
             costs.push(cost);
             if let (Some(database), Engine::Postgres) = (database, engine) {
-                let used = table_use(&database.url).await?;
-                hot.push(used.hot * 100.0);
-                dead.push(used.dead / f64::from(work.rows));
+                let stats = table_stats(&database.url).await?;
+                hot.push(stats.hot * 100.0);
+                dead.push(stats.dead / f64::from(work.rows));
             }
         }
     }
     let mut report = Report::new(title(engine, &work, &options));
-    for (contender, costs) in contenders.iter().zip(&costs) {
-        describe(&mut report, &contender.name(), costs);
+    for (variant, costs) in variants.iter().zip(&costs) {
+        describe(&mut report, &variant.name(), costs);
     }
     report.line("relay: updates that are HOT", "%", hot);
     report.line("relay: dead rows left", "rows/event", dead);
-    ratios(&mut report, &contenders, &costs, &clients);
+    ratios(&mut report, &variants, &costs, &clients);
     report.line("client alone", "events/s", clients);
     Ok(report)
 }
 
 /// How the first contender, a relay, stands to the others and to what bounds it.
-fn ratios(report: &mut Report, contenders: &[Contender], costs: &[Vec<Cost>], clients: &[f64]) {
-    let (name, relay) = (contenders[0].name(), rates(&costs[0]));
+fn ratios(report: &mut Report, variants: &[Variant], costs: &[Vec<Cost>], clients: &[f64]) {
+    let (name, relay) = (variants[0].name(), rates(&costs[0]));
     let mut roofline = vec![0.0; relay.len()];
-    for (contender, costs) in contenders.iter().zip(costs).skip(1) {
-        let (other, rates) = (contender.name(), rates(costs));
-        match contender {
-            Contender::BesideKept => report.ratio(format!("{other} / {name}"), &rates, &relay),
+    for (variant, costs) in variants.iter().zip(costs).skip(1) {
+        let (other, rates) = (variant.name(), rates(costs));
+        match variant {
+            Variant::WithRetainedRows => report.ratio(format!("{other} / {name}"), &rates, &relay),
             _ => report.ratio(format!("{name} / {other}"), &relay, &rates),
         }
-        if contender.is_roofline() {
-            roofline = run_by_run(&roofline, &rates, f64::max);
+        if variant.is_roofline() {
+            roofline = zip_with(&roofline, &rates, f64::max);
         }
     }
     report.ratio(format!("{name} / roofline"), &relay, &roofline);
     report.ratio(format!("{name} / client alone"), &relay, clients);
-    let bound = run_by_run(&roofline, clients, f64::min);
+    let bound = zip_with(&roofline, clients, f64::min);
     report.ratio(format!("{name} / min(roofline, client alone)"), &relay, &bound);
 }
 
-fn run_by_run(one: &[f64], other: &[f64], of: fn(f64, f64) -> f64) -> Vec<f64> {
-    one.iter().zip(other).map(|(one, other)| of(*one, *other)).collect()
+fn zip_with(one: &[f64], other: &[f64], combine: fn(f64, f64) -> f64) -> Vec<f64> {
+    one.iter().zip(other).map(|(one, other)| combine(*one, *other)).collect()
 }
 
 fn title(engine: Engine, work: &Workload, options: &Options) -> String {
@@ -221,23 +221,21 @@ fn title(engine: Engine, work: &Workload, options: &Options) -> String {
     )
 }
 
-impl Place {
+impl Fixture {
     /// What a drain has cost; with the database in which a single relay has worked.
-    async fn round(&self, contender: &Contender) -> Result<(Cost, Option<Database>)> {
+    async fn round(&self, variant: &Variant) -> Result<(Cost, Option<Database>)> {
         let Self { server, work, .. } = self;
-        let cost = match contender {
-            Contender::Relays(relays) => return self.relays(*relays).await,
-            Contender::BesideKept => {
+        let cost = match variant {
+            Variant::Relays(relays) => return self.relays(*relays).await,
+            Variant::WithRetainedRows => {
                 let kept = self.kept.as_ref().context("no rows are kept")?;
                 self.drain(kept, 1).await?
             }
-            Contender::Statements => roofline::shipped(server, work, self.published.policy()).await?,
-            Contender::Sketch => roofline::sketch(server, work).await?,
-            Contender::SqlLoop(synchronous) => roofline::sql_loop(server, work, synchronous).await?,
-            Contender::Textbook(batch) => {
-                textbook_round(server, &Workload { batch: *batch, ..*work }).await?
-            }
-            Contender::Peer(peer) => peer.round(server, work).await?,
+            Variant::Statements => roofline::store_loop(server, work, self.published.policy()).await?,
+            Variant::Sketch => roofline::sketch(server, work).await?,
+            Variant::SqlLoop(synchronous) => roofline::sql_loop(server, work, synchronous).await?,
+            Variant::Textbook(batch) => textbook_round(server, &Workload { batch: *batch, ..*work }).await?,
+            Variant::Peer(peer) => peer.round(server, work).await?,
         };
         Ok((cost, None))
     }

@@ -10,15 +10,15 @@ use tokio::time::sleep;
 use uuid::Uuid;
 
 use crate::engine::{Engine, Server};
-use crate::probe::Probed;
 use crate::producers::Writer;
 use crate::report::Report;
+use crate::timed_relay::TimedRelay;
 use crate::workload::percentile;
 
 /// Apart by at least this much, and at most twice as much.
-const GAP: Duration = Duration::from_millis(20);
+const MIN_EVENT_INTERVAL: Duration = Duration::from_millis(20);
 /// How long nothing comes.
-const QUIET: Duration = Duration::from_secs(10);
+const IDLE_DURATION: Duration = Duration::from_secs(10);
 
 /// What one round saw.
 struct Round {
@@ -37,18 +37,20 @@ pub(crate) async fn run(engine: Engine, events: u32, runs: u32) -> Result<Report
     for _ in 0..runs {
         rounds.push(round(&server, events).await?);
     }
-    let mut report =
-        Report::new(format!("{engine:?}: {events} events {GAP:?} to {:?} apart, {runs} runs", 2 * GAP));
-    for (name, share) in [("p50", 0.5), ("p99", 0.99)] {
-        let latencies = rounds.iter().map(|round| percentile(&round.latencies, share));
+    let mut report = Report::new(format!(
+        "{engine:?}: {events} events {MIN_EVENT_INTERVAL:?} to {:?} apart, {runs} runs",
+        2 * MIN_EVENT_INTERVAL
+    ));
+    for (name, quantile) in [("p50", 0.5), ("p99", 0.99)] {
+        let latencies = rounds.iter().map(|round| percentile(&round.latencies, quantile));
         report.line(format!("commit to acknowledgement: {name}"), "ms", latencies.collect());
     }
     // A run alone has too few events for these.
     let mut all: Vec<f64> = rounds.iter().flat_map(|round| round.latencies.iter().copied()).collect();
     all.sort_by(f64::total_cmp);
-    for (name, share) in [("p99.9", 0.999), ("max", 1.0)] {
+    for (name, quantile) in [("p99.9", 0.999), ("max", 1.0)] {
         let name = format!("commit to acknowledgement, all runs together: {name}");
-        report.line(name, "ms", vec![percentile(&all, share)]);
+        report.line(name, "ms", vec![percentile(&all, quantile)]);
     }
     report.line("idle: CPU", "% of a core", rounds.iter().map(|round| round.cpu * 100.0).collect());
     report.line("idle", "statements/s", rounds.iter().filter_map(|round| round.statements).collect());
@@ -56,26 +58,26 @@ pub(crate) async fn run(engine: Engine, events: u32, runs: u32) -> Result<Report
 }
 
 async fn round(server: &Server, events: u32) -> Result<Round> {
-    let mut relay = Probed::start(server, 500).await?;
+    let mut relay = TimedRelay::start(server, 500).await?;
     let mut writer = Writer::connect(server.engine(), &relay.database.url).await?;
     let mut latencies = Vec::new();
     for _ in 0..events {
-        sleep(GAP.mul_f64(rand::random_range(1.0..2.0))).await;
+        sleep(MIN_EVENT_INTERVAL.mul_f64(rand::random_range(1.0..2.0))).await;
         writer.insert(Uuid::now_v7(), 1, "{}").await?;
         latencies.push(relay.latency_ms(Instant::now()).await?);
     }
     latencies.sort_by(f64::total_cmp);
     sleep(Duration::from_secs(2)).await;
-    let (cpu, statements) = quiet(&mut writer).await?;
-    relay.end().await?;
+    let (cpu, statements) = measure_idle(&mut writer).await?;
+    relay.stop().await?;
     Ok(Round { latencies, cpu, statements })
 }
 
 /// Cost while nothing comes.
-async fn quiet(writer: &mut Writer) -> Result<(f64, Option<f64>)> {
+async fn measure_idle(writer: &mut Writer) -> Result<(f64, Option<f64>)> {
     let (cpu, transactions) = (process_cpu()?, writer.transactions().await?);
-    sleep(QUIET).await;
-    let seconds = QUIET.as_secs_f64();
+    sleep(IDLE_DURATION).await;
+    let seconds = IDLE_DURATION.as_secs_f64();
     let cpu = (process_cpu()? - cpu).as_secs_f64() / seconds;
     let after = writer.transactions().await?;
     let statements = transactions.zip(after).map(|(before, after)| (after - before) as f64 / seconds);

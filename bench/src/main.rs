@@ -2,12 +2,10 @@
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
 mod backlog;
-mod beside;
 mod blocked;
 mod bulkhead;
 mod burst;
 mod cost;
-mod crowd;
 mod drain;
 mod engine;
 mod enqueue;
@@ -16,13 +14,14 @@ mod idle;
 mod in_process;
 mod peers;
 mod pinned;
-mod probe;
 mod producers;
 mod report;
 mod roofline;
 mod sinks;
+mod sqlite_contention;
 mod sustained;
 mod textbook;
+mod timed_relay;
 mod workload;
 
 use std::path::PathBuf;
@@ -164,6 +163,6 @@ async fn measure(command: Command) -> Result<Report> {
         Command::Sink { broker, work } => sinks::run(broker, work).await,
         Command::Http { work } => sinks::http::run(work).await,
         Command::Bulkhead { engine, work } => bulkhead::run(engine, work).await,
-        Command::Beside { work } => beside::run(work).await,
+        Command::Beside { work } => sqlite_contention::run(work).await,
     }
 }

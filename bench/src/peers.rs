@@ -51,15 +51,15 @@ impl Peer {
     }
 
     /// Fills or drains a database; returns what it prints.
-    fn run(&self, url: &str, work: &Workload, what: &str) -> Result<String> {
+    fn run(&self, url: &str, work: &Workload, subcommand: &str) -> Result<String> {
         let (program, arguments) = self.command.split_first().context("no program")?;
         let mut command = Command::new(program);
-        command.args(arguments).arg(what).env("DATABASE_URL", url).stderr(Stdio::inherit());
+        command.args(arguments).arg(subcommand).env("DATABASE_URL", url).stderr(Stdio::inherit());
         let numbers =
             [("ROWS", work.rows), ("PAYLOAD", work.payload), ("KEYS", work.keys), ("BATCH", work.batch)];
         command.envs(numbers.map(|(variable, number)| (variable, number.to_string())));
         let output = command.output().with_context(|| format!("starting {}", self.name))?;
-        ensure!(output.status.success(), "{} {what} ended with {}", self.name, output.status);
+        ensure!(output.status.success(), "{} {subcommand} ended with {}", self.name, output.status);
         Ok(String::from_utf8(output.stdout)?)
     }
 }
@@ -75,7 +75,7 @@ fn build_go(name: &str, source: &Path, target: &Path) -> Result<Vec<PathBuf>> {
     let program = target.join(name);
     let mut go = Command::new("go");
     go.arg("build").arg("-o").arg(&program).arg(".").current_dir(source);
-    finish(&mut go, name, "Go")?;
+    run_build(&mut go, name, "Go")?;
     Ok(vec![program])
 }
 
@@ -85,11 +85,11 @@ fn build_node(name: &str, source: &Path, target: &Path) -> Result<Vec<PathBuf>> 
     }
     let mut npm = Command::new("npm");
     npm.args(["install", "--silent", "--no-audit", "--no-fund", "--no-package-lock", "--ignore-scripts"]);
-    finish(npm.current_dir(target), name, "Node.js")?;
+    run_build(npm.current_dir(target), name, "Node.js")?;
     Ok(vec!["node".into(), target.join("main.mjs")])
 }
 
-fn finish(build: &mut Command, name: &str, language: &str) -> Result<()> {
+fn run_build(build: &mut Command, name: &str, language: &str) -> Result<()> {
     let program = build.get_program().display().to_string();
     match build.stdout(Stdio::null()).status() {
         Ok(status) => ensure!(status.success(), "building {name} ended with {status}"),

@@ -18,12 +18,12 @@ use uuid::Uuid;
 
 use crate::engine::{Database, Engine, Server};
 use crate::in_process;
-use crate::producers::{Counter, Log, Producers};
+use crate::producers::{CountingSink, DeliveryLog, Producers};
 use crate::report::Report;
 use crate::workload::percentile;
 
 /// Rows that are inserted at once.
-const CHUNK: u64 = 1_000;
+const REFILL_ROWS: u64 = 1_000;
 
 /// How long and how much.
 #[derive(Args, Clone, Debug)]
@@ -67,16 +67,16 @@ pub(crate) async fn run(load: Load) -> Result<Report> {
         },
         load.end
     ));
-    let [free, held] = backlog(&server, &load).await?;
-    report.ratio("drain: held / free", &[held], &[free]);
-    report.line("drain: free", "events/s", vec![free]);
+    let [baseline, held] = backlog(&server, &load).await?;
+    report.ratio("drain: held / free", &[held], &[baseline]);
+    report.line("drain: free", "events/s", vec![baseline]);
     report.line("drain: held", "events/s", vec![held]);
     if load.rate > 0 {
-        let [free, held] = latency(&server, &load).await?;
-        let at = |share| (percentile(&free, share), percentile(&held, share));
-        for (name, (free, held)) in [("p50", at(0.5)), ("p99", at(0.99))] {
-            report.ratio(format!("{name} at {}/s: held / free", load.rate), &[held], &[free]);
-            report.line(format!("{name} at {}/s: free", load.rate), "ms", vec![free]);
+        let [baseline, held] = latency(&server, &load).await?;
+        let at = |quantile| (percentile(&baseline, quantile), percentile(&held, quantile));
+        for (name, (baseline, held)) in [("p50", at(0.5)), ("p99", at(0.99))] {
+            report.ratio(format!("{name} at {}/s: held / free", load.rate), &[held], &[baseline]);
+            report.line(format!("{name} at {}/s: free", load.rate), "ms", vec![baseline]);
             report.line(format!("{name} at {}/s: held", load.rate), "ms", vec![held]);
         }
     }
@@ -84,7 +84,7 @@ pub(crate) async fn run(load: Load) -> Result<Report> {
 }
 
 /// A session that holds a snapshot and a transaction id until it is dropped.
-async fn pin(database: &Database) -> Result<PgConnection> {
+async fn hold_snapshot(database: &Database) -> Result<PgConnection> {
     let mut db = PgConnection::connect(&database.url).await?;
     sqlx::raw_sql("BEGIN ISOLATION LEVEL REPEATABLE READ").execute(&mut db).await?;
     sqlx::raw_sql("SELECT pg_current_xact_id()").execute(&mut db).await?;
@@ -95,27 +95,27 @@ async fn pin(database: &Database) -> Result<PgConnection> {
 async fn backlog(server: &Server, load: &Load) -> Result<[f64; 2]> {
     let database = server.fresh_database().await?;
     let store = in_process::open(server.engine(), &database).await?;
-    let sink = Arc::new(Counter::new(load.refused));
+    let sink = Arc::new(CountingSink::new(load.refused));
     let retry = Duration::from_millis(500);
     let relay = in_process::relay(&store, 500, retry, Arc::clone(&sink) as _)?;
     let stop = CancellationToken::new();
     let relay = tokio::spawn(relay.run(stop.clone()));
     let inserted = Arc::new(AtomicU64::new(0));
-    let refills = (0..REFILLS).map(|_| {
+    let refills = (0..REFILL_CONNECTIONS).map(|_| {
         let (url, sink, inserted) = (database.url.clone(), Arc::clone(&sink), Arc::clone(&inserted));
         tokio::spawn(refill(url, load.clone(), sink, inserted, stop.clone()))
     });
     let refills: Vec<_> = refills.collect();
     let waiting = || inserted.load(Relaxed).saturating_sub(sink.delivered());
     sleep(Duration::from_secs(load.end)).await;
-    let free = sink.rate_of(load.end).await;
-    eprintln!("free: {free:.0}/s, {} waiting", waiting());
-    let pinned = pin(&database).await?;
-    let (begun, mut held) = (Instant::now(), 0.0);
-    while begun.elapsed() < Duration::from_secs(load.seconds) {
-        held = sink.rate_of(load.end).await;
+    let baseline = sink.measure_rate(load.end).await;
+    eprintln!("free: {baseline:.0}/s, {} waiting", waiting());
+    let pinned = hold_snapshot(&database).await?;
+    let (start, mut held) = (Instant::now(), 0.0);
+    while start.elapsed() < Duration::from_secs(load.seconds) {
+        held = sink.measure_rate(load.end).await;
         let waiting = waiting();
-        eprintln!("held for {} s: {held:.0}/s, {waiting} waiting", begun.elapsed().as_secs());
+        eprintln!("held for {} s: {held:.0}/s, {waiting} waiting", start.elapsed().as_secs());
     }
     stop.cancel();
     for refill in join_all(refills).await {
@@ -124,17 +124,17 @@ async fn backlog(server: &Server, load: &Load) -> Result<[f64; 2]> {
     relay.await??;
     pinned.close().await?;
     store.close().await;
-    Ok([free, held])
+    Ok([baseline, held])
 }
 
 /// Connections that refill the backlog, so that the relay is what is measured.
-const REFILLS: usize = 2;
+const REFILL_CONNECTIONS: usize = 2;
 
 /// Inserts as soon as fewer rows wait.
 async fn refill(
     url: String,
     load: Load,
-    sink: Arc<Counter>,
+    sink: Arc<CountingSink>,
     inserted: Arc<AtomicU64>,
     stop: CancellationToken,
 ) -> Result<()> {
@@ -147,9 +147,10 @@ async fn refill(
             sleep(Duration::from_millis(2)).await;
             continue;
         }
-        inserted.fetch_add(CHUNK, Relaxed);
-        let ids: Vec<Uuid> = (0..CHUNK).map(|_| Uuid::now_v7()).collect();
-        let keys: Vec<String> = (0..CHUNK).map(|_| rand::random_range(0..load.keys).to_string()).collect();
+        inserted.fetch_add(REFILL_ROWS, Relaxed);
+        let ids: Vec<Uuid> = (0..REFILL_ROWS).map(|_| Uuid::now_v7()).collect();
+        let keys: Vec<String> =
+            (0..REFILL_ROWS).map(|_| rand::random_range(0..load.keys).to_string()).collect();
         sqlx::query(insert).bind(ids).bind(keys).bind(&payload).execute(&mut db).await?;
     }
     Ok(())
@@ -159,7 +160,7 @@ async fn refill(
 async fn latency(server: &Server, load: &Load) -> Result<[Vec<f64>; 2]> {
     let database = server.fresh_database().await?;
     let store = in_process::open(server.engine(), &database).await?;
-    let log = Arc::new(Log::default());
+    let log = Arc::new(DeliveryLog::default());
     let relay = in_process::relay(&store, 500, Duration::from_secs(1), Arc::clone(&log) as _)?;
     let (stop, shutdown) = (CancellationToken::new(), CancellationToken::new());
     let relay = tokio::spawn(relay.run(shutdown.clone()));
@@ -172,26 +173,26 @@ async fn latency(server: &Server, load: &Load) -> Result<[Vec<f64>; 2]> {
         rate: Some(load.rate),
     };
     let running = tokio::spawn(producers.run(stop.clone(), Arc::clone(&log)));
-    let end = Duration::from_secs(load.end);
-    sleep(end).await;
-    let free = log.end_of(end).await;
-    let pinned = pin(&database).await?;
-    sleep(Duration::from_secs(load.seconds).saturating_sub(end)).await;
-    let held = log.end_of(end).await;
+    let window = Duration::from_secs(load.end);
+    sleep(window).await;
+    let baseline = log.measure_latencies(window).await;
+    let pinned = hold_snapshot(&database).await?;
+    sleep(Duration::from_secs(load.seconds).saturating_sub(window)).await;
+    let held = log.measure_latencies(window).await;
     stop.cancel();
     running.await??;
     shutdown.cancel();
     relay.await??;
     pinned.close().await?;
     store.close().await;
-    Ok([free, held])
+    Ok([baseline, held])
 }
 
-impl Log {
+impl DeliveryLog {
     /// Latencies of what is committed from now on for so long.
-    async fn end_of(&self, end: Duration) -> Vec<f64> {
+    async fn measure_latencies(&self, window: Duration) -> Vec<f64> {
         let since = Instant::now();
-        sleep(end).await;
+        sleep(window).await;
         self.latencies_ms(since)
     }
 }

@@ -71,37 +71,37 @@ pub(crate) struct Producers {
 
 impl Producers {
     /// Inserts until told to stop; returns how long each commit took, sorted, in milliseconds.
-    pub(crate) async fn run(self, stop: CancellationToken, log: Arc<Log>) -> Result<Vec<f64>> {
+    pub(crate) async fn run(self, stop: CancellationToken, log: Arc<DeliveryLog>) -> Result<Vec<f64>> {
         let mut tasks = JoinSet::new();
         for _ in 0..self.connections {
             tasks.spawn(self.clone().produce(stop.clone(), Arc::clone(&log)));
         }
-        let mut waits_ms = Vec::new();
+        let mut latencies_ms = Vec::new();
         for produced in tasks.join_all().await {
-            waits_ms.extend(produced?);
+            latencies_ms.extend(produced?);
         }
-        waits_ms.sort_by(f64::total_cmp);
-        Ok(waits_ms)
+        latencies_ms.sort_by(f64::total_cmp);
+        Ok(latencies_ms)
     }
 
-    async fn produce(self, stop: CancellationToken, log: Arc<Log>) -> Result<Vec<f64>> {
+    async fn produce(self, stop: CancellationToken, log: Arc<DeliveryLog>) -> Result<Vec<f64>> {
         let mut writer = Writer::connect(self.engine, &self.url).await?;
         let mut ticks = self.rate.map(|rate| {
             let mut ticks = interval(Duration::from_secs(1) * self.connections / rate.max(1));
             ticks.set_missed_tick_behavior(MissedTickBehavior::Burst);
             ticks
         });
-        let mut waits_ms = Vec::new();
+        let mut latencies_ms = Vec::new();
         while !stop.is_cancelled() {
             if let Some(ticks) = &mut ticks {
                 ticks.tick().await;
             }
-            let (id, begun) = (Uuid::now_v7(), Instant::now());
+            let (id, start) = (Uuid::now_v7(), Instant::now());
             writer.insert(id, rand::random_range(0..self.keys), &self.payload).await?;
             log.committed(id);
-            waits_ms.push(begun.elapsed().as_secs_f64() * 1000.0);
+            latencies_ms.push(start.elapsed().as_secs_f64() * 1000.0);
         }
-        Ok(waits_ms)
+        Ok(latencies_ms)
     }
 }
 
@@ -114,18 +114,18 @@ struct Times {
 
 /// The times of each event.
 #[derive(Default)]
-pub(crate) struct Log {
+pub(crate) struct DeliveryLog {
     seen: Mutex<HashMap<Uuid, Times>>,
 }
 
-impl Log {
+impl DeliveryLog {
     fn committed(&self, id: Uuid) {
-        self.note(|seen| seen.entry(id).or_default().committed = Some(Instant::now()));
+        self.with_times(|seen| seen.entry(id).or_default().committed = Some(Instant::now()));
     }
 
     /// How many were inserted and how many of them were delivered.
     pub(crate) fn counts(&self) -> (usize, usize) {
-        self.note(|seen| {
+        self.with_times(|seen| {
             let committed = seen.values().filter(|times| times.committed.is_some());
             let acked = seen.values().filter(|times| times.acked.is_some());
             (committed.count(), acked.count())
@@ -135,7 +135,7 @@ impl Log {
     /// Milliseconds from commit to acknowledgement of the events committed since, sorted. An acknowledgement may come
     /// before the application knows of its commit: that is none.
     pub(crate) fn latencies_ms(&self, since: Instant) -> Vec<f64> {
-        self.note(|seen| {
+        self.with_times(|seen| {
             let both = seen.values().filter_map(|times| times.committed.zip(times.acked));
             let mut latencies: Vec<f64> = both
                 .filter(|(committed, _)| *committed >= since)
@@ -146,7 +146,7 @@ impl Log {
         })
     }
 
-    fn note<R>(&self, change: impl FnOnce(&mut HashMap<Uuid, Times>) -> R) -> R {
+    fn with_times<R>(&self, change: impl FnOnce(&mut HashMap<Uuid, Times>) -> R) -> R {
         change(&mut self.seen.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
@@ -164,7 +164,7 @@ impl Log {
 
 /// Takes everything and notes when.
 #[async_trait]
-impl Sink for Log {
+impl Sink for DeliveryLog {
     fn kind(&self) -> &'static str {
         "log"
     }
@@ -175,7 +175,7 @@ impl Sink for Log {
 
     async fn publish(&self, batch: &[Message<'_>], _deadline: tokio::time::Instant) -> Vec<Answer> {
         let now = Instant::now();
-        self.note(|seen| {
+        self.with_times(|seen| {
             for message in batch {
                 seen.entry(message.event.id).or_default().acked.get_or_insert(now);
             }
@@ -191,15 +191,15 @@ impl Sink for Log {
 }
 
 /// Counts what it takes, and refuses one in so many at first.
-pub(crate) struct Counter {
+pub(crate) struct CountingSink {
     delivered: AtomicU64,
-    refused: u64,
+    fail_every: u64,
 }
 
-impl Counter {
+impl CountingSink {
     /// Refuses one in so many; none at 0.
-    pub(crate) fn new(refused: u64) -> Self {
-        Self { delivered: AtomicU64::new(0), refused }
+    pub(crate) fn new(fail_every: u64) -> Self {
+        Self { delivered: AtomicU64::new(0), fail_every }
     }
 
     pub(crate) fn delivered(&self) -> u64 {
@@ -207,15 +207,15 @@ impl Counter {
     }
 
     /// Events a second from now on for so many seconds.
-    pub(crate) async fn rate_of(&self, seconds: u64) -> f64 {
-        let (before, begun) = (self.delivered(), Instant::now());
+    pub(crate) async fn measure_rate(&self, seconds: u64) -> f64 {
+        let (before, start) = (self.delivered(), Instant::now());
         sleep(Duration::from_secs(seconds)).await;
-        (self.delivered() - before) as f64 / begun.elapsed().as_secs_f64()
+        (self.delivered() - before) as f64 / start.elapsed().as_secs_f64()
     }
 }
 
 #[async_trait]
-impl Sink for Counter {
+impl Sink for CountingSink {
     fn kind(&self) -> &'static str {
         "counter"
     }
@@ -232,7 +232,7 @@ impl Sink for Counter {
             if keys.contains(&event.aggregate_id) {
                 return Answer::Unsent;
             }
-            if event.retry_count == 0 && event.seq.unsigned_abs().checked_rem(self.refused) == Some(0) {
+            if event.retry_count == 0 && event.seq.unsigned_abs().checked_rem(self.fail_every) == Some(0) {
                 keys.insert(event.aggregate_id.clone());
                 return Answer::refused(Cause::Unclear, "refused once");
             }

@@ -45,11 +45,11 @@ impl Report {
 }
 
 /// Three significant digits are more than a run repeats.
-fn shown(figure: f64) -> String {
-    match figure.abs() {
-        size if size >= 100.0 => format!("{figure:.0}"),
-        size if size >= 10.0 => format!("{figure:.1}"),
-        _ => format!("{figure:.2}"),
+fn format_value(value: f64) -> String {
+    match value.abs() {
+        size if size >= 100.0 => format!("{value:.0}"),
+        size if size >= 10.0 => format!("{value:.1}"),
+        _ => format!("{value:.2}"),
     }
 }
 
@@ -58,7 +58,7 @@ impl Display for Report {
         writeln!(f, "**{}**\n", self.title)?;
         writeln!(f, "| | median | lowest | highest | |\n|---|---:|---:|---:|---|")?;
         for line in &self.lines {
-            let [median, lowest, highest] = [line.median, line.lowest, line.highest].map(shown);
+            let [median, lowest, highest] = [line.median, line.lowest, line.highest].map(format_value);
             writeln!(f, "| {} | {median} | {lowest} | {highest} | {} |", line.name, line.unit)?;
         }
         Ok(())

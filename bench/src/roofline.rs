@@ -13,7 +13,7 @@ use crate::in_process;
 use crate::workload::Workload;
 
 /// The statements that the relay sends, by the store alone.
-pub(crate) async fn shipped(server: &Server, work: &Workload, published: Published) -> Result<Cost> {
+pub(crate) async fn store_loop(server: &Server, work: &Workload, published: Published) -> Result<Cost> {
     let database = server.fresh_database().await?;
     let store = in_process::open(server.engine(), &database).await?;
     fill(server.engine(), &database.url, work).await?;
@@ -65,15 +65,15 @@ async fn drain_sketch(db: &mut PgConnection, batch: u32) -> Result<u64> {
         if rows.is_empty() {
             return Ok(drained);
         }
-        let mut places = Vec::with_capacity(rows.len());
+        let mut row_ids = Vec::with_capacity(rows.len());
         from = i64::MAX;
         for row in &rows {
             std::hint::black_box(row.try_get::<&str, _>(4)?);
-            places.push(row.try_get::<&str, _>(1)?);
+            row_ids.push(row.try_get::<&str, _>(1)?);
             from = from.min(row.try_get(0)?);
         }
         let settle = sqlx::query_scalar::<_, i32>(include_str!("../sketch/settle.sql"));
-        let settled = settle.bind(token).bind(&places).fetch_one(&mut *db).await?;
+        let settled = settle.bind(token).bind(&row_ids).fetch_one(&mut *db).await?;
         ensure!(settled == i32::try_from(rows.len())?, "{settled} of {} rows were settled", rows.len());
         drained += rows.len() as u64;
     }

@@ -18,11 +18,11 @@ use crate::backlog::unsettled;
 use crate::drain::{command, null_config};
 use crate::engine::{Engine, Server};
 use crate::in_process;
-use crate::producers::{Log, Producers};
+use crate::producers::{DeliveryLog, Producers};
 use crate::report::Report;
 use crate::workload::{Workload, percentile};
 
-const GIVE_UP: Duration = Duration::from_secs(300);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// How much is produced.
 #[derive(Args, Clone, Debug)]
@@ -53,53 +53,58 @@ pub(crate) struct Load {
 /// What producers saw.
 struct Phase {
     rate: f64,
-    waits_ms: Vec<f64>,
+    latencies_ms: Vec<f64>,
     /// Events that waited when the producers stopped, and the seconds until none did.
     backlog: f64,
-    catch_up: f64,
+    catch_up_secs: f64,
 }
 
 /// Producers at a fixed rate, or as fast as they go, without and with the relay.
-struct Pace {
+struct ProducerComparison {
     rate: Option<u32>,
-    alone: Vec<Phase>,
-    beside: Vec<Phase>,
+    without_relay: Vec<Phase>,
+    with_relay: Vec<Phase>,
 }
 
-impl Pace {
+impl ProducerComparison {
     fn describe(&self, report: &mut Report) {
-        let pace = self.rate.map_or_else(|| "at full speed".to_owned(), |rate| format!("at {rate}/s"));
+        let load = self.rate.map_or_else(|| "at full speed".to_owned(), |rate| format!("at {rate}/s"));
         let rates = |phases: &[Phase]| phases.iter().map(|phase| phase.rate).collect::<Vec<_>>();
-        let waits = |phases: &[Phase], share| {
-            phases.iter().map(|phase| percentile(&phase.waits_ms, share)).collect::<Vec<_>>()
+        let latencies = |phases: &[Phase], quantile| {
+            phases.iter().map(|phase| percentile(&phase.latencies_ms, quantile)).collect::<Vec<_>>()
         };
-        let ratio = format!("{pace}, beside the relay / alone");
-        report.ratio(format!("{ratio}: rate"), &rates(&self.beside), &rates(&self.alone));
+        let ratio = format!("{load}, beside the relay / alone");
+        report.ratio(format!("{ratio}: rate"), &rates(&self.with_relay), &rates(&self.without_relay));
         report.ratio(
             format!("{ratio}: p99 of a commit"),
-            &waits(&self.beside, 0.99),
-            &waits(&self.alone, 0.99),
+            &latencies(&self.with_relay, 0.99),
+            &latencies(&self.without_relay, 0.99),
         );
-        for (name, phases) in [("alone", &self.alone), ("beside the relay", &self.beside)] {
-            report.line(format!("{pace}, {name}: rate"), "events/s", rates(phases));
-            for (share, label) in [(0.5, "p50"), (0.99, "p99"), (0.999, "p99.9")] {
-                report.line(format!("{pace}, {name}: {label} of a commit"), "ms", waits(phases, share));
+        for (name, phases) in [("alone", &self.without_relay), ("beside the relay", &self.with_relay)] {
+            report.line(format!("{load}, {name}: rate"), "events/s", rates(phases));
+            for (quantile, label) in [(0.5, "p50"), (0.99, "p99"), (0.999, "p99.9")] {
+                report.line(
+                    format!("{load}, {name}: {label} of a commit"),
+                    "ms",
+                    latencies(phases, quantile),
+                );
             }
         }
-        let (backlog, catch_up) = self.beside.iter().map(|phase| (phase.backlog, phase.catch_up)).unzip();
-        report.line(format!("{pace}, beside the relay: backlog at the end"), "events", backlog);
-        report.line(format!("{pace}, beside the relay: caught up after"), "s", catch_up);
+        let (backlog, catch_up_secs) =
+            self.with_relay.iter().map(|phase| (phase.backlog, phase.catch_up_secs)).unzip();
+        report.line(format!("{load}, beside the relay: backlog at the end"), "events", backlog);
+        report.line(format!("{load}, beside the relay: caught up after"), "s", catch_up_secs);
     }
 }
 
 /// What came of a fixed rate.
-struct Rung {
+struct RateStep {
     produced: f64,
     latencies_ms: Vec<f64>,
     backlog: f64,
 }
 
-impl Rung {
+impl RateStep {
     /// Whether a higher rate would show more: what waits at the end came within the last half second.
     fn keeps_up(&self, rate: u32) -> bool {
         self.backlog < f64::from(rate) / 2.0 && self.produced > f64::from(rate) * 0.9
@@ -109,16 +114,20 @@ impl Rung {
 /// Measures.
 pub(crate) async fn run(engine: Engine, load: Load) -> Result<Report> {
     let server = Server::start(engine)?;
-    let mut paces = [None, Some(load.rate)].map(|rate| Pace { rate, alone: Vec::new(), beside: Vec::new() });
-    let mut ladder: Vec<Vec<Rung>> = load.rates.iter().map(|_| Vec::new()).collect();
+    let mut comparisons = [None, Some(load.rate)].map(|rate| ProducerComparison {
+        rate,
+        without_relay: Vec::new(),
+        with_relay: Vec::new(),
+    });
+    let mut steps_by_rate: Vec<Vec<RateStep>> = load.rates.iter().map(|_| Vec::new()).collect();
     for run in 0..load.runs {
-        for pace in &mut paces {
-            pace.alone.push(phase(&server, &load, pace.rate, false).await?);
-            pace.beside.push(phase(&server, &load, pace.rate, true).await?);
+        for comparison in &mut comparisons {
+            comparison.without_relay.push(phase(&server, &load, comparison.rate, false).await?);
+            comparison.with_relay.push(phase(&server, &load, comparison.rate, true).await?);
         }
-        for (rate, rungs) in load.rates.iter().zip(&mut ladder) {
-            rungs.push(rung(&server, &load, *rate).await?);
-            if rungs.last().is_some_and(|rung| !rung.keeps_up(*rate)) {
+        for (rate, steps) in load.rates.iter().zip(&mut steps_by_rate) {
+            steps.push(step(&server, &load, *rate).await?);
+            if steps.last().is_some_and(|step| !step.keeps_up(*rate)) {
                 break;
             }
         }
@@ -128,17 +137,17 @@ pub(crate) async fn run(engine: Engine, load: Load) -> Result<Report> {
         "{engine:?}: {} producers, one event of {} B a transaction over {} keys, {} s each, {} runs",
         load.connections, load.payload, load.keys, load.seconds, load.runs
     ));
-    for pace in &paces {
-        pace.describe(&mut report);
+    for comparison in &comparisons {
+        comparison.describe(&mut report);
     }
-    for (rate, rungs) in load.rates.iter().zip(ladder) {
+    for (rate, steps) in load.rates.iter().zip(steps_by_rate) {
         let name = |what: &str| format!("at {rate}/s: {what}");
-        report.line(name("produced"), "events/s", rungs.iter().map(|rung| rung.produced).collect());
-        for (share, label) in [(0.5, "p50"), (0.99, "p99"), (0.999, "p99.9")] {
-            let latencies = rungs.iter().map(|rung| percentile(&rung.latencies_ms, share));
+        report.line(name("produced"), "events/s", steps.iter().map(|step| step.produced).collect());
+        for (quantile, label) in [(0.5, "p50"), (0.99, "p99"), (0.999, "p99.9")] {
+            let latencies = steps.iter().map(|step| percentile(&step.latencies_ms, quantile));
             report.line(name(&format!("commit to acknowledgement, {label}")), "ms", latencies.collect());
         }
-        report.line(name("backlog at the end"), "events", rungs.iter().map(|rung| rung.backlog).collect());
+        report.line(name("backlog at the end"), "events", steps.iter().map(|step| step.backlog).collect());
     }
     Ok(report)
 }
@@ -165,57 +174,57 @@ async fn phase(server: &Server, load: &Load, rate: Option<u32>, with_relay: bool
         // The time that it takes to start is not part of the phase.
         sleep(Duration::from_secs(1)).await;
     }
-    let (stop, log, begun) = (CancellationToken::new(), Arc::new(Log::default()), Instant::now());
+    let (stop, log, start) = (CancellationToken::new(), Arc::new(DeliveryLog::default()), Instant::now());
     let running =
         tokio::spawn(producers(server, load, &database.url, rate).run(stop.clone(), Arc::clone(&log)));
     sleep(Duration::from_secs(load.seconds)).await;
     stop.cancel();
-    let waits_ms = running.await??;
-    let rate = waits_ms.len() as f64 / begun.elapsed().as_secs_f64();
+    let latencies_ms = running.await??;
+    let rate = latencies_ms.len() as f64 / start.elapsed().as_secs_f64();
     let backlog = unsettled(server.engine(), &database.url).await? as f64;
-    let catch_up = match relay {
-        Some(relay) => end_when_drained(relay, server.engine(), &database.url).await?,
+    let catch_up_secs = match relay {
+        Some(relay) => stop_when_drained(relay, server.engine(), &database.url).await?,
         None => 0.0,
     };
     store.close().await;
-    Ok(Phase { rate, waits_ms, backlog, catch_up })
+    Ok(Phase { rate, latencies_ms, backlog, catch_up_secs })
 }
 
 /// Seconds until nothing waits any more.
-async fn end_when_drained(mut relay: Child, engine: Engine, url: &str) -> Result<f64> {
-    let begun = Instant::now();
+async fn stop_when_drained(mut relay: Child, engine: Engine, url: &str) -> Result<f64> {
+    let start = Instant::now();
     while unsettled(engine, url).await? > 0 {
-        ensure!(begun.elapsed() < GIVE_UP, "the backlog was not drained");
+        ensure!(start.elapsed() < DRAIN_TIMEOUT, "the backlog was not drained");
         sleep(Duration::from_millis(20)).await;
     }
-    let catch_up = begun.elapsed().as_secs_f64();
+    let catch_up_secs = start.elapsed().as_secs_f64();
     kill_process(Pid::from_child(&relay), Signal::TERM)?;
     let status = relay.wait()?;
     ensure!(status.success(), "the relay ended with {status}");
-    Ok(catch_up)
+    Ok(catch_up_secs)
 }
 
-async fn rung(server: &Server, load: &Load, rate: u32) -> Result<Rung> {
+async fn step(server: &Server, load: &Load, rate: u32) -> Result<RateStep> {
     let database = server.fresh_database().await?;
     let store = in_process::open(server.engine(), &database).await?;
-    let log = Arc::new(Log::default());
+    let log = Arc::new(DeliveryLog::default());
     let relay = in_process::relay(&store, 500, Duration::from_secs(1), Arc::clone(&log) as _)?;
-    let (stop, shutdown, begun) = (CancellationToken::new(), CancellationToken::new(), Instant::now());
+    let (stop, shutdown, start) = (CancellationToken::new(), CancellationToken::new(), Instant::now());
     let relay = tokio::spawn(relay.run(shutdown.clone()));
     let producers = producers(server, load, &database.url, Some(rate));
     let running = tokio::spawn(producers.run(stop.clone(), Arc::clone(&log)));
     sleep(Duration::from_secs(load.seconds)).await;
     stop.cancel();
     running.await??;
-    let elapsed = begun.elapsed().as_secs_f64();
+    let elapsed = start.elapsed().as_secs_f64();
     let (committed, acked) = log.counts();
-    timeout(GIVE_UP, log.caught_up()).await.context("the backlog was not drained")?;
+    timeout(DRAIN_TIMEOUT, log.caught_up()).await.context("the backlog was not drained")?;
     shutdown.cancel();
     relay.await??;
     store.close().await;
-    Ok(Rung {
+    Ok(RateStep {
         produced: committed as f64 / elapsed,
-        latencies_ms: log.latencies_ms(begun),
+        latencies_ms: log.latencies_ms(start),
         backlog: committed.saturating_sub(acked) as f64,
     })
 }

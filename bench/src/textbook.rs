@@ -60,20 +60,20 @@ INSERT INTO textbook (id, aggregate_type, aggregate_id, payload, created_at)
 VALUES (?3, 'Order', ?1, ?2, unixepoch('subsec') * 1000)";
 
 /// Makes the PostgreSQL table.
-pub(crate) async fn make_postgres(db: &mut PgConnection) -> Result<()> {
+pub(crate) async fn create_postgres_table(db: &mut PgConnection) -> Result<()> {
     sqlx::raw_sql(POSTGRES_TABLE).execute(db).await?;
     Ok(())
 }
 
 /// Makes the SQLite table.
-pub(crate) async fn make_sqlite(db: &mut SqliteConnection) -> Result<()> {
+pub(crate) async fn create_sqlite_table(db: &mut SqliteConnection) -> Result<()> {
     sqlx::raw_sql(SQLITE_TABLE).execute(db).await?;
     Ok(())
 }
 
 /// Fills the PostgreSQL table.
 pub(crate) async fn load_postgres(db: &mut PgConnection, work: &Workload) -> Result<()> {
-    make_postgres(db).await?;
+    create_postgres_table(db).await?;
     sqlx::query(POSTGRES_LOAD)
         .bind(i32::try_from(work.rows)?)
         .bind(i64::from(work.keys))
@@ -106,7 +106,7 @@ pub(crate) async fn drain_postgres(db: &mut PgConnection, batch: u32) -> Result<
 
 /// Fills the SQLite table.
 pub(crate) async fn load_sqlite(db: &mut SqliteConnection, work: &Workload) -> Result<()> {
-    make_sqlite(db).await?;
+    create_sqlite_table(db).await?;
     sqlx::query(SQLITE_LOAD)
         .bind(i64::from(work.rows))
         .bind(i64::from(work.keys))

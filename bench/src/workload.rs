@@ -38,22 +38,22 @@ pub(crate) struct Summary {
 
 impl Summary {
     /// Of at least one figure.
-    pub(crate) fn of(mut figures: Vec<f64>) -> Self {
-        assert!(!figures.is_empty(), "a summary needs figures");
-        figures.sort_by(f64::total_cmp);
-        let middle = figures.len() / 2;
-        let median = if figures.len() % 2 == 1 {
-            figures[middle]
+    pub(crate) fn of(mut samples: Vec<f64>) -> Self {
+        assert!(!samples.is_empty(), "a summary needs figures");
+        samples.sort_by(f64::total_cmp);
+        let middle = samples.len() / 2;
+        let median = if samples.len() % 2 == 1 {
+            samples[middle]
         } else {
-            f64::midpoint(figures[middle - 1], figures[middle])
+            f64::midpoint(samples[middle - 1], samples[middle])
         };
-        Self { median, min: figures[0], max: figures[figures.len() - 1] }
+        Self { median, min: samples[0], max: samples[samples.len() - 1] }
     }
 }
 
 /// The value below which a share of the figures lies (nearest rank).
-pub(crate) fn percentile(sorted: &[f64], share: f64) -> f64 {
-    let rank = (share * sorted.len() as f64).ceil() as usize;
+pub(crate) fn percentile(sorted: &[f64], quantile: f64) -> f64 {
+    let rank = (quantile * sorted.len() as f64).ceil() as usize;
     sorted[rank.clamp(1, sorted.len()) - 1]
 }
 
@@ -62,6 +62,6 @@ fn summaries_are_medians_and_ranks() {
     let summary = Summary::of(vec![3.0, 1.0, 2.0]);
     assert_eq!((summary.min, summary.median, summary.max), (1.0, 2.0, 3.0));
     assert_eq!(Summary::of(vec![1.0, 2.0]).median, 1.5);
-    let figures: Vec<f64> = (1..=100).map(f64::from).collect();
-    assert_eq!((percentile(&figures, 0.99), percentile(&figures, 0.5)), (99.0, 50.0));
+    let samples: Vec<f64> = (1..=100).map(f64::from).collect();
+    assert_eq!((percentile(&samples, 0.99), percentile(&samples, 0.5)), (99.0, 50.0));
 }

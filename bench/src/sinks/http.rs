@@ -8,7 +8,7 @@ use serde_json::json;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::{Batches, Runs, events, sink, through_the_sink};
+use super::{Batches, Runs, events, sink, time_sink};
 use crate::report::Report;
 use crate::workload::Workload;
 
@@ -32,14 +32,14 @@ pub(crate) async fn run(work: Workload) -> Result<Report> {
     let client = reqwest::Client::builder().http1_only().no_proxy().build()?;
     let mut runs = Runs::default();
     for _ in 0..work.runs {
-        let bare = Batches::new(&events, &work).send(async |batches: Batches| {
+        let baseline = Batches::new(&events, &work).send(async |batches: Batches| {
             while let Some(batch) = batches.next() {
                 post_all(&client, &url, batch).await?;
             }
             Ok(())
         });
-        let bare = bare.await?;
-        runs.add(&work, bare, through_the_sink(&sink, &events, &work, "orders").await?);
+        let baseline = baseline.await?;
+        runs.add(&work, baseline, time_sink(&sink, &events, &work, "orders").await?);
     }
     sink.close().await;
     Ok(runs.report("HTTP", &work))
@@ -59,7 +59,7 @@ async fn post_all(client: &reqwest::Client, url: &str, batch: &[Event]) -> Resul
     };
     let mut waiting = batch.iter();
     let mut running: FuturesUnordered<_> =
-        waiting.by_ref().take(CONCURRENCY / super::IN_FLIGHT).map(post).collect();
+        waiting.by_ref().take(CONCURRENCY / super::BATCHES_IN_FLIGHT).map(post).collect();
     while let Some(done) = running.next().await {
         done?;
         running.extend(waiting.next().map(post));

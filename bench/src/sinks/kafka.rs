@@ -8,11 +8,16 @@ use outbox_store::Event;
 use rdkafka::ClientConfig;
 use rdkafka::producer::{DeliveryFuture, FutureProducer, FutureRecord};
 
-use super::IN_FLIGHT;
+use super::BATCHES_IN_FLIGHT;
 use crate::workload::Workload;
 
 /// As much in flight as the sink has, each delivery awaited.
-pub(super) async fn bare(brokers: &str, events: &[Event], work: &Workload, topic: &str) -> Result<Duration> {
+pub(super) async fn time_client(
+    brokers: &str,
+    events: &[Event],
+    work: &Workload,
+    topic: &str,
+) -> Result<Duration> {
     let producer: FutureProducer = ClientConfig::new()
         .set("bootstrap.servers", brokers)
         .set("enable.idempotence", "true")
@@ -20,10 +25,10 @@ pub(super) async fn bare(brokers: &str, events: &[Event], work: &Workload, topic
         .set("linger.ms", "1")
         .set("partitioner", "murmur2_random")
         .create()?;
-    let began = Instant::now();
+    let start = Instant::now();
     let mut waiting = VecDeque::new();
     for event in events {
-        if waiting.len() >= work.batch as usize * IN_FLIGHT {
+        if waiting.len() >= work.batch as usize * BATCHES_IN_FLIGHT {
             delivered(waiting.pop_front()).await?;
         }
         let body = event.payload.bytes().context("a body")?;
@@ -33,7 +38,7 @@ pub(super) async fn bare(brokers: &str, events: &[Event], work: &Workload, topic
     while let Some(next) = waiting.pop_front() {
         delivered(Some(next)).await?;
     }
-    Ok(began.elapsed())
+    Ok(start.elapsed())
 }
 
 async fn delivered(delivery: Option<DeliveryFuture>) -> Result<()> {

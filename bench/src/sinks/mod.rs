@@ -27,7 +27,7 @@ use crate::report::Report;
 use crate::workload::Workload;
 
 /// Batches at once, as a queue of the relay has them.
-pub(crate) const IN_FLIGHT: usize = 2;
+pub(crate) const BATCHES_IN_FLIGHT: usize = 2;
 
 /// The messages of a run.
 fn events(work: &Workload) -> Arc<Vec<Event>> {
@@ -68,22 +68,22 @@ impl Batches {
 
     /// Until all are sent, by as many senders as a queue has batches in flight.
     async fn send(self, sender: impl AsyncFn(Self) -> Result<()>) -> Result<Duration> {
-        let began = Instant::now();
-        try_join_all((0..IN_FLIGHT).map(|_| sender(self.clone()))).await?;
-        Ok(began.elapsed())
+        let start = Instant::now();
+        try_join_all((0..BATCHES_IN_FLIGHT).map(|_| sender(self.clone()))).await?;
+        Ok(start.elapsed())
     }
 }
 
-async fn through_the_sink(
+async fn time_sink(
     sink: &Arc<dyn Sink>,
     events: &Arc<Vec<Event>>,
     work: &Workload,
     destination: &str,
 ) -> Result<Duration> {
-    let began = Instant::now();
+    let start = Instant::now();
     let batches = Batches::new(events, work);
     let mut tasks = JoinSet::new();
-    for _ in 0..IN_FLIGHT {
+    for _ in 0..BATCHES_IN_FLIGHT {
         let (sink, batches, destination) = (Arc::clone(sink), batches.clone(), destination.to_owned());
         tasks.spawn(async move {
             while let Some(batch) = batches.next() {
@@ -95,7 +95,7 @@ async fn through_the_sink(
     for ended in tasks.join_all().await {
         ended?;
     }
-    Ok(began.elapsed())
+    Ok(start.elapsed())
 }
 
 async fn publish(sink: &dyn Sink, batch: &[Event], destination: &str) -> Result<()> {
@@ -116,13 +116,13 @@ async fn publish(sink: &dyn Sink, batch: &[Event], destination: &str) -> Result<
 /// What each run took, the client alone and the sink.
 #[derive(Default)]
 struct Runs {
-    bare: Vec<f64>,
+    baseline: Vec<f64>,
     sink: Vec<f64>,
 }
 
 impl Runs {
-    fn add(&mut self, work: &Workload, bare: Duration, sink: Duration) {
-        self.bare.push(f64::from(work.rows) / bare.as_secs_f64());
+    fn add(&mut self, work: &Workload, baseline: Duration, sink: Duration) {
+        self.baseline.push(f64::from(work.rows) / baseline.as_secs_f64());
         self.sink.push(f64::from(work.rows) / sink.as_secs_f64());
     }
 
@@ -131,9 +131,9 @@ impl Runs {
             "{name}: {} messages of {} B over {} keys, batch {}, {} runs",
             work.rows, work.payload, work.keys, work.batch, work.runs
         ));
-        report.line("client alone", "messages/s", self.bare.clone());
+        report.line("client alone", "messages/s", self.baseline.clone());
         report.line("sink", "messages/s", self.sink.clone());
-        report.ratio("sink / client", &self.sink, &self.bare);
+        report.ratio("sink / client", &self.sink, &self.baseline);
         report
     }
 }
@@ -194,7 +194,7 @@ impl Broker {
     }
 
     /// Makes a topic, queue or stream that has been written to.
-    async fn make(&self, sink: &dyn Sink, work: &Workload, destination: &str) -> Result<()> {
+    async fn create_destination(&self, sink: &dyn Sink, work: &Workload, destination: &str) -> Result<()> {
         if let Self::Nats(server) = self {
             server.create_stream(destination, serde_json::Value::Null)?;
         }
@@ -202,13 +202,18 @@ impl Broker {
     }
 
     /// The broker's client alone, with as much in flight as the sink has, everything acknowledged.
-    async fn bare(&self, events: &Arc<Vec<Event>>, work: &Workload, destination: &str) -> Result<Duration> {
+    async fn time_client(
+        &self,
+        events: &Arc<Vec<Event>>,
+        work: &Workload,
+        destination: &str,
+    ) -> Result<Duration> {
         let (url, batches) = (self.url(), Batches::new(events, work));
         match self {
-            Self::Kafka(_) => kafka::bare(&url, events, work, destination).await,
-            Self::RabbitMq { .. } => rabbitmq::bare(&url, events, work, destination).await,
-            Self::Redis(_) => redis::bare(&url, batches, destination).await,
-            Self::Nats(_) => nats::bare(&url, batches, work, destination).await,
+            Self::Kafka(_) => kafka::time_client(&url, events, work, destination).await,
+            Self::RabbitMq { .. } => rabbitmq::time_client(&url, events, work, destination).await,
+            Self::Redis(_) => redis::time_client(&url, batches, destination).await,
+            Self::Nats(_) => nats::time_client(&url, batches, work, destination).await,
         }
     }
 }
@@ -222,10 +227,10 @@ pub(crate) async fn run(kind: Kind, work: Workload) -> Result<Report> {
     for run in 0..work.runs {
         let [alone, through] = [format!("alone-{run}"), format!("sink-{run}")];
         for destination in [&alone, &through] {
-            broker.make(&*sink, &work, destination).await?;
+            broker.create_destination(&*sink, &work, destination).await?;
         }
-        let bare = broker.bare(&events, &work, &alone).await?;
-        runs.add(&work, bare, through_the_sink(&sink, &events, &work, &through).await?);
+        let baseline = broker.time_client(&events, &work, &alone).await?;
+        runs.add(&work, baseline, time_sink(&sink, &events, &work, &through).await?);
     }
     sink.close().await;
     Ok(runs.report(&format!("{kind:?}"), &work))
@@ -236,9 +241,9 @@ pub(crate) async fn client_round(broker: &Broker, work: &Workload, run: usize) -
     let sink = sink(broker.options())?;
     let [alone, through] = [format!("alone-{run}"), format!("drain-{run}")];
     for destination in [&alone, &through] {
-        broker.make(&*sink, work, destination).await?;
+        broker.create_destination(&*sink, work, destination).await?;
     }
     sink.close().await;
-    let took = broker.bare(&events(work), work, &alone).await?;
-    Ok((f64::from(work.rows) / took.as_secs_f64(), through))
+    let elapsed = broker.time_client(&events(work), work, &alone).await?;
+    Ok((f64::from(work.rows) / elapsed.as_secs_f64(), through))
 }

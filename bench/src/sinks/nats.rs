@@ -11,7 +11,12 @@ use super::Batches;
 use crate::workload::Workload;
 
 /// As much in flight as the sink has, each acknowledgement awaited; keeps no order when a message is refused.
-pub(super) async fn bare(url: &str, batches: Batches, work: &Workload, subject: &str) -> Result<Duration> {
+pub(super) async fn time_client(
+    url: &str,
+    batches: Batches,
+    work: &Workload,
+    subject: &str,
+) -> Result<Duration> {
     let window = work.batch as usize;
     batches
         .send(async |batches: Batches| {

@@ -8,19 +8,24 @@ use lapin::options::{BasicPublishOptions, ConfirmSelectOptions};
 use lapin::{BasicProperties, Confirmation, Connection, ConnectionProperties};
 use outbox_store::Event;
 
-use super::IN_FLIGHT;
+use super::BATCHES_IN_FLIGHT;
 use crate::workload::Workload;
 
 /// As much in flight as the sink has, each confirm awaited; keeps no order when one is refused.
-pub(super) async fn bare(url: &str, events: &[Event], work: &Workload, queue: &str) -> Result<Duration> {
+pub(super) async fn time_client(
+    url: &str,
+    events: &[Event],
+    work: &Workload,
+    queue: &str,
+) -> Result<Duration> {
     let connection = Connection::connect(url, ConnectionProperties::default()).await?;
     let channel = connection.create_channel().await?;
     channel.confirm_select(ConfirmSelectOptions::default()).await?;
     let options = BasicPublishOptions { mandatory: true, ..BasicPublishOptions::default() };
-    let began = Instant::now();
+    let start = Instant::now();
     let mut waiting = VecDeque::new();
     for event in events {
-        if waiting.len() >= work.batch as usize * IN_FLIGHT {
+        if waiting.len() >= work.batch as usize * BATCHES_IN_FLIGHT {
             confirmed(waiting.pop_front()).await?;
         }
         let body = event.payload.bytes().cloned().unwrap_or_default();
@@ -31,7 +36,7 @@ pub(super) async fn bare(url: &str, events: &[Event], work: &Workload, queue: &s
     while let Some(next) = waiting.pop_front() {
         confirmed(Some(next)).await?;
     }
-    Ok(began.elapsed())
+    Ok(start.elapsed())
 }
 
 async fn confirmed(confirm: Option<lapin::PublisherConfirm>) -> Result<()> {

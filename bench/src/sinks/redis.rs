@@ -8,7 +8,7 @@ use redis::aio::MultiplexedConnection;
 
 use super::Batches;
 
-pub(super) async fn bare(url: &str, batches: Batches, stream: &str) -> Result<Duration> {
+pub(super) async fn time_client(url: &str, batches: Batches, stream: &str) -> Result<Duration> {
     let client = redis::Client::open(url)?;
     batches
         .send(async |batches: Batches| {

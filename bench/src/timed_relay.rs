@@ -15,14 +15,14 @@ use tokio_util::sync::CancellationToken;
 use crate::engine::{Database, Server};
 use crate::in_process;
 
-const GIVE_UP: Duration = Duration::from_secs(30);
+const ACK_TIMEOUT: Duration = Duration::from_secs(30);
 
-struct Probe {
-    taken: mpsc::UnboundedSender<Instant>,
+struct TimingSink {
+    ack_times: mpsc::UnboundedSender<Instant>,
 }
 
 #[async_trait]
-impl Sink for Probe {
+impl Sink for TimingSink {
     fn kind(&self) -> &'static str {
         "probe"
     }
@@ -35,7 +35,7 @@ impl Sink for Probe {
         batch
             .iter()
             .map(|_| {
-                let _ = self.taken.send(Instant::now());
+                let _ = self.ack_times.send(Instant::now());
                 Answer::Acked { receipt: None }
             })
             .collect()
@@ -49,7 +49,7 @@ impl Sink for Probe {
 }
 
 /// The relay on a database of its own.
-pub(crate) struct Probed {
+pub(crate) struct TimedRelay {
     pub(crate) database: Database,
     store: Arc<dyn Store>,
     acks: mpsc::UnboundedReceiver<Instant>,
@@ -57,12 +57,12 @@ pub(crate) struct Probed {
     relay: JoinHandle<Result<()>>,
 }
 
-impl Probed {
+impl TimedRelay {
     pub(crate) async fn start(server: &Server, batch: u32) -> Result<Self> {
         let database = server.fresh_database().await?;
         let store = in_process::open(server.engine(), &database).await?;
-        let (taken, acks) = mpsc::unbounded_channel();
-        let relay = in_process::relay(&store, batch, GIVE_UP, Arc::new(Probe { taken }))?;
+        let (ack_times, acks) = mpsc::unbounded_channel();
+        let relay = in_process::relay(&store, batch, ACK_TIMEOUT, Arc::new(TimingSink { ack_times }))?;
         let shutdown = CancellationToken::new();
         let relay = tokio::spawn(relay.run(shutdown.clone()));
         Ok(Self { database, store, acks, shutdown, relay })
@@ -70,11 +70,11 @@ impl Probed {
 
     /// Milliseconds from the moment at which a commit had returned to the next acknowledgement.
     pub(crate) async fn latency_ms(&mut self, committed: Instant) -> Result<f64> {
-        let ack = timeout(GIVE_UP, self.acks.recv()).await?.context("the relay is gone")?;
+        let ack = timeout(ACK_TIMEOUT, self.acks.recv()).await?.context("the relay is gone")?;
         Ok(ack.saturating_duration_since(committed).as_secs_f64() * 1000.0)
     }
 
-    pub(crate) async fn end(self) -> Result<()> {
+    pub(crate) async fn stop(self) -> Result<()> {
         self.shutdown.cancel();
         self.relay.await??;
         self.store.close().await;

@@ -1,6 +1,8 @@
 //! What the application pays: a transaction with one business insert, with and without an outbox row, beside a textbook's outbox
 //! row; the same by many producers; and events in batches beside single ones. All contenders in turn.
 
+mod concurrent;
+
 use std::fs;
 use std::time::Instant;
 
@@ -13,12 +15,11 @@ use outbox_store::Store;
 use sqlx::{Connection, PgConnection, SqliteConnection};
 use uuid::Uuid;
 
-use crate::crowd;
 use crate::engine::{Engine, Server, open_sqlite};
 use crate::report::Report;
 use crate::textbook;
 
-const BATCHES: [usize; 4] = [1, 10, 100, 1000];
+const BATCH_SIZES: [usize; 4] = [1, 10, 100, 1000];
 const INSERT: &str = "INSERT INTO outbox_tasks (aggregate_type, aggregate_id, event_type, payload)
 VALUES ('Order', $1, 'OrderCreated', $2::json)";
 const INSERT_SQLITE: &str = "INSERT INTO outbox_tasks (id, aggregate_type, aggregate_id, event_type, payload)
@@ -44,41 +45,41 @@ pub(crate) struct Load {
 
 /// What a transaction writes beside its order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Beside {
-    Nothing,
+pub(crate) enum WriteMethod {
+    NoEvent,
     /// An outbox without order, leases or wake-up: what it costs is what any does.
     Textbook,
     /// By an INSERT of the application's own.
     Insert,
     /// By the crate.
-    Event,
+    RustApi,
     /// By the SQL function.
-    Call,
+    SqlFunction,
 }
 
-impl Beside {
+impl WriteMethod {
     /// The first two are what the others are compared with.
     pub(crate) fn all(engine: Engine) -> Vec<Self> {
-        let mut all = vec![Self::Nothing, Self::Textbook, Self::Insert, Self::Event];
+        let mut all = vec![Self::NoEvent, Self::Textbook, Self::Insert, Self::RustApi];
         if engine == Engine::Postgres {
-            all.push(Self::Call);
+            all.push(Self::SqlFunction);
         }
         all
     }
 
     pub(crate) fn name(self) -> &'static str {
         match self {
-            Self::Nothing => "business row alone",
+            Self::NoEvent => "business row alone",
             Self::Textbook => "and a textbook's row",
             Self::Insert => "and an INSERT",
-            Self::Event => "and enqueue",
-            Self::Call => "and outbox_enqueue",
+            Self::RustApi => "and enqueue",
+            Self::SqlFunction => "and outbox_enqueue",
         }
     }
 }
 
 /// A connection of the application.
-pub(crate) enum Database {
+pub(crate) enum AppConnection {
     Postgres(PgConnection),
     Sqlite(SqliteConnection),
 }
@@ -93,28 +94,28 @@ pub(crate) async fn run(engine: Engine, load: Load) -> Result<Report> {
     for flushed in [true, false] {
         transactions(&mut report, &server, &load, flushed).await?;
     }
-    crowd::run(&mut report, &server, load).await?;
+    concurrent::run(&mut report, &server, load).await?;
     batches(&mut report, &server, &load).await?;
     Ok(report)
 }
 
 async fn transactions(report: &mut Report, server: &Server, load: &Load, flushed: bool) -> Result<()> {
-    let place = server.fresh_database().await?;
-    let mut db = Database::prepare(server.engine(), &place.url, flushed).await?;
-    let contenders = Beside::all(server.engine());
-    let backend = db.backend().await?;
-    let mut times = vec![(Vec::new(), Vec::new()); contenders.len()];
+    let database = server.fresh_database().await?;
+    let mut db = AppConnection::prepare(server.engine(), &database.url, flushed).await?;
+    let methods = WriteMethod::all(server.engine());
+    let backend_pid = db.backend_pid().await?;
+    let mut times = vec![(Vec::new(), Vec::new()); methods.len()];
     let mut order = 0;
     // The first round warms up.
     for round in 0..=load.runs {
-        for ((times_us, cpu_us), beside) in times.iter_mut().zip(&contenders) {
-            let (start, used) = (Instant::now(), backend.map(cpu_ns).transpose()?);
+        for ((times_us, cpu_us), method) in times.iter_mut().zip(&methods) {
+            let (start, used) = (Instant::now(), backend_pid.map(cpu_ns).transpose()?);
             for _ in 0..load.transactions {
                 order += 1;
-                db.transaction(order, *beside, load).await?;
+                db.transaction(order, *method, load).await?;
             }
             let elapsed_us = start.elapsed().as_secs_f64() * 1e6 / f64::from(load.transactions);
-            let now_used = backend.map(cpu_ns).transpose()?;
+            let now_used = backend_pid.map(cpu_ns).transpose()?;
             if round > 0 {
                 times_us.push(elapsed_us);
                 cpu_us.extend(
@@ -125,25 +126,27 @@ async fn transactions(report: &mut Report, server: &Server, load: &Load, flushed
             }
         }
     }
-    let how = db.commits(flushed);
-    for ((times_us, cpu_us), beside) in times.iter().zip(&contenders) {
-        report.line(format!("{}, {how}", beside.name()), "µs/transaction", times_us.clone());
+    let durability = db.durability_label(flushed);
+    for ((times_us, cpu_us), method) in times.iter().zip(&methods) {
+        report.line(format!("{}, {durability}", method.name()), "µs/transaction", times_us.clone());
         report.line(
-            format!("{}, {how}: the database's CPU", beside.name()),
+            format!("{}, {durability}: the database's CPU", method.name()),
             "µs/transaction",
             cpu_us.clone(),
         );
     }
     // Time tells less: most of it is the way there and back.
-    let costs: Vec<&Vec<f64>> =
-        times.iter().map(|(times_us, cpu_us)| if backend.is_some() { cpu_us } else { times_us }).collect();
-    let added = |at: usize| -> Vec<f64> {
-        costs[at].iter().zip(costs[0]).map(|(with, without)| with - without).collect()
+    let costs: Vec<&Vec<f64>> = times
+        .iter()
+        .map(|(times_us, cpu_us)| if backend_pid.is_some() { cpu_us } else { times_us })
+        .collect();
+    let added = |index: usize| -> Vec<f64> {
+        costs[index].iter().zip(costs[0]).map(|(with, without)| with - without).collect()
     };
-    for (at, beside) in contenders.iter().enumerate().skip(2) {
+    for (index, method) in methods.iter().enumerate().skip(2) {
         report.ratio(
-            format!("{}, {how}: adds / a textbook's row adds", beside.name()),
-            &added(at),
+            format!("{}, {durability}: adds / a textbook's row adds", method.name()),
+            &added(index),
             &added(1),
         );
     }
@@ -158,16 +161,16 @@ fn cpu_ns(pid: i32) -> Result<f64> {
 }
 
 async fn batches(report: &mut Report, server: &Server, load: &Load) -> Result<()> {
-    let place = server.fresh_database().await?;
-    let mut db = Database::prepare(server.engine(), &place.url, true).await?;
-    for size in BATCHES {
+    let database = server.fresh_database().await?;
+    let mut db = AppConnection::prepare(server.engine(), &database.url, true).await?;
+    for size in BATCH_SIZES {
         let transactions = (load.events / size).max(1);
         let (mut single, mut batch) = (Vec::new(), Vec::new());
         for round in 0..=load.runs {
-            for (rates, at_once) in [(&mut single, false), (&mut batch, true)] {
+            for (rates, use_enqueue_all) in [(&mut single, false), (&mut batch, true)] {
                 let start = Instant::now();
                 for _ in 0..transactions {
-                    db.batch(size, at_once, load).await?;
+                    db.batch(size, use_enqueue_all, load).await?;
                 }
                 if round > 0 {
                     rates.push((transactions * size) as f64 / start.elapsed().as_secs_f64());
@@ -189,7 +192,7 @@ fn payload(load: &Load) -> String {
     format!(r#"{{"pad":"{}"}}"#, "x".repeat(load.payload.saturating_sub(10)))
 }
 
-impl Database {
+impl AppConnection {
     /// Migrated, with a business table.
     pub(crate) async fn prepare(engine: Engine, url: &str, flushed: bool) -> Result<Self> {
         match engine {
@@ -207,8 +210,8 @@ impl Database {
         let mut db = Self::connect(engine, url, flushed).await?;
         db.execute("CREATE TABLE orders (id BIGINT PRIMARY KEY, total_cents BIGINT NOT NULL)").await?;
         match &mut db {
-            Self::Postgres(connection) => textbook::make_postgres(connection).await?,
-            Self::Sqlite(connection) => textbook::make_sqlite(connection).await?,
+            Self::Postgres(connection) => textbook::create_postgres_table(connection).await?,
+            Self::Sqlite(connection) => textbook::create_sqlite_table(connection).await?,
         }
         Ok(db)
     }
@@ -230,7 +233,7 @@ impl Database {
     }
 
     /// The server's process that serves this connection, where there is one.
-    async fn backend(&mut self) -> Result<Option<i32>> {
+    async fn backend_pid(&mut self) -> Result<Option<i32>> {
         match self {
             Self::Postgres(connection) => {
                 Ok(Some(sqlx::query_scalar("SELECT pg_backend_pid()").fetch_one(connection).await?))
@@ -239,7 +242,7 @@ impl Database {
         }
     }
 
-    fn commits(&self, flushed: bool) -> &'static str {
+    fn durability_label(&self, flushed: bool) -> &'static str {
         match (self, flushed) {
             (Self::Postgres(_), true) => "synchronous_commit = on",
             (Self::Postgres(_), false) => "synchronous_commit = off",
@@ -264,18 +267,18 @@ impl Database {
     }
 
     /// Commits an order, and this beside it.
-    pub(crate) async fn transaction(&mut self, order: i64, beside: Beside, load: &Load) -> Result<()> {
+    pub(crate) async fn transaction(&mut self, order: i64, method: WriteMethod, load: &Load) -> Result<()> {
         self.begin().await?;
         match self {
             Self::Postgres(connection) => {
                 let insert = "INSERT INTO orders (id, total_cents) VALUES ($1, 4200)";
                 sqlx::query(insert).bind(order).execute(&mut *connection).await?;
-                let statement = match beside {
-                    Beside::Nothing => None,
-                    Beside::Textbook => Some(textbook::POSTGRES_INSERT),
-                    Beside::Insert => Some(INSERT),
-                    Beside::Call => Some(CALL),
-                    Beside::Event => {
+                let statement = match method {
+                    WriteMethod::NoEvent => None,
+                    WriteMethod::Textbook => Some(textbook::POSTGRES_INSERT),
+                    WriteMethod::Insert => Some(INSERT),
+                    WriteMethod::SqlFunction => Some(CALL),
+                    WriteMethod::RustApi => {
                         enqueue(&mut *connection, event(load)).await?;
                         None
                     }
@@ -287,11 +290,11 @@ impl Database {
             Self::Sqlite(connection) => {
                 let insert = "INSERT INTO orders (id, total_cents) VALUES (?, 4200)";
                 sqlx::query(insert).bind(order).execute(&mut *connection).await?;
-                let statement = match beside {
-                    Beside::Nothing | Beside::Call => None,
-                    Beside::Textbook => Some(textbook::SQLITE_INSERT),
-                    Beside::Insert => Some(INSERT_SQLITE),
-                    Beside::Event => {
+                let statement = match method {
+                    WriteMethod::NoEvent | WriteMethod::SqlFunction => None,
+                    WriteMethod::Textbook => Some(textbook::SQLITE_INSERT),
+                    WriteMethod::Insert => Some(INSERT_SQLITE),
+                    WriteMethod::RustApi => {
                         enqueue(&mut *connection, event(load)).await?;
                         None
                     }
@@ -310,12 +313,16 @@ impl Database {
         self.execute("COMMIT").await
     }
 
-    async fn batch(&mut self, size: usize, at_once: bool, load: &Load) -> Result<()> {
+    async fn batch(&mut self, size: usize, use_enqueue_all: bool, load: &Load) -> Result<()> {
         self.begin().await?;
         let events = (0..size).map(|_| event(load));
         match self {
-            Self::Postgres(connection) if at_once => enqueue_all(connection, events).await.map(|_| ())?,
-            Self::Sqlite(connection) if at_once => enqueue_all(connection, events).await.map(|_| ())?,
+            Self::Postgres(connection) if use_enqueue_all => {
+                enqueue_all(connection, events).await.map(|_| ())?
+            }
+            Self::Sqlite(connection) if use_enqueue_all => {
+                enqueue_all(connection, events).await.map(|_| ())?
+            }
             Self::Postgres(connection) => {
                 for event in events {
                     enqueue(connection, event).await?;

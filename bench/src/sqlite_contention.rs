@@ -12,40 +12,40 @@ use crate::engine::{Engine, Server, open_sqlite};
 use crate::report::Report;
 use crate::workload::{Workload, percentile};
 
-const EVERY: Duration = Duration::from_millis(10);
-const GIVE_UP: Duration = Duration::from_secs(600);
+const COMMIT_INTERVAL: Duration = Duration::from_millis(10);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Waits of the application's transactions in milliseconds, and how long the phase took.
 struct Phase {
-    waits_ms: Vec<f64>,
-    took: Duration,
+    latencies_ms: Vec<f64>,
+    elapsed: Duration,
 }
 
 /// Measures.
 pub(crate) async fn run(work: Workload) -> Result<Report> {
     let server = Server::start(Engine::Sqlite)?;
-    let (mut alone, mut beside) = (Vec::new(), Vec::new());
+    let (mut without_relay, mut with_relay) = (Vec::new(), Vec::new());
     for _ in 0..work.runs {
         let (without, with) = round(&server, &work).await?;
-        alone.push(without);
-        beside.push(with);
+        without_relay.push(without);
+        with_relay.push(with);
     }
     let mut report = Report::new(format!(
         "SQLite: an application that commits every {} ms, {} runs",
-        EVERY.as_millis(),
+        COMMIT_INTERVAL.as_millis(),
         work.runs
     ));
-    describe(&mut report, "alone", &alone);
-    describe(&mut report, "beside the relay", &beside);
-    let rates = beside.iter().map(|phase| f64::from(work.rows) / phase.took.as_secs_f64());
+    describe(&mut report, "alone", &without_relay);
+    describe(&mut report, "beside the relay", &with_relay);
+    let rates = with_relay.iter().map(|phase| f64::from(work.rows) / phase.elapsed.as_secs_f64());
     report.line(format!("the relay's drain of {} rows", work.rows), "events/s", rates.collect());
     Ok(report)
 }
 
 fn describe(report: &mut Report, name: &str, phases: &[Phase]) {
-    for (share, label) in [(0.5, "p50"), (0.99, "p99"), (1.0, "max")] {
-        let waits = phases.iter().map(|phase| percentile(&phase.waits_ms, share));
-        report.line(format!("{name}: {label} of a commit"), "ms", waits.collect());
+    for (quantile, label) in [(0.5, "p50"), (0.99, "p99"), (1.0, "max")] {
+        let latencies = phases.iter().map(|phase| percentile(&phase.latencies_ms, quantile));
+        report.line(format!("{name}: {label} of a commit"), "ms", latencies.collect());
     }
 }
 
@@ -59,38 +59,38 @@ async fn round(server: &Server, work: &Workload) -> Result<(Phase, Phase)> {
     sqlx::raw_sql("CREATE TABLE app (n INTEGER PRIMARY KEY, note TEXT)").execute(&mut db).await?;
 
     let alone_until = Instant::now() + Duration::from_secs(10);
-    let alone = commit_while(&mut db, |_| Ok(Instant::now() < alone_until)).await?;
+    let without_relay = commit_while(&mut db, |_| Ok(Instant::now() < alone_until)).await?;
     let mut relay = command(&config, &["run", "--once"])?.spawn()?;
-    let beside = commit_while(&mut db, |elapsed| still_draining(&mut relay, elapsed)).await?;
-    Ok((alone, beside))
+    let with_relay = commit_while(&mut db, |elapsed| still_draining(&mut relay, elapsed)).await?;
+    Ok((without_relay, with_relay))
 }
 
 fn still_draining(relay: &mut Child, elapsed: Duration) -> Result<bool> {
     match relay.try_wait()? {
         Some(status) if status.success() => Ok(false),
         Some(status) => bail!("the relay ended with {status}"),
-        None if elapsed > GIVE_UP => bail!("the relay did not drain within {GIVE_UP:?}"),
+        None if elapsed > DRAIN_TIMEOUT => bail!("the relay did not drain within {DRAIN_TIMEOUT:?}"),
         None => Ok(true),
     }
 }
 
 async fn commit_while(
     db: &mut SqliteConnection,
-    mut go_on: impl FnMut(Duration) -> Result<bool>,
+    mut should_continue: impl FnMut(Duration) -> Result<bool>,
 ) -> Result<Phase> {
     let start = Instant::now();
-    let mut ticks = tokio::time::interval(EVERY);
+    let mut ticks = tokio::time::interval(COMMIT_INTERVAL);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let mut waits_ms = Vec::new();
-    while go_on(start.elapsed())? {
+    let mut latencies_ms = Vec::new();
+    while should_continue(start.elapsed())? {
         ticks.tick().await;
-        let begun = Instant::now();
+        let start = Instant::now();
         let mut tx = db.begin_with("BEGIN IMMEDIATE").await?;
         sqlx::query("INSERT INTO app (note) VALUES ('a small business row')").execute(&mut *tx).await?;
         tx.commit().await?;
-        waits_ms.push(begun.elapsed().as_secs_f64() * 1000.0);
+        latencies_ms.push(start.elapsed().as_secs_f64() * 1000.0);
     }
-    let took = start.elapsed();
-    waits_ms.sort_by(f64::total_cmp);
-    Ok(Phase { waits_ms, took })
+    let elapsed = start.elapsed();
+    latencies_ms.sort_by(f64::total_cmp);
+    Ok(Phase { latencies_ms, elapsed })
 }

@@ -1,0 +1,82 @@
+//! Eight producers at once, each with its own connection: what an outbox row costs where commits meet.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Instant;
+
+use anyhow::Result;
+use tokio::task::JoinSet;
+
+use crate::engine::Server;
+use crate::enqueue::{AppConnection, Load, WriteMethod};
+use crate::report::Report;
+use crate::workload::percentile;
+
+const PRODUCERS: u32 = 8;
+
+/// Of one contender, a figure a run.
+#[derive(Default)]
+struct Samples {
+    rates: Vec<f64>,
+    p99_ms: Vec<f64>,
+}
+
+/// Adds their rates and their 99th percentile, beside a textbook's outbox row.
+pub(crate) async fn run(report: &mut Report, server: &Server, load: Load) -> Result<()> {
+    let database = server.fresh_database().await?;
+    let mut producers = vec![AppConnection::prepare(server.engine(), &database.url, true).await?];
+    for _ in 1..PRODUCERS {
+        producers.push(AppConnection::connect(server.engine(), &database.url, true).await?);
+    }
+    let methods = WriteMethod::all(server.engine());
+    let mut samples: Vec<Samples> = methods.iter().map(|_| Samples::default()).collect();
+    let orders = Arc::new(AtomicI64::new(0));
+    // The first round warms up.
+    for round in 0..=load.runs {
+        for (method, samples) in methods.iter().zip(&mut samples) {
+            let start = Instant::now();
+            let mut running = JoinSet::new();
+            for producer in producers.drain(..) {
+                running.spawn(produce(producer, *method, load, Arc::clone(&orders)));
+            }
+            let mut latencies_ms = Vec::new();
+            for produced in running.join_all().await {
+                let (producer, latencies) = produced?;
+                producers.push(producer);
+                latencies_ms.extend(latencies);
+            }
+            if round > 0 {
+                latencies_ms.sort_by(f64::total_cmp);
+                samples.rates.push(latencies_ms.len() as f64 / start.elapsed().as_secs_f64());
+                samples.p99_ms.push(percentile(&latencies_ms, 0.99));
+            }
+        }
+    }
+    let name = |method: &WriteMethod| format!("{PRODUCERS} producers, {}", method.name());
+    for (method, samples) in methods.iter().zip(&samples) {
+        report.line(name(method), "transactions/s", samples.rates.clone());
+        report.line(format!("{}: p99", name(method)), "ms", samples.p99_ms.clone());
+    }
+    let textbook = &samples[1];
+    for (method, samples) in methods.iter().zip(&samples).skip(2) {
+        report.ratio(format!("{}: rate / with a textbook's", name(method)), &samples.rates, &textbook.rates);
+        report.ratio(format!("{}: p99 / with a textbook's", name(method)), &samples.p99_ms, &textbook.p99_ms);
+    }
+    Ok(())
+}
+
+/// How long each transaction took, in milliseconds.
+async fn produce(
+    mut db: AppConnection,
+    method: WriteMethod,
+    load: Load,
+    orders: Arc<AtomicI64>,
+) -> Result<(AppConnection, Vec<f64>)> {
+    let mut latencies_ms = Vec::new();
+    for _ in 0..load.transactions / PRODUCERS {
+        let start = Instant::now();
+        db.transaction(orders.fetch_add(1, Ordering::Relaxed), method, &load).await?;
+        latencies_ms.push(start.elapsed().as_secs_f64() * 1000.0);
+    }
+    Ok((db, latencies_ms))
+}
