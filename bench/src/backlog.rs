@@ -1,4 +1,4 @@
-//! Rows that wait to be drained, and rows that were and are kept.
+//! Fills the outbox table with pending or already delivered events.
 
 use anyhow::Result;
 use sqlx::{Connection, PgConnection};
@@ -31,12 +31,13 @@ SELECT printf('%08x-0000-4000-9000-%012x', i, i), 'Order', i * 7919 % ?2,
   json_object('n', i, 'pad', printf('%.*c', ?3, 'x')), 'PUBLISHED', unixepoch() * 1000
 FROM n";
 
-/// Commits the workload's rows at once.
+/// Inserts the workload's events in a single transaction.
 pub(crate) async fn insert(engine: Engine, url: &str, work: &Workload) -> Result<()> {
     load(engine, url, work, INSERT_PENDING_POSTGRES, INSERT_PENDING_SQLITE).await
 }
 
-/// The same, and leaves the table as if the rows had been there for long.
+/// Inserts the workload's events, then vacuums (PostgreSQL) or checkpoints (SQLite) the database so that this
+/// work does not affect the measurement.
 pub(crate) async fn fill(engine: Engine, url: &str, work: &Workload) -> Result<()> {
     insert(engine, url, work).await?;
     match engine {
@@ -44,13 +45,13 @@ pub(crate) async fn fill(engine: Engine, url: &str, work: &Workload) -> Result<(
             let mut db = PgConnection::connect(url).await?;
             sqlx::raw_sql("VACUUM ANALYZE outbox_tasks").execute(&mut db).await?;
         }
-        // The last connection that closes moves the WAL into the database.
+        // Closing the last connection checkpoints the WAL.
         Engine::Sqlite => open_sqlite(url).await?.close().await?,
     }
     Ok(())
 }
 
-/// A database whose table holds so many PUBLISHED rows.
+/// Creates a database that already contains `rows` delivered events.
 pub(crate) async fn with_retained_rows(server: &Server, work: &Workload, rows: u32) -> Result<Database> {
     let database = server.fresh_database().await?;
     in_process::open(server.engine(), &database).await?.close().await;
@@ -80,7 +81,7 @@ async fn load(
     Ok(())
 }
 
-/// Rows that wait or are in flight.
+/// Counts the events that are pending or in flight.
 pub(crate) async fn unsettled(engine: Engine, url: &str) -> Result<i64> {
     let sql = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";
     Ok(match engine {

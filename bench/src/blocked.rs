@@ -1,7 +1,8 @@
-//! One blocked key with many followers: what it costs the other keys while its followers are met, held and released.
+//! The `blocked` benchmark: measures how one blocked key with many followers affects the throughput of other
+//! keys.
 //!
-//! Each phase drains the same number of rows of other keys twice on a database of its own: with the key blocked, and
-//! with the same backlog unblocked. PostgreSQL and SQLite.
+//! There are three phases: while the relay is parking the followers, after all of them are parked, and after
+//! the key resumes. The baseline drains the same backlogs in a separate database without blocking the key.
 
 use std::sync::Arc;
 use std::sync::Mutex;
@@ -23,20 +24,20 @@ use crate::report::Report;
 use crate::workload::Workload;
 
 const HOT_KEY: &str = "hot";
-/// Several retries come while a phase lasts.
+/// Short enough for the blocking event to be retried several times per phase.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
-/// Room for the followers beside the others: what is measured is the relay's work, not what the disk adds to it.
+/// Keeps the followers and all other events in memory, so that disk reads do not affect the measurement.
 const SHARED_BUFFERS: &str = "shared_buffers=1GB";
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Accepts everything, but the hot key only while the gate is open.
+/// A sink that rejects the hot key's events unless `open` is set, and accepts all other events.
 struct GateSink {
     open: bool,
     others: watch::Sender<u64>,
     hot: Mutex<HotKeyStats>,
 }
 
-/// What was seen of the hot key.
+/// Delivery statistics for the hot key.
 #[derive(Clone, Copy, Default)]
 struct HotKeyStats {
     refused: u64,
@@ -103,19 +104,18 @@ impl Sink for GateSink {
     async fn close(&self) {}
 }
 
-/// Rates of the other keys in a phase, events a second.
+/// The throughput of the other keys during one phase, in events per second, with one value per run.
 #[derive(Default)]
 struct Rates {
     blocked: Vec<f64>,
     unblocked: Vec<f64>,
 }
 
-/// Measures.
 pub(crate) async fn run(engine: Engine, work: Workload) -> Result<Report> {
     let server = Server::with_settings(engine, &[SHARED_BUFFERS])?;
     let mut phases = [Rates::default(), Rates::default(), Rates::default()];
     for round in 0..work.runs {
-        // The machine may get faster or slower meanwhile: each goes first as often as the other.
+        // Alternate which variant runs first, because the machine's speed drifts over time.
         let (blocked, unblocked) = if round % 2 == 0 {
             let blocked = blocked_round(&server, &work).await?;
             (blocked, unblocked_round(&server, &work).await?)
@@ -145,7 +145,8 @@ pub(crate) async fn run(engine: Engine, work: Workload) -> Result<Report> {
     Ok(report)
 }
 
-/// The key is refused while its followers are met and while it is held, then let through.
+/// Returns the throughput of each phase. The sink rejects the hot key in the first two phases and accepts it
+/// in the third.
 async fn blocked_round(server: &Server, work: &Workload) -> Result<[f64; 3]> {
     let database = server.fresh_database().await?;
     let store = in_process::open(server.engine(), &database).await?;
@@ -175,7 +176,7 @@ async fn blocked_round(server: &Server, work: &Workload) -> Result<[f64; 3]> {
     Ok([parking_rate, parked_rate, resumed_rate])
 }
 
-/// The same backlogs with the gate open from the start.
+/// Returns the baseline throughput of each phase, with a sink that accepts every event.
 async fn unblocked_round(server: &Server, work: &Workload) -> Result<[f64; 3]> {
     let database = server.fresh_database().await?;
     let store = in_process::open(server.engine(), &database).await?;
@@ -190,7 +191,7 @@ async fn unblocked_round(server: &Server, work: &Workload) -> Result<[f64; 3]> {
     Ok(rates)
 }
 
-/// Rate of the other keys until the last of them is acknowledged.
+/// Runs a relay until all events of the other keys are acknowledged, and returns their throughput.
 async fn drain_others(store: &Arc<dyn Store>, work: &Workload, gate: &Arc<GateSink>) -> Result<f64> {
     let shutdown = CancellationToken::new();
     let mut others = gate.others.subscribe();
@@ -214,7 +215,7 @@ async fn drain_everything(
     Ok(gate.hot())
 }
 
-/// Followers that the first phase has not come to: all are parked before the second begins.
+/// Runs a relay until it has parked the followers that the first phase did not reach.
 async fn park_remaining_followers(
     store: &Arc<dyn Store>,
     engine: Engine,
@@ -249,7 +250,7 @@ fn relay(store: &Arc<dyn Store>, work: &Workload, gate: &Arc<GateSink>) -> Resul
     in_process::relay(store, work.batch, RETRY_DELAY, Arc::clone(gate) as _)
 }
 
-/// Rows of other keys; with `hot`, a row of the one key before each of them.
+/// Inserts events for the other keys. If `hot` is set, each of them is preceded by an event for the hot key.
 async fn fill(engine: Engine, database: &Database, work: &Workload, hot: bool) -> Result<()> {
     let (rows, keys, pad, step) = (work.rows, work.keys, work.pad(), if hot { 2 } else { 1 });
     let key = format!("CASE WHEN {step} = 2 AND i % 2 = 1 THEN '{HOT_KEY}' ELSE ");

@@ -1,5 +1,4 @@
-//! One queue to a sink that is up, beside another with a backlog of its own: with the other's sink up, gone and silent,
-//! and beside none. PostgreSQL and SQLite.
+//! The `bulkhead` benchmark: measures whether a queue slows down when another queue's sink is unavailable.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,15 +26,15 @@ const MEASURED: &str = "measured";
 const OTHER: &str = "other";
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// What the other queue's sink is like.
+/// The state of the second queue and its sink.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum OtherQueue {
-    /// There are no other rows.
+    /// The queue has no events.
     Empty,
     Up,
-    /// Nobody listens.
+    /// The sink's port refuses connections.
     Down,
-    /// Somebody listens and never answers.
+    /// The sink's port accepts connections but never responds.
     Unresponsive,
 }
 
@@ -43,7 +42,7 @@ impl OtherQueue {
     const ALL: [Self; 4] = [Self::Empty, Self::Up, Self::Down, Self::Unresponsive];
 }
 
-/// Accepts everything and counts it.
+/// A sink that accepts and counts every event.
 struct CountingSink(watch::Sender<u64>);
 
 #[async_trait]
@@ -68,7 +67,6 @@ impl Sink for CountingSink {
     async fn close(&self) {}
 }
 
-/// Measures.
 pub(crate) async fn run(engine: Engine, work: Workload) -> Result<Report> {
     let server = Server::start(engine)?;
     let mut rates = OtherQueue::ALL.map(|_| Vec::new());
@@ -95,7 +93,7 @@ pub(crate) async fn run(engine: Engine, work: Workload) -> Result<Report> {
     Ok(report)
 }
 
-/// Events of the measured queue a second, until the last of them is acknowledged.
+/// Drains the measured queue and returns its throughput in events per second.
 async fn measure(server: &Server, work: &Workload, state: OtherQueue) -> Result<f64> {
     let database = server.fresh_database().await?;
     let store = in_process::open(server.engine(), &database).await?;
@@ -104,7 +102,7 @@ async fn measure(server: &Server, work: &Workload, state: OtherQueue) -> Result<
         fill(server.engine(), &database, work, OTHER).await?;
     }
     let redis = if state == OtherQueue::Up { Some(Redis::start(&[])?) } else { None };
-    // Connections wait here, accepted by the system and by nobody else.
+    // Simulates an unresponsive server: the kernel completes the TCP handshake, but we never call `accept`.
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let unresponsive = listener.local_addr()?.port();
     if state == OtherQueue::Down {

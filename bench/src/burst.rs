@@ -1,4 +1,5 @@
-//! Many rows that are committed at once beside a relay that idles: how long each waits, and until none does.
+//! The `burst` benchmark: commits many events in one transaction while the relay is idle, and measures their
+//! delivery latency.
 
 use std::time::{Duration, Instant};
 
@@ -11,7 +12,6 @@ use crate::report::Report;
 use crate::timed_relay::TimedRelay;
 use crate::workload::{Workload, percentile};
 
-/// Measures.
 pub(crate) async fn run(engine: Engine, rows: u32, runs: u32) -> Result<Report> {
     let server = Server::start(engine)?;
     let work = Workload { rows, keys: 5_000, payload: 500, batch: 500, runs };
@@ -34,10 +34,10 @@ pub(crate) async fn run(engine: Engine, rows: u32, runs: u32) -> Result<Report> 
     Ok(report)
 }
 
-/// What each event waited, sorted.
+/// Commits one burst and returns the sorted latencies in milliseconds.
 async fn burst(server: &Server, work: &Workload) -> Result<Vec<f64>> {
     let mut relay = TimedRelay::start(server, work.batch).await?;
-    // Until it idles.
+    // Give the relay time to become idle.
     sleep(Duration::from_secs(1)).await;
     backlog::insert(server.engine(), &relay.database.url, work).await?;
     let committed = Instant::now();

@@ -1,4 +1,4 @@
-//! What a run cost: time, CPU of both sides, and what PostgreSQL wrote.
+//! Measures the throughput, CPU time and WAL volume of a benchmark run.
 
 use std::time::{Duration, Instant};
 
@@ -10,33 +10,33 @@ use sqlx::{Connection, PgConnection};
 use crate::engine::Server;
 use crate::report::Report;
 
-/// What one run cost.
+/// The throughput and resource usage of one run.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Cost {
-    /// Events a second.
+    /// Events per second.
     pub(crate) rate: f64,
-    /// Microseconds an event of this process and of those that it has run: the relay, or a loop.
+    /// CPU microseconds per event used by this process and its finished child processes, such as the relay.
     client_cpu: f64,
-    /// Of the database's server.
+    /// The PostgreSQL server's resource usage, or `None` on SQLite.
     server: Option<ServerCost>,
-    /// Microseconds an event of the broker.
+    /// CPU microseconds per event used by the broker.
     broker_cpu: Option<f64>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct ServerCost {
-    /// Microseconds an event.
+    /// CPU microseconds per event.
     cpu: f64,
-    /// Bytes an event.
+    /// WAL bytes per event.
     wal: f64,
 }
 
-/// Runs from its start to its stop.
+/// Measures resource usage between [`Meter::start`] and [`Meter::stop`].
 pub(crate) struct Meter {
     start: Instant,
     client_cpu: Duration,
     server: Option<(Duration, i64)>,
-    /// Its processes, and what they had used.
+    /// The broker's processes and their CPU time at the start of the measurement.
     broker: Option<(Vec<Pid>, Duration)>,
 }
 
@@ -47,7 +47,7 @@ impl Meter {
         Ok(Self { server: used, client_cpu, broker: None, start: Instant::now() })
     }
 
-    /// Measures a broker too, if it has processes.
+    /// Includes the CPU time of the given broker processes in the measurement.
     pub(crate) fn with_broker(mut self, processes: &[Pid]) -> Result<Self> {
         if !processes.is_empty() {
             self.broker = Some((processes.to_vec(), cpu_time(processes)?));
@@ -55,7 +55,7 @@ impl Meter {
         Ok(self)
     }
 
-    /// What so many events cost.
+    /// Ends the measurement and returns the cost per event.
     pub(crate) async fn stop(self, server: &Server, events: u64) -> Result<Cost> {
         let elapsed = self.start.elapsed();
         let client_cpu = cpu_time(&[rustix::process::getpid()])? - self.client_cpu;
@@ -75,18 +75,18 @@ impl Meter {
     }
 }
 
-/// Processes that this one has started and that still run.
+/// Returns the ids of this process's running children.
 pub(crate) fn children() -> Result<Vec<Pid>> {
     let mut children = Vec::new();
     for thread in std::fs::read_dir("/proc/self/task")? {
-        // A thread may end meanwhile.
+        // Ignore read errors, because the thread may have exited since it was listed.
         let pids = std::fs::read_to_string(thread?.path().join("children")).unwrap_or_default();
         children.extend(pids.split_whitespace().filter_map(|pid| Pid::from_raw(pid.parse().ok()?)));
     }
     Ok(children)
 }
 
-/// CPU time of all the server's processes, and where its WAL ends.
+/// Returns the PostgreSQL server's total CPU time and current WAL position, or `None` on SQLite.
 async fn server_usage(server: &Server) -> Result<Option<(Duration, i64)>> {
     let Server::Postgres(server) = server else { return Ok(None) };
     let mut db = PgConnection::connect(&server.url("postgres")).await?;
@@ -96,12 +96,12 @@ async fn server_usage(server: &Server) -> Result<Option<(Duration, i64)>> {
     Ok(Some((server.cpu_time()?, wal)))
 }
 
-/// Rates of some runs.
+/// Returns the throughput of each run.
 pub(crate) fn rates(costs: &[Cost]) -> Vec<f64> {
     costs.iter().map(|cost| cost.rate).collect()
 }
 
-/// All figures of a contender.
+/// Adds the throughput and resource usage of one variant to the report.
 pub(crate) fn describe(report: &mut Report, name: &str, costs: &[Cost]) {
     report.line(name, "events/s", rates(costs));
     let client_cpu = costs.iter().map(|cost| cost.client_cpu).collect();
@@ -114,15 +114,16 @@ pub(crate) fn describe(report: &mut Report, name: &str, costs: &[Cost]) {
     report.line(format!("{name}: the broker's CPU"), "µs/event", broker_cpu);
 }
 
-/// How a table's updates went.
+/// PostgreSQL's update statistics for a table.
 pub(crate) struct TableStats {
-    /// Share of updates that touched no index.
+    /// The fraction of updates that were heap-only (HOT), meaning that they changed no index.
     pub(crate) hot: f64,
-    /// Dead rows left behind, autovacuum at work.
+    /// The number of dead rows that autovacuum has not removed yet.
     pub(crate) dead: f64,
 }
 
-/// Of the outbox's tasks, once the sessions that worked on them have ended.
+/// Returns the statistics for `outbox_tasks`. Waits for other sessions to disconnect first, so that their
+/// changes are counted.
 pub(crate) async fn table_stats(url: &str) -> Result<TableStats> {
     let mut db = PgConnection::connect(url).await?;
     let others = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() \

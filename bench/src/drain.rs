@@ -1,4 +1,5 @@
-//! Drain of a backlog by the relay's own binary, beside rooflines and the textbook loop, in interleaved runs.
+//! The `drain` benchmark: measures how fast the `outbox` binary delivers a backlog, and compares it with
+//! several baselines in interleaved runs.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -18,7 +19,7 @@ use crate::sinks::{self, Broker};
 use crate::workload::Workload;
 use crate::{roofline, textbook};
 
-/// What becomes of a row that was delivered.
+/// The queue's `published` setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Published {
     Keep,
@@ -41,42 +42,42 @@ impl Published {
     }
 }
 
-/// What else takes part in a drain.
+/// Command-line options of the `drain` benchmark.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Options {
-    /// What becomes of PUBLISHED rows.
+    /// Whether to keep or delete delivered events.
     #[arg(long, value_enum, default_value_t = Published::Delete)]
     published: Published,
-    /// Relays at once, in turn.
+    /// Number of concurrent relays. Pass a comma-separated list to compare several counts.
     #[arg(long, value_delimiter = ',', default_value = "1")]
     relays: Vec<u32>,
-    /// A further drain beside so many kept PUBLISHED rows.
+    /// Also measure a drain on a table that retains this many delivered events.
     #[arg(long, default_value_t = 0)]
     kept: u32,
-    /// A broker instead of the null sink; its client alone takes part.
+    /// Deliver to this broker instead of the null sink, and measure its client library as a baseline.
     #[arg(long, value_enum)]
     sink: Option<sinks::Kind>,
-    /// Libraries that take part, each the name of a directory of bench/peers.
+    /// Other libraries to compare with, named by their directory in bench/peers.
     #[arg(long = "peer", value_delimiter = ',', conflicts_with = "sink")]
     peers: Vec<String>,
 }
 
-/// Who drains.
+/// A way to drain the backlog: either the relay or one of the baselines.
 #[derive(Clone, Debug)]
 enum Variant {
-    /// So many relays at once.
+    /// The given number of concurrent relays.
     Relays(u32),
-    /// One relay, on a table with the kept rows.
+    /// One relay, on a table that retains many delivered events.
     WithRetainedRows,
-    /// The relay's statements without a relay.
+    /// The store's claim and settle calls in a loop, without a relay.
     Statements,
-    /// The least that PostgreSQL can do.
+    /// A minimal version of the claim protocol on PostgreSQL.
     Sketch,
-    /// The least that SQLite can do with this setting of `synchronous`.
+    /// A minimal claim-and-delete loop on SQLite, with the given `synchronous` setting.
     SqlLoop(&'static str),
-    /// With batches of this size.
+    /// A typical polling loop with the given batch size.
     Textbook(u32),
-    /// A library that does such work too.
+    /// A third-party queue library.
     Peer(Peer),
 }
 
@@ -94,7 +95,8 @@ impl Variant {
         }
     }
 
-    /// Whether it bounds the relay. The loop that does not flush its claims does less than is safe.
+    /// Returns whether this variant counts as an estimate of the database's maximum throughput. The SQLite
+    /// loop with `synchronous = NORMAL` does not, because it skips a flush that safe delivery requires.
     fn is_roofline(&self) -> bool {
         matches!(self, Self::Statements | Self::Sketch | Self::SqlLoop("FULL"))
     }
@@ -105,7 +107,7 @@ impl Variant {
             all.push(Self::WithRetainedRows);
         }
         all.push(Self::Statements);
-        // They delete.
+        // These baselines always delete rows, so they are not comparable with `published = "keep"`.
         if options.published == Published::Delete {
             match engine {
                 Engine::Postgres => all.push(Self::Sketch),
@@ -121,26 +123,25 @@ impl Variant {
     }
 }
 
-/// Where rows go.
+/// The sink configuration and the name of the topic, queue or stream to deliver to.
 #[derive(Clone)]
 struct Destination {
     sink: Value,
     name: String,
 }
 
-/// Where the runs take place.
+/// The servers and settings that all runs share.
 struct Fixture {
     server: Server,
     work: Workload,
     published: Published,
-    /// The database with the kept rows.
+    /// The database with retained events, if `--kept` is set.
     kept: Option<Database>,
     broker: Option<Broker>,
     broker_processes: Vec<Pid>,
     destination: Destination,
 }
 
-/// Measures.
 pub(crate) async fn run(engine: Engine, work: Workload, options: Options) -> Result<Report> {
     let peers = options.peers.iter().map(|name| Peer::build(name)).collect::<Result<_>>()?;
     let server = Server::start(engine)?;
@@ -183,7 +184,7 @@ pub(crate) async fn run(engine: Engine, work: Workload, options: Options) -> Res
     Ok(report)
 }
 
-/// How the first contender, a relay, stands to the others and to what bounds it.
+/// Reports the throughput of the first variant, which is always the relay, relative to each of the others.
 fn ratios(report: &mut Report, variants: &[Variant], costs: &[Vec<Cost>], clients: &[f64]) {
     let (name, relay) = (variants[0].name(), rates(&costs[0]));
     let mut roofline = vec![0.0; relay.len()];
@@ -222,7 +223,8 @@ fn title(engine: Engine, work: &Workload, options: &Options) -> String {
 }
 
 impl Fixture {
-    /// What a drain has cost; with the database in which a single relay has worked.
+    /// Measures one drain. For a single relay, also returns the database so that the caller can read its
+    /// table statistics.
     async fn round(&self, variant: &Variant) -> Result<(Cost, Option<Database>)> {
         let Self { server, work, .. } = self;
         let cost = match variant {
@@ -246,7 +248,7 @@ impl Fixture {
         Ok((cost, (relays == 1).then_some(database)))
     }
 
-    /// The relays' own program, its start and its end included.
+    /// Drains a backlog with `outbox run --once`. The measurement includes process startup and shutdown.
     async fn drain(&self, database: &Database, relays: u32) -> Result<Cost> {
         let directory = tempfile::tempdir()?;
         let config = self.config(directory.path(), &database.url)?;
@@ -295,7 +297,7 @@ async fn textbook_round(server: &Server, work: &Workload) -> Result<Cost> {
     Ok(cost)
 }
 
-/// A configuration with one queue to the null sink; returns its path.
+/// Writes a configuration file with one queue and the null sink, and returns its path.
 pub(crate) fn null_config(directory: &Path, url: &str, work: &Workload) -> Result<PathBuf> {
     write_config(directory, url, work, Published::Delete, &json!({ "type": "null" }), "nowhere")
 }
@@ -315,7 +317,7 @@ fn write_config(
         work.batch,
         published.name()
     );
-    // Strings and booleans are the same in JSON and TOML.
+    // Strings and booleans have the same syntax in JSON and TOML.
     for (key, value) in sink.as_object().context("a sink's options")? {
         text += &format!("{key} = {value}\n");
     }
@@ -323,23 +325,23 @@ fn write_config(
     Ok(path)
 }
 
-/// The relay's program, built beside this one.
+/// Returns the path of the `outbox` binary, which must be in the same directory as this executable.
 fn binary() -> Result<PathBuf> {
     let path = std::env::current_exe()?.with_file_name("outbox");
     ensure!(path.exists(), "build the relay first: cargo build --release -p outbox-relay");
     Ok(path)
 }
 
-/// A command of the relay.
+/// Builds an `outbox` command with the given configuration file and arguments.
 pub(crate) fn command(config: &Path, arguments: &[&str]) -> Result<Command> {
     let mut command = Command::new(binary()?);
     command.arg("--config").arg(config).args(arguments).env("RUST_LOG", "warn").stdout(Stdio::null());
-    // It would be taken for a setting of the relay.
+    // The relay would treat this variable as an unknown setting and log a warning.
     command.env_remove("OUTBOX_TEST_KAFKA_LIBS");
     Ok(command)
 }
 
-/// Runs a command of the relay to its end.
+/// Runs an `outbox` command and checks that it succeeds.
 pub(crate) fn outbox(config: &Path, arguments: &[&str]) -> Result<()> {
     let status = command(config, arguments)?.status().context("starting the relay")?;
     ensure!(status.success(), "outbox {arguments:?} ended with {status}");

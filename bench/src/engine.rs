@@ -1,4 +1,4 @@
-//! The databases the workloads run on: private, started here, gone at the end.
+//! Creates the temporary databases that the benchmarks run on.
 
 use anyhow::Result;
 use clap::ValueEnum;
@@ -6,7 +6,7 @@ use outbox_tests::postgres::{Options, Postgres};
 use sqlx::{Connection, SqliteConnection};
 use tempfile::TempDir;
 
-/// Which database.
+/// The database engine to benchmark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Engine {
     /// A private PostgreSQL server with fsync on and otherwise default settings.
@@ -15,13 +15,13 @@ pub(crate) enum Engine {
     Sqlite,
 }
 
-/// A place for databases.
+/// A source of temporary databases. Only PostgreSQL needs a server process.
 pub(crate) enum Server {
     Postgres(Box<Postgres>),
     Sqlite,
 }
 
-/// An empty database; a SQLite file goes with it.
+/// A temporary database. On SQLite, dropping it deletes the file.
 pub(crate) struct Database {
     pub(crate) url: String,
     _directory: Option<TempDir>,
@@ -32,7 +32,7 @@ impl Server {
         Self::with_settings(engine, &[])
     }
 
-    /// PostgreSQL's settings, `name=value`.
+    /// Starts a server with extra PostgreSQL settings, each written as `name=value`.
     pub(crate) fn with_settings(engine: Engine, settings: &[&str]) -> Result<Self> {
         if engine == Engine::Sqlite {
             return Ok(Self::Sqlite);
@@ -63,7 +63,7 @@ impl Server {
     }
 }
 
-/// Opens a SQLite database as the relay sets it up.
+/// Opens a SQLite database with the relay's default journal mode and `synchronous` setting.
 pub(crate) async fn open_sqlite(url: &str) -> Result<SqliteConnection> {
     let options: sqlx::sqlite::SqliteConnectOptions = url.parse()?;
     let options = options

@@ -1,4 +1,4 @@
-//! A backlog of which some events are refused once and tried again, beside the same backlog without a refusal.
+//! The `failures` benchmark: measures how much throughput drops when some events fail their first attempt.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,10 +13,9 @@ use crate::producers::CountingSink;
 use crate::report::Report;
 use crate::workload::Workload;
 
-/// Each refused event is due again after this time: not what is measured.
+/// Kept short so that the benchmark measures the cost of retrying rather than the backoff.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 
-/// Measures.
 pub(crate) async fn run(engine: Engine, work: Workload, one_in: u64) -> Result<Report> {
     let server = Server::start(engine)?;
     let (mut baseline, mut with_failures) = (Vec::new(), Vec::new());
@@ -35,7 +34,7 @@ pub(crate) async fn run(engine: Engine, work: Workload, one_in: u64) -> Result<R
     Ok(report)
 }
 
-/// Events a second until all are delivered.
+/// Drains a backlog and returns the throughput in events per second.
 async fn drain(server: &Server, work: &Workload, fail_every: u64) -> Result<f64> {
     let database = server.fresh_database().await?;
     let store = in_process::open(server.engine(), &database).await?;

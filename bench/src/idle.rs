@@ -1,7 +1,8 @@
-//! How soon an idle relay delivers one event, and what it costs while nothing comes.
+//! The `idle` benchmark: measures the delivery latency of single events and the resource usage of an idle
+//! relay.
 //!
-//! Latency is the time from the moment the application's commit has returned to the sink's answer; events come one at a
-//! time, far enough apart for the relay to be idle again.
+//! Latency is the time from the return of the application's commit to the sink's acknowledgement. Events are
+//! spaced far enough apart for the relay to become idle again.
 
 use std::time::{Duration, Instant};
 
@@ -15,22 +16,21 @@ use crate::report::Report;
 use crate::timed_relay::TimedRelay;
 use crate::workload::percentile;
 
-/// Apart by at least this much, and at most twice as much.
+/// The pause between events is chosen at random between this value and twice this value.
 const MIN_EVENT_INTERVAL: Duration = Duration::from_millis(20);
-/// How long nothing comes.
+/// How long to measure resource usage while there are no events.
 const IDLE_DURATION: Duration = Duration::from_secs(10);
 
-/// What one round saw.
+/// The results of one run.
 struct Round {
-    /// Milliseconds, sorted.
+    /// Sorted delivery latencies in milliseconds.
     latencies: Vec<f64>,
-    /// Share of a core while nothing came.
+    /// The fraction of one core used while idle.
     cpu: f64,
-    /// Statements a second on the server while nothing came.
+    /// PostgreSQL statements per second while idle.
     statements: Option<f64>,
 }
 
-/// Measures.
 pub(crate) async fn run(engine: Engine, events: u32, runs: u32) -> Result<Report> {
     let server = Server::start(engine)?;
     let mut rounds = Vec::new();
@@ -45,7 +45,7 @@ pub(crate) async fn run(engine: Engine, events: u32, runs: u32) -> Result<Report
         let latencies = rounds.iter().map(|round| percentile(&round.latencies, quantile));
         report.line(format!("commit to acknowledgement: {name}"), "ms", latencies.collect());
     }
-    // A run alone has too few events for these.
+    // Combine all runs, because a single run has too few samples for these percentiles.
     let mut all: Vec<f64> = rounds.iter().flat_map(|round| round.latencies.iter().copied()).collect();
     all.sort_by(f64::total_cmp);
     for (name, quantile) in [("p99.9", 0.999), ("max", 1.0)] {
@@ -73,7 +73,7 @@ async fn round(server: &Server, events: u32) -> Result<Round> {
     Ok(Round { latencies, cpu, statements })
 }
 
-/// Cost while nothing comes.
+/// Returns the CPU usage and the statement rate of the idle relay.
 async fn measure_idle(writer: &mut Writer) -> Result<(f64, Option<f64>)> {
     let (cpu, transactions) = (process_cpu()?, writer.transactions().await?);
     sleep(IDLE_DURATION).await;
@@ -84,11 +84,11 @@ async fn measure_idle(writer: &mut Writer) -> Result<(f64, Option<f64>)> {
     Ok((cpu, statements))
 }
 
-/// CPU time that this process has used.
+/// Returns the CPU time that this process has used.
 fn process_cpu() -> Result<Duration> {
     let mut nanos = 0;
     for thread in std::fs::read_dir("/proc/self/task")? {
-        // A thread may end meanwhile.
+        // Ignore read errors, because the thread may have exited since it was listed.
         let Ok(stat) = std::fs::read_to_string(thread?.path().join("schedstat")) else { continue };
         nanos += stat.split(' ').next().and_then(|field| field.parse::<u64>().ok()).unwrap_or(0);
     }

@@ -1,4 +1,4 @@
-//! A relay inside the bench's own process, for workloads whose sink looks at what it gets.
+//! Runs a relay inside the benchmark process, for benchmarks that need a custom sink.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +15,8 @@ use outbox_sweeper::SweeperSettings;
 
 use crate::engine::{Database, Engine};
 
-/// The default queue to one sink; delivered rows are deleted, and retries come after `retry`, without end.
+/// Builds a relay that delivers the default queue to `sink` and deletes delivered events. Failed events are
+/// retried at the fixed interval `retry`, with no practical limit on attempts.
 pub(crate) fn relay(
     store: &Arc<dyn Store>,
     batch: u32,
@@ -44,7 +45,7 @@ pub(crate) fn relay(
     Relay::new(parts).map_err(anyhow::Error::msg)
 }
 
-/// A migrated store on an empty database.
+/// Opens a store on `database` and applies the migrations.
 pub(crate) async fn open(engine: Engine, database: &Database) -> Result<Arc<dyn Store>> {
     let store: Arc<dyn Store> = match engine {
         Engine::Postgres => {

@@ -1,4 +1,4 @@
-//! Workloads of the outbox relay, each beside something measured in the same run. See README.md.
+//! Benchmarks for the outbox relay. `bench/README.md` describes the method and the baselines.
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
 mod backlog;
@@ -33,105 +33,105 @@ use crate::engine::Engine;
 use crate::report::Report;
 use crate::workload::Workload;
 
-/// Measures the relay on private databases that it starts itself.
+/// Benchmark the outbox relay on temporary databases and brokers.
 #[derive(Parser)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
-    /// Writes the figures there as JSON too.
+    /// Also write the results to this file as JSON.
     #[arg(long, global = true)]
     json: Option<PathBuf>,
 }
 
 #[derive(Subcommand)]
 enum Command {
-    /// A backlog drained, beside rooflines and the textbook loop.
+    /// Measure how fast the relay drains a backlog, compared with plain SQL baselines.
     Drain {
-        /// The database.
+        /// The database engine.
         engine: Engine,
         #[command(flatten)]
         work: Workload,
         #[command(flatten)]
         options: drain::Options,
     },
-    /// One key blocked with as many followers as there are rows of other keys, beside the same backlog unblocked.
+    /// Measure how a blocked key with many waiting events affects other keys.
     Blocked {
-        /// The database.
+        /// The database engine.
         engine: Engine,
         #[command(flatten)]
         work: Workload,
     },
-    /// A backlog of which some events are refused once, beside the same without a refusal.
+    /// Measure throughput when some events fail their first attempt.
     Failures {
-        /// The database.
+        /// The database engine.
         engine: Engine,
         #[command(flatten)]
         work: Workload,
-        /// One in so many events is refused.
+        /// Fail the first attempt of every Nth event.
         #[arg(long, default_value_t = 33)]
         one_in: u64,
     },
-    /// Many events committed at once beside an idle relay: how long each waits, and until none does.
+    /// Measure delivery latency after many events are committed in one transaction.
     Burst {
-        /// The database.
+        /// The database engine.
         engine: Engine,
-        /// Events of a burst.
+        /// Number of events in the transaction.
         #[arg(long, default_value_t = 50_000)]
         rows: u32,
-        /// Runs.
+        /// Number of runs.
         #[arg(long, default_value_t = 5)]
         runs: u32,
     },
-    /// Producers beside the relay: their rate and waits with and without it, and how soon their events are delivered.
+    /// Measure delivery latency and the relay's effect on producers under continuous load.
     Sustained {
-        /// The database.
+        /// The database engine.
         engine: Engine,
         #[command(flatten)]
         load: sustained::Load,
     },
-    /// A snapshot that is held on PostgreSQL beside a backlog that stays.
+    /// Measure the effect of a long-running PostgreSQL transaction on throughput and latency.
     Pinned {
         #[command(flatten)]
         load: pinned::Load,
     },
-    /// Single events to an idle relay: latency from commit to acknowledgement, and what idling costs.
+    /// Measure the latency of single events and the resource usage of an idle relay.
     Idle {
-        /// The database.
+        /// The database engine.
         engine: Engine,
-        /// Events in a run.
+        /// Number of events per run.
         #[arg(long, default_value_t = 1000)]
         events: u32,
-        /// Runs.
+        /// Number of runs.
         #[arg(long, default_value_t = 3)]
         runs: u32,
     },
-    /// A business transaction with and without an outbox row, and events in batches beside single ones.
+    /// Measure how much writing events adds to an application's transaction.
     Enqueue {
-        /// The database.
+        /// The database engine.
         engine: Engine,
         #[command(flatten)]
         load: enqueue::Load,
     },
-    /// A broker's sink beside its client alone: no database.
+    /// Compare a broker sink with the broker's client library, without a database.
     Sink {
-        /// The broker.
+        /// The broker to publish to.
         broker: sinks::Kind,
         #[command(flatten)]
         work: Workload,
     },
-    /// The http sink beside its client alone: no database.
+    /// Compare the HTTP sink with a plain HTTP client, without a database.
     Http {
         #[command(flatten)]
         work: Workload,
     },
-    /// One queue to a sink that is up, beside another with a backlog whose sink is down.
+    /// Measure a queue's throughput while another queue's sink is unavailable.
     Bulkhead {
-        /// The database.
+        /// The database engine.
         engine: Engine,
         #[command(flatten)]
         work: Workload,
     },
-    /// SQLite beside an application that commits every 10 ms, with and without the relay.
+    /// Measure an application's commit latency on SQLite, with and without a busy relay.
     Beside {
         #[command(flatten)]
         work: Workload,

@@ -1,4 +1,5 @@
-//! Libraries that drain such a backlog too, each a small program of `peers/` that is built here.
+//! Builds and runs the programs in `bench/peers`, which drain the same backlog with third-party queue
+//! libraries.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -10,16 +11,16 @@ use crate::cost::{Cost, Meter};
 use crate::engine::Server;
 use crate::workload::Workload;
 
-/// A peer's program, ready to run.
+/// A built benchmark program for one third-party library.
 #[derive(Clone, Debug)]
 pub(crate) struct Peer {
     name: String,
-    /// The program and its first arguments.
+    /// The executable, followed by its fixed arguments.
     command: Vec<PathBuf>,
 }
 
 impl Peer {
-    /// Builds the peer of that name.
+    /// Builds the program in `bench/peers/<name>`.
     pub(crate) fn build(name: &str) -> Result<Self> {
         let home = Path::new(env!("CARGO_MANIFEST_DIR")).join("peers");
         let source = home.join(name);
@@ -39,7 +40,8 @@ impl Peer {
         &self.name
     }
 
-    /// A drain; the rate is the peer's own, from its first look to the last acknowledgement, its start left out.
+    /// Measures one drain. The program reports its own throughput, timed from its first poll to its last
+    /// acknowledgement, so startup is excluded.
     pub(crate) async fn round(&self, server: &Server, work: &Workload) -> Result<Cost> {
         let database = server.fresh_database().await?;
         self.run(&database.url, work, "fill")?;
@@ -50,7 +52,7 @@ impl Peer {
         Ok(cost)
     }
 
-    /// Fills or drains a database; returns what it prints.
+    /// Runs the program's `fill` or `drain` subcommand and returns its standard output.
     fn run(&self, url: &str, work: &Workload, subcommand: &str) -> Result<String> {
         let (program, arguments) = self.command.split_first().context("no program")?;
         let mut command = Command::new(program);
@@ -64,7 +66,7 @@ impl Peer {
     }
 }
 
-/// Where peers are built: `bench/peers` in the target directory that holds this program.
+/// Returns the build directory for peers, which is `bench/peers` under Cargo's target directory.
 fn target() -> Result<PathBuf> {
     let exe = std::env::current_exe()?;
     let target = exe.ancestors().nth(2).context("this program lies in no target directory")?;

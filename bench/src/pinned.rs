@@ -1,7 +1,8 @@
-//! A snapshot that somebody holds on PostgreSQL, with a transaction id: vacuum can remove nothing that was deleted since.
+//! The `pinned` benchmark: measures the effect of a long-running PostgreSQL transaction, whose snapshot
+//! prevents vacuum from removing dead rows.
 //!
-//! One run first goes without it and then with it for long. Compared are the last seconds of both: the rate at which a
-//! backlog that stays is drained, and the latency at a fixed rate.
+//! It measures throughput on a constantly refilled backlog, then latency at a fixed event rate. Each is
+//! measured once before the transaction starts and again just before it ends.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -22,36 +23,35 @@ use crate::producers::{CountingSink, DeliveryLog, Producers};
 use crate::report::Report;
 use crate::workload::percentile;
 
-/// Rows that are inserted at once.
+/// The number of rows in each INSERT that refills the backlog.
 const REFILL_ROWS: u64 = 1_000;
 
-/// How long and how much.
+/// Command-line options of the `pinned` benchmark.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Load {
-    /// Seconds that the snapshot is held for, in each part.
+    /// How long to keep the transaction open, in seconds.
     #[arg(long, default_value_t = 300)]
     seconds: u64,
-    /// Seconds without it before, and of the ends that are compared.
+    /// Length of the warm-up and of each measurement window, in seconds.
     #[arg(long, default_value_t = 30)]
     end: u64,
-    /// Rows that wait at any time.
+    /// Number of pending events to maintain.
     #[arg(long, default_value_t = 20_000)]
     backlog: u64,
-    /// One in so many events is refused once and tried again; 0 for none.
+    /// Fail the first attempt of every Nth event (0 disables failures).
     #[arg(long, default_value_t = 33)]
     refused: u64,
-    /// Events a second of the second part; 0 leaves it out.
+    /// Events per second for the latency measurement (0 skips it).
     #[arg(long, default_value_t = 2_000)]
     rate: u32,
     /// Payload size in bytes.
     #[arg(long, default_value_t = 500)]
     payload: usize,
-    /// Keys.
+    /// Number of distinct ordering keys.
     #[arg(long, default_value_t = 5_000)]
     keys: u32,
 }
 
-/// Measures.
 pub(crate) async fn run(load: Load) -> Result<Report> {
     let server = Server::start(Engine::Postgres)?;
     let mut report = Report::new(format!(
@@ -83,7 +83,7 @@ pub(crate) async fn run(load: Load) -> Result<Report> {
     Ok(report)
 }
 
-/// A session that holds a snapshot and a transaction id until it is dropped.
+/// Opens a connection that holds a snapshot and a transaction id until it is dropped.
 async fn hold_snapshot(database: &Database) -> Result<PgConnection> {
     let mut db = PgConnection::connect(&database.url).await?;
     sqlx::raw_sql("BEGIN ISOLATION LEVEL REPEATABLE READ").execute(&mut db).await?;
@@ -91,7 +91,7 @@ async fn hold_snapshot(database: &Database) -> Result<PgConnection> {
     Ok(db)
 }
 
-/// Rates of the ends without and with the snapshot.
+/// Returns the throughput without and with the long-running transaction.
 async fn backlog(server: &Server, load: &Load) -> Result<[f64; 2]> {
     let database = server.fresh_database().await?;
     let store = in_process::open(server.engine(), &database).await?;
@@ -127,10 +127,10 @@ async fn backlog(server: &Server, load: &Load) -> Result<[f64; 2]> {
     Ok([baseline, held])
 }
 
-/// Connections that refill the backlog, so that the relay is what is measured.
+/// Several connections refill the backlog, so that inserting is not the bottleneck.
 const REFILL_CONNECTIONS: usize = 2;
 
-/// Inserts as soon as fewer rows wait.
+/// Inserts more events whenever the backlog falls below `load.backlog`.
 async fn refill(
     url: String,
     load: Load,
@@ -156,7 +156,7 @@ async fn refill(
     Ok(())
 }
 
-/// Latencies of the ends without and with the snapshot, in milliseconds, sorted.
+/// Returns the sorted latencies in milliseconds, without and with the long-running transaction.
 async fn latency(server: &Server, load: &Load) -> Result<[Vec<f64>; 2]> {
     let database = server.fresh_database().await?;
     let store = in_process::open(server.engine(), &database).await?;
@@ -189,7 +189,7 @@ async fn latency(server: &Server, load: &Load) -> Result<[Vec<f64>; 2]> {
 }
 
 impl DeliveryLog {
-    /// Latencies of what is committed from now on for so long.
+    /// Waits for `window`, then returns the latencies of the events committed and delivered during that time.
     async fn measure_latencies(&self, window: Duration) -> Vec<f64> {
         let since = Instant::now();
         sleep(window).await;

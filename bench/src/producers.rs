@@ -1,4 +1,4 @@
-//! Applications that insert events, and sinks that tell what was delivered.
+//! Simulated producers, and sinks that record or count the delivered events.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use crate::engine::{Engine, open_sqlite};
 
-/// One connection of an application.
+/// A producer's database connection.
 pub(crate) enum Writer {
     Postgres(PgConnection),
     Sqlite(SqliteConnection),
@@ -47,7 +47,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Transactions that the server has committed in this database, this session's own included.
+    /// Returns the number of transactions committed in this database, including this session's. Returns
+    /// `None` on SQLite.
     pub(crate) async fn transactions(&mut self) -> Result<Option<i64>> {
         let sql = "SELECT xact_commit FROM pg_stat_database WHERE datname = current_database()";
         match self {
@@ -57,7 +58,7 @@ impl Writer {
     }
 }
 
-/// Producers on connections of their own, one event a transaction.
+/// A group of producers. Each has its own connection and commits one event per transaction.
 #[derive(Clone, Debug)]
 pub(crate) struct Producers {
     pub(crate) engine: Engine,
@@ -65,12 +66,13 @@ pub(crate) struct Producers {
     pub(crate) connections: u32,
     pub(crate) keys: u32,
     pub(crate) payload: String,
-    /// Events a second of all together, whether or not the database keeps up; `None`: as fast as it goes.
+    /// The combined target rate in events per second, or `None` for no limit. Producers that fall behind
+    /// insert without pausing until they catch up.
     pub(crate) rate: Option<u32>,
 }
 
 impl Producers {
-    /// Inserts until told to stop; returns how long each commit took, sorted, in milliseconds.
+    /// Inserts events until `stop` is cancelled, and returns the sorted commit latencies in milliseconds.
     pub(crate) async fn run(self, stop: CancellationToken, log: Arc<DeliveryLog>) -> Result<Vec<f64>> {
         let mut tasks = JoinSet::new();
         for _ in 0..self.connections {
@@ -105,14 +107,14 @@ impl Producers {
     }
 }
 
-/// When an event was committed and when it was delivered; one may be seen before the other.
+/// The commit and acknowledgement times of an event. They can be recorded in either order.
 #[derive(Clone, Copy, Default)]
 struct Times {
     committed: Option<Instant>,
     acked: Option<Instant>,
 }
 
-/// The times of each event.
+/// Records when each event was committed and acknowledged.
 #[derive(Default)]
 pub(crate) struct DeliveryLog {
     seen: Mutex<HashMap<Uuid, Times>>,
@@ -123,7 +125,7 @@ impl DeliveryLog {
         self.with_times(|seen| seen.entry(id).or_default().committed = Some(Instant::now()));
     }
 
-    /// How many were inserted and how many of them were delivered.
+    /// Returns the number of committed events and the number of acknowledged events.
     pub(crate) fn counts(&self) -> (usize, usize) {
         self.with_times(|seen| {
             let committed = seen.values().filter(|times| times.committed.is_some());
@@ -132,8 +134,8 @@ impl DeliveryLog {
         })
     }
 
-    /// Milliseconds from commit to acknowledgement of the events committed since, sorted. An acknowledgement may come
-    /// before the application knows of its commit: that is none.
+    /// Returns the sorted delivery latencies, in milliseconds, of events committed at or after `since`. If an
+    /// event was acknowledged before the producer's commit returned, its latency counts as zero.
     pub(crate) fn latencies_ms(&self, since: Instant) -> Vec<f64> {
         self.with_times(|seen| {
             let both = seen.values().filter_map(|times| times.committed.zip(times.acked));
@@ -150,7 +152,7 @@ impl DeliveryLog {
         change(&mut self.seen.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Until all that was inserted is delivered.
+    /// Waits until every committed event has been delivered.
     pub(crate) async fn caught_up(&self) {
         loop {
             let (committed, acked) = self.counts();
@@ -162,7 +164,7 @@ impl DeliveryLog {
     }
 }
 
-/// Takes everything and notes when.
+/// Accepts every event and records the time of its first delivery.
 #[async_trait]
 impl Sink for DeliveryLog {
     fn kind(&self) -> &'static str {
@@ -190,14 +192,15 @@ impl Sink for DeliveryLog {
     async fn close(&self) {}
 }
 
-/// Counts what it takes, and refuses one in so many at first.
+/// A sink that counts delivered events and can fail some first attempts.
 pub(crate) struct CountingSink {
     delivered: AtomicU64,
     fail_every: u64,
 }
 
 impl CountingSink {
-    /// Refuses one in so many; none at 0.
+    /// Creates a sink that fails the first attempt of one in every `fail_every` events. Zero disables
+    /// failures.
     pub(crate) fn new(fail_every: u64) -> Self {
         Self { delivered: AtomicU64::new(0), fail_every }
     }
@@ -206,7 +209,7 @@ impl CountingSink {
         self.delivered.load(Ordering::Relaxed)
     }
 
-    /// Events a second from now on for so many seconds.
+    /// Waits for `seconds` and returns the throughput during that time, in events per second.
     pub(crate) async fn measure_rate(&self, seconds: u64) -> f64 {
         let (before, start) = (self.delivered(), Instant::now());
         sleep(Duration::from_secs(seconds)).await;
@@ -228,7 +231,7 @@ impl Sink for CountingSink {
         let (mut keys, mut delivered) = (HashSet::new(), 0);
         let mut answer = |message: &Message<'_>| {
             let event = message.event;
-            // The rest of a refused event's key waits for it.
+            // To preserve order, do not send later events with the same key as a failed event.
             if keys.contains(&event.aggregate_id) {
                 return Answer::Unsent;
             }

@@ -1,4 +1,4 @@
-//! What a workload has measured, as a Markdown table for people and as JSON for programs.
+//! Formats benchmark results as a Markdown table or as JSON.
 
 use std::fmt::{self, Display, Formatter};
 
@@ -6,15 +6,15 @@ use serde::Serialize;
 
 use crate::workload::Summary;
 
-/// Figures of some contenders in interleaved runs.
+/// The results of one benchmark.
 #[derive(Debug, Serialize)]
 pub(crate) struct Report {
-    /// What was done: the workload and the engine.
+    /// Describes the workload and the database engine.
     title: String,
     lines: Vec<Line>,
 }
 
-/// One figure in each run.
+/// One measurement, with its value in each run and their summary.
 #[derive(Debug, Serialize)]
 struct Line {
     name: String,
@@ -30,7 +30,7 @@ impl Report {
         Self { title, lines: Vec::new() }
     }
 
-    /// A figure with its unit, one a run; left out when no run has it.
+    /// Adds a measurement with one value per run. Does nothing if `runs` is empty.
     pub(crate) fn line(&mut self, name: impl Into<String>, unit: &'static str, runs: Vec<f64>) {
         if !runs.is_empty() {
             let Summary { median, min, max } = Summary::of(runs.clone());
@@ -38,13 +38,15 @@ impl Report {
         }
     }
 
-    /// How two figures stand to each other, run by run: neighbours in time saw the same machine.
+    /// Adds the ratio of two measurements. It is computed per run, so that drift in the machine's speed
+    /// affects both values equally.
     pub(crate) fn ratio(&mut self, name: impl Into<String>, of: &[f64], to: &[f64]) {
         self.line(name, "ratio", of.iter().zip(to).map(|(of, to)| of / to).collect());
     }
 }
 
-/// Three significant digits are more than a run repeats.
+/// Formats a value with fewer decimals as it grows. Results are not repeatable beyond three significant
+/// digits.
 fn format_value(value: f64) -> String {
     match value.abs() {
         size if size >= 100.0 => format!("{value:.0}"),

@@ -1,4 +1,5 @@
-//! The least that a drain can cost: claim and settle statements back to back on one connection, without a relay.
+//! Estimates the database's maximum throughput (the roofline) by running claim and settle statements in a
+//! loop, without a relay.
 
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use crate::engine::Server;
 use crate::in_process;
 use crate::workload::Workload;
 
-/// The statements that the relay sends, by the store alone.
+/// Measures the store's real claim and settle calls.
 pub(crate) async fn store_loop(server: &Server, work: &Workload, published: Published) -> Result<Cost> {
     let database = server.fresh_database().await?;
     let store = in_process::open(server.engine(), &database).await?;
@@ -37,7 +38,7 @@ pub(crate) async fn store_loop(server: &Server, work: &Workload, published: Publ
     Ok(cost)
 }
 
-/// The sketch of the protocol on PostgreSQL, which deletes what it has drained.
+/// Measures the minimal PostgreSQL protocol in `bench/sketch`, which deletes the rows that it drains.
 pub(crate) async fn sketch(server: &Server, work: &Workload) -> Result<Cost> {
     let database = server.fresh_database().await?;
     let mut db = PgConnection::connect(&database.url).await?;
@@ -79,8 +80,8 @@ async fn drain_sketch(db: &mut PgConnection, batch: u32) -> Result<u64> {
     }
 }
 
-/// A bare SQL loop on SQLite: claim in one transaction, delete in the next; no order, no lease. `synchronous` says which
-/// commits are flushed.
+/// Measures a minimal SQLite loop that claims a batch in one transaction and deletes it in the next. The loop
+/// has no ordering or leases. `synchronous` sets the pragma of the same name.
 pub(crate) async fn sql_loop(server: &Server, work: &Workload, synchronous: &str) -> Result<Cost> {
     let database = server.fresh_database().await?;
     in_process::open(server.engine(), &database).await?.close().await;

@@ -1,4 +1,5 @@
-//! SQLite beside an application: how long a small transaction every 10 ms waits, alone and while the relay drains.
+//! The `beside` benchmark: measures the commit latency of an application on SQLite, with and without a relay
+//! draining a backlog in the same file.
 
 use std::process::Child;
 use std::time::{Duration, Instant};
@@ -15,13 +16,12 @@ use crate::workload::{Workload, percentile};
 const COMMIT_INTERVAL: Duration = Duration::from_millis(10);
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Waits of the application's transactions in milliseconds, and how long the phase took.
+/// The sorted commit latencies and the total duration of one phase.
 struct Phase {
     latencies_ms: Vec<f64>,
     elapsed: Duration,
 }
 
-/// Measures.
 pub(crate) async fn run(work: Workload) -> Result<Report> {
     let server = Server::start(Engine::Sqlite)?;
     let (mut without_relay, mut with_relay) = (Vec::new(), Vec::new());

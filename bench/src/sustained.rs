@@ -1,8 +1,8 @@
-//! Producers and the relay together on one database.
+//! The `sustained` benchmark: runs producers and a relay on the same database.
 //!
-//! First with and without the relay's program beside the producers, each on its own connection: as fast as they go, and at
-//! a fixed rate. Then to a relay in this process at ever higher rates, whether or not the database keeps up: how soon
-//! events are delivered and what backlog is left.
+//! The first part measures the producers with and without a relay process, both at full speed and at a fixed
+//! rate. The second part raises the rate step by step, and measures the delivery latency and remaining
+//! backlog of an in-process relay.
 
 use std::process::Child;
 use std::sync::Arc;
@@ -24,42 +24,43 @@ use crate::workload::{Workload, percentile};
 
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// How much is produced.
+/// Command-line options of the `sustained` benchmark.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Load {
-    /// Connections that producers insert on.
+    /// Number of producer connections.
     #[arg(long, default_value_t = 8)]
     connections: u32,
-    /// Seconds of each phase.
+    /// Duration of each phase in seconds.
     #[arg(long, default_value_t = 10)]
     seconds: u64,
-    /// Events a second at which commits are compared with and without the relay.
+    /// Events per second at which to compare commit latency with and without the relay.
     #[arg(long, default_value_t = 1_000)]
     rate: u32,
-    /// Events a second of the second part, which ends where the backlog grows or the producers fall behind.
+    /// Rates at which to measure delivery latency, in events per second. Higher rates are skipped once the
+    /// relay or the producers fall behind.
     #[arg(long, value_delimiter = ',', default_value = "500,1000,2000,4000,8000")]
     rates: Vec<u32>,
     /// Payload size in bytes.
     #[arg(long, default_value_t = 500)]
     payload: usize,
-    /// Keys.
+    /// Number of distinct ordering keys.
     #[arg(long, default_value_t = 5_000)]
     keys: u32,
-    /// Interleaved runs of each.
+    /// Number of runs of each variant.
     #[arg(long, default_value_t = 3)]
     runs: u32,
 }
 
-/// What producers saw.
+/// The producers' throughput and commit latencies during one phase.
 struct Phase {
     rate: f64,
     latencies_ms: Vec<f64>,
-    /// Events that waited when the producers stopped, and the seconds until none did.
+    /// The number of undelivered events when the producers stopped.
     backlog: f64,
     catch_up_secs: f64,
 }
 
-/// Producers at a fixed rate, or as fast as they go, without and with the relay.
+/// The results with and without the relay at one target rate. A rate of `None` means full speed.
 struct ProducerComparison {
     rate: Option<u32>,
     without_relay: Vec<Phase>,
@@ -97,7 +98,7 @@ impl ProducerComparison {
     }
 }
 
-/// What came of a fixed rate.
+/// The results of the latency measurement at one target rate.
 struct RateStep {
     produced: f64,
     latencies_ms: Vec<f64>,
@@ -105,13 +106,13 @@ struct RateStep {
 }
 
 impl RateStep {
-    /// Whether a higher rate would show more: what waits at the end came within the last half second.
+    /// Returns whether the producers reached 90% of `rate` and the relay ended less than half a second
+    /// behind.
     fn keeps_up(&self, rate: u32) -> bool {
         self.backlog < f64::from(rate) / 2.0 && self.produced > f64::from(rate) * 0.9
     }
 }
 
-/// Measures.
 pub(crate) async fn run(engine: Engine, load: Load) -> Result<Report> {
     let server = Server::start(engine)?;
     let mut comparisons = [None, Some(load.rate)].map(|rate| ProducerComparison {
@@ -171,7 +172,7 @@ async fn phase(server: &Server, load: &Load, rate: Option<u32>, with_relay: bool
     let config = null_config(directory.path(), &database.url, &work)?;
     let relay = with_relay.then(|| anyhow::Ok(command(&config, &["run"])?.spawn()?)).transpose()?;
     if with_relay {
-        // The time that it takes to start is not part of the phase.
+        // Exclude the relay's startup from the measurement.
         sleep(Duration::from_secs(1)).await;
     }
     let (stop, log, start) = (CancellationToken::new(), Arc::new(DeliveryLog::default()), Instant::now());
@@ -190,7 +191,7 @@ async fn phase(server: &Server, load: &Load, rate: Option<u32>, with_relay: bool
     Ok(Phase { rate, latencies_ms, backlog, catch_up_secs })
 }
 
-/// Seconds until nothing waits any more.
+/// Waits for the backlog to drain, stops the relay, and returns the wait in seconds.
 async fn stop_when_drained(mut relay: Child, engine: Engine, url: &str) -> Result<f64> {
     let start = Instant::now();
     while unsettled(engine, url).await? > 0 {

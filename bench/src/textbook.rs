@@ -1,5 +1,7 @@
-//! The loop that most applications write first, to compare with: an index on status and created_at, `jsonb`, a batch
-//! claimed by one UPDATE and settled by another. No order per key, no leases, no fence.
+//! The textbook baseline: a typical polling outbox that an application might implement itself.
+//!
+//! It indexes `(status, created_at)`, stores payloads as `jsonb`, and uses one UPDATE to claim a batch and
+//! another to settle it. It has no per-key ordering, leases or protection against stale pollers.
 
 use anyhow::Result;
 use sqlx::{Connection, PgConnection, Row, SqliteConnection};
@@ -50,28 +52,26 @@ const SQLITE_SETTLE: &str = "
 UPDATE textbook SET status = 'PUBLISHED', updated_at = unixepoch()
 WHERE id IN (SELECT value FROM json_each(?1))";
 
-/// How an application writes one event: its aggregate's id and the payload.
+/// Inserts one event. The parameters are the aggregate id and the payload.
 pub(crate) const POSTGRES_INSERT: &str =
     "INSERT INTO textbook (aggregate_type, aggregate_id, payload) VALUES ('Order', $1, $2::jsonb)";
 
-/// The same, with the event's id.
+/// Inserts one event. The parameters are the aggregate id, the payload and the event id.
 pub(crate) const SQLITE_INSERT: &str = "
 INSERT INTO textbook (id, aggregate_type, aggregate_id, payload, created_at)
 VALUES (?3, 'Order', ?1, ?2, unixepoch('subsec') * 1000)";
 
-/// Makes the PostgreSQL table.
 pub(crate) async fn create_postgres_table(db: &mut PgConnection) -> Result<()> {
     sqlx::raw_sql(POSTGRES_TABLE).execute(db).await?;
     Ok(())
 }
 
-/// Makes the SQLite table.
 pub(crate) async fn create_sqlite_table(db: &mut SqliteConnection) -> Result<()> {
     sqlx::raw_sql(SQLITE_TABLE).execute(db).await?;
     Ok(())
 }
 
-/// Fills the PostgreSQL table.
+/// Creates the PostgreSQL table and inserts the workload's events.
 pub(crate) async fn load_postgres(db: &mut PgConnection, work: &Workload) -> Result<()> {
     create_postgres_table(db).await?;
     sqlx::query(POSTGRES_LOAD)
@@ -84,7 +84,7 @@ pub(crate) async fn load_postgres(db: &mut PgConnection, work: &Workload) -> Res
     Ok(())
 }
 
-/// Drains the PostgreSQL table; returns how many rows it saw.
+/// Drains the PostgreSQL table and returns the number of rows processed.
 pub(crate) async fn drain_postgres(db: &mut PgConnection, batch: u32) -> Result<u64> {
     let mut drained = 0;
     loop {
@@ -104,7 +104,7 @@ pub(crate) async fn drain_postgres(db: &mut PgConnection, batch: u32) -> Result<
     }
 }
 
-/// Fills the SQLite table.
+/// Creates the SQLite table and inserts the workload's events.
 pub(crate) async fn load_sqlite(db: &mut SqliteConnection, work: &Workload) -> Result<()> {
     create_sqlite_table(db).await?;
     sqlx::query(SQLITE_LOAD)
@@ -116,7 +116,7 @@ pub(crate) async fn load_sqlite(db: &mut SqliteConnection, work: &Workload) -> R
     Ok(())
 }
 
-/// Drains the SQLite table; returns how many rows it saw.
+/// Drains the SQLite table and returns the number of rows processed.
 pub(crate) async fn drain_sqlite(db: &mut SqliteConnection, batch: u32) -> Result<u64> {
     let mut drained = 0;
     loop {

@@ -1,4 +1,4 @@
-//! A relay in this process whose sink tells when it takes an event.
+//! An in-process relay whose sink records the time of each acknowledgement.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -48,7 +48,7 @@ impl Sink for TimingSink {
     async fn close(&self) {}
 }
 
-/// The relay on a database of its own.
+/// A running relay with its own database, used to measure delivery latency.
 pub(crate) struct TimedRelay {
     pub(crate) database: Database,
     store: Arc<dyn Store>,
@@ -68,7 +68,7 @@ impl TimedRelay {
         Ok(Self { database, store, acks, shutdown, relay })
     }
 
-    /// Milliseconds from the moment at which a commit had returned to the next acknowledgement.
+    /// Waits for the next acknowledgement and returns how many milliseconds after `committed` it occurred.
     pub(crate) async fn latency_ms(&mut self, committed: Instant) -> Result<f64> {
         let ack = timeout(ACK_TIMEOUT, self.acks.recv()).await?.context("the relay is gone")?;
         Ok(ack.saturating_duration_since(committed).as_secs_f64() * 1000.0)

@@ -1,35 +1,35 @@
-//! What is drained, and how figures are summed up.
+//! Workload options and summary statistics that the benchmarks share.
 
 use clap::Args;
 
-/// Rows of one size over a number of keys.
+/// The size and shape of a benchmark's backlog.
 #[derive(Args, Clone, Copy, Debug)]
 pub(crate) struct Workload {
-    /// Rows to drain.
+    /// Number of events to deliver.
     #[arg(long, default_value_t = 200_000)]
     pub(crate) rows: u32,
-    /// Keys they are spread over.
+    /// Number of distinct ordering keys.
     #[arg(long, default_value_t = 5_000)]
     pub(crate) keys: u32,
     /// Payload size in bytes.
     #[arg(long, default_value_t = 500)]
     pub(crate) payload: u32,
-    /// Rows in a claim.
+    /// Maximum number of events per batch.
     #[arg(long, default_value_t = 500)]
     pub(crate) batch: u32,
-    /// Interleaved runs of each contender.
+    /// Number of runs of each variant.
     #[arg(long, default_value_t = 5)]
     pub(crate) runs: u32,
 }
 
 impl Workload {
-    /// Padding that makes a `{"n":…,"pad":"…"}` payload about as long as asked for.
+    /// Returns the padding length that makes `{"n":…,"pad":"…"}` about `self.payload` bytes long.
     pub(crate) fn pad(&self) -> u32 {
         self.payload.saturating_sub(24).max(1)
     }
 }
 
-/// Median and spread of some runs.
+/// The median and range of a set of samples.
 pub(crate) struct Summary {
     pub(crate) median: f64,
     pub(crate) min: f64,
@@ -37,7 +37,7 @@ pub(crate) struct Summary {
 }
 
 impl Summary {
-    /// Of at least one figure.
+    /// Summarises `samples`, which must not be empty.
     pub(crate) fn of(mut samples: Vec<f64>) -> Self {
         assert!(!samples.is_empty(), "a summary needs figures");
         samples.sort_by(f64::total_cmp);
@@ -51,7 +51,7 @@ impl Summary {
     }
 }
 
-/// The value below which a share of the figures lies (nearest rank).
+/// Returns a percentile by the nearest-rank method. For example, a `quantile` of 0.99 gives the p99.
 pub(crate) fn percentile(sorted: &[f64], quantile: f64) -> f64 {
     let rank = (quantile * sorted.len() as f64).ceil() as usize;
     sorted[rank.clamp(1, sorted.len()) - 1]

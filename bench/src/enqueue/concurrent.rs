@@ -1,4 +1,5 @@
-//! Eight producers at once, each with its own connection: what an outbox row costs where commits meet.
+//! The concurrent part of the `enqueue` benchmark: eight producers commit at once, each on its own
+//! connection.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -14,14 +15,14 @@ use crate::workload::percentile;
 
 const PRODUCERS: u32 = 8;
 
-/// Of one contender, a figure a run.
+/// The results of one write method, with one value per run.
 #[derive(Default)]
 struct Samples {
     rates: Vec<f64>,
     p99_ms: Vec<f64>,
 }
 
-/// Adds their rates and their 99th percentile, beside a textbook's outbox row.
+/// Reports the throughput and p99 latency of each write method, and compares them with the textbook outbox.
 pub(crate) async fn run(report: &mut Report, server: &Server, load: Load) -> Result<()> {
     let database = server.fresh_database().await?;
     let mut producers = vec![AppConnection::prepare(server.engine(), &database.url, true).await?];
@@ -31,7 +32,7 @@ pub(crate) async fn run(report: &mut Report, server: &Server, load: Load) -> Res
     let methods = WriteMethod::all(server.engine());
     let mut samples: Vec<Samples> = methods.iter().map(|_| Samples::default()).collect();
     let orders = Arc::new(AtomicI64::new(0));
-    // The first round warms up.
+    // Round 0 is a warm-up and is not recorded.
     for round in 0..=load.runs {
         for (method, samples) in methods.iter().zip(&mut samples) {
             let start = Instant::now();
@@ -65,7 +66,7 @@ pub(crate) async fn run(report: &mut Report, server: &Server, load: Load) -> Res
     Ok(())
 }
 
-/// How long each transaction took, in milliseconds.
+/// Runs one producer's transactions, and returns its connection and their latencies in milliseconds.
 async fn produce(
     mut db: AppConnection,
     method: WriteMethod,

@@ -1,5 +1,6 @@
-//! What the application pays: a transaction with one business insert, with and without an outbox row, beside a textbook's outbox
-//! row; the same by many producers; and events in batches beside single ones. All contenders in turn.
+//! The `enqueue` benchmark: measures how much writing an event adds to an application's transaction.
+//!
+//! It covers a single producer, concurrent producers and batch inserts.
 
 mod concurrent;
 
@@ -26,39 +27,39 @@ const INSERT_SQLITE: &str = "INSERT INTO outbox_tasks (id, aggregate_type, aggre
 VALUES (?3, 'Order', ?1, 'OrderCreated', ?2)";
 const CALL: &str = "SELECT outbox_enqueue('Order', $1, $2::json, event_type => 'OrderCreated')";
 
-/// How much is written.
+/// Command-line options of the `enqueue` benchmark.
 #[derive(Args, Clone, Copy, Debug)]
 pub(crate) struct Load {
-    /// Transactions of each contender in a run.
+    /// Transactions per write method in each run.
     #[arg(long, default_value_t = 2000)]
     pub(crate) transactions: u32,
-    /// Events of each batch size in a run.
+    /// Events per batch size in each run.
     #[arg(long, default_value_t = 5000)]
     events: usize,
     /// Payload size in bytes.
     #[arg(long, default_value_t = 500)]
     payload: usize,
-    /// Interleaved runs of each contender.
+    /// Number of runs of each variant.
     #[arg(long, default_value_t = 7)]
     pub(crate) runs: u32,
 }
 
-/// What a transaction writes beside its order.
+/// How a transaction writes its event, in addition to the business row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WriteMethod {
     NoEvent,
-    /// An outbox without order, leases or wake-up: what it costs is what any does.
+    /// Inserts into a minimal outbox table with no support for ordering, leases or notifications.
     Textbook,
-    /// By an INSERT of the application's own.
+    /// Inserts into `outbox_tasks` with plain SQL.
     Insert,
-    /// By the crate.
+    /// Calls [`outbox_schema::enqueue()`].
     RustApi,
-    /// By the SQL function.
+    /// Calls the SQL function `outbox_enqueue`.
     SqlFunction,
 }
 
 impl WriteMethod {
-    /// The first two are what the others are compared with.
+    /// Returns the methods that `engine` supports. Callers rely on the two baselines coming first.
     pub(crate) fn all(engine: Engine) -> Vec<Self> {
         let mut all = vec![Self::NoEvent, Self::Textbook, Self::Insert, Self::RustApi];
         if engine == Engine::Postgres {
@@ -78,13 +79,12 @@ impl WriteMethod {
     }
 }
 
-/// A connection of the application.
+/// A database connection of the simulated application.
 pub(crate) enum AppConnection {
     Postgres(PgConnection),
     Sqlite(SqliteConnection),
 }
 
-/// Measures.
 pub(crate) async fn run(engine: Engine, load: Load) -> Result<Report> {
     let server = Server::start(engine)?;
     let mut report = Report::new(format!(
@@ -106,7 +106,7 @@ async fn transactions(report: &mut Report, server: &Server, load: &Load, flushed
     let backend_pid = db.backend_pid().await?;
     let mut times = vec![(Vec::new(), Vec::new()); methods.len()];
     let mut order = 0;
-    // The first round warms up.
+    // Round 0 is a warm-up and is not recorded.
     for round in 0..=load.runs {
         for ((times_us, cpu_us), method) in times.iter_mut().zip(&methods) {
             let (start, used) = (Instant::now(), backend_pid.map(cpu_ns).transpose()?);
@@ -135,7 +135,7 @@ async fn transactions(report: &mut Report, server: &Server, load: &Load, flushed
             cpu_us.clone(),
         );
     }
-    // Time tells less: most of it is the way there and back.
+    // On PostgreSQL, compare server CPU time, because elapsed time is dominated by network round trips.
     let costs: Vec<&Vec<f64>> = times
         .iter()
         .map(|(times_us, cpu_us)| if backend_pid.is_some() { cpu_us } else { times_us })
@@ -153,7 +153,7 @@ async fn transactions(report: &mut Report, server: &Server, load: &Load, flushed
     Ok(())
 }
 
-/// CPU time that a process has used.
+/// Returns the CPU time of a process in nanoseconds.
 fn cpu_ns(pid: i32) -> Result<f64> {
     let path = format!("/proc/{pid}/schedstat");
     let text = fs::read_to_string(&path).with_context(|| path.clone())?;
@@ -193,7 +193,7 @@ fn payload(load: &Load) -> String {
 }
 
 impl AppConnection {
-    /// Migrated, with a business table.
+    /// Creates the outbox, business and textbook tables, and returns a connection.
     pub(crate) async fn prepare(engine: Engine, url: &str, flushed: bool) -> Result<Self> {
         match engine {
             Engine::Postgres => {
@@ -216,7 +216,7 @@ impl AppConnection {
         Ok(db)
     }
 
-    /// `flushed`: a commit is on the disk when it is answered.
+    /// Opens a connection. If `flushed` is set, each commit waits until it is flushed to disk.
     pub(crate) async fn connect(engine: Engine, url: &str, flushed: bool) -> Result<Self> {
         let mut db = match engine {
             Engine::Postgres => Self::Postgres(PgConnection::connect(url).await?),
@@ -232,7 +232,7 @@ impl AppConnection {
         Ok(db)
     }
 
-    /// The server's process that serves this connection, where there is one.
+    /// Returns the process id of this connection's PostgreSQL backend, or `None` on SQLite.
     async fn backend_pid(&mut self) -> Result<Option<i32>> {
         match self {
             Self::Postgres(connection) => {
@@ -266,7 +266,7 @@ impl AppConnection {
         }
     }
 
-    /// Commits an order, and this beside it.
+    /// Inserts an order and writes its event with `method`, in one transaction.
     pub(crate) async fn transaction(&mut self, order: i64, method: WriteMethod, load: &Load) -> Result<()> {
         self.begin().await?;
         match self {

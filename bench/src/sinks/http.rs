@@ -1,4 +1,5 @@
-//! The http sink beside a loop around reqwest, to a receiver in this process that answers at once.
+//! The `http` benchmark: compares the HTTP sink with plain reqwest. The receiver runs in this process and
+//! responds immediately.
 
 use anyhow::{Result, ensure};
 use futures_util::StreamExt;
@@ -12,16 +13,15 @@ use super::{Batches, Runs, events, sink, time_sink};
 use crate::report::Report;
 use crate::workload::Workload;
 
-/// Requests on their way at once: the sink's default, over all batches.
+/// The maximum number of requests in flight across all batches. This matches the sink's default.
 const CONCURRENCY: usize = 16;
 
-/// Measures.
 pub(crate) async fn run(work: Workload) -> Result<Report> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let url = format!("http://{}/hook", listener.local_addr()?);
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            // A connection ends with the client's.
+            // Ignore errors, which occur when the client disconnects.
             tokio::spawn(async move { serve(stream).await.ok() });
         }
     });
@@ -45,7 +45,7 @@ pub(crate) async fn run(work: Workload) -> Result<Report> {
     Ok(runs.report("HTTP", &work))
 }
 
-/// Each answer awaited; several events of a key may be on their way at once.
+/// Posts a batch and waits for every response. Unlike the sink, it does not preserve per-key order.
 async fn post_all(client: &reqwest::Client, url: &str, batch: &[Event]) -> Result<()> {
     let post = |event: &Event| {
         let body = event.payload.bytes().cloned().unwrap_or_default();

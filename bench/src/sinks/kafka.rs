@@ -1,4 +1,5 @@
-//! A loop around librdkafka, with `acks=all` and an idempotent producer as the sink has them.
+//! The Kafka baseline: publishes directly with librdkafka. Like the sink, it uses `acks=all` and an
+//! idempotent producer.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -11,7 +12,7 @@ use rdkafka::producer::{DeliveryFuture, FutureProducer, FutureRecord};
 use super::BATCHES_IN_FLIGHT;
 use crate::workload::Workload;
 
-/// As much in flight as the sink has, each delivery awaited.
+/// Publishes `events` with the sink's in-flight limit, and returns the time until all are acknowledged.
 pub(super) async fn time_client(
     brokers: &str,
     events: &[Event],

@@ -1,4 +1,5 @@
-//! What a sink adds to its broker's own client: the same messages, the same acknowledgements, no database.
+//! The `sink` benchmark: measures a sink's overhead by publishing the same messages through the sink and
+//! directly through the broker's client library. No database is involved.
 
 pub(crate) mod http;
 mod kafka;
@@ -26,10 +27,10 @@ use tokio::task::JoinSet;
 use crate::report::Report;
 use crate::workload::Workload;
 
-/// Batches at once, as a queue of the relay has them.
+/// The number of concurrent batches, matching what the relay uses per queue.
 pub(crate) const BATCHES_IN_FLIGHT: usize = 2;
 
-/// The messages of a run.
+/// Generates the events for a run.
 fn events(work: &Workload) -> Arc<Vec<Event>> {
     Arc::new((0..work.rows).map(|n| event(work, n)).collect())
 }
@@ -47,7 +48,7 @@ fn sink(options: serde_json::Value) -> Result<Arc<dyn Sink>> {
     outbox_sinks::build("bench", &config).map_err(anyhow::Error::msg)
 }
 
-/// Takes batch after batch of the messages, for several at once.
+/// Hands out consecutive batches of events to concurrent senders. Clones share their position.
 #[derive(Clone)]
 struct Batches {
     events: Arc<Vec<Event>>,
@@ -66,7 +67,8 @@ impl Batches {
         self.events.get(from..to).filter(|batch| !batch.is_empty())
     }
 
-    /// Until all are sent, by as many senders as a queue has batches in flight.
+    /// Runs [`BATCHES_IN_FLIGHT`] copies of `sender` concurrently, and returns the time until all have
+    /// finished.
     async fn send(self, sender: impl AsyncFn(Self) -> Result<()>) -> Result<Duration> {
         let start = Instant::now();
         try_join_all((0..BATCHES_IN_FLIGHT).map(|_| sender(self.clone()))).await?;
@@ -113,7 +115,7 @@ async fn publish(sink: &dyn Sink, batch: &[Event], destination: &str) -> Result<
     Ok(())
 }
 
-/// What each run took, the client alone and the sink.
+/// The throughput of the client library and of the sink, with one value per run.
 #[derive(Default)]
 struct Runs {
     baseline: Vec<f64>,
@@ -138,20 +140,20 @@ impl Runs {
     }
 }
 
-/// Which broker.
+/// The broker to benchmark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Kind {
     /// One node with default settings, `acks=all`.
     Kafka,
-    /// One node, quorum queues, persistent messages, confirms.
+    /// One node with quorum queues, persistent messages and publisher confirms.
     Rabbitmq,
-    /// Flushes with every write.
+    /// One server with `appendfsync always`.
     Redis,
-    /// Streams on the disk with one replica.
+    /// JetStream with file storage and one replica.
     Nats,
 }
 
-/// A private server.
+/// A temporary broker that the benchmark started.
 pub(crate) enum Broker {
     Kafka(Kafka),
     RabbitMq { url: String, _node: RabbitMq },
@@ -182,7 +184,7 @@ impl Broker {
         }
     }
 
-    /// The sink's configuration.
+    /// Returns the sink configuration for this broker.
     pub(crate) fn options(&self) -> serde_json::Value {
         let url = self.url();
         match self {
@@ -193,7 +195,7 @@ impl Broker {
         }
     }
 
-    /// Makes a topic, queue or stream that has been written to.
+    /// Creates a topic, queue or stream, and publishes one event to warm it up.
     async fn create_destination(&self, sink: &dyn Sink, work: &Workload, destination: &str) -> Result<()> {
         if let Self::Nats(server) = self {
             server.create_stream(destination, serde_json::Value::Null)?;
@@ -201,7 +203,8 @@ impl Broker {
         publish(sink, &[event(work, 0)], destination).await
     }
 
-    /// The broker's client alone, with as much in flight as the sink has, everything acknowledged.
+    /// Publishes `events` directly through the client library, and returns the time until all are
+    /// acknowledged.
     async fn time_client(
         &self,
         events: &Arc<Vec<Event>>,
@@ -218,7 +221,6 @@ impl Broker {
     }
 }
 
-/// Measures a sink beside its broker's client.
 pub(crate) async fn run(kind: Kind, work: Workload) -> Result<Report> {
     let broker = Broker::start(kind)?;
     let events = events(&work);
@@ -236,7 +238,8 @@ pub(crate) async fn run(kind: Kind, work: Workload) -> Result<Report> {
     Ok(runs.report(&format!("{kind:?}"), &work))
 }
 
-/// Messages of a drain by the client alone to a new destination, a second; and the destination for the drain beside it.
+/// Measures the client library baseline for one `drain` run. Returns its throughput and the name of a new
+/// destination for the relay to use.
 pub(crate) async fn client_round(broker: &Broker, work: &Workload, run: usize) -> Result<(f64, String)> {
     let sink = sink(broker.options())?;
     let [alone, through] = [format!("alone-{run}"), format!("drain-{run}")];

@@ -1,4 +1,4 @@
-//! A loop around async-nats.
+//! The NATS baseline: publishes directly with async-nats.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -10,7 +10,8 @@ use async_nats::jetstream::context::PublishAckFuture;
 use super::Batches;
 use crate::workload::Workload;
 
-/// As much in flight as the sink has, each acknowledgement awaited; keeps no order when a message is refused.
+/// Publishes all batches with the sink's in-flight limit, and returns the time until all are acknowledged.
+/// Unlike the sink, it does not preserve order after a rejection.
 pub(super) async fn time_client(
     url: &str,
     batches: Batches,

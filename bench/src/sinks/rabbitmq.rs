@@ -1,4 +1,5 @@
-//! A loop around lapin: persistent, mandatory, confirmed.
+//! The RabbitMQ baseline: publishes persistent, mandatory messages directly with lapin, using publisher
+//! confirms.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -11,7 +12,8 @@ use outbox_store::Event;
 use super::BATCHES_IN_FLIGHT;
 use crate::workload::Workload;
 
-/// As much in flight as the sink has, each confirm awaited; keeps no order when one is refused.
+/// Publishes `events` with the sink's in-flight limit, and returns the time until all are confirmed. Unlike
+/// the sink, it does not preserve order after a rejection.
 pub(super) async fn time_client(
     url: &str,
     events: &[Event],

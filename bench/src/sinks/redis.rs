@@ -1,4 +1,4 @@
-//! Pipelines of the redis crate.
+//! The Redis baseline: sends pipelined `XADD` commands directly with the redis crate.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ pub(super) async fn time_client(url: &str, batches: Batches, stream: &str) -> Re
         .await
 }
 
-/// One pipeline; keeps no order when an entry of it is refused.
+/// Sends a batch as one pipeline. Unlike the sink, it does not preserve order after a rejection.
 async fn add(connection: &mut MultiplexedConnection, batch: &[Event], stream: &str) -> Result<()> {
     let mut pipeline = redis::pipe();
     for event in batch {
