@@ -1,14 +1,13 @@
 //! The `bulkhead` benchmark: measures whether a queue slows down when another queue's sink is unavailable.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use async_trait::async_trait;
+use outbox_relay::Relay;
 use outbox_relay::settings::{Backoff, Envelope, QueueSettings};
-use outbox_relay::{Relay, RelayParts, SinkBinding};
-use outbox_sinks::{Answer, Message, Sink, SinkConfig};
+use outbox_sinks::{Answer, Message, Sink, SinkSpec};
 use outbox_store::{Published, QueuePolicy, Store};
 use outbox_sweeper::SweeperSettings;
 use outbox_tests::brokers::redis::Redis;
@@ -136,8 +135,8 @@ async fn measure(server: &Server, work: &Workload, state: OtherQueue) -> Result<
 fn other_sink(port: u16) -> Result<Arc<dyn Sink>> {
     let url = format!("redis://127.0.0.1:{port}");
     let config = serde_json::json!({ "type": "redis", "url": url, "create": true });
-    let config: SinkConfig = serde_json::from_value(config)?;
-    outbox_sinks::build(OTHER, &config).map_err(anyhow::Error::msg)
+    let spec: SinkSpec = serde_json::from_value(config)?;
+    spec.build(OTHER).map_err(anyhow::Error::msg)
 }
 
 fn relay(
@@ -158,16 +157,15 @@ fn relay(
             retry: Backoff::default(),
         }
     };
-    let bind = |sink| SinkBinding { sink, envelope: Envelope::Raw };
-    let parts = RelayParts {
-        name: "bench".to_owned(),
-        store: Arc::clone(store),
-        queues: vec![queue(MEASURED), queue(OTHER)],
-        sinks: BTreeMap::from([(MEASURED.to_owned(), bind(counter)), (OTHER.to_owned(), bind(other))]),
-        sweeper: SweeperSettings { interval: Duration::from_secs(5), checkpoint: None },
-        shutdown_grace: Duration::from_secs(4),
-    };
-    Relay::new(parts).map_err(anyhow::Error::msg)
+    Relay::builder("bench", Arc::clone(store))
+        .sink(MEASURED, counter, Envelope::Raw)
+        .sink(OTHER, other, Envelope::Raw)
+        .queue(queue(MEASURED))
+        .queue(queue(OTHER))
+        .sweeper(SweeperSettings { interval: Duration::from_secs(5), checkpoint: None })
+        .shutdown_grace(Duration::from_secs(4))
+        .build()
+        .map_err(anyhow::Error::msg)
 }
 
 async fn fill(engine: Engine, database: &Database, work: &Workload, queue: &str) -> Result<()> {

@@ -1,13 +1,12 @@
 //! Runs a relay inside the benchmark process, for benchmarks that need a custom sink.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
 use outbox_postgres::{PostgresOptions, PostgresStore};
+use outbox_relay::Relay;
 use outbox_relay::settings::{Backoff, Envelope, QueueSettings};
-use outbox_relay::{Relay, RelayParts, SinkBinding};
 use outbox_sinks::Sink;
 use outbox_sqlite::{SqliteOptions, SqliteStore};
 use outbox_store::{Published, QueuePolicy, Store};
@@ -34,15 +33,12 @@ pub(crate) fn relay(
         publish_timeout: Duration::from_secs(20),
         retry: Backoff { initial: retry, factor: 1.0, max: retry, jitter: 0.0 },
     };
-    let parts = RelayParts {
-        name: "bench".to_owned(),
-        store: Arc::clone(store),
-        queues: vec![queue],
-        sinks: BTreeMap::from([("bench".to_owned(), SinkBinding { sink, envelope: Envelope::Raw })]),
-        sweeper: SweeperSettings { interval: Duration::from_secs(5), checkpoint: None },
-        shutdown_grace: Duration::from_secs(10),
-    };
-    Relay::new(parts).map_err(anyhow::Error::msg)
+    Relay::builder("bench", Arc::clone(store))
+        .sink("bench", sink, Envelope::Raw)
+        .queue(queue)
+        .sweeper(SweeperSettings { interval: Duration::from_secs(5), checkpoint: None })
+        .build()
+        .map_err(anyhow::Error::msg)
 }
 
 /// Opens a store on `database` and applies the migrations.

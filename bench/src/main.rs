@@ -110,7 +110,7 @@ enum Command {
         /// The database engine.
         engine: Engine,
         #[command(flatten)]
-        load: enqueue::Load,
+        load: enqueue::application::Load,
     },
     /// Compare a broker sink with the broker's client library, without a database.
     Sink {

@@ -8,8 +8,8 @@ use std::time::Instant;
 use anyhow::Result;
 use tokio::task::JoinSet;
 
+use super::application::{AppConnection, Load, WriteMethod};
 use crate::engine::Server;
-use crate::enqueue::{AppConnection, Load, WriteMethod};
 use crate::report::Report;
 use crate::workload::percentile;
 

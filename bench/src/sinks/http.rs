@@ -9,7 +9,7 @@ use serde_json::json;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::{Batches, Runs, events, sink, time_sink};
+use super::harness::{BATCHES_IN_FLIGHT, Batches, Runs, events, sink, time_sink};
 use crate::report::Report;
 use crate::workload::Workload;
 
@@ -59,7 +59,7 @@ async fn post_all(client: &reqwest::Client, url: &str, batch: &[Event]) -> Resul
     };
     let mut waiting = batch.iter();
     let mut running: FuturesUnordered<_> =
-        waiting.by_ref().take(CONCURRENCY / super::BATCHES_IN_FLIGHT).map(post).collect();
+        waiting.by_ref().take(CONCURRENCY / BATCHES_IN_FLIGHT).map(post).collect();
     while let Some(done) = running.next().await {
         done?;
         running.extend(waiting.next().map(post));

@@ -9,7 +9,7 @@ use outbox_store::Event;
 use rdkafka::ClientConfig;
 use rdkafka::producer::{DeliveryFuture, FutureProducer, FutureRecord};
 
-use super::BATCHES_IN_FLIGHT;
+use super::harness::BATCHES_IN_FLIGHT;
 use crate::workload::Workload;
 
 /// Publishes `events` with the sink's in-flight limit, and returns the time until all are acknowledged.

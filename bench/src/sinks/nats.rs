@@ -7,7 +7,7 @@ use anyhow::Result;
 use async_nats::HeaderMap;
 use async_nats::jetstream::context::PublishAckFuture;
 
-use super::Batches;
+use super::harness::Batches;
 use crate::workload::Workload;
 
 /// Publishes all batches with the sink's in-flight limit, and returns the time until all are acknowledged.

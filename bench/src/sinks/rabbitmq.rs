@@ -9,7 +9,7 @@ use lapin::options::{BasicPublishOptions, ConfirmSelectOptions};
 use lapin::{BasicProperties, Confirmation, Connection, ConnectionProperties};
 use outbox_store::Event;
 
-use super::BATCHES_IN_FLIGHT;
+use super::harness::BATCHES_IN_FLIGHT;
 use crate::workload::Workload;
 
 /// Publishes `events` with the sink's in-flight limit, and returns the time until all are confirmed. Unlike

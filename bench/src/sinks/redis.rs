@@ -6,7 +6,7 @@ use anyhow::Result;
 use outbox_store::Event;
 use redis::aio::MultiplexedConnection;
 
-use super::Batches;
+use super::harness::Batches;
 
 pub(super) async fn time_client(url: &str, batches: Batches, stream: &str) -> Result<Duration> {
     let client = redis::Client::open(url)?;
