@@ -59,7 +59,7 @@ impl GateSink {
         if !self.open {
             *refused_before = true;
             hot.refused += 1;
-            return Answer::refused(Cause::Unclear, "the gate is closed");
+            return Answer::refused(Cause::Unclear, "simulated failure of the hot key");
         }
         hot.inversions += u64::from(message.event.seq < hot.last_seq);
         hot.last_seq = message.event.seq;
@@ -98,7 +98,7 @@ impl Sink for GateSink {
     }
 
     async fn check(&self, _deadline: tokio::time::Instant) -> Result<String, String> {
-        Ok("a gate".to_owned())
+        Ok("ready".to_owned())
     }
 
     async fn close(&self) {}
@@ -128,19 +128,19 @@ pub(crate) async fn run(engine: Engine, work: Workload) -> Result<Report> {
             phase.unblocked.push(unblocked);
         }
         let last = |rates: &Vec<f64>| rates.last().copied().unwrap_or_default();
-        for (name, phase) in ["met", "held", "released"].iter().zip(&phases) {
+        for (name, phase) in ["parking", "parked", "resumed"].iter().zip(&phases) {
             let (blocked, unblocked) = (last(&phase.blocked), last(&phase.unblocked));
-            eprintln!("run {}, {name}: {blocked:.0}/s blocked, {unblocked:.0}/s unblocked", round + 1);
+            eprintln!("run {}, {name}: {blocked:.0}/s blocked, {unblocked:.0}/s baseline", round + 1);
         }
     }
     let mut report = Report::new(format!(
-        "{engine:?}: {} rows of other keys beside one key with as many followers, batch {}, {} runs",
+        "{engine:?}: {} rows behind one blocked key and the same number for other keys, batch {}, {} runs",
         work.rows, work.batch, work.runs
     ));
-    for (name, phase) in ["met", "held", "released"].iter().zip(phases) {
-        report.ratio(format!("{name}: blocked / unblocked"), &phase.blocked, &phase.unblocked);
+    for (name, phase) in ["parking", "parked", "resumed"].iter().zip(phases) {
+        report.ratio(format!("{name}: blocked / baseline"), &phase.blocked, &phase.unblocked);
         report.line(format!("{name}: blocked"), "events/s", phase.blocked);
-        report.line(format!("{name}: unblocked"), "events/s", phase.unblocked);
+        report.line(format!("{name}: baseline"), "events/s", phase.unblocked);
     }
     Ok(report)
 }
@@ -159,7 +159,10 @@ async fn blocked_round(server: &Server, work: &Workload) -> Result<[f64; 3]> {
     let parked = GateSink::new(false);
     let parked_rate = drain_others(&store, work, &parked).await?;
     let refused = parking.hot().refused + parked.hot().refused;
-    ensure!(refused >= 3, "the head was tried {refused} times: too few retries to show anything");
+    ensure!(
+        refused >= 3,
+        "the blocking event had only {refused} attempts, but the benchmark needs 3; increase --rows"
+    );
 
     fill(server.engine(), &database, work, false).await?;
     let resumed = GateSink::new(true);
@@ -167,11 +170,11 @@ async fn blocked_round(server: &Server, work: &Workload) -> Result<[f64; 3]> {
     let stats = drain_everything(&store, work, &resumed).await?;
     ensure!(
         stats.delivered == u64::from(work.rows),
-        "{} of the key's {} rows came",
+        "delivered {} of the hot key's {} events",
         stats.delivered,
         work.rows
     );
-    ensure!(stats.inversions == 0, "{} inversions on the released key", stats.inversions);
+    ensure!(stats.inversions == 0, "{} events of the hot key were delivered out of order", stats.inversions);
     store.close().await;
     Ok([parking_rate, parked_rate, resumed_rate])
 }
@@ -198,8 +201,8 @@ async fn drain_others(store: &Arc<dyn Store>, work: &Workload, gate: &Arc<GateSi
     let start = Instant::now();
     let relay = tokio::spawn(relay(store, work, gate)?.run(shutdown.clone()));
     let all = others.wait_for(|count| *count >= u64::from(work.rows));
-    let seen = tokio::time::timeout(DRAIN_TIMEOUT, all).await.context("the other keys were not drained")?;
-    seen.context("the sink is gone")?;
+    let seen = tokio::time::timeout(DRAIN_TIMEOUT, all).await.context("timed out draining the other keys")?;
+    seen.context("the sink was dropped")?;
     let elapsed = start.elapsed();
     shutdown.cancel();
     relay.await??;

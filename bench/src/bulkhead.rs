@@ -60,7 +60,7 @@ impl Sink for CountingSink {
     }
 
     async fn check(&self, _deadline: tokio::time::Instant) -> Result<String, String> {
-        Ok("counts".to_owned())
+        Ok("ready".to_owned())
     }
 
     async fn close(&self) {}
@@ -77,15 +77,15 @@ pub(crate) async fn run(engine: Engine, work: Workload) -> Result<Report> {
         }
     }
     let mut report = Report::new(format!(
-        "{engine:?}: {} rows of {} B over {} keys beside as many of another queue, batch {}, {} runs",
+        "{engine:?}: {} rows of {} B over {} keys in each of two queues, batch {}, {} runs",
         work.rows, work.payload, work.keys, work.batch, work.runs
     ));
     let [empty, up, down, unresponsive] = &rates;
-    for (name, rates) in [("other gone", down), ("other silent", unresponsive)] {
-        report.ratio(format!("{name} / no other rows"), rates, empty);
-        report.ratio(format!("{name} / other up"), rates, up);
+    for (name, rates) in [("other sink down", down), ("other sink unresponsive", unresponsive)] {
+        report.ratio(format!("{name} / other queue empty"), rates, empty);
+        report.ratio(format!("{name} / other sink up"), rates, up);
     }
-    let names = ["no other rows", "other up", "other gone", "other silent"];
+    let names = ["other queue empty", "other sink up", "other sink down", "other sink unresponsive"];
     for (name, rates) in names.into_iter().zip(rates) {
         report.line(name, "events/s", rates);
     }
@@ -116,14 +116,14 @@ async fn measure(server: &Server, work: &Workload, state: OtherQueue) -> Result<
     let start = Instant::now();
     let running = tokio::spawn(relay.run(shutdown.clone()));
     let all = counted.wait_for(|count| *count >= u64::from(work.rows));
-    let seen = tokio::time::timeout(DRAIN_TIMEOUT, all).await.context("the queue was not drained")?;
-    seen.context("the sink is gone")?;
+    let seen = tokio::time::timeout(DRAIN_TIMEOUT, all).await.context("timed out draining the queue")?;
+    seen.context("the sink was dropped")?;
     let elapsed = start.elapsed();
     if state == OtherQueue::Down {
         let snapshot = health.snapshot();
         ensure!(
             !snapshot.is_ready() && !snapshot.sinks[OTHER].up,
-            "readiness does not name it: {snapshot:?}"
+            "the health check should report the other sink as unavailable: {snapshot:?}"
         );
     }
     shutdown.cancel();

@@ -21,16 +21,16 @@ pub(crate) async fn run(engine: Engine, rows: u32, runs: u32) -> Result<Report> 
         eprintln!("run {} of {runs}", run + 1);
     }
     let mut report = Report::new(format!(
-        "{engine:?}: {rows} rows of {} B over {} keys committed at once beside an idle relay, batch {}, {runs} runs",
+        "{engine:?}: {rows} rows of {} B over {} keys committed in one transaction while the relay is idle, batch {}, {runs} runs",
         work.payload, work.keys, work.batch
     ));
     let at =
         |quantile| bursts.iter().map(|latencies_ms| percentile(latencies_ms, quantile)).collect::<Vec<_>>();
-    for (name, quantile) in [("p50", 0.5), ("p99", 0.99), ("p99.9", 0.999), ("the last", 1.0)] {
-        report.line(format!("commit to acknowledgement: {name}"), "ms", at(quantile));
+    for (name, quantile) in [("p50", 0.5), ("p99", 0.99), ("p99.9", 0.999), ("max", 1.0)] {
+        report.line(format!("delivery latency: {name}"), "ms", at(quantile));
     }
     let rates = at(1.0).into_iter().map(|last_ms| f64::from(rows) * 1000.0 / last_ms);
-    report.line("rate until all are delivered", "events/s", rates.collect());
+    report.line("throughput", "events/s", rates.collect());
     Ok(report)
 }
 

@@ -105,13 +105,13 @@ pub(crate) fn rates(costs: &[Cost]) -> Vec<f64> {
 pub(crate) fn describe(report: &mut Report, name: &str, costs: &[Cost]) {
     report.line(name, "events/s", rates(costs));
     let client_cpu = costs.iter().map(|cost| cost.client_cpu).collect();
-    report.line(format!("{name}: its own CPU"), "µs/event", client_cpu);
+    report.line(format!("{name}: process CPU"), "µs/event", client_cpu);
     let server =
         |pick: fn(ServerCost) -> f64| costs.iter().filter_map(|cost| cost.server.map(pick)).collect();
-    report.line(format!("{name}: the database's CPU"), "µs/event", server(|cost| cost.cpu));
+    report.line(format!("{name}: database CPU"), "µs/event", server(|cost| cost.cpu));
     report.line(format!("{name}: WAL"), "bytes/event", server(|cost| cost.wal));
     let broker_cpu = costs.iter().filter_map(|cost| cost.broker_cpu).collect();
-    report.line(format!("{name}: the broker's CPU"), "µs/event", broker_cpu);
+    report.line(format!("{name}: broker CPU"), "µs/event", broker_cpu);
 }
 
 /// PostgreSQL's update statistics for a table.
@@ -134,7 +134,9 @@ pub(crate) async fn table_stats(url: &str) -> Result<TableStats> {
         }
         anyhow::Ok(())
     };
-    tokio::time::timeout(Duration::from_secs(30), ended).await.context("sessions do not end")??;
+    tokio::time::timeout(Duration::from_secs(30), ended)
+        .await
+        .context("timed out waiting for other sessions to disconnect")??;
     let sql = "SELECT n_tup_hot_upd::float8 / greatest(n_tup_upd, 1), n_dead_tup::float8 \
                    FROM pg_stat_user_tables WHERE relname = 'outbox_tasks'";
     let (hot, dead) = sqlx::query_as(sql).fetch_one(&mut db).await?;

@@ -86,9 +86,9 @@ impl Variant {
         match self {
             Self::Relays(1) => "relay".to_owned(),
             Self::Relays(relays) => format!("{relays} relays"),
-            Self::WithRetainedRows => "relay beside kept rows".to_owned(),
-            Self::Statements => "shipped statements alone".to_owned(),
-            Self::Sketch => "sketch of the statements alone".to_owned(),
+            Self::WithRetainedRows => "relay with retained rows".to_owned(),
+            Self::Statements => "store loop".to_owned(),
+            Self::Sketch => "minimal protocol".to_owned(),
             Self::SqlLoop(synchronous) => format!("SQL loop, synchronous = {synchronous}"),
             Self::Textbook(batch) => format!("textbook loop, batch {batch}"),
             Self::Peer(peer) => peer.name().to_owned(),
@@ -177,10 +177,10 @@ pub(crate) async fn run(engine: Engine, work: Workload, options: Options) -> Res
     for (variant, costs) in variants.iter().zip(&costs) {
         describe(&mut report, &variant.name(), costs);
     }
-    report.line("relay: updates that are HOT", "%", hot);
+    report.line("relay: HOT updates", "%", hot);
     report.line("relay: dead rows left", "rows/event", dead);
     ratios(&mut report, &variants, &costs, &clients);
-    report.line("client alone", "events/s", clients);
+    report.line("client library", "events/s", clients);
     Ok(report)
 }
 
@@ -199,9 +199,9 @@ fn ratios(report: &mut Report, variants: &[Variant], costs: &[Vec<Cost>], client
         }
     }
     report.ratio(format!("{name} / roofline"), &relay, &roofline);
-    report.ratio(format!("{name} / client alone"), &relay, clients);
+    report.ratio(format!("{name} / client library"), &relay, clients);
     let bound = zip_with(&roofline, clients, f64::min);
-    report.ratio(format!("{name} / min(roofline, client alone)"), &relay, &bound);
+    report.ratio(format!("{name} / min(roofline, client library)"), &relay, &bound);
 }
 
 fn zip_with(one: &[f64], other: &[f64], combine: fn(f64, f64) -> f64) -> Vec<f64> {
@@ -217,7 +217,11 @@ fn title(engine: Engine, work: &Workload, options: &Options) -> String {
         work.batch,
         options.published.name(),
         options.sink.map_or_else(|| "null".to_owned(), |kind| format!("{kind:?}")),
-        if options.kept > 0 { format!(", and beside {} kept rows", options.kept) } else { String::new() },
+        if options.kept > 0 {
+            format!(", with and without {} retained rows", options.kept)
+        } else {
+            String::new()
+        },
         work.runs
     )
 }
@@ -230,7 +234,7 @@ impl Fixture {
         let cost = match variant {
             Variant::Relays(relays) => return self.relays(*relays).await,
             Variant::WithRetainedRows => {
-                let kept = self.kept.as_ref().context("no rows are kept")?;
+                let kept = self.kept.as_ref().context("the database with retained rows was not created")?;
                 self.drain(kept, 1).await?
             }
             Variant::Statements => roofline::store_loop(server, work, self.published.policy()).await?,
@@ -258,11 +262,11 @@ impl Fixture {
         let running = (0..relays).map(|_| command(&config, &["run", "--once"])?.spawn().map_err(Into::into));
         for relay in running.collect::<Result<Vec<_>>>()?.iter_mut() {
             let status = relay.wait()?;
-            ensure!(status.success(), "a relay ended with {status}");
+            ensure!(status.success(), "a relay exited with {status}");
         }
         let cost = meter.stop(&self.server, self.work.rows.into()).await?;
         let left = unsettled(self.server.engine(), &database.url).await?;
-        ensure!(left == 0, "{left} rows are left");
+        ensure!(left == 0, "{left} events were not delivered");
         Ok(cost)
     }
 
@@ -293,7 +297,7 @@ async fn textbook_round(server: &Server, work: &Workload) -> Result<Cost> {
         }
     };
     let cost = meter.stop(server, drained).await?;
-    ensure!(drained == u64::from(work.rows), "the textbook loop saw {drained} of {} rows", work.rows);
+    ensure!(drained == u64::from(work.rows), "the textbook loop drained {drained} of {} rows", work.rows);
     Ok(cost)
 }
 
@@ -318,7 +322,7 @@ fn write_config(
         published.name()
     );
     // Strings and booleans have the same syntax in JSON and TOML.
-    for (key, value) in sink.as_object().context("a sink's options")? {
+    for (key, value) in sink.as_object().context("sink options must be a JSON object")? {
         text += &format!("{key} = {value}\n");
     }
     std::fs::write(&path, text)?;
@@ -344,6 +348,6 @@ pub(crate) fn command(config: &Path, arguments: &[&str]) -> Result<Command> {
 /// Runs an `outbox` command and checks that it succeeds.
 pub(crate) fn outbox(config: &Path, arguments: &[&str]) -> Result<()> {
     let status = command(config, arguments)?.status().context("starting the relay")?;
-    ensure!(status.success(), "outbox {arguments:?} ended with {status}");
+    ensure!(status.success(), "outbox {arguments:?} exited with {status}");
     Ok(())
 }

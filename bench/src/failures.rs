@@ -25,12 +25,12 @@ pub(crate) async fn run(engine: Engine, work: Workload, one_in: u64) -> Result<R
         eprintln!("run {} of {}", run + 1, work.runs);
     }
     let mut report = Report::new(format!(
-        "{engine:?}: {} rows of {} B over {} keys, batch {}, 1 in {one_in} refused once, {} runs",
+        "{engine:?}: {} rows of {} B over {} keys, batch {}, 1 in {one_in} retried once, {} runs",
         work.rows, work.payload, work.keys, work.batch, work.runs
     ));
-    report.ratio("some refused / none", &with_failures, &baseline);
-    report.line("none refused", "events/s", baseline);
-    report.line("some refused", "events/s", with_failures);
+    report.ratio("with / without failures", &with_failures, &baseline);
+    report.line("without failures", "events/s", baseline);
+    report.line("with failures", "events/s", with_failures);
     Ok(report)
 }
 
@@ -45,7 +45,7 @@ async fn drain(server: &Server, work: &Workload, fail_every: u64) -> Result<f64>
     let start = Instant::now();
     let running = tokio::spawn(relay.run(shutdown.clone()));
     while sink.delivered() < u64::from(work.rows) {
-        ensure!(start.elapsed() < Duration::from_secs(600), "not drained");
+        ensure!(start.elapsed() < Duration::from_secs(600), "timed out draining the backlog");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     let elapsed = start.elapsed();

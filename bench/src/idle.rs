@@ -43,13 +43,13 @@ pub(crate) async fn run(engine: Engine, events: u32, runs: u32) -> Result<Report
     ));
     for (name, quantile) in [("p50", 0.5), ("p99", 0.99)] {
         let latencies = rounds.iter().map(|round| percentile(&round.latencies, quantile));
-        report.line(format!("commit to acknowledgement: {name}"), "ms", latencies.collect());
+        report.line(format!("delivery latency: {name}"), "ms", latencies.collect());
     }
     // Combine all runs, because a single run has too few samples for these percentiles.
     let mut all: Vec<f64> = rounds.iter().flat_map(|round| round.latencies.iter().copied()).collect();
     all.sort_by(f64::total_cmp);
     for (name, quantile) in [("p99.9", 0.999), ("max", 1.0)] {
-        let name = format!("commit to acknowledgement, all runs together: {name}");
+        let name = format!("delivery latency, all runs together: {name}");
         report.line(name, "ms", vec![percentile(&all, quantile)]);
     }
     report.line("idle: CPU", "% of a core", rounds.iter().map(|round| round.cpu * 100.0).collect());
@@ -92,6 +92,6 @@ fn process_cpu() -> Result<Duration> {
         let Ok(stat) = std::fs::read_to_string(thread?.path().join("schedstat")) else { continue };
         nanos += stat.split(' ').next().and_then(|field| field.parse::<u64>().ok()).unwrap_or(0);
     }
-    ensure!(nanos > 0, "the kernel keeps no schedstat");
+    ensure!(nanos > 0, "cannot measure CPU time: the kernel does not provide schedstat in /proc");
     Ok(Duration::from_nanos(nanos))
 }

@@ -24,7 +24,7 @@ impl Peer {
     pub(crate) fn build(name: &str) -> Result<Self> {
         let home = Path::new(env!("CARGO_MANIFEST_DIR")).join("peers");
         let source = home.join(name);
-        ensure!(source.is_dir(), "{name} is none of the peers in {}", home.display());
+        ensure!(source.is_dir(), "unknown peer {name}: no such directory in {}", home.display());
         let target = target()?.join(name);
         std::fs::create_dir_all(&target)?;
         eprintln!("building {name}");
@@ -48,20 +48,23 @@ impl Peer {
         let meter = Meter::start(server).await?;
         let printed = self.run(&database.url, work, "drain")?;
         let mut cost = meter.stop(server, work.rows.into()).await?;
-        cost.rate = printed.trim().parse().with_context(|| format!("{} printed {printed:?}", self.name))?;
+        cost.rate = printed
+            .trim()
+            .parse()
+            .with_context(|| format!("expected a number from {}, got {printed:?}", self.name))?;
         Ok(cost)
     }
 
     /// Runs the program's `fill` or `drain` subcommand and returns its standard output.
     fn run(&self, url: &str, work: &Workload, subcommand: &str) -> Result<String> {
-        let (program, arguments) = self.command.split_first().context("no program")?;
+        let (program, arguments) = self.command.split_first().context("the peer's command is empty")?;
         let mut command = Command::new(program);
         command.args(arguments).arg(subcommand).env("DATABASE_URL", url).stderr(Stdio::inherit());
         let numbers =
             [("ROWS", work.rows), ("PAYLOAD", work.payload), ("KEYS", work.keys), ("BATCH", work.batch)];
         command.envs(numbers.map(|(variable, number)| (variable, number.to_string())));
         let output = command.output().with_context(|| format!("starting {}", self.name))?;
-        ensure!(output.status.success(), "{} {subcommand} ended with {}", self.name, output.status);
+        ensure!(output.status.success(), "{} {subcommand} exited with {}", self.name, output.status);
         Ok(String::from_utf8(output.stdout)?)
     }
 }
@@ -69,7 +72,8 @@ impl Peer {
 /// Returns the build directory for peers, which is `bench/peers` under Cargo's target directory.
 fn target() -> Result<PathBuf> {
     let exe = std::env::current_exe()?;
-    let target = exe.ancestors().nth(2).context("this program lies in no target directory")?;
+    let target =
+        exe.ancestors().nth(2).context("cannot find Cargo's target directory from the executable's path")?;
     Ok(target.join("bench/peers"))
 }
 
@@ -94,9 +98,9 @@ fn build_node(name: &str, source: &Path, target: &Path) -> Result<Vec<PathBuf>> 
 fn run_build(build: &mut Command, name: &str, language: &str) -> Result<()> {
     let program = build.get_program().display().to_string();
     match build.stdout(Stdio::null()).status() {
-        Ok(status) => ensure!(status.success(), "building {name} ended with {status}"),
+        Ok(status) => ensure!(status.success(), "the build of {name} exited with {status}"),
         Err(error) if error.kind() == ErrorKind::NotFound => {
-            bail!("{name} is written for {language}: there is no {program} here")
+            bail!("cannot build {name}: {program} was not found; install {language}")
         }
         Err(error) => return Err(error).with_context(|| format!("starting {program}")),
     }

@@ -55,29 +55,33 @@ pub(crate) struct Load {
 pub(crate) async fn run(load: Load) -> Result<Report> {
     let server = Server::start(Engine::Postgres)?;
     let mut report = Report::new(format!(
-        "Postgres: a snapshot held for {} s, {} rows of {} B waiting over {} keys, {}; the last {} s",
+        "Postgres: a snapshot held for {} s, {} rows of {} B waiting over {} keys, {}, measured over the last {} s",
         load.seconds,
         load.backlog,
         load.payload,
         load.keys,
         if load.refused == 0 {
-            "none refused".to_owned()
+            "without failures".to_owned()
         } else {
-            format!("1 in {} refused once", load.refused)
+            format!("1 in {} retried once", load.refused)
         },
         load.end
     ));
     let [baseline, held] = backlog(&server, &load).await?;
-    report.ratio("drain: held / free", &[held], &[baseline]);
-    report.line("drain: free", "events/s", vec![baseline]);
-    report.line("drain: held", "events/s", vec![held]);
+    report.ratio("drain: snapshot held / baseline", &[held], &[baseline]);
+    report.line("drain: baseline", "events/s", vec![baseline]);
+    report.line("drain: snapshot held", "events/s", vec![held]);
     if load.rate > 0 {
         let [baseline, held] = latency(&server, &load).await?;
         let at = |quantile| (percentile(&baseline, quantile), percentile(&held, quantile));
         for (name, (baseline, held)) in [("p50", at(0.5)), ("p99", at(0.99))] {
-            report.ratio(format!("{name} at {}/s: held / free", load.rate), &[held], &[baseline]);
-            report.line(format!("{name} at {}/s: free", load.rate), "ms", vec![baseline]);
-            report.line(format!("{name} at {}/s: held", load.rate), "ms", vec![held]);
+            report.ratio(
+                format!("{name} at {}/s: snapshot held / baseline", load.rate),
+                &[held],
+                &[baseline],
+            );
+            report.line(format!("{name} at {}/s: baseline", load.rate), "ms", vec![baseline]);
+            report.line(format!("{name} at {}/s: snapshot held", load.rate), "ms", vec![held]);
         }
     }
     Ok(report)
@@ -109,13 +113,13 @@ async fn backlog(server: &Server, load: &Load) -> Result<[f64; 2]> {
     let waiting = || inserted.load(Relaxed).saturating_sub(sink.delivered());
     sleep(Duration::from_secs(load.end)).await;
     let baseline = sink.measure_rate(load.end).await;
-    eprintln!("free: {baseline:.0}/s, {} waiting", waiting());
+    eprintln!("baseline: {baseline:.0}/s, {} waiting", waiting());
     let pinned = hold_snapshot(&database).await?;
     let (start, mut held) = (Instant::now(), 0.0);
     while start.elapsed() < Duration::from_secs(load.seconds) {
         held = sink.measure_rate(load.end).await;
         let waiting = waiting();
-        eprintln!("held for {} s: {held:.0}/s, {waiting} waiting", start.elapsed().as_secs());
+        eprintln!("snapshot held for {} s: {held:.0}/s, {waiting} waiting", start.elapsed().as_secs());
     }
     stop.cancel();
     for refill in join_all(refills).await {

@@ -186,7 +186,7 @@ impl Sink for DeliveryLog {
     }
 
     async fn check(&self, _deadline: tokio::time::Instant) -> Result<String, String> {
-        Ok("a log".to_owned())
+        Ok("ready".to_owned())
     }
 
     async fn close(&self) {}
@@ -237,7 +237,7 @@ impl Sink for CountingSink {
             }
             if event.retry_count == 0 && event.seq.unsigned_abs().checked_rem(self.fail_every) == Some(0) {
                 keys.insert(event.aggregate_id.clone());
-                return Answer::refused(Cause::Unclear, "refused once");
+                return Answer::refused(Cause::Unclear, "simulated failure");
             }
             delivered += 1;
             Answer::Acked { receipt: None }
@@ -248,7 +248,7 @@ impl Sink for CountingSink {
     }
 
     async fn check(&self, _deadline: tokio::time::Instant) -> Result<String, String> {
-        Ok("a counter".to_owned())
+        Ok("ready".to_owned())
     }
 
     async fn close(&self) {}

@@ -58,7 +58,7 @@ fn format_value(value: f64) -> String {
 impl Display for Report {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         writeln!(f, "**{}**\n", self.title)?;
-        writeln!(f, "| | median | lowest | highest | |\n|---|---:|---:|---:|---|")?;
+        writeln!(f, "| Measurement | Median | Min | Max | Unit |\n|---|---:|---:|---:|---|")?;
         for line in &self.lines {
             let [median, lowest, highest] = [line.median, line.lowest, line.highest].map(format_value);
             writeln!(f, "| {} | {median} | {lowest} | {highest} | {} |", line.name, line.unit)?;
@@ -69,7 +69,7 @@ impl Display for Report {
 
 #[test]
 fn a_report_has_medians_and_ratios_run_by_run() {
-    let mut report = Report::new("two contenders".to_owned());
+    let mut report = Report::new("two variants".to_owned());
     let (fast, slow) = (vec![20.0, 30.0, 10.0], vec![10.0, 10.0, 10.0]);
     report.ratio("fast / slow", &fast, &slow);
     report.line("fast", "events/s", fast);

@@ -29,11 +29,11 @@ pub(crate) async fn store_loop(server: &Server, work: &Workload, published: Publ
     while let Claimed::Rows(claim) = claimer.claim().await? {
         let verdicts = vec![Verdict::Published { receipt: None }; claim.events.len()];
         let settled = store.settle(&policy, &claim, &verdicts).await?;
-        ensure!(settled == Settled::Done, "a claim was lost");
+        ensure!(settled == Settled::Done, "a claim expired before it was settled");
         drained += claim.events.len();
     }
     let cost = meter.stop(server, drained as u64).await?;
-    ensure!(drained == work.rows as usize, "the statements saw {drained} of {} rows", work.rows);
+    ensure!(drained == work.rows as usize, "the store loop drained {drained} of {} rows", work.rows);
     store.close().await;
     Ok(cost)
 }
@@ -53,7 +53,7 @@ pub(crate) async fn sketch(server: &Server, work: &Workload) -> Result<Cost> {
     let meter = Meter::start(server).await?;
     let drained = drain_sketch(&mut db, work.batch).await?;
     let cost = meter.stop(server, drained).await?;
-    ensure!(drained == u64::from(work.rows), "the sketch saw {drained} of {} rows", work.rows);
+    ensure!(drained == u64::from(work.rows), "the minimal protocol drained {drained} of {} rows", work.rows);
     Ok(cost)
 }
 
@@ -86,13 +86,13 @@ pub(crate) async fn sql_loop(server: &Server, work: &Workload, synchronous: &str
     let database = server.fresh_database().await?;
     in_process::open(server.engine(), &database).await?.close().await;
     fill(server.engine(), &database.url, work).await?;
-    let path = database.url.strip_prefix("sqlite://").context("not a file")?;
+    let path = database.url.strip_prefix("sqlite://").context("expected a sqlite:// URL")?;
     let mut db = rusqlite::Connection::open(path)?;
     db.pragma_update(None, "synchronous", synchronous)?;
     let meter = Meter::start(server).await?;
     let drained = drain_sqlite(&mut db, work.batch)?;
     let cost = meter.stop(server, drained).await?;
-    ensure!(drained == u64::from(work.rows), "the SQL loop saw {drained} of {} rows", work.rows);
+    ensure!(drained == u64::from(work.rows), "the SQL loop drained {drained} of {} rows", work.rows);
     Ok(cost)
 }
 

@@ -35,17 +35,17 @@ pub(crate) async fn run(work: Workload) -> Result<Report> {
         COMMIT_INTERVAL.as_millis(),
         work.runs
     ));
-    describe(&mut report, "alone", &without_relay);
-    describe(&mut report, "beside the relay", &with_relay);
+    describe(&mut report, "without relay", &without_relay);
+    describe(&mut report, "with relay", &with_relay);
     let rates = with_relay.iter().map(|phase| f64::from(work.rows) / phase.elapsed.as_secs_f64());
-    report.line(format!("the relay's drain of {} rows", work.rows), "events/s", rates.collect());
+    report.line(format!("relay throughput, backlog of {} rows", work.rows), "events/s", rates.collect());
     Ok(report)
 }
 
 fn describe(report: &mut Report, name: &str, phases: &[Phase]) {
     for (quantile, label) in [(0.5, "p50"), (0.99, "p99"), (1.0, "max")] {
         let latencies = phases.iter().map(|phase| percentile(&phase.latencies_ms, quantile));
-        report.line(format!("{name}: {label} of a commit"), "ms", latencies.collect());
+        report.line(format!("{name}: {label} commit latency"), "ms", latencies.collect());
     }
 }
 
@@ -68,7 +68,7 @@ async fn round(server: &Server, work: &Workload) -> Result<(Phase, Phase)> {
 fn still_draining(relay: &mut Child, elapsed: Duration) -> Result<bool> {
     match relay.try_wait()? {
         Some(status) if status.success() => Ok(false),
-        Some(status) => bail!("the relay ended with {status}"),
+        Some(status) => bail!("the relay exited with {status}"),
         None if elapsed > DRAIN_TIMEOUT => bail!("the relay did not drain within {DRAIN_TIMEOUT:?}"),
         None => Ok(true),
     }

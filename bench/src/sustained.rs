@@ -74,18 +74,18 @@ impl ProducerComparison {
         let latencies = |phases: &[Phase], quantile| {
             phases.iter().map(|phase| percentile(&phase.latencies_ms, quantile)).collect::<Vec<_>>()
         };
-        let ratio = format!("{load}, beside the relay / alone");
-        report.ratio(format!("{ratio}: rate"), &rates(&self.with_relay), &rates(&self.without_relay));
+        let ratio = format!("{load}, with / without relay");
+        report.ratio(format!("{ratio}: throughput"), &rates(&self.with_relay), &rates(&self.without_relay));
         report.ratio(
-            format!("{ratio}: p99 of a commit"),
+            format!("{ratio}: p99 commit latency"),
             &latencies(&self.with_relay, 0.99),
             &latencies(&self.without_relay, 0.99),
         );
-        for (name, phases) in [("alone", &self.without_relay), ("beside the relay", &self.with_relay)] {
-            report.line(format!("{load}, {name}: rate"), "events/s", rates(phases));
+        for (name, phases) in [("without relay", &self.without_relay), ("with relay", &self.with_relay)] {
+            report.line(format!("{load}, {name}: throughput"), "events/s", rates(phases));
             for (quantile, label) in [(0.5, "p50"), (0.99, "p99"), (0.999, "p99.9")] {
                 report.line(
-                    format!("{load}, {name}: {label} of a commit"),
+                    format!("{load}, {name}: {label} commit latency"),
                     "ms",
                     latencies(phases, quantile),
                 );
@@ -93,8 +93,8 @@ impl ProducerComparison {
         }
         let (backlog, catch_up_secs) =
             self.with_relay.iter().map(|phase| (phase.backlog, phase.catch_up_secs)).unzip();
-        report.line(format!("{load}, beside the relay: backlog at the end"), "events", backlog);
-        report.line(format!("{load}, beside the relay: caught up after"), "s", catch_up_secs);
+        report.line(format!("{load}, with relay: backlog at the end"), "events", backlog);
+        report.line(format!("{load}, with relay: caught up after"), "s", catch_up_secs);
     }
 }
 
@@ -135,7 +135,7 @@ pub(crate) async fn run(engine: Engine, load: Load) -> Result<Report> {
         eprintln!("run {} of {}", run + 1, load.runs);
     }
     let mut report = Report::new(format!(
-        "{engine:?}: {} producers, one event of {} B a transaction over {} keys, {} s each, {} runs",
+        "{engine:?}: {} producers, one event of {} B per transaction over {} keys, {} s each, {} runs",
         load.connections, load.payload, load.keys, load.seconds, load.runs
     ));
     for comparison in &comparisons {
@@ -146,7 +146,7 @@ pub(crate) async fn run(engine: Engine, load: Load) -> Result<Report> {
         report.line(name("produced"), "events/s", steps.iter().map(|step| step.produced).collect());
         for (quantile, label) in [(0.5, "p50"), (0.99, "p99"), (0.999, "p99.9")] {
             let latencies = steps.iter().map(|step| percentile(&step.latencies_ms, quantile));
-            report.line(name(&format!("commit to acknowledgement, {label}")), "ms", latencies.collect());
+            report.line(name(&format!("delivery latency, {label}")), "ms", latencies.collect());
         }
         report.line(name("backlog at the end"), "events", steps.iter().map(|step| step.backlog).collect());
     }
@@ -195,13 +195,13 @@ async fn phase(server: &Server, load: &Load, rate: Option<u32>, with_relay: bool
 async fn stop_when_drained(mut relay: Child, engine: Engine, url: &str) -> Result<f64> {
     let start = Instant::now();
     while unsettled(engine, url).await? > 0 {
-        ensure!(start.elapsed() < DRAIN_TIMEOUT, "the backlog was not drained");
+        ensure!(start.elapsed() < DRAIN_TIMEOUT, "timed out draining the backlog");
         sleep(Duration::from_millis(20)).await;
     }
     let catch_up_secs = start.elapsed().as_secs_f64();
     kill_process(Pid::from_child(&relay), Signal::TERM)?;
     let status = relay.wait()?;
-    ensure!(status.success(), "the relay ended with {status}");
+    ensure!(status.success(), "the relay exited with {status}");
     Ok(catch_up_secs)
 }
 
@@ -219,7 +219,7 @@ async fn step(server: &Server, load: &Load, rate: u32) -> Result<RateStep> {
     running.await??;
     let elapsed = start.elapsed().as_secs_f64();
     let (committed, acked) = log.counts();
-    timeout(DRAIN_TIMEOUT, log.caught_up()).await.context("the backlog was not drained")?;
+    timeout(DRAIN_TIMEOUT, log.caught_up()).await.context("timed out draining the backlog")?;
     shutdown.cancel();
     relay.await??;
     store.close().await;

@@ -42,7 +42,7 @@ impl Sink for TimingSink {
     }
 
     async fn check(&self, _deadline: tokio::time::Instant) -> Result<String, String> {
-        Ok("a probe".to_owned())
+        Ok("ready".to_owned())
     }
 
     async fn close(&self) {}
@@ -70,7 +70,7 @@ impl TimedRelay {
 
     /// Waits for the next acknowledgement and returns how many milliseconds after `committed` it occurred.
     pub(crate) async fn latency_ms(&mut self, committed: Instant) -> Result<f64> {
-        let ack = timeout(ACK_TIMEOUT, self.acks.recv()).await?.context("the relay is gone")?;
+        let ack = timeout(ACK_TIMEOUT, self.acks.recv()).await?.context("the relay stopped unexpectedly")?;
         Ok(ack.saturating_duration_since(committed).as_secs_f64() * 1000.0)
     }
 

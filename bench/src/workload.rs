@@ -39,7 +39,7 @@ pub(crate) struct Summary {
 impl Summary {
     /// Summarises `samples`, which must not be empty.
     pub(crate) fn of(mut samples: Vec<f64>) -> Self {
-        assert!(!samples.is_empty(), "a summary needs figures");
+        assert!(!samples.is_empty(), "cannot summarise an empty list of samples");
         samples.sort_by(f64::total_cmp);
         let middle = samples.len() / 2;
         let median = if samples.len() % 2 == 1 {

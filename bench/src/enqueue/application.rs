@@ -61,11 +61,11 @@ impl WriteMethod {
 
     pub(crate) fn name(self) -> &'static str {
         match self {
-            Self::NoEvent => "business row alone",
-            Self::Textbook => "and a textbook's row",
-            Self::Insert => "and an INSERT",
-            Self::RustApi => "and enqueue",
-            Self::SqlFunction => "and outbox_enqueue",
+            Self::NoEvent => "no event",
+            Self::Textbook => "textbook INSERT",
+            Self::Insert => "plain INSERT",
+            Self::RustApi => "Rust enqueue",
+            Self::SqlFunction => "SQL outbox_enqueue",
         }
     }
 }

@@ -60,8 +60,16 @@ pub(crate) async fn run(report: &mut Report, server: &Server, load: Load) -> Res
     }
     let textbook = &samples[1];
     for (method, samples) in methods.iter().zip(&samples).skip(2) {
-        report.ratio(format!("{}: rate / with a textbook's", name(method)), &samples.rates, &textbook.rates);
-        report.ratio(format!("{}: p99 / with a textbook's", name(method)), &samples.p99_ms, &textbook.p99_ms);
+        report.ratio(
+            format!("{}: throughput relative to textbook", name(method)),
+            &samples.rates,
+            &textbook.rates,
+        );
+        report.ratio(
+            format!("{}: p99 relative to textbook", name(method)),
+            &samples.p99_ms,
+            &textbook.p99_ms,
+        );
     }
     Ok(())
 }

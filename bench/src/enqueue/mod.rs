@@ -61,7 +61,7 @@ async fn transactions(report: &mut Report, server: &Server, load: &Load, flushed
     for ((times_us, cpu_us), method) in times.iter().zip(&methods) {
         report.line(format!("{}, {durability}", method.name()), "µs/transaction", times_us.clone());
         report.line(
-            format!("{}, {durability}: the database's CPU", method.name()),
+            format!("{}, {durability}: database CPU", method.name()),
             "µs/transaction",
             cpu_us.clone(),
         );
@@ -76,7 +76,7 @@ async fn transactions(report: &mut Report, server: &Server, load: &Load, flushed
     };
     for (index, method) in methods.iter().enumerate().skip(2) {
         report.ratio(
-            format!("{}, {durability}: adds / a textbook's row adds", method.name()),
+            format!("{}, {durability}: overhead relative to textbook", method.name()),
             &added(index),
             &added(1),
         );
@@ -108,9 +108,9 @@ async fn batches(report: &mut Report, server: &Server, load: &Load) -> Result<()
                 }
             }
         }
-        report.ratio(format!("{size} in a transaction: enqueue_all / enqueue"), &batch, &single);
-        report.line(format!("{size} in a transaction: enqueue"), "events/s", single);
-        report.line(format!("{size} in a transaction: enqueue_all"), "events/s", batch);
+        report.ratio(format!("{size} per transaction: enqueue_all / enqueue"), &batch, &single);
+        report.line(format!("{size} per transaction: enqueue"), "events/s", single);
+        report.line(format!("{size} per transaction: enqueue_all"), "events/s", batch);
     }
     Ok(())
 }

@@ -98,7 +98,7 @@ pub(super) async fn publish(sink: &dyn Sink, batch: &[Event], destination: &str)
     };
     let messages: Vec<Message<'_>> = batch.iter().map(message).collect();
     let answers = sink.publish(&messages, tokio::time::Instant::now() + Duration::from_secs(60)).await;
-    ensure!(answers.iter().all(Answer::is_acked), "not everything was acknowledged");
+    ensure!(answers.iter().all(Answer::is_acked), "the sink did not acknowledge every message");
     Ok(())
 }
 
@@ -120,7 +120,7 @@ impl Runs {
             "{name}: {} messages of {} B over {} keys, batch {}, {} runs",
             work.rows, work.payload, work.keys, work.batch, work.runs
         ));
-        report.line("client alone", "messages/s", self.baseline.clone());
+        report.line("client library", "messages/s", self.baseline.clone());
         report.line("sink", "messages/s", self.sink.clone());
         report.ratio("sink / client", &self.sink, &self.baseline);
         report

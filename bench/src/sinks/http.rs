@@ -52,7 +52,7 @@ async fn post_all(client: &reqwest::Client, url: &str, batch: &[Event]) -> Resul
         let request = client.post(url).header("webhook-id", event.id.to_string()).body(body);
         async move {
             let response = request.send().await?;
-            ensure!(response.status().is_success(), "not accepted");
+            ensure!(response.status().is_success(), "the receiver returned an error status");
             response.bytes().await?;
             Ok(())
         }

@@ -32,7 +32,7 @@ pub(super) async fn time_client(
         if waiting.len() >= work.batch as usize * BATCHES_IN_FLIGHT {
             delivered(waiting.pop_front()).await?;
         }
-        let body = event.payload.bytes().context("a body")?;
+        let body = event.payload.bytes().context("the event has no payload")?;
         let record = FutureRecord::to(topic).key(&event.aggregate_id).payload(body.as_ref());
         waiting.push_back(producer.send_result(record).map_err(|(error, _)| error)?);
     }

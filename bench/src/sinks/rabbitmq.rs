@@ -43,7 +43,7 @@ pub(super) async fn time_client(
 
 async fn confirmed(confirm: Option<lapin::PublisherConfirm>) -> Result<()> {
     if let Some(confirm) = confirm {
-        ensure!(matches!(confirm.await?, Confirmation::Ack(None)), "not everything was confirmed");
+        ensure!(matches!(confirm.await?, Confirmation::Ack(None)), "RabbitMQ rejected or returned a message");
     }
     Ok(())
 }

@@ -30,6 +30,6 @@ async fn add(connection: &mut MultiplexedConnection, batch: &[Event], stream: &s
         pipeline.cmd("XADD").arg(stream).arg("*").arg("payload").arg(&body[..]);
     }
     let ids: Vec<String> = pipeline.query_async(connection).await?;
-    anyhow::ensure!(ids.len() == batch.len(), "not everything was added");
+    anyhow::ensure!(ids.len() == batch.len(), "Redis did not add every entry");
     Ok(())
 }
