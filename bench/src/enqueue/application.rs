@@ -210,10 +210,10 @@ impl AppConnection {
         let events = (0..size).map(|_| event(load));
         match self {
             Self::Postgres(connection) if use_enqueue_all => {
-                enqueue_all(connection, events).await.map(|_| ())?
+                enqueue_all(connection, events).await.map(|_| ())?;
             }
             Self::Sqlite(connection) if use_enqueue_all => {
-                enqueue_all(connection, events).await.map(|_| ())?
+                enqueue_all(connection, events).await.map(|_| ())?;
             }
             Self::Postgres(connection) => {
                 for event in events {
