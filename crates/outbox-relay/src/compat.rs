@@ -27,64 +27,64 @@ use crate::pipeline::Relay;
 use crate::settings::{Backoff, Envelope, EnvelopeFormat, QueueSettings, ResolvedQueue};
 use crate::stores::StoreOptions;
 
-/// The configuration as it is written, with defaults for what is not.
+/// The parsed configuration, with defaults for omitted settings.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// The database.
+    /// The database connection settings.
     pub store: StoreConfig,
     /// The queues that this relay serves, by name.
     pub queues: BTreeMap<String, QueueConfig>,
-    /// The sinks by name; what a table may hold depends on its `type`.
+    /// The sinks by name. The options of each sink depend on its `type`.
     pub sinks: BTreeMap<String, Dict>,
-    /// Recovery and retention.
+    /// The settings for recovering expired claims and deleting old events.
     pub sweeper: SweeperConfig,
-    /// Probes and metrics.
+    /// The settings for the health and metrics endpoints.
     pub http: HttpConfig,
-    /// The relay itself.
+    /// The settings for the relay process.
     pub relay: RelayConfig,
 }
 
-/// `[queues.NAME]`
+/// A `[queues.NAME]` table.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct QueueConfig {
     /// Name of the sink under `[sinks]`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sink: Option<String>,
-    /// Template of the destination over the event's fields.
+    /// The destination template, which can refer to the event's fields.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub destination: Option<String>,
-    /// Whether each key's order is kept.
+    /// Whether events with the same ordering key are delivered in order.
     pub ordering: Ordering,
-    /// Most rows in one claim.
+    /// The maximum number of events in one claim.
     pub batch: u32,
-    /// Most payload bytes in one claim.
+    /// The maximum total payload size of one claim.
     #[serde(serialize_with = "size_text")]
     pub batch_bytes: ByteSize,
-    /// How long a claim owns its rows.
+    /// How long a claim lasts before the sweeper may requeue its events.
     #[serde(with = "humantime_serde")]
     pub lease: Duration,
-    /// How long a batch may take from before its claim to its last answer.
+    /// The time limit for publishing a batch, measured from the start of its claim.
     #[serde(with = "humantime_serde")]
     pub publish_timeout: Duration,
-    /// What becomes of delivered rows.
+    /// Whether delivered events are kept or deleted.
     pub published: Published,
     /// How long delivered rows are kept.
     #[serde(with = "humantime_serde")]
     pub keep_for: Duration,
-    /// How long FAILED rows are kept; `None`, written `"off"`, keeps them until an operator acts.
+    /// How long dead letters are kept. `None` (`"off"` in the file) keeps them indefinitely.
     #[serde(with = "outbox_store::duration_or_off")]
     pub failed_keep_for: Option<Duration>,
-    /// What a FAILED row does to its key's followers.
+    /// Whether a dead letter blocks later events with the same key.
     pub on_failed: OnFailed,
-    /// Retries for a row that sets none of its own.
+    /// The maximum number of retries, unless the event sets its own limit.
     pub max_retries: u32,
-    /// Backoff of retried rows.
+    /// The backoff between retries.
     pub retry: Backoff,
 }
 
-/// `[sweeper]`
+/// The `[sweeper]` table.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct SweeperConfig {
@@ -93,41 +93,42 @@ pub struct SweeperConfig {
     pub interval: Duration,
 }
 
-/// `[http]`
+/// The `[http]` table.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct HttpConfig {
-    /// Address of probes and metrics, or `"off"`.
+    /// The listen address of the health and metrics endpoints, or `"off"`.
     pub listen: String,
 }
 
-/// `[relay]`
+/// The `[relay]` table.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RelayConfig {
-    /// Names this relay in claims and logs; `host-pid` when it is not set.
+    /// The relay's name in claims and logs. The default is `HOSTNAME-PID`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// How long a stopping relay waits for what is in flight.
+    /// The time limit for a graceful shutdown.
     #[serde(with = "humantime_serde")]
     pub shutdown_grace: Duration,
 }
 
-/// `[store]`
+/// The `[store]` table.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct StoreConfig {
-    /// `sqlite://…` or `postgres://…`, as sqlx takes them.
+    /// The database URL, which starts with `sqlite://` or `postgres://`.
     pub url: SecretUrl,
-    /// Only for PostgreSQL.
+    /// The `[store.postgres]` table, which requires a PostgreSQL URL.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub postgres: Option<PostgresConfig>,
-    /// Only for SQLite.
+    /// The `[store.sqlite]` table, which requires a SQLite URL.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sqlite: Option<SqliteConfig>,
 }
 
-/// Gives a released table the defaults of the current table, and converts it to the current one.
+/// Implements `Default` for a released config struct, and its conversion to the private struct that replaced
+/// it.
 macro_rules! adapt_table {
     ($released:ident => $current:ident { $($field:ident),* }) => {
         impl Default for $released {
@@ -225,35 +226,35 @@ impl Loaded {
     }
 }
 
-/// A configuration that can be used.
+/// A validated configuration.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// The database.
+    /// The database connection settings.
     pub store: StoreSettings,
-    /// The queues to serve, sorted by name; possibly none.
+    /// The queues to serve, sorted by name. The list may be empty.
     pub queues: Vec<QueueSettings>,
     /// The sinks by name.
     pub sinks: BTreeMap<String, SinkSettings>,
     /// Time between sweeps.
     pub sweep_interval: Duration,
-    /// Address of probes and metrics; `None` is off.
+    /// The listen address of the health and metrics endpoints, or `None` if they are disabled.
     pub listen: Option<String>,
     /// This relay's name in claims and logs.
     pub relay: String,
-    /// How long a stopping relay waits for what is in flight.
+    /// The time limit for a graceful shutdown.
     pub shutdown_grace: Duration,
 }
 
-/// One sink.
+/// The validated settings of one sink.
 #[derive(Clone, Debug)]
 pub struct SinkSettings {
-    /// Its type and its options.
+    /// The sink's type and options.
     pub config: SinkConfig,
-    /// How an event becomes a message for it.
+    /// The message format for this sink.
     pub envelope: Envelope,
 }
 
-/// The databases there are.
+/// A database engine and its settings.
 #[derive(Clone, Debug)]
 pub enum Engine {
     /// PostgreSQL
@@ -262,12 +263,12 @@ pub enum Engine {
     Sqlite(SqliteConfig),
 }
 
-/// How to reach the database.
+/// The validated database settings.
 #[derive(Clone, Debug)]
 pub struct StoreSettings {
-    /// Where it is, with the password.
+    /// The database URL, including any password.
     pub url: SecretUrl,
-    /// Which one it is, with its own settings.
+    /// The engine that the URL selects.
     pub engine: Engine,
 }
 
@@ -310,9 +311,9 @@ impl SinkSettings {
     }
 }
 
-/// What a relay is made of.
+/// The arguments of [`Relay::new`].
 pub struct RelayParts {
-    /// Names the relay in logs; the store has its own copy for the claims.
+    /// The relay's name in logs. Claims use the name that the store was opened with.
     pub name: String,
     /// The database.
     pub store: Arc<dyn Store>,
@@ -320,18 +321,18 @@ pub struct RelayParts {
     pub queues: Vec<QueueSettings>,
     /// The sinks by the name that queues use.
     pub sinks: BTreeMap<String, SinkBinding>,
-    /// When to sweep.
+    /// The sweep and checkpoint intervals.
     pub sweeper: SweeperSettings,
-    /// Most time from the signal to the end.
+    /// The time limit for a graceful shutdown.
     pub shutdown_grace: Duration,
 }
 
-/// A sink and how events are put for it.
+/// A sink and its message format.
 #[derive(Clone)]
 pub struct SinkBinding {
-    /// Where to deliver.
+    /// The sink that receives the events.
     pub sink: Arc<dyn Sink>,
-    /// How an event becomes a message.
+    /// The message format for this sink.
     pub envelope: Envelope,
 }
 

@@ -1,4 +1,4 @@
-//! How the relay is doing, for `/livez` and `/readyz`.
+//! Tracks the relay's liveness and readiness for `/livez` and `/readyz`.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -8,14 +8,14 @@ use serde::Serialize;
 use time::OffsetDateTime;
 use tokio::sync::Notify;
 
-/// Time between two lines about the same refusal.
+/// The minimum time between log messages about the same ongoing problem.
 pub(crate) const REMIND_EVERY: Duration = Duration::from_secs(60);
 
-/// Progress and reachability, written by the relay's loops and read by whoever asks.
+/// The health of a relay's loops, database and sinks. Read it with [`Health::snapshot`].
 #[derive(Debug, Default)]
 pub struct Health {
     state: Mutex<State>,
-    /// A sink has gone or come back.
+    /// Notified when a sink's availability changes.
     changed: Notify,
 }
 
@@ -23,9 +23,9 @@ pub struct Health {
 struct State {
     loops: BTreeMap<String, Beat>,
     store: Option<ComponentHealth>,
-    /// Why the store refuses what, though it answers.
+    /// The latest error for each operation that the database is rejecting.
     refused: BTreeMap<String, String>,
-    /// When it was last said that nobody is let in.
+    /// When a rejected database connection was last logged.
     refusal_said: Option<Instant>,
     sinks: BTreeMap<String, SinkState>,
 }
@@ -38,19 +38,19 @@ struct Beat {
 
 #[derive(Debug, Default)]
 struct SinkState {
-    /// Why the breaker is open.
+    /// The sink's latest error, while its circuit breaker is open.
     broken: Option<String>,
     checked: Option<ComponentHealth>,
-    /// Since when it can be used, or cannot.
+    /// When the sink's availability last changed.
     since: Option<OffsetDateTime>,
-    /// The last time that it could not.
+    /// The start and end of the last outage, as Unix timestamps.
     last_outage: Option<(i64, i64)>,
 }
 
-/// How the relay was doing at one moment.
+/// The relay's health at one point in time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Snapshot {
-    /// Every loop that should make progress, by name.
+    /// The liveness of each background loop, by name.
     pub loops: BTreeMap<String, LoopHealth>,
     /// The database.
     pub store: ComponentHealth,
@@ -58,34 +58,34 @@ pub struct Snapshot {
     pub sinks: BTreeMap<String, ComponentHealth>,
 }
 
-/// Whether a loop makes progress.
+/// The liveness of one background loop.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct LoopHealth {
-    /// It has made progress within its allowance.
+    /// Whether the loop has made progress within the last `allowance_seconds`.
     pub alive: bool,
-    /// Seconds since it last did.
+    /// The time since the loop last made progress.
     pub idle_seconds: u64,
-    /// Seconds that it may take.
+    /// How long the loop may go without progress before it counts as stalled.
     pub allowance_seconds: u64,
 }
 
-/// Whether something outside the relay can be used.
+/// The availability of the database or a sink.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ComponentHealth {
-    /// It could be used when it was last tried.
+    /// Whether the last operation or health check succeeded.
     pub up: bool,
-    /// What was found, or what is wrong.
+    /// A status description or error message.
     pub detail: String,
 }
 
 impl Snapshot {
-    /// Every loop makes progress: `/livez`.
+    /// Returns whether all loops are making progress. This determines the status of `/livez`.
     #[must_use]
     pub fn is_live(&self) -> bool {
         self.loops.values().all(|one| one.alive)
     }
 
-    /// The store and every sink can be used: `/readyz`.
+    /// Returns whether the database and all sinks are available. This determines the status of `/readyz`.
     #[must_use]
     pub fn is_ready(&self) -> bool {
         self.store.up && self.sinks.values().all(|sink| sink.up)
@@ -93,7 +93,7 @@ impl Snapshot {
 }
 
 impl Health {
-    /// How everything is doing now.
+    /// Returns the current health of all components.
     #[must_use]
     pub fn snapshot(&self) -> Snapshot {
         let state = self.lock();
@@ -102,7 +102,7 @@ impl Health {
         Snapshot { loops, store: state.store_health(), sinks }
     }
 
-    /// A loop made progress, and will again within `allowance`.
+    /// Records that a loop has made progress. The loop must call this again within `allowance`.
     pub(crate) fn beat(&self, name: &str, allowance: Duration) {
         let beat = Beat { last: Instant::now(), allowance };
         let mut state = self.lock();
@@ -114,12 +114,12 @@ impl Health {
         }
     }
 
-    /// A loop has ended as it should.
+    /// Stops tracking a loop that has exited normally.
     pub(crate) fn ended(&self, name: &str) {
         self.lock().loops.remove(name);
     }
 
-    /// The store answered. True when it had not the last time.
+    /// Marks the database as available. Returns `true` if this ends an outage.
     pub(crate) fn store_up(&self) -> bool {
         let mut state = self.lock();
         let was_up = state.store.as_ref().map(|store| store.up);
@@ -129,7 +129,7 @@ impl Health {
         was_up == Some(false)
     }
 
-    /// The store did not answer. True when it had the last time.
+    /// Marks the database as unavailable. Returns `true` if this starts an outage.
     pub(crate) fn store_down(&self, error: String) -> bool {
         let mut state = self.lock();
         let was_up = state.store.as_ref().is_none_or(|store| store.up);
@@ -137,7 +137,8 @@ impl Health {
         was_up
     }
 
-    /// The store lets nobody in until somebody acts. True when that is to be said, for the first time or once more.
+    /// Records a connection error that an operator must fix, such as an authentication failure. Returns
+    /// `true` if the caller should log it, which happens at most once per minute.
     pub(crate) fn store_locked(&self, error: String) -> bool {
         let mut state = self.lock();
         state.store = Some(ComponentHealth::down(error));
@@ -148,19 +149,19 @@ impl Health {
         is_due
     }
 
-    /// The store answers, but refuses this.
+    /// Records that the database is reachable but rejects an operation.
     pub(crate) fn store_refuses(&self, what: &str, error: String) {
         self.lock().refused.insert(what.to_owned(), error);
     }
 
-    /// It does not any more.
+    /// Clears the error of an operation that the database had rejected.
     pub(crate) fn store_accepts(&self, what: &str) {
         self.lock().refused.remove(what);
     }
 
     pub(crate) fn sink_breaker(&self, name: &str, broken: Option<String>) {
         self.sink_changes(name, |sink| {
-            // What closes a breaker is an answer.
+            // The breaker closes only after a response, which supersedes any failed health check.
             if sink.broken.is_some() && broken.is_none() {
                 sink.checked = Some(ComponentHealth::up("answers"));
             }
@@ -178,7 +179,7 @@ impl Health {
         let was_up = sink.since.map(|_| sink.health().up);
         change(sink);
         let is_up = sink.health().up;
-        // Until it was tried it is neither up nor down.
+        // Record only actual changes. The availability is unknown until the first check or failure.
         if sink.broken.is_none() && sink.checked.is_none() || was_up == Some(is_up) {
             return;
         }
@@ -191,13 +192,13 @@ impl Health {
         self.changed.notify_one();
     }
 
-    /// Since when a sink is as it is, and its last outage, in seconds since 1970.
+    /// Returns when the sink's availability last changed, and the Unix timestamps of its last outage.
     pub(crate) fn sink_times(&self, name: &str) -> (Option<OffsetDateTime>, Option<(i64, i64)>) {
         let state = self.lock();
         state.sinks.get(name).map_or((None, None), |sink| (sink.since, sink.last_outage))
     }
 
-    /// Returns once a sink has gone or come back since the last call.
+    /// Waits until a sink's availability has changed since the previous call.
     pub(crate) async fn changed(&self) {
         self.changed.notified().await;
     }

@@ -1,6 +1,6 @@
-//! What to say of a word that is not known.
+//! Builds "did you mean" suggestions for misspelled names.
 
-/// The allowed word that is closest to `word`, if any is close.
+/// Returns the allowed word that is most similar to `word`, if any is similar enough.
 pub(crate) fn closest<'a>(word: &str, allowed: &[&'a str]) -> Option<&'a str> {
     allowed
         .iter()
@@ -10,7 +10,7 @@ pub(crate) fn closest<'a>(word: &str, allowed: &[&'a str]) -> Option<&'a str> {
         .map(|(_, candidate)| candidate)
 }
 
-/// `; did you mean "x"?`, or what is allowed.
+/// Returns a hint that suggests a similar word, or otherwise lists the allowed words.
 pub(crate) fn suggestion(word: &str, allowed: &[&str]) -> String {
     match closest(word, allowed) {
         Some(candidate) => format!("did you mean {candidate:?}?"),
@@ -19,7 +19,7 @@ pub(crate) fn suggestion(word: &str, allowed: &[&str]) -> String {
     }
 }
 
-/// The words in quotes, separated by commas.
+/// Formats the words as a quoted, comma-separated list.
 pub(crate) fn quoted<S: AsRef<str>>(words: &[S]) -> String {
     words.iter().map(|word| format!("{:?}", word.as_ref())).collect::<Vec<_>>().join(", ")
 }

@@ -1,5 +1,6 @@
-//! `/livez`, `/readyz` and `/metrics` at `http.listen`. Nothing here asks the database or a sink: what is shown is what
-//! the relay's loops last saw.
+//! Serves `/livez`, `/readyz` and `/metrics` at `http.listen`.
+//!
+//! The handlers return the state that the relay last recorded. They never contact the database or a sink.
 
 use std::io;
 use std::sync::Arc;
@@ -19,23 +20,24 @@ use tokio_util::sync::CancellationToken;
 
 use crate::health::{Health, Snapshot};
 
-/// Seconds. An event's way is milliseconds when all is well and hours when a sink was down.
+/// Histogram buckets for event latency, in seconds. Latency ranges from milliseconds to hours after an
+/// outage.
 const EVENT_BUCKETS: [f64; 21] = [
     0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.0, 5.0, 10.0, 20.0, 30.0, 60.0, 120.0,
     300.0, 900.0, 3600.0, 86_400.0,
 ];
 
-/// Seconds. One statement's way to the database and back.
+/// Histogram buckets for database round trips and sends, in seconds.
 const STATEMENT_BUCKETS: [f64; 15] =
     [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0];
 
-/// Histograms hold single observations until they are gathered: this often, so that they stay small unscraped.
+/// How often buffered histogram samples are aggregated. This bounds memory use if metrics are never scraped.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Collects the process's metrics from now on.
+/// Installs the global Prometheus metrics recorder.
 ///
 /// # Errors
-/// When the process collects them already.
+/// Returns an error if the process already has a recorder.
 pub fn install_recorder() -> anyhow::Result<PrometheusHandle> {
     let full = |name: &str| Matcher::Full(name.to_owned());
     PrometheusBuilder::new()
@@ -46,15 +48,15 @@ pub fn install_recorder() -> anyhow::Result<PrometheusHandle> {
         .context("cannot collect metrics")
 }
 
-/// Binds the address. All addresses, `[::]`, are those of IPv4 where there is no IPv6.
+/// Binds a listener to `address`. On a system without IPv6, `[::]` falls back to `0.0.0.0`.
 ///
 /// # Errors
-/// Names the address and what to change.
+/// Returns an error if the address is invalid or cannot be bound.
 pub async fn bind(address: &str) -> anyhow::Result<TcpListener> {
     bind_as("http.listen", address).await
 }
 
-/// The same for the address that another key has.
+/// Like [`bind`], but names the setting `key` in errors.
 pub(crate) async fn bind_as(key: &str, address: &str) -> anyhow::Result<TcpListener> {
     let bound = match TcpListener::bind(address).await {
         Err(error) => match without_ipv6(address, &error) {
@@ -66,17 +68,17 @@ pub(crate) async fn bind_as(key: &str, address: &str) -> anyhow::Result<TcpListe
     bound.with_context(|| format!("cannot listen on {key} = {address:?}: choose another address, or \"off\""))
 }
 
-/// What to bind instead of `[::]` when the system knows no IPv6.
+/// Returns the IPv4 wildcard address if binding `[::]` failed because the system does not support IPv6.
 fn without_ipv6(address: &str, error: &io::Error) -> Option<String> {
     let port = address.strip_prefix("[::]:")?;
     let unknown = error.raw_os_error() == Some(Errno::AFNOSUPPORT.raw_os_error());
     unknown.then(|| format!("0.0.0.0:{port}"))
 }
 
-/// Answers until `shutdown`.
+/// Serves the health and metrics endpoints until `shutdown` is cancelled.
 ///
 /// # Errors
-/// When the listener breaks.
+/// Returns an error if the listener fails.
 pub async fn serve(
     listener: TcpListener,
     health: Arc<Health>,
@@ -85,7 +87,7 @@ pub async fn serve(
 ) -> anyhow::Result<()> {
     let server = axum::serve(listener, router(health, metrics.clone()));
     tokio::select! {
-        // Not a graceful end: an open connection of a probe must not hold the relay up.
+        // Do not wait for open connections, because a health checker could otherwise delay shutdown.
         () = shutdown.cancelled() => Ok(()),
         () = upkeep(&metrics) => Ok(()),
         ended = server => ended.context("the HTTP listener broke"),

@@ -1,4 +1,4 @@
-//! Logs go to standard error: for people, or one JSON object a line.
+//! Sets up logging to standard error, as human-readable text or JSON.
 
 use std::fmt;
 use std::io::{self, IsTerminal, Write};
@@ -12,20 +12,21 @@ use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::terminal;
 
-/// How log lines look.
+/// The format of log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum LogFormat {
-    /// For people; with colours on a terminal.
+    /// Human-readable text, with colours on a terminal.
     Human,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
-/// Starts logging at `level`, unless `RUST_LOG` says otherwise.
+/// Installs the global log subscriber. `RUST_LOG` overrides `level`.
 pub fn init(format: LogFormat, level: LevelFilter) {
     let filter = EnvFilter::builder().with_default_directive(level.into()).from_env_lossy();
     let registry = tracing_subscriber::registry().with(quieten_clients(filter));
-    // Fails only where a subscriber is set already, as in a test that runs several commands in one process.
+    // This fails only if a subscriber is already installed, as when a test runs several commands in one
+    // process.
     let _ = match format {
         LogFormat::Human => {
             let colours = io::stderr().is_terminal();
@@ -72,10 +73,10 @@ impl Write for EscapedJson {
     }
 }
 
-/// Brokers' clients whose log lines repeat, as errors, what the relay says itself; `RUST_LOG` can turn them on.
+/// Client libraries that duplicate the relay's own error messages. They are off unless `RUST_LOG` names them.
 const NOISY: &[&str] = &["async_nats", "lapin", "rustls_platform_verifier"];
 
-/// Never on: it shows payloads.
+/// Log targets that are always off, because they print payloads.
 const INDISCREET: &[&str] = &["lapin::returned_messages"];
 
 fn quieten_clients(filter: EnvFilter) -> EnvFilter {

@@ -1,4 +1,4 @@
-//! The binary `outbox`: everything else is in the library.
+//! The entry point of the `outbox` binary. The commands are implemented in the library.
 
 use std::process::ExitCode;
 
@@ -8,15 +8,18 @@ fn main() -> ExitCode {
     outbox_relay::cli::main()
 }
 
-/// From this size on a block of memory is the system's own, and is given back when it is freed.
+/// Allocations of at least this size use `mmap`, so freeing them returns the memory to the operating system.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 const LARGE_BLOCK: libc::c_int = 1024 * 1024;
 
-/// Left to itself, glibc raises that size with each large block that is freed, and after some events of megabytes keeps
-/// twice the memory that the relay needs. Kafka's client is C: a Rust allocator would not do.
+/// Stops glibc from raising its `mmap` threshold whenever a large block is freed.
+///
+/// Otherwise the relay retains twice the memory that it needs after a few multi-megabyte events. A custom
+/// Rust allocator would not help, because the Kafka client is written in C.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 #[allow(unsafe_code)]
 fn give_large_blocks_back() {
-    // SAFETY: takes two numbers, and no other thread runs yet. When it refuses nothing is changed.
+    // SAFETY: `mallopt` takes only integers, and no other thread is running yet. On failure it changes
+    // nothing.
     unsafe { libc::mallopt(libc::M_MMAP_THRESHOLD, LARGE_BLOCK) };
 }

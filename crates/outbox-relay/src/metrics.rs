@@ -78,7 +78,7 @@ fn describe_counters() {
     describe_counter!("outbox_sweep_errors_total", "Sweeps that failed");
 }
 
-/// One queue's metrics that are written for every event or batch.
+/// Cached handles for the metrics that a queue updates on every event or batch.
 pub(crate) struct QueueMetrics {
     pub(crate) published: Counter,
     pub(crate) retries: Counter,
@@ -140,14 +140,14 @@ impl QueueMetrics {
         self.settle.record(took);
     }
 
-    /// Errors are rare enough to look the counter up.
+    /// Returns the error counter for a failure class. Errors are rare, so this handle is not cached.
     pub(crate) fn publish_errors(&self, fault: FailureClass) -> Counter {
         let (queue, sink) = (self.queue.clone(), self.sink.clone());
         counter!("outbox_publish_errors_total", "queue" => queue, "sink" => sink, "cause" => fault.as_str())
     }
 }
 
-/// A clock that was set back makes an event seem to come from the future.
+/// Converts to seconds, clamping at zero. An event's age can be negative if the clock was set back.
 fn not_negative(time: time::Duration) -> f64 {
     time.as_seconds_f64().max(0.0)
 }

@@ -1,20 +1,20 @@
-//! Where an event goes: its own destination, or the queue's template over its fields.
+//! Compiles and renders destination templates, which choose a topic or other destination for each event.
 
 use minijinja::{Environment, UndefinedBehavior, context};
 use outbox_store::Event;
 
 use crate::hints::closest;
 
-/// What a template may name.
+/// The event fields that a template can use.
 pub const FIELDS: &[&str] =
     &["aggregate_id", "aggregate_type", "content_type", "event_type", "id", "queue", "seq"];
 
 const TEMPLATE: &str = "destination";
 
-/// A queue's destination template, compiled.
+/// A compiled destination template.
 #[derive(Debug)]
 pub struct DestinationTemplate {
-    /// The template has no expressions: the destination is the same for every event.
+    /// The constant destination, if the template contains no expressions.
     fixed: Option<String>,
     environment: Environment<'static>,
 }
@@ -23,7 +23,7 @@ impl DestinationTemplate {
     /// Compiles a template such as `{{ aggregate_type }}.events`.
     ///
     /// # Errors
-    /// One line: what is wrong with the syntax, or which field does not exist and which do.
+    /// Returns a one-line message if the template has a syntax error or uses an unknown field or filter.
     pub fn parse(source: &str) -> Result<Self, String> {
         let mut environment = Environment::new();
         environment.set_undefined_behavior(UndefinedBehavior::Strict);
@@ -52,10 +52,10 @@ impl DestinationTemplate {
         Ok(template)
     }
 
-    /// The destination of one event.
+    /// Returns the destination for an event.
     ///
     /// # Errors
-    /// One line, when the template cannot be rendered for this event or comes out empty.
+    /// Returns a one-line message if rendering fails or produces an empty string.
     pub fn render(&self, queue: &str, event: &Event) -> Result<String, String> {
         if let Some(fixed) = &self.fixed {
             return Ok(fixed.clone());
@@ -81,7 +81,7 @@ impl DestinationTemplate {
         self.environment.get_template(TEMPLATE)?.render(fields)
     }
 
-    /// Filters and tests that do not exist show only when a template is rendered.
+    /// Renders a sample event, because minijinja detects unknown filters and tests only while rendering.
     fn try_out(&self) -> Result<(), minijinja::Error> {
         self.render_fields(&context! {
             id => "00000000-0000-0000-0000-000000000000",

@@ -1,4 +1,4 @@
-//! What the pipeline is built from: the configuration, parsed and validated.
+//! The queue, backoff and envelope settings that a [`Relay`](crate::Relay) is built from.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,19 +9,20 @@ use serde::{Deserialize, Serialize};
 /// The default for `relay.shutdown_grace`.
 pub(crate) const DEFAULT_SHUTDOWN_GRACE: Duration = Duration::from_secs(10);
 
-/// Backoff of a retried row: `initial * factor^retry_count`, at most `max`, spread by ± `jitter`.
+/// Exponential backoff for retries. The delay is `initial * factor^retry_count`, capped at `max`, with
+/// jitter.
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Backoff {
-    /// Delay of the first retry, and of a hold.
+    /// The delay before the first retry, and before the first probe of an unavailable destination.
     #[serde(with = "humantime_serde")]
     pub initial: Duration,
-    /// Growth from one retry to the next; at least 1.
+    /// The multiplier from one delay to the next. It must be at least 1.
     pub factor: f64,
-    /// Longest delay before jitter.
+    /// The maximum delay, before jitter is applied.
     #[serde(with = "humantime_serde")]
     pub max: Duration,
-    /// Share of the delay that is drawn at random, 0 to 1: 0.2 means ± 20 %.
+    /// The random variation of each delay, from 0 to 1. For example, 0.2 means ±20%.
     pub jitter: f64,
 }
 
@@ -36,37 +37,36 @@ impl Default for Backoff {
     }
 }
 
-/// How an event becomes a message.
+/// The format in which an event's payload and metadata are placed in a message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Envelope {
-    /// The payload is the body, metadata travels in headers.
+    /// The payload is the message body, and the metadata is in headers.
     #[default]
     Raw,
-    /// CloudEvents 1.0, attributes in headers.
+    /// CloudEvents 1.0 in binary mode, with the attributes in headers.
     CloudeventsBinary,
-    /// CloudEvents 1.0, one JSON document.
+    /// CloudEvents 1.0 in structured mode, with the attributes and payload in one JSON document.
     CloudeventsStructured,
 }
 
-/// One queue as the pipeline runs it.
+/// The settings of one queue.
 #[derive(Clone, Debug)]
 pub struct QueueSettings {
-    /// What the store needs to know.
+    /// The queue's name and the settings that the store applies, such as batch size and retention.
     pub policy: Arc<QueuePolicy>,
     /// Name of the sink under `[sinks]`.
     pub sink: String,
-    /// Template of the destination; a row's own destination overrides it.
+    /// The destination template. An event's own destination overrides it.
     pub destination: Option<String>,
-    /// How long a batch may take from before its claim to its last answer.
+    /// The time limit for publishing a batch, measured from the start of its claim.
     pub publish_timeout: Duration,
-    /// Backoff of retried rows.
+    /// The backoff between retries.
     pub retry: Backoff,
 }
 
 impl QueueSettings {
-    /// Time kept between the publish deadline and the end of the lease for the settle: a tenth of the lease, at most
-    /// five seconds.
+    /// Returns the part of the lease that is reserved for settling: one tenth, up to five seconds.
     #[must_use]
     pub fn settle_margin(&self) -> Duration {
         settle_margin(self.policy.lease)

@@ -1,4 +1,5 @@
-//! What a relay says of its queues and sinks, in the database, for commands and pages anywhere.
+//! The status of a relay's queues and sinks. Each heartbeat stores it as JSON for the CLI and the web
+//! console.
 
 use std::collections::BTreeMap;
 
@@ -6,55 +7,57 @@ use outbox_store::QueueStats;
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 
-/// Minutes that are remembered.
+/// The number of minutes of history in a report.
 pub(crate) const MINUTES: usize = 60;
 
-/// The text of `outbox_relays.report`. What an older or newer relay leaves out or adds does not matter.
+/// The JSON document in `outbox_relays.report`. Missing and unknown fields are tolerated, so that different
+/// relay versions can read each other's reports.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
 #[serde(default)]
 pub(crate) struct RelayReport {
     pub(crate) queues: BTreeMap<String, QueueReport>,
     pub(crate) sinks: BTreeMap<String, SinkReport>,
-    /// Loops without progress.
+    /// The names of the loops that have stopped making progress.
     pub(crate) stalled: Vec<String>,
 }
 
-/// One queue that the relay serves.
+/// The recent activity of one queue that the relay serves.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
 #[serde(default)]
 pub(crate) struct QueueReport {
     pub(crate) sink: String,
-    /// Since the relay started.
+    /// The number of events delivered since the relay started.
     pub(crate) delivered: u64,
-    /// Each of the last minutes that the relay has seen, the latest last.
+    /// Per-minute statistics, oldest first.
     pub(crate) minutes: Vec<Minute>,
-    /// The minute that the last one is, counted from 1970.
+    /// The time of the last entry in `minutes`, in minutes since the Unix epoch.
     pub(crate) until: i64,
 }
 
-/// What became of a queue in one minute: delivered, failed, waiting at its end, and the oldest one's age in seconds.
+/// A queue's statistics for one minute. The fields are the delivered count, the failed count, the backlog at
+/// the end of the minute, and the age of the oldest event in seconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 pub(crate) struct Minute(pub(crate) u64, pub(crate) u64, pub(crate) u64, pub(crate) u64);
 
-/// One sink.
+/// The status of one sink.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
 #[serde(default)]
 pub(crate) struct SinkReport {
-    /// Its type.
+    /// The sink's `type`, such as `kafka`.
     pub(crate) kind: String,
-    /// Why it cannot be used.
+    /// The latest error, if the sink is unavailable.
     pub(crate) error: Option<String>,
-    /// Since when it is as it is.
+    /// When the sink's availability last changed.
     #[serde(with = "time::serde::timestamp::option")]
     pub(crate) since: Option<OffsetDateTime>,
-    /// From when until when it could not be used the last time.
+    /// The start and end of the last outage, as Unix timestamps.
     pub(crate) last_outage: Option<(i64, i64)>,
-    /// In how many seconds half of the last hour's sends were done, and 99 %.
+    /// The p50 and p99 send latency in seconds, over the last 30 to 60 minutes.
     pub(crate) within: Option<(f64, f64)>,
 }
 
 impl QueueReport {
-    /// Notes what was delivered and failed since the last time, and how the queue stands.
+    /// Adds the delivered and failed counts to `minute`, and updates its backlog from `stats`.
     pub(crate) fn note(&mut self, minute: i64, delivered: u64, failed: u64, stats: Option<&QueueStats>) {
         self.delivered += delivered;
         let passed = usize::try_from(minute - self.until).unwrap_or(0);
@@ -62,7 +65,7 @@ impl QueueReport {
             self.minutes.push(Minute::default());
         } else {
             let level = self.minutes.last().copied().unwrap_or_default();
-            // A minute without a note was as the one before, with nothing going out.
+            // New minutes start with no deliveries and the last known backlog.
             let next = Minute(0, 0, level.2, level.3);
             self.minutes.extend(std::iter::repeat_n(next, passed.min(MINUTES)));
         }
@@ -78,7 +81,7 @@ impl QueueReport {
         }
     }
 
-    /// The minutes up to this one, as many as are remembered; those that nobody has seen are empty.
+    /// Returns the 60 minutes that end at `now`, oldest first. Minutes without data are all zeros.
     pub(crate) fn hour(&self, now: i64) -> [Minute; MINUTES] {
         let mut hour = [Minute::default(); MINUTES];
         for (minute, back) in self.minutes.iter().rev().zip(0..) {

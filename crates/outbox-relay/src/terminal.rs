@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-/// Control characters, Unicode line separators, and the characters that override the direction of text.
+/// Returns whether `c` is a control character, a Unicode line separator or a text direction override.
 fn is_control(c: char) -> bool {
     c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
@@ -17,7 +17,7 @@ pub(crate) fn escape_multiline(text: &str) -> Cow<'_, str> {
     replace(text, &['\n', '\t'], |c| c.escape_default().to_string())
 }
 
-/// Escapes the control characters that JSON allows in strings. Lines of compact JSON keep their value.
+/// Escapes the control characters that JSON allows in strings. Compact JSON still parses to the same value.
 pub(crate) fn escape_json(json: &str) -> Cow<'_, str> {
     replace(json, &['\n'], |c| format!("\\u{:04x}", u32::from(c)))
 }

@@ -1,4 +1,4 @@
-//! Text in files, as people and their programs save it.
+//! Helpers for reading user-supplied files: encoding detection, size limits and `~` expansion.
 
 use std::io::{self, Read};
 use std::path::PathBuf;
@@ -6,16 +6,16 @@ use std::path::PathBuf;
 use bytesize::ByteSize;
 use encoding_rs::Encoding;
 
-/// Bytes without a byte-order mark that are no UTF-8: text in some older encoding, or no text.
+/// Input that could not be decoded. It is either binary data or text in a legacy encoding.
 #[derive(Debug)]
 pub(crate) struct Unmarked {
-    /// The bytes as they are.
+    /// The original bytes.
     pub(crate) bytes: Vec<u8>,
-    /// The first line that is no UTF-8, counted from 1.
+    /// The first line that is not valid UTF-8, counted from 1.
     pub(crate) line: usize,
 }
 
-/// The text of a file. A byte-order mark says that it is UTF-16, or UTF-8, and is no part of it.
+/// Decodes UTF-8, or UTF-16 with a byte-order mark. Any byte-order mark is removed.
 pub(crate) fn decode(bytes: Vec<u8>) -> Result<String, Unmarked> {
     if let Some((encoding, mark)) = Encoding::for_bom(&bytes)
         && let Some(text) = encoding.decode_without_bom_handling_and_without_replacement(&bytes[mark..])
@@ -29,7 +29,7 @@ pub(crate) fn decode(bytes: Vec<u8>) -> Result<String, Unmarked> {
     })
 }
 
-/// Reads to the end, unless there is more than this.
+/// Reads all of `source`, and fails if it is longer than `limit` bytes.
 pub(crate) fn read_at_most(source: impl Read, most: usize) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     source.take(most as u64 + 1).read_to_end(&mut bytes)?;
@@ -40,7 +40,7 @@ pub(crate) fn read_at_most(source: impl Read, most: usize) -> io::Result<Vec<u8>
     Ok(bytes)
 }
 
-/// The path as a shell reads it: one that begins with `~/` lies in the home directory.
+/// Expands a leading `~/` to the home directory.
 pub(crate) fn from_home(path: impl Into<PathBuf>) -> PathBuf {
     let path = path.into();
     match (path.strip_prefix("~"), std::env::home_dir()) {

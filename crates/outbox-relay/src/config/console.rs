@@ -1,27 +1,27 @@
-//! `[console]`
+//! Parses and validates the `[console]` table, which configures the web console.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-/// Where `outbox console` listens when nothing else is said.
+/// The default listen address of `outbox console`.
 pub(crate) const DEFAULT_LISTEN: &str = "127.0.0.1:9465";
 
-/// `[console]` as it is written.
+/// The `[console]` table.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct ConsoleConfig {
-    /// Address of the page in `outbox run`, or `"off"`.
+    /// The address at which `outbox run` serves the console, or `"off"`.
     pub(crate) listen: String,
-    /// The page has buttons that change events; without, it only shows.
+    /// Whether users can change events. Otherwise the console is read-only.
     pub(crate) actions: bool,
-    /// The page shows what events carry.
+    /// Whether the console shows event payloads.
     pub(crate) payloads: bool,
-    /// A file with the token that people need to see the page. Any address but the machine's own needs one.
+    /// The file that contains the sign-in token. It is required if other machines can reach the console.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) token_file: Option<PathBuf>,
-    /// Names under which a proxy serves the page.
+    /// The host names under which a reverse proxy serves the console.
     pub(crate) hosts: Vec<String>,
 }
 
@@ -31,7 +31,7 @@ impl Default for ConsoleConfig {
     }
 }
 
-/// A console that can be served.
+/// The validated console settings.
 #[derive(Clone, Debug)]
 pub(crate) struct ConsoleSettings {
     pub(crate) listen: String,
@@ -42,10 +42,10 @@ pub(crate) struct ConsoleSettings {
 }
 
 impl ConsoleConfig {
-    /// What is to be served in `outbox run`; `None` when it is off.
+    /// Returns the console settings for `outbox run`, or `None` if the console is disabled.
     ///
     /// # Errors
-    /// Why it cannot be.
+    /// Returns an error if other machines could reach the console and no token file is set.
     pub(crate) fn settings(&self) -> Result<Option<ConsoleSettings>, String> {
         if self.listen == "off" {
             return Ok(None);
@@ -53,7 +53,7 @@ impl ConsoleConfig {
         self.at(&self.listen).map(Some)
     }
 
-    /// The same at an address that was asked for.
+    /// Like [`Self::settings`], but uses the given listen address.
     pub(crate) fn at(&self, listen: &str) -> Result<ConsoleSettings, String> {
         if self.token_file.is_none() && !(is_own(listen) && self.hosts.is_empty()) {
             let others = match self.hosts.is_empty() {
@@ -75,7 +75,7 @@ impl ConsoleConfig {
     }
 }
 
-/// Whether only this machine can connect to an address.
+/// Returns whether a listen address accepts connections only from this machine.
 fn is_own(listen: &str) -> bool {
     match listen.parse::<SocketAddr>() {
         Ok(address) => address.ip().is_loopback(),
@@ -83,7 +83,7 @@ fn is_own(listen: &str) -> bool {
     }
 }
 
-/// Whether a name or an address in it is this machine's, for this machine.
+/// Returns whether `host` is `localhost` or a loopback IP address.
 pub(crate) fn is_own_name(host: &str) -> bool {
     let host = host.trim_start_matches('[').trim_end_matches(']');
     host.eq_ignore_ascii_case("localhost")

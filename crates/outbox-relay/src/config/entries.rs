@@ -6,19 +6,19 @@ use serde::Serialize;
 use super::layers::origin_of;
 use super::load::LoadedConfig;
 
-/// One configured value as it may be shown.
+/// One effective setting, in a form that is safe to display.
 #[derive(Debug, Serialize)]
 pub struct Entry {
-    /// Its key, levels separated by dots.
+    /// The dotted key, such as `store.url`.
     pub key: String,
-    /// Its value without secrets.
+    /// The value, with secrets redacted.
     pub value: String,
-    /// Who set it.
+    /// The origin of the value: a file path, an environment variable, `--set` or `default`.
     pub from: String,
 }
 
 impl LoadedConfig {
-    /// Every value in effect, secrets hidden, with who set it; sorted by key.
+    /// Returns every effective setting and its origin, sorted by key. Secrets are redacted.
     pub(crate) fn entries(&self) -> Vec<Entry> {
         let mut entries = Vec::new();
         if let Ok(serde_json::Value::Object(table)) = serde_json::to_value(&self.config) {
@@ -38,7 +38,7 @@ impl LoadedConfig {
             path.push(name.clone());
             match value {
                 serde_json::Value::Object(inner) => self.flatten(inner, path, entries),
-                // Headers of a sink are credentials as often as not, whatever they are called.
+                // Redact all of a sink's headers, because any of them may contain credentials.
                 serde_json::Value::String(_) if path.len() == 4 && path[2] == "headers" => {
                     entries.push(self.entry(path, secret::HIDDEN.to_owned()));
                 }

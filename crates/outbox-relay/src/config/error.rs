@@ -1,14 +1,16 @@
+//! The error type for loading and validating a configuration.
+
 use std::fmt;
 
-/// What is wrong with a configuration: one line for each problem, saying what is allowed and how to mend it.
+/// All problems found in a configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigError {
-    /// The problems, each one line.
+    /// One line per problem, with a hint on how to fix it.
     pub problems: Vec<String>,
 }
 
 impl ConfigError {
-    /// Nothing, when there is no problem.
+    /// Returns `Ok` if `problems` is empty, and otherwise an error that contains them.
     pub(crate) fn unless_empty(problems: Vec<String>) -> Result<(), Self> {
         if problems.is_empty() { Ok(()) } else { Err(Self { problems }) }
     }

@@ -12,62 +12,62 @@ use super::console::ConsoleConfig;
 use crate::settings::{Backoff, DEFAULT_SHUTDOWN_GRACE};
 use crate::stores::StoreOptions;
 
-/// The configuration as it is written, with defaults for what is not.
+/// The parsed configuration, with defaults for omitted settings.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct FileConfig {
-    /// The database.
+    /// The database connection settings.
     pub(crate) store: StoreOptions,
     /// The queues that this relay serves, by name.
     pub(crate) queues: BTreeMap<String, QueueOptions>,
-    /// The sinks by name; what a table may hold depends on its `type`.
+    /// The sinks by name. The options of each sink depend on its `type`.
     pub(crate) sinks: BTreeMap<String, Dict>,
-    /// Recovery and retention.
+    /// The settings for recovering expired claims and deleting old events.
     pub(crate) sweeper: SweeperOptions,
-    /// Probes and metrics.
+    /// The settings for the health and metrics endpoints.
     pub(crate) http: HttpOptions,
-    /// The relay itself.
+    /// The settings for the relay process.
     pub(crate) relay: RelayOptions,
     /// The web console.
     pub(crate) console: ConsoleConfig,
 }
 
-/// `[queues.NAME]`
+/// A `[queues.NAME]` table.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct QueueOptions {
     /// Name of the sink under `[sinks]`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) sink: Option<String>,
-    /// Template of the destination over the event's fields.
+    /// The destination template, which can refer to the event's fields.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) destination: Option<String>,
-    /// Whether each key's order is kept.
+    /// Whether events with the same ordering key are delivered in order.
     pub(crate) ordering: Ordering,
-    /// Most rows in one claim.
+    /// The maximum number of events in one claim.
     pub(crate) batch: u32,
-    /// Most payload bytes in one claim.
+    /// The maximum total payload size of one claim.
     #[serde(serialize_with = "size_text")]
     pub(crate) batch_bytes: ByteSize,
-    /// How long a claim owns its rows.
+    /// How long a claim lasts before the sweeper may requeue its events.
     #[serde(with = "humantime_serde")]
     pub(crate) lease: Duration,
-    /// How long a batch may take from before its claim to its last answer.
+    /// The time limit for publishing a batch, measured from the start of its claim.
     #[serde(with = "humantime_serde")]
     pub(crate) publish_timeout: Duration,
-    /// What becomes of delivered rows.
+    /// Whether delivered events are kept or deleted.
     pub(crate) published: Published,
     /// How long delivered rows are kept.
     #[serde(with = "humantime_serde")]
     pub(crate) keep_for: Duration,
-    /// How long FAILED rows are kept; `None`, written `"off"`, keeps them until an operator acts.
+    /// How long dead letters are kept. `None` (`"off"` in the file) keeps them indefinitely.
     #[serde(with = "outbox_store::duration_or_off")]
     pub(crate) failed_keep_for: Option<Duration>,
-    /// What a FAILED row does to its key's followers.
+    /// Whether a dead letter blocks later events with the same key.
     pub(crate) on_failed: OnFailed,
-    /// Retries for a row that sets none of its own.
+    /// The maximum number of retries, unless the event sets its own limit.
     pub(crate) max_retries: u32,
-    /// Backoff of retried rows.
+    /// The backoff between retries.
     pub(crate) retry: Backoff,
 }
 
@@ -92,7 +92,7 @@ impl Default for QueueOptions {
     }
 }
 
-/// `[sweeper]`
+/// The `[sweeper]` table.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct SweeperOptions {
@@ -107,11 +107,11 @@ impl Default for SweeperOptions {
     }
 }
 
-/// `[http]`
+/// The `[http]` table.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct HttpOptions {
-    /// Address of probes and metrics, or `"off"`.
+    /// The listen address of the health and metrics endpoints, or `"off"`.
     pub(crate) listen: String,
 }
 
@@ -121,14 +121,14 @@ impl Default for HttpOptions {
     }
 }
 
-/// `[relay]`
+/// The `[relay]` table.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct RelayOptions {
-    /// Names this relay in claims and logs; `host-pid` when it is not set.
+    /// The relay's name in claims and logs. The default is `HOSTNAME-PID`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) name: Option<String>,
-    /// How long a stopping relay waits for what is in flight.
+    /// The time limit for a graceful shutdown.
     #[serde(with = "humantime_serde")]
     pub(crate) shutdown_grace: Duration,
 }

@@ -1,4 +1,5 @@
-//! Where values come from: the file, the environment, flags. Each is one layer over the ones before it.
+//! Reads the configuration file, environment variables and `--set` flags as layers. Each layer overrides the
+//! previous ones.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -14,19 +15,19 @@ use crate::text::{self, Unmarked};
 /// Prefix of the environment variables that are read.
 const PREFIX: &str = "OUTBOX_";
 
-/// Variables with the prefix that set a command's flag and are no configuration.
+/// Environment variables that set command-line flags rather than configuration keys.
 const FLAGS: [&str; 2] = ["OUTBOX_CONFIG", "OUTBOX_LOG"];
 
-/// Variables that are errors when they are empty: a database that is missing must not become a new file.
+/// Variables that count as set even when empty. An empty database URL must cause an error, because falling
+/// back to the default could create a new SQLite file.
 const HAS_EMPTY: [&str; 1] = ["STORE__URL"];
 
-/// Where the configuration is looked for when no `--config` is given.
+/// The paths to try if `--config` is not given.
 const DEFAULT_FILES: [&str; 2] = ["outbox.toml", "/etc/outbox/outbox.toml"];
 
-/// Most bytes of a configuration file.
 const MAX_FILE: usize = 16 << 20;
 
-/// Who set a value.
+/// The source of a configuration value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Origin {
     File(PathBuf),
@@ -35,7 +36,7 @@ pub(super) enum Origin {
 }
 
 impl Origin {
-    /// The origin of one key, as a person would look for it.
+    /// Returns the file path, variable name or flag that set the key at `path`.
     pub(super) fn describe(&self, path: &[String]) -> String {
         match self {
             Self::File(file) => file.display().to_string(),
@@ -53,7 +54,7 @@ pub(super) struct Layer {
 }
 
 impl Layer {
-    /// The value at a path, if this layer sets it.
+    /// Returns the value at `path`, if this layer sets it.
     pub(super) fn get(&self, path: &[String]) -> Option<&Value> {
         let (last, tables) = path.split_last()?;
         let mut dict = &self.dict;
@@ -68,14 +69,14 @@ impl Layer {
         insert(&mut self.dict, path, value);
     }
 
-    /// Sets text, which stays so until something else is wanted there: a password may look like a number, or begin with a quote. No URL
-    /// does.
+    /// Stores `text` as a string. It is parsed later only if the setting has another type, because a password
+    /// may look like a number or start with a quote. A URL cannot, so quotes around `store.url` are removed.
     fn put_text(&mut self, path: &[String], text: &str) {
         let is_url = path == ["store", "url"];
         self.put(path, Value::from(if is_url { unquoted(text) } else { text }));
     }
 
-    /// Takes the value at a path out.
+    /// Removes the value at `path`.
     pub(super) fn remove(&mut self, path: &[String]) {
         let Some((last, tables)) = path.split_last() else { return };
         let mut dict = &mut self.dict;
@@ -86,7 +87,8 @@ impl Layer {
         dict.remove(last);
     }
 
-    /// Calls queues and sinks as the file does: a variable's name has neither small letters nor hyphens.
+    /// Renames queues and sinks to match their spelling in the file. Environment variable names are upper
+    /// case and cannot contain hyphens, so `MY_SINK` may refer to `My-Sink`.
     pub(super) fn named_as_in(mut self, file: &Self) -> Self {
         let plain = |name: &str| name.to_lowercase().replace('-', "_");
         for table in ["queues", "sinks"] {
@@ -133,7 +135,7 @@ pub(super) fn merge(layers: &[Layer]) -> Figment {
     layers.iter().fold(Figment::new(), Figment::merge)
 }
 
-/// Finds the file to read: the one asked for, else the first default one that exists.
+/// Returns the given path or, if there is none, the first default file that exists.
 pub(super) fn locate(asked: Option<&Path>) -> Option<PathBuf> {
     match asked {
         Some(path) => Some(text::from_home(path)),
@@ -141,7 +143,7 @@ pub(super) fn locate(asked: Option<&Path>) -> Option<PathBuf> {
     }
 }
 
-/// Reads a file.
+/// Reads a TOML configuration file.
 pub(super) fn from_file(path: &Path, warnings: &mut Vec<String>) -> Result<Layer, ConfigError> {
     let shown = path.display();
     let bytes = File::open(path)
@@ -159,7 +161,7 @@ pub(super) fn from_file(path: &Path, warnings: &mut Vec<String>) -> Result<Layer
     }
 }
 
-/// Reads `OUTBOX_*`. An empty one counts as not set: compose files pass them so.
+/// Reads the `OUTBOX_*` variables. Empty ones are ignored, because Compose passes unset variables as empty.
 pub(super) fn from_environment(variables: impl Iterator<Item = (String, String)>) -> Layer {
     let mut layer = Layer { origin: Origin::Environment, dict: Dict::new() };
     for (variable, text) in variables {
@@ -189,7 +191,7 @@ pub(super) fn from_flags(sets: &[String]) -> Result<Layer, Vec<String>> {
     if problems.is_empty() { Ok(layer) } else { Err(problems) }
 }
 
-/// The text without the quotes around it.
+/// Removes one pair of surrounding quotes, if present.
 pub(super) fn unquoted(text: &str) -> &str {
     let between = |quote: char| text.strip_prefix(quote)?.strip_suffix(quote);
     between('"').or_else(|| between('\'')).unwrap_or(text)

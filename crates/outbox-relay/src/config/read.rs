@@ -1,4 +1,5 @@
-//! From the layers to the configuration. What the types say is all there is to know of keys: a new setting is a field.
+//! Deserializes the merged layers, and turns serde errors into helpful messages. The valid keys come from the
+//! target type, so a new setting needs no change here.
 
 use std::borrow::Cow;
 
@@ -11,8 +12,11 @@ use super::error::ConfigError;
 use super::layers::{Layer, Origin, merge, unquoted};
 use crate::hints::{closest, quoted, suggestion};
 
-/// Reads all layers, the later ones over the earlier. An unknown variable is a warning: platforms set some of their own. All else
-/// that cannot be read is a problem, a line each; serde stops at the first, so that is noted, taken out, and the rest read again.
+/// Deserializes the merged layers and reports all invalid values at once. Serde stops at the first error, so
+/// this function records it, removes the value and tries again.
+///
+/// An unknown environment variable is only a warning, because some platforms set their own `OUTBOX_*`
+/// variables.
 pub(super) fn read<T: DeserializeOwned>(
     layers: &mut [Layer],
     warnings: &mut Vec<String>,
@@ -42,14 +46,16 @@ pub(super) fn read<T: DeserializeOwned>(
     }
 }
 
-/// What text stands for that is no text: only a file has numbers and tables of its own, and only there strings need quotes.
+/// Parses a string from the environment or `--set` as a number, boolean, list or table, or removes its
+/// quotes. Returns `None` if nothing changes. Values from the file already have a type and are never
+/// converted.
 fn meant(setter: &Layer, path: &[String]) -> Option<Value> {
     let text = setter.get(path)?.as_str().filter(|_| !matches!(setter.origin, Origin::File(_)))?;
     let meant: Value = unquoted(text).parse().ok()?;
     (meant.as_str() != Some(text)).then_some(meant)
 }
 
-/// One line: where a value stands, and what may stand there.
+/// Formats an error as one line with the key, its origin and the allowed values.
 fn describe(error: &Error, setter: &Layer) -> String {
     let (key, origin) = (error.path.join("."), setter.origin.describe(&error.path));
     let in_file = matches!(setter.origin, Origin::File(_));
@@ -77,7 +83,7 @@ fn may_be_secret(path: &[String]) -> bool {
     path.last().is_some_and(|name| name == "url" || secret::is_secret_key(name))
 }
 
-/// What may be written, in the words of people. Only a file has quotes.
+/// Translates serde's name for an expected type into plain language. Quotes are mentioned only for the file.
 fn allowed(expected: &str, in_file: bool) -> Cow<'_, str> {
     let words = match expected {
         "u16" | "u32" | "u64" | "usize" => {

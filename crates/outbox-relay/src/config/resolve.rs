@@ -1,4 +1,4 @@
-//! From what is written to what the relay is built from. Every rule that a type cannot say is here.
+//! Validates a parsed configuration and converts it to the relay's runtime settings.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -22,27 +22,27 @@ use crate::settings::{Backoff, EnvelopeFormat, ResolvedQueue, settle_margin};
 use crate::stores::{EngineError, URLS};
 use crate::text;
 
-/// Most rows in one claim: bounds what a lost claim makes others do again.
+/// The maximum batch size. It limits how many events are redelivered when a claim is lost.
 const MAX_BATCH: u32 = 50_000;
 
-/// Longest backoff: a longer one is a typing error, and a store's clock has an end.
+/// The upper limit for `retry.max`. A longer delay is probably a typo, and could overflow a database
+/// timestamp.
 const MAX_BACKOFF: Duration = Duration::from_secs(366 * 24 * 60 * 60);
 
-/// A configuration that can be used.
+/// A validated configuration.
 pub(crate) struct ResolvedConfig {
-    /// The database.
     pub(crate) store: ResolvedStore,
-    /// The queues to serve, sorted by name; possibly none.
+    /// The queues to serve, sorted by name. The list may be empty.
     pub(crate) queues: Vec<ResolvedQueue>,
     /// The sinks by name.
     pub(crate) sinks: BTreeMap<String, ResolvedSink>,
     /// Time between sweeps.
     pub(crate) sweep_interval: Duration,
-    /// Address of probes and metrics; `None` is off.
+    /// The listen address of the health and metrics endpoints, or `None` if they are disabled.
     pub(crate) listen: Option<String>,
     /// This relay's name in claims and logs.
     pub(crate) relay: String,
-    /// How long a stopping relay waits for what is in flight.
+    /// The time limit for a graceful shutdown.
     pub(crate) shutdown_grace: Duration,
 }
 
@@ -55,19 +55,19 @@ pub(crate) struct ResolvedStore {
     pub(crate) database: Arc<dyn Database>,
 }
 
-/// One sink.
+/// The validated settings of one sink.
 pub(crate) struct ResolvedSink {
-    /// Its type and its options.
+    /// The sink's type and options.
     pub(crate) spec: SinkSpec,
-    /// How an event becomes a message for it.
+    /// The message format for this sink.
     pub(crate) envelope: EnvelopeFormat,
 }
 
 impl LoadedConfig {
-    /// Checks everything that a type cannot say.
+    /// Checks the rules that parsing cannot enforce, such as value ranges and references to sinks.
     ///
     /// # Errors
-    /// Every problem, one line each.
+    /// Returns every problem found, one per line.
     pub(crate) fn resolve(&mut self) -> Result<ResolvedConfig, ConfigError> {
         let mut problems = Vec::new();
         let store = self.store().map_err(|error| problems.extend(error.problems));
@@ -141,7 +141,7 @@ impl LoadedConfig {
             if option == "path" || option.ends_with("_file") {
                 *text = text::from_home(&*text).to_string_lossy().into_owned();
             } else if let Some(file) = self.secret_files.get(&format!("sinks.{name}.{option}")) {
-                // The sink reads it again when it changes.
+                // Pass the path along, so that the sink can reload the secret when the file changes.
                 let file = file.to_string_lossy().into_owned();
                 *value = Value::from(BTreeMap::from([("text", mem::take(text)), ("file", file)]));
             }
@@ -178,7 +178,7 @@ impl LoadedConfig {
         setter.is_some_and(|layer| layer.origin == Origin::Environment)
     }
 
-    /// The option of a sink that has this word: serde does not say which one it was reading.
+    /// Returns the key of the sink option whose value is `word`. Serde's error does not include this key.
     fn option_with(&self, name: &str, word: &str) -> String {
         let options = self.config.sinks.get(name).into_iter().flatten();
         let option = options
@@ -188,7 +188,7 @@ impl LoadedConfig {
         format!("sinks.{name}.{}", option.unwrap_or("type"))
     }
 
-    /// One line for what serde said of a sink's table.
+    /// Formats a deserialization error in a sink's table as one line.
     fn sink_problem(&self, name: &str, inner: &[&str], error: &figment::Error) -> String {
         let at: Vec<&str> = inner.iter().copied().chain(error.path.iter().map(String::as_str)).collect();
         let path = sink_path(name, &at);
@@ -218,7 +218,7 @@ impl LoadedConfig {
     }
 }
 
-/// The type, never the value: it may be a password.
+/// Describes a value's type without revealing the value, which may be a password.
 fn type_of(actual: &Actual) -> &'static str {
     match actual {
         Actual::Bool(_) => "true or false",
@@ -293,7 +293,7 @@ fn policy(name: &str, queue: &QueueOptions) -> QueuePolicy {
     }
 }
 
-/// The queue's sink, if it names one that is defined.
+/// Returns the name of the queue's sink. Records a problem if the sink is missing or undefined.
 fn sink_of(
     name: &str,
     queue: &QueueOptions,
@@ -358,7 +358,8 @@ fn check_backoff(name: &str, retry: &Backoff, problems: &mut Vec<String>) {
     }
 }
 
-/// Without this rule a batch could still be on its way when somebody else may take its rows.
+/// Checks that the lease outlasts publishing and settling. Otherwise another relay could claim events that
+/// are still being sent.
 fn check_lease(name: &str, queue: &ResolvedQueue, problems: &mut Vec<String>) {
     let margin = settle_margin(queue.policy.lease);
     let needed = queue.publish_timeout + margin;

@@ -10,7 +10,7 @@ use super::error::ConfigError;
 use super::layers::{Layer, Origin};
 use crate::text;
 
-/// The files that secrets are read from, by the key of the secret. The last layer that sets one decides.
+/// Returns the file that each secret comes from, by the secret's dotted key. Later layers take precedence.
 pub(super) fn secret_files(layers: &[Layer]) -> BTreeMap<String, PathBuf> {
     let mut files = BTreeMap::new();
     let mut find = |path: &str, table: &Dict| {
@@ -34,24 +34,24 @@ pub(super) fn secret_files(layers: &[Layer]) -> BTreeMap<String, PathBuf> {
     files
 }
 
-/// The key whose value `key` names a file for, if that is a secret.
+/// Returns the secret's key for a `*_file` key, such as `password` for `password_file`.
 fn secret_stem(key: &str) -> Option<&str> {
     key.strip_suffix("_file").filter(|stem| *stem == "url" || secret::is_secret_key(stem))
 }
 
-/// The URL that a file holds now.
+/// Reads the database URL from `file` again.
 ///
 /// # Errors
-/// Names the file.
+/// Returns an error if the file is unreadable or is not a regular file.
 pub(crate) fn url_in(file: &Path) -> Result<String, ConfigError> {
-    // A pipe is empty by now, and whoever opens it waits for somebody to write.
+    // A pipe has already been consumed, and opening it again would block until there is a new writer.
     if std::fs::metadata(file).is_ok_and(|found| !found.is_file()) {
         return Err(format!("{} is no regular file, and cannot be read a second time", file.display()).into());
     }
     secret::read(file).map_err(|error| format!("{} cannot be read: {error}", file.display()).into())
 }
 
-/// Replaces `url_file`, `password_file` and the like by what is in the file, white space at its ends trimmed.
+/// Replaces `url_file`, `password_file` and similar settings with the trimmed contents of their files.
 pub(super) fn resolve_secret_files(layer: &mut Layer, problems: &mut Vec<String>) {
     let origin = layer.origin.clone();
     if let Some(Value::Dict(_, store)) = layer.dict.get_mut("store") {

@@ -1,4 +1,4 @@
-//! Reads TOML and says where and why it cannot be read, without the text itself: it may hold a password.
+//! Parses TOML. Syntax errors give the line number but never quote the line, which may contain a password.
 
 use std::path::Path;
 
@@ -22,8 +22,8 @@ fn line_of(text: &str, error: &toml::de::Error) -> usize {
     error.span().map_or(1, |span| text[..span.start.min(text.len())].matches('\n').count() + 1)
 }
 
-/// What TOML has in the place of a character that word processors and web pages write instead; nothing for one that cannot
-/// be seen.
+/// Returns the ASCII replacement for a typographic character, such as a curly quote pasted from a web page.
+/// The replacement for an invisible character is empty.
 fn plain(c: char) -> Option<&'static str> {
     Some(match c {
         '“' | '”' | '„' | '‟' | '«' | '»' | '″' | '＂' => "\"",
@@ -36,8 +36,8 @@ fn plain(c: char) -> Option<&'static str> {
     })
 }
 
-/// Names the first such character of a line, if the line can be read with all of them made plain. In a string they are
-/// text like any other.
+/// Returns a hint about the line's first typographic character, if replacing all of them fixes the line. That
+/// condition avoids false hints, because such characters are valid inside strings.
 fn lookalike(text: &str, line: usize) -> Option<String> {
     let lines: Vec<&str> = text.split('\n').collect();
     let (before, rest) = lines.split_at_checked(line - 1)?;

@@ -1,10 +1,12 @@
+//! Tests configuration loading, validation and error messages through the public API.
+
 use std::io::Write;
 use std::time::Duration;
 
 use super::*;
 use crate::settings::Envelope;
 
-/// Loads a file of this text, with these variables and `--set`s.
+/// Loads `text` as the configuration file, with the given environment variables and `--set` flags.
 fn loaded(text: &str, environment: &[(&str, &str)], sets: &[&str]) -> Result<Loaded, ConfigError> {
     let mut file = tempfile::NamedTempFile::new().unwrap();
     file.write_all(text.as_bytes()).unwrap();
@@ -17,7 +19,7 @@ fn settings(text: &str) -> Result<Settings, ConfigError> {
     loaded(text, &[], &[])?.validate()
 }
 
-/// The only problem of a configuration.
+/// Asserts that the configuration has exactly one problem, and returns it.
 fn problem(text: &str) -> String {
     let problems = settings(text).expect_err("a problem").problems;
     assert_eq!(problems.len(), 1, "{problems:?}");
@@ -174,10 +176,10 @@ fn a_syntax_error_names_the_line_and_shows_no_text() {
 #[test]
 fn a_lease_must_outlast_publish_timeout_and_margin() {
     let queue = |lease: &str| format!("[queues.q]\nsink = \"out\"\nlease = \"{lease}\"\n{SINK}");
-    // A tenth of 22 s is the margin: 20 s + 2.2 s > 22 s.
+    // The settle margin is a tenth of the lease, and 20 s + 2.2 s exceeds 22 s.
     assert_says(&problem(&queue("22s")), &["queues.q.lease", "too short", "\"20s\"", "raise lease"]);
     assert!(settings(&queue("23s")).is_ok());
-    // Equal is not enough: 95 s and a margin of 5 s, which is the most there is.
+    // The lease must be strictly longer than the 95 s timeout plus the maximum margin of 5 s.
     let even = queue("100s").replace("lease", "publish_timeout = \"95s\"\nlease");
     assert_says(&problem(&even), &["queues.q.lease", "\"5s\""]);
     assert!(settings(&even.replace("100s", "101s")).is_ok());

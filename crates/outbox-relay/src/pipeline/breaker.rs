@@ -1,5 +1,7 @@
-//! One breaker a sink: while the sink is down no queue claims for it. One queue at a time finds out whether it is back: by a look
-//! that needs no events, and by a probe with a few of them once it can be reached.
+//! The circuit breaker of a sink. While it is open, no queue claims events for that sink.
+//!
+//! One queue at a time tests whether the sink has recovered. It first checks connectivity without claiming
+//! events, and then sends up to two events as a probe.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,44 +11,44 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
-/// Time between two probes, unless the sink itself asks for more.
+/// The backoff between probes, unless the sink requests a longer delay.
 const PROBES: ExponentialBackoff =
     ExponentialBackoff { first: Duration::from_millis(100), longest: Duration::from_secs(15) };
 
-/// The same between two looks at a sink that cannot be reached: nobody is bothered by them.
+/// The backoff between connectivity checks. Its limit is lower because these checks send no events.
 const LOOKS: ExponentialBackoff =
     ExponentialBackoff { first: Duration::from_millis(100), longest: Duration::from_secs(5) };
 
-/// Who has just probed gives others so long to go first.
+/// How long the queue that sent the last probe waits, so that another queue can send the next one.
 const TURN: Duration = Duration::from_millis(50);
 
-/// A sink's wish to be left alone is honoured up to here.
+/// The longest delay that a sink can request, for example with `Retry-After`.
 const LONGEST_WISH: Duration = Duration::from_secs(60 * 60);
 
-/// What a batch showed of its sink.
+/// The availability of a sink, according to the results of one batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum SinkHealth {
-    /// It answered.
+    /// The sink responded.
     Up,
-    /// It is to blame for at least one message.
+    /// At least one failure was classified as a sink outage.
     Down {
-        /// Why, of the first such message.
+        /// The error of the first such failure.
         error: String,
-        /// The longest wish to be left alone.
+        /// The longest delay that the sink requested.
         retry_after: Option<Duration>,
     },
-    /// Nothing was sent.
+    /// Nothing was sent, or the results are inconclusive.
     Unknown,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum State {
     Closed,
-    /// Nobody may claim before `until`; then one may probe.
+    /// No queue may claim before `until`. After that, one queue may probe.
     Open {
         until: Instant,
         failures: u32,
-        /// It could be reached since it failed last: only events tell more.
+        /// Whether a connectivity check has succeeded since the last failure.
         reached: bool,
     },
     Probing {
@@ -55,7 +57,7 @@ enum State {
     },
 }
 
-/// What changed when a batch reported.
+/// The state transition caused by a batch's result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Change {
     Opened,
@@ -65,11 +67,11 @@ pub(crate) enum Change {
 
 pub(crate) struct Breaker {
     state: watch::Sender<State>,
-    /// Who has probed last, and how many wait for their turn.
+    /// The queue that sent the last probe, and the number of queues waiting for a permit.
     turns: Mutex<(String, usize)>,
 }
 
-/// Somebody who waits for a permit.
+/// A guard that decrements the number of waiting queues when it is dropped.
 struct Waiter<'b>(&'b Breaker);
 
 impl Drop for Waiter<'_> {
@@ -78,7 +80,7 @@ impl Drop for Waiter<'_> {
     }
 }
 
-/// The right to claim one batch for the sink.
+/// Permission to claim one batch for the sink.
 pub(crate) struct Permit {
     breaker: Arc<Breaker>,
     probe: bool,
@@ -93,7 +95,7 @@ impl Breaker {
         *self.state.borrow() == State::Closed
     }
 
-    /// How long nobody may claim; `None` while it is closed.
+    /// Returns the time until the next probe, or `None` if the breaker is closed.
     pub(crate) fn next_try(&self) -> Option<Duration> {
         match *self.state.borrow() {
             State::Closed => None,
@@ -102,9 +104,9 @@ impl Breaker {
         }
     }
 
-    /// Waits until a batch may be claimed, by a queue of this name. Cancel-safe.
+    /// Waits until `queue` may claim a batch. This method is cancel-safe.
     ///
-    /// Who has probed last lets others go first: its events may be what is refused.
+    /// Queues take turns probing, because the sink may be rejecting the events of only one queue.
     pub(crate) async fn permit(self: &Arc<Self>, queue: &str) -> Permit {
         if self.is_closed() {
             return Permit { breaker: Arc::clone(self), probe: false };
@@ -131,7 +133,7 @@ impl Breaker {
                 State::Open { until, .. } => {
                     tokio::select! {
                         () = sleep_until(until) => {}
-                        // The sender is `self`: it cannot be gone.
+                        // `self` owns the sender, so this cannot fail.
                         _ = changes.changed() => {}
                     }
                 }
@@ -157,13 +159,13 @@ impl Breaker {
         })
     }
 
-    /// Takes note of what a batch showed. `spread` is a random number from 0 to 1.
+    /// Updates the state with a batch's result. `jitter` is a random number from 0 to 1.
     fn report(&self, probe: bool, health: &SinkHealth, spread: f64) -> Change {
         let mut change = Change::None;
         self.state.send_if_modified(|state| {
             let next = match (health, *state) {
                 (SinkHealth::Up, State::Closed) | (SinkHealth::Unknown, State::Closed) => return false,
-                // Of a batch from before the outage.
+                // This batch started before the outage, so it does not prove a recovery.
                 (SinkHealth::Up, _) if !probe => return false,
                 (SinkHealth::Up, _) => {
                     change = Change::Closed;
@@ -183,7 +185,7 @@ impl Breaker {
                 (SinkHealth::Unknown, State::Probing { failures, reached }) if probe => {
                     State::Open { until: Instant::now(), failures, reached }
                 }
-                // A batch from before the outage says nothing new.
+                // Ignore batches that started before the outage.
                 _ => return false,
             };
             *state = next;
@@ -198,12 +200,12 @@ impl Permit {
         self.probe
     }
 
-    /// Whether the sink is to be looked at before events are claimed for it.
+    /// Returns whether the holder must check connectivity before it claims events.
     pub(crate) fn is_for_a_look(&self) -> bool {
         self.probe && matches!(*self.breaker.state.borrow(), State::Probing { reached: false, .. })
     }
 
-    /// The look found the sink: events may go.
+    /// Records a successful connectivity check, which allows a probe to be sent.
     pub(crate) fn reached(&self) {
         self.breaker.state.send_if_modified(|state| {
             if let State::Probing { reached, .. } = state {
@@ -213,7 +215,7 @@ impl Permit {
         });
     }
 
-    /// Gives the permit back with what the batch showed.
+    /// Releases the permit and reports the batch's result to the breaker.
     pub(crate) fn report(mut self, health: &SinkHealth, spread: f64) -> Change {
         let probe = std::mem::take(&mut self.probe);
         self.breaker.report(probe, health, spread)
@@ -221,7 +223,7 @@ impl Permit {
 }
 
 impl Drop for Permit {
-    /// A probe that found nothing to claim leaves its place to others.
+    /// Lets another queue probe if this one had no events to send.
     fn drop(&mut self) {
         if self.probe {
             self.breaker.report(true, &SinkHealth::Unknown, 0.0);

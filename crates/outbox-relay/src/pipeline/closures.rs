@@ -1,4 +1,5 @@
-//! Places of a sink that take nothing: their events wait without being sent, and now and then a few ask for all.
+//! Per-destination circuit breakers. Events for an unavailable destination or partition are snoozed, except
+//! for periodic probes.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -8,16 +9,17 @@ use tokio::time::Instant;
 
 use crate::settings::Backoff;
 
-/// Longest time between two looks, so that a place which is mended is soon found.
+/// The maximum time between probes, so that a recovered destination is noticed soon.
 const LONGEST: Duration = Duration::from_secs(60);
 
-/// Who waits for the answer that somebody else has asked for looks again after this time, and then ever more rarely.
+/// The minimum snooze for an event that is waiting for the result of a probe. The snooze grows with the time
+/// that the probe has been in flight.
 pub(crate) const ASK_AGAIN: Duration = Duration::from_secs(1);
 
-/// Most places that are remembered; more are asked for each of their events again.
+/// The maximum number of open breakers. Any further destinations are treated as available.
 const MOST: usize = 10_000;
 
-/// The places of one sink that are closed.
+/// The open breakers of one sink. An available destination has no entry.
 #[derive(Debug, Default)]
 pub(crate) struct Closures(HashMap<(Scope, String), Closure>);
 
@@ -26,19 +28,19 @@ struct Closure {
     until: Instant,
     wait: Duration,
     error: String,
-    /// Somebody asks, since then, and has an answer by then.
+    /// The start time and deadline of the probe that is in flight, if any.
     asked: Option<(Instant, Instant)>,
 }
 
-/// Whether a message may go to a place.
+/// Whether messages may be sent to a destination.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Access {
     Open,
-    /// It is time to ask again: a few are enough. Until they know more, this is the reason.
+    /// Only a probe may be sent. All other events are snoozed with `error`.
     Ask {
         error: String,
     },
-    /// It takes nothing for so long yet, for this reason.
+    /// Nothing may be sent until `after` has elapsed.
     Closed {
         after: Duration,
         error: String,
@@ -64,7 +66,8 @@ impl Closures {
         }
     }
 
-    /// Somebody asks, and has an answer by `until`: no one else need ask before. An open place is closed by that.
+    /// Records that a probe is in flight, which blocks other sends until it ends or `until` is reached. This
+    /// also applies to a destination that has been available so far.
     pub(crate) fn ask(&mut self, place: Scope, destination: &str, until: Instant) {
         if self.0.len() < MOST {
             let now = Instant::now();
@@ -79,7 +82,7 @@ impl Closures {
         }
     }
 
-    /// Whoever asked is back; what that means is told besides.
+    /// Records that the probe has ended. The caller reports its result separately.
     pub(crate) fn answered(&mut self, place: Scope, destination: &str) {
         for place in [place, Scope::Destination] {
             if let Some(closure) = self.0.get_mut(&(place, destination.to_owned())) {
@@ -88,7 +91,8 @@ impl Closures {
         }
     }
 
-    /// It took nothing. The time to the next look begins as `backoff` does and doubles; says how long it is.
+    /// Opens the breaker and returns the time until the next probe. That time starts at `backoff.initial` and
+    /// doubles after each failed probe.
     pub(crate) fn close(
         &mut self,
         place: Scope,
@@ -97,7 +101,8 @@ impl Closures {
         error: &str,
     ) -> Duration {
         let now = Instant::now();
-        // Whoever was refused steps aside for `max` at most, and would ask again before others had their turn.
+        // A rejected event is snoozed for little more than `backoff.max`. With a longer interval, it would be
+        // due again in time for every probe, and other events might never be chosen.
         let longest = LONGEST.min(backoff.max);
         if self.0.len() >= MOST {
             self.0.retain(|_, closure| closure.until > now);
@@ -111,7 +116,7 @@ impl Closures {
             error: String::new(),
             asked: None,
         });
-        // Several messages of a batch say the same.
+        // Several failures in one batch extend the backoff only once.
         if closure.until <= now {
             closure.wait = (closure.wait * 2).max(backoff.initial).min(longest);
             closure.until = now + closure.wait;
@@ -120,7 +125,7 @@ impl Closures {
         closure.until - now
     }
 
-    /// It took something. True when it had taken nothing before.
+    /// Closes the breaker. Returns `true` if a failure had opened it.
     pub(crate) fn open(&mut self, place: Scope, destination: &str) -> bool {
         let was_closed = |place| {
             let closure = self.0.remove(&(place, destination.to_owned()));

@@ -1,8 +1,8 @@
-//! What an answer costs an event: the one place where that is decided, for all sinks and all queues. Whose fault it is has been
-//! judged before, in `outbox_sinks::classify`.
+//! The retry policy for all sinks and queues: turns each event's outcome into a [`Verdict`] for the store.
+//! Failures arrive already classified by [`outbox_sinks::classify`].
 //!
-//! A plain retry counter would not do: an hour's outage would make a dead letter of every event in the table. So only what is the
-//! event's own counts as an attempt.
+//! Only failures attributed to the event count as attempts. If every failure counted, a long outage would
+//! turn all pending events into dead letters.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -13,33 +13,33 @@ use outbox_store::{Event, ExponentialBackoff, Ordering, QueuePolicy, SINK_IS_DOW
 use super::breaker::SinkHealth;
 use crate::settings::Backoff;
 
-/// No delay is longer, whatever a configuration or a sink asks for: a database can still add it to a date.
+/// The upper limit for all delays, so that adding one to a database timestamp cannot overflow.
 const LONGEST_DELAY: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
-/// How long an event waits that was refused for no fault of anybody.
+/// The backoff for an event that failed for a reason that is not known yet.
 const MOMENT: ExponentialBackoff =
     ExponentialBackoff { first: Duration::from_millis(250), longest: Duration::from_secs(60) };
 
-/// Longest text kept in `last_error` and `receipt`, in bytes.
+/// The maximum length of the text stored in `last_error` and `receipt`.
 const TEXT_BYTES: usize = 1000;
 
-/// What became of one claimed event.
+/// The result of trying to publish one claimed event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
-    /// It cannot be made into a message; it was not sent.
+    /// The event was not sent, because it cannot be converted to a message.
     Invalid(String),
-    /// It stands behind a row of its key that failed, or there was no time: it was not sent.
+    /// The event was not sent, for example because an earlier event with its key failed or time ran out.
     NotSent,
-    /// It was not sent because its place takes nothing, and will be asked again after this time.
+    /// The event was not sent, because its destination is unavailable for at least `after`.
     Waits { after: Duration, error: String },
-    /// The sink took it.
+    /// The sink acknowledged the event.
     Accepted { receipt: Option<String> },
-    /// The sink did not take it, or not that anybody knows.
+    /// The sink rejected the event or did not acknowledge it.
     Refused(Failure),
 }
 
 impl Outcome {
-    /// Whose fault it is that the sink did not take it.
+    /// Returns the failure class if the send failed.
     pub(crate) fn fault(&self) -> Option<FailureClass> {
         match self {
             Self::Refused(blame) => Some(blame.fault),
@@ -48,19 +48,21 @@ impl Outcome {
     }
 }
 
-/// What the decision depends on besides events and outcomes.
+/// The queue settings and circuit breaker state that the retry policy depends on.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Circumstances<'a> {
     pub(crate) policy: &'a QueuePolicy,
     pub(crate) retry: &'a Backoff,
-    /// The sink is down, and is tried again after this time. Who was refused steps aside for so long, or each try would begin with
-    /// the same events, and it would never show that only they are refused.
+    /// The time until the next probe, if the sink is unavailable.
+    ///
+    /// Failed events are snoozed past that probe, so that it uses different events. Otherwise a few invalid
+    /// events could keep the breaker open forever.
     pub(crate) next_try: Option<Duration>,
-    /// The batch was such a try: what it did not send steps aside as well.
+    /// Whether this batch was a probe. If the probe failed, the batch's unsent events are snoozed too.
     pub(crate) was_try: bool,
 }
 
-/// Decides for a whole batch, in its order. `random` draws from 0 to 1.
+/// Returns one verdict per event, in batch order. `random` must return a number from 0 to 1.
 pub(crate) fn decide(
     events: &[Event],
     outcomes: &[Outcome],
@@ -81,7 +83,8 @@ pub(crate) fn decide(
                 Some(next) => Verdict::Hold { after: aside(next), error: SINK_IS_DOWN.to_owned() },
                 None => Verdict::Release,
             },
-            // Not all at once, but before those that were refused: these would only ask for themselves.
+            // Add up to 20% jitter. Rejected events wait 25% longer, so unsent events become due first and
+            // are used for the next probe.
             Outcome::Waits { after, error } => {
                 Verdict::Hold { after: after.mul_f64(1.0 + random() / 5.0), error: clean(error) }
             }
@@ -96,7 +99,8 @@ pub(crate) fn decide(
     verdicts
 }
 
-/// Whether the rest of the key must wait. What cannot be sent at all holds nobody up where FAILED rows are skipped.
+/// Returns whether later events with the same key must wait. An invalid event blocks them only with
+/// `on_failed = "block"`.
 fn stops_its_key(outcome: &Outcome, policy: &QueuePolicy) -> bool {
     match outcome {
         Outcome::Accepted { .. } => false,
@@ -108,7 +112,7 @@ fn stops_its_key(outcome: &Outcome, policy: &QueuePolicy) -> bool {
 fn refused(event: &Event, blame: &Failure, circumstances: &Circumstances<'_>, random: f64) -> Verdict {
     let error = clean(&blame.error);
     let backoff = circumstances.retry;
-    // A receiver's wish is a guess, and some are absurd.
+    // Cap the requested delay, because some receivers send unreasonably large values.
     let wish = blame.retry_after.unwrap_or_default().min(backoff.max);
     match blame.fault {
         FailureClass::Message => Verdict::Failed { error },
@@ -134,16 +138,16 @@ fn refused(event: &Event, blame: &Failure, circumstances: &Circumstances<'_>, ra
     }
 }
 
-/// Until shortly after the next try has begun.
+/// Returns a delay that ends shortly after the next probe starts.
 fn aside(next_try: Duration) -> Duration {
     next_try.mul_f64(1.25).min(LONGEST_DELAY) + MOMENT.first / 5
 }
 
-/// `initial * factor^retry_count`, at most `max`, spread by ± jitter, at least `floor`.
+/// Returns `initial * factor^retry_count`, capped at `max` and then jittered. The result is at least `floor`.
 fn delay(backoff: &Backoff, retry_count: u32, random: f64, floor: Duration) -> Duration {
     let longest = backoff.max.min(LONGEST_DELAY).as_secs_f64();
     let grown = backoff.initial.as_secs_f64() * backoff.factor.powf(f64::from(retry_count));
-    // 0 * infinity and a nonsensical factor are not numbers.
+    // An invalid factor, or zero times infinity, produces NaN.
     let base = if grown.is_nan() { longest } else { grown.clamp(0.0, longest) };
     let spread = 1.0 + backoff.jitter.clamp(0.0, 1.0) * (random.clamp(0.0, 1.0) * 2.0 - 1.0);
     let spread = if spread.is_nan() { 1.0 } else { spread };
@@ -151,7 +155,8 @@ fn delay(backoff: &Backoff, retry_count: u32, random: f64, floor: Duration) -> D
     delay.max(floor).min(LONGEST_DELAY)
 }
 
-/// What a batch showed of its sink: any answer shows that it is there, unless the sink is to blame.
+/// Derives the sink's availability from a batch. The sink is down if any failure was classified as a sink
+/// outage. Otherwise, any conclusive response shows that it is up.
 pub(crate) fn sink_health(outcomes: &[Outcome]) -> SinkHealth {
     let mut health = SinkHealth::Unknown;
     for outcome in outcomes {
@@ -162,7 +167,7 @@ pub(crate) fn sink_health(outcomes: &[Outcome]) -> SinkHealth {
                     _ => *health = SinkHealth::Down { error: clean(error), retry_after: *retry_after },
                 }
             }
-            // Nobody's fault may still be the sink's, and silence is no answer.
+            // Neither a timeout nor a failure with an unknown cause shows that the sink is up.
             (
                 Outcome::Refused(Failure { fault: FailureClass::Nobody, .. } | Failure { silent: true, .. }),
                 _,
@@ -174,7 +179,7 @@ pub(crate) fn sink_health(outcomes: &[Outcome]) -> SinkHealth {
     health
 }
 
-/// Nobody reads a page of error.
+/// Truncates `text` and replaces characters that the database cannot store.
 fn clean(text: &str) -> String {
     storable(text, TEXT_BYTES).into_owned()
 }

@@ -1,4 +1,4 @@
-//! What every answer costs.
+//! Tests the verdict and delay that the retry policy assigns to each outcome.
 
 use bytes::Bytes;
 use outbox_store::{OnFailed, Payload};
@@ -38,7 +38,7 @@ impl Case {
         Self { policy, retry, next_try: None, was_try: false }
     }
 
-    /// After a batch that showed the sink to be down.
+    /// Creates a case in which the circuit breaker is open.
     fn down(was_try: bool) -> Self {
         Self { next_try: Some(Duration::from_secs(4)), was_try, ..Self::new() }
     }
@@ -48,12 +48,12 @@ impl Case {
         let outcomes: Vec<_> = rows.iter().map(|(_, outcome)| outcome.clone()).collect();
         let Self { policy, retry, next_try, was_try } = self;
         let circumstances = Circumstances { policy, retry, next_try: *next_try, was_try: *was_try };
-        // In the middle of the spread: no jitter.
+        // A random value of 0.5 adds no jitter to retry delays.
         decide(&events, &outcomes, &circumstances, || 0.5)
     }
 }
 
-/// One letter a verdict, so that a table can be read.
+/// Abbreviates each verdict to one letter to keep the test tables short.
 fn letters(verdicts: &[Verdict]) -> String {
     let letter = |verdict: &Verdict| match verdict {
         Verdict::Published { .. } => 'P',
@@ -110,7 +110,7 @@ fn while_the_sink_is_down_each_try_is_made_with_others() {
 #[test]
 fn after_a_row_that_was_not_accepted_the_rest_of_its_key_waits() {
     let table = [
-        // key, outcome … → verdicts with order, verdicts without
+        // Columns: keys and outcomes, verdicts in an ordered queue, verdicts in an unordered queue.
         (vec![("a", refused(FailureClass::Attempt)), ("a", Outcome::NotSent), ("b", acked())], "R-P", "R-P"),
         (vec![("a", refused(FailureClass::Attempt)), ("a", refused(FailureClass::Attempt))], "R-", "RR"),
         (

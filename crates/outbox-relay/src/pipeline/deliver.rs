@@ -1,4 +1,4 @@
-//! One claim from its rows to their verdicts: prepare, publish, decide, settle.
+//! Delivers one claimed batch by running the prepare, publish, decide and settle stages.
 
 use std::sync::Arc;
 
@@ -14,20 +14,21 @@ use super::publish::{Sent, publish};
 use super::{Queue, Shared};
 use crate::metrics::QueueMetrics;
 
-/// A claim and what it takes to deliver it.
+/// A claimed batch and the state needed to deliver it.
 pub(super) struct Delivery {
     pub(super) shared: Arc<Shared>,
     pub(super) queue: Arc<Queue>,
     pub(super) metrics: Arc<QueueMetrics>,
     pub(super) claim: Claim,
-    /// The relay ends when nothing that is due is left.
+    /// Whether the relay exits once no more events are due (`outbox run --once`).
     pub(super) is_drain: bool,
 }
 
-/// What a batch has of what there is little of. Whoever waits only for silence gives it back.
+/// The breaker permit and in-flight slot held by a batch. They are released early if the batch is only
+/// waiting for stalled sends.
 pub(super) struct Turn {
     pub(super) permit: Permit,
-    /// One of the queue's places in flight.
+    /// One of the slots that limit the queue's batches in flight.
     pub(super) place: Option<OwnedSemaphorePermit>,
 }
 
@@ -44,7 +45,7 @@ pub(super) async fn deliver(mut delivery: Delivery, turn: Turn) {
 }
 
 impl Delivery {
-    /// The same for a part of its claim.
+    /// Creates a delivery for one part of a split claim.
     pub(super) fn of(&self, claim: Claim) -> Self {
         Self {
             shared: Arc::clone(&self.shared),
@@ -55,7 +56,7 @@ impl Delivery {
         }
     }
 
-    /// Gives each row the verdict that follows from its outcome.
+    /// Reports the outcomes to the circuit breaker, applies the retry policy and settles the claim.
     pub(super) async fn conclude(&self, outcomes: Vec<Outcome>, turn: Option<Turn>) {
         self.count_answers(&outcomes);
         let was_try = turn.as_ref().is_some_and(|turn| turn.permit.is_probe());
@@ -63,7 +64,7 @@ impl Delivery {
             self.queue.report(&self.shared.health, permit, &sink_health(&outcomes));
             place
         });
-        // A drain ends with the first failure, and the next one finds everything due.
+        // With `--once`, an outage ends the run. Do not snooze, so that the next run can send these events.
         let next_try = self.queue.sink.breaker.next_try().filter(|_| !self.is_drain);
         let settings = &self.queue.settings;
         let circumstances =
@@ -73,7 +74,7 @@ impl Delivery {
         drop(place);
     }
 
-    /// The database's clock, as far as it can be told from here.
+    /// Estimates the current time on the database's clock.
     fn database_now(&self) -> time::OffsetDateTime {
         self.claim.claimed_at + self.claim.sent_at.elapsed()
     }

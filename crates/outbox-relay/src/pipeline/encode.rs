@@ -1,5 +1,6 @@
-//! How an event becomes a message: its envelope. Payloads are passed on, never copied, except into a structured
-//! CloudEvent, which is one document.
+//! Encodes an event as message headers and a body, according to the sink's envelope.
+//!
+//! The payload is not copied, except for structured CloudEvents, which embed it in a JSON document.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -16,15 +17,15 @@ use time::{OffsetDateTime, UtcOffset};
 
 use crate::settings::EnvelopeFormat;
 
-/// Header names that begin so are the relay's own.
+/// The header prefix reserved for the relay.
 const RESERVED: &str = "outbox-";
 
-/// Header names that begin so are CloudEvents attributes.
+/// The header prefix reserved for CloudEvents attributes.
 const RESERVED_BY_CLOUDEVENTS: &str = "ce-";
 
 const CONTENT_TYPE: &str = "content-type";
 
-/// The source of a CloudEvent is a URI reference: all but this is encoded.
+/// The characters to percent-encode in a CloudEvent's `source`, which must be a URI reference.
 const NOT_IN_A_PATH: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
     .remove(b'.')
@@ -54,21 +55,22 @@ pub(crate) struct Encoded<'a> {
     pub(crate) body: Option<Bytes>,
 }
 
-/// Why an event cannot be made into a message: a line for `last_error`.
+/// The reason why an event cannot be converted to a message. It is stored in `last_error`.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Unsendable(pub(crate) String);
 
-/// Takes away what libraries write for "not set": empty text, and for headers JSON's null.
+/// Treats empty strings, and a JSON `null` in `headers`, as unset. Some client libraries write these values
+/// instead of SQL NULL.
 pub(crate) fn unset_empty(event: &mut Event) {
     event.event_type.take_if(|text| text.is_empty());
     event.content_type.take_if(|text| text.is_empty());
     event.headers.take_if(|json| matches!(json.trim(), "" | "null"));
 }
 
-/// Puts an event into its envelope.
+/// Encodes an event in the given envelope.
 ///
 /// # Errors
-/// One line for `last_error`: what is wrong with the row's headers.
+/// Returns an error if the event's headers are malformed or use a reserved prefix.
 pub(crate) fn encode<'a>(
     envelope: EnvelopeFormat,
     queue: &'a str,
@@ -93,7 +95,7 @@ pub(crate) fn encode<'a>(
     Ok(encoded)
 }
 
-/// The application's own headers, in their order.
+/// Parses and validates the headers set by the application, preserving their order.
 fn own_headers(envelope: EnvelopeFormat, event: &Event) -> Result<Headers<'_>, Unsendable> {
     let Some(text) = event.headers.as_deref() else { return Ok(Vec::new()) };
     let mut json = serde_json::Deserializer::from_str(text);
@@ -124,7 +126,8 @@ fn begins_with(name: &str, prefix: &str) -> bool {
     name.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix))
 }
 
-/// The row's column, else the application's header, which is taken out, else what the payload is.
+/// Returns the content type from the event's column, its header or its payload kind, in that order of
+/// precedence. Removes any `content-type` header from `custom`.
 fn content_type<'a>(event: &'a Event, own: &mut Headers<'a>) -> Option<Cow<'a, str>> {
     let mut from_header = None;
     own.retain_mut(|(name, value)| {
@@ -171,7 +174,8 @@ fn cloudevents_headers<'a>(
     headers
 }
 
-/// CloudEvents attributes; `outboxseq` is a string because the specification's integers have 32 bits.
+/// Returns the CloudEvents attributes. `outboxseq` is a string because CloudEvents integers have only 32
+/// bits.
 fn attributes(event: &Event) -> Vec<(&'static str, Cow<'_, str>)> {
     let mut attributes: Vec<(&'static str, Cow<'_, str>)> = Vec::with_capacity(7);
     attributes.push(("specversion", "1.0".into()));
@@ -224,7 +228,7 @@ fn rfc3339(time: OffsetDateTime) -> String {
     time.to_offset(UtcOffset::UTC).format(&Rfc3339).unwrap_or_default()
 }
 
-/// An object of strings as pairs in their order, borrowed where nothing is escaped.
+/// Deserializes a JSON object of strings into name-value pairs, preserving their order.
 struct HeadersVisitor;
 
 impl<'de> Visitor<'de> for HeadersVisitor {
@@ -243,7 +247,7 @@ impl<'de> Visitor<'de> for HeadersVisitor {
     }
 }
 
-/// `Cow<str>` as serde reads it always copies.
+/// A string that borrows from the input unless it contains escapes. Serde always copies a plain `Cow<str>`.
 struct Text<'a>(Cow<'a, str>);
 
 impl<'de> serde::Deserialize<'de> for Text<'de> {

@@ -1,4 +1,4 @@
-//! Envelopes, header by header.
+//! Tests the headers and body that each envelope produces.
 
 use time::macros::datetime;
 use uuid::Uuid;

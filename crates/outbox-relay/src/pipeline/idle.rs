@@ -1,34 +1,36 @@
-//! How long a loop that found nothing waits before it looks again.
+//! Computes the delay before the next claim when the last one returned few or no events.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The shortest pause between two claims that found nothing.
+/// The minimum delay between two empty claims.
 pub(super) const SHORTEST: Duration = Duration::from_millis(1);
 
-/// The pause of an idle queue. A store ends it as soon as rows come; this is for what no store sees.
+/// The poll interval of an idle queue. This is a fallback, because the store wakes the queue when events
+/// arrive.
 pub(super) const IDLE: Duration = Duration::from_secs(1);
 
-/// The pauses between two looks while all there is is in flight. Each look costs others the queue's lock.
+/// The backoff range used while all remaining keys are in flight. Frequent polling would compete with other
+/// relays for the queue lock.
 const FIRST_HELD: Duration = Duration::from_millis(25);
 const LONGEST_HELD: Duration = Duration::from_millis(250);
 
-/// The longest pause between two tries for a lock that others hold.
+/// The maximum backoff while another relay holds the queue lock.
 const LONGEST_BUSY: Duration = Duration::from_millis(20);
 
-/// Time between two looks at a paused queue.
 pub(super) const PAUSED: Duration = Duration::from_millis(500);
 
-/// While rows trickle in, a claim gathers those of this time: a claim for each few of them would take the producers' CPU.
+/// How long to let events accumulate while they arrive in a steady trickle. Many tiny claims would take
+/// database CPU time away from producers.
 const GATHER: Duration = Duration::from_millis(5);
 
-/// Pauses while little or nothing is found.
+/// The backoff state of one queue's claim loop.
 #[derive(Debug)]
 pub(super) struct Idle {
     busy: Duration,
     held: Duration,
-    /// When the last claim with rows began.
+    /// The start time of the last claim that returned events.
     rows_at: Option<Instant>,
 }
 
@@ -37,8 +39,10 @@ impl Idle {
         Self { busy: SHORTEST, held: FIRST_HELD, rows_at: None }
     }
 
-    /// A claim that began then has found rows, `few` when they were less than half of what it could take and it left none;
-    /// says how much later than it the next one begins. The first rows after a while are followed at once, and so are many.
+    /// Records a non-empty claim, and returns how long after `began` the next claim should start.
+    ///
+    /// `is_small` means that the claim emptied the queue with less than half a batch. Only a small claim that
+    /// closely follows another claim causes a delay.
     pub(super) fn found(&mut self, began: Instant, few: bool) -> Duration {
         (self.busy, self.held) = (SHORTEST, FIRST_HELD);
         let before = self.rows_at.replace(began);
@@ -46,20 +50,20 @@ impl Idle {
         if few && trickle { GATHER } else { Duration::ZERO }
     }
 
-    /// Nothing is ready; no longer than until the next row is due.
+    /// Returns the delay after an empty claim. It ends no later than when the next event is due.
     pub(super) fn empty(&mut self, next_due: Option<Duration>) -> Duration {
         self.busy = SHORTEST;
         next_due.map_or(IDLE, |due| due.clamp(SHORTEST, IDLE))
     }
 
-    /// Somebody else has the lock; at random, so that two do not meet again and again.
+    /// Returns the delay after finding the queue locked. Jitter keeps two relays from colliding repeatedly.
     pub(super) fn busy(&mut self) -> Duration {
         let pause = self.busy;
         self.busy = (self.busy * 2).min(LONGEST_BUSY);
         SHORTEST.max(pause.mul_f64(rand::random_range(0.5..1.5)))
     }
 
-    /// All is in flight: the shortest pause before the next look, which grows while nothing changes.
+    /// Returns the delay after finding all remaining keys in flight. It grows until a claim returns events.
     pub(super) fn held(&mut self) -> Duration {
         let pause = self.held;
         self.held = (self.held * 3 / 2).min(LONGEST_HELD);

@@ -1,6 +1,8 @@
-//! Whether a sink is there: a look at one that was down, and what all hear of it.
+//! Checks connectivity to an unavailable sink, and reports circuit breaker changes to logs, metrics and
+//! health checks.
 //!
-//! Events could tell as well, but would be PROCESSING all the while: again and again, for nothing, and out of an operator's hands.
+//! The check sends no events. Claiming events for it would keep them PROCESSING for much of the outage, and
+//! operators cannot change events in that state.
 
 use std::time::Duration;
 
@@ -12,16 +14,17 @@ use super::breaker::{Change, Permit, SinkHealth};
 use crate::health::Health;
 use crate::metrics;
 
-/// How long a sink gets beyond its deadline to say so itself.
+/// Extra time after the deadline, so that the sink can return its own, more specific error.
 const SLACK: Duration = Duration::from_millis(500);
 
 impl Queue {
-    /// The permit, unless the sink was down and cannot be reached yet.
+    /// Checks connectivity if the permit requires it. Returns the permit, or `None` if the sink is
+    /// unreachable.
     pub(super) async fn look(&self, health: &Health, permit: Permit) -> Option<Permit> {
         if !permit.is_for_a_look() {
             return Some(permit);
         }
-        // As long as a batch would have.
+        // Allow as much time as for publishing a batch.
         let deadline = Instant::now() + self.settings.publish_timeout;
         let error = match timeout_at(deadline + SLACK, self.sink.sink.reach(deadline)).await {
             Ok(Ok(())) => {
@@ -35,7 +38,7 @@ impl Queue {
         None
     }
 
-    /// Tells the breaker, and who asks how the relay is doing.
+    /// Reports the sink's availability to the circuit breaker, and updates the health status and metrics.
     pub(super) fn report(&self, health: &Health, permit: Permit, found: &SinkHealth) {
         let sink = self.sink.name.as_str();
         let is_probe = permit.is_probe();
@@ -51,7 +54,8 @@ impl Queue {
                 health.sink_breaker(sink, None);
                 metrics::sink_up(sink, true);
             }
-            // A batch from before the outage may end when the sink is back: only a probe tells how it is.
+            // Only a probe updates the status. An older batch may report its failure after the sink has
+            // recovered.
             (_, SinkHealth::Down { error, .. }) if is_probe => {
                 health.sink_breaker(sink, Some(error.clone()));
                 debug!(sink, queue = self.name(), error, "sink still unavailable");

@@ -42,22 +42,22 @@ use sends::SendTimes;
 use settle::Snoozed;
 use sign::Tally;
 
-/// How [`Relay::run_once`] ended.
+/// The result of [`Relay::run_once`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Drained {
-    /// Queues that still have due rows because their sink is down, with the sink's name.
+    /// The `(queue, sink)` names of the queues that could not be drained because their sink is unavailable.
     pub blocked: Vec<(String, String)>,
 }
 
 impl Drained {
-    /// Nothing that is due is left.
+    /// Returns `true` if no queue was blocked by an unavailable sink.
     #[must_use]
     pub fn is_complete(&self) -> bool {
         self.blocked.is_empty()
     }
 }
 
-/// A relay, ready to run.
+/// Delivers events from a store to sinks. See the [crate documentation](crate) for an example.
 pub struct Relay {
     shared: Arc<Shared>,
     queues: Vec<Arc<Queue>>,
@@ -65,39 +65,38 @@ pub struct Relay {
     shutdown_grace: Duration,
 }
 
-/// What all loops of a relay use.
+/// The state shared by all tasks of a relay.
 struct Shared {
     name: String,
     store: Arc<dyn Store>,
     sinks: BTreeMap<String, Arc<BoundSink>>,
     health: Arc<Health>,
-    /// How the queues stood at the last look.
+    /// The queue statistics from the monitor's last poll.
     stats: Mutex<Vec<QueueStats>>,
-    /// Claim nothing more.
+    /// Cancelled when shutdown begins. No new claims start after that.
     stop: CancellationToken,
-    /// Publishes that still run are given up: what is left of the grace is for settling.
+    /// Cancelled near the end of the grace period. Unfinished sends are abandoned to leave time for settling.
     cut: CancellationToken,
 }
 
-/// A sink with its breaker.
+/// A sink and the state shared by all queues that use it.
 struct BoundSink {
     name: String,
     sink: Arc<dyn Sink>,
     envelope: EnvelopeFormat,
     breaker: Arc<Breaker>,
-    /// What all queues of the sink have learned of it.
     learned: Mutex<Learned>,
     sends: Mutex<SendTimes>,
 }
 
-/// Who was refused, and which places take nothing.
+/// The failure history of a sink's events and destinations.
 #[derive(Debug, Default)]
 struct Learned {
     judge: Classifier,
     closures: Closures,
 }
 
-/// One queue with its sink and its compiled template.
+/// The settings and runtime state of one queue.
 struct Queue {
     settings: ResolvedQueue,
     template: Option<DestinationTemplate>,
@@ -188,26 +187,28 @@ impl Relay {
         }
     }
 
-    /// How the relay is doing, also while it runs.
+    /// Returns a handle for reading the relay's health while it runs.
     #[must_use]
     pub fn health(&self) -> Arc<Health> {
         Arc::clone(&self.shared.health)
     }
 
-    /// Delivers until `shutdown`, then settles or releases what it holds, within the grace period.
+    /// Delivers events until `shutdown` is cancelled. The relay then settles or requeues its in-flight events
+    /// within the grace period.
     ///
-    /// A database or a sink that is down is waited for.
+    /// If the database or a sink is unavailable, the relay waits for it to recover.
     ///
     /// # Errors
-    /// The database is not as this binary needs it, a loop died, or the grace period was not enough.
+    /// Returns an error if the database is not set up correctly, a background task fails, or shutdown exceeds
+    /// the grace period.
     pub async fn run(self, shutdown: CancellationToken) -> anyhow::Result<()> {
         supervise::run(self, Mode::Forever, shutdown).await.map(|_| ())
     }
 
-    /// Delivers what is due, waits for what is in flight, and ends.
+    /// Delivers all events that are due, and returns once they are settled.
     ///
     /// # Errors
-    /// As for [`Relay::run`], and when the database cannot be reached.
+    /// Returns the same errors as [`Relay::run`], and also fails if the database is unreachable.
     pub async fn run_once(self, shutdown: CancellationToken) -> anyhow::Result<Drained> {
         supervise::run(self, Mode::Once, shutdown).await
     }

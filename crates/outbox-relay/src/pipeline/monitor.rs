@@ -1,4 +1,5 @@
-//! Looks at queues and sinks now and then: gauges, readiness, and the alarm about queues that nobody serves.
+//! Polls queue statistics and checks sinks to update the gauges and readiness. Also warns about events in
+//! queues that this relay does not serve.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,18 +14,18 @@ use super::{BoundSink, Shared};
 use crate::health::ComponentHealth;
 use crate::metrics;
 
-/// Time between two looks. Scraping reads what the last look found.
+/// The time between polls. A metrics scrape returns the results of the last poll.
 const INTERVAL: Duration = Duration::from_secs(15);
 
-/// Most time for one sink to answer.
+/// The timeout for one sink's health check.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Time between two lines about the same unserved queue.
+/// The minimum time between warnings about the same unserved queue.
 const REMIND_EVERY: Duration = Duration::from_secs(10 * 60);
 
 pub(super) const NAME: &str = "monitor";
 
-/// Looks, and looks again, until the relay stops.
+/// Polls the store and the sinks until the relay stops.
 pub(super) async fn run(shared: Arc<Shared>, served: BTreeSet<String>) {
     let mut outage = Outage::default();
     let mut queues =
@@ -66,22 +67,23 @@ async fn check(shared: &Shared, sink: &BoundSink) {
     shared.health.sink_checked(&sink.name, found);
 }
 
-/// What is known of the queues from one look to the next.
+/// Updates the per-queue gauges, and keeps the state needed between polls.
 struct Queues {
-    /// Those that this relay is configured for.
+    /// The queues that this relay is configured to serve.
     served: BTreeSet<String>,
-    /// Those of the last look.
+    /// The queues returned by the last poll.
     seen: BTreeSet<String>,
-    /// When it was last said of a queue that nobody serves it.
+    /// The time of the last warning for each unserved queue.
     reminded: BTreeMap<String, Instant>,
-    /// Since when the oldest event of a queue waits, as of the last look.
+    /// When each queue's oldest event started waiting, as of the last poll.
     oldest: BTreeMap<String, Instant>,
 }
 
 impl Queues {
     fn record(&mut self, stats: &[QueueStats]) {
         let seen: BTreeSet<String> = stats.iter().map(|queue| queue.queue.clone()).collect();
-        // A queue whose last row has gone is not in the statistics any more: its gauges would stay as they were.
+        // A queue without rows can disappear from the statistics. Reset its gauges so that they do not go
+        // stale.
         let gone: Vec<String> = self.seen.difference(&seen).cloned().collect();
         for queue in gone {
             self.note(&QueueStats { queue, ..QueueStats::default() });
@@ -94,7 +96,7 @@ impl Queues {
         ::metrics::counter!("outbox_enqueued_total").absolute(u64::try_from(last_seq).unwrap_or_default());
     }
 
-    /// Nothing is delivered while the database is away: what waited grows older.
+    /// Keeps the age gauges increasing during a database outage, when no events can be delivered.
     fn go_on(&self) {
         for (queue, since) in &self.oldest {
             metrics::oldest_age(queue, since.elapsed());

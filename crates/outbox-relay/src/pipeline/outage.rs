@@ -1,4 +1,5 @@
-//! A database that does not answer: said once, waited for with growing pauses.
+//! Handles database errors in the relay's loops: computes the backoff, updates readiness and limits repeated
+//! log messages.
 
 use std::time::Duration;
 
@@ -8,29 +9,29 @@ use tracing::{debug, error, info, warn};
 
 use crate::health::{Health, REMIND_EVERY};
 
-/// Pauses between two tries.
+/// The backoff between retries of a failed database operation.
 const RETRY: ExponentialBackoff =
     ExponentialBackoff { first: Duration::from_millis(100), longest: Duration::from_secs(5) };
 const CONFLICT_PAUSE: Duration = Duration::from_millis(10);
 
-/// Conflicts are part of the trade: of all that a loop meets in this time one line tells.
+/// Conflicts are normal, so each loop logs at most one per interval at the INFO level.
 const CONFLICTS_SAID_EVERY: Duration = Duration::from_secs(10);
 
 /// Conflicts that last this long without a success are no longer ordinary contention, and fail readiness.
 const CONFLICT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Store errors in a row after which a drain is given up,
+/// The number of consecutive database errors after which `outbox run --once` fails.
 const DRAIN_TRIES: u32 = 5;
 
-/// and how long it goes on while it only meets the locks of others.
+/// How long `outbox run --once` retries lock conflicts before it fails.
 const LONGEST_CONFLICT: Duration = Duration::from_secs(60);
 
-/// One loop's run of store errors.
+/// Tracks the consecutive database errors of one loop.
 #[derive(Debug, Default)]
 pub(super) struct Outage {
     failures: u32,
     began: Option<Instant>,
-    /// What the database refuses, and when that was last said.
+    /// The operation that the database is rejecting, and when that was last logged.
     refused: Option<(String, Instant)>,
     conflict_said: Option<Instant>,
     /// The start of the current run of conflicts.
@@ -38,7 +39,7 @@ pub(super) struct Outage {
 }
 
 impl Outage {
-    /// Takes note of an error and says how long to wait.
+    /// Records an error and returns the delay before the next retry.
     pub(super) fn failed(
         &mut self,
         health: &Health,
@@ -69,7 +70,7 @@ impl Outage {
                     debug!(queue, doing, %error, "the database still does not let the relay in");
                 }
             }
-            // All loops lose the database at once: the first one says so.
+            // An outage affects all loops at once, so only the first to notice logs a warning.
             StoreError::Unavailable(_) => {
                 if health.store_down(error.to_string()) {
                     warn!(queue, doing, %error, "the database does not answer; waiting for it");
@@ -112,7 +113,7 @@ impl Outage {
         info!(queue, doing, tries, %error, "met a concurrent change; trying again");
     }
 
-    /// Takes note that the store answered.
+    /// Resets the backoff and marks the database as available.
     pub(super) fn over(&mut self, health: &Health) {
         self.failures = 0;
         self.began = None;
@@ -125,7 +126,8 @@ impl Outage {
         }
     }
 
-    /// Whether a drain is to be given up after this error. A lock of the whole table, for a new index, ends some time.
+    /// Returns whether `outbox run --once` should fail after this error. Conflicts get more time, because a
+    /// table lock, such as one for building an index, is eventually released.
     pub(super) fn is_hopeless(&self, error: &StoreError) -> bool {
         match error {
             StoreError::Conflict(_) => self.began.is_some_and(|began| began.elapsed() >= LONGEST_CONFLICT),

@@ -1,4 +1,4 @@
-//! What of a claim can be sent: each event finds its destination and its envelope; those whose place takes nothing stay here.
+//! Converts claimed events to messages, and selects the messages that the circuit breakers allow to be sent.
 
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
@@ -12,25 +12,25 @@ use super::closures::Access;
 use super::decide::Outcome;
 use super::encode::{Unsendable, encode};
 
-/// So many events ask whether a sink or a place takes any again.
+/// The maximum number of events in a probe of a sink or destination.
 const FEW: usize = 2;
 
-/// What of a claim can be sent, and what became of the rest.
+/// The messages to send for a claim, and the provisional outcome of each claimed event.
 pub(super) struct Prepared<'a> {
     pub(super) messages: Vec<Message<'a>>,
-    /// Where each message stands in the claim.
+    /// The index in the claim of each message's event.
     pub(super) positions: Vec<usize>,
     pub(super) outcomes: Vec<Outcome>,
 }
 
-/// An event that is not sent because its place takes nothing.
+/// An event that is not sent because its destination is unavailable.
 pub(super) struct Waiting {
     pub(super) position: usize,
     pub(super) place: Scope,
     pub(super) destination: String,
 }
 
-/// Makes each event a message, where that can be done.
+/// Routes and encodes each event. Events that cannot be converted get [`Outcome::Invalid`].
 pub(super) fn prepare<'a>(queue: &'a Queue, claim: &'a Claim) -> Prepared<'a> {
     let events = &claim.events;
     let blocks = queue.settings.policy.failed_blocks_key();
@@ -69,7 +69,8 @@ impl Prepared<'_> {
         self.positions.retain(|_| kept.next().is_some_and(|keep| *keep));
     }
 
-    /// Takes out what would go to places that take nothing, but for a few where it is time to ask. They have an answer by `deadline`.
+    /// Removes the messages for unavailable destinations, and returns the events to snooze. If a destination
+    /// is due for a probe, this keeps the probe messages and marks the probe as in flight until `deadline`.
     pub(super) fn leave_out_closed(&mut self, queue: &Queue, deadline: Instant) -> Vec<Waiting> {
         let mut learned = queue.sink.learned.lock();
         if learned.closures.is_empty() {
@@ -116,7 +117,7 @@ impl Prepared<'_> {
         waiting
     }
 
-    /// Keeps a few messages that can ask for all.
+    /// Removes all messages except those chosen to probe the sink.
     pub(super) fn keep_few(&mut self, ordering: Ordering) {
         let heads = self.heads(ordering);
         if heads.is_empty() {
@@ -127,7 +128,7 @@ impl Prepared<'_> {
         self.keep(&keep);
     }
 
-    /// Messages that stand behind none of their keys.
+    /// Returns the index of the first message of each key, or all indexes if the queue is unordered.
     fn heads(&self, ordering: Ordering) -> Vec<usize> {
         let mut seen = HashSet::new();
         let all = 0..self.messages.len();
@@ -136,7 +137,8 @@ impl Prepared<'_> {
     }
 }
 
-/// The last, which is the least like those that were refused, and another one by chance, so that each has its turn.
+/// Picks the last message, which is the least likely to resemble the ones that failed. Also picks a random
+/// one, so that every message is eventually tried.
 fn few(heads: &[usize]) -> [usize; FEW] {
     [heads[heads.len() - 1], heads[rand::random_range(0..heads.len())]]
 }
@@ -165,7 +167,7 @@ fn message<'a>(queue: &'a Queue, claim: &Claim, event: &'a Event) -> Result<Mess
 }
 
 impl Queue {
-    /// The row's own destination, else the queue's template.
+    /// Returns the event's own destination if it has one. Otherwise renders the queue's template.
     fn destination<'a>(&self, event: &'a Event) -> Result<Option<Cow<'a, str>>, Unsendable> {
         let needed = self.sink.sink.needs_destination();
         if let Some(own) = event.destination.as_deref().filter(|own| !own.is_empty()) {

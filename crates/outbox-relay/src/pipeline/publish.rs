@@ -1,4 +1,4 @@
-//! Gives the messages of a claim to their sink, and finds out whose fault it is that some were not accepted.
+//! Sends a claim's messages to the sink, classifies failures and updates the destination circuit breakers.
 
 use std::time::Duration;
 
@@ -17,18 +17,19 @@ use super::split::{Rest, split_when_stuck};
 use super::{Learned, Queue, Shared};
 use crate::settings::{Backoff, settle_margin};
 
-/// Longest time that a sink gets beyond its deadline to say so itself.
+/// The maximum extra time after the deadline for the sink to report its own timeouts.
 const LONGEST_SLACK: Duration = Duration::from_secs(1);
 
-/// What became of a claim.
+/// The result of publishing a claim.
 pub(super) struct Sent {
-    /// One for each event of the claim, or of its rest.
+    /// One outcome for each event that has not been settled yet.
     pub(super) outcomes: Vec<Outcome>,
-    /// What of the claim is not settled yet, where a part of it is.
+    /// The unsettled part of the claim, if the claim was split.
     pub(super) rest: Option<Claim>,
 }
 
-/// Sends what can be sent of a claim, and judges what came back. When the sink is down it is only to be asked, as the turn says.
+/// Sends the prepared messages and classifies the results. If the breaker permit is for a probe, only the
+/// probe messages are sent.
 pub(super) async fn publish(
     delivery: &Delivery,
     mut prepared: Prepared<'_>,
@@ -37,7 +38,7 @@ pub(super) async fn publish(
     let Delivery { shared, queue, claim, .. } = delivery;
     let is_try = turn.as_ref().is_some_and(|turn| turn.permit.is_probe());
     let progress = Progress::new(Instant::from_std(claim.sent_at) + queue.settings.publish_timeout);
-    // A claim that came after the signal, or too late, goes back as it is.
+    // Send nothing if shutdown has begun or the deadline has already passed.
     if prepared.messages.is_empty() || shared.stop.is_cancelled() || progress.is_over() {
         return Sent { outcomes: prepared.outcomes, rest: None };
     }
@@ -71,7 +72,7 @@ pub(super) async fn publish(
         match learned.closures.access(place, &destination) {
             Access::Open => {}
             Access::Closed { after, error } => outcomes[position] = Outcome::Waits { after, error },
-            // Those who asked have learned nothing.
+            // The probe was inconclusive.
             Access::Ask { error } => outcomes[position] = Outcome::Waits { after: ASK_AGAIN, error },
         }
     }
@@ -81,12 +82,13 @@ pub(super) async fn publish(
     Sent { outcomes, rest: Some(claim) }
 }
 
-/// The sink keeps its own deadline; one that does not is cut off soon after, and its silence is its fault.
+/// Calls the sink and returns one report per message. The sink should enforce the deadline itself. If it does
+/// not, the call is cancelled shortly afterwards and unacknowledged messages count as timeouts.
 async fn send(shared: &Shared, queue: &Queue, messages: &[Message<'_>], progress: &Progress) -> Vec<Report> {
     let sink = &queue.sink;
     let slack = (settle_margin(queue.settings.policy.lease) / 4).min(LONGEST_SLACK);
     let began = Instant::now();
-    // What is known when nobody waits any longer.
+    // Builds the reports for a cancelled call, using `seen` for every message that has no result yet.
     let all = |seen: SendResult| {
         let mut reports = vec![Report::new(seen, began); messages.len()];
         progress.so_far(messages).into_iter().for_each(|(index, report)| reports[index] = report);
@@ -98,7 +100,7 @@ async fn send(shared: &Shared, queue: &Queue, messages: &[Message<'_>], progress
         tokio::select! {
             biased;
             reports = &mut delivering => break reports,
-            // What is under way is waited for; nothing is sent after the signal.
+            // On shutdown, wait for the sends in flight but start no new ones.
             () = shared.stop.cancelled(), if !progress.is_over() => progress.stop(),
             () = shared.cut.cancelled() => break all(SendResult::Unsent),
             () = sleep_until(progress.deadline() + slack) => break all(silence()),
@@ -118,7 +120,7 @@ async fn send(shared: &Shared, queue: &Queue, messages: &[Message<'_>], progress
 }
 
 impl Learned {
-    /// Whose fault it was, and which places are open or closed by that.
+    /// Classifies the reports, and opens or closes destination breakers accordingly.
     fn judge(&mut self, queue: &Queue, messages: &[Message<'_>], reports: Vec<Report>) -> Vec<Outcome> {
         let places: Vec<Scope> = reports.iter().map(|report| report.place).collect();
         let findings = self.judge.judge(messages, reports);

@@ -1,4 +1,5 @@
-//! One queue's loop: claims while the sink can be used and no more than two batches are in flight.
+//! The claim loop of one queue. It claims a batch whenever the sink is available and an in-flight slot is
+//! free, and spawns a task to deliver it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,33 +18,35 @@ use super::outage::Outage;
 use super::{Queue, Shared};
 use crate::metrics::QueueMetrics;
 
-/// The next batch is claimed while the last one is published. More make claims dearer: each one reads, and leaves, all rows in
-/// flight. A third costs the database 1.3 times the CPU time, and nothing is faster for it.
+/// Two slots allow one batch to be claimed while another is published. More slots slow claims down, because
+/// each claim scans past all rows in flight. In benchmarks, a third slot used 1.3 times the database CPU time
+/// without improving throughput.
 const MAX_IN_FLIGHT: usize = 2;
 
-/// As many in all with those that only wait for a few that have no answer. Memory is bounded by this many times `batch_bytes`.
+/// The maximum number of batches, including stalled ones that have released their slot. A queue's payload
+/// memory is bounded by this number times `batch_bytes`.
 const MAX_WITH_STUCK: usize = 6;
 
-/// Time between two signs of life while the sink is down.
+/// How often the loop reports liveness while it waits for an open circuit breaker.
 const PERMIT_POLL: Duration = Duration::from_secs(5);
 
 /// How long a queue's loop runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mode {
-    /// Until the relay stops.
+    /// Runs until shutdown.
     Forever,
-    /// Until nothing that is due is left.
+    /// Drains the queue: runs until no more events are due.
     Once,
 }
 
 /// Why a queue's loop ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum QueueEnd {
-    /// The relay stops.
+    /// The relay is shutting down.
     Stopped,
-    /// Nothing that is due is left.
+    /// No more events are due.
     Drained,
-    /// The sink is down.
+    /// The sink became unavailable in [`Mode::Once`].
     SinkDown,
 }
 
@@ -68,7 +71,7 @@ impl QueueLoop {
         Self { shared, queue, metrics, claimer, in_flight, places, idle, outage, mode }
     }
 
-    /// Runs until the relay stops or, in a drain, until nothing that is due is left.
+    /// Runs the claim loop, and then waits for the batches that are still in flight.
     pub(super) async fn run(mut self) -> anyhow::Result<QueueEnd> {
         let end = self.claim_and_deliver().await?;
         while self.join_one().await? {}
@@ -108,7 +111,7 @@ impl QueueLoop {
         }
     }
 
-    /// Acts on what a claim found; says so when the loop is to end.
+    /// Handles the result of a claim. Returns `Some` if the loop should exit.
     async fn act(
         &mut self,
         claimed: Result<Claimed, StoreError>,
@@ -118,7 +121,8 @@ impl QueueLoop {
         if claimed.is_ok() {
             self.outage.over(&self.shared.health);
         }
-        // Without rows it ends here: a probe that is not used goes to other queues before this one waits.
+        // If nothing was claimed, release the permits before waiting, so that another queue can probe the
+        // sink.
         let turn = matches!(claimed, Ok(Claimed::Rows(_))).then_some(turn);
         match (claimed, turn) {
             (Ok(Claimed::Rows(claim)), Some(turn)) => {
@@ -161,7 +165,7 @@ impl QueueLoop {
         self.in_flight.spawn(deliver(delivery, turn));
     }
 
-    /// Nothing is left to claim; what is in flight may yet put rows back.
+    /// Ends the drain if no batch is in flight. Otherwise waits for one batch, because it may requeue events.
     async fn drained(&mut self) -> anyhow::Result<Option<QueueEnd>> {
         if self.in_flight.is_empty() {
             return Ok(Some(QueueEnd::Drained));
@@ -170,7 +174,7 @@ impl QueueLoop {
         Ok(None)
     }
 
-    /// Waits until one more batch may be in flight; `None` after each one that ended.
+    /// Waits for a free in-flight slot. Returns `None` if a batch finishes or shutdown begins first.
     async fn place(&mut self) -> anyhow::Result<Option<OwnedSemaphorePermit>> {
         let has_room = self.in_flight.len() < MAX_WITH_STUCK;
         let joined = tokio::select! {
@@ -200,16 +204,16 @@ impl QueueLoop {
             () = self.shared.stop.cancelled() => return,
             () = self.claimer.wait(at_most) => {}
         }
-        // A store that returns at once, again and again, does not make this a busy loop.
+        // Avoid a busy loop if the store keeps returning immediately.
         self.pause_until(began + SHORTEST).await;
     }
 
     async fn wait_for_settle(&mut self) -> anyhow::Result<()> {
         let (shortest, claimer) = (self.idle.held(), &mut self.claimer);
-        // Another relay may settle, and rows of other keys may come.
+        // Events also become claimable when another relay settles a batch, or when new keys arrive.
         let more = async {
             sleep(shortest).await;
-            // Each claim costs others the lock.
+            // Prefer a notification to polling, because every claim takes the queue lock.
             if claimer.hears_settles() {
                 claimer.wait(IDLE).await;
             }
@@ -239,7 +243,8 @@ impl QueueLoop {
         }
     }
 
-    /// Even a pause of nothing would last until the timer's next tick.
+    /// Sleeps until `end` if it is in the future. Even a zero-length sleep would wait for the next timer
+    /// tick.
     async fn pause_until(&mut self, end: Instant) {
         let rest = end.saturating_duration_since(Instant::now());
         if !rest.is_zero() {
@@ -267,7 +272,7 @@ impl QueueLoop {
         Ok(())
     }
 
-    /// A delivery that died takes the loop with it, and the loop the relay.
+    /// Converts a panic in a delivery task to an error, which stops this loop and then the relay.
     fn check(&self, joined: Option<Result<(), tokio::task::JoinError>>) -> anyhow::Result<()> {
         match joined {
             Some(Err(error)) => {
@@ -278,8 +283,8 @@ impl QueueLoop {
     }
 
     fn beat(&self) {
-        // At most a wait for the breaker, a look at the sink, which is shorter than a lease, and a claim; or a batch whose settle
-        // began just within its lease.
+        // The slowest iteration waits for the breaker, checks connectivity (in less than a lease) and claims.
+        // The same limit covers waiting for a batch that starts to settle just before its lease expires.
         let allowance = PERMIT_POLL + self.queue.settings.policy.lease + self.shared.store.longest_call();
         self.shared.health.beat(&loop_name(self.queue.name()), allowance);
     }

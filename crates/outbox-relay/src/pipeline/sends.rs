@@ -1,25 +1,25 @@
-//! How long a sink takes for what it is sent, for those who look.
+//! Tracks the recent p50 and p99 send latency of a sink for the relay heartbeat.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Each bucket ends a fifth later than the one before: the first at this time, the last after an hour.
+/// The upper bound of the first bucket. Each bound is 20% above the previous one, up to about an hour.
 const SHORTEST: Duration = Duration::from_micros(100);
 const GROWTH: f64 = 1.2;
 const BUCKETS: usize = 97;
 
-/// What counts is the period that goes on and the one before: half an hour to an hour.
+/// Percentiles cover the current and the previous period, that is, the last 30 to 60 minutes.
 const PERIOD: Duration = Duration::from_secs(30 * 60);
 
 type Counts = [u64; BUCKETS];
 
-/// The times of a sink's sends.
+/// A rolling histogram of the time taken to send a batch.
 #[derive(Debug)]
 pub(super) struct SendTimes {
     now: Counts,
     before: Counts,
-    /// When the period began.
+    /// The start of the current period.
     since: Instant,
 }
 
@@ -36,7 +36,7 @@ impl SendTimes {
         self.now[bucket] += 1;
     }
 
-    /// In what time half of the sends were done, and 99 %.
+    /// Returns the p50 and p99 latency, or `None` if there were no recent sends.
     pub(super) fn within(&mut self) -> Option<(Duration, Duration)> {
         self.turn();
         let counts: Vec<u64> = self.now.iter().zip(&self.before).map(|(now, before)| now + before).collect();

@@ -1,4 +1,4 @@
-//! Gives each row of a claim its verdict in the database, as long as the lease lasts, and tells what came of it.
+//! Settles a claim by writing each event's verdict to the database, and then updates logs and metrics.
 
 use std::time::Duration;
 
@@ -11,15 +11,17 @@ use super::decide::Outcome;
 use super::deliver::Delivery;
 use crate::health::REMIND_EVERY;
 
-/// Pauses between two tries to settle.
+/// The backoff between retries of a failed settle.
 const RETRY: ExponentialBackoff =
     ExponentialBackoff { first: Duration::from_millis(20), longest: Duration::from_secs(2) };
 
-/// When an event is tried again that the database refuses to mark FAILED.
+/// The retry delay for an event that the database does not allow to be marked FAILED.
 const AFTER_REFUSAL: Duration = Duration::from_secs(600);
 
-/// The database refuses a verdict, as a trigger of the application may refuse status FAILED. So that the others of the batch
-/// are not sent again for it, what was to be FAILED is tried again later. `None` without such a verdict.
+/// Replaces each `Failed` verdict with a delayed retry. Returns `None` if there are no such verdicts.
+///
+/// An application's trigger may reject the status FAILED. Without this fallback the whole settle would fail,
+/// and the batch's other events would be delivered again.
 fn postponed(verdicts: &[Verdict], refusal: &StoreError) -> Option<Vec<Verdict>> {
     let postpone = |verdict: &Verdict| match verdict {
         Verdict::Failed { error } => Verdict::Retry {
@@ -33,7 +35,7 @@ fn postponed(verdicts: &[Verdict], refusal: &StoreError) -> Option<Vec<Verdict>>
 }
 
 impl Delivery {
-    /// Settles, and tells what came of it.
+    /// Stores the verdicts and logs the result.
     pub(super) async fn settle(&self, outcomes: &[Outcome], mut verdicts: Vec<Verdict>) {
         let mut settled = self.settle_in_lease(&verdicts).await;
         if let Err(error) = &settled
@@ -52,8 +54,10 @@ impl Delivery {
         }
     }
 
-    /// Settles, again and again while the lease lasts: a settle is fenced, so a second one is safe. True when every
-    /// row has its verdict, an error when the database refuses them.
+    /// Settles the claim, retrying transient errors until the lease expires. Retrying is safe, because the
+    /// store applies at most one settle per claim.
+    ///
+    /// Returns whether the verdicts were stored, or an error if the database rejects them.
     async fn settle_in_lease(&self, verdicts: &[Verdict]) -> Result<bool, StoreError> {
         let policy = &self.queue.settings.policy;
         let lease_ends = Instant::from_std(self.claim.sent_at) + policy.lease;
@@ -86,7 +90,8 @@ impl Delivery {
         }
     }
 
-    /// After a settle without an answer a missing claim most likely means that the settle had happened.
+    /// Reports that the claim no longer exists. If the response to an earlier settle was lost, that settle
+    /// most likely succeeded, so this does not count as a lost lease.
     fn lease_lost(&self, unanswered: bool) {
         let queue = self.queue.name();
         if unanswered {
@@ -105,7 +110,7 @@ impl Delivery {
         );
     }
 
-    /// Counts and says what the settle made true.
+    /// Updates metrics and logs after a successful settle.
     fn record(&self, outcomes: &[Outcome], verdicts: &[Verdict]) {
         let queue = self.queue.name();
         let (mut published, mut failed, mut retried, mut held) = (0, 0, Vec::new(), Vec::new());
@@ -113,7 +118,7 @@ impl Delivery {
             match verdict {
                 Verdict::Published { .. } => published += 1,
                 Verdict::Retry { error, .. } => retried.push((event, error)),
-                // Who waits because of others has nothing to tell.
+                // Count only sends that failed at their destination, and ignore other snoozed events.
                 Verdict::Hold { error, .. } if outcome.fault() == Some(FailureClass::Place) => {
                     held.push((event, error));
                 }
@@ -141,7 +146,7 @@ impl Delivery {
     }
 }
 
-/// Snoozed events are told of at once, and then once a minute with their number.
+/// Limits the warning about snoozed events to one per minute.
 #[derive(Debug, Default)]
 pub(super) struct Snoozed {
     said: Option<Instant>,
@@ -149,7 +154,7 @@ pub(super) struct Snoozed {
 }
 
 impl Snoozed {
-    /// How many are to be told of now, if any.
+    /// Counts snoozed events. If a warning is due, returns the count since the last warning.
     fn add(&mut self, events: usize) -> Option<usize> {
         self.since_then += events;
         if self.said.is_some_and(|said| said.elapsed() < REMIND_EVERY) {
@@ -170,7 +175,7 @@ fn log_failed(queue: &str, event: &Event, outcome: &Outcome, error: &str) {
     warn!(queue, id = %event.id, event_type, attempts = event.retry_count + 1, cause, error, "event moved to dead letters");
 }
 
-/// Each event type once, the first few of them.
+/// Returns up to five distinct event types for a log message.
 fn event_types(events: &[Event]) -> String {
     let mut types: Vec<&str> = events.iter().filter_map(|event| event.event_type.as_deref()).collect();
     types.sort_unstable();

@@ -1,4 +1,5 @@
-//! Writes down how the relay is, for those who cannot ask it.
+//! Writes the relay's heartbeat to the database, where `outbox status`, `outbox why` and the web console read
+//! it.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -13,22 +14,23 @@ use tracing::{debug, info, warn};
 use super::{Queue, Shared};
 use crate::status_report::{QueueReport, RelayReport, SinkReport};
 
-/// Time between two signs of life while nothing changes.
+/// The time between regular heartbeats. A change in a sink's availability triggers an earlier one.
 const INTERVAL: Duration = Duration::from_secs(10);
 
-/// Changes that follow each other closely are told together.
+/// The delay before such an early heartbeat, so that it can include several changes.
 const GATHER: Duration = Duration::from_millis(500);
 
-/// Signs after which what is old is deleted, and in how many parts at most.
+/// Expired history is purged on every 60th heartbeat, in a limited number of batches.
 const TIDY_EVERY: u32 = 60;
 const TIDY_PARTS: u32 = 20;
 
-/// Most time for the last sign: a relay that stops does not wait for a database that is away.
+/// The timeout for the final heartbeat, so that a database outage does not delay shutdown.
 const FAREWELL: Duration = Duration::from_secs(1);
 
+/// The loop's name. It is a released JSON key in `/livez`, so it must not change.
 pub(super) const NAME: &str = "signs";
 
-/// What a queue's settles have counted since the last sign.
+/// The number of events that a queue has delivered and dead-lettered since the last heartbeat.
 #[derive(Debug, Default)]
 pub(super) struct Tally {
     delivered: AtomicU64,
@@ -46,13 +48,13 @@ impl Tally {
     }
 }
 
-/// What is said of the relay from its start to its end.
+/// Builds and sends the heartbeats of one relay.
 pub(super) struct Signs {
     shared: Arc<Shared>,
     queues: Vec<Arc<Queue>>,
     sign: RelayHeartbeat,
     reports: BTreeMap<String, QueueReport>,
-    /// Delivered in the minute that goes on, to be told in the log.
+    /// The current Unix minute and the number of events delivered in it, for the log.
     delivered: (i64, u64),
     is_refused: bool,
 }
@@ -69,7 +71,7 @@ impl Signs {
         Self { shared, queues, sign, reports, delivered: (0, 0), is_refused: false }
     }
 
-    /// Until the relay stops.
+    /// Sends heartbeats until the relay stops.
     pub(super) async fn run(&mut self) {
         let allowance = INTERVAL * 2 + self.shared.store.longest_call() * 2;
         for count in 1_u32.. {
@@ -86,7 +88,7 @@ impl Signs {
         }
     }
 
-    /// Deletes what was noted long ago, a few parts of it.
+    /// Deletes expired audit log entries, attempt history and heartbeats.
     async fn tidy(&self) {
         let Some(operate) = self.shared.store.operate() else { return };
         for _ in 0..TIDY_PARTS {
@@ -98,7 +100,7 @@ impl Signs {
         }
     }
 
-    /// The last sign: the relay has ended as it should.
+    /// Sends a final heartbeat that marks the relay as stopped. Returns the total number of delivered events.
     pub(super) async fn farewell(mut self) -> u64 {
         self.sign.has_stopped = true;
         if timeout(FAREWELL, self.tell()).await.is_err() {
@@ -112,7 +114,7 @@ impl Signs {
         let Some(operate) = self.shared.store.operate() else { return };
         match operate.tell(&self.sign).await {
             Ok(()) => self.is_refused = false,
-            // Delivery does not depend on it, and the other loops tell of a database that is away.
+            // Delivery does not depend on heartbeats, so warn only once. The other loops already log outages.
             Err(error @ (StoreError::Unfit(_) | StoreError::Failed(_))) if !self.is_refused => {
                 self.is_refused = true;
                 warn!(%error, "the relay cannot say how it is: `outbox status` and `outbox why` will not know");
@@ -143,7 +145,8 @@ impl Signs {
         let sinks = self.shared.sinks.iter().map(|(name, sink)| {
             let (since, last_outage) = self.shared.health.sink_times(name);
             let found = health.sinks.get(name).filter(|found| !found.up && since.is_some());
-            // A receiver may take events and refuse to be looked at.
+            // Ignore a failed health check if the sink is accepting events. Some receivers reject only the
+            // check.
             let is_down = !sink.breaker.is_closed() || !working.contains(name);
             let error = found.filter(|_| is_down).map(|found| found.detail.clone());
             let kind = sink.sink.kind().to_owned();
@@ -158,7 +161,7 @@ impl Signs {
         }
     }
 
-    /// One line a minute while events are delivered.
+    /// Logs the number of delivered events once per minute, unless it is zero.
     fn log(&mut self, minute: i64, delivered: u64) {
         let (last, before) = self.delivered;
         if last == minute {

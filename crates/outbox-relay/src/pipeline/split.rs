@@ -1,4 +1,5 @@
-//! Some of a batch have no answer for long, all others were accepted: these do not wait for those.
+//! Splits a batch when some of its sends stall, so that the acknowledged events can be settled without
+//! waiting.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -13,21 +14,23 @@ use super::decide::Outcome;
 use super::deliver::{Delivery, Turn};
 use super::prepare::destination_of;
 
-/// After so long without a further answer nobody waits for those that have none yet,
+/// A batch is stalled after this much time without a new acknowledgement.
 const LONG: Duration = Duration::from_secs(1);
 
-/// or after so many times as the first answer took, where that is more.
+/// For a slow sink, the stall timeout rises to this multiple of the time until the first acknowledgement.
 const PATIENCE: u32 = 3;
 
-/// What is left of a claim when the others are settled.
+/// The part of a split claim that has not been settled yet.
 pub(super) struct Rest {
     pub(super) claim: Claim,
-    /// Which events of the whole claim these are.
+    /// For each event of the original claim, whether it belongs to this part.
     pub(super) apart: Vec<bool>,
 }
 
-/// Waits until nothing has come for long although something had come before, and then settles what was accepted so far. Its keys
-/// go on, and the batch gives up its turn. `None`: all is still one claim, as when everything is `answered` before.
+/// Waits for the batch to stall after at least one acknowledgement, and then settles the acknowledged events.
+/// This unblocks their keys and releases the batch's permits.
+///
+/// Returns `None` if the claim was not split, for example because `finished` was cancelled first.
 pub(super) async fn split_when_stuck(
     delivery: &Delivery,
     messages: &[Message<'_>],
@@ -40,7 +43,7 @@ pub(super) async fn split_when_stuck(
     let is_small = delivery.claim.events.len() * 2 < policy.batch as usize;
     let give_place_back = async {
         sleep(LONG).await;
-        // Where little is going on, a few that get no answer say nothing of those that come after them.
+        // A small batch without any response does not prove an outage. Free its slot for later events.
         if progress.count() == 0
             && is_small
             && let Some(turn) = turn
@@ -101,8 +104,8 @@ async fn stuck(progress: &Progress) {
     }
 }
 
-/// Where nothing was accepted, while other places took theirs, this batch asks for all until its deadline: the next ones are not to
-/// get stuck as well.
+/// Finds the destinations that have acknowledged nothing, and treats this batch as their probe. Later batches
+/// skip these destinations until the probe ends, so that they do not stall too.
 fn leave_silent_places(
     delivery: &Delivery,
     messages: &[Message<'_>],

@@ -1,4 +1,4 @@
-//! Starts every loop, takes the relay down when one dies, and ends them all in time.
+//! Starts the relay's tasks, stops the relay if one of them fails, and performs the graceful shutdown.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,13 +18,13 @@ use super::sign::Signs;
 use super::{Drained, Relay, Shared, monitor};
 use crate::metrics;
 
-/// Longest part of the grace period kept for settling.
+/// The maximum part of the grace period that is reserved for settling.
 const LONGEST_SETTLE_RESERVE: Duration = Duration::from_secs(2);
 
-/// Most time for a sink to let go of its connections.
+/// The timeout for closing a sink's connections.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Time between two looks whether the database is still the one that was opened.
+/// How often to check whether the database file has been replaced or deleted.
 const PLACE_INTERVAL: Duration = Duration::from_secs(1);
 
 const SWEEPER: &str = "sweeper";
@@ -72,7 +72,7 @@ pub(super) async fn run(relay: Relay, mode: Mode, shutdown: CancellationToken) -
     Ok(tasks.drained)
 }
 
-/// Returns once the database is no longer the one that was opened.
+/// Waits until the database file is replaced or deleted, and returns the store's error.
 async fn out_of_place(store: &dyn Store) -> StoreError {
     loop {
         if let Err(lost) = store.in_place() {
@@ -82,7 +82,8 @@ async fn out_of_place(store: &dyn Store) -> StoreError {
     }
 }
 
-/// Makes the queues known; waits for a database that does not answer. False when the relay is to stop.
+/// Registers the queues, retrying while the database is unavailable. Returns `false` if shutdown begins
+/// first.
 async fn register(relay: &Relay, mode: Mode, shutdown: &CancellationToken) -> anyhow::Result<bool> {
     let queues: Vec<&str> = relay.queues.iter().map(|queue| queue.name()).collect();
     let mut outage = Outage::default();
@@ -136,7 +137,7 @@ impl Tasks {
         self.names.insert(handle.id(), name);
     }
 
-    /// Returns when a drain has emptied every queue, or with the first death.
+    /// Waits until a task fails or, in [`Mode::Once`], until all queue loops have finished.
     async fn watch(&mut self, mode: Mode) -> anyhow::Result<()> {
         while mode == Mode::Forever || self.queues_left > 0 {
             let Some(joined) = self.set.join_next_with_id().await else { break };
@@ -148,7 +149,7 @@ impl Tasks {
         Ok(())
     }
 
-    /// Takes note of a task's end; an error names the task that died.
+    /// Records that a task has exited. If it failed, returns an error with the task's name.
     fn note(&mut self, joined: Result<(Id, anyhow::Result<TaskEnd>), JoinError>) -> anyhow::Result<TaskEnd> {
         let (id, result) = match joined {
             Ok((id, result)) => (id, result),
@@ -166,7 +167,8 @@ impl Tasks {
         Ok(end)
     }
 
-    /// No more claims; publishes go on until only the time to settle is left of the grace period.
+    /// Stops claiming and waits for all tasks. Unfinished sends are abandoned shortly before the grace period
+    /// ends, which leaves time to settle their batches.
     async fn wind_down(&mut self, shared: &Shared, grace: Duration) -> anyhow::Result<()> {
         shared.stop.cancel();
         let ends = Instant::now() + grace;

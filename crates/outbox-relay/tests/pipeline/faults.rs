@@ -1,4 +1,4 @@
-//! Who is to blame, and what it costs.
+//! Tests how the pipeline handles rejected events, timeouts and sink outages.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -70,7 +70,7 @@ async fn an_outage_charges_nothing_and_heals_by_itself() {
     let health = relay.health();
     let shutdown = CancellationToken::new();
     let run = tokio::spawn(relay.run(shutdown.clone()));
-    // The batch that opens the breaker, and two probes.
+    // Wait for the batch that opens the breaker and for at least two probes.
     assert!(stage.controller.wait_for(AT_MOST, |recorded| recorded.len() >= 9).await);
     assert!(!health.snapshot().is_ready());
     stage.controller.set_script(|_| Reply::Ack);
@@ -118,7 +118,8 @@ async fn a_key_that_the_sink_keeps_silent_about_does_not_pass_for_an_outage() {
     run.await.unwrap().unwrap();
 }
 
-/// An answer may only be late, and a connection may have broken: the first silence is held against nobody.
+/// The first timeout does not count as an attempt, because a slow response or a lost connection may explain
+/// it.
 #[tokio::test(flavor = "multi_thread")]
 async fn only_the_second_silence_among_others_that_pass_uses_up_an_attempt() {
     let mut stage = Stage::new(|delivery| match delivery.aggregate_id.as_str() {
@@ -171,13 +172,13 @@ async fn a_silent_place_keeps_no_other_waiting() {
     }
 }
 
-/// Each batch has some for it, and they go on coming.
+/// New events for the unresponsive destination keep arriving, so every batch could stall on it.
 #[tokio::test(flavor = "multi_thread")]
 async fn steady_traffic_to_a_silent_place_keeps_no_other_waiting() {
     let is_dead = |delivery: &Delivery| delivery.destination.as_deref() == Some("dead");
     let mut stage =
         Stage::new(move |delivery| if is_dead(delivery) { Reply::Hold } else { Reply::Ack }).await;
-    // Longer than a test waits.
+    // Make sure that no send times out during the test.
     stage.settings("default").lease = AT_MOST * 4;
     stage.publish_timeout(AT_MOST * 3);
     let (shutdown, run) = stage.start();
@@ -218,7 +219,7 @@ async fn one_sinks_outage_leaves_another_queue_alone() {
     run.await.unwrap().unwrap();
 }
 
-/// A sink made of one function.
+/// A sink that calls a function for each message.
 struct With(fn(&Message<'_>) -> Answer);
 
 #[async_trait]
@@ -242,7 +243,7 @@ impl Sink for With {
     async fn close(&self) {}
 }
 
-/// A sink that may be away, with the number of looks at it and of batches that it got.
+/// A sink that is unreachable until the test enables it. It counts connectivity checks and batches.
 #[derive(Default)]
 struct Away {
     is_there: AtomicBool,

@@ -1,4 +1,4 @@
-//! The pipeline on SQLite, with a sink that does as the test says.
+//! Tests the pipeline in-process, with a SQLite database and a scripted sink.
 
 mod faults;
 mod stage;
@@ -116,7 +116,7 @@ async fn health_tells_live_and_ready() {
     let snapshot = health.snapshot();
     assert!(snapshot.is_live());
     assert_eq!(snapshot.loops.keys().collect::<Vec<_>>(), ["monitor", "queue default", "signs", "sweeper"]);
-    // A database that is slow, but answers, is no reason to restart the relay.
+    // A slow database must not fail the liveness check.
     let longest_call = stage.store.longest_call().as_secs();
     assert!(snapshot.loops.values().all(|one| one.allowance_seconds >= longest_call), "{snapshot:?}");
     shutdown.cancel();

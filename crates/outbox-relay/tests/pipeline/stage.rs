@@ -1,4 +1,4 @@
-//! A database, a scripted sink and a relay between them.
+//! The test fixture: a temporary database, a scripted sink and a relay that connects them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,15 +17,15 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-/// Long enough never to decide a test that passes.
+/// A timeout that only a failing test reaches.
 pub(crate) const AT_MOST: Duration = Duration::from_secs(60);
 
-/// What a test has at hand.
+/// The database, sinks and relay settings of one test.
 pub(crate) struct Stage {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) controller: Controller,
     pub(crate) queues: Vec<(QueuePolicy, Backoff, Duration)>,
-    /// By queue; the scripted sink where there is none.
+    /// Custom sinks by queue name. All other queues use the scripted sink.
     pub(crate) sinks: BTreeMap<String, Arc<dyn Sink>>,
     pub(crate) grace: Duration,
     pool: SqlitePool,
@@ -33,7 +33,7 @@ pub(crate) struct Stage {
 }
 
 impl Stage {
-    /// A migrated database and a queue called `default`.
+    /// Creates a migrated database and a queue named `default`.
     pub(crate) async fn new(script: impl FnMut(&Delivery) -> Reply + Send + 'static) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("outbox.db");
@@ -68,7 +68,7 @@ impl Stage {
         self.queues.iter_mut().for_each(|queue| queue.2 = timeout);
     }
 
-    /// A relay whose queues each have a sink of their own name.
+    /// Builds a relay in which each queue has its own sink, named after the queue.
     pub(crate) fn relay(&self) -> Relay {
         let queue = |(policy, retry, publish_timeout): &(QueuePolicy, Backoff, Duration)| QueueSettings {
             policy: Arc::new(policy.clone()),
@@ -116,7 +116,7 @@ impl Stage {
         .unwrap();
     }
 
-    /// A row with a destination of its own.
+    /// Inserts an event with an explicit destination.
     pub(crate) async fn insert_to(&self, queue: &str, key: &str, destination: Option<&str>) {
         sqlx::query(
             "INSERT INTO outbox_tasks (id, queue, aggregate_type, aggregate_id, payload, destination) \
@@ -131,7 +131,7 @@ impl Stage {
         .unwrap();
     }
 
-    /// How many rows of `outbox_tasks` are as the SQL condition says.
+    /// Counts the rows of `outbox_tasks` that match the SQL condition.
     pub(crate) async fn count(&self, condition: &'static str) -> i64 {
         let sql = format!("SELECT count(*) FROM outbox_tasks WHERE {condition}");
         sqlx::query_scalar(sqlx::AssertSqlSafe(sql)).fetch_one(&self.pool).await.unwrap()

@@ -1,4 +1,4 @@
-//! What the sweeper does inside a running relay.
+//! Tests claim recovery and retention in a running relay.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use outbox_store::{Claimed, QueuePolicy};
 
 use crate::stage::{Stage, until};
 
-/// A relay that claims everything there is and dies.
+/// Simulates a crashed relay by claiming all events and never settling them.
 async fn claim_and_die(stage: &Stage, lease: Duration) {
     stage.store.register_queues(&["default"]).await.unwrap();
     let policy = QueuePolicy { lease, ..QueuePolicy::named("default") };
