@@ -124,7 +124,7 @@ impl Health {
         let mut state = self.lock();
         let was_up = state.store.as_ref().map(|store| store.up);
         if was_up != Some(true) {
-            state.store = Some(ComponentHealth::up("answers"));
+            state.store = Some(ComponentHealth::up("available"));
         }
         was_up == Some(false)
     }
@@ -163,7 +163,7 @@ impl Health {
         self.sink_changes(name, |sink| {
             // The breaker closes only after a response, which supersedes any failed health check.
             if sink.broken.is_some() && broken.is_none() {
-                sink.checked = Some(ComponentHealth::up("answers"));
+                sink.checked = Some(ComponentHealth::up("available"));
             }
             sink.broken = broken;
         });
@@ -248,6 +248,6 @@ impl ComponentHealth {
     }
 
     fn unknown() -> Self {
-        Self::down("not tried yet")
+        Self::down("not checked yet")
     }
 }

@@ -14,8 +14,8 @@ pub(crate) fn closest<'a>(word: &str, allowed: &[&'a str]) -> Option<&'a str> {
 pub(crate) fn suggestion(word: &str, allowed: &[&str]) -> String {
     match closest(word, allowed) {
         Some(candidate) => format!("did you mean {candidate:?}?"),
-        None if allowed.is_empty() => "nothing is allowed there".to_owned(),
-        None => format!("allowed are {}", quoted(allowed)),
+        None if allowed.is_empty() => "this table accepts no options".to_owned(),
+        None => format!("expected one of {}", quoted(allowed)),
     }
 }
 

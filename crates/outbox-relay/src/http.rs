@@ -45,7 +45,7 @@ pub fn install_recorder() -> anyhow::Result<PrometheusHandle> {
         .set_buckets_for_metric(full("outbox_wait_seconds"), &EVENT_BUCKETS)?
         .set_buckets_for_metric(Matcher::Suffix("_seconds".to_owned()), &STATEMENT_BUCKETS)?
         .install_recorder()
-        .context("cannot collect metrics")
+        .context("cannot install the metrics recorder")
 }
 
 /// Binds a listener to `address`. On a system without IPv6, `[::]` falls back to `0.0.0.0`.
@@ -90,7 +90,7 @@ pub async fn serve(
         // Do not wait for open connections, because a health checker could otherwise delay shutdown.
         () = shutdown.cancelled() => Ok(()),
         () = upkeep(&metrics) => Ok(()),
-        ended = server => ended.context("the HTTP listener broke"),
+        ended = server => ended.context("the HTTP listener failed"),
     }
 }
 

@@ -71,7 +71,7 @@ impl DestinationTemplate {
         });
         let rendered = rendered.map_err(|error| first_line(&error))?;
         if rendered.is_empty() {
-            Err("the destination template comes out empty".to_owned())
+            Err("the destination template produced an empty string".to_owned())
         } else {
             Ok(rendered)
         }
@@ -100,7 +100,7 @@ fn unknown_field(source: &str, name: &str) -> String {
     let near = closest(name, FIELDS);
     let suggestion = near.map(|field| format!("; did you mean `{field}`?")).unwrap_or_default();
     format!(
-        "template \"{source}\" names the unknown field `{name}`; there are: {}{suggestion}",
+        "template \"{source}\" names the unknown field `{name}`; available fields: {}{suggestion}",
         FIELDS.join(", ")
     )
 }

@@ -23,19 +23,19 @@ pub(crate) fn decode(bytes: Vec<u8>) -> Result<String, Unmarked> {
         return Ok(text.into_owned());
     }
     String::from_utf8(bytes).map_err(|error| {
-        let good = error.utf8_error().valid_up_to();
+        let valid = error.utf8_error().valid_up_to();
         let bytes = error.into_bytes();
-        Unmarked { line: bytes[..good].iter().filter(|byte| **byte == b'\n').count() + 1, bytes }
+        Unmarked { line: bytes[..valid].iter().filter(|byte| **byte == b'\n').count() + 1, bytes }
     })
 }
 
 /// Reads all of `source`, and fails if it is longer than `limit` bytes.
-pub(crate) fn read_at_most(source: impl Read, most: usize) -> io::Result<Vec<u8>> {
+pub(crate) fn read_at_most(source: impl Read, limit: usize) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    source.take(most as u64 + 1).read_to_end(&mut bytes)?;
-    if bytes.len() > most {
-        let most = ByteSize::b(most as u64).display().iec();
-        return Err(io::Error::new(io::ErrorKind::FileTooLarge, format!("it has more than {most}")));
+    source.take(limit as u64 + 1).read_to_end(&mut bytes)?;
+    if bytes.len() > limit {
+        let limit = ByteSize::b(limit as u64).display().iec();
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, format!("the input is larger than {limit}")));
     }
     Ok(bytes)
 }
@@ -77,7 +77,10 @@ mod tests {
     #[test]
     fn no_more_is_read_than_allowed() {
         assert_eq!(read_at_most(&b"1234"[..], 4).unwrap(), b"1234");
-        assert_eq!(read_at_most(io::repeat(0), 2048).unwrap_err().to_string(), "it has more than 2.0 KiB");
+        assert_eq!(
+            read_at_most(io::repeat(0), 2048).unwrap_err().to_string(),
+            "the input is larger than 2.0 KiB"
+        );
     }
 
     #[test]

@@ -56,13 +56,13 @@ impl ConsoleConfig {
     /// Like [`Self::settings`], but uses the given listen address.
     pub(crate) fn at(&self, listen: &str) -> Result<ConsoleSettings, String> {
         if self.token_file.is_none() && !(is_own(listen) && self.hosts.is_empty()) {
-            let others = match self.hosts.is_empty() {
+            let setting = match self.hosts.is_empty() {
                 true => format!("console.listen = {listen:?}"),
-                false => "what console.hosts names".to_owned(),
+                false => "console.hosts".to_owned(),
             };
             return Err(format!(
-                "{others} can be reached by others: set console.token_file to a file with a token that only \
-                 operators know, or listen at {DEFAULT_LISTEN}"
+                "{setting} exposes the console to other machines: set console.token_file to a file with a \
+                 secret token, or listen on {DEFAULT_LISTEN} without console.hosts"
             ));
         }
         Ok(ConsoleSettings {

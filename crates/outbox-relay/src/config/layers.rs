@@ -151,7 +151,7 @@ pub(super) fn from_file(path: &Path, warnings: &mut Vec<String>) -> Result<Layer
         .map_err(|error| format!("cannot read the configuration file {shown}: {error}; check --config"))?;
     let text = text::decode(bytes).unwrap_or_else(|Unmarked { bytes, line }| {
         warnings.push(format!(
-            "{shown} line {line} is no UTF-8 and is read as Windows-1252: save the file as UTF-8"
+            "{shown} line {line} is not valid UTF-8, so the file is read as Windows-1252: save the file as UTF-8"
         ));
         WINDOWS_1252.decode_without_bom_handling(&bytes).0.into_owned()
     });
@@ -223,7 +223,7 @@ mod tests {
         };
         let path = |dotted: &str| dotted.split('.').map(str::to_owned).collect::<Vec<_>>();
         let file = variables(&[("OUTBOX_SINKS__PLAIN__TYPE", "null"), ("OUTBOX_HTTP__LISTEN", "")]);
-        assert_eq!(file.get(&path("http.listen")), None, "an empty one is not set");
+        assert_eq!(file.get(&path("http.listen")), None, "an empty variable counts as unset");
         let Some(Value::Dict(tag, sinks)) = file.dict.get("sinks") else { panic!("{file:?}") };
         let plain = sinks["plain"].clone();
         let names = ["My-Sink", "ORDERS", "orders", "a-b", "A_b"];

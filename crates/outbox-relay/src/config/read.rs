@@ -38,7 +38,7 @@ pub(super) fn read<T: DeserializeOwned>(
         match &error.kind {
             Wrong::UnknownField(name, allowed) if setter.origin == Origin::Environment => {
                 let (variable, hint) = (setter.origin.describe(&error.path), suggestion(name, allowed));
-                warnings.push(format!("{variable} is no setting of the relay and is ignored: {hint}"));
+                warnings.push(format!("{variable} is not a known setting and is ignored: {hint}"));
             }
             _ => problems.push(describe(&error, setter)),
         }
@@ -62,7 +62,7 @@ fn describe(error: &Error, setter: &Layer) -> String {
     let value = setter.get(&error.path).map(Value::to_actual);
     let found = match value.filter(|_| !may_be_secret(&error.path)) {
         Some(value) => format!("{key} ({origin}) is {value}"),
-        None => format!("{key} ({origin}) is wrong"),
+        None => format!("{key} ({origin}) is invalid"),
     };
     match &error.kind {
         Wrong::UnknownField(name, allowed) => {

@@ -96,11 +96,11 @@ impl LoadedConfig {
     fn store(&mut self) -> Result<ResolvedStore, ConfigError> {
         let (store, origin) = (&self.config.store, self.origin("store.url"));
         let (engine, database) = store.engine().map_err(|error| match error {
-            EngineError::UnknownScheme => format!("store.url ({origin}) begins with no known scheme: write {URLS}"),
+            EngineError::UnknownScheme => format!("store.url ({origin}) has an unknown scheme: use {URLS}"),
             EngineError::ForeignTable(table) => {
                 let (url, other) = (&store.url, self.origin(&format!("store.{table}")));
                 format!(
-                    "[store.{table}] ({other}) does not fit store.url = \"{url}\" ({origin}): remove the table or change the url"
+                    "[store.{table}] ({other}) does not match store.url = \"{url}\" ({origin}): remove the table or change the url"
                 )
             }
         })?;
@@ -163,8 +163,7 @@ impl LoadedConfig {
                     let path = sink_path(name, &[field]);
                     let hint = suggestion(field, allowed);
                     let variable = Origin::Environment.describe(&path);
-                    self.warnings
-                        .push(format!("{variable} is no setting of the relay and is ignored: {hint}"));
+                    self.warnings.push(format!("{variable} is not a known setting and is ignored: {hint}"));
                     table.remove(field);
                 }
                 _ => return Err(self.sink_problem(name, &[], &error).into()),
@@ -242,7 +241,7 @@ fn listen(listen: &str) -> Result<Option<String>, ConfigError> {
     match address {
         Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok() => Ok(Some(listen.to_owned())),
         _ => Err(format!(
-            "http.listen = {listen:?} is no address: write HOST:PORT, such as \"127.0.0.1:9464\", or \"off\""
+            "http.listen = {listen:?} is not a valid address: use HOST:PORT, such as \"127.0.0.1:9464\", or \"off\""
         )
         .into()),
     }
@@ -307,7 +306,7 @@ fn sink_of(
             let hint = match closest(sink, &defined) {
                 Some(guess) => format!("did you mean {guess:?}?"),
                 None if defined.is_empty() => format!("add a table [sinks.{sink}] with a type"),
-                None => format!("defined are {}; or add a table [sinks.{sink}]", quoted(&defined)),
+                None => format!("use one of {}, or add a table [sinks.{sink}]", quoted(&defined)),
             };
             problems
                 .push(format!("queues.{name}.sink = {sink:?}, but no sink of that name is defined: {hint}"));
@@ -327,7 +326,7 @@ fn sink_of(
 fn check_limits(name: &str, queue: &QueueOptions, problems: &mut Vec<String>) {
     if name.is_empty() || name.len() > outbox_schema::MAX_QUEUE_BYTES {
         problems.push(format!(
-            "queues.{name:?}: a queue's name has 1 to {} bytes",
+            "queues.{name:?}: a queue name must be 1 to {} bytes long",
             outbox_schema::MAX_QUEUE_BYTES
         ));
     }
@@ -351,7 +350,7 @@ fn check_backoff(name: &str, retry: &Backoff, problems: &mut Vec<String>) {
     }
     if retry.initial > retry.max || retry.max > MAX_BACKOFF {
         problems.push(format!(
-            "queues.{name}.retry.max = \"{}\": it must be retry.initial (\"{}\") to 366 days",
+            "queues.{name}.retry.max = \"{}\": it must be between retry.initial (\"{}\") and 366 days",
             humantime::format_duration(retry.max),
             humantime::format_duration(retry.initial),
         ));

@@ -46,7 +46,9 @@ fn secret_stem(key: &str) -> Option<&str> {
 pub(crate) fn url_in(file: &Path) -> Result<String, ConfigError> {
     // A pipe has already been consumed, and opening it again would block until there is a new writer.
     if std::fs::metadata(file).is_ok_and(|found| !found.is_file()) {
-        return Err(format!("{} is no regular file, and cannot be read a second time", file.display()).into());
+        return Err(
+            format!("{} is not a regular file, so it cannot be read a second time", file.display()).into()
+        );
     }
     secret::read(file).map_err(|error| format!("{} cannot be read: {error}", file.display()).into())
 }

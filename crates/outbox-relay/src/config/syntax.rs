@@ -9,7 +9,7 @@ pub(super) fn parse(path: &Path, text: &str) -> Result<toml::Table, ConfigError>
     toml::from_str(text).map_err(|error| {
         let line = line_of(text, &error);
         let cause = if text.contains('\0') {
-            "it holds NUL: save the file as UTF-8 text".to_owned()
+            "it contains a NUL byte: save the file as UTF-8 text".to_owned()
         } else {
             let message = || error.message().lines().collect::<Vec<_>>().join(", ");
             lookalike(text, line).unwrap_or_else(message)
@@ -51,9 +51,9 @@ fn lookalike(text: &str, line: usize) -> Option<String> {
     }
     let code = u32::from(found);
     Some(match instead {
-        "" => format!("it has a character that cannot be seen (U+{code:04X}): delete it"),
-        " " => format!("it has a space that is no plain one (U+{code:04X}): write a plain one"),
-        _ => format!("it has {found} (U+{code:04X}): write {instead} instead"),
+        "" => format!("it contains an invisible character (U+{code:04X}): delete it"),
+        " " => format!("it contains a non-ASCII space (U+{code:04X}): replace it with a regular space"),
+        _ => format!("it contains {found} (U+{code:04X}): write {instead} instead"),
     })
 }
 
@@ -71,9 +71,9 @@ mod tests {
             ("[store]\nurl = “sqlite://x.db”\n", 2, "“ (U+201C): write \" instead"),
             ("[store]\nurl = \"sqlite://x.db”\n[http]\n", 2, "” (U+201D): write \" instead"),
             ("a = ‘x’", 1, "‘ (U+2018): write ' instead"),
-            ("[http]\n\u{a0}\u{a0}listen = \"off\"", 2, "no plain one (U+00A0)"),
-            ("[http]\u{a0}\nlisten = \"off\"", 1, "no plain one (U+00A0)"),
-            ("a = 1\n\u{200b}b = 2\n", 2, "cannot be seen (U+200B): delete it"),
+            ("[http]\n\u{a0}\u{a0}listen = \"off\"", 2, "non-ASCII space (U+00A0)"),
+            ("[http]\u{a0}\nlisten = \"off\"", 1, "non-ASCII space (U+00A0)"),
+            ("a = 1\n\u{200b}b = 2\n", 2, "invisible character (U+200B): delete it"),
             ("a = –1\n", 1, "– (U+2013): write - instead"),
         ] {
             let error = error(text);

@@ -163,7 +163,7 @@ fn wrong_types_say_what_is_allowed() {
         let problem = problem(text);
         assert_says(&problem, &words);
     }
-    assert!(!problem("store = { url = 12345 }").contains("12345"), "it may be a password");
+    assert!(!problem("store = { url = 12345 }").contains("12345"), "the value must be hidden");
 }
 
 #[test]
@@ -274,7 +274,7 @@ fn secrets_come_from_files_and_are_shown_nowhere() {
     let path = secret.path().display();
     let mut from_file = loaded(&format!("store.url_file = \"{path}\""), &[], &[]).unwrap();
     assert_eq!(from_file.config.store.url.expose(), "postgres://u:hunter2@h/db");
-    assert!(from_file.config.store.url.file().is_some(), "it can be read again");
+    assert!(from_file.config.store.url.file().is_some(), "the path must be kept for reloading");
     let settings = from_file.validate().unwrap();
     let shown = serde_json::to_string(&from_file.entries()).unwrap() + &format!("{:?}", from_file.config);
     assert!(shown.contains("u:***@h"), "{shown}");

@@ -74,7 +74,7 @@ impl Closures {
             let closure = self.0.entry((place, destination.to_owned())).or_insert_with(|| Closure {
                 until: now,
                 wait: Duration::ZERO,
-                error: "no answer yet, while others get theirs".to_owned(),
+                error: "no answer yet from this destination, although others are responding".to_owned(),
                 asked: None,
             });
             let since = closure.asked.filter(|(_, until)| *until > now).map_or(now, |(since, _)| since);
@@ -150,7 +150,11 @@ mod tests {
             let mut waits = Vec::new();
             for _ in 0..5 {
                 let wait = closures.close(place, "a", &backoff, "missing");
-                assert_eq!(closures.close(place, "a", &backoff, "missing"), wait, "the same look");
+                assert_eq!(
+                    closures.close(place, "a", &backoff, "missing"),
+                    wait,
+                    "a second failure in the batch must not extend the backoff"
+                );
                 let error = "missing".to_owned();
                 assert_eq!(closures.access(place, "a"), Access::Closed { after: wait, error: error.clone() });
                 assert_eq!(closures.access(place, "b"), Access::Open);
@@ -160,7 +164,7 @@ mod tests {
             }
             assert_eq!(waits, expected);
             assert!(closures.open(place, "a") && !closures.open(place, "a"));
-            assert_eq!(closures.access(place, "a"), Access::Open, "and the next one begins anew");
+            assert_eq!(closures.access(place, "a"), Access::Open, "a success resets the breaker");
         }
     }
 
@@ -175,10 +179,13 @@ mod tests {
             tokio::time::advance(after).await;
         }
         assert_eq!(looks, [1, 1, 2, 4, 8, 4]);
-        assert!(matches!(closures.access(place, "a"), Access::Ask { .. }), "nobody has told");
+        assert!(
+            matches!(closures.access(place, "a"), Access::Ask { .. }),
+            "the probe expired without a result"
+        );
         closures.ask(place, "a", Instant::now() + Duration::from_secs(20));
         closures.answered(place, "a");
         let access = closures.access(place, "a");
-        assert!(matches!(access, Access::Ask { .. }), "the answer counts, not how long it could take");
+        assert!(matches!(access, Access::Ask { .. }), "a finished probe must not block until its deadline");
     }
 }

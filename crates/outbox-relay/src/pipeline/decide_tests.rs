@@ -99,11 +99,11 @@ fn each_fault_has_its_price() {
 #[test]
 fn while_the_sink_is_down_each_try_is_made_with_others() {
     let rows = [(event("a"), refused(FailureClass::Sink)), (event("b"), Outcome::NotSent)];
-    assert_eq!(letters(&Case::down(false).decide(&rows)), "H-", "the first to notice");
+    assert_eq!(letters(&Case::down(false).decide(&rows)), "H-", "the batch that opened the breaker");
     assert_eq!(letters(&Case::down(true).decide(&rows)), "HH");
     for verdict in Case::down(true).decide(&rows) {
         let Verdict::Hold { after, .. } = verdict else { panic!("{verdict:?}") };
-        assert_eq!(after.as_millis(), 5050, "after the next try has begun, and not much later");
+        assert_eq!(after.as_millis(), 5050, "the snooze must end just after the next probe starts");
     }
 }
 

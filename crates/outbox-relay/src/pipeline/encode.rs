@@ -110,7 +110,7 @@ fn own_headers(envelope: EnvelopeFormat, event: &Event) -> Result<Headers<'_>, U
     for (name, _) in &headers {
         if begins_with(name, RESERVED) {
             return Err(Unsendable(format!(
-                "headers: `{name}` begins with `{RESERVED}`, which the relay keeps for itself; rename it"
+                "headers: `{name}` begins with `{RESERVED}`, which is reserved for the relay; rename it"
             )));
         }
         if envelope != EnvelopeFormat::Raw && begins_with(name, RESERVED_BY_CLOUDEVENTS) {

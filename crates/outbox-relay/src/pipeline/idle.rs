@@ -88,11 +88,11 @@ mod tests {
     fn rows_that_trickle_in_are_gathered() {
         let (mut idle, begun) = (Idle::new(), Instant::now());
         let at = |millis| begun + Duration::from_millis(millis);
-        assert_eq!(idle.found(at(0), true), Duration::ZERO, "the first is not waited with");
+        assert_eq!(idle.found(at(0), true), Duration::ZERO, "the first claim causes no delay");
         assert_eq!(idle.found(at(3), true), GATHER);
-        assert_eq!(idle.found(at(8), false), Duration::ZERO, "many need no more");
+        assert_eq!(idle.found(at(8), false), Duration::ZERO, "a large claim causes no delay");
         assert_eq!(idle.found(at(13), true), GATHER);
-        assert_eq!(idle.found(at(40), true), Duration::ZERO, "a while later");
+        assert_eq!(idle.found(at(40), true), Duration::ZERO, "no delay after an idle period");
     }
 
     #[test]
@@ -104,7 +104,7 @@ mod tests {
         }
         assert!(idle.held() >= LONGEST_HELD / 2);
         idle.found(Instant::now(), false);
-        assert!(idle.held() < FIRST_HELD * 2, "something has changed");
+        assert!(idle.held() < FIRST_HELD * 2, "a non-empty claim resets the backoff");
     }
 
     #[test]

@@ -32,7 +32,7 @@ impl Queue {
                 return Some(permit);
             }
             Ok(Err(error)) => error,
-            Err(_) => "it cannot be reached: no answer before the deadline".to_owned(),
+            Err(_) => "cannot reach the sink: no response before the deadline".to_owned(),
         };
         self.report(health, permit, &SinkHealth::Down { error, retry_after: None });
         None

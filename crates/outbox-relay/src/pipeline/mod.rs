@@ -220,7 +220,7 @@ impl Queue {
         let sink = sinks.get(&settings.sink).cloned().ok_or_else(|| {
             let known: Vec<_> = sinks.keys().map(String::as_str).collect();
             format!(
-                "queues.{name}: sink \"{}\" is not defined; there are: {}",
+                "queues.{name}: sink \"{}\" is not defined; available sinks: {}",
                 settings.sink,
                 known.join(", ")
             )

@@ -62,7 +62,8 @@ pub(super) async fn run(shared: Arc<Shared>, served: BTreeSet<String>) {
 async fn check(shared: &Shared, sink: &BoundSink) {
     let deadline = Instant::now() + CHECK_TIMEOUT;
     let checked = timeout_at(deadline + CHECK_TIMEOUT / 10, sink.sink.check(deadline)).await;
-    let checked = checked.unwrap_or_else(|_| Err(format!("no answer within {} s", CHECK_TIMEOUT.as_secs())));
+    let checked =
+        checked.unwrap_or_else(|_| Err(format!("no response within {} s", CHECK_TIMEOUT.as_secs())));
     let found = checked.map_or_else(ComponentHealth::down, ComponentHealth::up);
     shared.health.sink_checked(&sink.name, found);
 }
@@ -122,7 +123,7 @@ impl Queues {
             warn!(
                 queue = stats.queue,
                 rows = stats.pending,
-                "rows wait in a queue that this relay does not serve; configure it under [queues], here or on another relay"
+                "events are waiting in a queue that this relay does not serve; add it under [queues] on this or another relay"
             );
             self.reminded.insert(stats.queue.clone(), now);
         }

@@ -65,17 +65,17 @@ impl Outage {
             }
             StoreError::Unavailable(_) if error.is_refused() => {
                 if health.store_locked(error.to_string()) {
-                    error!(queue, doing, %error, "the database does not let the relay in; trying again with growing pauses");
+                    error!(queue, doing, %error, "database rejected the connection; retrying with backoff");
                 } else {
-                    debug!(queue, doing, %error, "the database still does not let the relay in");
+                    debug!(queue, doing, %error, "database still rejects the connection");
                 }
             }
-            // An outage affects all loops at once, so only the first to notice logs a warning.
+            // An outage affects all loops at once, so only the batch that opened the breaker logs a warning.
             StoreError::Unavailable(_) => {
                 if health.store_down(error.to_string()) {
-                    warn!(queue, doing, %error, "the database does not answer; waiting for it");
+                    warn!(queue, doing, %error, "database unavailable; retrying with backoff");
                 } else {
-                    debug!(queue, doing, %error, "the database still does not answer");
+                    debug!(queue, doing, %error, "database still unavailable");
                 }
             }
             StoreError::Unfit(_) | StoreError::Failed(_) => self.refuse(health, queue, doing, error),
@@ -89,14 +89,14 @@ impl Outage {
         let now = Instant::now();
         match self.refused.take() {
             Some((what, said)) if now.duration_since(said) < REMIND_EVERY => {
-                debug!(queue, doing, %error, "the database still refuses");
+                debug!(queue, doing, %error, "database still rejects the operation");
                 self.refused = Some((what, said));
             }
             _ => {
                 if matches!(error, StoreError::Conflict(_)) {
                     warn!(queue, doing, tries = self.failures, %error, "database conflict persists; the relay is not ready and keeps retrying");
                 } else {
-                    error!(queue, doing, %error, "the database refuses; trying again with growing pauses");
+                    error!(queue, doing, %error, "database rejected the operation; retrying with backoff");
                 }
                 self.refused = Some((what, now));
             }
@@ -106,11 +106,11 @@ impl Outage {
     fn say_conflict(&mut self, queue: &str, doing: &str, error: &StoreError) {
         let (now, tries) = (Instant::now(), self.failures);
         if self.conflict_said.is_some_and(|at| now.duration_since(at) < CONFLICTS_SAID_EVERY) {
-            debug!(queue, doing, tries, %error, "met a concurrent change again");
+            debug!(queue, doing, tries, %error, "database conflict occurred again");
             return;
         }
         self.conflict_said = Some(now);
-        info!(queue, doing, tries, %error, "met a concurrent change; trying again");
+        info!(queue, doing, tries, %error, "database conflict; retrying");
     }
 
     /// Resets the backoff and marks the database as available.
@@ -122,7 +122,7 @@ impl Outage {
             health.store_accepts(&what);
         }
         if health.store_up() {
-            info!("the database answers again");
+            info!("database available again");
         }
     }
 
@@ -188,7 +188,10 @@ mod tests {
         claims.failed(&health, "orders", "claiming", &StoreError::Unfit("grant it".into()));
         counts.over(&health);
         let store = health.snapshot().store;
-        assert!(!store.up && store.detail == "grant it", "others that succeed do not hide it: {store:?}");
+        assert!(
+            !store.up && store.detail == "grant it",
+            "another loop's success must not hide the error: {store:?}"
+        );
         claims.over(&health);
         assert!(health.snapshot().store.up);
     }

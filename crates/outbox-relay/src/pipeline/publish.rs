@@ -94,7 +94,7 @@ async fn send(shared: &Shared, queue: &Queue, messages: &[Message<'_>], progress
         progress.so_far(messages).into_iter().for_each(|(index, report)| reports[index] = report);
         reports
     };
-    let silence = || SendResult::Silent { error: "no answer before the deadline".to_owned() };
+    let silence = || SendResult::Silent { error: "no response before the deadline".to_owned() };
     let mut delivering = sink.sink.deliver(messages, progress);
     let mut reports = loop {
         tokio::select! {
@@ -112,7 +112,7 @@ async fn send(shared: &Shared, queue: &Queue, messages: &[Message<'_>], progress
             kind = sink.sink.kind(),
             messages = messages.len(),
             answers = reports.len(),
-            "the sink did not answer for each message; what is missing counts as silence"
+            "sink returned the wrong number of results; treating missing results as timeouts"
         );
         reports.resize(messages.len(), Report::new(silence(), began));
     }
@@ -147,7 +147,7 @@ fn outcome(
     match finding {
         Finding::Accepted { receipt } => {
             if !closures.is_empty() && closures.open(place, destination_of(message)) {
-                info!(destination = destination_of(message), "the destination takes events again");
+                info!(destination = destination_of(message), "destination available again");
             }
             Outcome::Accepted { receipt }
         }

@@ -100,7 +100,7 @@ impl QueueLoop {
                 biased;
                 claimed = self.claimer.claim() => claimed,
                 () = self.shared.cut.cancelled() => {
-                    warn!(queue = self.queue.name(), "the database has not answered a claim; what it took is left to the lease");
+                    warn!(queue = self.queue.name(), "claim did not finish before shutdown; any claimed events will be requeued when the lease expires");
                     return Ok(QueueEnd::Stopped);
                 }
             };
@@ -132,7 +132,7 @@ impl QueueLoop {
                 let gathered = began + self.idle.found(began, few);
                 self.pause_until(gathered).await;
             }
-            (Ok(Claimed::Rows(_)), None) => unreachable!("rows come with the turn they were claimed in"),
+            (Ok(Claimed::Rows(_)), None) => unreachable!("a non-empty claim keeps its permits"),
             (Ok(Claimed::Empty { next_due }), _) => {
                 if self.mode == Mode::Once && next_due.is_none_or(|due| !due.is_zero()) {
                     return self.drained().await;
@@ -229,8 +229,7 @@ impl QueueLoop {
     async fn wait_for_store(&mut self, error: StoreError) -> anyhow::Result<()> {
         let pause = self.outage.failed(&self.shared.health, self.queue.name(), "claiming", &error);
         if self.mode == Mode::Once && self.outage.is_hopeless(&error) {
-            return Err(error)
-                .with_context(|| format!("queue {}: rows cannot be claimed", self.queue.name()));
+            return Err(error).with_context(|| format!("queue {}: cannot claim events", self.queue.name()));
         }
         self.pause(pause).await;
         Ok(())
@@ -276,7 +275,7 @@ impl QueueLoop {
     fn check(&self, joined: Option<Result<(), tokio::task::JoinError>>) -> anyhow::Result<()> {
         match joined {
             Some(Err(error)) => {
-                Err(error).with_context(|| format!("queue {}: a delivery died", self.queue.name()))
+                Err(error).with_context(|| format!("queue {}: a delivery task failed", self.queue.name()))
             }
             _ => Ok(()),
         }

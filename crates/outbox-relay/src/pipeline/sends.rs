@@ -83,15 +83,15 @@ mod tests {
             let expected = Duration::from_millis(expected);
             assert!(found >= expected && found <= expected.mul_f64(GROWTH), "{found:?} for {expected:?}");
         };
-        let (half, most) = times.within().expect("times");
+        let (half, most) = times.within().expect("sends were recorded");
         near(half, 50);
         near(most, 99);
 
         tokio::time::advance(PERIOD).await;
         times.add(Duration::from_secs(100_000));
-        let (half, longest) = times.within().expect("the period before counts");
+        let (half, longest) = times.within().expect("the previous period is included");
         near(half, 51);
-        assert!(longest < Duration::from_secs(1), "one of 101 is not 1 %");
+        assert!(longest < Duration::from_secs(1), "one outlier in 101 must not affect p99");
         tokio::time::advance(PERIOD * 2).await;
         assert_eq!(times.within(), None);
     }

@@ -49,7 +49,7 @@ impl Delivery {
             Ok(false) => {}
             Err(error) => {
                 let queue = self.queue.name();
-                error!(queue, rows = verdicts.len(), %error, "outcome of a batch not stored; its events come again after the lease");
+                error!(queue, rows = verdicts.len(), %error, "cannot settle the batch; its events will be redelivered when the lease expires");
             }
         }
     }
@@ -82,10 +82,10 @@ impl Delivery {
             tries += 1;
             let wait = RETRY.pause(tries, rand::random());
             if Instant::now() + wait >= lease_ends {
-                warn!(queue = policy.name, rows = verdicts.len(), %error, "a batch was not settled in its lease; the sweep takes it");
+                warn!(queue = policy.name, rows = verdicts.len(), %error, "could not settle the batch within its lease; the sweeper will requeue its events");
                 return Ok(false);
             }
-            debug!(queue = policy.name, %error, "a settle is tried again");
+            debug!(queue = policy.name, %error, "settle failed; retrying");
             sleep(wait).await;
         }
     }
@@ -95,7 +95,7 @@ impl Delivery {
     fn lease_lost(&self, unanswered: bool) {
         let queue = self.queue.name();
         if unanswered {
-            debug!(queue, "the claim is gone after a settle whose answer was lost");
+            debug!(queue, "claim no longer exists; assuming that an earlier settle succeeded");
             return;
         }
         self.metrics.lease_lost.increment(1);
@@ -106,7 +106,7 @@ impl Delivery {
             rows = events.len(),
             event_types = event_types(events),
             attempts,
-            "the lease ran out before the batch was settled; another owner has its rows, and nothing was changed"
+            "lease expired before the batch was settled; its events may be delivered again"
         );
     }
 
@@ -136,7 +136,7 @@ impl Delivery {
         self.metrics.held.increment(held.len() as u64);
         if let Some((event, error)) = retried.first() {
             let (id, attempts) = (event.id, event.retry_count + 1);
-            info!(queue, events = retried.len(), first = %id, attempts, error, "events were not accepted and will be tried again");
+            info!(queue, events = retried.len(), first = %id, attempts, error, "delivery failed; events scheduled for retry");
         }
         if let Some((event, error)) = held.first()
             && let Some(events) = self.queue.snoozed.lock().add(held.len())

@@ -95,7 +95,7 @@ impl Signs {
             match operate.tidy().await {
                 Ok(true) => {}
                 Ok(false) => return,
-                Err(error) => return debug!(%error, "what was noted long ago was not deleted"),
+                Err(error) => return debug!(%error, "cannot purge expired history"),
             }
         }
     }
@@ -104,7 +104,7 @@ impl Signs {
     pub(super) async fn farewell(mut self) -> u64 {
         self.sign.has_stopped = true;
         if timeout(FAREWELL, self.tell()).await.is_err() {
-            debug!("the database did not hear that the relay stops");
+            debug!("final heartbeat timed out");
         }
         self.reports.values().map(|report| report.delivered).sum()
     }
@@ -117,9 +117,9 @@ impl Signs {
             // Delivery does not depend on heartbeats, so warn only once. The other loops already log outages.
             Err(error @ (StoreError::Unfit(_) | StoreError::Failed(_))) if !self.is_refused => {
                 self.is_refused = true;
-                warn!(%error, "the relay cannot say how it is: `outbox status` and `outbox why` will not know");
+                warn!(%error, "cannot write the relay heartbeat; `outbox status` and `outbox why` will not see this relay");
             }
-            Err(error) => debug!(%error, "the relay could not say how it is"),
+            Err(error) => debug!(%error, "cannot write the relay heartbeat"),
         }
     }
 

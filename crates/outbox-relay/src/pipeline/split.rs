@@ -69,7 +69,7 @@ pub(super) async fn split_when_stuck(
     let (first, claim) = match delivery.shared.store.split(policy, &delivery.claim, &apart).await {
         Ok(split) => split?,
         Err(error) => {
-            debug!(queue = delivery.queue.name(), %error, "a batch that waits for a few is not split");
+            debug!(queue = delivery.queue.name(), %error, "cannot split a stalled batch");
             return None;
         }
     };
@@ -77,7 +77,7 @@ pub(super) async fn split_when_stuck(
         queue = delivery.queue.name(),
         settled = first.events.len(),
         left = claim.events.len(),
-        "a batch is split"
+        "split a stalled batch"
     );
     let outcome = |(_, report): (usize, Report)| match report.seen {
         SendResult::Accepted { receipt } => Outcome::Accepted { receipt },
@@ -128,7 +128,7 @@ fn leave_silent_places(
     let places = heads.map(|(_, message)| (sink.sink.place(message), destination_of(message)));
     let silent: HashSet<(Scope, &str)> = places.filter(|place| !took.contains(place)).collect();
     for (place, destination) in silent {
-        debug!(sink = sink.name, destination, ?place, "no answer for long, while others get theirs");
+        debug!(sink = sink.name, destination, ?place, "destination is not responding, although others are");
         learned.closures.ask(place, destination, deadline);
     }
 }

@@ -63,7 +63,7 @@ pub(super) async fn run(relay: Relay, mode: Mode, shutdown: CancellationToken) -
     let ended = tasks.wind_down(&relay.shared, relay.shutdown_grace).await;
     for sink in relay.shared.sinks.values() {
         if timeout(CLOSE_TIMEOUT, sink.sink.close()).await.is_err() {
-            warn!(sink = sink.name, "the sink did not close in time");
+            warn!(sink = sink.name, "timed out closing the sink");
         }
     }
     let delivered = signs.farewell().await;
@@ -143,7 +143,7 @@ impl Tasks {
             let Some(joined) = self.set.join_next_with_id().await else { break };
             let end = self.note(joined)?;
             if mode == Mode::Forever || matches!(end, TaskEnd::Service) {
-                bail!("a loop ended that never should");
+                bail!("a background task exited unexpectedly");
             }
         }
         Ok(())
@@ -156,8 +156,8 @@ impl Tasks {
             Err(error) => (error.id(), Err(anyhow!("{error}"))),
         };
         let name = self.names.remove(&id).unwrap_or_default();
-        let end = result.map_err(|error| error.context(format!("{name} died")))?;
-        debug!(name, "ended");
+        let end = result.map_err(|error| error.context(format!("{name} failed")))?;
+        debug!(name, "task exited");
         if let TaskEnd::Queue { queue, sink, end } = &end {
             self.queues_left -= 1;
             if *end == QueueEnd::SinkDown {
@@ -186,7 +186,7 @@ impl Tasks {
                     left.sort_unstable();
                     let left = left.join(", ");
                     self.set.shutdown().await;
-                    bail!("not ended within the grace period of {grace:?}: {left}; what it held is left to the lease");
+                    bail!("tasks did not stop within the grace period of {grace:?}: {left}; their in-flight events will be requeued when the lease expires");
                 }
             }
         }

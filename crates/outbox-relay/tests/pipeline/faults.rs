@@ -131,7 +131,7 @@ async fn only_the_second_silence_among_others_that_pass_uses_up_an_attempt() {
     stage.publish_timeout(Duration::from_millis(200));
     stage.insert("default", "silent", "1").await;
     let (shutdown, run) = stage.start();
-    until("the silent one FAILED", async || {
+    until("the unacknowledged event to fail", async || {
         stage.insert("default", "good", "1").await;
         stage.count("status = 'FAILED'").await == 1
     })
@@ -141,7 +141,7 @@ async fn only_the_second_silence_among_others_that_pass_uses_up_an_attempt() {
     assert_eq!(stage.count("aggregate_id = 'silent' AND retry_count = 2").await, 1);
     let recorded = stage.controller.recorded();
     let tries = recorded.iter().filter(|one| one.delivery.aggregate_id == "silent").count();
-    assert!(tries > 2, "{tries} tries, and each was held against it");
+    assert!(tries > 2, "all {tries} timeouts counted as attempts");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -158,7 +158,7 @@ async fn a_silent_place_keeps_no_other_waiting() {
     }
     let (shutdown, run) = stage.start();
     stage.until_count("status = 'PUBLISHED' AND destination <> 'dead'", 300).await;
-    assert_eq!(stage.count("status = 'PUBLISHED'").await, 300, "nobody has answered for the others");
+    assert_eq!(stage.count("status = 'PUBLISHED'").await, 300, "the other events are unacknowledged");
     assert!(stage.controller.held() > 0);
     stage.controller.set_script(|_| Reply::Ack);
     stage.controller.answer_held(|_| Some(Reply::Ack));
@@ -189,7 +189,7 @@ async fn steady_traffic_to_a_silent_place_keeps_no_other_waiting() {
     }
     stage.until_count("status = 'PUBLISHED' AND destination = 'good'", 50).await;
     let asked = stage.controller.held();
-    assert!((1..=10).contains(&asked), "{asked} wait for an answer");
+    assert!((1..=10).contains(&asked), "{asked} sends are waiting for a response");
     stage.controller.set_script(|_| Reply::Ack);
     stage.controller.answer_held(|_| Some(Reply::Ack));
     stage.until_count("status = 'PUBLISHED' AND retry_count = 0 AND lost_count = 0", 100).await;
@@ -265,7 +265,7 @@ impl Sink for Away {
         self.batches.fetch_add(1, Ordering::Relaxed);
         let answer = match self.is_there.load(Ordering::Relaxed) {
             true => Answer::Acked { receipt: None },
-            false => Answer::refused(Cause::Sink, "away"),
+            false => Answer::refused(Cause::Sink, "unreachable"),
         };
         vec![answer; batch.len()]
     }
@@ -276,7 +276,7 @@ impl Sink for Away {
 
     async fn reach(&self, _deadline: Instant) -> Result<(), String> {
         self.looks.fetch_add(1, Ordering::Relaxed);
-        if self.is_there.load(Ordering::Relaxed) { Ok(()) } else { Err("still away".to_owned()) }
+        if self.is_there.load(Ordering::Relaxed) { Ok(()) } else { Err("still unreachable".to_owned()) }
     }
 
     async fn close(&self) {}
@@ -294,10 +294,14 @@ async fn no_event_is_claimed_while_a_sink_cannot_be_reached() {
     let health = relay.health();
     let shutdown = CancellationToken::new();
     let run = tokio::spawn(relay.run(shutdown.clone()));
-    until("five looks", async || sink.looks.load(Ordering::Relaxed) >= 5).await;
-    assert_eq!(sink.batches.load(Ordering::Relaxed), 1, "only that which showed the outage");
+    until("five connectivity checks", async || sink.looks.load(Ordering::Relaxed) >= 5).await;
+    assert_eq!(
+        sink.batches.load(Ordering::Relaxed),
+        1,
+        "no batch may follow the one that opened the breaker"
+    );
     stage.until_count("status = 'PENDING'", 3).await;
-    assert_eq!(health.snapshot().sinks["default"].detail, "still away");
+    assert_eq!(health.snapshot().sinks["default"].detail, "still unreachable");
     sink.is_there.store(true, Ordering::Relaxed);
     stage.until_count("status = 'PUBLISHED' AND retry_count = 0 AND lost_count = 0", 3).await;
     shutdown.cancel();
@@ -313,7 +317,7 @@ async fn a_sink_that_panics_takes_the_relay_down_loudly() {
     let (_shutdown, run) = stage.start();
     let error = tokio::time::timeout(AT_MOST, run).await.unwrap().unwrap().unwrap_err();
     let error = format!("{error:#}");
-    assert!(error.contains("queue other died") && error.contains("on purpose"), "{error}");
+    assert!(error.contains("queue other failed") && error.contains("on purpose"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

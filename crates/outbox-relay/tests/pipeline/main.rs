@@ -109,7 +109,7 @@ async fn health_tells_live_and_ready() {
     let stage = Stage::new(|_| Reply::Ack).await;
     let relay = stage.relay();
     let health = relay.health();
-    assert!(!health.snapshot().is_ready(), "not tried yet");
+    assert!(!health.snapshot().is_ready(), "not checked yet");
     let shutdown = CancellationToken::new();
     let run = tokio::spawn(relay.run(shutdown.clone()));
     stage::until("ready", async || health.snapshot().is_ready()).await;

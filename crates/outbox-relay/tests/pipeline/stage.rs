@@ -153,5 +153,5 @@ pub(crate) async fn until(what: &str, condition: impl AsyncFn() -> bool) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(AT_MOST, wait).await.unwrap_or_else(|_| panic!("never: {what}"));
+    tokio::time::timeout(AT_MOST, wait).await.unwrap_or_else(|_| panic!("timed out waiting for: {what}"));
 }
