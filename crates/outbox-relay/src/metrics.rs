@@ -168,6 +168,10 @@ pub(crate) fn oldest_age(queue: &str, age: Duration) {
     gauge!("outbox_oldest_pending_age_seconds", "queue" => queue.to_owned()).set(age.as_secs_f64());
 }
 
+pub(crate) fn enqueued(last_seq: u64) {
+    counter!("outbox_enqueued_total").absolute(last_seq);
+}
+
 pub(crate) fn store_up(is_up: bool) {
     gauge!("outbox_store_up").set(if is_up { 1.0 } else { 0.0 });
 }

@@ -12,35 +12,36 @@ use outbox_store::OnFailed;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::stage::{AT_MOST, Stage, until};
+use crate::fixture::{AT_MOST, Fixture, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn poison_ends_failed_and_the_others_are_delivered() {
-    let mut stage = Stage::new(|delivery| match delivery.aggregate_id.as_str() {
+    let mut fixture = Fixture::new(|delivery| match delivery.aggregate_id.as_str() {
         "poison" => Reply::Nack("nack".into()),
         "hopeless" => Reply::Reject("too large".into()),
         _ => Reply::Ack,
     })
     .await;
-    stage.settings("default").max_retries = 2;
+    fixture.settings("default").max_retries = 2;
     for key in ["a", "poison", "b", "hopeless", "a"] {
-        stage.insert("default", key, "1").await;
+        fixture.insert("default", key, "1").await;
     }
-    let (shutdown, run) = stage.start();
-    stage.until_count("status = 'FAILED'", 2).await;
-    stage.until_count("status = 'PUBLISHED'", 3).await;
+    let (shutdown, run) = fixture.start();
+    fixture.until_count("status = 'FAILED'", 2).await;
+    fixture.until_count("status = 'PUBLISHED'", 3).await;
     shutdown.cancel();
     run.await.unwrap().unwrap();
-    assert_eq!(stage.count("aggregate_id = 'poison' AND retry_count = 3 AND last_error = 'nack'").await, 1);
-    let tries =
-        |key: &str| stage.controller.recorded().iter().filter(|one| one.delivery.aggregate_id == key).count();
+    assert_eq!(fixture.count("aggregate_id = 'poison' AND retry_count = 3 AND last_error = 'nack'").await, 1);
+    let tries = |key: &str| {
+        fixture.controller.recorded().iter().filter(|one| one.delivery.aggregate_id == key).count()
+    };
     assert_eq!((tries("poison"), tries("hopeless")), (3, 1));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_retried_row_holds_its_key_until_it_is_delivered() {
     let refusals = AtomicU32::new(0);
-    let stage = Stage::new(move |delivery| {
+    let fixture = Fixture::new(move |delivery| {
         let first = delivery.body().unwrap() == b"1";
         if first && refusals.fetch_add(1, Ordering::Relaxed) < 3 {
             Reply::Nack("nack".into())
@@ -50,70 +51,70 @@ async fn a_retried_row_holds_its_key_until_it_is_delivered() {
     })
     .await;
     for payload in ["1", "2", "3"] {
-        stage.insert("default", "a", payload).await;
+        fixture.insert("default", "a", payload).await;
     }
-    let (shutdown, run) = stage.start();
-    stage.until_count("status = 'PUBLISHED'", 3).await;
+    let (shutdown, run) = fixture.start();
+    fixture.until_count("status = 'PUBLISHED'", 3).await;
     shutdown.cancel();
     run.await.unwrap().unwrap();
-    let delivered: Vec<_> = stage.controller.delivered().iter().map(|one| one.body().unwrap()).collect();
+    let delivered: Vec<_> = fixture.controller.delivered().iter().map(|one| one.body().unwrap()).collect();
     assert_eq!(delivered, [b"1", b"2", b"3"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_outage_charges_nothing_and_heals_by_itself() {
-    let stage = Stage::new(|_| Reply::Refuse("down".into())).await;
+    let fixture = Fixture::new(|_| Reply::Refuse("down".into())).await;
     for key in ["a", "b", "c"] {
-        stage.insert("default", key, "1").await;
+        fixture.insert("default", key, "1").await;
     }
-    let relay = stage.relay();
+    let relay = fixture.relay();
     let health = relay.health();
     let shutdown = CancellationToken::new();
     let run = tokio::spawn(relay.run(shutdown.clone()));
     // Wait for the batch that opens the breaker and for at least two probes.
-    assert!(stage.controller.wait_for(AT_MOST, |recorded| recorded.len() >= 9).await);
+    assert!(fixture.controller.wait_for(AT_MOST, |recorded| recorded.len() >= 9).await);
     assert!(!health.snapshot().is_ready());
-    stage.controller.set_script(|_| Reply::Ack);
-    stage.until_count("status = 'PUBLISHED' AND retry_count = 0 AND lost_count = 0", 3).await;
+    fixture.controller.set_script(|_| Reply::Ack);
+    fixture.until_count("status = 'PUBLISHED' AND retry_count = 0 AND lost_count = 0", 3).await;
     shutdown.cancel();
     run.await.unwrap().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_drain_says_that_a_sink_is_down() {
-    let mut stage = Stage::new(|_| Reply::Refuse("down".into())).await;
-    stage.add_queue("other");
-    stage.insert("default", "a", "1").await;
-    let drained = stage.relay().run_once(CancellationToken::new()).await.unwrap();
+    let mut fixture = Fixture::new(|_| Reply::Refuse("down".into())).await;
+    fixture.add_queue("other");
+    fixture.insert("default", "a", "1").await;
+    let drained = fixture.relay().run_once(CancellationToken::new()).await.unwrap();
     assert_eq!(drained.blocked, [("default".to_owned(), "default".to_owned())]);
-    assert_eq!(stage.count("status = 'PENDING' AND retry_count = 0").await, 1);
+    assert_eq!(fixture.count("status = 'PENDING' AND retry_count = 0").await, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_silent_sink_is_given_up_at_the_deadline_and_the_rows_are_released() {
-    let mut stage = Stage::new(|_| Reply::Ignore).await;
-    stage.publish_timeout(Duration::from_millis(300));
-    stage.insert("default", "a", "1").await;
-    stage.insert("default", "b", "1").await;
-    let drained = stage.relay().run_once(CancellationToken::new()).await.unwrap();
+    let mut fixture = Fixture::new(|_| Reply::Ignore).await;
+    fixture.publish_timeout(Duration::from_millis(300));
+    fixture.insert("default", "a", "1").await;
+    fixture.insert("default", "b", "1").await;
+    let drained = fixture.relay().run_once(CancellationToken::new()).await.unwrap();
     assert!(!drained.is_complete());
-    assert_eq!(stage.count("status = 'PENDING' AND retry_count = 0 AND lost_count = 0").await, 2);
+    assert_eq!(fixture.count("status = 'PENDING' AND retry_count = 0 AND lost_count = 0").await, 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_key_that_the_sink_keeps_silent_about_does_not_pass_for_an_outage() {
-    let mut stage = Stage::new(|delivery| match delivery.aggregate_id.as_str() {
+    let mut fixture = Fixture::new(|delivery| match delivery.aggregate_id.as_str() {
         "silent" => Reply::Ignore,
         _ => Reply::Ack,
     })
     .await;
-    stage.settings("default").batch = 2;
-    stage.publish_timeout(Duration::from_millis(200));
+    fixture.settings("default").batch = 2;
+    fixture.publish_timeout(Duration::from_millis(200));
     for key in ["silent", "silent", "silent", "a", "b"] {
-        stage.insert("default", key, "1").await;
+        fixture.insert("default", key, "1").await;
     }
-    let (shutdown, run) = stage.start();
-    stage.until_count("status = 'PUBLISHED'", 2).await;
+    let (shutdown, run) = fixture.start();
+    fixture.until_count("status = 'PUBLISHED'", 2).await;
     shutdown.cancel();
     run.await.unwrap().unwrap();
 }
@@ -122,24 +123,24 @@ async fn a_key_that_the_sink_keeps_silent_about_does_not_pass_for_an_outage() {
 /// it.
 #[tokio::test(flavor = "multi_thread")]
 async fn only_the_second_silence_among_others_that_pass_uses_up_an_attempt() {
-    let mut stage = Stage::new(|delivery| match delivery.aggregate_id.as_str() {
+    let mut fixture = Fixture::new(|delivery| match delivery.aggregate_id.as_str() {
         "silent" => Reply::Ignore,
         _ => Reply::Ack,
     })
     .await;
-    stage.settings("default").max_retries = 1;
-    stage.publish_timeout(Duration::from_millis(200));
-    stage.insert("default", "silent", "1").await;
-    let (shutdown, run) = stage.start();
+    fixture.settings("default").max_retries = 1;
+    fixture.publish_timeout(Duration::from_millis(200));
+    fixture.insert("default", "silent", "1").await;
+    let (shutdown, run) = fixture.start();
     until("the unacknowledged event to fail", async || {
-        stage.insert("default", "good", "1").await;
-        stage.count("status = 'FAILED'").await == 1
+        fixture.insert("default", "good", "1").await;
+        fixture.count("status = 'FAILED'").await == 1
     })
     .await;
     shutdown.cancel();
     run.await.unwrap().unwrap();
-    assert_eq!(stage.count("aggregate_id = 'silent' AND retry_count = 2").await, 1);
-    let recorded = stage.controller.recorded();
+    assert_eq!(fixture.count("aggregate_id = 'silent' AND retry_count = 2").await, 1);
+    let recorded = fixture.controller.recorded();
     let tries = recorded.iter().filter(|one| one.delivery.aggregate_id == "silent").count();
     assert!(tries > 2, "all {tries} timeouts counted as attempts");
 }
@@ -147,26 +148,26 @@ async fn only_the_second_silence_among_others_that_pass_uses_up_an_attempt() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_silent_place_keeps_no_other_waiting() {
     let is_dead = |delivery: &Delivery| delivery.destination.as_deref() == Some("dead");
-    let mut stage =
-        Stage::new(move |delivery| if is_dead(delivery) { Reply::Hold } else { Reply::Ack }).await;
-    stage.settings("default").batch = 20;
+    let mut fixture =
+        Fixture::new(move |delivery| if is_dead(delivery) { Reply::Hold } else { Reply::Ack }).await;
+    fixture.settings("default").batch = 20;
     for _ in 0..2 {
         for n in 0..200 {
             let destination = ["dead", "a", "b", "c"][n % 4];
-            stage.insert_to("default", &format!("{destination}-{}", n % 40), Some(destination)).await;
+            fixture.insert_to("default", &format!("{destination}-{}", n % 40), Some(destination)).await;
         }
     }
-    let (shutdown, run) = stage.start();
-    stage.until_count("status = 'PUBLISHED' AND destination <> 'dead'", 300).await;
-    assert_eq!(stage.count("status = 'PUBLISHED'").await, 300, "the other events are unacknowledged");
-    assert!(stage.controller.held() > 0);
-    stage.controller.set_script(|_| Reply::Ack);
-    stage.controller.answer_held(|_| Some(Reply::Ack));
-    stage.until_count("status = 'PUBLISHED' AND retry_count = 0 AND lost_count = 0", 400).await;
+    let (shutdown, run) = fixture.start();
+    fixture.until_count("status = 'PUBLISHED' AND destination <> 'dead'", 300).await;
+    assert_eq!(fixture.count("status = 'PUBLISHED'").await, 300, "the other events are unacknowledged");
+    assert!(fixture.controller.held() > 0);
+    fixture.controller.set_script(|_| Reply::Ack);
+    fixture.controller.answer_held(|_| Some(Reply::Ack));
+    fixture.until_count("status = 'PUBLISHED' AND retry_count = 0 AND lost_count = 0", 400).await;
     shutdown.cancel();
     run.await.unwrap().unwrap();
     let mut last: HashMap<String, i64> = HashMap::new();
-    for Delivery { aggregate_id, seq, .. } in stage.controller.delivered() {
+    for Delivery { aggregate_id, seq, .. } in fixture.controller.delivered() {
         let before = last.insert(aggregate_id.clone(), seq);
         assert!(before < Some(seq), "{aggregate_id}: {seq} after {before:?}");
     }
@@ -176,45 +177,45 @@ async fn a_silent_place_keeps_no_other_waiting() {
 #[tokio::test(flavor = "multi_thread")]
 async fn steady_traffic_to_a_silent_place_keeps_no_other_waiting() {
     let is_dead = |delivery: &Delivery| delivery.destination.as_deref() == Some("dead");
-    let mut stage =
-        Stage::new(move |delivery| if is_dead(delivery) { Reply::Hold } else { Reply::Ack }).await;
+    let mut fixture =
+        Fixture::new(move |delivery| if is_dead(delivery) { Reply::Hold } else { Reply::Ack }).await;
     // Make sure that no send times out during the test.
-    stage.settings("default").lease = AT_MOST * 4;
-    stage.publish_timeout(AT_MOST * 3);
-    let (shutdown, run) = stage.start();
+    fixture.settings("default").lease = AT_MOST * 4;
+    fixture.publish_timeout(AT_MOST * 3);
+    let (shutdown, run) = fixture.start();
     for n in 0..100 {
         let destination = if n % 2 == 0 { "dead" } else { "good" };
-        stage.insert_to("default", &n.to_string(), Some(destination)).await;
+        fixture.insert_to("default", &n.to_string(), Some(destination)).await;
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    stage.until_count("status = 'PUBLISHED' AND destination = 'good'", 50).await;
-    let asked = stage.controller.held();
+    fixture.until_count("status = 'PUBLISHED' AND destination = 'good'", 50).await;
+    let asked = fixture.controller.held();
     assert!((1..=10).contains(&asked), "{asked} sends are waiting for a response");
-    stage.controller.set_script(|_| Reply::Ack);
-    stage.controller.answer_held(|_| Some(Reply::Ack));
-    stage.until_count("status = 'PUBLISHED' AND retry_count = 0 AND lost_count = 0", 100).await;
+    fixture.controller.set_script(|_| Reply::Ack);
+    fixture.controller.answer_held(|_| Some(Reply::Ack));
+    fixture.until_count("status = 'PUBLISHED' AND retry_count = 0 AND lost_count = 0", 100).await;
     shutdown.cancel();
     run.await.unwrap().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_sinks_outage_leaves_another_queue_alone() {
-    let mut stage =
-        Stage::new(|delivery| if delivery.queue == "default" { Reply::Hold } else { Reply::Ack }).await;
-    stage.add_queue("other");
+    let mut fixture =
+        Fixture::new(|delivery| if delivery.queue == "default" { Reply::Hold } else { Reply::Ack }).await;
+    fixture.add_queue("other");
     for _ in 0..3 {
-        stage.insert("default", "a", "1").await;
+        fixture.insert("default", "a", "1").await;
     }
-    let (shutdown, run) = stage.start();
-    assert!(stage.controller.wait_for(AT_MOST, |recorded| !recorded.is_empty()).await);
+    let (shutdown, run) = fixture.start();
+    assert!(fixture.controller.wait_for(AT_MOST, |recorded| !recorded.is_empty()).await);
     for _ in 0..50 {
-        stage.insert("other", "a", "1").await;
+        fixture.insert("other", "a", "1").await;
     }
-    stage.until_count("queue = 'other' AND status = 'PUBLISHED'", 50).await;
-    assert_eq!(stage.count("queue = 'default' AND status = 'PUBLISHED'").await, 0);
-    stage.controller.set_script(|_| Reply::Ack);
-    stage.controller.answer_held(|_| Some(Reply::Ack));
-    stage.until_count("status = 'PUBLISHED'", 53).await;
+    fixture.until_count("queue = 'other' AND status = 'PUBLISHED'", 50).await;
+    assert_eq!(fixture.count("queue = 'default' AND status = 'PUBLISHED'").await, 0);
+    fixture.controller.set_script(|_| Reply::Ack);
+    fixture.controller.answer_held(|_| Some(Reply::Ack));
+    fixture.until_count("status = 'PUBLISHED'", 53).await;
     shutdown.cancel();
     run.await.unwrap().unwrap();
 }
@@ -284,13 +285,13 @@ impl Sink for Away {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_event_is_claimed_while_a_sink_cannot_be_reached() {
-    let mut stage = Stage::new(|_| Reply::Ack).await;
+    let mut fixture = Fixture::new(|_| Reply::Ack).await;
     let sink = Arc::new(Away::default());
-    stage.sinks.insert("default".into(), Arc::clone(&sink) as Arc<dyn Sink>);
+    fixture.sinks.insert("default".into(), Arc::clone(&sink) as Arc<dyn Sink>);
     for key in ["a", "a", "b"] {
-        stage.insert("default", key, "1").await;
+        fixture.insert("default", key, "1").await;
     }
-    let relay = stage.relay();
+    let relay = fixture.relay();
     let health = relay.health();
     let shutdown = CancellationToken::new();
     let run = tokio::spawn(relay.run(shutdown.clone()));
@@ -300,21 +301,21 @@ async fn no_event_is_claimed_while_a_sink_cannot_be_reached() {
         1,
         "no batch may follow the one that opened the breaker"
     );
-    stage.until_count("status = 'PENDING'", 3).await;
+    fixture.until_count("status = 'PENDING'", 3).await;
     assert_eq!(health.snapshot().sinks["default"].detail, "still unreachable");
     sink.is_there.store(true, Ordering::Relaxed);
-    stage.until_count("status = 'PUBLISHED' AND retry_count = 0 AND lost_count = 0", 3).await;
+    fixture.until_count("status = 'PUBLISHED' AND retry_count = 0 AND lost_count = 0", 3).await;
     shutdown.cancel();
     run.await.unwrap().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_sink_that_panics_takes_the_relay_down_loudly() {
-    let mut stage = Stage::new(|_| Reply::Ack).await;
-    stage.sinks.insert("other".into(), Arc::new(With(|_| panic!("on purpose"))));
-    stage.add_queue("other");
-    stage.insert_to("other", "a", Some("topic")).await;
-    let (_shutdown, run) = stage.start();
+    let mut fixture = Fixture::new(|_| Reply::Ack).await;
+    fixture.sinks.insert("other".into(), Arc::new(With(|_| panic!("on purpose"))));
+    fixture.add_queue("other");
+    fixture.insert_to("other", "a", Some("topic")).await;
+    let (_shutdown, run) = fixture.start();
     let error = tokio::time::timeout(AT_MOST, run).await.unwrap().unwrap().unwrap_err();
     let error = format!("{error:#}");
     assert!(error.contains("queue other failed") && error.contains("on purpose"), "{error}");
@@ -323,14 +324,14 @@ async fn a_sink_that_panics_takes_the_relay_down_loudly() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_row_without_a_destination_is_failed_with_what_to_do() {
     for (on_failed, published) in [(OnFailed::Skip, 2), (OnFailed::Block, 1)] {
-        let mut stage = Stage::new(|_| Reply::Ack).await;
-        stage.sinks.insert("default".into(), Arc::new(With(|_| Answer::Acked { receipt: None })));
-        stage.settings("default").on_failed = on_failed;
-        stage.insert_to("default", "a", None).await;
-        stage.insert_to("default", "a", Some("topic")).await;
-        stage.insert_to("default", "b", Some("topic")).await;
-        stage.relay().run_once(CancellationToken::new()).await.unwrap();
-        assert_eq!(stage.count("status = 'FAILED' AND last_error LIKE '%[queues.default]%'").await, 1);
-        assert_eq!(stage.count("status = 'PUBLISHED'").await, published, "{on_failed:?}");
+        let mut fixture = Fixture::new(|_| Reply::Ack).await;
+        fixture.sinks.insert("default".into(), Arc::new(With(|_| Answer::Acked { receipt: None })));
+        fixture.settings("default").on_failed = on_failed;
+        fixture.insert_to("default", "a", None).await;
+        fixture.insert_to("default", "a", Some("topic")).await;
+        fixture.insert_to("default", "b", Some("topic")).await;
+        fixture.relay().run_once(CancellationToken::new()).await.unwrap();
+        assert_eq!(fixture.count("status = 'FAILED' AND last_error LIKE '%[queues.default]%'").await, 1);
+        assert_eq!(fixture.count("status = 'PUBLISHED'").await, published, "{on_failed:?}");
     }
 }

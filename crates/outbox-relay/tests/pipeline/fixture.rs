@@ -21,7 +21,7 @@ use uuid::Uuid;
 pub(crate) const AT_MOST: Duration = Duration::from_secs(60);
 
 /// The database, sinks and relay settings of one test.
-pub(crate) struct Stage {
+pub(crate) struct Fixture {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) controller: Controller,
     pub(crate) queues: Vec<(QueuePolicy, Backoff, Duration)>,
@@ -32,7 +32,7 @@ pub(crate) struct Stage {
     _directory: TempDir,
 }
 
-impl Stage {
+impl Fixture {
     /// Creates a migrated database and a queue named `default`.
     pub(crate) async fn new(script: impl FnMut(&Delivery) -> Reply + Send + 'static) -> Self {
         let directory = tempfile::tempdir().unwrap();
@@ -42,7 +42,7 @@ impl Stage {
         store.migrate().await.unwrap();
         let options = SqliteConnectOptions::new().filename(&path).busy_timeout(AT_MOST);
         let pool = SqlitePoolOptions::new().max_connections(1).connect_with(options).await.unwrap();
-        let mut stage = Self {
+        let mut fixture = Self {
             store,
             controller: Controller::bind(script).await.unwrap(),
             queues: Vec::new(),
@@ -51,8 +51,8 @@ impl Stage {
             pool,
             _directory: directory,
         };
-        stage.add_queue("default");
-        stage
+        fixture.add_queue("default");
+        fixture
     }
 
     pub(crate) fn add_queue(&mut self, name: &str) {

@@ -16,7 +16,7 @@ type Counts = [u64; BUCKETS];
 
 /// A rolling histogram of the time taken to send a batch.
 #[derive(Debug)]
-pub(super) struct SendTimes {
+pub(crate) struct SendTimes {
     now: Counts,
     before: Counts,
     /// The start of the current period.
@@ -30,14 +30,14 @@ impl Default for SendTimes {
 }
 
 impl SendTimes {
-    pub(super) fn add(&mut self, took: Duration) {
+    pub(crate) fn add(&mut self, took: Duration) {
         self.turn();
         let bucket = (0..BUCKETS - 1).find(|bucket| took <= end(*bucket)).unwrap_or(BUCKETS - 1);
         self.now[bucket] += 1;
     }
 
     /// Returns the p50 and p99 latency, or `None` if there were no recent sends.
-    pub(super) fn within(&mut self) -> Option<(Duration, Duration)> {
+    pub(crate) fn within(&mut self) -> Option<(Duration, Duration)> {
         self.turn();
         let counts: Vec<u64> = self.now.iter().zip(&self.before).map(|(now, before)| now + before).collect();
         let all: u64 = counts.iter().sum();

@@ -9,24 +9,30 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 use tracing::{debug, info, warn};
 
-use super::Queue;
+use super::bound_sink::BoundSink;
 use super::breaker::{Change, Permit, SinkHealth};
 use crate::health::Health;
 use crate::metrics;
+use crate::settings::ResolvedQueue;
 
 /// Extra time after the deadline, so that the sink can return its own, more specific error.
 const SLACK: Duration = Duration::from_millis(500);
 
-impl Queue {
+impl BoundSink {
     /// Checks connectivity if the permit requires it. Returns the permit, or `None` if the sink is
     /// unreachable.
-    pub(super) async fn look(&self, health: &Health, permit: Permit) -> Option<Permit> {
+    pub(crate) async fn check_connectivity(
+        &self,
+        queue: &ResolvedQueue,
+        health: &Health,
+        permit: Permit,
+    ) -> Option<Permit> {
         if !permit.is_for_a_look() {
             return Some(permit);
         }
         // Allow as much time as for publishing a batch.
-        let deadline = Instant::now() + self.settings.publish_timeout;
-        let error = match timeout_at(deadline + SLACK, self.sink.sink.reach(deadline)).await {
+        let deadline = Instant::now() + queue.publish_timeout;
+        let error = match timeout_at(deadline + SLACK, self.sink.reach(deadline)).await {
             Ok(Ok(())) => {
                 permit.reached();
                 return Some(permit);
@@ -34,18 +40,18 @@ impl Queue {
             Ok(Err(error)) => error,
             Err(_) => "cannot reach the sink: no response before the deadline".to_owned(),
         };
-        self.report(health, permit, &SinkHealth::Down { error, retry_after: None });
+        self.report(&queue.policy.name, health, permit, &SinkHealth::Down { error, retry_after: None });
         None
     }
 
     /// Reports the sink's availability to the circuit breaker, and updates the health status and metrics.
-    pub(super) fn report(&self, health: &Health, permit: Permit, found: &SinkHealth) {
-        let sink = self.sink.name.as_str();
+    pub(crate) fn report(&self, queue: &str, health: &Health, permit: Permit, found: &SinkHealth) {
+        let sink = self.name.as_str();
         let is_probe = permit.is_probe();
         let change = permit.report(found, rand::random());
         match (change, found) {
             (Change::Opened, SinkHealth::Down { error, .. }) => {
-                warn!(sink, queue = self.name(), error, "sink unavailable; circuit breaker open");
+                warn!(sink, queue, error, "sink unavailable; circuit breaker open");
                 health.sink_breaker(sink, Some(error.clone()));
                 metrics::sink_up(sink, false);
             }
@@ -58,7 +64,7 @@ impl Queue {
             // recovered.
             (_, SinkHealth::Down { error, .. }) if is_probe => {
                 health.sink_breaker(sink, Some(error.clone()));
-                debug!(sink, queue = self.name(), error, "sink still unavailable");
+                debug!(sink, queue, error, "sink still unavailable");
             }
             _ => {}
         }

@@ -11,12 +11,13 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{trace, warn};
 
-use super::breaker::Permit;
-use super::deliver::{Delivery, Turn, deliver};
-use super::idle::{IDLE, Idle, PAUSED, SHORTEST};
-use super::outage::Outage;
-use super::{Queue, Shared};
+use super::batch::{Delivery, Turn};
+use super::claim_pacing::{IDLE, Idle, PAUSED, SHORTEST};
+use super::deliver::deliver;
 use crate::metrics::QueueMetrics;
+use crate::pipeline::availability::breaker::Permit;
+use crate::pipeline::state::{Queue, Shared};
+use crate::pipeline::store_backoff::Outage;
 
 /// Two slots allow one batch to be claimed while another is published. More slots slow claims down, because
 /// each claim scans past all rows in flight. In benchmarks, a third slot used 1.3 times the database CPU time
@@ -32,7 +33,7 @@ const PERMIT_POLL: Duration = Duration::from_secs(5);
 
 /// How long a queue's loop runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Mode {
+pub(crate) enum Mode {
     /// Runs until shutdown.
     Forever,
     /// Drains the queue: runs until no more events are due.
@@ -41,7 +42,7 @@ pub(super) enum Mode {
 
 /// Why a queue's loop ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum QueueEnd {
+pub(crate) enum QueueEnd {
     /// The relay is shutting down.
     Stopped,
     /// No more events are due.
@@ -50,7 +51,7 @@ pub(super) enum QueueEnd {
     SinkDown,
 }
 
-pub(super) struct QueueLoop {
+pub(crate) struct QueueLoop {
     shared: Arc<Shared>,
     queue: Arc<Queue>,
     metrics: Arc<QueueMetrics>,
@@ -63,7 +64,7 @@ pub(super) struct QueueLoop {
 }
 
 impl QueueLoop {
-    pub(super) fn new(shared: Arc<Shared>, queue: Arc<Queue>, mode: Mode) -> Self {
+    pub(crate) fn new(shared: Arc<Shared>, queue: Arc<Queue>, mode: Mode) -> Self {
         let claimer = shared.store.claimer(Arc::clone(&queue.settings.policy));
         let metrics = Arc::new(QueueMetrics::new(queue.name(), &queue.sink.name));
         let (in_flight, places) = (JoinSet::new(), Arc::new(Semaphore::new(MAX_IN_FLIGHT)));
@@ -72,7 +73,7 @@ impl QueueLoop {
     }
 
     /// Runs the claim loop, and then waits for the batches that are still in flight.
-    pub(super) async fn run(mut self) -> anyhow::Result<QueueEnd> {
+    pub(crate) async fn run(mut self) -> anyhow::Result<QueueEnd> {
         let end = self.claim_and_deliver().await?;
         while self.join_one().await? {}
         self.shared.health.ended(&loop_name(self.queue.name()));
@@ -189,7 +190,7 @@ impl QueueLoop {
     async fn permit(&mut self) -> Option<Permit> {
         let permit = async {
             let permit = timeout(PERMIT_POLL, self.queue.sink.breaker.permit(self.queue.name())).await;
-            self.queue.look(&self.shared.health, permit.ok()?).await
+            self.queue.sink.check_connectivity(&self.queue.settings, &self.shared.health, permit.ok()?).await
         };
         tokio::select! {
             biased;
@@ -289,6 +290,6 @@ impl QueueLoop {
     }
 }
 
-pub(super) fn loop_name(queue: &str) -> String {
+pub(crate) fn loop_name(queue: &str) -> String {
     format!("queue {queue}")
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use outbox_sinks::classify::{Failure, FailureClass};
 use outbox_store::{Event, ExponentialBackoff, Ordering, QueuePolicy, SINK_IS_DOWN, Verdict, storable};
 
-use super::breaker::SinkHealth;
+use crate::pipeline::availability::breaker::SinkHealth;
 use crate::settings::Backoff;
 
 /// The upper limit for all delays, so that adding one to a database timestamp cannot overflow.

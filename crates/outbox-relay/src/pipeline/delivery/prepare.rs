@@ -7,10 +7,10 @@ use outbox_sinks::{Message, Scope};
 use outbox_store::{Claim, Event, Ordering};
 use tokio::time::Instant;
 
-use super::Queue;
-use super::closures::Access;
 use super::decide::Outcome;
 use super::encode::{Unsendable, encode};
+use crate::pipeline::availability::destination_breaker::Access;
+use crate::pipeline::state::Queue;
 
 /// The maximum number of events in a probe of a sink or destination.
 const FEW: usize = 2;

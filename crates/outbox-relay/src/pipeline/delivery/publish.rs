@@ -9,12 +9,13 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
 
-use super::closures::{ASK_AGAIN, Access, Closures};
+use super::batch::{Delivery, Turn};
 use super::decide::Outcome;
-use super::deliver::{Delivery, Turn};
 use super::prepare::{Prepared, Waiting, destination_of};
 use super::split::{Rest, split_when_stuck};
-use super::{Learned, Queue, Shared};
+use crate::pipeline::availability::bound_sink::Learned;
+use crate::pipeline::availability::destination_breaker::{ASK_AGAIN, Access, Closures};
+use crate::pipeline::state::{Queue, Shared};
 use crate::settings::{Backoff, settle_margin};
 
 /// The maximum extra time after the deadline for the sink to report its own timeouts.
@@ -65,7 +66,7 @@ pub(super) async fn publish(
         }
     };
     let mut learned = queue.sink.learned.lock();
-    for (position, outcome) in positions.into_iter().zip(learned.judge(queue, &messages, reports)) {
+    for (position, outcome) in positions.into_iter().zip(learned.classify(queue, &messages, reports)) {
         outcomes[position] = outcome;
     }
     for Waiting { position, place, destination } in waiting {
@@ -121,9 +122,9 @@ async fn send(shared: &Shared, queue: &Queue, messages: &[Message<'_>], progress
 
 impl Learned {
     /// Classifies the reports, and opens or closes destination breakers accordingly.
-    fn judge(&mut self, queue: &Queue, messages: &[Message<'_>], reports: Vec<Report>) -> Vec<Outcome> {
+    fn classify(&mut self, queue: &Queue, messages: &[Message<'_>], reports: Vec<Report>) -> Vec<Outcome> {
         let places: Vec<Scope> = reports.iter().map(|report| report.place).collect();
-        let findings = self.judge.judge(messages, reports);
+        let findings = self.classifier.judge(messages, reports);
         let backoff = &queue.settings.retry;
         messages
             .iter()

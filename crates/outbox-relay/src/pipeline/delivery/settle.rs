@@ -7,9 +7,8 @@ use outbox_store::{Event, ExponentialBackoff, Settled, StoreError, Verdict};
 use tokio::time::{Instant, sleep};
 use tracing::{debug, error, info, warn};
 
-use super::decide::Outcome;
-use super::deliver::Delivery;
-use crate::health::REMIND_EVERY;
+use super::batch::{Delivery, Turn};
+use super::decide::{Circumstances, Outcome, decide, sink_health};
 
 /// The backoff between retries of a failed settle.
 const RETRY: ExponentialBackoff =
@@ -35,8 +34,43 @@ fn postponed(verdicts: &[Verdict], refusal: &StoreError) -> Option<Vec<Verdict>>
 }
 
 impl Delivery {
+    /// Reports the outcomes to the circuit breaker, applies the retry policy and settles the claim.
+    pub(super) async fn conclude(&self, outcomes: Vec<Outcome>, turn: Option<Turn>) {
+        self.count_answers(&outcomes);
+        let was_try = turn.as_ref().is_some_and(|turn| turn.permit.is_probe());
+        let place = turn.map(|Turn { permit, place }| {
+            self.queue.sink.report(self.queue.name(), &self.shared.health, permit, &sink_health(&outcomes));
+            place
+        });
+        // With `--once`, an outage ends the run. Do not snooze, so that the next run can send these events.
+        let next_try = self.queue.sink.breaker.next_try().filter(|_| !self.is_drain);
+        let settings = &self.queue.settings;
+        let circumstances =
+            Circumstances { policy: &settings.policy, retry: &settings.retry, next_try, was_try };
+        let verdicts = decide(&self.claim.events, &outcomes, &circumstances, rand::random);
+        self.settle(&outcomes, verdicts).await;
+        drop(place);
+    }
+
+    /// Estimates the current time on the database's clock.
+    fn database_now(&self) -> time::OffsetDateTime {
+        self.claim.claimed_at + self.claim.sent_at.elapsed()
+    }
+
+    fn count_answers(&self, outcomes: &[Outcome]) {
+        let now = self.database_now();
+        for (event, outcome) in self.claim.events.iter().zip(outcomes) {
+            match outcome {
+                Outcome::Accepted { .. } => self.metrics.acked(now - event.created_at),
+                Outcome::Refused(blame) => self.metrics.publish_errors(blame.fault).increment(1),
+                Outcome::Invalid(_) => self.metrics.publish_errors(FailureClass::Message).increment(1),
+                Outcome::NotSent | Outcome::Waits { .. } => {}
+            }
+        }
+    }
+
     /// Stores the verdicts and logs the result.
-    pub(super) async fn settle(&self, outcomes: &[Outcome], mut verdicts: Vec<Verdict>) {
+    async fn settle(&self, outcomes: &[Outcome], mut verdicts: Vec<Verdict>) {
         let mut settled = self.settle_in_lease(&verdicts).await;
         if let Err(error) = &settled
             && let Some(postponed) = postponed(&verdicts, error)
@@ -146,25 +180,6 @@ impl Delivery {
     }
 }
 
-/// Limits the warning about snoozed events to one per minute.
-#[derive(Debug, Default)]
-pub(super) struct Snoozed {
-    said: Option<Instant>,
-    since_then: usize,
-}
-
-impl Snoozed {
-    /// Counts snoozed events. If a warning is due, returns the count since the last warning.
-    fn add(&mut self, events: usize) -> Option<usize> {
-        self.since_then += events;
-        if self.said.is_some_and(|said| said.elapsed() < REMIND_EVERY) {
-            return None;
-        }
-        self.said = Some(Instant::now());
-        Some(std::mem::take(&mut self.since_then))
-    }
-}
-
 fn log_failed(queue: &str, event: &Event, outcome: &Outcome, error: &str) {
     let cause = match outcome {
         Outcome::Refused(blame) => blame.fault,
@@ -182,17 +197,4 @@ fn event_types(events: &[Event]) -> String {
     types.dedup();
     types.truncate(5);
     types.join(", ")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn snoozed_events_are_told_once_a_minute() {
-        let mut snoozed = Snoozed::default();
-        assert_eq!([snoozed.add(2), snoozed.add(3), snoozed.add(4)], [Some(2), None, None]);
-        tokio::time::advance(REMIND_EVERY).await;
-        assert_eq!(snoozed.add(1), Some(8));
-    }
 }

@@ -10,8 +10,8 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
+use super::batch::{Delivery, Turn};
 use super::decide::Outcome;
-use super::deliver::{Delivery, Turn};
 use super::prepare::destination_of;
 
 /// A batch is stalled after this much time without a new acknowledgement.

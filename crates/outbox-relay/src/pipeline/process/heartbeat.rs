@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use outbox_store::{QueueStats, RelayHeartbeat, StoreError};
@@ -11,7 +10,7 @@ use time::OffsetDateTime;
 use tokio::time::timeout;
 use tracing::{debug, info, warn};
 
-use super::{Queue, Shared};
+use crate::pipeline::state::{Queue, Shared};
 use crate::status_report::{QueueReport, RelayReport, SinkReport};
 
 /// The time between regular heartbeats. A change in a sink's availability triggers an earlier one.
@@ -29,24 +28,6 @@ const FAREWELL: Duration = Duration::from_secs(1);
 
 /// The loop's name. It is a released JSON key in `/livez`, so it must not change.
 pub(super) const NAME: &str = "signs";
-
-/// The number of events that a queue has delivered and dead-lettered since the last heartbeat.
-#[derive(Debug, Default)]
-pub(super) struct Tally {
-    delivered: AtomicU64,
-    failed: AtomicU64,
-}
-
-impl Tally {
-    pub(super) fn add(&self, delivered: u64, failed: u64) {
-        self.delivered.fetch_add(delivered, Ordering::Relaxed);
-        self.failed.fetch_add(failed, Ordering::Relaxed);
-    }
-
-    fn take(&self) -> (u64, u64) {
-        (self.delivered.swap(0, Ordering::Relaxed), self.failed.swap(0, Ordering::Relaxed))
-    }
-}
 
 /// Builds and sends the heartbeats of one relay.
 pub(super) struct Signs {

@@ -9,10 +9,11 @@ use outbox_store::QueueStats;
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
-use super::outage::Outage;
-use super::{BoundSink, Shared};
 use crate::health::ComponentHealth;
 use crate::metrics;
+use crate::pipeline::availability::bound_sink::BoundSink;
+use crate::pipeline::state::Shared;
+use crate::pipeline::store_backoff::Outage;
 
 /// The time between polls. A metrics scrape returns the results of the last poll.
 const INTERVAL: Duration = Duration::from_secs(15);
@@ -94,7 +95,7 @@ impl Queues {
         }
         self.seen = seen;
         let last_seq = stats.iter().map(|queue| queue.last_seq).max().unwrap_or_default();
-        ::metrics::counter!("outbox_enqueued_total").absolute(u64::try_from(last_seq).unwrap_or_default());
+        metrics::enqueued(u64::try_from(last_seq).unwrap_or_default());
     }
 
     /// Keeps the age gauges increasing during a database outage, when no events can be delivered.

@@ -12,11 +12,13 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
-use super::outage::Outage;
-use super::queue::{Mode, QueueEnd, QueueLoop, loop_name};
-use super::sign::Signs;
-use super::{Drained, Relay, Shared, monitor};
+use super::heartbeat::Signs;
+use super::monitor;
+use super::relay::{Drained, Relay};
 use crate::metrics;
+use crate::pipeline::delivery::claim_loop::{Mode, QueueEnd, QueueLoop, loop_name};
+use crate::pipeline::state::Shared;
+use crate::pipeline::store_backoff::Outage;
 
 /// The maximum part of the grace period that is reserved for settling.
 const LONGEST_SETTLE_RESERVE: Duration = Duration::from_secs(2);
@@ -42,7 +44,29 @@ struct Tasks {
     drained: Drained,
 }
 
-pub(super) async fn run(relay: Relay, mode: Mode, shutdown: CancellationToken) -> anyhow::Result<Drained> {
+impl Relay {
+    /// Delivers events until `shutdown` is cancelled. The relay then settles or requeues its in-flight events
+    /// within the grace period.
+    ///
+    /// If the database or a sink is unavailable, the relay waits for it to recover.
+    ///
+    /// # Errors
+    /// Returns an error if the database is not set up correctly, a background task fails, or shutdown exceeds
+    /// the grace period.
+    pub async fn run(self, shutdown: CancellationToken) -> anyhow::Result<()> {
+        supervise(self, Mode::Forever, shutdown).await.map(|_| ())
+    }
+
+    /// Delivers all events that are due, and returns once they are settled.
+    ///
+    /// # Errors
+    /// Returns the same errors as [`Relay::run`], and also fails if the database is unreachable.
+    pub async fn run_once(self, shutdown: CancellationToken) -> anyhow::Result<Drained> {
+        supervise(self, Mode::Once, shutdown).await
+    }
+}
+
+async fn supervise(relay: Relay, mode: Mode, shutdown: CancellationToken) -> anyhow::Result<Drained> {
     metrics::describe();
     for name in relay.shared.sinks.keys() {
         metrics::sink_up(name, true);

@@ -1,0 +1,29 @@
+//! Combines a sink with its circuit breakers, failure history and latency statistics.
+
+use std::sync::Arc;
+
+use outbox_sinks::Sink;
+use outbox_sinks::classify::Classifier;
+use parking_lot::Mutex;
+
+use super::breaker::Breaker;
+use super::destination_breaker::Closures;
+use super::send_latency::SendTimes;
+use crate::settings::EnvelopeFormat;
+
+/// A sink and the state shared by all queues that use it.
+pub(crate) struct BoundSink {
+    pub(crate) name: String,
+    pub(crate) sink: Arc<dyn Sink>,
+    pub(crate) envelope: EnvelopeFormat,
+    pub(crate) breaker: Arc<Breaker>,
+    pub(crate) learned: Mutex<Learned>,
+    pub(crate) sends: Mutex<SendTimes>,
+}
+
+/// The failure history of a sink's events and destinations.
+#[derive(Debug, Default)]
+pub(crate) struct Learned {
+    pub(crate) classifier: Classifier,
+    pub(crate) closures: Closures,
+}

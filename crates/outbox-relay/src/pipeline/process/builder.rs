@@ -1,0 +1,101 @@
+//! Builds a [`Relay`] from a store, sinks and queues.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use outbox_sinks::Sink;
+use outbox_store::Store;
+use outbox_sweeper::SweeperSettings;
+use parking_lot::Mutex;
+use tokio_util::sync::CancellationToken;
+
+use super::relay::Relay;
+use crate::health::Health;
+use crate::pipeline::availability::bound_sink::BoundSink;
+use crate::pipeline::availability::breaker::Breaker;
+use crate::pipeline::state::{Queue, Shared};
+use crate::settings::{DEFAULT_SHUTDOWN_GRACE, Envelope, EnvelopeFormat, QueueSettings, ResolvedQueue};
+
+/// Configures a [`Relay`]. Create one with [`Relay::builder`].
+#[must_use]
+pub struct RelayBuilder {
+    name: String,
+    store: Arc<dyn Store>,
+    queues: Vec<ResolvedQueue>,
+    sinks: BTreeMap<String, Arc<BoundSink>>,
+    sweeper: SweeperSettings,
+    shutdown_grace: Duration,
+}
+
+impl RelayBuilder {
+    /// Adds a sink that queues can refer to as `name`. It replaces any earlier sink with that name.
+    pub fn sink(self, name: impl Into<String>, sink: Arc<dyn Sink>, envelope: Envelope) -> Self {
+        self.resolved_sink(name.into(), sink, envelope.into())
+    }
+
+    pub(crate) fn resolved_sink(
+        mut self,
+        name: String,
+        sink: Arc<dyn Sink>,
+        envelope: EnvelopeFormat,
+    ) -> Self {
+        let (breaker, learned, sends) = (Breaker::new(), Mutex::default(), Mutex::default());
+        self.sinks
+            .insert(name.clone(), Arc::new(BoundSink { name, sink, envelope, breaker, learned, sends }));
+        self
+    }
+
+    /// Adds a queue to serve.
+    pub fn queue(self, queue: QueueSettings) -> Self {
+        self.resolved_queue(queue.into())
+    }
+
+    pub(crate) fn resolved_queue(mut self, queue: ResolvedQueue) -> Self {
+        self.queues.push(queue);
+        self
+    }
+
+    /// Sets the sweep and checkpoint intervals.
+    pub fn sweeper(self, sweeper: SweeperSettings) -> Self {
+        Self { sweeper, ..self }
+    }
+
+    /// Sets how long a graceful shutdown may take. The default is 10 seconds.
+    pub fn shutdown_grace(self, shutdown_grace: Duration) -> Self {
+        Self { shutdown_grace, ..self }
+    }
+
+    /// Creates the relay without connecting to anything.
+    ///
+    /// # Errors
+    /// Returns a one-line message if a queue names an undefined sink or has an invalid destination template.
+    pub fn build(self) -> Result<Relay, String> {
+        let Self { name, store, queues, sinks, sweeper, shutdown_grace } = self;
+        let queues = queues.into_iter().map(|queue| Queue::new(queue, &sinks)).collect::<Result<_, _>>()?;
+        let shared = Shared {
+            name,
+            store,
+            sinks,
+            health: Arc::new(Health::default()),
+            stats: Mutex::default(),
+            stop: CancellationToken::new(),
+            cut: CancellationToken::new(),
+        };
+        Ok(Relay { shared: Arc::new(shared), queues, sweeper, shutdown_grace })
+    }
+}
+
+impl Relay {
+    /// Starts configuring a relay that delivers the events in `store`. `name` identifies the relay in logs.
+    pub fn builder(name: impl Into<String>, store: Arc<dyn Store>) -> RelayBuilder {
+        RelayBuilder {
+            name: name.into(),
+            store,
+            queues: Vec::new(),
+            sinks: BTreeMap::new(),
+            sweeper: SweeperSettings::default(),
+            shutdown_grace: DEFAULT_SHUTDOWN_GRACE,
+        }
+    }
+}

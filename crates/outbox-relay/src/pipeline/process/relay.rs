@@ -1,0 +1,40 @@
+//! Defines [`Relay`]. It is constructed in `builder.rs` and run in `supervisor.rs`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use outbox_sweeper::SweeperSettings;
+
+use crate::health::Health;
+use crate::pipeline::state::{Queue, Shared};
+
+/// The result of [`Relay::run_once`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Drained {
+    /// The `(queue, sink)` names of the queues that could not be drained because their sink is unavailable.
+    pub blocked: Vec<(String, String)>,
+}
+
+impl Drained {
+    /// Returns `true` if no queue was blocked by an unavailable sink.
+    #[must_use]
+    pub fn is_complete(&self) -> bool {
+        self.blocked.is_empty()
+    }
+}
+
+/// Delivers events from a store to sinks. See the [crate documentation](crate) for an example.
+pub struct Relay {
+    pub(super) shared: Arc<Shared>,
+    pub(super) queues: Vec<Arc<Queue>>,
+    pub(super) sweeper: SweeperSettings,
+    pub(super) shutdown_grace: Duration,
+}
+
+impl Relay {
+    /// Returns a handle for reading the relay's health while it runs.
+    #[must_use]
+    pub fn health(&self) -> Arc<Health> {
+        Arc::clone(&self.shared.health)
+    }
+}

@@ -1,0 +1,116 @@
+//! The relay-wide and per-queue state that the relay's tasks share.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use outbox_store::{QueueStats, Store};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::availability::bound_sink::BoundSink;
+use crate::health::{Health, REMIND_EVERY};
+use crate::route::DestinationTemplate;
+use crate::settings::ResolvedQueue;
+
+/// The state shared by all tasks of a relay.
+pub(crate) struct Shared {
+    pub(crate) name: String,
+    pub(crate) store: Arc<dyn Store>,
+    pub(crate) sinks: BTreeMap<String, Arc<BoundSink>>,
+    pub(crate) health: Arc<Health>,
+    /// The queue statistics from the monitor's last poll.
+    pub(crate) stats: Mutex<Vec<QueueStats>>,
+    /// Cancelled when shutdown begins. No new claims start after that.
+    pub(crate) stop: CancellationToken,
+    /// Cancelled near the end of the grace period. Unfinished sends are abandoned to leave time for settling.
+    pub(crate) cut: CancellationToken,
+}
+
+/// The settings and runtime state of one queue.
+pub(crate) struct Queue {
+    pub(crate) settings: ResolvedQueue,
+    pub(crate) template: Option<DestinationTemplate>,
+    pub(crate) sink: Arc<BoundSink>,
+    pub(crate) tally: Tally,
+    pub(crate) snoozed: Mutex<Snoozed>,
+}
+
+impl Queue {
+    pub(crate) fn new(
+        settings: ResolvedQueue,
+        sinks: &BTreeMap<String, Arc<BoundSink>>,
+    ) -> Result<Arc<Self>, String> {
+        let name = &settings.policy.name;
+        let sink = sinks.get(&settings.sink).cloned().ok_or_else(|| {
+            let known: Vec<_> = sinks.keys().map(String::as_str).collect();
+            format!(
+                "queues.{name}: sink \"{}\" is not defined; available sinks: {}",
+                settings.sink,
+                known.join(", ")
+            )
+        })?;
+        let template = settings
+            .destination
+            .as_deref()
+            .map(DestinationTemplate::parse)
+            .transpose()
+            .map_err(|error| format!("queues.{name}.destination: {error}"))?;
+        Ok(Arc::new(Self { settings, template, sink, tally: Tally::default(), snoozed: Mutex::default() }))
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.settings.policy.name
+    }
+}
+
+/// The number of events that a queue has delivered and dead-lettered since the last heartbeat.
+#[derive(Debug, Default)]
+pub(crate) struct Tally {
+    delivered: AtomicU64,
+    failed: AtomicU64,
+}
+
+impl Tally {
+    pub(crate) fn add(&self, delivered: u64, failed: u64) {
+        self.delivered.fetch_add(delivered, Ordering::Relaxed);
+        self.failed.fetch_add(failed, Ordering::Relaxed);
+    }
+
+    pub(crate) fn take(&self) -> (u64, u64) {
+        (self.delivered.swap(0, Ordering::Relaxed), self.failed.swap(0, Ordering::Relaxed))
+    }
+}
+
+/// Limits the warning about snoozed events to one per minute.
+#[derive(Debug, Default)]
+pub(crate) struct Snoozed {
+    said: Option<Instant>,
+    since_then: usize,
+}
+
+impl Snoozed {
+    /// Counts snoozed events. If a warning is due, returns the count since the last warning.
+    pub(crate) fn add(&mut self, events: usize) -> Option<usize> {
+        self.since_then += events;
+        if self.said.is_some_and(|said| said.elapsed() < REMIND_EVERY) {
+            return None;
+        }
+        self.said = Some(Instant::now());
+        Some(std::mem::take(&mut self.since_then))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn snoozed_events_are_told_once_a_minute() {
+        let mut snoozed = Snoozed::default();
+        assert_eq!([snoozed.add(2), snoozed.add(3), snoozed.add(4)], [Some(2), None, None]);
+        tokio::time::advance(REMIND_EVERY).await;
+        assert_eq!(snoozed.add(1), Some(8));
+    }
+}
