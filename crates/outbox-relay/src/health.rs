@@ -9,7 +9,7 @@ use time::OffsetDateTime;
 use tokio::sync::Notify;
 
 /// The minimum time between log messages about the same ongoing problem.
-pub(crate) const REMIND_EVERY: Duration = Duration::from_secs(60);
+pub(crate) const LOG_REPEAT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The health of a relay's loops, database and sinks. Read it with [`Health::snapshot`].
 #[derive(Debug, Default)]
@@ -21,17 +21,17 @@ pub struct Health {
 
 #[derive(Debug, Default)]
 struct State {
-    loops: BTreeMap<String, Beat>,
+    loops: BTreeMap<String, LoopProgress>,
     store: Option<ComponentHealth>,
     /// The latest error for each operation that the database is rejecting.
-    refused: BTreeMap<String, String>,
+    rejected: BTreeMap<String, String>,
     /// When a rejected database connection was last logged.
-    refusal_said: Option<Instant>,
+    rejection_logged_at: Option<Instant>,
     sinks: BTreeMap<String, SinkState>,
 }
 
 #[derive(Debug)]
-struct Beat {
+struct LoopProgress {
     last: Instant,
     allowance: Duration,
 }
@@ -39,7 +39,7 @@ struct Beat {
 #[derive(Debug, Default)]
 struct SinkState {
     /// The sink's latest error, while its circuit breaker is open.
-    broken: Option<String>,
+    breaker_error: Option<String>,
     checked: Option<ComponentHealth>,
     /// When the sink's availability last changed.
     since: Option<OffsetDateTime>,
@@ -97,25 +97,25 @@ impl Health {
     #[must_use]
     pub fn snapshot(&self) -> Snapshot {
         let state = self.lock();
-        let loops = state.loops.iter().map(|(name, beat)| (name.clone(), beat.health())).collect();
+        let loops = state.loops.iter().map(|(name, progress)| (name.clone(), progress.health())).collect();
         let sinks = state.sinks.iter().map(|(name, sink)| (name.clone(), sink.health())).collect();
         Snapshot { loops, store: state.store_health(), sinks }
     }
 
     /// Records that a loop has made progress. The loop must call this again within `allowance`.
-    pub(crate) fn beat(&self, name: &str, allowance: Duration) {
-        let beat = Beat { last: Instant::now(), allowance };
+    pub(crate) fn record_progress(&self, name: &str, allowance: Duration) {
+        let progress = LoopProgress { last: Instant::now(), allowance };
         let mut state = self.lock();
         match state.loops.get_mut(name) {
-            Some(old) => *old = beat,
+            Some(old) => *old = progress,
             None => {
-                state.loops.insert(name.to_owned(), beat);
+                state.loops.insert(name.to_owned(), progress);
             }
         }
     }
 
     /// Stops tracking a loop that has exited normally.
-    pub(crate) fn ended(&self, name: &str) {
+    pub(crate) fn remove_loop(&self, name: &str) {
         self.lock().loops.remove(name);
     }
 
@@ -139,48 +139,49 @@ impl Health {
 
     /// Records a connection error that an operator must fix, such as an authentication failure. Returns
     /// `true` if the caller should log it, which happens at most once per minute.
-    pub(crate) fn store_locked(&self, error: String) -> bool {
+    pub(crate) fn store_rejects_connection(&self, error: String) -> bool {
         let mut state = self.lock();
         state.store = Some(ComponentHealth::down(error));
-        let is_due = state.refusal_said.is_none_or(|said| said.elapsed() >= REMIND_EVERY);
+        let is_due =
+            state.rejection_logged_at.is_none_or(|logged_at| logged_at.elapsed() >= LOG_REPEAT_INTERVAL);
         if is_due {
-            state.refusal_said = Some(Instant::now());
+            state.rejection_logged_at = Some(Instant::now());
         }
         is_due
     }
 
     /// Records that the database is reachable but rejects an operation.
-    pub(crate) fn store_refuses(&self, what: &str, error: String) {
-        self.lock().refused.insert(what.to_owned(), error);
+    pub(crate) fn store_rejects(&self, operation: &str, error: String) {
+        self.lock().rejected.insert(operation.to_owned(), error);
     }
 
     /// Clears the error of an operation that the database had rejected.
-    pub(crate) fn store_accepts(&self, what: &str) {
-        self.lock().refused.remove(what);
+    pub(crate) fn store_accepts(&self, operation: &str) {
+        self.lock().rejected.remove(operation);
     }
 
-    pub(crate) fn sink_breaker(&self, name: &str, broken: Option<String>) {
-        self.sink_changes(name, |sink| {
+    pub(crate) fn sink_breaker(&self, name: &str, breaker_error: Option<String>) {
+        self.update_sink(name, |sink| {
             // The breaker closes only after a response, which supersedes any failed health check.
-            if sink.broken.is_some() && broken.is_none() {
+            if sink.breaker_error.is_some() && breaker_error.is_none() {
                 sink.checked = Some(ComponentHealth::up("available"));
             }
-            sink.broken = broken;
+            sink.breaker_error = breaker_error;
         });
     }
 
     pub(crate) fn sink_checked(&self, name: &str, checked: ComponentHealth) {
-        self.sink_changes(name, |sink| sink.checked = Some(checked));
+        self.update_sink(name, |sink| sink.checked = Some(checked));
     }
 
-    fn sink_changes(&self, name: &str, change: impl FnOnce(&mut SinkState)) {
+    fn update_sink(&self, name: &str, change: impl FnOnce(&mut SinkState)) {
         let mut state = self.lock();
         let sink = state.sinks.entry(name.to_owned()).or_default();
         let was_up = sink.since.map(|_| sink.health().up);
         change(sink);
         let is_up = sink.health().up;
         // Record only actual changes. The availability is unknown until the first check or failure.
-        if sink.broken.is_none() && sink.checked.is_none() || was_up == Some(is_up) {
+        if sink.breaker_error.is_none() && sink.checked.is_none() || was_up == Some(is_up) {
             return;
         }
         let now = OffsetDateTime::now_utc();
@@ -210,7 +211,7 @@ impl Health {
 
 impl State {
     fn store_health(&self) -> ComponentHealth {
-        match (&self.store, self.refused.values().next()) {
+        match (&self.store, self.rejected.values().next()) {
             (Some(down @ ComponentHealth { up: false, .. }), _) => down.clone(),
             (_, Some(error)) => ComponentHealth::down(error),
             (found, None) => found.clone().unwrap_or_else(ComponentHealth::unknown),
@@ -218,7 +219,7 @@ impl State {
     }
 }
 
-impl Beat {
+impl LoopProgress {
     fn health(&self) -> LoopHealth {
         let idle = self.last.elapsed();
         LoopHealth {
@@ -231,7 +232,7 @@ impl Beat {
 
 impl SinkState {
     fn health(&self) -> ComponentHealth {
-        match &self.broken {
+        match &self.breaker_error {
             Some(error) => ComponentHealth::down(error),
             None => self.checked.clone().unwrap_or_else(ComponentHealth::unknown),
         }

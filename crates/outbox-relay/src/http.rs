@@ -59,7 +59,7 @@ pub async fn bind(address: &str) -> anyhow::Result<TcpListener> {
 /// Like [`bind`], but names the setting `key` in errors.
 pub(crate) async fn bind_as(key: &str, address: &str) -> anyhow::Result<TcpListener> {
     let bound = match TcpListener::bind(address).await {
-        Err(error) => match without_ipv6(address, &error) {
+        Err(error) => match ipv4_fallback(address, &error) {
             Some(address) => TcpListener::bind(address).await,
             None => Err(error),
         },
@@ -69,7 +69,7 @@ pub(crate) async fn bind_as(key: &str, address: &str) -> anyhow::Result<TcpListe
 }
 
 /// Returns the IPv4 wildcard address if binding `[::]` failed because the system does not support IPv6.
-fn without_ipv6(address: &str, error: &io::Error) -> Option<String> {
+fn ipv4_fallback(address: &str, error: &io::Error) -> Option<String> {
     let port = address.strip_prefix("[::]:")?;
     let unknown = error.raw_os_error() == Some(Errno::AFNOSUPPORT.raw_os_error());
     unknown.then(|| format!("0.0.0.0:{port}"))
@@ -132,8 +132,8 @@ fn readyz(snapshot: &Snapshot) -> Response {
     json(snapshot.is_ready(), &body)
 }
 
-fn json(good: bool, body: &impl Serialize) -> Response {
-    let status = if good { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+fn json(is_healthy: bool, body: &impl Serialize) -> Response {
+    let status = if is_healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     match serde_json::to_string(body) {
         Ok(text) => (status, [(header::CONTENT_TYPE, "application/json")], text + "\n").into_response(),
         Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
@@ -149,10 +149,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_addresses_are_those_there_are() {
+    fn the_ipv6_wildcard_falls_back_to_ipv4() {
         let unknown = io::Error::from(Errno::AFNOSUPPORT);
-        assert_eq!(without_ipv6("[::]:9464", &unknown).as_deref(), Some("0.0.0.0:9464"));
-        assert_eq!(without_ipv6("[::1]:9464", &unknown), None);
-        assert_eq!(without_ipv6("[::]:9464", &io::Error::from(Errno::ADDRINUSE)), None);
+        assert_eq!(ipv4_fallback("[::]:9464", &unknown).as_deref(), Some("0.0.0.0:9464"));
+        assert_eq!(ipv4_fallback("[::1]:9464", &unknown), None);
+        assert_eq!(ipv4_fallback("[::]:9464", &io::Error::from(Errno::ADDRINUSE)), None);
     }
 }

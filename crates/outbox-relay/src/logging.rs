@@ -24,7 +24,7 @@ pub enum LogFormat {
 /// Installs the global log subscriber. `RUST_LOG` overrides `level`.
 pub fn init(format: LogFormat, level: LevelFilter) {
     let filter = EnvFilter::builder().with_default_directive(level.into()).from_env_lossy();
-    let registry = tracing_subscriber::registry().with(quieten_clients(filter));
+    let registry = tracing_subscriber::registry().with(silence_clients(filter));
     // This fails only if a subscriber is already installed, as when a test runs several commands in one
     // process.
     let _ = match format {
@@ -74,15 +74,15 @@ impl Write for EscapedJson {
 }
 
 /// Client libraries that duplicate the relay's own error messages. They are off unless `RUST_LOG` names them.
-const NOISY: &[&str] = &["async_nats", "lapin", "rustls_platform_verifier"];
+const NOISY_TARGETS: &[&str] = &["async_nats", "lapin", "rustls_platform_verifier"];
 
 /// Log targets that are always off, because they print payloads.
-const INDISCREET: &[&str] = &["lapin::returned_messages"];
+const SENSITIVE_TARGETS: &[&str] = &["lapin::returned_messages"];
 
-fn quieten_clients(filter: EnvFilter) -> EnvFilter {
-    let asked_for = std::env::var(EnvFilter::DEFAULT_ENV).unwrap_or_default();
-    let noisy = NOISY.iter().filter(|target| !asked_for.contains(**target));
-    let off = noisy.chain(INDISCREET).filter_map(|target| format!("{target}=off").parse().ok());
+fn silence_clients(filter: EnvFilter) -> EnvFilter {
+    let directives = std::env::var(EnvFilter::DEFAULT_ENV).unwrap_or_default();
+    let noisy = NOISY_TARGETS.iter().filter(|target| !directives.contains(**target));
+    let off = noisy.chain(SENSITIVE_TARGETS).filter_map(|target| format!("{target}=off").parse().ok());
     off.fold(filter, EnvFilter::add_directive)
 }
 
@@ -91,9 +91,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clients_that_show_payloads_are_never_heard() {
-        let asked = EnvFilter::new("info,lapin::returned_messages=trace");
-        let filter = quieten_clients(asked).to_string();
+    fn targets_that_log_payloads_cannot_be_enabled() {
+        let requested = EnvFilter::new("info,lapin::returned_messages=trace");
+        let filter = silence_clients(requested).to_string();
         assert!(filter.contains("lapin::returned_messages=off") && !filter.contains("trace"), "{filter}");
     }
 }

@@ -111,14 +111,14 @@ impl QueueMetrics {
             queue,
             sink,
         };
-        for fault in [
+        for class in [
             FailureClass::Message,
             FailureClass::Attempt,
             FailureClass::Place,
             FailureClass::Sink,
             FailureClass::Nobody,
         ] {
-            metrics.publish_errors(fault).increment(0);
+            metrics.publish_errors(class).increment(0);
         }
         metrics
     }
@@ -141,9 +141,9 @@ impl QueueMetrics {
     }
 
     /// Returns the error counter for a failure class. Errors are rare, so this handle is not cached.
-    pub(crate) fn publish_errors(&self, fault: FailureClass) -> Counter {
+    pub(crate) fn publish_errors(&self, class: FailureClass) -> Counter {
         let (queue, sink) = (self.queue.clone(), self.sink.clone());
-        counter!("outbox_publish_errors_total", "queue" => queue, "sink" => sink, "cause" => fault.as_str())
+        counter!("outbox_publish_errors_total", "queue" => queue, "sink" => sink, "cause" => class.as_str())
     }
 }
 

@@ -48,7 +48,7 @@ impl DestinationTemplate {
             is_fixed.then(|| source.to_owned())
         };
         let template = Self { fixed, environment };
-        template.try_out().map_err(|error| format!("template \"{source}\": {}", first_line(&error)))?;
+        template.render_sample().map_err(|error| format!("template \"{source}\": {}", first_line(&error)))?;
         Ok(template)
     }
 
@@ -82,7 +82,7 @@ impl DestinationTemplate {
     }
 
     /// Renders a sample event, because minijinja detects unknown filters and tests only while rendering.
-    fn try_out(&self) -> Result<(), minijinja::Error> {
+    fn render_sample(&self) -> Result<(), minijinja::Error> {
         self.render_fields(&context! {
             id => "00000000-0000-0000-0000-000000000000",
             seq => 1,
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_field_is_named_with_what_there_is() {
+    fn an_unknown_field_error_lists_the_available_fields() {
         let error = DestinationTemplate::parse("{{ agregate_type }}.events").unwrap_err();
         assert!(
             error.contains("`agregate_type`") && error.contains("did you mean `aggregate_type`?"),

@@ -58,22 +58,22 @@ pub(crate) struct SinkReport {
 
 impl QueueReport {
     /// Adds the delivered and failed counts to `minute`, and updates its backlog from `stats`.
-    pub(crate) fn note(&mut self, minute: i64, delivered: u64, failed: u64, stats: Option<&QueueStats>) {
+    pub(crate) fn record(&mut self, minute: i64, delivered: u64, failed: u64, stats: Option<&QueueStats>) {
         self.delivered += delivered;
         let passed = usize::try_from(minute - self.until).unwrap_or(0);
         if self.minutes.is_empty() {
             self.minutes.push(Minute::default());
         } else {
-            let level = self.minutes.last().copied().unwrap_or_default();
+            let last = self.minutes.last().copied().unwrap_or_default();
             // New minutes start with no deliveries and the last known backlog.
-            let next = Minute(0, 0, level.2, level.3);
+            let next = Minute(0, 0, last.2, last.3);
             self.minutes.extend(std::iter::repeat_n(next, passed.min(MINUTES)));
         }
         self.until = self.until.max(minute);
-        let beyond = self.minutes.len().saturating_sub(MINUTES);
-        self.minutes.drain(..beyond);
-        if let Some(Minute(out, given_up, waiting, age)) = self.minutes.last_mut() {
-            (*out, *given_up) = (*out + delivered, *given_up + failed);
+        let excess = self.minutes.len().saturating_sub(MINUTES);
+        self.minutes.drain(..excess);
+        if let Some(Minute(total_delivered, total_failed, waiting, age)) = self.minutes.last_mut() {
+            (*total_delivered, *total_failed) = (*total_delivered + delivered, *total_failed + failed);
             if let Some(stats) = stats {
                 *waiting = stats.pending + stats.processing;
                 *age = stats.oldest_pending_age.map_or(0, |age| age.as_secs());
@@ -85,9 +85,9 @@ impl QueueReport {
     pub(crate) fn hour(&self, now: i64) -> [Minute; MINUTES] {
         let mut hour = [Minute::default(); MINUTES];
         for (minute, back) in self.minutes.iter().rev().zip(0..) {
-            let place = usize::try_from(now - (self.until - back)).ok();
-            if let Some(place) = place.filter(|place| *place < MINUTES) {
-                hour[MINUTES - 1 - place] = *minute;
+            let age = usize::try_from(now - (self.until - back)).ok();
+            if let Some(age) = age.filter(|age| *age < MINUTES) {
+                hour[MINUTES - 1 - age] = *minute;
             }
         }
         hour
@@ -105,9 +105,9 @@ mod tests {
     #[test]
     fn minutes_are_added_up_and_move_on() {
         let mut queue = QueueReport::default();
-        queue.note(100, 5, 1, Some(&stats(7)));
-        queue.note(100, 2, 0, None);
-        queue.note(103, 1, 0, Some(&stats(4)));
+        queue.record(100, 5, 1, Some(&stats(7)));
+        queue.record(100, 2, 0, None);
+        queue.record(103, 1, 0, Some(&stats(4)));
         assert_eq!(
             queue.minutes,
             [Minute(7, 1, 7, 0), Minute(0, 0, 7, 0), Minute(0, 0, 7, 0), Minute(1, 0, 4, 0)]
@@ -119,7 +119,7 @@ mod tests {
             (Minute::default(), Minute(1, 0, 4, 0), Minute(7, 1, 7, 0), Minute::default())
         );
         assert_eq!(queue.hour(102)[59], Minute(0, 0, 7, 0), "an earlier minute");
-        queue.note(1000, 1, 0, None);
+        queue.record(1000, 1, 0, None);
         assert_eq!((queue.minutes.len(), queue.until), (MINUTES, 1000));
     }
 

@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_byte_order_mark_says_what_text_is() {
+    fn a_byte_order_mark_selects_the_encoding() {
         for (bytes, text) in [
             (&b"\xEF\xBB\xBF{}"[..], "{}"),
             (b"\xFF\xFE\xFC\0b\0", "üb"),
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_neither_marked_nor_utf8_stays_as_it_is() {
+    fn undecodable_bytes_are_returned_unchanged() {
         for (bytes, line) in [(&b"a\nb\n\xFC"[..], 3), (b"\xFF\xFEa", 1)] {
             let unmarked = decode(bytes.to_vec()).unwrap_err();
             assert_eq!((unmarked.bytes.as_slice(), unmarked.line), (bytes, line));

@@ -55,7 +55,7 @@ impl ConsoleConfig {
 
     /// Like [`Self::settings`], but uses the given listen address.
     pub(crate) fn at(&self, listen: &str) -> Result<ConsoleSettings, String> {
-        if self.token_file.is_none() && !(is_own(listen) && self.hosts.is_empty()) {
+        if self.token_file.is_none() && !(is_loopback(listen) && self.hosts.is_empty()) {
             let setting = match self.hosts.is_empty() {
                 true => format!("console.listen = {listen:?}"),
                 false => "console.hosts".to_owned(),
@@ -76,7 +76,7 @@ impl ConsoleConfig {
 }
 
 /// Returns whether a listen address accepts connections only from this machine.
-fn is_own(listen: &str) -> bool {
+fn is_loopback(listen: &str) -> bool {
     match listen.parse::<SocketAddr>() {
         Ok(address) => address.ip().is_loopback(),
         Err(_) => listen.rsplit_once(':').is_some_and(|(host, _)| is_own_name(host)),
@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn others_need_a_token() {
+    fn a_non_loopback_address_requires_a_token() {
         let mut config = ConsoleConfig::default();
         assert!(config.settings().unwrap().is_none());
         for own in ["127.0.0.1:1", "[::1]:1", "localhost:1"] {

@@ -16,16 +16,16 @@ use crate::text::{self, Unmarked};
 const PREFIX: &str = "OUTBOX_";
 
 /// Environment variables that set command-line flags rather than configuration keys.
-const FLAGS: [&str; 2] = ["OUTBOX_CONFIG", "OUTBOX_LOG"];
+const FLAG_VARIABLES: [&str; 2] = ["OUTBOX_CONFIG", "OUTBOX_LOG"];
 
 /// Variables that count as set even when empty. An empty database URL must cause an error, because falling
 /// back to the default could create a new SQLite file.
-const HAS_EMPTY: [&str; 1] = ["STORE__URL"];
+const KEPT_WHEN_EMPTY: [&str; 1] = ["STORE__URL"];
 
 /// The paths to try if `--config` is not given.
 const DEFAULT_FILES: [&str; 2] = ["outbox.toml", "/etc/outbox/outbox.toml"];
 
-const MAX_FILE: usize = 16 << 20;
+const MAX_FILE_BYTES: usize = 16 << 20;
 
 /// The source of a configuration value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -89,17 +89,17 @@ impl Layer {
 
     /// Renames queues and sinks to match their spelling in the file. Environment variable names are upper
     /// case and cannot contain hyphens, so `MY_SINK` may refer to `My-Sink`.
-    pub(super) fn named_as_in(mut self, file: &Self) -> Self {
+    pub(super) fn with_names_from(mut self, file: &Self) -> Self {
         let plain = |name: &str| name.to_lowercase().replace('-', "_");
         for table in ["queues", "sinks"] {
             let Some(Value::Dict(_, known)) = file.dict.get(table) else { continue };
             let Some(Value::Dict(_, named)) = self.dict.get_mut(table) else { continue };
             for name in named.keys().filter(|name| !known.contains_key(*name)).cloned().collect::<Vec<_>>() {
-                let mut alike = known.keys().filter(|known| plain(known) == plain(&name));
-                if let (Some(meant), None) = (alike.next(), alike.next())
+                let mut matching = known.keys().filter(|known| plain(known) == plain(&name));
+                if let (Some(spelling), None) = (matching.next(), matching.next())
                     && let Some(values) = named.remove(&name)
                 {
-                    named.insert(meant.clone(), values);
+                    named.insert(spelling.clone(), values);
                 }
             }
         }
@@ -136,8 +136,8 @@ pub(super) fn merge(layers: &[Layer]) -> Figment {
 }
 
 /// Returns the given path or, if there is none, the first default file that exists.
-pub(super) fn locate(asked: Option<&Path>) -> Option<PathBuf> {
-    match asked {
+pub(super) fn locate(explicit: Option<&Path>) -> Option<PathBuf> {
+    match explicit {
         Some(path) => Some(text::from_home(path)),
         None => DEFAULT_FILES.iter().map(PathBuf::from).find(|path| path.exists()),
     }
@@ -147,7 +147,7 @@ pub(super) fn locate(asked: Option<&Path>) -> Option<PathBuf> {
 pub(super) fn from_file(path: &Path, warnings: &mut Vec<String>) -> Result<Layer, ConfigError> {
     let shown = path.display();
     let bytes = File::open(path)
-        .and_then(|file| text::read_at_most(file, MAX_FILE))
+        .and_then(|file| text::read_at_most(file, MAX_FILE_BYTES))
         .map_err(|error| format!("cannot read the configuration file {shown}: {error}; check --config"))?;
     let text = text::decode(bytes).unwrap_or_else(|Unmarked { bytes, line }| {
         warnings.push(format!(
@@ -165,10 +165,12 @@ pub(super) fn from_file(path: &Path, warnings: &mut Vec<String>) -> Result<Layer
 pub(super) fn from_environment(variables: impl Iterator<Item = (String, String)>) -> Layer {
     let mut layer = Layer { origin: Origin::Environment, dict: Dict::new() };
     for (variable, text) in variables {
-        let Some(name) = variable.strip_prefix(PREFIX).filter(|_| !FLAGS.contains(&variable.as_str())) else {
+        let Some(name) =
+            variable.strip_prefix(PREFIX).filter(|_| !FLAG_VARIABLES.contains(&variable.as_str()))
+        else {
             continue;
         };
-        if !text.is_empty() || HAS_EMPTY.contains(&name) {
+        if !text.is_empty() || KEPT_WHEN_EMPTY.contains(&name) {
             let path: Vec<String> = name.to_lowercase().split("__").map(str::to_owned).collect();
             layer.put_text(&path, &text);
         }
@@ -217,7 +219,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_variable_reaches_a_name_that_it_cannot_spell() {
+    fn variables_match_names_with_hyphens_or_mixed_case() {
         let variables = |variables: &[(&str, &str)]| {
             from_environment(variables.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())))
         };
@@ -234,7 +236,7 @@ mod tests {
             ("OUTBOX_SINKS__ORDERS__PASSWORD", "2"),
             ("OUTBOX_SINKS__A_B__PASSWORD", "3"),
         ]);
-        let named = variables.named_as_in(&file);
+        let named = variables.with_names_from(&file);
         for (name, password) in [("My-Sink", "1"), ("orders", "2"), ("a_b", "3")] {
             let found = named.get(&["sinks", name, "password"].map(str::to_owned));
             assert_eq!(found.and_then(Value::as_str), Some(password), "{name}");

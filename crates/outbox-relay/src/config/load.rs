@@ -42,7 +42,7 @@ impl LoadedConfig {
         }
         let variables = layers::from_environment(environment);
         found.push(match found.first() {
-            Some(file) => variables.named_as_in(file),
+            Some(file) => variables.with_names_from(file),
             None => variables,
         });
         match layers::from_flags(sets) {

@@ -3,7 +3,7 @@
 
 use std::borrow::Cow;
 
-use figment::error::{Error, Kind as Wrong};
+use figment::error::{Error, Kind as ErrorKind};
 use figment::value::Value;
 use outbox_sinks::secret;
 use serde::de::DeserializeOwned;
@@ -27,52 +27,52 @@ pub(super) fn read<T: DeserializeOwned>(
             Ok(config) => return ConfigError::unless_empty(problems).map(|()| config),
             Err(error) => error,
         };
-        let Some(setter) = layers.iter_mut().rev().find(|layer| layer.get(&error.path).is_some()) else {
+        let Some(source) = layers.iter_mut().rev().find(|layer| layer.get(&error.path).is_some()) else {
             problems.push(error.to_string());
             return Err(ConfigError { problems });
         };
-        if let Some(meant) = meant(setter, &error.path) {
-            setter.put(&error.path, meant);
+        if let Some(parsed) = parse_string_value(source, &error.path) {
+            source.put(&error.path, parsed);
             continue;
         }
         match &error.kind {
-            Wrong::UnknownField(name, allowed) if setter.origin == Origin::Environment => {
-                let (variable, hint) = (setter.origin.describe(&error.path), suggestion(name, allowed));
+            ErrorKind::UnknownField(name, allowed) if source.origin == Origin::Environment => {
+                let (variable, hint) = (source.origin.describe(&error.path), suggestion(name, allowed));
                 warnings.push(format!("{variable} is not a known setting and is ignored: {hint}"));
             }
-            _ => problems.push(describe(&error, setter)),
+            _ => problems.push(describe(&error, source)),
         }
-        setter.remove(&error.path);
+        source.remove(&error.path);
     }
 }
 
 /// Parses a string from the environment or `--set` as a number, boolean, list or table, or removes its
 /// quotes. Returns `None` if nothing changes. Values from the file already have a type and are never
 /// converted.
-fn meant(setter: &Layer, path: &[String]) -> Option<Value> {
-    let text = setter.get(path)?.as_str().filter(|_| !matches!(setter.origin, Origin::File(_)))?;
-    let meant: Value = unquoted(text).parse().ok()?;
-    (meant.as_str() != Some(text)).then_some(meant)
+fn parse_string_value(source: &Layer, path: &[String]) -> Option<Value> {
+    let text = source.get(path)?.as_str().filter(|_| !matches!(source.origin, Origin::File(_)))?;
+    let parsed: Value = unquoted(text).parse().ok()?;
+    (parsed.as_str() != Some(text)).then_some(parsed)
 }
 
 /// Formats an error as one line with the key, its origin and the allowed values.
-fn describe(error: &Error, setter: &Layer) -> String {
-    let (key, origin) = (error.path.join("."), setter.origin.describe(&error.path));
-    let in_file = matches!(setter.origin, Origin::File(_));
-    let value = setter.get(&error.path).map(Value::to_actual);
+fn describe(error: &Error, source: &Layer) -> String {
+    let (key, origin) = (error.path.join("."), source.origin.describe(&error.path));
+    let in_file = matches!(source.origin, Origin::File(_));
+    let value = source.get(&error.path).map(Value::to_actual);
     let found = match value.filter(|_| !may_be_secret(&error.path)) {
         Some(value) => format!("{key} ({origin}) is {value}"),
         None => format!("{key} ({origin}) is invalid"),
     };
     match &error.kind {
-        Wrong::UnknownField(name, allowed) => {
+        ErrorKind::UnknownField(name, allowed) => {
             format!("unknown key \"{key}\" in {origin}: {}", suggestion(name, allowed))
         }
-        Wrong::UnknownVariant(word, allowed) => {
+        ErrorKind::UnknownVariant(word, allowed) => {
             let hint = closest(word, allowed).map(|guess| format!("; did you mean {guess:?}?"));
             format!("{found}: it must be one of {}{}", quoted(allowed), hint.unwrap_or_default())
         }
-        Wrong::InvalidType(_, expected) | Wrong::InvalidValue(_, expected) => {
+        ErrorKind::InvalidType(_, expected) | ErrorKind::InvalidValue(_, expected) => {
             format!("{found}: it must be {}", allowed(expected, in_file))
         }
         other => format!("{found}: {other}"),

@@ -5,7 +5,7 @@ use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
-use figment::error::{Actual, Kind as Wrong};
+use figment::error::{Actual, Kind as ErrorKind};
 use figment::value::{Dict, Tag, Value};
 use outbox_sinks::SinkSpec;
 use outbox_sinks::secret::SecretUrl;
@@ -159,7 +159,7 @@ impl LoadedConfig {
                 Err(error) => error,
             };
             match &error.kind {
-                Wrong::UnknownField(field, allowed) if self.is_from_environment(name, field) => {
+                ErrorKind::UnknownField(field, allowed) if self.is_from_environment(name, field) => {
                     let path = sink_path(name, &[field]);
                     let hint = suggestion(field, allowed);
                     let variable = Origin::Environment.describe(&path);
@@ -173,8 +173,8 @@ impl LoadedConfig {
 
     fn is_from_environment(&self, sink: &str, field: &str) -> bool {
         let path = sink_path(sink, &[field]);
-        let setter = self.layers.iter().rev().find(|layer| layer.get(&path).is_some());
-        setter.is_some_and(|layer| layer.origin == Origin::Environment)
+        let source = self.layers.iter().rev().find(|layer| layer.get(&path).is_some());
+        source.is_some_and(|layer| layer.origin == Origin::Environment)
     }
 
     /// Returns the key of the sink option whose value is `word`. Serde's error does not include this key.
@@ -193,22 +193,22 @@ impl LoadedConfig {
         let path = sink_path(name, &at);
         let key = path.join(".");
         match &error.kind {
-            Wrong::UnknownField(field, allowed) => {
+            ErrorKind::UnknownField(field, allowed) => {
                 let path = sink_path(name, &[field]);
                 let origin = origin_of(&self.layers, &path);
                 format!("unknown key \"{}\" in {origin}: {}", path.join("."), suggestion(field, allowed))
             }
-            Wrong::UnknownVariant(word, allowed) => {
+            ErrorKind::UnknownVariant(word, allowed) => {
                 let key = if inner.is_empty() { self.option_with(name, word) } else { key };
                 let hint = closest(word, allowed).map(|guess| format!("; did you mean {guess:?}?"));
                 format!("{key} = {word:?}: it must be one of {}{}", quoted(allowed), hint.unwrap_or_default())
             }
-            Wrong::MissingField(field) if field == "type" => {
+            ErrorKind::MissingField(field) if field == "type" => {
                 let types = quoted(SinkSpec::TYPES);
                 format!("sinks.{name} has no type: add type = …, one of {types}")
             }
-            Wrong::MissingField(field) => format!("sinks.{name} has no {field}: add {field} = …"),
-            Wrong::InvalidType(actual, expected) | Wrong::InvalidValue(actual, expected) => {
+            ErrorKind::MissingField(field) => format!("sinks.{name} has no {field}: add {field} = …"),
+            ErrorKind::InvalidType(actual, expected) | ErrorKind::InvalidValue(actual, expected) => {
                 let origin = origin_of(&self.layers, &path);
                 format!("{key} ({origin}) has {} where it must be {expected}", type_of(actual))
             }

@@ -12,7 +12,7 @@ pub(super) fn parse(path: &Path, text: &str) -> Result<toml::Table, ConfigError>
             "it contains a NUL byte: save the file as UTF-8 text".to_owned()
         } else {
             let message = || error.message().lines().collect::<Vec<_>>().join(", ");
-            lookalike(text, line).unwrap_or_else(message)
+            lookalike_hint(text, line).unwrap_or_else(message)
         };
         format!("{} line {line} is not valid TOML: {cause}", path.display()).into()
     })
@@ -24,7 +24,7 @@ fn line_of(text: &str, error: &toml::de::Error) -> usize {
 
 /// Returns the ASCII replacement for a typographic character, such as a curly quote pasted from a web page.
 /// The replacement for an invisible character is empty.
-fn plain(c: char) -> Option<&'static str> {
+fn ascii_replacement(c: char) -> Option<&'static str> {
     Some(match c {
         '“' | '”' | '„' | '‟' | '«' | '»' | '″' | '＂' => "\"",
         '‘' | '’' | '‚' | '‛' | '′' | '´' | '`' => "'",
@@ -38,15 +38,15 @@ fn plain(c: char) -> Option<&'static str> {
 
 /// Returns a hint about the line's first typographic character, if replacing all of them fixes the line. That
 /// condition avoids false hints, because such characters are valid inside strings.
-fn lookalike(text: &str, line: usize) -> Option<String> {
+fn lookalike_hint(text: &str, line: usize) -> Option<String> {
     let lines: Vec<&str> = text.split('\n').collect();
     let (before, rest) = lines.split_at_checked(line - 1)?;
     let (faulty, after) = rest.split_first()?;
-    let (found, instead) = faulty.chars().find_map(|c| Some((c, plain(c)?)))?;
-    let mended: String =
-        faulty.chars().map(|c| plain(c).map_or_else(|| c.to_string(), str::to_owned)).collect();
-    let mended = [before, &[mended.as_str()], after].concat().join("\n");
-    if toml::from_str::<toml::Table>(&mended).is_err_and(|error| line_of(&mended, &error) <= line) {
+    let (found, instead) = faulty.chars().find_map(|c| Some((c, ascii_replacement(c)?)))?;
+    let fixed: String =
+        faulty.chars().map(|c| ascii_replacement(c).map_or_else(|| c.to_string(), str::to_owned)).collect();
+    let fixed = [before, &[fixed.as_str()], after].concat().join("\n");
+    if toml::from_str::<toml::Table>(&fixed).is_err_and(|error| line_of(&fixed, &error) <= line) {
         return None;
     }
     let code = u32::from(found);
@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn a_character_that_only_looks_right_is_named_with_the_right_one() {
+    fn a_typographic_character_is_reported_with_its_replacement() {
         for (text, line, cause) in [
             ("[store]\nurl = “sqlite://x.db”\n", 2, "“ (U+201C): write \" instead"),
             ("[store]\nurl = \"sqlite://x.db”\n[http]\n", 2, "” (U+201D): write \" instead"),
@@ -83,14 +83,14 @@ mod tests {
     }
 
     #[test]
-    fn such_characters_are_not_blamed_for_what_they_did_not_do() {
+    fn typographic_characters_in_strings_are_not_reported() {
         let text = "password = \"hun“ter2\" x\n";
         assert!(!error(text).contains('“'), "{}", error(text));
         assert_eq!(parse(Path::new("x"), "a = \"“\u{a0}”\"").unwrap()["a"].as_str(), Some("“\u{a0}”"));
     }
 
     #[test]
-    fn text_of_two_bytes_a_character_is_told_from_a_typing_error() {
+    fn utf16_without_a_byte_order_mark_gets_an_encoding_hint() {
         assert!(error("a\0 \0=\0 \x001\0").contains("save the file as UTF-8"));
     }
 }

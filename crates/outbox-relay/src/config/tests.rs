@@ -28,7 +28,7 @@ fn problem(text: &str) -> String {
 }
 
 #[track_caller]
-fn assert_says(problem: &str, words: &[&str]) {
+fn assert_contains(problem: &str, words: &[&str]) {
     for word in words {
         assert!(problem.contains(word), "{word:?} is missing in: {problem}");
     }
@@ -142,8 +142,8 @@ fn unknown_keys_are_named_with_the_file_and_a_suggestion() {
     let text = "[queues.default]\nsink = \"out\"\nleese = \"60s\"\n[stores]\nurl = \"x\"\n";
     let problems = settings(&format!("{text}{SINK}")).unwrap_err().problems;
     assert_eq!(problems.len(), 2, "{problems:?}");
-    assert_says(&problems[0], &["queues.default.leese", "did you mean \"lease\"?", "/"]);
-    assert_says(&problems[1], &["\"stores\"", "did you mean \"store\"?"]);
+    assert_contains(&problems[0], &["queues.default.leese", "did you mean \"lease\"?", "/"]);
+    assert_contains(&problems[1], &["\"stores\"", "did you mean \"store\"?"]);
 }
 
 #[test]
@@ -161,7 +161,7 @@ fn wrong_types_say_what_is_allowed() {
         ("store = { url = 12345 }", ["store.url", "text in quotes"]),
     ] {
         let problem = problem(text);
-        assert_says(&problem, &words);
+        assert_contains(&problem, &words);
     }
     assert!(!problem("store = { url = 12345 }").contains("12345"), "the value must be hidden");
 }
@@ -169,7 +169,7 @@ fn wrong_types_say_what_is_allowed() {
 #[test]
 fn a_syntax_error_names_the_line_and_shows_no_text() {
     let problem = problem("[store]\nurl = \"postgres://u:hunter2@h/db\n");
-    assert_says(&problem, &["line 2", "not valid TOML"]);
+    assert_contains(&problem, &["line 2", "not valid TOML"]);
     assert!(!problem.contains("hunter2"), "{problem}");
 }
 
@@ -177,31 +177,40 @@ fn a_syntax_error_names_the_line_and_shows_no_text() {
 fn a_lease_must_outlast_publish_timeout_and_margin() {
     let queue = |lease: &str| format!("[queues.q]\nsink = \"out\"\nlease = \"{lease}\"\n{SINK}");
     // The settle margin is a tenth of the lease, and 20 s + 2.2 s exceeds 22 s.
-    assert_says(&problem(&queue("22s")), &["queues.q.lease", "too short", "\"20s\"", "raise lease"]);
+    assert_contains(&problem(&queue("22s")), &["queues.q.lease", "too short", "\"20s\"", "raise lease"]);
     assert!(settings(&queue("23s")).is_ok());
     // The lease must be strictly longer than the 95 s timeout plus the maximum margin of 5 s.
     let even = queue("100s").replace("lease", "publish_timeout = \"95s\"\nlease");
-    assert_says(&problem(&even), &["queues.q.lease", "\"5s\""]);
+    assert_contains(&problem(&even), &["queues.q.lease", "\"5s\""]);
     assert!(settings(&even.replace("100s", "101s")).is_ok());
 }
 
 #[test]
 fn a_sink_must_be_defined() {
     let undefined = problem(&format!("queues.q.sink = \"oud\"\n{SINK}"));
-    assert_says(&undefined, &["queues.q.sink", "\"oud\"", "did you mean \"out\"?"]);
-    assert_says(&problem("queues.q.sink = \"out\""), &["add a table [sinks.out]"]);
-    assert_says(&problem(&format!("[queues.q]\nbatch = 1\n{SINK}")), &["queues.q has no sink", "\"out\""]);
+    assert_contains(&undefined, &["queues.q.sink", "\"oud\"", "did you mean \"out\"?"]);
+    assert_contains(&problem("queues.q.sink = \"out\""), &["add a table [sinks.out]"]);
+    assert_contains(
+        &problem(&format!("[queues.q]\nbatch = 1\n{SINK}")),
+        &["queues.q has no sink", "\"out\""],
+    );
 }
 
 #[test]
 fn a_sinks_table_is_read_by_its_type() {
-    assert_says(&problem("sinks.x.path = \"p\""), &["sinks.x has no type", "\"file\""]);
-    assert_says(&problem("sinks.x.type = \"fil\""), &["sinks.x.type", "did you mean \"file\"?"]);
-    assert_says(&problem("[sinks.x]\ntype = \"file\""), &["sinks.x", "no path"]);
+    assert_contains(&problem("sinks.x.path = \"p\""), &["sinks.x has no type", "\"file\""]);
+    assert_contains(&problem("sinks.x.type = \"fil\""), &["sinks.x.type", "did you mean \"file\"?"]);
+    assert_contains(&problem("[sinks.x]\ntype = \"file\""), &["sinks.x", "no path"]);
     let unknown = problem("[sinks.x]\ntype = \"file\"\npath = \"p\"\npaht = \"q\"");
-    assert_says(&unknown, &["sinks.x.paht", "did you mean \"path\"?"]);
-    assert_says(&problem("[sinks.x]\ntype = \"null\"\nenvelope = \"rwa\""), &["sinks.x.envelope", "\"raw\""]);
-    assert_says(&problem("[sinks.x]\ntype = \"file\"\npath = 3"), &["sinks.x", "a number", "path string"]);
+    assert_contains(&unknown, &["sinks.x.paht", "did you mean \"path\"?"]);
+    assert_contains(
+        &problem("[sinks.x]\ntype = \"null\"\nenvelope = \"rwa\""),
+        &["sinks.x.envelope", "\"raw\""],
+    );
+    assert_contains(
+        &problem("[sinks.x]\ntype = \"file\"\npath = 3"),
+        &["sinks.x", "a number", "path string"],
+    );
 }
 
 #[test]
@@ -211,7 +220,7 @@ fn an_unknown_variable_for_a_sink_only_warns() {
     let settings = loaded.validate().unwrap();
     assert_eq!(settings.sinks["out"].config.kind(), "file");
     assert_eq!(loaded.warnings.len(), 1, "{:?}", loaded.warnings);
-    assert_says(&loaded.warnings[0], &["OUTBOX_SINKS__OUT__COLOUR", "ignored"]);
+    assert_contains(&loaded.warnings[0], &["OUTBOX_SINKS__OUT__COLOUR", "ignored"]);
     assert!(!loaded.warnings[0].contains("12345"));
 }
 
@@ -226,27 +235,27 @@ fn numbers_have_their_bounds() {
         ("retry = { jitter = 1.5 }", ["queues.q.retry.jitter", "0 to 1"]),
         ("retry = { initial = \"5h\" }", ["queues.q.retry.max", "retry.initial"]),
     ] {
-        assert_says(&problem(&format!("[queues.q]\nsink = \"out\"\n{line}\n{SINK}")), &words);
+        assert_contains(&problem(&format!("[queues.q]\nsink = \"out\"\n{line}\n{SINK}")), &words);
     }
-    assert_says(&problem("sweeper.interval = \"0s\""), &["sweeper.interval"]);
+    assert_contains(&problem("sweeper.interval = \"0s\""), &["sweeper.interval"]);
 }
 
 #[test]
 fn a_template_may_only_name_fields_of_the_event() {
     let text = format!("[queues.q]\nsink = \"out\"\ndestination = \"{{{{ agregate_type }}}}\"\n{SINK}");
-    assert_says(&problem(&text), &["queues.q.destination", "agregate_type", "aggregate_type"]);
+    assert_contains(&problem(&text), &["queues.q.destination", "agregate_type", "aggregate_type"]);
 }
 
 #[test]
-fn the_store_is_told_by_its_url() {
-    assert_says(&problem("store.url = \"mysql://h/db\""), &["store.url", "sqlite://PATH", "postgres://"]);
-    assert_says(&problem("store.url = \"hunter2\""), &["store.url"]);
+fn the_url_selects_the_engine() {
+    assert_contains(&problem("store.url = \"mysql://h/db\""), &["store.url", "sqlite://PATH", "postgres://"]);
+    assert_contains(&problem("store.url = \"hunter2\""), &["store.url"]);
     assert!(!problem("store.url = \"hunter2\"").contains("hunter2"));
-    assert_says(&problem("store.url = \"sqlite://x.db?cache=shared\""), &["store.url", "cache=shared"]);
-    assert_says(&problem("store.url = \"postgres://u:hunter2@h:port/db\""), &["store.url", "port"]);
+    assert_contains(&problem("store.url = \"sqlite://x.db?cache=shared\""), &["store.url", "cache=shared"]);
+    assert_contains(&problem("store.url = \"postgres://u:hunter2@h:port/db\""), &["store.url", "port"]);
     let mixed = problem("[store]\nurl = \"postgres:///db\"\n[store.sqlite]\nsynchronous = \"full\"");
-    assert_says(&mixed, &["[store.sqlite]", "postgres:///db", "remove the table"]);
-    assert_says(
+    assert_contains(&mixed, &["[store.sqlite]", "postgres:///db", "remove the table"]);
+    assert_contains(
         &problem("[store.postgres]\nschema = \"app\""),
         &["[store.postgres]", "sqlite://outbox.db", "default"],
     );
@@ -263,7 +272,7 @@ fn listen_is_an_address_or_off() {
         assert!(settings(&format!("http.listen = \"{good}\"")).is_ok(), "{good}");
     }
     for bad in ["9464", ":9464", "localhost", "h:99999"] {
-        assert_says(&problem(&format!("http.listen = \"{bad}\"")), &["http.listen", "\"off\""]);
+        assert_contains(&problem(&format!("http.listen = \"{bad}\"")), &["http.listen", "\"off\""]);
     }
 }
 
@@ -281,8 +290,8 @@ fn secrets_come_from_files_and_are_shown_nowhere() {
     assert!(!shown.contains("hunter2") && !format!("{settings:?}").contains("hunter2"), "{shown}");
 
     let both = format!("[store]\nurl = \"sqlite://x.db\"\nurl_file = \"{path}\"");
-    assert_says(&problem(&both), &["store.url_file", "both set"]);
-    assert_says(
+    assert_contains(&problem(&both), &["store.url_file", "both set"]);
+    assert_contains(
         &problem("store.url_file = \"/no/such/file\""),
         &["store.url_file", "/no/such/file", "cannot be read"],
     );
@@ -299,5 +308,5 @@ fn a_variable_takes_the_place_of_the_files_secret_file() {
 #[test]
 fn a_missing_file_that_was_asked_for_is_an_error() {
     let error = load(Some("/no/such/outbox.toml".as_ref()), std::iter::empty(), &[]).unwrap_err();
-    assert_says(&error.problems[0], &["/no/such/outbox.toml", "--config"]);
+    assert_contains(&error.problems[0], &["/no/such/outbox.toml", "--config"]);
 }

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::availability::bound_sink::BoundSink;
-use crate::health::{Health, REMIND_EVERY};
+use crate::health::{Health, LOG_REPEAT_INTERVAL};
 use crate::route::DestinationTemplate;
 use crate::settings::ResolvedQueue;
 
@@ -25,7 +25,7 @@ pub(crate) struct Shared {
     /// Cancelled when shutdown begins. No new claims start after that.
     pub(crate) stop: CancellationToken,
     /// Cancelled near the end of the grace period. Unfinished sends are abandoned to leave time for settling.
-    pub(crate) cut: CancellationToken,
+    pub(crate) abort: CancellationToken,
 }
 
 /// The settings and runtime state of one queue.
@@ -33,8 +33,8 @@ pub(crate) struct Queue {
     pub(crate) settings: ResolvedQueue,
     pub(crate) template: Option<DestinationTemplate>,
     pub(crate) sink: Arc<BoundSink>,
-    pub(crate) tally: Tally,
-    pub(crate) snoozed: Mutex<Snoozed>,
+    pub(crate) counts: DeliveryCounts,
+    pub(crate) snooze_log: Mutex<SnoozeLog>,
 }
 
 impl Queue {
@@ -57,7 +57,13 @@ impl Queue {
             .map(DestinationTemplate::parse)
             .transpose()
             .map_err(|error| format!("queues.{name}.destination: {error}"))?;
-        Ok(Arc::new(Self { settings, template, sink, tally: Tally::default(), snoozed: Mutex::default() }))
+        Ok(Arc::new(Self {
+            settings,
+            template,
+            sink,
+            counts: DeliveryCounts::default(),
+            snooze_log: Mutex::default(),
+        }))
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -67,12 +73,12 @@ impl Queue {
 
 /// The number of events that a queue has delivered and dead-lettered since the last heartbeat.
 #[derive(Debug, Default)]
-pub(crate) struct Tally {
+pub(crate) struct DeliveryCounts {
     delivered: AtomicU64,
     failed: AtomicU64,
 }
 
-impl Tally {
+impl DeliveryCounts {
     pub(crate) fn add(&self, delivered: u64, failed: u64) {
         self.delivered.fetch_add(delivered, Ordering::Relaxed);
         self.failed.fetch_add(failed, Ordering::Relaxed);
@@ -85,20 +91,20 @@ impl Tally {
 
 /// Limits the warning about snoozed events to one per minute.
 #[derive(Debug, Default)]
-pub(crate) struct Snoozed {
-    said: Option<Instant>,
-    since_then: usize,
+pub(crate) struct SnoozeLog {
+    logged_at: Option<Instant>,
+    unlogged: usize,
 }
 
-impl Snoozed {
+impl SnoozeLog {
     /// Counts snoozed events. If a warning is due, returns the count since the last warning.
     pub(crate) fn add(&mut self, events: usize) -> Option<usize> {
-        self.since_then += events;
-        if self.said.is_some_and(|said| said.elapsed() < REMIND_EVERY) {
+        self.unlogged += events;
+        if self.logged_at.is_some_and(|logged_at| logged_at.elapsed() < LOG_REPEAT_INTERVAL) {
             return None;
         }
-        self.said = Some(Instant::now());
-        Some(std::mem::take(&mut self.since_then))
+        self.logged_at = Some(Instant::now());
+        Some(std::mem::take(&mut self.unlogged))
     }
 }
 
@@ -107,10 +113,10 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn snoozed_events_are_told_once_a_minute() {
-        let mut snoozed = Snoozed::default();
-        assert_eq!([snoozed.add(2), snoozed.add(3), snoozed.add(4)], [Some(2), None, None]);
-        tokio::time::advance(REMIND_EVERY).await;
-        assert_eq!(snoozed.add(1), Some(8));
+    async fn snoozed_events_are_logged_once_a_minute() {
+        let mut snooze_log = SnoozeLog::default();
+        assert_eq!([snooze_log.add(2), snooze_log.add(3), snooze_log.add(4)], [Some(2), None, None]);
+        tokio::time::advance(LOG_REPEAT_INTERVAL).await;
+        assert_eq!(snooze_log.add(1), Some(8));
     }
 }

@@ -12,7 +12,7 @@ use outbox_store::OnFailed;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::fixture::{AT_MOST, Fixture, until};
+use crate::fixture::{Fixture, TIMEOUT, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn poison_ends_failed_and_the_others_are_delivered() {
@@ -62,7 +62,7 @@ async fn a_retried_row_holds_its_key_until_it_is_delivered() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_outage_charges_nothing_and_heals_by_itself() {
+async fn an_outage_uses_no_attempts_and_delivery_resumes() {
     let fixture = Fixture::new(|_| Reply::Refuse("down".into())).await;
     for key in ["a", "b", "c"] {
         fixture.insert("default", key, "1").await;
@@ -72,7 +72,7 @@ async fn an_outage_charges_nothing_and_heals_by_itself() {
     let shutdown = CancellationToken::new();
     let run = tokio::spawn(relay.run(shutdown.clone()));
     // Wait for the batch that opens the breaker and for at least two probes.
-    assert!(fixture.controller.wait_for(AT_MOST, |recorded| recorded.len() >= 9).await);
+    assert!(fixture.controller.wait_for(TIMEOUT, |recorded| recorded.len() >= 9).await);
     assert!(!health.snapshot().is_ready());
     fixture.controller.set_script(|_| Reply::Ack);
     fixture.until_count("status = 'PUBLISHED' AND retry_count = 0 AND lost_count = 0", 3).await;
@@ -91,7 +91,7 @@ async fn a_drain_says_that_a_sink_is_down() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_silent_sink_is_given_up_at_the_deadline_and_the_rows_are_released() {
+async fn an_unresponsive_sink_times_out_and_its_events_are_requeued() {
     let mut fixture = Fixture::new(|_| Reply::Ignore).await;
     fixture.publish_timeout(Duration::from_millis(300));
     fixture.insert("default", "a", "1").await;
@@ -102,7 +102,7 @@ async fn a_silent_sink_is_given_up_at_the_deadline_and_the_rows_are_released() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_that_the_sink_keeps_silent_about_does_not_pass_for_an_outage() {
+async fn timeouts_on_one_key_are_not_an_outage() {
     let mut fixture = Fixture::new(|delivery| match delivery.aggregate_id.as_str() {
         "silent" => Reply::Ignore,
         _ => Reply::Ack,
@@ -122,7 +122,7 @@ async fn a_key_that_the_sink_keeps_silent_about_does_not_pass_for_an_outage() {
 /// The first timeout does not count as an attempt, because a slow response or a lost connection may explain
 /// it.
 #[tokio::test(flavor = "multi_thread")]
-async fn only_the_second_silence_among_others_that_pass_uses_up_an_attempt() {
+async fn only_a_repeated_timeout_counts_as_an_attempt() {
     let mut fixture = Fixture::new(|delivery| match delivery.aggregate_id.as_str() {
         "silent" => Reply::Ignore,
         _ => Reply::Ack,
@@ -146,7 +146,7 @@ async fn only_the_second_silence_among_others_that_pass_uses_up_an_attempt() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_silent_place_keeps_no_other_waiting() {
+async fn an_unresponsive_destination_does_not_block_others() {
     let is_dead = |delivery: &Delivery| delivery.destination.as_deref() == Some("dead");
     let mut fixture =
         Fixture::new(move |delivery| if is_dead(delivery) { Reply::Hold } else { Reply::Ack }).await;
@@ -175,13 +175,13 @@ async fn a_silent_place_keeps_no_other_waiting() {
 
 /// New events for the unresponsive destination keep arriving, so every batch could stall on it.
 #[tokio::test(flavor = "multi_thread")]
-async fn steady_traffic_to_a_silent_place_keeps_no_other_waiting() {
+async fn steady_traffic_to_an_unresponsive_destination_does_not_block_others() {
     let is_dead = |delivery: &Delivery| delivery.destination.as_deref() == Some("dead");
     let mut fixture =
         Fixture::new(move |delivery| if is_dead(delivery) { Reply::Hold } else { Reply::Ack }).await;
     // Make sure that no send times out during the test.
-    fixture.settings("default").lease = AT_MOST * 4;
-    fixture.publish_timeout(AT_MOST * 3);
+    fixture.settings("default").lease = TIMEOUT * 4;
+    fixture.publish_timeout(TIMEOUT * 3);
     let (shutdown, run) = fixture.start();
     for n in 0..100 {
         let destination = if n % 2 == 0 { "dead" } else { "good" };
@@ -207,7 +207,7 @@ async fn one_sinks_outage_leaves_another_queue_alone() {
         fixture.insert("default", "a", "1").await;
     }
     let (shutdown, run) = fixture.start();
-    assert!(fixture.controller.wait_for(AT_MOST, |recorded| !recorded.is_empty()).await);
+    assert!(fixture.controller.wait_for(TIMEOUT, |recorded| !recorded.is_empty()).await);
     for _ in 0..50 {
         fixture.insert("other", "a", "1").await;
     }
@@ -221,10 +221,10 @@ async fn one_sinks_outage_leaves_another_queue_alone() {
 }
 
 /// A sink that calls a function for each message.
-struct With(fn(&Message<'_>) -> Answer);
+struct FnSink(fn(&Message<'_>) -> Answer);
 
 #[async_trait]
-impl Sink for With {
+impl Sink for FnSink {
     fn kind(&self) -> &'static str {
         "test"
     }
@@ -246,14 +246,14 @@ impl Sink for With {
 
 /// A sink that is unreachable until the test enables it. It counts connectivity checks and batches.
 #[derive(Default)]
-struct Away {
-    is_there: AtomicBool,
-    looks: AtomicU32,
+struct UnreachableSink {
+    is_reachable: AtomicBool,
+    checks: AtomicU32,
     batches: AtomicU32,
 }
 
 #[async_trait]
-impl Sink for Away {
+impl Sink for UnreachableSink {
     fn kind(&self) -> &'static str {
         "test"
     }
@@ -264,7 +264,7 @@ impl Sink for Away {
 
     async fn publish(&self, batch: &[Message<'_>], _deadline: Instant) -> Vec<Answer> {
         self.batches.fetch_add(1, Ordering::Relaxed);
-        let answer = match self.is_there.load(Ordering::Relaxed) {
+        let answer = match self.is_reachable.load(Ordering::Relaxed) {
             true => Answer::Acked { receipt: None },
             false => Answer::refused(Cause::Sink, "unreachable"),
         };
@@ -276,8 +276,8 @@ impl Sink for Away {
     }
 
     async fn reach(&self, _deadline: Instant) -> Result<(), String> {
-        self.looks.fetch_add(1, Ordering::Relaxed);
-        if self.is_there.load(Ordering::Relaxed) { Ok(()) } else { Err("still unreachable".to_owned()) }
+        self.checks.fetch_add(1, Ordering::Relaxed);
+        if self.is_reachable.load(Ordering::Relaxed) { Ok(()) } else { Err("still unreachable".to_owned()) }
     }
 
     async fn close(&self) {}
@@ -286,7 +286,7 @@ impl Sink for Away {
 #[tokio::test(flavor = "multi_thread")]
 async fn no_event_is_claimed_while_a_sink_cannot_be_reached() {
     let mut fixture = Fixture::new(|_| Reply::Ack).await;
-    let sink = Arc::new(Away::default());
+    let sink = Arc::new(UnreachableSink::default());
     fixture.sinks.insert("default".into(), Arc::clone(&sink) as Arc<dyn Sink>);
     for key in ["a", "a", "b"] {
         fixture.insert("default", key, "1").await;
@@ -295,7 +295,7 @@ async fn no_event_is_claimed_while_a_sink_cannot_be_reached() {
     let health = relay.health();
     let shutdown = CancellationToken::new();
     let run = tokio::spawn(relay.run(shutdown.clone()));
-    until("five connectivity checks", async || sink.looks.load(Ordering::Relaxed) >= 5).await;
+    until("five connectivity checks", async || sink.checks.load(Ordering::Relaxed) >= 5).await;
     assert_eq!(
         sink.batches.load(Ordering::Relaxed),
         1,
@@ -303,7 +303,7 @@ async fn no_event_is_claimed_while_a_sink_cannot_be_reached() {
     );
     fixture.until_count("status = 'PENDING'", 3).await;
     assert_eq!(health.snapshot().sinks["default"].detail, "still unreachable");
-    sink.is_there.store(true, Ordering::Relaxed);
+    sink.is_reachable.store(true, Ordering::Relaxed);
     fixture.until_count("status = 'PUBLISHED' AND retry_count = 0 AND lost_count = 0", 3).await;
     shutdown.cancel();
     run.await.unwrap().unwrap();
@@ -312,11 +312,11 @@ async fn no_event_is_claimed_while_a_sink_cannot_be_reached() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_sink_that_panics_takes_the_relay_down_loudly() {
     let mut fixture = Fixture::new(|_| Reply::Ack).await;
-    fixture.sinks.insert("other".into(), Arc::new(With(|_| panic!("on purpose"))));
+    fixture.sinks.insert("other".into(), Arc::new(FnSink(|_| panic!("on purpose"))));
     fixture.add_queue("other");
     fixture.insert_to("other", "a", Some("topic")).await;
     let (_shutdown, run) = fixture.start();
-    let error = tokio::time::timeout(AT_MOST, run).await.unwrap().unwrap().unwrap_err();
+    let error = tokio::time::timeout(TIMEOUT, run).await.unwrap().unwrap().unwrap_err();
     let error = format!("{error:#}");
     assert!(error.contains("queue other failed") && error.contains("on purpose"), "{error}");
 }
@@ -325,7 +325,7 @@ async fn a_sink_that_panics_takes_the_relay_down_loudly() {
 async fn a_row_without_a_destination_is_failed_with_what_to_do() {
     for (on_failed, published) in [(OnFailed::Skip, 2), (OnFailed::Block, 1)] {
         let mut fixture = Fixture::new(|_| Reply::Ack).await;
-        fixture.sinks.insert("default".into(), Arc::new(With(|_| Answer::Acked { receipt: None })));
+        fixture.sinks.insert("default".into(), Arc::new(FnSink(|_| Answer::Acked { receipt: None })));
         fixture.settings("default").on_failed = on_failed;
         fixture.insert_to("default", "a", None).await;
         fixture.insert_to("default", "a", Some("topic")).await;

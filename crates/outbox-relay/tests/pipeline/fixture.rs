@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 /// A timeout that only a failing test reaches.
-pub(crate) const AT_MOST: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The database, sinks and relay settings of one test.
 pub(crate) struct Fixture {
@@ -40,14 +40,14 @@ impl Fixture {
         let options = SqliteOptions { create: true, ..SqliteOptions::new(&path, "r1") };
         let store: Arc<dyn Store> = Arc::new(SqliteStore::open(options).await.unwrap());
         store.migrate().await.unwrap();
-        let options = SqliteConnectOptions::new().filename(&path).busy_timeout(AT_MOST);
+        let options = SqliteConnectOptions::new().filename(&path).busy_timeout(TIMEOUT);
         let pool = SqlitePoolOptions::new().max_connections(1).connect_with(options).await.unwrap();
         let mut fixture = Self {
             store,
             controller: Controller::bind(script).await.unwrap(),
             queues: Vec::new(),
             sinks: BTreeMap::new(),
-            grace: AT_MOST,
+            grace: TIMEOUT,
             pool,
             _directory: directory,
         };
@@ -153,5 +153,5 @@ pub(crate) async fn until(what: &str, condition: impl AsyncFn() -> bool) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(AT_MOST, wait).await.unwrap_or_else(|_| panic!("timed out waiting for: {what}"));
+    tokio::time::timeout(TIMEOUT, wait).await.unwrap_or_else(|_| panic!("timed out waiting for: {what}"));
 }

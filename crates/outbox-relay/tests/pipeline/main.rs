@@ -7,7 +7,7 @@ mod sweeps;
 use std::collections::HashMap;
 use std::time::Duration;
 
-use fixture::{AT_MOST, Fixture};
+use fixture::{Fixture, TIMEOUT};
 use outbox_sinks::scripted::Reply;
 use tokio_util::sync::CancellationToken;
 
@@ -38,7 +38,7 @@ async fn a_row_inserted_while_the_relay_is_idle_is_delivered() {
     let (shutdown, run) = fixture.start();
     for seq in 1..=3 {
         fixture.insert("default", "a", "1").await;
-        assert!(fixture.controller.wait_for(AT_MOST, |recorded| recorded.len() == seq).await);
+        assert!(fixture.controller.wait_for(TIMEOUT, |recorded| recorded.len() == seq).await);
     }
     shutdown.cancel();
     run.await.unwrap().unwrap();
@@ -50,7 +50,7 @@ async fn a_batch_in_flight_is_settled_at_shutdown() {
     let fixture = Fixture::new(|_| Reply::Hold).await;
     fixture.insert("default", "a", "1").await;
     let (shutdown, run) = fixture.start();
-    assert!(fixture.controller.wait_for(AT_MOST, |recorded| recorded.len() == 1).await);
+    assert!(fixture.controller.wait_for(TIMEOUT, |recorded| recorded.len() == 1).await);
     shutdown.cancel();
     assert_eq!(fixture.controller.answer_held(|_| Some(Reply::Ack)), 1);
     run.await.unwrap().unwrap();
@@ -65,7 +65,7 @@ async fn what_cannot_be_published_before_the_grace_period_ends_is_released() {
     fixture.insert("default", "a", "1").await;
     fixture.insert("default", "a", "2").await;
     let (shutdown, run) = fixture.start();
-    assert!(fixture.controller.wait_for(AT_MOST, |recorded| recorded.len() == 1).await);
+    assert!(fixture.controller.wait_for(TIMEOUT, |recorded| recorded.len() == 1).await);
     let asked = std::time::Instant::now();
     shutdown.cancel();
     run.await.unwrap().unwrap();
@@ -83,7 +83,7 @@ async fn what_was_accepted_when_the_grace_period_ends_is_not_sent_again() {
         fixture.insert("default", key, "1").await;
     }
     let (shutdown, run) = fixture.start();
-    assert!(fixture.controller.wait_for(AT_MOST, |recorded| recorded.len() == 4).await);
+    assert!(fixture.controller.wait_for(TIMEOUT, |recorded| recorded.len() == 4).await);
     shutdown.cancel();
     run.await.unwrap().unwrap();
     assert_eq!(fixture.count("status = 'PUBLISHED' AND aggregate_id <> 'slow'").await, 3);
@@ -105,7 +105,7 @@ async fn a_paused_queue_is_left_alone_by_a_drain() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn health_tells_live_and_ready() {
+async fn health_reports_liveness_and_readiness() {
     let fixture = Fixture::new(|_| Reply::Ack).await;
     let relay = fixture.relay();
     let health = relay.health();

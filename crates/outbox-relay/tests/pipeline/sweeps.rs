@@ -59,7 +59,7 @@ async fn a_claim_that_is_alive_is_left_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn delivered_rows_go_when_their_time_is_over() {
+async fn retention_deletes_delivered_events() {
     let mut fixture = Fixture::new(|_| Reply::Ack).await;
     fixture.settings("default").keep_for = Duration::ZERO;
     fixture.insert("default", "a", "1").await;

@@ -7,8 +7,8 @@ use outbox_sinks::classify::Classifier;
 use parking_lot::Mutex;
 
 use super::breaker::Breaker;
-use super::destination_breaker::Closures;
-use super::send_latency::SendTimes;
+use super::destination_breaker::DestinationBreakers;
+use super::send_latency::SendLatency;
 use crate::settings::EnvelopeFormat;
 
 /// A sink and the state shared by all queues that use it.
@@ -17,13 +17,13 @@ pub(crate) struct BoundSink {
     pub(crate) sink: Arc<dyn Sink>,
     pub(crate) envelope: EnvelopeFormat,
     pub(crate) breaker: Arc<Breaker>,
-    pub(crate) learned: Mutex<Learned>,
-    pub(crate) sends: Mutex<SendTimes>,
+    pub(crate) failures: Mutex<FailureState>,
+    pub(crate) latency: Mutex<SendLatency>,
 }
 
 /// The failure history of a sink's events and destinations.
 #[derive(Debug, Default)]
-pub(crate) struct Learned {
+pub(crate) struct FailureState {
     pub(crate) classifier: Classifier,
-    pub(crate) closures: Closures,
+    pub(crate) destinations: DestinationBreakers,
 }

@@ -12,18 +12,18 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 /// The backoff between probes, unless the sink requests a longer delay.
-const PROBES: ExponentialBackoff =
+const PROBE_BACKOFF: ExponentialBackoff =
     ExponentialBackoff { first: Duration::from_millis(100), longest: Duration::from_secs(15) };
 
 /// The backoff between connectivity checks. Its limit is lower because these checks send no events.
-const LOOKS: ExponentialBackoff =
+const CONNECTIVITY_BACKOFF: ExponentialBackoff =
     ExponentialBackoff { first: Duration::from_millis(100), longest: Duration::from_secs(5) };
 
 /// How long the queue that sent the last probe waits, so that another queue can send the next one.
-const TURN: Duration = Duration::from_millis(50);
+const PROBE_YIELD_DELAY: Duration = Duration::from_millis(50);
 
 /// The longest delay that a sink can request, for example with `Retry-After`.
-const LONGEST_WISH: Duration = Duration::from_secs(60 * 60);
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(60 * 60);
 
 /// The availability of a sink, according to the results of one batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -96,7 +96,7 @@ impl Breaker {
     }
 
     /// Returns the time until the next probe, or `None` if the breaker is closed.
-    pub(crate) fn next_try(&self) -> Option<Duration> {
+    pub(crate) fn next_probe(&self) -> Option<Duration> {
         match *self.state.borrow() {
             State::Closed => None,
             State::Open { until, .. } => Some(until.saturating_duration_since(Instant::now())),
@@ -120,9 +120,9 @@ impl Breaker {
             match state {
                 State::Closed => return Permit { breaker: Arc::clone(self), probe: false },
                 State::Open { until, .. } if until <= Instant::now() => {
-                    if !has_yielded && self.is_anothers_turn(queue) {
+                    if !has_yielded && self.should_yield(queue) {
                         has_yielded = true;
-                        tokio::time::sleep(TURN).await;
+                        tokio::time::sleep(PROBE_YIELD_DELAY).await;
                         continue;
                     }
                     if self.begin_probe() {
@@ -144,7 +144,7 @@ impl Breaker {
         }
     }
 
-    fn is_anothers_turn(&self, queue: &str) -> bool {
+    fn should_yield(&self, queue: &str) -> bool {
         let turns = self.turns.lock();
         turns.0 == queue && turns.1 > 1
     }
@@ -160,7 +160,7 @@ impl Breaker {
     }
 
     /// Updates the state with a batch's result. `jitter` is a random number from 0 to 1.
-    fn report(&self, probe: bool, health: &SinkHealth, spread: f64) -> Change {
+    fn report(&self, probe: bool, health: &SinkHealth, jitter: f64) -> Change {
         let mut change = Change::None;
         self.state.send_if_modified(|state| {
             let next = match (health, *state) {
@@ -173,13 +173,13 @@ impl Breaker {
                 }
                 (SinkHealth::Down { retry_after, .. }, State::Closed) => {
                     change = Change::Opened;
-                    let until = next_try(&PROBES, 1, *retry_after, spread);
+                    let until = next_probe_at(&PROBE_BACKOFF, 1, *retry_after, jitter);
                     State::Open { until, failures: 1, reached: false }
                 }
                 (SinkHealth::Down { retry_after, .. }, State::Probing { failures, reached }) if probe => {
                     let failures = failures.saturating_add(1);
-                    let pauses = if reached { &PROBES } else { &LOOKS };
-                    let until = next_try(pauses, failures, *retry_after, spread);
+                    let backoff = if reached { &PROBE_BACKOFF } else { &CONNECTIVITY_BACKOFF };
+                    let until = next_probe_at(backoff, failures, *retry_after, jitter);
                     State::Open { until, failures, reached: false }
                 }
                 (SinkHealth::Unknown, State::Probing { failures, reached }) if probe => {
@@ -201,12 +201,12 @@ impl Permit {
     }
 
     /// Returns whether the holder must check connectivity before it claims events.
-    pub(crate) fn is_for_a_look(&self) -> bool {
+    pub(crate) fn needs_connectivity_check(&self) -> bool {
         self.probe && matches!(*self.breaker.state.borrow(), State::Probing { reached: false, .. })
     }
 
     /// Records a successful connectivity check, which allows a probe to be sent.
-    pub(crate) fn reached(&self) {
+    pub(crate) fn mark_reachable(&self) {
         self.breaker.state.send_if_modified(|state| {
             if let State::Probing { reached, .. } = state {
                 *reached = true;
@@ -216,9 +216,9 @@ impl Permit {
     }
 
     /// Releases the permit and reports the batch's result to the breaker.
-    pub(crate) fn report(mut self, health: &SinkHealth, spread: f64) -> Change {
+    pub(crate) fn report(mut self, health: &SinkHealth, jitter: f64) -> Change {
         let probe = std::mem::take(&mut self.probe);
-        self.breaker.report(probe, health, spread)
+        self.breaker.report(probe, health, jitter)
     }
 }
 
@@ -231,13 +231,13 @@ impl Drop for Permit {
     }
 }
 
-fn next_try(
-    pauses: &ExponentialBackoff,
+fn next_probe_at(
+    backoff: &ExponentialBackoff,
     failures: u32,
     retry_after: Option<Duration>,
     random: f64,
 ) -> Instant {
-    Instant::now() + pauses.pause(failures, random).max(retry_after.unwrap_or_default().min(LONGEST_WISH))
+    Instant::now() + backoff.pause(failures, random).max(retry_after.unwrap_or_default().min(MAX_RETRY_AFTER))
 }
 
 #[cfg(test)]
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn probes_come_one_at_a_time_and_ever_more_rarely() {
+    async fn probes_run_one_at_a_time_with_exponential_backoff() {
         let waits = async |is_reached: bool| {
             let breaker = Breaker::new();
             breaker.permit("a").await.report(&down(), 1.0);
@@ -274,7 +274,7 @@ mod tests {
                 let second = tokio::time::timeout(Duration::from_secs(3600), breaker.permit("a")).await;
                 assert!(second.is_err(), "two probes at once");
                 if is_reached {
-                    probe.reached();
+                    probe.mark_reachable();
                 }
                 probe.report(&down(), 1.0);
             }
@@ -285,19 +285,19 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn one_look_is_enough_until_a_probe_fails() {
+    async fn connectivity_is_rechecked_only_after_a_failed_probe() {
         let breaker = Breaker::new();
-        assert!(!breaker.permit("a").await.is_for_a_look(), "nothing is wrong yet");
+        assert!(!breaker.permit("a").await.needs_connectivity_check(), "nothing is wrong yet");
         breaker.permit("a").await.report(&down(), 1.0);
-        let looked = breaker.permit("a").await;
-        assert!(looked.is_for_a_look());
-        looked.reached();
-        assert!(!looked.is_for_a_look());
-        drop(looked);
+        let checked = breaker.permit("a").await;
+        assert!(checked.needs_connectivity_check());
+        checked.mark_reachable();
+        assert!(!checked.needs_connectivity_check());
+        drop(checked);
         let probe = breaker.permit("b").await;
-        assert!(probe.is_probe() && !probe.is_for_a_look(), "the other queue had no events");
+        assert!(probe.is_probe() && !probe.needs_connectivity_check(), "the other queue had no events");
         probe.report(&down(), 1.0);
-        assert!(breaker.permit("a").await.is_for_a_look());
+        assert!(breaker.permit("a").await.needs_connectivity_check());
     }
 
     #[tokio::test(start_paused = true)]
@@ -339,10 +339,10 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_wish_to_be_left_alone_is_a_floor() {
+    async fn retry_after_delays_the_next_probe() {
         let breaker = Breaker::new();
-        let wish = SinkHealth::Down { error: "429".into(), retry_after: Some(Duration::from_secs(30)) };
-        breaker.permit("a").await.report(&wish, 0.5);
+        let throttled = SinkHealth::Down { error: "429".into(), retry_after: Some(Duration::from_secs(30)) };
+        breaker.permit("a").await.report(&throttled, 0.5);
         let began = Instant::now();
         assert!(breaker.permit("a").await.is_probe());
         assert_eq!(began.elapsed().as_secs(), 30);

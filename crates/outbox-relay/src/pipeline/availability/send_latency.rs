@@ -5,8 +5,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The upper bound of the first bucket. Each bound is 20% above the previous one, up to about an hour.
-const SHORTEST: Duration = Duration::from_micros(100);
-const GROWTH: f64 = 1.2;
+const FIRST_BUCKET_BOUND: Duration = Duration::from_micros(100);
+const GROWTH_FACTOR: f64 = 1.2;
 const BUCKETS: usize = 97;
 
 /// Percentiles cover the current and the previous period, that is, the last 30 to 60 minutes.
@@ -16,56 +16,57 @@ type Counts = [u64; BUCKETS];
 
 /// A rolling histogram of the time taken to send a batch.
 #[derive(Debug)]
-pub(crate) struct SendTimes {
-    now: Counts,
-    before: Counts,
+pub(crate) struct SendLatency {
+    current: Counts,
+    previous: Counts,
     /// The start of the current period.
     since: Instant,
 }
 
-impl Default for SendTimes {
+impl Default for SendLatency {
     fn default() -> Self {
-        Self { now: [0; BUCKETS], before: [0; BUCKETS], since: Instant::now() }
+        Self { current: [0; BUCKETS], previous: [0; BUCKETS], since: Instant::now() }
     }
 }
 
-impl SendTimes {
+impl SendLatency {
     pub(crate) fn add(&mut self, took: Duration) {
-        self.turn();
-        let bucket = (0..BUCKETS - 1).find(|bucket| took <= end(*bucket)).unwrap_or(BUCKETS - 1);
-        self.now[bucket] += 1;
+        self.rotate();
+        let bucket = (0..BUCKETS - 1).find(|bucket| took <= upper_bound(*bucket)).unwrap_or(BUCKETS - 1);
+        self.current[bucket] += 1;
     }
 
     /// Returns the p50 and p99 latency, or `None` if there were no recent sends.
-    pub(crate) fn within(&mut self) -> Option<(Duration, Duration)> {
-        self.turn();
-        let counts: Vec<u64> = self.now.iter().zip(&self.before).map(|(now, before)| now + before).collect();
-        let all: u64 = counts.iter().sum();
-        let within = |percent: u64| {
-            let wanted = (all * percent).div_ceil(100);
+    pub(crate) fn percentiles(&mut self) -> Option<(Duration, Duration)> {
+        self.rotate();
+        let counts: Vec<u64> =
+            self.current.iter().zip(&self.previous).map(|(current, previous)| current + previous).collect();
+        let total: u64 = counts.iter().sum();
+        let percentile = |percent: u64| {
+            let wanted = (total * percent).div_ceil(100);
             let mut sum = 0;
             let bucket = counts.iter().position(|count| {
                 sum += count;
                 sum >= wanted
             });
-            end(bucket.unwrap_or(BUCKETS - 1))
+            upper_bound(bucket.unwrap_or(BUCKETS - 1))
         };
-        (all > 0).then(|| (within(50), within(99)))
+        (total > 0).then(|| (percentile(50), percentile(99)))
     }
 
-    fn turn(&mut self) {
+    fn rotate(&mut self) {
         let passed = self.since.elapsed();
         if passed < PERIOD {
             return;
         }
-        self.before = if passed < PERIOD * 2 { self.now } else { [0; BUCKETS] };
-        self.now = [0; BUCKETS];
+        self.previous = if passed < PERIOD * 2 { self.current } else { [0; BUCKETS] };
+        self.current = [0; BUCKETS];
         self.since = Instant::now();
     }
 }
 
-fn end(bucket: usize) -> Duration {
-    SHORTEST.mul_f64(GROWTH.powi(i32::try_from(bucket).unwrap_or(i32::MAX)))
+fn upper_bound(bucket: usize) -> Duration {
+    FIRST_BUCKET_BOUND.mul_f64(GROWTH_FACTOR.powi(i32::try_from(bucket).unwrap_or(i32::MAX)))
 }
 
 #[cfg(test)]
@@ -73,26 +74,29 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn half_and_nearly_all_of_the_last_hour() {
-        let mut times = SendTimes::default();
-        assert_eq!(times.within(), None);
+    async fn p50_and_p99_cover_the_last_two_periods() {
+        let mut times = SendLatency::default();
+        assert_eq!(times.percentiles(), None);
         for milliseconds in 1..=100 {
             times.add(Duration::from_millis(milliseconds));
         }
         let near = |found: Duration, expected: u64| {
             let expected = Duration::from_millis(expected);
-            assert!(found >= expected && found <= expected.mul_f64(GROWTH), "{found:?} for {expected:?}");
+            assert!(
+                found >= expected && found <= expected.mul_f64(GROWTH_FACTOR),
+                "{found:?} for {expected:?}"
+            );
         };
-        let (half, most) = times.within().expect("sends were recorded");
-        near(half, 50);
-        near(most, 99);
+        let (p50, p99) = times.percentiles().expect("sends were recorded");
+        near(p50, 50);
+        near(p99, 99);
 
         tokio::time::advance(PERIOD).await;
         times.add(Duration::from_secs(100_000));
-        let (half, longest) = times.within().expect("the previous period is included");
-        near(half, 51);
-        assert!(longest < Duration::from_secs(1), "one outlier in 101 must not affect p99");
+        let (p50, p99) = times.percentiles().expect("the previous period is included");
+        near(p50, 51);
+        assert!(p99 < Duration::from_secs(1), "one outlier in 101 must not affect p99");
         tokio::time::advance(PERIOD * 2).await;
-        assert_eq!(times.within(), None);
+        assert_eq!(times.percentiles(), None);
     }
 }

@@ -16,7 +16,7 @@ use crate::metrics;
 use crate::settings::ResolvedQueue;
 
 /// Extra time after the deadline, so that the sink can return its own, more specific error.
-const SLACK: Duration = Duration::from_millis(500);
+const DEADLINE_SLACK: Duration = Duration::from_millis(500);
 
 impl BoundSink {
     /// Checks connectivity if the permit requires it. Returns the permit, or `None` if the sink is
@@ -27,14 +27,14 @@ impl BoundSink {
         health: &Health,
         permit: Permit,
     ) -> Option<Permit> {
-        if !permit.is_for_a_look() {
+        if !permit.needs_connectivity_check() {
             return Some(permit);
         }
         // Allow as much time as for publishing a batch.
         let deadline = Instant::now() + queue.publish_timeout;
-        let error = match timeout_at(deadline + SLACK, self.sink.reach(deadline)).await {
+        let error = match timeout_at(deadline + DEADLINE_SLACK, self.sink.reach(deadline)).await {
             Ok(Ok(())) => {
-                permit.reached();
+                permit.mark_reachable();
                 return Some(permit);
             }
             Ok(Err(error)) => error,
@@ -45,11 +45,11 @@ impl BoundSink {
     }
 
     /// Reports the sink's availability to the circuit breaker, and updates the health status and metrics.
-    pub(crate) fn report(&self, queue: &str, health: &Health, permit: Permit, found: &SinkHealth) {
+    pub(crate) fn report(&self, queue: &str, health: &Health, permit: Permit, result: &SinkHealth) {
         let sink = self.name.as_str();
         let is_probe = permit.is_probe();
-        let change = permit.report(found, rand::random());
-        match (change, found) {
+        let change = permit.report(result, rand::random());
+        match (change, result) {
             (Change::Opened, SinkHealth::Down { error, .. }) => {
                 warn!(sink, queue, error, "sink unavailable; circuit breaker open");
                 health.sink_breaker(sink, Some(error.clone()));

@@ -21,15 +21,15 @@ pub(super) struct Delivery {
 
 /// The breaker permit and in-flight slot held by a batch. They are released early if the batch is only
 /// waiting for stalled sends.
-pub(super) struct Turn {
+pub(super) struct BatchPermits {
     pub(super) permit: Permit,
     /// One of the slots that limit the queue's batches in flight.
-    pub(super) place: Option<OwnedSemaphorePermit>,
+    pub(super) slot: Option<OwnedSemaphorePermit>,
 }
 
 impl Delivery {
     /// Creates a delivery for one part of a split claim.
-    pub(super) fn of(&self, claim: Claim) -> Self {
+    pub(super) fn with_claim(&self, claim: Claim) -> Self {
         Self {
             shared: Arc::clone(&self.shared),
             queue: Arc::clone(&self.queue),

@@ -11,13 +11,13 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{trace, warn};
 
-use super::batch::{Delivery, Turn};
-use super::claim_pacing::{IDLE, Idle, PAUSED, SHORTEST};
+use super::batch::{BatchPermits, Delivery};
+use super::claim_pacing::{ClaimPacing, IDLE_POLL_INTERVAL, MIN_DELAY, PAUSED_POLL_INTERVAL};
 use super::deliver::deliver;
 use crate::metrics::QueueMetrics;
 use crate::pipeline::availability::breaker::Permit;
 use crate::pipeline::state::{Queue, Shared};
-use crate::pipeline::store_backoff::Outage;
+use crate::pipeline::store_backoff::StoreBackoff;
 
 /// Two slots allow one batch to be claimed while another is published. More slots slow claims down, because
 /// each claim scans past all rows in flight. In benchmarks, a third slot used 1.3 times the database CPU time
@@ -26,10 +26,10 @@ const MAX_IN_FLIGHT: usize = 2;
 
 /// The maximum number of batches, including stalled ones that have released their slot. A queue's payload
 /// memory is bounded by this number times `batch_bytes`.
-const MAX_WITH_STUCK: usize = 6;
+const MAX_BATCHES: usize = 6;
 
 /// How often the loop reports liveness while it waits for an open circuit breaker.
-const PERMIT_POLL: Duration = Duration::from_secs(5);
+const PERMIT_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How long a queue's loop runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,9 +57,9 @@ pub(crate) struct QueueLoop {
     metrics: Arc<QueueMetrics>,
     claimer: Box<dyn Claimer>,
     in_flight: JoinSet<()>,
-    places: Arc<Semaphore>,
-    idle: Idle,
-    outage: Outage,
+    slots: Arc<Semaphore>,
+    pacing: ClaimPacing,
+    backoff: StoreBackoff,
     mode: Mode,
 }
 
@@ -67,27 +67,27 @@ impl QueueLoop {
     pub(crate) fn new(shared: Arc<Shared>, queue: Arc<Queue>, mode: Mode) -> Self {
         let claimer = shared.store.claimer(Arc::clone(&queue.settings.policy));
         let metrics = Arc::new(QueueMetrics::new(queue.name(), &queue.sink.name));
-        let (in_flight, places) = (JoinSet::new(), Arc::new(Semaphore::new(MAX_IN_FLIGHT)));
-        let (idle, outage) = (Idle::new(), Outage::default());
-        Self { shared, queue, metrics, claimer, in_flight, places, idle, outage, mode }
+        let (in_flight, slots) = (JoinSet::new(), Arc::new(Semaphore::new(MAX_IN_FLIGHT)));
+        let (pacing, backoff) = (ClaimPacing::new(), StoreBackoff::default());
+        Self { shared, queue, metrics, claimer, in_flight, slots, pacing, backoff, mode }
     }
 
     /// Runs the claim loop, and then waits for the batches that are still in flight.
     pub(crate) async fn run(mut self) -> anyhow::Result<QueueEnd> {
         let end = self.claim_and_deliver().await?;
         while self.join_one().await? {}
-        self.shared.health.ended(&loop_name(self.queue.name()));
+        self.shared.health.remove_loop(&loop_name(self.queue.name()));
         Ok(end)
     }
 
     async fn claim_and_deliver(&mut self) -> anyhow::Result<QueueEnd> {
         loop {
-            self.beat();
+            self.record_progress();
             self.reap()?;
             if self.shared.stop.is_cancelled() {
                 return Ok(QueueEnd::Stopped);
             }
-            let Some(place) = self.place().await? else { continue };
+            let Some(slot) = self.acquire_slot().await? else { continue };
             if self.mode == Mode::Once && !self.queue.sink.breaker.is_closed() {
                 if self.in_flight.is_empty() {
                     return Ok(QueueEnd::SinkDown);
@@ -100,61 +100,62 @@ impl QueueLoop {
             let claimed = tokio::select! {
                 biased;
                 claimed = self.claimer.claim() => claimed,
-                () = self.shared.cut.cancelled() => {
+                () = self.shared.abort.cancelled() => {
                     warn!(queue = self.queue.name(), "claim did not finish before shutdown; any claimed events will be requeued when the lease expires");
                     return Ok(QueueEnd::Stopped);
                 }
             };
-            let turn = Turn { permit, place: Some(place) };
-            if let Some(end) = self.act(claimed, began.elapsed(), turn).await? {
+            let permits = BatchPermits { permit, slot: Some(slot) };
+            if let Some(end) = self.handle_claim(claimed, began.elapsed(), permits).await? {
                 return Ok(end);
             }
         }
     }
 
     /// Handles the result of a claim. Returns `Some` if the loop should exit.
-    async fn act(
+    async fn handle_claim(
         &mut self,
         claimed: Result<Claimed, StoreError>,
         took: Duration,
-        turn: Turn,
+        permits: BatchPermits,
     ) -> anyhow::Result<Option<QueueEnd>> {
         if claimed.is_ok() {
-            self.outage.over(&self.shared.health);
+            self.backoff.succeeded(&self.shared.health);
         }
         // If nothing was claimed, release the permits before waiting, so that another queue can probe the
         // sink.
-        let turn = matches!(claimed, Ok(Claimed::Rows(_))).then_some(turn);
-        match (claimed, turn) {
-            (Ok(Claimed::Rows(claim)), Some(turn)) => {
+        let permits = matches!(claimed, Ok(Claimed::Rows(_))).then_some(permits);
+        match (claimed, permits) {
+            (Ok(Claimed::Rows(claim)), Some(permits)) => {
                 let began = Instant::now() - took;
-                let few = !claim.more && claim.events.len() * 2 < self.queue.settings.policy.batch as usize;
-                self.start(claim, took, turn);
-                let gathered = began + self.idle.found(began, few);
-                self.pause_until(gathered).await;
+                let is_small =
+                    !claim.more && claim.events.len() * 2 < self.queue.settings.policy.batch as usize;
+                self.start(claim, took, permits);
+                let next_claim_at = began + self.pacing.after_rows(began, is_small);
+                self.pause_until(next_claim_at).await;
             }
             (Ok(Claimed::Rows(_)), None) => unreachable!("a non-empty claim keeps its permits"),
             (Ok(Claimed::Empty { next_due }), _) => {
                 if self.mode == Mode::Once && next_due.is_none_or(|due| !due.is_zero()) {
                     return self.drained().await;
                 }
-                let pause = self.idle.empty(next_due);
+                let pause = self.pacing.after_empty(next_due);
                 self.wait_for_rows(pause).await;
             }
             (Ok(Claimed::Busy), _) => {
                 trace!(queue = self.queue.name(), "another claimer has the queue's lock");
-                let pause = self.idle.busy();
+                let pause = self.pacing.after_busy();
                 self.pause(pause).await;
             }
             (Ok(Claimed::Held), _) => self.wait_for_settle().await?,
             (Ok(Claimed::Paused), _) if self.mode == Mode::Once => return self.drained().await,
-            (Ok(Claimed::Paused), _) => self.pause(PAUSED).await,
+            (Ok(Claimed::Paused), _) => self.pause(PAUSED_POLL_INTERVAL).await,
             (Err(error), _) => self.wait_for_store(error).await?,
         }
         Ok(None)
     }
 
-    fn start(&mut self, claim: Claim, took: Duration, turn: Turn) {
+    fn start(&mut self, claim: Claim, took: Duration, permits: BatchPermits) {
         self.metrics.claimed(took, claim.events.iter().map(|event| claim.claimed_at - event.created_at));
         let delivery = Delivery {
             shared: Arc::clone(&self.shared),
@@ -163,7 +164,7 @@ impl QueueLoop {
             claim,
             is_drain: self.mode == Mode::Once,
         };
-        self.in_flight.spawn(deliver(delivery, turn));
+        self.in_flight.spawn(deliver(delivery, permits));
     }
 
     /// Ends the drain if no batch is in flight. Otherwise waits for one batch, because it may requeue events.
@@ -176,20 +177,21 @@ impl QueueLoop {
     }
 
     /// Waits for a free in-flight slot. Returns `None` if a batch finishes or shutdown begins first.
-    async fn place(&mut self) -> anyhow::Result<Option<OwnedSemaphorePermit>> {
-        let has_room = self.in_flight.len() < MAX_WITH_STUCK;
+    async fn acquire_slot(&mut self) -> anyhow::Result<Option<OwnedSemaphorePermit>> {
+        let has_room = self.in_flight.len() < MAX_BATCHES;
         let joined = tokio::select! {
             biased;
             () = self.shared.stop.cancelled() => return Ok(None),
-            place = Arc::clone(&self.places).acquire_owned(), if has_room => return Ok(place.ok()),
+            slot = Arc::clone(&self.slots).acquire_owned(), if has_room => return Ok(slot.ok()),
             joined = self.in_flight.join_next(), if !self.in_flight.is_empty() => joined,
         };
-        self.check(joined).map(|()| None)
+        self.propagate_panic(joined).map(|()| None)
     }
 
     async fn permit(&mut self) -> Option<Permit> {
         let permit = async {
-            let permit = timeout(PERMIT_POLL, self.queue.sink.breaker.permit(self.queue.name())).await;
+            let permit =
+                timeout(PERMIT_POLL_INTERVAL, self.queue.sink.breaker.permit(self.queue.name())).await;
             self.queue.sink.check_connectivity(&self.queue.settings, &self.shared.health, permit.ok()?).await
         };
         tokio::select! {
@@ -206,17 +208,17 @@ impl QueueLoop {
             () = self.claimer.wait(at_most) => {}
         }
         // Avoid a busy loop if the store keeps returning immediately.
-        self.pause_until(began + SHORTEST).await;
+        self.pause_until(began + MIN_DELAY).await;
     }
 
     async fn wait_for_settle(&mut self) -> anyhow::Result<()> {
-        let (shortest, claimer) = (self.idle.held(), &mut self.claimer);
+        let (shortest, claimer) = (self.pacing.after_in_flight(), &mut self.claimer);
         // Events also become claimable when another relay settles a batch, or when new keys arrive.
         let more = async {
             sleep(shortest).await;
             // Prefer a notification to polling, because every claim takes the queue lock.
             if claimer.hears_settles() {
-                claimer.wait(IDLE).await;
+                claimer.wait(IDLE_POLL_INTERVAL).await;
             }
         };
         let joined = tokio::select! {
@@ -224,12 +226,12 @@ impl QueueLoop {
             () = self.shared.stop.cancelled() => None,
             () = more => None,
         };
-        self.check(joined)
+        self.propagate_panic(joined)
     }
 
     async fn wait_for_store(&mut self, error: StoreError) -> anyhow::Result<()> {
-        let pause = self.outage.failed(&self.shared.health, self.queue.name(), "claiming", &error);
-        if self.mode == Mode::Once && self.outage.is_hopeless(&error) {
+        let pause = self.backoff.failed(&self.shared.health, self.queue.name(), "claiming", &error);
+        if self.mode == Mode::Once && self.backoff.should_abort_drain(&error) {
             return Err(error).with_context(|| format!("queue {}: cannot claim events", self.queue.name()));
         }
         self.pause(pause).await;
@@ -246,15 +248,15 @@ impl QueueLoop {
     /// Sleeps until `end` if it is in the future. Even a zero-length sleep would wait for the next timer
     /// tick.
     async fn pause_until(&mut self, end: Instant) {
-        let rest = end.saturating_duration_since(Instant::now());
-        if !rest.is_zero() {
-            self.pause(rest).await;
+        let remaining = end.saturating_duration_since(Instant::now());
+        if !remaining.is_zero() {
+            self.pause(remaining).await;
         }
     }
 
     async fn join_one_or_stop(&mut self) -> anyhow::Result<()> {
         tokio::select! {
-            joined = self.in_flight.join_next() => self.check(joined),
+            joined = self.in_flight.join_next() => self.propagate_panic(joined),
             () = self.shared.stop.cancelled() => Ok(()),
         }
     }
@@ -262,18 +264,18 @@ impl QueueLoop {
     async fn join_one(&mut self) -> anyhow::Result<bool> {
         let joined = self.in_flight.join_next().await;
         let is_some = joined.is_some();
-        self.check(joined).map(|()| is_some)
+        self.propagate_panic(joined).map(|()| is_some)
     }
 
     fn reap(&mut self) -> anyhow::Result<()> {
         while let Some(joined) = self.in_flight.try_join_next() {
-            self.check(Some(joined))?;
+            self.propagate_panic(Some(joined))?;
         }
         Ok(())
     }
 
     /// Converts a panic in a delivery task to an error, which stops this loop and then the relay.
-    fn check(&self, joined: Option<Result<(), tokio::task::JoinError>>) -> anyhow::Result<()> {
+    fn propagate_panic(&self, joined: Option<Result<(), tokio::task::JoinError>>) -> anyhow::Result<()> {
         match joined {
             Some(Err(error)) => {
                 Err(error).with_context(|| format!("queue {}: a delivery task failed", self.queue.name()))
@@ -282,11 +284,12 @@ impl QueueLoop {
         }
     }
 
-    fn beat(&self) {
+    fn record_progress(&self) {
         // The slowest iteration waits for the breaker, checks connectivity (in less than a lease) and claims.
         // The same limit covers waiting for a batch that starts to settle just before its lease expires.
-        let allowance = PERMIT_POLL + self.queue.settings.policy.lease + self.shared.store.longest_call();
-        self.shared.health.beat(&loop_name(self.queue.name()), allowance);
+        let allowance =
+            PERMIT_POLL_INTERVAL + self.queue.settings.policy.lease + self.shared.store.longest_call();
+        self.shared.health.record_progress(&loop_name(self.queue.name()), allowance);
     }
 }
 

@@ -14,14 +14,14 @@ use crate::pipeline::availability::breaker::SinkHealth;
 use crate::settings::Backoff;
 
 /// The upper limit for all delays, so that adding one to a database timestamp cannot overflow.
-const LONGEST_DELAY: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+const MAX_DELAY: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// The backoff for an event that failed for a reason that is not known yet.
-const MOMENT: ExponentialBackoff =
+const SNOOZE_BACKOFF: ExponentialBackoff =
     ExponentialBackoff { first: Duration::from_millis(250), longest: Duration::from_secs(60) };
 
 /// The maximum length of the text stored in `last_error` and `receipt`.
-const TEXT_BYTES: usize = 1000;
+const MAX_TEXT_BYTES: usize = 1000;
 
 /// The result of trying to publish one claimed event.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,7 +31,7 @@ pub(crate) enum Outcome {
     /// The event was not sent, for example because an earlier event with its key failed or time ran out.
     NotSent,
     /// The event was not sent, because its destination is unavailable for at least `after`.
-    Waits { after: Duration, error: String },
+    DestinationUnavailable { after: Duration, error: String },
     /// The sink acknowledged the event.
     Accepted { receipt: Option<String> },
     /// The sink rejected the event or did not acknowledge it.
@@ -40,9 +40,9 @@ pub(crate) enum Outcome {
 
 impl Outcome {
     /// Returns the failure class if the send failed.
-    pub(crate) fn fault(&self) -> Option<FailureClass> {
+    pub(crate) fn failure_class(&self) -> Option<FailureClass> {
         match self {
-            Self::Refused(blame) => Some(blame.fault),
+            Self::Refused(failure) => Some(failure.fault),
             _ => None,
         }
     }
@@ -50,49 +50,49 @@ impl Outcome {
 
 /// The queue settings and circuit breaker state that the retry policy depends on.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Circumstances<'a> {
+pub(crate) struct RetryContext<'a> {
     pub(crate) policy: &'a QueuePolicy,
     pub(crate) retry: &'a Backoff,
     /// The time until the next probe, if the sink is unavailable.
     ///
     /// Failed events are snoozed past that probe, so that it uses different events. Otherwise a few invalid
     /// events could keep the breaker open forever.
-    pub(crate) next_try: Option<Duration>,
+    pub(crate) next_probe: Option<Duration>,
     /// Whether this batch was a probe. If the probe failed, the batch's unsent events are snoozed too.
-    pub(crate) was_try: bool,
+    pub(crate) was_probe: bool,
 }
 
 /// Returns one verdict per event, in batch order. `random` must return a number from 0 to 1.
 pub(crate) fn decide(
     events: &[Event],
     outcomes: &[Outcome],
-    circumstances: &Circumstances<'_>,
+    context: &RetryContext<'_>,
     mut random: impl FnMut() -> f64,
 ) -> Vec<Verdict> {
     debug_assert_eq!(events.len(), outcomes.len());
-    let ordered = circumstances.policy.ordering == Ordering::Key;
-    let mut stopped: HashSet<(&str, &str)> = HashSet::new();
+    let ordered = context.policy.ordering == Ordering::Key;
+    let mut blocked: HashSet<(&str, &str)> = HashSet::new();
     let mut verdicts = Vec::with_capacity(events.len());
     for (event, outcome) in events.iter().zip(outcomes) {
         let key = event.key();
-        let behind = ordered && stopped.contains(&key);
+        let is_blocked = ordered && blocked.contains(&key);
         let verdict = match outcome {
-            Outcome::Accepted { receipt } => Verdict::Published { receipt: receipt.as_deref().map(clean) },
-            _ if behind => Verdict::Release,
-            Outcome::NotSent => match circumstances.next_try.filter(|_| circumstances.was_try) {
-                Some(next) => Verdict::Hold { after: aside(next), error: SINK_IS_DOWN.to_owned() },
+            Outcome::Accepted { receipt } => Verdict::Published { receipt: receipt.as_deref().map(sanitize) },
+            _ if is_blocked => Verdict::Release,
+            Outcome::NotSent => match context.next_probe.filter(|_| context.was_probe) {
+                Some(next) => Verdict::Hold { after: after_probe(next), error: SINK_IS_DOWN.to_owned() },
                 None => Verdict::Release,
             },
             // Add up to 20% jitter. Rejected events wait 25% longer, so unsent events become due first and
             // are used for the next probe.
-            Outcome::Waits { after, error } => {
-                Verdict::Hold { after: after.mul_f64(1.0 + random() / 5.0), error: clean(error) }
+            Outcome::DestinationUnavailable { after, error } => {
+                Verdict::Hold { after: after.mul_f64(1.0 + random() / 5.0), error: sanitize(error) }
             }
-            Outcome::Invalid(error) => Verdict::Failed { error: clean(error) },
-            Outcome::Refused(blame) => refused(event, blame, circumstances, random()),
+            Outcome::Invalid(error) => Verdict::Failed { error: sanitize(error) },
+            Outcome::Refused(failure) => failure_verdict(event, failure, context, random()),
         };
-        if ordered && stops_its_key(outcome, circumstances.policy) && !behind {
-            stopped.insert(key);
+        if ordered && blocks_key(outcome, context.policy) && !is_blocked {
+            blocked.insert(key);
         }
         verdicts.push(verdict);
     }
@@ -101,58 +101,62 @@ pub(crate) fn decide(
 
 /// Returns whether later events with the same key must wait. An invalid event blocks them only with
 /// `on_failed = "block"`.
-fn stops_its_key(outcome: &Outcome, policy: &QueuePolicy) -> bool {
+fn blocks_key(outcome: &Outcome, policy: &QueuePolicy) -> bool {
     match outcome {
         Outcome::Accepted { .. } => false,
         Outcome::Invalid(_) => policy.failed_blocks_key(),
-        Outcome::NotSent | Outcome::Waits { .. } | Outcome::Refused(_) => true,
+        Outcome::NotSent | Outcome::DestinationUnavailable { .. } | Outcome::Refused(_) => true,
     }
 }
 
-fn refused(event: &Event, blame: &Failure, circumstances: &Circumstances<'_>, random: f64) -> Verdict {
-    let error = clean(&blame.error);
-    let backoff = circumstances.retry;
+fn failure_verdict(event: &Event, failure: &Failure, context: &RetryContext<'_>, random: f64) -> Verdict {
+    let error = sanitize(&failure.error);
+    let backoff = context.retry;
     // Cap the requested delay, because some receivers send unreasonably large values.
-    let wish = blame.retry_after.unwrap_or_default().min(backoff.max);
-    match blame.fault {
+    let requested_delay = failure.retry_after.unwrap_or_default().min(backoff.max);
+    match failure.fault {
         FailureClass::Message => Verdict::Failed { error },
         FailureClass::Attempt => {
-            let allowed = event.max_retries.unwrap_or(circumstances.policy.max_retries);
+            let allowed = event.max_retries.unwrap_or(context.policy.max_retries);
             if event.retry_count >= allowed {
                 return Verdict::Failed { error };
             }
-            Verdict::Retry { after: delay(backoff, event.retry_count, random, wish), error }
+            Verdict::Retry { after: delay(backoff, event.retry_count, random, requested_delay), error }
         }
-        FailureClass::Place => Verdict::Hold { after: aside(delay(backoff, 0, random, wish)), error },
-        FailureClass::Sink => match circumstances.next_try {
-            Some(next) => {
-                Verdict::Hold { after: aside(next), error: clean(&format!("{SINK_IS_DOWN}: {error}")) }
-            }
+        FailureClass::Place => {
+            Verdict::Hold { after: after_probe(delay(backoff, 0, random, requested_delay)), error }
+        }
+        FailureClass::Sink => match context.next_probe {
+            Some(next) => Verdict::Hold {
+                after: after_probe(next),
+                error: sanitize(&format!("{SINK_IS_DOWN}: {error}")),
+            },
             None => Verdict::Release,
         },
         _ => {
-            let moment = ExponentialBackoff { longest: MOMENT.longest.min(backoff.max), ..MOMENT };
-            let after = moment.pause(blame.doubts, random);
-            Verdict::Hold { after: after.max(wish), error }
+            let snooze =
+                ExponentialBackoff { longest: SNOOZE_BACKOFF.longest.min(backoff.max), ..SNOOZE_BACKOFF };
+            let after = snooze.pause(failure.doubts, random);
+            Verdict::Hold { after: after.max(requested_delay), error }
         }
     }
 }
 
 /// Returns a delay that ends shortly after the next probe starts.
-fn aside(next_try: Duration) -> Duration {
-    next_try.mul_f64(1.25).min(LONGEST_DELAY) + MOMENT.first / 5
+fn after_probe(next_probe: Duration) -> Duration {
+    next_probe.mul_f64(1.25).min(MAX_DELAY) + SNOOZE_BACKOFF.first / 5
 }
 
 /// Returns `initial * factor^retry_count`, capped at `max` and then jittered. The result is at least `floor`.
 fn delay(backoff: &Backoff, retry_count: u32, random: f64, floor: Duration) -> Duration {
-    let longest = backoff.max.min(LONGEST_DELAY).as_secs_f64();
+    let longest = backoff.max.min(MAX_DELAY).as_secs_f64();
     let grown = backoff.initial.as_secs_f64() * backoff.factor.powf(f64::from(retry_count));
     // An invalid factor, or zero times infinity, produces NaN.
     let base = if grown.is_nan() { longest } else { grown.clamp(0.0, longest) };
     let spread = 1.0 + backoff.jitter.clamp(0.0, 1.0) * (random.clamp(0.0, 1.0) * 2.0 - 1.0);
     let spread = if spread.is_nan() { 1.0 } else { spread };
-    let delay = Duration::try_from_secs_f64(base * spread).unwrap_or(LONGEST_DELAY);
-    delay.max(floor).min(LONGEST_DELAY)
+    let delay = Duration::try_from_secs_f64(base * spread).unwrap_or(MAX_DELAY);
+    delay.max(floor).min(MAX_DELAY)
 }
 
 /// Derives the sink's availability from a batch. The sink is down if any failure was classified as a sink
@@ -164,7 +168,7 @@ pub(crate) fn sink_health(outcomes: &[Outcome]) -> SinkHealth {
             (Outcome::Refused(Failure { fault: FailureClass::Sink, error, retry_after, .. }), health) => {
                 match health {
                     SinkHealth::Down { retry_after: longest, .. } => *longest = (*longest).max(*retry_after),
-                    _ => *health = SinkHealth::Down { error: clean(error), retry_after: *retry_after },
+                    _ => *health = SinkHealth::Down { error: sanitize(error), retry_after: *retry_after },
                 }
             }
             // Neither a timeout nor a failure with an unknown cause shows that the sink is up.
@@ -180,8 +184,8 @@ pub(crate) fn sink_health(outcomes: &[Outcome]) -> SinkHealth {
 }
 
 /// Truncates `text` and replaces characters that the database cannot store.
-fn clean(text: &str) -> String {
-    storable(text, TEXT_BYTES).into_owned()
+fn sanitize(text: &str) -> String {
+    storable(text, MAX_TEXT_BYTES).into_owned()
 }
 
 #[cfg(test)]

@@ -14,42 +14,42 @@ fn acked() -> Outcome {
     Outcome::Accepted { receipt: Some("here".into()) }
 }
 
-fn refused(fault: FailureClass) -> Outcome {
-    blamed(fault, 1, None)
+fn failed(fault: FailureClass) -> Outcome {
+    failed_with(fault, 1, None)
 }
 
-fn blamed(fault: FailureClass, doubts: u32, retry_after: Option<u64>) -> Outcome {
-    let mut blame = Failure::new(fault, "why");
-    blame.doubts = doubts;
-    blame.retry_after = retry_after.map(Duration::from_secs);
-    Outcome::Refused(blame)
+fn failed_with(fault: FailureClass, failures: u32, retry_after: Option<u64>) -> Outcome {
+    let mut failure = Failure::new(fault, "why");
+    failure.doubts = failures;
+    failure.retry_after = retry_after.map(Duration::from_secs);
+    Outcome::Refused(failure)
 }
 
 struct Case {
     policy: QueuePolicy,
     retry: Backoff,
-    next_try: Option<Duration>,
-    was_try: bool,
+    next_probe: Option<Duration>,
+    was_probe: bool,
 }
 
 impl Case {
     fn new() -> Self {
         let (policy, retry) = (QueuePolicy::named("default"), Backoff::default());
-        Self { policy, retry, next_try: None, was_try: false }
+        Self { policy, retry, next_probe: None, was_probe: false }
     }
 
     /// Creates a case in which the circuit breaker is open.
-    fn down(was_try: bool) -> Self {
-        Self { next_try: Some(Duration::from_secs(4)), was_try, ..Self::new() }
+    fn down(was_probe: bool) -> Self {
+        Self { next_probe: Some(Duration::from_secs(4)), was_probe, ..Self::new() }
     }
 
     fn decide(&self, rows: &[(Event, Outcome)]) -> Vec<Verdict> {
         let events: Vec<_> = rows.iter().map(|(event, _)| event.clone()).collect();
         let outcomes: Vec<_> = rows.iter().map(|(_, outcome)| outcome.clone()).collect();
-        let Self { policy, retry, next_try, was_try } = self;
-        let circumstances = Circumstances { policy, retry, next_try: *next_try, was_try: *was_try };
+        let Self { policy, retry, next_probe, was_probe } = self;
+        let context = RetryContext { policy, retry, next_probe: *next_probe, was_probe: *was_probe };
         // A random value of 0.5 adds no jitter to retry delays.
-        decide(&events, &outcomes, &circumstances, || 0.5)
+        decide(&events, &outcomes, &context, || 0.5)
     }
 }
 
@@ -74,16 +74,20 @@ fn health(outcomes: &[Outcome]) -> &'static str {
 }
 
 #[test]
-fn each_fault_has_its_price() {
+fn each_outcome_maps_to_its_verdict() {
     let table = [
         (acked(), "P", "up"),
-        (refused(FailureClass::Message), "F", "up"),
-        (refused(FailureClass::Attempt), "R", "up"),
-        (refused(FailureClass::Place), "H", "up"),
-        (refused(FailureClass::Nobody), "H", "unknown"),
-        (refused(FailureClass::Sink), "-", "down"),
+        (failed(FailureClass::Message), "F", "up"),
+        (failed(FailureClass::Attempt), "R", "up"),
+        (failed(FailureClass::Place), "H", "up"),
+        (failed(FailureClass::Nobody), "H", "unknown"),
+        (failed(FailureClass::Sink), "-", "down"),
         (Outcome::NotSent, "-", "unknown"),
-        (Outcome::Waits { after: Duration::from_secs(1), error: "missing".into() }, "H", "unknown"),
+        (
+            Outcome::DestinationUnavailable { after: Duration::from_secs(1), error: "missing".into() },
+            "H",
+            "unknown",
+        ),
         (Outcome::Invalid("bad headers".into()), "F", "unknown"),
     ];
     for (outcome, verdict, sink) in table {
@@ -97,8 +101,8 @@ fn each_fault_has_its_price() {
 }
 
 #[test]
-fn while_the_sink_is_down_each_try_is_made_with_others() {
-    let rows = [(event("a"), refused(FailureClass::Sink)), (event("b"), Outcome::NotSent)];
+fn each_probe_uses_different_events() {
+    let rows = [(event("a"), failed(FailureClass::Sink)), (event("b"), Outcome::NotSent)];
     assert_eq!(letters(&Case::down(false).decide(&rows)), "H-", "the batch that opened the breaker");
     assert_eq!(letters(&Case::down(true).decide(&rows)), "HH");
     for verdict in Case::down(true).decide(&rows) {
@@ -111,37 +115,29 @@ fn while_the_sink_is_down_each_try_is_made_with_others() {
 fn after_a_row_that_was_not_accepted_the_rest_of_its_key_waits() {
     let table = [
         // Columns: keys and outcomes, verdicts in an ordered queue, verdicts in an unordered queue.
-        (vec![("a", refused(FailureClass::Attempt)), ("a", Outcome::NotSent), ("b", acked())], "R-P", "R-P"),
-        (vec![("a", refused(FailureClass::Attempt)), ("a", refused(FailureClass::Attempt))], "R-", "RR"),
+        (vec![("a", failed(FailureClass::Attempt)), ("a", Outcome::NotSent), ("b", acked())], "R-P", "R-P"),
+        (vec![("a", failed(FailureClass::Attempt)), ("a", failed(FailureClass::Attempt))], "R-", "RR"),
         (
-            vec![
-                ("a", refused(FailureClass::Attempt)),
-                ("a", acked()),
-                ("a", refused(FailureClass::Message)),
-            ],
+            vec![("a", failed(FailureClass::Attempt)), ("a", acked()), ("a", failed(FailureClass::Message))],
             "RP-",
             "RPF",
         ),
         (
-            vec![
-                ("a", acked()),
-                ("a", refused(FailureClass::Message)),
-                ("a", refused(FailureClass::Message)),
-            ],
+            vec![("a", acked()), ("a", failed(FailureClass::Message)), ("a", failed(FailureClass::Message))],
             "PF-",
             "PFF",
         ),
         (
             vec![
                 ("a", Outcome::NotSent),
-                ("a", refused(FailureClass::Place)),
-                ("b", refused(FailureClass::Place)),
+                ("a", failed(FailureClass::Place)),
+                ("b", failed(FailureClass::Place)),
             ],
             "--H",
             "-HH",
         ),
         (
-            vec![("a", refused(FailureClass::Sink)), ("a", refused(FailureClass::Attempt)), ("b", acked())],
+            vec![("a", failed(FailureClass::Sink)), ("a", failed(FailureClass::Attempt)), ("b", acked())],
             "--P",
             "-RP",
         ),
@@ -156,7 +152,7 @@ fn after_a_row_that_was_not_accepted_the_rest_of_its_key_waits() {
 }
 
 #[test]
-fn what_cannot_be_sent_holds_its_key_only_where_failed_rows_block() {
+fn an_invalid_event_blocks_its_key_only_with_on_failed_block() {
     let invalid = || Outcome::Invalid("bad headers".into());
     let rows = [(event("a"), invalid()), (event("a"), acked()), (event("a"), invalid())];
     let mut case = Case::new();
@@ -178,7 +174,7 @@ fn a_row_is_tried_once_and_retried_max_retries_times() {
     ];
     for (retry_count, max_retries, verdict) in table {
         let row = Event { retry_count, max_retries, ..event("a") };
-        let decision = Case::new().decide(&[(row, refused(FailureClass::Attempt))]);
+        let decision = Case::new().decide(&[(row, failed(FailureClass::Attempt))]);
         assert_eq!(letters(&decision), verdict, "{retry_count} of {max_retries:?}");
     }
 }
@@ -197,14 +193,14 @@ fn the_backoff_grows_to_its_limit_and_never_overflows() {
     ];
     for backoff in strange {
         for count in [0, 1, 2, 1000, u32::MAX] {
-            assert!(delay(&backoff, count, 1.0, Duration::MAX) <= LONGEST_DELAY);
-            assert!(delay(&backoff, count, f64::NAN, Duration::ZERO) <= LONGEST_DELAY);
+            assert!(delay(&backoff, count, 1.0, Duration::MAX) <= MAX_DELAY);
+            assert!(delay(&backoff, count, f64::NAN, Duration::ZERO) <= MAX_DELAY);
         }
     }
 }
 
 #[test]
-fn jitter_spreads_both_ways_and_a_wish_of_the_sink_is_a_floor() {
+fn jitter_is_symmetric_and_respects_retry_after() {
     let backoff = Backoff::default();
     assert_eq!(delay(&backoff, 0, 0.0, Duration::ZERO), Duration::from_secs(8));
     assert_eq!(delay(&backoff, 0, 1.0, Duration::ZERO), Duration::from_secs(12));
@@ -214,14 +210,14 @@ fn jitter_spreads_both_ways_and_a_wish_of_the_sink_is_a_floor() {
 #[test]
 fn a_hold_waits_for_the_first_delay_however_often_the_row_was_retried() {
     let row = Event { retry_count: 4, ..event("a") };
-    let decision = Case::new().decide(&[(row, refused(FailureClass::Place))]);
+    let decision = Case::new().decide(&[(row, failed(FailureClass::Place))]);
     assert_eq!(decision, [Verdict::Hold { after: Duration::from_millis(12_550), error: "why".into() }]);
 }
 
 #[test]
-fn whom_nobody_blames_waits_a_moment_that_grows() {
-    let millis = |doubts| {
-        let verdicts = Case::new().decide(&[(event("a"), blamed(FailureClass::Nobody, doubts, None))]);
+fn a_failure_of_unknown_cause_is_snoozed_with_backoff() {
+    let millis = |failures| {
+        let verdicts = Case::new().decide(&[(event("a"), failed_with(FailureClass::Nobody, failures, None))]);
         let Verdict::Hold { after, .. } = verdicts[0] else { panic!("{verdicts:?}") };
         after.as_millis()
     };
@@ -229,10 +225,10 @@ fn whom_nobody_blames_waits_a_moment_that_grows() {
 }
 
 #[test]
-fn a_wish_is_a_floor_but_no_longer_than_the_longest_delay() {
+fn retry_after_is_capped_at_the_maximum_delay() {
     for fault in [FailureClass::Attempt, FailureClass::Nobody] {
-        for (wish, expected) in [(600, 600), (31_536_000, 14_400)] {
-            let verdicts = Case::new().decide(&[(event("a"), blamed(fault, 1, Some(wish)))]);
+        for (requested_delay, expected) in [(600, 600), (31_536_000, 14_400)] {
+            let verdicts = Case::new().decide(&[(event("a"), failed_with(fault, 1, Some(requested_delay)))]);
             let (Verdict::Hold { after, .. } | Verdict::Retry { after, .. }) = verdicts[0] else {
                 panic!("{verdicts:?}")
             };
@@ -242,15 +238,15 @@ fn a_wish_is_a_floor_but_no_longer_than_the_longest_delay() {
 }
 
 #[test]
-fn one_message_that_blames_the_sink_is_enough() {
-    let wish = |seconds| blamed(FailureClass::Sink, 1, Some(seconds));
+fn one_sink_failure_marks_the_sink_as_down() {
+    let requested_delay = |seconds| failed_with(FailureClass::Sink, 1, Some(seconds));
     let expected = SinkHealth::Down { error: "why".into(), retry_after: Some(Duration::from_secs(7)) };
-    assert_eq!(sink_health(&[acked(), wish(3), wish(7), acked()]), expected);
+    assert_eq!(sink_health(&[acked(), requested_delay(3), requested_delay(7), acked()]), expected);
 }
 
 #[test]
 fn texts_are_fit_for_a_database() {
-    assert_eq!(clean("a\0b"), "a\u{fffd}b");
-    assert_eq!(clean(&"é".repeat(TEXT_BYTES)).len(), TEXT_BYTES);
-    assert!(clean(&format!("x{}", "é".repeat(TEXT_BYTES))).len() < TEXT_BYTES);
+    assert_eq!(sanitize("a\0b"), "a\u{fffd}b");
+    assert_eq!(sanitize(&"é".repeat(MAX_TEXT_BYTES)).len(), MAX_TEXT_BYTES);
+    assert!(sanitize(&format!("x{}", "é".repeat(MAX_TEXT_BYTES))).len() < MAX_TEXT_BYTES);
 }

@@ -1,18 +1,18 @@
 //! Delivers one claimed batch by running the prepare, publish, decide and settle stages.
 
-use super::batch::{Delivery, Turn};
+use super::batch::{BatchPermits, Delivery};
 use super::encode::unset_empty;
 use super::prepare::prepare;
 use super::publish::{Sent, publish};
 
 /// Publishes a claim and settles each of its rows.
-pub(super) async fn deliver(mut delivery: Delivery, turn: Turn) {
+pub(super) async fn deliver(mut delivery: Delivery, permits: BatchPermits) {
     delivery.claim.events.iter_mut().for_each(unset_empty);
-    let mut turn = Some(turn);
+    let mut permits = Some(permits);
     let prepared = prepare(&delivery.queue, &delivery.claim);
-    let Sent { outcomes, rest } = publish(&delivery, prepared, &mut turn).await;
-    if let Some(rest) = rest {
-        delivery.claim = rest;
+    let Sent { outcomes, remainder } = publish(&delivery, prepared, &mut permits).await;
+    if let Some(remainder) = remainder {
+        delivery.claim = remainder;
     }
-    delivery.conclude(outcomes, turn).await;
+    delivery.finish(outcomes, permits).await;
 }

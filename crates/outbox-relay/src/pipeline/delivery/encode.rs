@@ -18,15 +18,15 @@ use time::{OffsetDateTime, UtcOffset};
 use crate::settings::EnvelopeFormat;
 
 /// The header prefix reserved for the relay.
-const RESERVED: &str = "outbox-";
+const RELAY_PREFIX: &str = "outbox-";
 
 /// The header prefix reserved for CloudEvents attributes.
-const RESERVED_BY_CLOUDEVENTS: &str = "ce-";
+const CLOUDEVENTS_PREFIX: &str = "ce-";
 
 const CONTENT_TYPE: &str = "content-type";
 
 /// The characters to percent-encode in a CloudEvent's `source`, which must be a URI reference.
-const NOT_IN_A_PATH: &AsciiSet = &NON_ALPHANUMERIC
+const PATH_ENCODE_SET: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
     .remove(b'.')
     .remove(b'_')
@@ -76,19 +76,19 @@ pub(crate) fn encode<'a>(
     queue: &'a str,
     event: &'a Event,
 ) -> Result<Encoded<'a>, Unsendable> {
-    let mut own = own_headers(envelope, event)?;
-    let content_type = content_type(event, &mut own);
+    let mut custom = custom_headers(envelope, event)?;
+    let content_type = content_type(event, &mut custom);
     let body = event.payload.bytes().cloned();
     let encoded = match envelope {
-        EnvelopeFormat::Raw => Encoded { headers: raw_headers(queue, event, content_type, own), body },
+        EnvelopeFormat::Raw => Encoded { headers: raw_headers(queue, event, content_type, custom), body },
         EnvelopeFormat::CloudeventsBinary => {
-            Encoded { headers: cloudevents_headers(event, content_type, own), body }
+            Encoded { headers: cloudevents_headers(event, content_type, custom), body }
         }
         EnvelopeFormat::CloudeventsStructured => {
             let document = cloudevents_document(event, content_type.as_deref());
-            let mut headers: Headers<'a> = Vec::with_capacity(1 + own.len());
+            let mut headers: Headers<'a> = Vec::with_capacity(1 + custom.len());
             headers.push((CONTENT_TYPE.into(), "application/cloudevents+json".into()));
-            headers.append(&mut own);
+            headers.append(&mut custom);
             Encoded { headers, body: Some(document) }
         }
     };
@@ -96,7 +96,7 @@ pub(crate) fn encode<'a>(
 }
 
 /// Parses and validates the headers set by the application, preserving their order.
-fn own_headers(envelope: EnvelopeFormat, event: &Event) -> Result<Headers<'_>, Unsendable> {
+fn custom_headers(envelope: EnvelopeFormat, event: &Event) -> Result<Headers<'_>, Unsendable> {
     let Some(text) = event.headers.as_deref() else { return Ok(Vec::new()) };
     let mut json = serde_json::Deserializer::from_str(text);
     let headers = json
@@ -108,14 +108,14 @@ fn own_headers(envelope: EnvelopeFormat, event: &Event) -> Result<Headers<'_>, U
             ))
         })?;
     for (name, _) in &headers {
-        if begins_with(name, RESERVED) {
+        if begins_with(name, RELAY_PREFIX) {
             return Err(Unsendable(format!(
-                "headers: `{name}` begins with `{RESERVED}`, which is reserved for the relay; rename it"
+                "headers: `{name}` begins with `{RELAY_PREFIX}`, which is reserved for the relay; rename it"
             )));
         }
-        if envelope != EnvelopeFormat::Raw && begins_with(name, RESERVED_BY_CLOUDEVENTS) {
+        if envelope != EnvelopeFormat::Raw && begins_with(name, CLOUDEVENTS_PREFIX) {
             return Err(Unsendable(format!(
-                "headers: `{name}` begins with `{RESERVED_BY_CLOUDEVENTS}`, which CloudEvents attributes use; rename it"
+                "headers: `{name}` begins with `{CLOUDEVENTS_PREFIX}`, which CloudEvents attributes use; rename it"
             )));
         }
     }
@@ -128,14 +128,14 @@ fn begins_with(name: &str, prefix: &str) -> bool {
 
 /// Returns the content type from the event's column, its header or its payload kind, in that order of
 /// precedence. Removes any `content-type` header from `custom`.
-fn content_type<'a>(event: &'a Event, own: &mut Headers<'a>) -> Option<Cow<'a, str>> {
+fn content_type<'a>(event: &'a Event, custom: &mut Headers<'a>) -> Option<Cow<'a, str>> {
     let mut from_header = None;
-    own.retain_mut(|(name, value)| {
-        let is_it = name.eq_ignore_ascii_case(CONTENT_TYPE);
-        if is_it {
+    custom.retain_mut(|(name, value)| {
+        let is_content_type = name.eq_ignore_ascii_case(CONTENT_TYPE);
+        if is_content_type {
             from_header = Some(std::mem::take(value));
         }
-        !is_it
+        !is_content_type
     });
     let from_column = event.content_type.as_deref().map(Cow::Borrowed);
     from_column.or(from_header).or(event.payload.default_content_type().map(Cow::Borrowed))
@@ -145,9 +145,9 @@ fn raw_headers<'a>(
     queue: &'a str,
     event: &'a Event,
     content_type: Option<Cow<'a, str>>,
-    mut own: Headers<'a>,
+    mut custom: Headers<'a>,
 ) -> Headers<'a> {
-    let mut headers: Headers<'a> = Vec::with_capacity(8 + own.len());
+    let mut headers: Headers<'a> = Vec::with_capacity(8 + custom.len());
     headers.push(("outbox-id".into(), event.id.to_string().into()));
     headers.push(("outbox-seq".into(), event.seq.to_string().into()));
     headers.push(("outbox-queue".into(), queue.into()));
@@ -156,21 +156,21 @@ fn raw_headers<'a>(
     headers.extend(event.event_type.as_deref().map(|value| ("outbox-event-type".into(), value.into())));
     headers.push(("outbox-created-at".into(), rfc3339(event.created_at).into()));
     headers.extend(content_type.map(|value| (CONTENT_TYPE.into(), value)));
-    headers.append(&mut own);
+    headers.append(&mut custom);
     headers
 }
 
 fn cloudevents_headers<'a>(
     event: &'a Event,
     content_type: Option<Cow<'a, str>>,
-    mut own: Headers<'a>,
+    mut custom: Headers<'a>,
 ) -> Headers<'a> {
-    let mut headers: Headers<'a> = Vec::with_capacity(8 + own.len());
+    let mut headers: Headers<'a> = Vec::with_capacity(8 + custom.len());
     for (name, value) in attributes(event) {
         headers.push((format!("ce-{name}").into(), value));
     }
     headers.extend(content_type.map(|value| (CONTENT_TYPE.into(), value)));
-    headers.append(&mut own);
+    headers.append(&mut custom);
     headers
 }
 
@@ -181,7 +181,7 @@ fn attributes(event: &Event) -> Vec<(&'static str, Cow<'_, str>)> {
     attributes.push(("specversion", "1.0".into()));
     attributes.push(("id", event.id.to_string().into()));
     attributes
-        .push(("source", format!("/{}", utf8_percent_encode(&event.aggregate_type, NOT_IN_A_PATH)).into()));
+        .push(("source", format!("/{}", utf8_percent_encode(&event.aggregate_type, PATH_ENCODE_SET)).into()));
     attributes.push(("type", event.event_type.as_deref().unwrap_or(&event.aggregate_type).into()));
     if !event.aggregate_id.is_empty() {
         attributes.push(("subject", event.aggregate_id.as_str().into()));

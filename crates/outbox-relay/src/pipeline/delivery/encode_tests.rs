@@ -22,7 +22,7 @@ fn lines(encoded: &Encoded<'_>) -> Vec<String> {
 }
 
 #[test]
-fn raw_says_all_in_headers_and_passes_the_payload_on() {
+fn raw_puts_metadata_in_headers_and_does_not_copy_the_payload() {
     let event = event();
     let encoded = encode(EnvelopeFormat::Raw, "default", &event).unwrap();
     assert_eq!(

@@ -9,11 +9,11 @@ use tokio::time::Instant;
 
 use super::decide::Outcome;
 use super::encode::{Unsendable, encode};
-use crate::pipeline::availability::destination_breaker::Access;
+use crate::pipeline::availability::destination_breaker::Availability;
 use crate::pipeline::state::Queue;
 
 /// The maximum number of events in a probe of a sink or destination.
-const FEW: usize = 2;
+const PROBE_SIZE: usize = 2;
 
 /// The messages to send for a claim, and the provisional outcome of each claimed event.
 pub(super) struct Prepared<'a> {
@@ -26,7 +26,7 @@ pub(super) struct Prepared<'a> {
 /// An event that is not sent because its destination is unavailable.
 pub(super) struct Waiting {
     pub(super) position: usize,
-    pub(super) place: Scope,
+    pub(super) scope: Scope,
     pub(super) destination: String,
 }
 
@@ -71,60 +71,67 @@ impl Prepared<'_> {
 
     /// Removes the messages for unavailable destinations, and returns the events to snooze. If a destination
     /// is due for a probe, this keeps the probe messages and marks the probe as in flight until `deadline`.
-    pub(super) fn leave_out_closed(&mut self, queue: &Queue, deadline: Instant) -> Vec<Waiting> {
-        let mut learned = queue.sink.learned.lock();
-        if learned.closures.is_empty() {
+    pub(super) fn remove_unavailable(&mut self, queue: &Queue, deadline: Instant) -> Vec<Waiting> {
+        let mut failures = queue.sink.failures.lock();
+        if failures.destinations.is_empty() {
             return Vec::new();
         }
         let ordering = queue.settings.policy.ordering;
-        let places =
+        let targets =
             self.messages.iter().map(|message| (queue.sink.sink.place(message), destination_of(message)));
-        let places: Vec<(Scope, &str)> = places.collect();
+        let targets: Vec<(Scope, &str)> = targets.collect();
         let mut heads: HashMap<(Scope, &str), Vec<usize>> = HashMap::new();
         self.heads(ordering)
             .into_iter()
-            .for_each(|index| heads.entry(places[index]).or_default().push(index));
-        let asked: HashMap<(Scope, &str), [usize; FEW]> =
-            heads.into_iter().map(|(place, heads)| (place, few(&heads))).collect();
-        let mut behind: HashSet<(&str, &str)> = HashSet::new();
+            .for_each(|index| heads.entry(targets[index]).or_default().push(index));
+        let probes: HashMap<(Scope, &str), [usize; PROBE_SIZE]> =
+            heads.into_iter().map(|(target, heads)| (target, choose_probe(&heads))).collect();
+        let mut blocked: HashSet<(&str, &str)> = HashSet::new();
         let mut waiting = Vec::new();
         let mut keep = Vec::with_capacity(self.messages.len());
         for (index, (message, &position)) in self.messages.iter().zip(&self.positions).enumerate() {
-            let (place, destination) = places[index];
-            if ordering == Ordering::Key && behind.contains(&message.event.key()) {
+            let (scope, destination) = targets[index];
+            if ordering == Ordering::Key && blocked.contains(&message.event.key()) {
                 keep.push(false);
                 continue;
             }
-            let may_go = match learned.closures.access(place, destination) {
-                Access::Open => true,
-                Access::Ask { .. } => asked.get(&places[index]).is_some_and(|few| few.contains(&index)),
-                Access::Closed { .. } => false,
+            let may_send = match failures.destinations.availability(scope, destination) {
+                Availability::Available => true,
+                Availability::ProbeDue { .. } => {
+                    probes.get(&targets[index]).is_some_and(|probe| probe.contains(&index))
+                }
+                Availability::Unavailable { .. } => false,
             };
-            if !may_go {
-                behind.insert(message.event.key());
-                waiting.push(Waiting { position, place, destination: destination.to_owned() });
+            if !may_send {
+                blocked.insert(message.event.key());
+                waiting.push(Waiting { position, scope, destination: destination.to_owned() });
             }
-            keep.push(may_go);
+            keep.push(may_send);
         }
-        for (place, few) in asked {
-            let is_asked = few.iter().any(|index| keep[*index]);
-            if is_asked && matches!(learned.closures.access(place.0, place.1), Access::Ask { .. }) {
-                learned.closures.ask(place.0, place.1, deadline);
+        for ((scope, destination), probe) in probes {
+            let is_probed = probe.iter().any(|index| keep[*index]);
+            if is_probed
+                && matches!(
+                    failures.destinations.availability(scope, destination),
+                    Availability::ProbeDue { .. }
+                )
+            {
+                failures.destinations.begin_probe(scope, destination, deadline);
             }
         }
-        drop(learned);
+        drop(failures);
         self.keep(&keep);
         waiting
     }
 
     /// Removes all messages except those chosen to probe the sink.
-    pub(super) fn keep_few(&mut self, ordering: Ordering) {
+    pub(super) fn keep_probe(&mut self, ordering: Ordering) {
         let heads = self.heads(ordering);
         if heads.is_empty() {
             return;
         }
-        let few = few(&heads);
-        let keep: Vec<bool> = (0..self.messages.len()).map(|index| few.contains(&index)).collect();
+        let probe = choose_probe(&heads);
+        let keep: Vec<bool> = (0..self.messages.len()).map(|index| probe.contains(&index)).collect();
         self.keep(&keep);
     }
 
@@ -139,7 +146,7 @@ impl Prepared<'_> {
 
 /// Picks the last message, which is the least likely to resemble the ones that failed. Also picks a random
 /// one, so that every message is eventually tried.
-fn few(heads: &[usize]) -> [usize; FEW] {
+fn choose_probe(heads: &[usize]) -> [usize; PROBE_SIZE] {
     [heads[heads.len() - 1], heads[rand::random_range(0..heads.len())]]
 }
 

@@ -7,24 +7,24 @@ use outbox_store::{Event, ExponentialBackoff, Settled, StoreError, Verdict};
 use tokio::time::{Instant, sleep};
 use tracing::{debug, error, info, warn};
 
-use super::batch::{Delivery, Turn};
-use super::decide::{Circumstances, Outcome, decide, sink_health};
+use super::batch::{BatchPermits, Delivery};
+use super::decide::{Outcome, RetryContext, decide, sink_health};
 
 /// The backoff between retries of a failed settle.
-const RETRY: ExponentialBackoff =
+const RETRY_BACKOFF: ExponentialBackoff =
     ExponentialBackoff { first: Duration::from_millis(20), longest: Duration::from_secs(2) };
 
 /// The retry delay for an event that the database does not allow to be marked FAILED.
-const AFTER_REFUSAL: Duration = Duration::from_secs(600);
+const DEAD_LETTER_RETRY_DELAY: Duration = Duration::from_secs(600);
 
 /// Replaces each `Failed` verdict with a delayed retry. Returns `None` if there are no such verdicts.
 ///
 /// An application's trigger may reject the status FAILED. Without this fallback the whole settle would fail,
 /// and the batch's other events would be delivered again.
-fn postponed(verdicts: &[Verdict], refusal: &StoreError) -> Option<Vec<Verdict>> {
+fn postpone_dead_letters(verdicts: &[Verdict], refusal: &StoreError) -> Option<Vec<Verdict>> {
     let postpone = |verdict: &Verdict| match verdict {
         Verdict::Failed { error } => Verdict::Retry {
-            after: AFTER_REFUSAL,
+            after: DEAD_LETTER_RETRY_DELAY,
             error: format!("{error}; the event cannot be marked FAILED: {refusal}"),
         },
         other => other.clone(),
@@ -35,21 +35,21 @@ fn postponed(verdicts: &[Verdict], refusal: &StoreError) -> Option<Vec<Verdict>>
 
 impl Delivery {
     /// Reports the outcomes to the circuit breaker, applies the retry policy and settles the claim.
-    pub(super) async fn conclude(&self, outcomes: Vec<Outcome>, turn: Option<Turn>) {
-        self.count_answers(&outcomes);
-        let was_try = turn.as_ref().is_some_and(|turn| turn.permit.is_probe());
-        let place = turn.map(|Turn { permit, place }| {
+    pub(super) async fn finish(&self, outcomes: Vec<Outcome>, permits: Option<BatchPermits>) {
+        self.record_outcomes(&outcomes);
+        let was_probe = permits.as_ref().is_some_and(|permits| permits.permit.is_probe());
+        let slot = permits.map(|BatchPermits { permit, slot }| {
             self.queue.sink.report(self.queue.name(), &self.shared.health, permit, &sink_health(&outcomes));
-            place
+            slot
         });
         // With `--once`, an outage ends the run. Do not snooze, so that the next run can send these events.
-        let next_try = self.queue.sink.breaker.next_try().filter(|_| !self.is_drain);
+        let next_probe = self.queue.sink.breaker.next_probe().filter(|_| !self.is_drain);
         let settings = &self.queue.settings;
-        let circumstances =
-            Circumstances { policy: &settings.policy, retry: &settings.retry, next_try, was_try };
-        let verdicts = decide(&self.claim.events, &outcomes, &circumstances, rand::random);
+        let context =
+            RetryContext { policy: &settings.policy, retry: &settings.retry, next_probe, was_probe };
+        let verdicts = decide(&self.claim.events, &outcomes, &context, rand::random);
         self.settle(&outcomes, verdicts).await;
-        drop(place);
+        drop(slot);
     }
 
     /// Estimates the current time on the database's clock.
@@ -57,14 +57,14 @@ impl Delivery {
         self.claim.claimed_at + self.claim.sent_at.elapsed()
     }
 
-    fn count_answers(&self, outcomes: &[Outcome]) {
+    fn record_outcomes(&self, outcomes: &[Outcome]) {
         let now = self.database_now();
         for (event, outcome) in self.claim.events.iter().zip(outcomes) {
             match outcome {
                 Outcome::Accepted { .. } => self.metrics.acked(now - event.created_at),
-                Outcome::Refused(blame) => self.metrics.publish_errors(blame.fault).increment(1),
+                Outcome::Refused(failure) => self.metrics.publish_errors(failure.fault).increment(1),
                 Outcome::Invalid(_) => self.metrics.publish_errors(FailureClass::Message).increment(1),
-                Outcome::NotSent | Outcome::Waits { .. } => {}
+                Outcome::NotSent | Outcome::DestinationUnavailable { .. } => {}
             }
         }
     }
@@ -73,7 +73,7 @@ impl Delivery {
     async fn settle(&self, outcomes: &[Outcome], mut verdicts: Vec<Verdict>) {
         let mut settled = self.settle_in_lease(&verdicts).await;
         if let Err(error) = &settled
-            && let Some(postponed) = postponed(&verdicts, error)
+            && let Some(postponed) = postpone_dead_letters(&verdicts, error)
         {
             verdicts = postponed;
             settled = self.settle_in_lease(&verdicts).await;
@@ -95,7 +95,7 @@ impl Delivery {
     async fn settle_in_lease(&self, verdicts: &[Verdict]) -> Result<bool, StoreError> {
         let policy = &self.queue.settings.policy;
         let lease_ends = Instant::from_std(self.claim.sent_at) + policy.lease;
-        let (mut tries, mut unanswered) = (0, false);
+        let (mut tries, mut response_lost) = (0, false);
         loop {
             let began = Instant::now();
             let error = match self.shared.store.settle(policy, &self.claim, verdicts).await {
@@ -104,17 +104,17 @@ impl Delivery {
                     return Ok(true);
                 }
                 Ok(Settled::LeaseLost) => {
-                    self.lease_lost(unanswered);
-                    return Ok(unanswered);
+                    self.lease_lost(response_lost);
+                    return Ok(response_lost);
                 }
                 Err(error) => error,
             };
-            unanswered |= matches!(error, StoreError::Unavailable(_));
+            response_lost |= matches!(error, StoreError::Unavailable(_));
             if !matches!(error, StoreError::Unavailable(_) | StoreError::Conflict(_)) {
                 return Err(error);
             }
             tries += 1;
-            let wait = RETRY.pause(tries, rand::random());
+            let wait = RETRY_BACKOFF.pause(tries, rand::random());
             if Instant::now() + wait >= lease_ends {
                 warn!(queue = policy.name, rows = verdicts.len(), %error, "could not settle the batch within its lease; the sweeper will requeue its events");
                 return Ok(false);
@@ -126,9 +126,9 @@ impl Delivery {
 
     /// Reports that the claim no longer exists. If the response to an earlier settle was lost, that settle
     /// most likely succeeded, so this does not count as a lost lease.
-    fn lease_lost(&self, unanswered: bool) {
+    fn lease_lost(&self, response_lost: bool) {
         let queue = self.queue.name();
-        if unanswered {
+        if response_lost {
             debug!(queue, "claim no longer exists; assuming that an earlier settle succeeded");
             return;
         }
@@ -153,7 +153,7 @@ impl Delivery {
                 Verdict::Published { .. } => published += 1,
                 Verdict::Retry { error, .. } => retried.push((event, error)),
                 // Count only sends that failed at their destination, and ignore other snoozed events.
-                Verdict::Hold { error, .. } if outcome.fault() == Some(FailureClass::Place) => {
+                Verdict::Hold { error, .. } if outcome.failure_class() == Some(FailureClass::Place) => {
                     held.push((event, error));
                 }
                 Verdict::Hold { .. } => {}
@@ -164,7 +164,7 @@ impl Delivery {
                 Verdict::Release => {}
             }
         }
-        self.queue.tally.add(published, failed);
+        self.queue.counts.add(published, failed);
         self.metrics.published.increment(published);
         self.metrics.retries.increment(retried.len() as u64);
         self.metrics.held.increment(held.len() as u64);
@@ -173,7 +173,7 @@ impl Delivery {
             info!(queue, events = retried.len(), first = %id, attempts, error, "delivery failed; events scheduled for retry");
         }
         if let Some((event, error)) = held.first()
-            && let Some(events) = self.queue.snoozed.lock().add(held.len())
+            && let Some(events) = self.queue.snooze_log.lock().add(held.len())
         {
             warn!(queue, events, first = %event.id, error, "destination unavailable; events snoozed");
         }
@@ -182,7 +182,7 @@ impl Delivery {
 
 fn log_failed(queue: &str, event: &Event, outcome: &Outcome, error: &str) {
     let cause = match outcome {
-        Outcome::Refused(blame) => blame.fault,
+        Outcome::Refused(failure) => failure.fault,
         _ => FailureClass::Message,
     };
     let cause = cause.as_str();

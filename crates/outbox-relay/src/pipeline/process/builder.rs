@@ -40,9 +40,9 @@ impl RelayBuilder {
         sink: Arc<dyn Sink>,
         envelope: EnvelopeFormat,
     ) -> Self {
-        let (breaker, learned, sends) = (Breaker::new(), Mutex::default(), Mutex::default());
+        let (breaker, failures, latency) = (Breaker::new(), Mutex::default(), Mutex::default());
         self.sinks
-            .insert(name.clone(), Arc::new(BoundSink { name, sink, envelope, breaker, learned, sends }));
+            .insert(name.clone(), Arc::new(BoundSink { name, sink, envelope, breaker, failures, latency }));
         self
     }
 
@@ -80,7 +80,7 @@ impl RelayBuilder {
             health: Arc::new(Health::default()),
             stats: Mutex::default(),
             stop: CancellationToken::new(),
-            cut: CancellationToken::new(),
+            abort: CancellationToken::new(),
         };
         Ok(Relay { shared: Arc::new(shared), queues, sweeper, shutdown_grace })
     }

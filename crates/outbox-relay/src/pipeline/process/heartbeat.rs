@@ -14,66 +14,66 @@ use crate::pipeline::state::{Queue, Shared};
 use crate::status_report::{QueueReport, RelayReport, SinkReport};
 
 /// The time between regular heartbeats. A change in a sink's availability triggers an earlier one.
-const INTERVAL: Duration = Duration::from_secs(10);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The delay before such an early heartbeat, so that it can include several changes.
-const GATHER: Duration = Duration::from_millis(500);
+const DEBOUNCE_DELAY: Duration = Duration::from_millis(500);
 
 /// Expired history is purged on every 60th heartbeat, in a limited number of batches.
-const TIDY_EVERY: u32 = 60;
-const TIDY_PARTS: u32 = 20;
+const HEARTBEATS_PER_PURGE: u32 = 60;
+const MAX_PURGE_BATCHES: u32 = 20;
 
 /// The timeout for the final heartbeat, so that a database outage does not delay shutdown.
-const FAREWELL: Duration = Duration::from_secs(1);
+const FINAL_HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The loop's name. It is a released JSON key in `/livez`, so it must not change.
 pub(super) const NAME: &str = "signs";
 
 /// Builds and sends the heartbeats of one relay.
-pub(super) struct Signs {
+pub(super) struct Heartbeats {
     shared: Arc<Shared>,
     queues: Vec<Arc<Queue>>,
-    sign: RelayHeartbeat,
+    heartbeat: RelayHeartbeat,
     reports: BTreeMap<String, QueueReport>,
     /// The current Unix minute and the number of events delivered in it, for the log.
     delivered: (i64, u64),
-    is_refused: bool,
+    rejection_logged: bool,
 }
 
-impl Signs {
+impl Heartbeats {
     pub(super) fn new(shared: Arc<Shared>, queues: Vec<Arc<Queue>>) -> Self {
         let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
-        let mut sign = RelayHeartbeat::new(shared.name.clone(), host, OffsetDateTime::now_utc());
-        sign.version = Some(env!("CARGO_PKG_VERSION").to_owned());
+        let mut heartbeat = RelayHeartbeat::new(shared.name.clone(), host, OffsetDateTime::now_utc());
+        heartbeat.version = Some(env!("CARGO_PKG_VERSION").to_owned());
         let report = |queue: &Arc<Queue>| {
             (queue.name().to_owned(), QueueReport { sink: queue.sink.name.clone(), ..QueueReport::default() })
         };
         let reports = queues.iter().map(report).collect();
-        Self { shared, queues, sign, reports, delivered: (0, 0), is_refused: false }
+        Self { shared, queues, heartbeat, reports, delivered: (0, 0), rejection_logged: false }
     }
 
     /// Sends heartbeats until the relay stops.
     pub(super) async fn run(&mut self) {
-        let allowance = INTERVAL * 2 + self.shared.store.longest_call() * 2;
+        let allowance = HEARTBEAT_INTERVAL * 2 + self.shared.store.longest_call() * 2;
         for count in 1_u32.. {
-            self.shared.health.beat(NAME, allowance);
-            self.tell().await;
-            if count % TIDY_EVERY == 1 {
-                self.tidy().await;
+            self.shared.health.record_progress(NAME, allowance);
+            self.send().await;
+            if count % HEARTBEATS_PER_PURGE == 1 {
+                self.purge_history().await;
             }
             tokio::select! {
-                () = self.shared.stop.cancelled() => return self.shared.health.ended(NAME),
-                () = tokio::time::sleep(INTERVAL) => {}
-                () = self.shared.health.changed() => tokio::time::sleep(GATHER).await,
+                () = self.shared.stop.cancelled() => return self.shared.health.remove_loop(NAME),
+                () = tokio::time::sleep(HEARTBEAT_INTERVAL) => {}
+                () = self.shared.health.changed() => tokio::time::sleep(DEBOUNCE_DELAY).await,
             }
         }
     }
 
     /// Deletes expired audit log entries, attempt history and heartbeats.
-    async fn tidy(&self) {
-        let Some(operate) = self.shared.store.operate() else { return };
-        for _ in 0..TIDY_PARTS {
-            match operate.tidy().await {
+    async fn purge_history(&self) {
+        let Some(admin) = self.shared.store.operate() else { return };
+        for _ in 0..MAX_PURGE_BATCHES {
+            match admin.tidy().await {
                 Ok(true) => {}
                 Ok(false) => return,
                 Err(error) => return debug!(%error, "cannot purge expired history"),
@@ -82,22 +82,22 @@ impl Signs {
     }
 
     /// Sends a final heartbeat that marks the relay as stopped. Returns the total number of delivered events.
-    pub(super) async fn farewell(mut self) -> u64 {
-        self.sign.has_stopped = true;
-        if timeout(FAREWELL, self.tell()).await.is_err() {
+    pub(super) async fn send_final(mut self) -> u64 {
+        self.heartbeat.has_stopped = true;
+        if timeout(FINAL_HEARTBEAT_TIMEOUT, self.send()).await.is_err() {
             debug!("final heartbeat timed out");
         }
         self.reports.values().map(|report| report.delivered).sum()
     }
 
-    async fn tell(&mut self) {
-        self.sign.report = serde_json::to_string(&self.report()).unwrap_or_default();
-        let Some(operate) = self.shared.store.operate() else { return };
-        match operate.tell(&self.sign).await {
-            Ok(()) => self.is_refused = false,
+    async fn send(&mut self) {
+        self.heartbeat.report = serde_json::to_string(&self.report()).unwrap_or_default();
+        let Some(admin) = self.shared.store.operate() else { return };
+        match admin.tell(&self.heartbeat).await {
+            Ok(()) => self.rejection_logged = false,
             // Delivery does not depend on heartbeats, so warn only once. The other loops already log outages.
-            Err(error @ (StoreError::Unfit(_) | StoreError::Failed(_))) if !self.is_refused => {
-                self.is_refused = true;
+            Err(error @ (StoreError::Unfit(_) | StoreError::Failed(_))) if !self.rejection_logged => {
+                self.rejection_logged = true;
                 warn!(%error, "cannot write the relay heartbeat; `outbox status` and `outbox why` will not see this relay");
             }
             Err(error) => debug!(%error, "cannot write the relay heartbeat"),
@@ -111,10 +111,10 @@ impl Signs {
             stats.iter().map(|stats| (stats.queue.as_str(), stats)).collect();
         let (mut delivered_now, mut working) = (0, HashSet::<String>::new());
         for queue in &self.queues {
-            let (delivered, failed) = queue.tally.take();
+            let (delivered, failed) = queue.counts.take();
             delivered_now += delivered;
             if let Some(report) = self.reports.get_mut(queue.name()) {
-                report.note(minute, delivered, failed, stats_of.get(queue.name()).copied());
+                report.record(minute, delivered, failed, stats_of.get(queue.name()).copied());
                 if report.delivered > 0 {
                     working.insert(queue.sink.name.clone());
                 }
@@ -125,14 +125,14 @@ impl Signs {
         let health = self.shared.health.snapshot();
         let sinks = self.shared.sinks.iter().map(|(name, sink)| {
             let (since, last_outage) = self.shared.health.sink_times(name);
-            let found = health.sinks.get(name).filter(|found| !found.up && since.is_some());
+            let status = health.sinks.get(name).filter(|status| !status.up && since.is_some());
             // Ignore a failed health check if the sink is accepting events. Some receivers reject only the
             // check.
             let is_down = !sink.breaker.is_closed() || !working.contains(name);
-            let error = found.filter(|_| is_down).map(|found| found.detail.clone());
+            let error = status.filter(|_| is_down).map(|status| status.detail.clone());
             let kind = sink.sink.kind().to_owned();
             let within =
-                sink.sends.lock().within().map(|(half, most)| (half.as_secs_f64(), most.as_secs_f64()));
+                sink.latency.lock().percentiles().map(|(p50, p99)| (p50.as_secs_f64(), p99.as_secs_f64()));
             (name.clone(), SinkReport { kind, error, since, last_outage, within })
         });
         RelayReport {

@@ -13,42 +13,42 @@ use crate::health::ComponentHealth;
 use crate::metrics;
 use crate::pipeline::availability::bound_sink::BoundSink;
 use crate::pipeline::state::Shared;
-use crate::pipeline::store_backoff::Outage;
+use crate::pipeline::store_backoff::StoreBackoff;
 
 /// The time between polls. A metrics scrape returns the results of the last poll.
-const INTERVAL: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_secs(15);
 
 /// The timeout for one sink's health check.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The minimum time between warnings about the same unserved queue.
-const REMIND_EVERY: Duration = Duration::from_secs(10 * 60);
+const UNSERVED_WARNING_INTERVAL: Duration = Duration::from_secs(10 * 60);
 
 pub(super) const NAME: &str = "monitor";
 
 /// Polls the store and the sinks until the relay stops.
 pub(super) async fn run(shared: Arc<Shared>, served: BTreeSet<String>) {
-    let mut outage = Outage::default();
+    let mut backoff = StoreBackoff::default();
     let mut queues =
-        Queues { served, seen: BTreeSet::new(), reminded: BTreeMap::new(), oldest: BTreeMap::new() };
-    let allowance = INTERVAL * 2 + shared.store.longest_call() * 2 + CHECK_TIMEOUT * 2;
+        QueueGauges { served, seen: BTreeSet::new(), warned_at: BTreeMap::new(), oldest: BTreeMap::new() };
+    let allowance = POLL_INTERVAL * 2 + shared.store.longest_call() * 2 + CHECK_TIMEOUT * 2;
     while !shared.stop.is_cancelled() {
-        shared.health.beat(NAME, allowance);
+        shared.health.record_progress(NAME, allowance);
         let pause = match shared.store.stats().await {
             Ok(stats) => {
-                outage.over(&shared.health);
+                backoff.succeeded(&shared.health);
                 queues.record(&stats);
                 *shared.stats.lock() = stats;
-                INTERVAL
+                POLL_INTERVAL
             }
             Err(error) => {
-                queues.go_on();
-                outage.failed(&shared.health, "", "counting rows", &error)
+                queues.advance_ages();
+                backoff.failed(&shared.health, "", "counting rows", &error)
             }
         };
         metrics::store_up(shared.health.snapshot().store.up);
-        if let Some(operate) = shared.store.operate()
-            && let Ok(relays) = operate.relays().await
+        if let Some(admin) = shared.store.operate()
+            && let Ok(relays) = admin.relays().await
         {
             metrics::relays(relays.iter().filter(|relay| relay.is_alive()).count());
         }
@@ -70,28 +70,28 @@ async fn check(shared: &Shared, sink: &BoundSink) {
 }
 
 /// Updates the per-queue gauges, and keeps the state needed between polls.
-struct Queues {
+struct QueueGauges {
     /// The queues that this relay is configured to serve.
     served: BTreeSet<String>,
     /// The queues returned by the last poll.
     seen: BTreeSet<String>,
     /// The time of the last warning for each unserved queue.
-    reminded: BTreeMap<String, Instant>,
+    warned_at: BTreeMap<String, Instant>,
     /// When each queue's oldest event started waiting, as of the last poll.
     oldest: BTreeMap<String, Instant>,
 }
 
-impl Queues {
+impl QueueGauges {
     fn record(&mut self, stats: &[QueueStats]) {
         let seen: BTreeSet<String> = stats.iter().map(|queue| queue.queue.clone()).collect();
         // A queue without rows can disappear from the statistics. Reset its gauges so that they do not go
         // stale.
         let gone: Vec<String> = self.seen.difference(&seen).cloned().collect();
         for queue in gone {
-            self.note(&QueueStats { queue, ..QueueStats::default() });
+            self.record_queue(&QueueStats { queue, ..QueueStats::default() });
         }
         for queue in stats {
-            self.note(queue);
+            self.record_queue(queue);
         }
         self.seen = seen;
         let last_seq = stats.iter().map(|queue| queue.last_seq).max().unwrap_or_default();
@@ -99,13 +99,13 @@ impl Queues {
     }
 
     /// Keeps the age gauges increasing during a database outage, when no events can be delivered.
-    fn go_on(&self) {
+    fn advance_ages(&self) {
         for (queue, since) in &self.oldest {
             metrics::oldest_age(queue, since.elapsed());
         }
     }
 
-    fn note(&mut self, stats: &QueueStats) {
+    fn record_queue(&mut self, stats: &QueueStats) {
         metrics::queue_gauges(stats);
         match stats.oldest_pending_age.and_then(|age| Instant::now().checked_sub(age)) {
             Some(since) => self.oldest.insert(stats.queue.clone(), since),
@@ -116,17 +116,21 @@ impl Queues {
         }
         metrics::unserved(&stats.queue, stats.pending);
         if stats.pending == 0 {
-            self.reminded.remove(&stats.queue);
+            self.warned_at.remove(&stats.queue);
             return;
         }
         let now = Instant::now();
-        if self.reminded.get(&stats.queue).is_none_or(|at| now.duration_since(*at) >= REMIND_EVERY) {
+        if self
+            .warned_at
+            .get(&stats.queue)
+            .is_none_or(|at| now.duration_since(*at) >= UNSERVED_WARNING_INTERVAL)
+        {
             warn!(
                 queue = stats.queue,
                 rows = stats.pending,
                 "events are waiting in a queue that this relay does not serve; add it under [queues] on this or another relay"
             );
-            self.reminded.insert(stats.queue.clone(), now);
+            self.warned_at.insert(stats.queue.clone(), now);
         }
     }
 }
@@ -149,10 +153,10 @@ mod tests {
             last_seq: 3,
             paused: false,
         };
-        let mut queues = Queues {
+        let mut queues = QueueGauges {
             served: BTreeSet::new(),
             seen: BTreeSet::new(),
-            reminded: BTreeMap::new(),
+            warned_at: BTreeMap::new(),
             oldest: BTreeMap::new(),
         };
         let recorder = PrometheusBuilder::new().build_recorder();

@@ -12,22 +12,22 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
-use super::heartbeat::Signs;
+use super::heartbeat::Heartbeats;
 use super::monitor;
 use super::relay::{Drained, Relay};
 use crate::metrics;
 use crate::pipeline::delivery::claim_loop::{Mode, QueueEnd, QueueLoop, loop_name};
 use crate::pipeline::state::Shared;
-use crate::pipeline::store_backoff::Outage;
+use crate::pipeline::store_backoff::StoreBackoff;
 
 /// The maximum part of the grace period that is reserved for settling.
-const LONGEST_SETTLE_RESERVE: Duration = Duration::from_secs(2);
+const MAX_SETTLE_RESERVE: Duration = Duration::from_secs(2);
 
 /// The timeout for closing a sink's connections.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How often to check whether the database file has been replaced or deleted.
-const PLACE_INTERVAL: Duration = Duration::from_secs(1);
+const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 const SWEEPER: &str = "sweeper";
 
@@ -76,33 +76,33 @@ async fn supervise(relay: Relay, mode: Mode, shutdown: CancellationToken) -> any
         return Ok(Drained::default());
     }
     let mut tasks = Tasks::start(&relay, mode);
-    let mut signs = Signs::new(Arc::clone(&relay.shared), relay.queues.clone());
+    let mut heartbeats = Heartbeats::new(Arc::clone(&relay.shared), relay.queues.clone());
     info!(relay = relay.shared.name, queues = relay.queues.len(), "relay started");
     let result = tokio::select! {
         () = shutdown.cancelled() => Ok(()),
         result = tasks.watch(mode) => result,
-        lost = out_of_place(relay.shared.store.as_ref()) => Err(lost.into()),
-        () = signs.run() => Ok(()),
+        lost = database_replaced(relay.shared.store.as_ref()) => Err(lost.into()),
+        () = heartbeats.run() => Ok(()),
     };
-    let ended = tasks.wind_down(&relay.shared, relay.shutdown_grace).await;
+    let ended = tasks.shut_down(&relay.shared, relay.shutdown_grace).await;
     for sink in relay.shared.sinks.values() {
         if timeout(CLOSE_TIMEOUT, sink.sink.close()).await.is_err() {
             warn!(sink = sink.name, "timed out closing the sink");
         }
     }
-    let delivered = signs.farewell().await;
+    let delivered = heartbeats.send_final().await;
     result.and(ended)?;
     info!(relay = relay.shared.name, delivered, "relay stopped");
     Ok(tasks.drained)
 }
 
 /// Waits until the database file is replaced or deleted, and returns the store's error.
-async fn out_of_place(store: &dyn Store) -> StoreError {
+async fn database_replaced(store: &dyn Store) -> StoreError {
     loop {
         if let Err(lost) = store.in_place() {
             return lost;
         }
-        sleep(PLACE_INTERVAL).await;
+        sleep(FILE_CHECK_INTERVAL).await;
     }
 }
 
@@ -110,15 +110,15 @@ async fn out_of_place(store: &dyn Store) -> StoreError {
 /// first.
 async fn register(relay: &Relay, mode: Mode, shutdown: &CancellationToken) -> anyhow::Result<bool> {
     let queues: Vec<&str> = relay.queues.iter().map(|queue| queue.name()).collect();
-    let mut outage = Outage::default();
+    let mut backoff = StoreBackoff::default();
     loop {
         let error = match relay.shared.store.register_queues(&queues).await {
             Ok(()) => break,
             Err(error) => error,
         };
-        let pause = outage.failed(&relay.shared.health, "", "registering queues", &error);
-        let waits = matches!(error, StoreError::Unavailable(_) | StoreError::Conflict(_));
-        if !waits || (mode == Mode::Once && outage.is_hopeless(&error)) {
+        let pause = backoff.failed(&relay.shared.health, "", "registering queues", &error);
+        let is_transient = matches!(error, StoreError::Unavailable(_) | StoreError::Conflict(_));
+        if !is_transient || (mode == Mode::Once && backoff.should_abort_drain(&error)) {
             return Err(error.into());
         }
         tokio::select! {
@@ -126,7 +126,7 @@ async fn register(relay: &Relay, mode: Mode, shutdown: &CancellationToken) -> an
             () = sleep(pause) => {}
         }
     }
-    outage.over(&relay.shared.health);
+    backoff.succeeded(&relay.shared.health);
     Ok(true)
 }
 
@@ -165,7 +165,7 @@ impl Tasks {
     async fn watch(&mut self, mode: Mode) -> anyhow::Result<()> {
         while mode == Mode::Forever || self.queues_left > 0 {
             let Some(joined) = self.set.join_next_with_id().await else { break };
-            let end = self.note(joined)?;
+            let end = self.record_exit(joined)?;
             if mode == Mode::Forever || matches!(end, TaskEnd::Service) {
                 bail!("a background task exited unexpectedly");
             }
@@ -174,7 +174,10 @@ impl Tasks {
     }
 
     /// Records that a task has exited. If it failed, returns an error with the task's name.
-    fn note(&mut self, joined: Result<(Id, anyhow::Result<TaskEnd>), JoinError>) -> anyhow::Result<TaskEnd> {
+    fn record_exit(
+        &mut self,
+        joined: Result<(Id, anyhow::Result<TaskEnd>), JoinError>,
+    ) -> anyhow::Result<TaskEnd> {
         let (id, result) = match joined {
             Ok((id, result)) => (id, result),
             Err(error) => (error.id(), Err(anyhow!("{error}"))),
@@ -193,19 +196,19 @@ impl Tasks {
 
     /// Stops claiming and waits for all tasks. Unfinished sends are abandoned shortly before the grace period
     /// ends, which leaves time to settle their batches.
-    async fn wind_down(&mut self, shared: &Shared, grace: Duration) -> anyhow::Result<()> {
+    async fn shut_down(&mut self, shared: &Shared, grace: Duration) -> anyhow::Result<()> {
         shared.stop.cancel();
-        let ends = Instant::now() + grace;
-        let cut_at = ends - (grace / 4).min(LONGEST_SETTLE_RESERVE);
+        let deadline = Instant::now() + grace;
+        let abort_at = deadline - (grace / 4).min(MAX_SETTLE_RESERVE);
         let mut result = Ok(());
         while !self.set.is_empty() {
             tokio::select! {
                 joined = self.set.join_next_with_id() => {
                     let Some(joined) = joined else { break };
-                    result = result.and(self.note(joined).map(|_| ()));
+                    result = result.and(self.record_exit(joined).map(|_| ()));
                 }
-                () = sleep_until(cut_at), if !shared.cut.is_cancelled() => shared.cut.cancel(),
-                () = sleep_until(ends) => {
+                () = sleep_until(abort_at), if !shared.abort.is_cancelled() => shared.abort.cancel(),
+                () = sleep_until(deadline) => {
                     let mut left: Vec<_> = self.names.values().map(String::as_str).collect();
                     left.sort_unstable();
                     let left = left.join(", ");
@@ -224,9 +227,9 @@ fn sweep(relay: &Relay) -> impl Future<Output = anyhow::Result<TaskEnd>> + Send 
     let allowance = relay.sweeper.interval * 2 + shared.store.longest_call();
     let sweeper = Sweeper::new(Arc::clone(&shared.store), policies, relay.sweeper.clone());
     async move {
-        shared.health.beat(SWEEPER, allowance);
+        shared.health.record_progress(SWEEPER, allowance);
         let stop = shared.stop.clone();
-        sweeper.run(stop, move || shared.health.beat(SWEEPER, allowance)).await;
+        sweeper.run(stop, move || shared.health.record_progress(SWEEPER, allowance)).await;
         Ok(TaskEnd::Service)
     }
 }
