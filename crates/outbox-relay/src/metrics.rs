@@ -1,4 +1,4 @@
-//! The relay's metrics: names, what they mean, and each queue's handles.
+//! Defines and records the relay's metrics. A unit test generates `docs/reference/metrics.md` from this file.
 
 use std::time::Duration;
 
@@ -8,74 +8,119 @@ use metrics::{
 use outbox_sinks::classify::FailureClass;
 use outbox_store::QueueStats;
 
-/// Tells the recorder what each metric means. Called when a relay starts; harmless when repeated.
+#[derive(Clone, Copy, Debug)]
+enum Kind {
+    Counter,
+    Gauge,
+    Histogram,
+}
+
+/// The type, name and help text of every metric, including those that the stores and the sweeper record.
+const METRICS: &[(Kind, &str, &str)] = &[
+    (
+        Kind::Gauge,
+        "outbox_pending",
+        "Pending events, including those that are delayed, awaiting a retry or parked.",
+    ),
+    (
+        Kind::Gauge,
+        "outbox_oldest_pending_age_seconds",
+        "Age of the oldest pending event, excluding delayed events that are not due yet.",
+    ),
+    (Kind::Gauge, "outbox_processing", "Events in flight (claimed but not yet settled)."),
+    (Kind::Gauge, "outbox_failed", "Dead letters that have not been discarded."),
+    (
+        Kind::Gauge,
+        "outbox_blocked_keys",
+        "Ordering keys blocked by an event that has failed or is awaiting a retry or a late response.",
+    ),
+    (Kind::Gauge, "outbox_unserved", "Pending events in a queue that this relay does not serve."),
+    (Kind::Gauge, "outbox_queue_paused", "1 if the queue is paused, otherwise 0."),
+    (Kind::Gauge, "outbox_sink_up", "1 if the sink is available, or 0 while its circuit breaker is open."),
+    (Kind::Gauge, "outbox_store_up", "1 if this relay can use the database, otherwise 0."),
+    (Kind::Gauge, "outbox_relays", "Running relays that use this database, according to their heartbeats."),
+    (Kind::Gauge, "outbox_build_info", "Always 1. The label contains the relay's version."),
+    (
+        Kind::Gauge,
+        "outbox_wal_bytes",
+        "Size of the write-ahead log (WAL) at the last checkpoint. SQLite only.",
+    ),
+    (
+        Kind::Gauge,
+        "outbox_wal_checkpoint_age_seconds",
+        "Time since the last complete WAL checkpoint. SQLite only.",
+    ),
+    (
+        Kind::Counter,
+        "outbox_enqueued_total",
+        "Events ever written to this outbox, estimated from the highest seq.",
+    ),
+    (Kind::Counter, "outbox_published_total", "Events acknowledged by the sink and settled as delivered."),
+    (Kind::Counter, "outbox_publish_errors_total", "Failed deliveries of individual events, by cause."),
+    (Kind::Counter, "outbox_retries_total", "Retries scheduled after a failed attempt."),
+    (
+        Kind::Counter,
+        "outbox_held_total",
+        "Events snoozed after a send to an unavailable destination. These are not attempts.",
+    ),
+    (
+        Kind::Counter,
+        "outbox_lease_lost_total",
+        "Batches that this relay could not settle because the sweeper had recovered their expired claim.",
+    ),
+    (Kind::Counter, "outbox_claims_expired_total", "Expired claims recovered by this relay's sweeper."),
+    (Kind::Counter, "outbox_sweep_errors_total", "Failed sweeps and WAL checkpoints."),
+    (
+        Kind::Counter,
+        "outbox_safety_scans_total",
+        "Safety scans for events that regular claims missed. PostgreSQL only.",
+    ),
+    (
+        Kind::Counter,
+        "outbox_scan_misses_total",
+        "Missed events found by safety scans. This should always be 0.",
+    ),
+    (
+        Kind::Counter,
+        "outbox_lock_retries_total",
+        "Retries because another connection held the database lock. SQLite only.",
+    ),
+    (
+        Kind::Histogram,
+        "outbox_end_to_end_seconds",
+        "Latency from writing an event to its acknowledgement by the sink.",
+    ),
+    (
+        Kind::Histogram,
+        "outbox_wait_seconds",
+        "Time from writing an event to claiming it, recorded on every claim.",
+    ),
+    (Kind::Histogram, "outbox_claim_seconds", "Duration of claims that returned events."),
+    (
+        Kind::Histogram,
+        "outbox_send_seconds",
+        "Time from passing a batch to the sink until all its results are known.",
+    ),
+    (Kind::Histogram, "outbox_settle_seconds", "Duration of settling a batch in the database."),
+];
+
+/// Registers the help text of every metric with the recorder. A relay calls this when it starts, and calling
+/// it again is harmless.
 pub fn describe() {
-    describe_gauges();
-    describe_counters();
-    // There before they count, here and below: `increase()` would miss the first one otherwise.
+    for &(kind, name, help) in METRICS {
+        match kind {
+            Kind::Counter => describe_counter!(name, help),
+            Kind::Gauge if name.ends_with("_seconds") => describe_gauge!(name, Unit::Seconds, help),
+            Kind::Gauge if name.ends_with("_bytes") => describe_gauge!(name, Unit::Bytes, help),
+            Kind::Gauge => describe_gauge!(name, help),
+            Kind::Histogram => describe_histogram!(name, Unit::Seconds, help),
+        }
+    }
+    // Export counters at zero, or Prometheus's `increase()` would miss their first increment.
+    // `QueueMetrics::new` does the same for the per-queue counters.
     counter!("outbox_lock_retries_total").increment(0);
     counter!("outbox_sweep_errors_total").increment(0);
-    describe_histogram!(
-        "outbox_end_to_end_seconds",
-        Unit::Seconds,
-        "From the insert of an event to its acknowledgement"
-    );
-    describe_histogram!("outbox_wait_seconds", Unit::Seconds, "From the insert of an event to its claim");
-    describe_histogram!("outbox_claim_seconds", Unit::Seconds, "Time of a claim that found events");
-    describe_histogram!("outbox_settle_seconds", Unit::Seconds, "Time of a settle");
-    describe_histogram!(
-        "outbox_send_seconds",
-        Unit::Seconds,
-        "Time from giving a batch to its sink to its last answer"
-    );
     gauge!("outbox_build_info", "version" => env!("CARGO_PKG_VERSION")).set(1.0);
-}
-
-fn describe_gauges() {
-    describe_gauge!("outbox_pending", "Events that wait: ready, delayed, retried or parked");
-    describe_gauge!(
-        "outbox_oldest_pending_age_seconds",
-        Unit::Seconds,
-        "How long the oldest event waits that is not merely delayed"
-    );
-    describe_gauge!("outbox_processing", "Events in a claim");
-    describe_gauge!("outbox_failed", "Dead letters that are not discarded");
-    describe_gauge!(
-        "outbox_blocked_keys",
-        "Keys that wait behind an event that is retried, failed or has no answer for long"
-    );
-    describe_gauge!("outbox_unserved", "Events that wait in a queue that this relay does not serve");
-    describe_gauge!("outbox_sink_up", "1 while the sink's breaker is closed");
-    describe_gauge!("outbox_store_up", "1 while the database answers");
-    describe_gauge!("outbox_queue_paused", "1 while an operator has paused the queue");
-    describe_gauge!("outbox_relays", "Relays on this database that run");
-    describe_gauge!("outbox_build_info", "Always 1; its label says the relay's version");
-    describe_gauge!("outbox_wal_bytes", Unit::Bytes, "Size of the database's WAL at the last checkpoint");
-    describe_gauge!(
-        "outbox_wal_checkpoint_age_seconds",
-        Unit::Seconds,
-        "Time since all of the WAL was moved"
-    );
-}
-
-fn describe_counters() {
-    describe_counter!("outbox_published_total", "Events acknowledged and settled as PUBLISHED");
-    describe_counter!("outbox_publish_errors_total", "Events that were not accepted, by cause");
-    describe_counter!("outbox_retries_total", "Events put back to be tried again, an attempt counted");
-    describe_counter!("outbox_held_total", "Events snoozed because of their destination, no attempt counted");
-    describe_counter!(
-        "outbox_lease_lost_total",
-        "Claims that another owner had taken over before they were settled"
-    );
-    describe_counter!("outbox_claims_expired_total", "Claims whose lease ran out, taken apart by the sweep");
-    describe_counter!("outbox_scan_misses_total", "Rows that only a scan from the start found; must stay 0");
-    describe_counter!("outbox_safety_scans_total", "Looks for rows below where claims start");
-    describe_counter!("outbox_lock_retries_total", "Tries for a database lock that was taken");
-    describe_counter!(
-        "outbox_enqueued_total",
-        "Events ever inserted into this database, from the highest seq"
-    );
-    describe_counter!("outbox_sweep_errors_total", "Sweeps that failed");
 }
 
 /// Cached handles for the metrics that a queue updates on every event or batch.
@@ -189,3 +234,7 @@ pub(crate) fn unserved(queue: &str, rows: u64) {
 pub(crate) fn sink_up(sink: &str, up: bool) {
     gauge!("outbox_sink_up", "sink" => sink.to_owned()).set(if up { 1.0 } else { 0.0 });
 }
+
+#[cfg(test)]
+#[path = "metrics_tests.rs"]
+mod tests;
