@@ -354,3 +354,7 @@ impl Relay {
         builder.build()
     }
 }
+
+#[cfg(test)]
+#[path = "compat_tests.rs"]
+mod tests;
