@@ -1,7 +1,8 @@
 //! Released types that the relay no longer uses itself, as adapters over the current ones.
 //!
 //! Programs construct and match these types exhaustively, so they can never gain a field or variant. If a
-//! configuration uses a setting that they cannot represent, the adapters return an error instead of dropping it.
+//! configuration uses a setting that they cannot represent, the adapters return an error instead of dropping
+//! it.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -171,8 +172,8 @@ pub struct Loaded {
 /// Reads the file at `path` (or the first default file that exists), then the environment, then the flags.
 ///
 /// # Errors
-/// Returns one line for each unreadable file, unknown key or value of the wrong type. A setting that [`Config`]
-/// cannot represent is also an error.
+/// Returns one line for each unreadable file, unknown key or value of the wrong type. A setting that
+/// [`Config`] cannot represent is also an error.
 pub fn load(
     path: Option<&Path>,
     environment: impl Iterator<Item = (String, String)>,

@@ -1,7 +1,7 @@
 //! Delivers events from a transactional outbox to message brokers, webhooks and other sinks.
 //!
-//! For each queue, a [`Relay`] claims a batch of events, publishes it and records the results in the database.
-//! You can run it as the `outbox` binary or embed it in your application.
+//! For each queue, a [`Relay`] claims a batch of events, publishes it and records the results in the
+//! database. You can run it as the `outbox` binary or embed it in your application.
 //!
 //! # Embedding a relay
 //!

@@ -25,7 +25,8 @@ pub(crate) struct LoadedConfig {
 }
 
 impl LoadedConfig {
-    /// Reads the file at `path` (or the first default file that exists), then the environment, then the flags.
+    /// Reads the file at `path` (or the first default file that exists), then the environment, then the
+    /// flags.
     pub(crate) fn load(
         path: Option<&Path>,
         environment: impl Iterator<Item = (String, String)>,

@@ -2,8 +2,8 @@
 //!
 //! The file overrides the defaults, `OUTBOX_*` variables override the file, and `--set` flags override both.
 
-// The relay parses a private `FileConfig` and validates it into a private `ResolvedConfig`, so new settings do
-// not change the public API. The public types are adapters in `compat.rs`.
+// The relay parses a private `FileConfig` and validates it into a private `ResolvedConfig`, so new settings
+// do not change the public API. The public types are adapters in `compat.rs`.
 
 pub(crate) mod console;
 pub(crate) mod entries;

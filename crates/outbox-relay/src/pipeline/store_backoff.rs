@@ -73,13 +73,13 @@ impl StoreBackoff {
             // An outage affects all loops at once, so only the batch that opened the breaker logs a warning.
             StoreError::Unavailable(_) => {
                 if health.store_down(error.to_string()) {
-                    warn!(queue, doing, %error, "database unavailable; retrying with backoff");
+                    warn!(queue, doing, %error, "database is unavailable; waiting for it");
                 } else {
                     debug!(queue, doing, %error, "database still unavailable");
                 }
             }
             StoreError::Unfit(_) | StoreError::Failed(_) => {
-                self.record_rejection(health, queue, doing, error)
+                self.record_rejection(health, queue, doing, error);
             }
         }
         RETRY_BACKOFF.pause(self.failures, rand::random())

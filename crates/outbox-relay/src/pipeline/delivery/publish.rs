@@ -75,11 +75,11 @@ pub(super) async fn publish(
         match failures.destinations.availability(scope, &destination) {
             Availability::Available => {}
             Availability::Unavailable { after, error } => {
-                outcomes[position] = Outcome::DestinationUnavailable { after, error }
+                outcomes[position] = Outcome::DestinationUnavailable { after, error };
             }
             // The probe was inconclusive.
             Availability::ProbeDue { error } => {
-                outcomes[position] = Outcome::DestinationUnavailable { after: PROBE_WAIT_DELAY, error }
+                outcomes[position] = Outcome::DestinationUnavailable { after: PROBE_WAIT_DELAY, error };
             }
         }
     }
@@ -131,12 +131,12 @@ async fn send(shared: &Shared, queue: &Queue, messages: &[Message<'_>], progress
 impl FailureState {
     /// Classifies the reports, and opens or closes destination breakers accordingly.
     fn classify(&mut self, queue: &Queue, messages: &[Message<'_>], reports: Vec<Report>) -> Vec<Outcome> {
-        let targets: Vec<Scope> = reports.iter().map(|report| report.place).collect();
+        let scopes: Vec<Scope> = reports.iter().map(|report| report.place).collect();
         let findings = self.classifier.judge(messages, reports);
         let backoff = &queue.settings.retry;
         messages
             .iter()
-            .zip(targets)
+            .zip(scopes)
             .zip(findings)
             .map(|((message, scope), finding)| {
                 outcome(&mut self.destinations, message, scope, finding, backoff)
