@@ -1,4 +1,4 @@
-# Alerts on a relay's metrics. `severity` is page for what stops events, ticket for what can wait until morning.
+# Prometheus alerts for the relay. `severity` is page if delivery has stopped or fallen behind, and otherwise ticket.
 # Applications choose queue names, so commands percent-encode any name that is not safe to paste into a shell.
 groups:
   - name: outbox
@@ -8,7 +8,7 @@ groups:
         for: 2m
         labels: { severity: page }
         annotations:
-          summary: 'Events of {{ reReplaceAll "\\pC" "?" $labels.queue }} have waited for {{ $value | humanizeDuration }}'
+          summary: 'The oldest event in queue {{ reReplaceAll "\\pC" "?" $labels.queue }} has been waiting for {{ $value | humanizeDuration }}'
           description: >-
             outbox why {{ if match "^\\w[\\w.-]*$" $labels.queue }}{{ $labels.queue }}{{ else -}}
             --percent-encoded -- '{{ urlquery $labels.queue | reReplaceAll "[+]" "%20" }}'{{ end }}
@@ -18,16 +18,16 @@ groups:
         for: 2m
         labels: { severity: page }
         annotations:
-          summary: 'The database of the outbox does not answer {{ $labels.instance }}'
+          summary: 'Relay {{ $labels.instance }} cannot use the outbox database'
           description: 'outbox check'
 
       - alert: OutboxSinkDown
-        # One that nobody needs is found to be back by the next event.
+        # Require pending events, because a circuit breaker stays open until there is an event to probe the sink with.
         expr: outbox_sink_up == 0 and on () sum(outbox_pending) > 0
         for: 5m
         labels: { severity: page }
         annotations:
-          summary: '{{ $labels.sink }} takes no events from {{ $labels.instance }}'
+          summary: 'Sink {{ $labels.sink }} is unavailable on relay {{ $labels.instance }}'
           description: 'outbox why'
 
       - alert: OutboxRelaysGone
@@ -35,16 +35,16 @@ groups:
         for: 2m
         labels: { severity: page }
         annotations:
-          summary: 'No relay runs: events wait in the database'
+          summary: 'No relay is reporting metrics, so delivery may have stopped'
           description: 'outbox relays'
 
       - alert: OutboxQueueUnserved
-        # A relay sees the queues that it does not serve; another one may.
+        # Each relay reports the queues that it does not serve. Exclude those that another relay serves.
         expr: max by (queue) (outbox_unserved) > 0 unless on (queue) sum by (queue) (outbox_published_total)
         for: 5m
         labels: { severity: page }
         annotations:
-          summary: 'No relay reads the queue {{ reReplaceAll "\\pC" "?" $labels.queue }}. Events in it: {{ $value }}'
+          summary: 'No relay serves queue {{ reReplaceAll "\\pC" "?" $labels.queue }}. Pending events: {{ $value }}'
           description: >-
             outbox why {{ if match "^\\w[\\w.-]*$" $labels.queue }}{{ $labels.queue }}{{ else -}}
             --percent-encoded -- '{{ urlquery $labels.queue | reReplaceAll "[+]" "%20" }}'{{ end }}
@@ -54,7 +54,7 @@ groups:
         for: 1m
         labels: { severity: ticket }
         annotations:
-          summary: 'Failed events of {{ reReplaceAll "\\pC" "?" $labels.queue }}: {{ $value }}'
+          summary: 'Dead letters in queue {{ reReplaceAll "\\pC" "?" $labels.queue }}: {{ $value }}'
           description: 'outbox failed groups'
 
       - alert: OutboxDestinationDown
@@ -62,7 +62,7 @@ groups:
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: 'A destination of {{ reReplaceAll "\\pC" "?" $labels.queue }} takes no events'
+          summary: 'A destination of queue {{ reReplaceAll "\\pC" "?" $labels.queue }} is unavailable'
           description: >-
             outbox why {{ if match "^\\w[\\w.-]*$" $labels.queue }}{{ $labels.queue }}{{ else -}}
             --percent-encoded -- '{{ urlquery $labels.queue | reReplaceAll "[+]" "%20" }}'{{ end }}
@@ -71,14 +71,14 @@ groups:
         expr: sum by (queue) (increase(outbox_claims_expired_total[15m])) > 0
         labels: { severity: ticket }
         annotations:
-          summary: 'Relays of {{ reReplaceAll "\\pC" "?" $labels.queue }} die, or their leases are too short'
+          summary: 'Claims expired in queue {{ reReplaceAll "\\pC" "?" $labels.queue }}: a relay crashed or the lease is too short'
           description: 'outbox relays'
 
       - alert: OutboxLeaseLost
         expr: sum by (queue) (increase(outbox_lease_lost_total[15m])) > 0
         labels: { severity: ticket }
         annotations:
-          summary: 'Relays of {{ reReplaceAll "\\pC" "?" $labels.queue }} stall for longer than their lease'
+          summary: 'A relay took longer than the lease to settle a batch in queue {{ reReplaceAll "\\pC" "?" $labels.queue }}'
           description: 'outbox relays'
 
       - alert: OutboxKeysBlocked
@@ -86,7 +86,7 @@ groups:
         for: 15m
         labels: { severity: ticket }
         annotations:
-          summary: '{{ $value }} keys of {{ reReplaceAll "\\pC" "?" $labels.queue }} wait behind an event that is not taken'
+          summary: '{{ $value }} ordering keys in queue {{ reReplaceAll "\\pC" "?" $labels.queue }} are blocked by undelivered events'
           description: >-
             outbox why {{ if match "^\\w[\\w.-]*$" $labels.queue }}{{ $labels.queue }}{{ else -}}
             --percent-encoded -- '{{ urlquery $labels.queue | reReplaceAll "[+]" "%20" }}'{{ end }}
@@ -96,7 +96,7 @@ groups:
         for: 1h
         labels: { severity: ticket }
         annotations:
-          summary: '{{ reReplaceAll "\\pC" "?" $labels.queue }} has been paused for an hour'
+          summary: 'Queue {{ reReplaceAll "\\pC" "?" $labels.queue }} has been paused for over an hour'
           description: >-
             outbox resume {{ if match "^\\w[\\w.-]*$" $labels.queue }}{{ $labels.queue }}{{ else -}}
             --percent-encoded -- '{{ urlquery $labels.queue | reReplaceAll "[+]" "%20" }}'{{ end }}
@@ -105,5 +105,5 @@ groups:
         expr: sum by (queue) (increase(outbox_scan_misses_total[1h])) > 0
         labels: { severity: ticket }
         annotations:
-          summary: 'An event of {{ reReplaceAll "\\pC" "?" $labels.queue }} was found late: please report it'
-          description: 'The relay has logged the event.'
+          summary: 'A safety scan found missed events in queue {{ reReplaceAll "\\pC" "?" $labels.queue }}'
+          description: 'Please report this as a bug, and include the relay log.'

@@ -1,4 +1,4 @@
-# Each alert fires where it should, and stays silent beside it.
+# Tests that each alert fires under its condition, and not for healthy queues or relays.
 rule_files: [../../deploy/prometheus/rules.yaml]
 evaluation_interval: 1m
 tests:
@@ -29,59 +29,59 @@ tests:
         alertname: OutboxBehind
         exp_alerts:
           - exp_labels: { queue: late, severity: page }
-            exp_annotations: { summary: 'Events of late have waited for 30m 0s', description: 'outbox why late' }
+            exp_annotations: { summary: 'The oldest event in queue late has been waiting for 30m 0s', description: 'outbox why late' }
       - eval_time: 30m
         alertname: OutboxStoreDown
         exp_alerts:
           - exp_labels: { instance: a, severity: page }
-            exp_annotations: { summary: 'The database of the outbox does not answer a', description: 'outbox check' }
+            exp_annotations: { summary: 'Relay a cannot use the outbox database', description: 'outbox check' }
       - { eval_time: 13m, alertname: OutboxSinkDown, exp_alerts: [] }
       - eval_time: 30m
         alertname: OutboxSinkDown
         exp_alerts:
           - exp_labels: { sink: kafka, instance: a, severity: page }
-            exp_annotations: { summary: 'kafka takes no events from a', description: 'outbox why' }
+            exp_annotations: { summary: 'Sink kafka is unavailable on relay a', description: 'outbox why' }
       - eval_time: 30m
         alertname: OutboxQueueUnserved
         exp_alerts:
           - exp_labels: { queue: ordres, severity: page }
-            exp_annotations: { summary: 'No relay reads the queue ordres. Events in it: 7', description: 'outbox why ordres' }
+            exp_annotations: { summary: 'No relay serves queue ordres. Pending events: 7', description: 'outbox why ordres' }
       - eval_time: 30m
         alertname: OutboxFailed
         exp_alerts:
           - exp_labels: { queue: late, severity: ticket }
-            exp_annotations: { summary: 'Failed events of late: 3', description: 'outbox failed groups' }
+            exp_annotations: { summary: 'Dead letters in queue late: 3', description: 'outbox failed groups' }
       - eval_time: 30m
         alertname: OutboxDestinationDown
         exp_alerts:
           - exp_labels: { queue: late, severity: ticket }
-            exp_annotations: { summary: 'A destination of late takes no events', description: 'outbox why late' }
+            exp_annotations: { summary: 'A destination of queue late is unavailable', description: 'outbox why late' }
       - eval_time: 30m
         alertname: OutboxClaimsExpired
         exp_alerts:
           - exp_labels: { queue: late, severity: ticket }
-            exp_annotations: { summary: 'Relays of late die, or their leases are too short', description: 'outbox relays' }
+            exp_annotations: { summary: 'Claims expired in queue late: a relay crashed or the lease is too short', description: 'outbox relays' }
       - eval_time: 30m
         alertname: OutboxLeaseLost
         exp_alerts:
           - exp_labels: { queue: late, severity: ticket }
-            exp_annotations: { summary: 'Relays of late stall for longer than their lease', description: 'outbox relays' }
+            exp_annotations: { summary: 'A relay took longer than the lease to settle a batch in queue late', description: 'outbox relays' }
       - eval_time: 30m
         alertname: OutboxKeysBlocked
         exp_alerts:
           - exp_labels: { queue: late, severity: ticket }
-            exp_annotations: { summary: '200 keys of late wait behind an event that is not taken', description: 'outbox why late' }
+            exp_annotations: { summary: '200 ordering keys in queue late are blocked by undelivered events', description: 'outbox why late' }
       - { eval_time: 30m, alertname: OutboxPaused, exp_alerts: [] }
       - eval_time: 70m
         alertname: OutboxPaused
         exp_alerts:
           - exp_labels: { queue: paused, severity: ticket }
-            exp_annotations: { summary: 'paused has been paused for an hour', description: 'outbox resume paused' }
+            exp_annotations: { summary: 'Queue paused has been paused for over an hour', description: 'outbox resume paused' }
       - eval_time: 30m
         alertname: OutboxScanMissed
         exp_alerts:
           - exp_labels: { queue: late, severity: ticket }
-            exp_annotations: { summary: 'An event of late was found late: please report it', description: 'The relay has logged the event.' }
+            exp_annotations: { summary: 'A safety scan found missed events in queue late', description: 'Please report this as a bug, and include the relay log.' }
       - { eval_time: 30m, alertname: OutboxRelaysGone, exp_alerts: [] }
   - interval: 1m
     input_series: [{ series: 'up{job="outbox"}', values: '0x10' }]
@@ -90,9 +90,9 @@ tests:
         alertname: OutboxRelaysGone
         exp_alerts:
           - exp_labels: { severity: page }
-            exp_annotations: { summary: 'No relay runs: events wait in the database', description: 'outbox relays' }
+            exp_annotations: { summary: 'No relay is reporting metrics, so delivery may have stopped', description: 'outbox relays' }
 
-  # A queue name cannot inject shell syntax or a line of its own.
+  # A queue name cannot inject shell syntax or a line break.
   - interval: 1m
     input_series:
       - { series: 'outbox_unserved{queue="-a''$(b c)+\n"}', values: '7x90' }
@@ -103,10 +103,10 @@ tests:
         exp_alerts:
           - exp_labels: { queue: "-a'$(b c)+\n", severity: page }
             exp_annotations:
-              summary: "No relay reads the queue -a'$(b c)+?. Events in it: 7"
+              summary: "No relay serves queue -a'$(b c)+?. Pending events: 7"
               description: "outbox why --percent-encoded -- '-a%27%24%28b%20c%29%2B%0A'"
       - eval_time: 80m
         alertname: OutboxPaused
         exp_alerts:
           - exp_labels: { queue: 'a;b', severity: ticket }
-            exp_annotations: { summary: 'a;b has been paused for an hour', description: "outbox resume --percent-encoded -- 'a%3Bb'" }
+            exp_annotations: { summary: 'Queue a;b has been paused for over an hour', description: "outbox resume --percent-encoded -- 'a%3Bb'" }
