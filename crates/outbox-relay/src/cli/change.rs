@@ -15,14 +15,14 @@ use super::selection::ChangeArgs;
 use super::{Failure, database};
 use crate::command::CommandLine;
 use crate::config::ResolvedConfig;
-use crate::operate::by_hand::{self, Manner};
+use crate::operate::bulk::{self, BulkOptions};
+use crate::operate::format::{events, events_are, number, timestamp};
 use crate::operate::moves;
 use crate::operate::reasons::table_lock;
 use crate::operate::view::{Configured, View};
-use crate::operate::words::{are, events, moment, number};
 
 /// More are asked about on a terminal.
-const MOST_UNASKED: usize = 100;
+const CONFIRMATION_THRESHOLD: usize = 100;
 
 /// Does it, unless nobody is meant or somebody says no.
 pub(super) async fn change(
@@ -32,19 +32,19 @@ pub(super) async fn change(
     rate: Option<f64>,
 ) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
-    let operate = operate(&*store)?;
+    let admin = admin(&*store)?;
     let filter = args.events.filter(Vec::new());
     let group = args.events.group.as_deref();
     if filter.since.zip(filter.until).is_some_and(|(since, until)| since >= until) {
         return Err(anyhow!("--since is not before --until: nothing can fit").into());
     }
-    let ids = unless_locked(operate, async {
-        known_queue(&*store, settings, args.events.queue.as_deref()).await?;
-        let ids = by_hand::meant(operate, &kind, &filter, group).await?;
+    let ids = unless_locked(admin, async {
+        require_known_queue(&*store, settings, args.events.queue.as_deref()).await?;
+        let ids = bulk::select(admin, &kind, &filter, group).await?;
         if let Some(to) = kind.to() {
             let view = View::of(&*store, Configured::of(settings)).await?;
             moves::require_known_target(&view, to)?;
-            if let Some(warning) = moves::check_order(operate, &view, &ids, to).await? {
+            if let Some(warning) = moves::check_order(admin, &view, &ids, to).await? {
                 out::note(warning);
             }
         }
@@ -52,45 +52,47 @@ pub(super) async fn change(
     })
     .await?;
     if args.dry_run {
-        removed(settings, &kind, &filter);
+        warn_about_retention(settings, &kind, &filter);
         store.close().await;
-        let answer = Answer { events: ids.len() as u64, action: None, in_flight: 0, error: None };
-        return say(args.format, &answer, &format!("would be {}", done_word(&kind)));
+        let result = ChangeSummary { events: ids.len() as u64, action: None, in_flight: 0, error: None };
+        return print_summary(args.format, &result, &format!("would be {}", done_word(&kind)));
     }
-    if !args.yes && ids.len() > MOST_UNASKED && !agreed(&kind, ids.len() as u64)? {
+    if !args.yes && ids.len() > CONFIRMATION_THRESHOLD && !confirm(&kind, ids.len() as u64)? {
         return Err(anyhow!("nothing was done").into());
     }
     let progress = |done| {
-        if io::stderr().is_terminal() && ids.len() > MOST_UNASKED {
+        if io::stderr().is_terminal() && ids.len() > CONFIRMATION_THRESHOLD {
             out::progress(done, ids.len() as u64);
         }
     };
     let command = CommandLine::for_action(kind.name()).flag("all", args.all);
     let text = command.filter(&filter, group).options("to", kind.to()).recorded();
-    let manner = Manner { who: &by_hand::who(), filter: &text, rate, progress: &progress };
-    let done = by_hand::change(operate, &kind, &ids, &manner).await?;
-    removed(settings, &kind, &filter);
+    let options = BulkOptions { who: &bulk::operator_name(), filter: &text, rate, progress: &progress };
+    let done = bulk::change(admin, &kind, &ids, &options).await?;
+    warn_about_retention(settings, &kind, &filter);
     let in_flight = match kind {
-        Change::Cancel | Change::Move { .. } if group.is_none() => {
-            by_hand::in_flight(operate, &filter).await?
-        }
+        Change::Cancel | Change::Move { .. } if group.is_none() => bulk::in_flight(admin, &filter).await?,
         _ => 0,
     };
     store.close().await;
     let missing = missing(&kind, &filter, done.events);
-    let answer =
-        Answer { events: done.events, action: Some(done.action), in_flight, error: missing.as_deref() };
-    say(args.format, &answer, done_word(&kind))?;
+    let result = ChangeSummary {
+        events: done.events,
+        action: Some(done.action),
+        in_flight,
+        error: missing.as_deref(),
+    };
+    print_summary(args.format, &result, done_word(&kind))?;
     match missing {
         Some(error) if args.format == Format::Table => Err(anyhow!(error).into()),
-        Some(_) => Err(Failure::Answered),
+        Some(_) => Err(Failure::Reported),
         None => Ok(()),
     }
 }
 
 /// What is printed of what was done.
 #[derive(Serialize)]
-struct Answer<'a> {
+struct ChangeSummary<'a> {
     events: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     action: Option<i64>,
@@ -106,31 +108,31 @@ fn is_none(count: &u64) -> bool {
 }
 
 /// Time between two looks whether a locked table is what a command waits for.
-const LOOK: Duration = Duration::from_secs(5);
+const LOCK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Waits for an answer, but not for somebody who has locked the table.
 pub(super) async fn unless_locked<T>(
-    operate: &dyn AdminStore,
-    answer: impl Future<Output = Result<T, Failure>>,
+    admin: &dyn AdminStore,
+    result: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, Failure> {
-    let mut answer = pin!(answer);
+    let mut result = pin!(result);
     loop {
-        if let Ok(answer) = timeout(LOOK, &mut answer).await {
-            return answer;
+        if let Ok(result) = timeout(LOCK_CHECK_INTERVAL, &mut result).await {
+            return result;
         }
-        if let Some(lock) = operate.sessions().await?.iter().find_map(table_lock) {
+        if let Some(lock) = admin.sessions().await?.iter().find_map(table_lock) {
             return Err(anyhow!("{}: {}", lock.title, lock.text).into());
         }
     }
 }
 
 /// The store's work for operators.
-pub(super) fn operate(store: &dyn Store) -> Result<&dyn AdminStore, Failure> {
+pub(super) fn admin(store: &dyn Store) -> Result<&dyn AdminStore, Failure> {
     store.operate().ok_or_else(|| anyhow!("this database has no commands for events").into())
 }
 
 /// A queue that is not there is a typing error.
-pub(super) async fn known_queue(
+pub(super) async fn require_known_queue(
     store: &dyn Store,
     settings: &ResolvedConfig,
     queue: Option<&str>,
@@ -160,23 +162,23 @@ fn done_word(kind: &Change) -> &'static str {
     }
 }
 
-fn agreed(kind: &Change, count: u64) -> Result<bool, Failure> {
+fn confirm(kind: &Change, count: u64) -> Result<bool, Failure> {
     if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
         return Ok(true);
     }
     out::ask(format_args!("{}: {}? [y/N] ", kind.name(), events(count)));
-    let mut answer = String::new();
-    io::stdin().lock().read_line(&mut answer).map_err(anyhow::Error::from)?;
-    Ok(["y", "yes"].contains(&answer.trim().to_lowercase().as_str()))
+    let mut result = String::new();
+    io::stdin().lock().read_line(&mut result).map_err(anyhow::Error::from)?;
+    Ok(["y", "yes"].contains(&result.trim().to_lowercase().as_str()))
 }
 
-fn say(format: Format, answer: &Answer<'_>, word: &str) -> Result<(), Failure> {
+fn print_summary(format: Format, result: &ChangeSummary<'_>, word: &str) -> Result<(), Failure> {
     if format == Format::Json {
-        return out::json(answer);
+        return out::json(result);
     }
-    out::line(format_args!("{} {word}", answer.events))?;
-    if answer.in_flight > 0 {
-        let these = are(answer.in_flight, "event");
+    out::line(format_args!("{} {word}", result.events))?;
+    if result.in_flight > 0 {
+        let these = events_are(result.in_flight, "event");
         out::note(format_args!("{these} being delivered, and left alone: run it again for what comes back"));
     }
     Ok(())
@@ -195,15 +197,15 @@ fn missing(kind: &Change, filter: &EventFilter, count: u64) -> Option<String> {
         Change::Replay | Change::Copy => "delivered",
         _ => "waiting or FAILED",
     };
-    let left = named - count;
+    let skipped = named - count;
     Some(format!(
-        "{left} of {named} events are not {state}, or do not fit the other flags: `{}` says how each stands",
+        "{skipped} of {named} events are not {state}, or do not fit the other flags: `{}` says how each stands",
         CommandLine::new("show ID")
     ))
 }
 
 /// Says what cannot be sent again because it is not kept.
-fn removed(settings: &ResolvedConfig, kind: &Change, filter: &EventFilter) {
+fn warn_about_retention(settings: &ResolvedConfig, kind: &Change, filter: &EventFilter) {
     if !matches!(kind, Change::Replay | Change::Copy) || !filter.ids.is_empty() {
         return;
     }
@@ -222,16 +224,16 @@ fn removed(settings: &ResolvedConfig, kind: &Change, filter: &EventFilter) {
         let oldest = OffsetDateTime::now_utc() - policy.keep_for;
         if filter.since.is_none_or(|since| since < oldest) {
             let kept = humantime::format_duration(policy.keep_for);
-            let gone = moment(oldest);
+            let cutoff = timestamp(oldest);
             out::note(format_args!(
-                "{name}: what was delivered before {gone} is gone (queues.{name}.keep_for is {kept})"
+                "{name}: what was delivered before {cutoff} is gone (queues.{name}.keep_for is {kept})"
             ));
         }
     }
 }
 
 /// A count of a page that may be cut.
-pub(super) fn note_cut(shown: usize, all: Option<u64>) {
+pub(super) fn note_truncated(shown: usize, all: Option<u64>) {
     match all {
         Some(all) => {
             out::note(format_args!("{} of {}: --limit shows more", number(shown as u64), number(all)));

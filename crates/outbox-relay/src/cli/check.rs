@@ -32,13 +32,13 @@ struct Finding {
 }
 
 impl Finding {
-    fn good(what: impl Into<String>, detail: impl Into<String>) -> Self {
+    fn passed(what: impl Into<String>, detail: impl Into<String>) -> Self {
         Self { what: what.into(), ok: true, detail: detail.into(), severity: None, command: None }
     }
 
-    fn bad(what: impl Into<String>, detail: impl Into<String>) -> Self {
+    fn failed(what: impl Into<String>, detail: impl Into<String>) -> Self {
         let detail = context::add_to_message(&detail.into());
-        Self { ok: false, severity: Some(Severity::Stopped), ..Self::good(what, detail) }
+        Self { ok: false, severity: Some(Severity::Stopped), ..Self::passed(what, detail) }
     }
 
     fn of(reason: &Reason) -> Self {
@@ -46,9 +46,9 @@ impl Finding {
             reason.queue.as_ref().map_or_else(|| "database".to_owned(), |queue| format!("queue {queue}"));
         let command =
             reason.command.clone().filter(|command| *command != CommandLine::new("check").to_string());
-        let then = command.as_ref().map(|command| format!(" `{command}`")).unwrap_or_default();
-        let detail = format!("{}. {}{then}", reason.title, reason.text);
-        Self { severity: Some(reason.severity), command, ..Self::bad(what, detail) }
+        let suggestion = command.as_ref().map(|command| format!(" `{command}`")).unwrap_or_default();
+        let detail = format!("{}. {}{suggestion}", reason.title, reason.text);
+        Self { severity: Some(reason.severity), command, ..Self::failed(what, detail) }
     }
 }
 
@@ -58,7 +58,7 @@ pub(super) async fn check(settings: &ResolvedConfig, format: Format) -> Result<(
     findings.extend(database(settings).await);
     findings.extend(sinks(settings).await);
     print(&findings, format)?;
-    if findings.iter().all(|finding| finding.ok) { Ok(()) } else { Err(Failure::Answered) }
+    if findings.iter().all(|finding| finding.ok) { Ok(()) } else { Err(Failure::Reported) }
 }
 
 fn print(findings: &[Finding], format: Format) -> Result<(), Failure> {
@@ -76,19 +76,19 @@ fn print(findings: &[Finding], format: Format) -> Result<(), Failure> {
 
 fn configuration(settings: &ResolvedConfig) -> Finding {
     if settings.queues.is_empty() {
-        return Finding::bad("configuration", database::NO_QUEUE);
+        return Finding::failed("configuration", database::NO_QUEUE);
     }
     let names: Vec<&str> = settings.queues.iter().map(|queue| queue.policy.name.as_str()).collect();
-    Finding::good("configuration", format!("queues: {}", names.join(", ")))
+    Finding::passed("configuration", format!("queues: {}", names.join(", ")))
 }
 
 async fn database(settings: &ResolvedConfig) -> Vec<Finding> {
     let what = format!("database {}", settings.store.url);
-    let store = match database::answering(settings, false).await {
+    let store = match database::connect(settings, false).await {
         Ok(store) => store,
-        Err(error) => return vec![Finding::bad(what, super::one_line(&error.into()))],
+        Err(error) => return vec![Finding::failed(what, super::one_line(&error.into()))],
     };
-    let mut findings = vec![Finding::good(what, "answers")];
+    let mut findings = vec![Finding::passed(what, "answers")];
     let schema = schema(&*store).await;
     let is_current = schema.ok;
     findings.push(schema);
@@ -99,10 +99,12 @@ async fn database(settings: &ResolvedConfig) -> Vec<Finding> {
     // That would wait for the lock.
     if !is_locked {
         match store.flaws().await {
-            Ok(flaws) => findings.extend(flaws.into_iter().map(|flaw| Finding::bad("schema", flaw))),
+            Ok(problems) => {
+                findings.extend(problems.into_iter().map(|problem| Finding::failed("schema", problem)))
+            }
             // It has been said already.
             Err(_) if !is_current => {}
-            Err(error) => findings.push(Finding::bad("schema", error.to_string())),
+            Err(error) => findings.push(Finding::failed("schema", error.to_string())),
         }
     }
     findings.extend(queues);
@@ -114,30 +116,30 @@ async fn schema(store: &dyn Store) -> Finding {
     match store.schema_state().await {
         Ok(state) => match database::require_current(&state) {
             Ok(()) => match state {
-                SchemaState::Current { applied } => Finding::good("schema", format!("version {applied}")),
-                _ => Finding::good("schema", "current"),
+                SchemaState::Current { applied } => Finding::passed("schema", format!("version {applied}")),
+                _ => Finding::passed("schema", "current"),
             },
-            Err(error) => Finding::bad("schema", error.to_string()),
+            Err(error) => Finding::failed("schema", error.to_string()),
         },
-        Err(error) => Finding::bad("schema", error.to_string()),
+        Err(error) => Finding::failed("schema", error.to_string()),
     }
 }
 
 /// What is to be said of the queues, one line each where nothing is wrong; and whether their tables are locked.
 async fn queues(store: &dyn Store, settings: &ResolvedConfig) -> (Vec<Finding>, bool) {
-    let (view, reasons) = match why::found(store, settings).await {
+    let (view, reasons) = match why::diagnose(store, settings).await {
         Ok(found) => found,
-        Err(error) => return (vec![Finding::bad("queues", error.to_string())], false),
+        Err(error) => return (vec![Finding::failed("queues", error.to_string())], false),
     };
-    let is_well =
+    let is_healthy =
         |stats: &&QueueStats| reasons.iter().all(|reason| reason.queue.as_ref() != Some(&stats.queue));
-    let good = view.queues.iter().filter(is_well).map(|stats| {
+    let passed = view.queues.iter().filter(is_healthy).map(|stats| {
         let QueueStats { queue, pending, processing, blocked_keys, .. } = stats;
         let detail =
             format!("{pending} pending, {processing} processing, {blocked_keys} keys wait for a retry");
-        Finding::good(format!("queue {queue}"), detail)
+        Finding::passed(format!("queue {queue}"), detail)
     });
-    (good.chain(reasons.iter().map(Finding::of)).collect(), view.is_locked)
+    (passed.chain(reasons.iter().map(Finding::of)).collect(), view.is_locked)
 }
 
 async fn sinks(settings: &ResolvedConfig) -> Vec<Finding> {
@@ -147,16 +149,16 @@ async fn sinks(settings: &ResolvedConfig) -> Vec<Finding> {
         let sink = match sink.spec.build(name) {
             Ok(sink) => sink,
             Err(error) => {
-                findings.push(Finding::bad(what, error));
+                findings.push(Finding::failed(what, error));
                 continue;
             }
         };
         match sink.check(Instant::now() + SINK_TIMEOUT).await {
             Ok(detail) => {
-                findings.push(Finding::good(what, detail));
+                findings.push(Finding::passed(what, detail));
                 findings.extend(destinations(name, &*sink, settings).await);
             }
-            Err(error) => findings.push(Finding::bad(what, error)),
+            Err(error) => findings.push(Finding::failed(what, error)),
         }
         sink.close().await;
     }
@@ -171,9 +173,9 @@ async fn destinations(name: &str, sink: &dyn Sink, settings: &ResolvedConfig) ->
         let Some(destination) = fixed else { continue };
         let what = format!("destination of queue {}", queue.policy.name);
         match sink.look_up(destination, Instant::now() + SINK_TIMEOUT).await {
-            Ok(Some(detail)) => findings.push(Finding::good(what, detail)),
+            Ok(Some(detail)) => findings.push(Finding::passed(what, detail)),
             Ok(None) => {}
-            Err(error) => findings.push(Finding::bad(what, error)),
+            Err(error) => findings.push(Finding::failed(what, error)),
         }
     }
     findings

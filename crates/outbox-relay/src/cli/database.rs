@@ -13,22 +13,22 @@ use crate::config::{ConfigError, ResolvedConfig, ResolvedStore, secrets};
 pub(super) const NO_QUEUE: &str = r#"no queue is configured, so there is nothing to deliver: write to outbox.toml, for a start, the two lines: queues.default.sink = "out" and: sinks.out.type = "stdout""#;
 
 /// Makes the store, for a relay that waits for its server: a file is opened, a server is not asked yet.
-pub(super) async fn unasked(settings: &ResolvedConfig) -> anyhow::Result<Arc<dyn Store>> {
+pub(super) async fn open_lazily(settings: &ResolvedConfig) -> anyhow::Result<Arc<dyn Store>> {
     Ok(store(settings, false).await?)
 }
 
 /// Opens the database as it is, and sees that it answers.
 pub(super) async fn open(settings: &ResolvedConfig) -> anyhow::Result<Arc<dyn Store>> {
-    answering(settings, false).await.with_context(|| format!("cannot use {}", settings.store.url))
+    connect(settings, false).await.with_context(|| format!("cannot use {}", settings.store.url))
 }
 
 /// As [`open`]; a file that is missing is created.
 pub(super) async fn create(settings: &ResolvedConfig) -> anyhow::Result<Arc<dyn Store>> {
-    answering(settings, true).await.with_context(|| format!("cannot use {}", settings.store.url))
+    connect(settings, true).await.with_context(|| format!("cannot use {}", settings.store.url))
 }
 
 /// As [`open`] and [`create`], for who has named the database already.
-pub(super) async fn answering(settings: &ResolvedConfig, create: bool) -> Result<Arc<dyn Store>, StoreError> {
+pub(super) async fn connect(settings: &ResolvedConfig, create: bool) -> Result<Arc<dyn Store>, StoreError> {
     let store = store(settings, create).await?;
     store.ping().await?;
     Ok(store)

@@ -12,7 +12,7 @@ use crate::config::{ResolvedConfig, ResolvedStore};
 use crate::text::{self, Unmarked};
 
 /// Most bytes that are read: UTF-16 takes two for what is one in the payload.
-const MAX_READ: usize = 2 * MAX_PAYLOAD_BYTES + 2;
+const MAX_INPUT_BYTES: usize = 2 * MAX_PAYLOAD_BYTES + 2;
 
 /// `outbox enqueue`
 pub(super) async fn enqueue(settings: &ResolvedConfig, args: EnqueueArgs) -> Result<(), Failure> {
@@ -106,13 +106,13 @@ fn is_charset(parameter: &str) -> bool {
 
 fn read(payload: &str) -> anyhow::Result<Vec<u8>> {
     if payload == "-" {
-        return text::read_at_most(std::io::stdin().lock(), MAX_READ)
+        return text::read_at_most(std::io::stdin().lock(), MAX_INPUT_BYTES)
             .context("cannot read the payload from standard input (at most 16 MiB are allowed)");
     }
     let Some(file) = payload.strip_prefix('@') else {
         return Ok(payload.as_bytes().to_vec());
     };
     File::open(text::from_home(file))
-        .and_then(|file| text::read_at_most(file, MAX_READ))
+        .and_then(|file| text::read_at_most(file, MAX_INPUT_BYTES))
         .with_context(|| format!("cannot read the payload from {file} (at most 16 MiB are allowed)"))
 }

@@ -5,24 +5,24 @@ use outbox_store::{EventState, Payload, StoredEvent};
 use serde_json::json;
 
 use super::args::{ListArgs, ShowArgs};
-use super::change::{note_cut, operate, unless_locked};
+use super::change::{admin, note_truncated, unless_locked};
 use super::out::{self, Format};
 use super::{Failure, database};
 use crate::command::CommandLine;
 use crate::config::ResolvedConfig;
+use crate::operate::explain::EventDetails;
 use crate::operate::filter::state_name;
+use crate::operate::format::{number, timestamp};
 use crate::operate::groups;
-use crate::operate::story::Story;
-use crate::operate::view::{Configured, View, WINDOW};
-use crate::operate::words::{moment, number};
+use crate::operate::view::{Configured, SEARCH_WINDOW, View};
 
 /// `outbox list`
 pub(super) async fn list(settings: &ResolvedConfig, args: ListArgs) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     let filter = args.events.filter(args.states);
-    let operate = operate(&*store)?;
-    let found = unless_locked(operate, async {
-        Ok(groups::find(operate, &filter, args.events.group.as_deref(), args.limit).await?)
+    let admin = admin(&*store)?;
+    let found = unless_locked(admin, async {
+        Ok(groups::find(admin, &filter, args.events.group.as_deref(), args.limit).await?)
     })
     .await?;
     store.close().await;
@@ -40,12 +40,12 @@ pub(super) async fn list(settings: &ResolvedConfig, args: ListArgs) -> Result<()
         return Ok(());
     }
     if found.events.len() < args.limit as usize {
-        let window = number(WINDOW.into());
+        let window = number(SEARCH_WINDOW.into());
         out::note(format_args!(
             "looked through the latest {window} events of each queue: --since and --until look at others"
         ));
     } else {
-        note_cut(found.events.len(), None);
+        note_truncated(found.events.len(), None);
     }
     Ok(())
 }
@@ -57,7 +57,7 @@ fn row(event: &StoredEvent) -> [String; 8] {
     };
     [
         event.id.to_string(),
-        moment(event.at()),
+        timestamp(event.at()),
         state_name(event.state).to_owned(),
         event.queue.clone(),
         event.key(),
@@ -71,32 +71,32 @@ fn row(event: &StoredEvent) -> [String; 8] {
 pub(super) async fn show(settings: &ResolvedConfig, args: ShowArgs) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     let view = View::of(&*store, Configured::of(settings)).await?;
-    view.require_answer()?;
-    let Some(story) = Story::of(operate(&*store)?, args.id).await? else {
+    view.require_unlocked()?;
+    let Some(history) = EventDetails::of(admin(&*store)?, args.id).await? else {
         return Err(anyhow!("no event {}: it was never written, or is not kept any more", args.id).into());
     };
     store.close().await;
     match args.format {
-        Format::Json => out::json(&as_json(&story, &view, args.payload)),
-        Format::Table => print(&story, &view, args.payload),
+        Format::Json => out::json(&as_json(&history, &view, args.payload)),
+        Format::Table => print(&history, &view, args.payload),
     }
 }
 
-fn as_json(found: &Story, view: &View, with_payload: bool) -> serde_json::Value {
-    let story = &found.story;
+fn as_json(found: &EventDetails, view: &View, with_payload: bool) -> serde_json::Value {
+    let history = &found.history;
     let mut value = json!({
-        "event": story.event,
+        "event": history.event,
         "why": found.why(view),
-        "headers": story.headers.as_deref().map(|text| serde_json::from_str(text).unwrap_or_else(|_| json!(text))),
-        "content_type": story.content_type,
-        "destination": story.destination,
-        "payload_bytes": story.payload.len(),
-        "tries": story.tries,
-        "actions": story.actions,
+        "headers": history.headers.as_deref().map(|text| serde_json::from_str(text).unwrap_or_else(|_| json!(text))),
+        "content_type": history.content_type,
+        "destination": history.destination,
+        "payload_bytes": history.payload.len(),
+        "tries": history.tries,
+        "actions": history.actions,
         "key": found.key,
     });
     if with_payload {
-        value["payload"] = match &story.payload {
+        value["payload"] = match &history.payload {
             Payload::Tombstone => json!(null),
             Payload::Json(text) => serde_json::from_slice(text).unwrap_or_default(),
             other => json!(String::from_utf8_lossy(other.bytes().map_or(&[], |bytes| &bytes[..]))),
@@ -105,8 +105,8 @@ fn as_json(found: &Story, view: &View, with_payload: bool) -> serde_json::Value 
     value
 }
 
-fn print(found: &Story, view: &View, with_payload: bool) -> Result<(), Failure> {
-    let (story, event, why) = (&found.story, &found.story.event, found.why(view));
+fn print(found: &EventDetails, view: &View, with_payload: bool) -> Result<(), Failure> {
+    let (history, event, why) = (&found.history, &found.history.event, found.why(view));
     out::single_line(&why.title)?;
     out::single_line(&why.text)?;
     if let Some(command) = &why.command {
@@ -118,19 +118,19 @@ fn print(found: &Story, view: &View, with_payload: bool) -> Result<(), Failure> 
         ["queue", &event.queue].map(str::to_owned),
         ["key", &event.key()].map(str::to_owned),
         ["number", &event.seq.to_string()].map(str::to_owned),
-        ["written", &moment(event.created_at)].map(str::to_owned),
+        ["written", &timestamp(event.created_at)].map(str::to_owned),
     ];
     let mut fact = |name: &str, value: Option<&str>| {
         facts.extend(value.map(|value| [name.to_owned(), value.to_owned()]));
     };
     fact("type", event.event_type.as_deref());
-    fact("destination", story.destination.as_deref());
+    fact("destination", history.destination.as_deref());
     fact("receipt", event.receipt.as_deref());
-    fact("headers", story.headers.as_deref());
-    for one in &story.tries {
-        fact("refused", Some(&format!("{}  {}", moment(one.at), one.error)));
+    fact("headers", history.headers.as_deref());
+    for one in &history.tries {
+        fact("refused", Some(&format!("{}  {}", timestamp(one.at), one.error)));
     }
-    for action in &story.actions {
+    for action in &history.actions {
         fact("by hand", Some(&format!("action {action}, see `{}`", CommandLine::new("actions"))));
     }
     out::table(["FACT", ""], &facts)?;
@@ -142,22 +142,27 @@ fn print(found: &Story, view: &View, with_payload: bool) -> Result<(), Failure> 
             .map(|other| {
                 let this = if other.id == event.id { "this event" } else { "" };
                 let name = other.event_type.clone().unwrap_or_else(|| "-".to_owned());
-                [name, state_name(other.state).to_owned(), moment(other.at()), format!("{} {this}", other.id)]
+                [
+                    name,
+                    state_name(other.state).to_owned(),
+                    timestamp(other.at()),
+                    format!("{} {this}", other.id),
+                ]
             })
             .collect();
         out::table(["ITS KEY, IN ORDER", "STATE", "AT", "ID"], &rows)?;
     }
     if with_payload {
         out::line("")?;
-        let payload = story.payload.bytes().map_or(&[][..], |bytes| &bytes[..]);
+        let payload = history.payload.bytes().map_or(&[][..], |bytes| &bytes[..]);
         let text = String::from_utf8_lossy(payload);
-        match story.payload {
+        match history.payload {
             // In JSON a line break is only white space. In other text it could start a forged line of output.
             Payload::Json(_) => text.lines().try_for_each(out::line)?,
             _ => out::single_line(text)?,
         }
-    } else if !story.payload.is_empty() {
-        let bytes = number(story.payload.len() as u64);
+    } else if !history.payload.is_empty() {
+        let bytes = number(history.payload.len() as u64);
         out::note(format_args!("its payload has {bytes} bytes: --payload shows it"));
     }
     Ok(())

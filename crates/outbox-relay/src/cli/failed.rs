@@ -1,14 +1,14 @@
 use outbox_store::{Change, EventFilter, FailedEvent, Selection};
 
 use super::args::FailedCommand;
-use super::change::{change, note_cut, operate, unless_locked};
+use super::change::{admin, change, note_truncated, unless_locked};
 use super::out::{self, Format};
 use super::selection::FilterArgs;
 use super::{Failure, database};
 use crate::command::CommandLine;
 use crate::config::ResolvedConfig;
+use crate::operate::format::{number, timestamp};
 use crate::operate::groups::{self, Group};
-use crate::operate::words::{moment, number};
 
 /// `outbox failed …`
 pub(super) async fn failed(settings: &ResolvedConfig, command: FailedCommand) -> Result<(), Failure> {
@@ -29,7 +29,7 @@ async fn list(
 ) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     let selection = queue.clone().map_or(Selection::All, Selection::Queue);
-    let (events, stats) = unless_locked(operate(&*store)?, async {
+    let (events, stats) = unless_locked(admin(&*store)?, async {
         Ok((store.failed(&selection, limit).await?, store.stats().await?))
     })
     .await?;
@@ -47,7 +47,7 @@ async fn list(
         .map(|stats| stats.failed)
         .sum();
     if all > events.len() as u64 {
-        note_cut(events.len(), Some(all));
+        note_truncated(events.len(), Some(all));
     }
     Ok(())
 }
@@ -60,7 +60,7 @@ fn row(event: &FailedEvent) -> [String; 8] {
         format!("{}/{}", event.aggregate_type, event.aggregate_id),
         event.event_type.clone().unwrap_or_else(|| "-".to_owned()),
         event.retry_count.to_string(),
-        moment(event.failed_at),
+        timestamp(event.failed_at),
         event.last_error.clone().unwrap_or_default(),
     ]
 }
@@ -69,11 +69,10 @@ fn row(event: &FailedEvent) -> [String; 8] {
 async fn groups(settings: &ResolvedConfig, events: &FilterArgs, format: Format) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     let filter = events.filter(Vec::new());
-    let operate = operate(&*store)?;
-    let (groups, is_complete) = unless_locked(operate, async {
-        Ok(groups::groups(operate, &filter, events.group.as_deref()).await?)
-    })
-    .await?;
+    let admin = admin(&*store)?;
+    let (groups, is_complete) =
+        unless_locked(admin, async { Ok(groups::groups(admin, &filter, events.group.as_deref()).await?) })
+            .await?;
     store.close().await;
     if !is_complete {
         out::note("there are more failed events than were looked at: --queue or --since look at fewer");
@@ -93,8 +92,8 @@ fn group_row(group: &Group, within: &EventFilter) -> [String; 7] {
         group.queue.clone(),
         group.event_type.clone().unwrap_or_else(|| "-".to_owned()),
         group.error.clone(),
-        moment(group.first),
-        moment(group.last),
-        CommandLine::new("failed retry").filter(&group.filter(within), Some(&group.mark)).to_string(),
+        timestamp(group.first),
+        timestamp(group.last),
+        CommandLine::new("failed retry").filter(&group.filter(within), Some(&group.group_id)).to_string(),
     ]
 }

@@ -47,7 +47,7 @@ enum Failure {
     /// Anything else.
     Runtime(anyhow::Error),
     /// What is wrong has been printed as the command's own answer.
-    Answered,
+    Reported,
     /// Nobody reads what is printed any more: `outbox status | head -1`.
     BrokenPipe,
 }
@@ -94,7 +94,7 @@ pub fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
             if format == Format::Json {
-                answer(&failure);
+                print_json_error(&failure);
             }
             report(log, &failure)
         }
@@ -102,11 +102,11 @@ pub fn main() -> ExitCode {
 }
 
 /// The error for programs that read the answer. Its codes stay the same from version to version.
-fn answer(failure: &Failure) {
+fn print_json_error(failure: &Failure) {
     let (code, message) = match failure {
         Failure::Config(error) => ("configuration", error.problems.join("; ")),
         Failure::Runtime(error) => (code(error), one_line(error)),
-        Failure::Answered | Failure::BrokenPipe => return,
+        Failure::Reported | Failure::BrokenPipe => return,
     };
     // Who does not read it has the exit code.
     let _ = out::json(&serde_json::json!({ "error": { "code": code, "message": message } }));
@@ -134,7 +134,7 @@ fn report(log: LogFormat, failure: &Failure) -> ExitCode {
     let (lines, code) = match failure {
         Failure::Config(error) => (error.problems.clone(), EXIT_CONFIG),
         Failure::Runtime(error) => (vec![one_line(error)], EXIT_RUNTIME),
-        Failure::Answered => (Vec::new(), EXIT_RUNTIME),
+        Failure::Reported => (Vec::new(), EXIT_RUNTIME),
         Failure::BrokenPipe => return ExitCode::SUCCESS,
     };
     for line in lines {

@@ -5,16 +5,16 @@ use outbox_store::{QueueStats, Store};
 use serde_json::json;
 use time::OffsetDateTime;
 
-use super::change::{known_queue, operate};
+use super::change::{admin, require_known_queue};
 use super::out::{self, Format};
 use super::{Failure, database};
 use crate::config::ResolvedConfig;
-use crate::operate::by_hand;
+use crate::operate::bulk;
+use crate::operate::format::{duration, number};
 use crate::operate::view::{Configured, View};
-use crate::operate::words::{number, span};
 
 /// Time between two looks of `--watch`.
-const WATCH: Duration = Duration::from_secs(2);
+const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 
 /// `outbox status`
 pub(super) async fn status(settings: &ResolvedConfig, format: Format, watch: bool) -> Result<(), Failure> {
@@ -25,7 +25,7 @@ pub(super) async fn status(settings: &ResolvedConfig, format: Format, watch: boo
             store.close().await;
             return shown;
         }
-        tokio::time::sleep(WATCH).await;
+        tokio::time::sleep(WATCH_INTERVAL).await;
     }
 }
 
@@ -36,10 +36,10 @@ async fn show(
     watch: bool,
 ) -> Result<(), Failure> {
     let view = View::of(store, Configured::of(settings)).await?;
-    view.require_answer()?;
+    view.require_unlocked()?;
     if watch && io::stdout().is_terminal() {
         out::clear_screen()?;
-        out::line(crate::operate::words::moment(view.now))?;
+        out::line(crate::operate::format::timestamp(view.now))?;
     }
     match format {
         Format::Json => out::json(&view.queues.iter().map(|stats| as_json(&view, stats)).collect::<Vec<_>>()),
@@ -63,7 +63,7 @@ async fn show(
 }
 
 /// What relays say of a queue.
-struct Served {
+struct DeliveryStatus {
     delivered: u64,
     /// Delivered in the last whole minute.
     rate: u64,
@@ -72,11 +72,11 @@ struct Served {
     sink_error: Option<String>,
 }
 
-fn served(view: &View, queue: &str) -> Served {
+fn served(view: &View, queue: &str) -> DeliveryStatus {
     let minute = OffsetDateTime::now_utc().unix_timestamp() / 60;
     let reports = || view.relays.iter().filter_map(|relay| relay.report.queues.get(queue));
     let sinks: Vec<_> = view.serving(queue).filter_map(|relay| relay.sink_of(queue)).collect();
-    Served {
+    DeliveryStatus {
         delivered: reports().map(|report| report.delivered).sum(),
         rate: reports().map(|report| report.hour(minute - 1)[crate::status_report::MINUTES - 1].0).sum(),
         relays: view.serving(queue).count(),
@@ -110,7 +110,7 @@ fn row(view: &View, stats: &QueueStats) -> [String; 11] {
         number(served.delivered),
         number(stats.failed),
         number(stats.blocked_keys),
-        stats.oldest_pending_age.map_or_else(|| "-".to_owned(), span),
+        stats.oldest_pending_age.map_or_else(|| "-".to_owned(), duration),
         number(served.rate),
         served.relays.to_string(),
         served.sink.unwrap_or_else(|| "-".to_owned()),
@@ -121,11 +121,11 @@ fn row(view: &View, stats: &QueueStats) -> [String; 11] {
 /// `outbox pause` and `outbox resume`
 pub(super) async fn set_paused(settings: &ResolvedConfig, queue: &str, paused: bool) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
-    known_queue(&*store, settings, Some(queue)).await?;
+    require_known_queue(&*store, settings, Some(queue)).await?;
     store.register_queues(&[queue]).await?;
     store.set_paused(queue, paused).await?;
     let what = if paused { "pause" } else { "resume" };
-    operate(&*store)?.begin_action(&by_hand::who(), what, queue).await?;
+    admin(&*store)?.begin_action(&bulk::operator_name(), what, queue).await?;
     store.close().await;
     out::single_line(format_args!("{queue} {what}d"))
 }
@@ -133,8 +133,8 @@ pub(super) async fn set_paused(settings: &ResolvedConfig, queue: &str, paused: b
 /// `outbox forget`
 pub(super) async fn forget(settings: &ResolvedConfig, queue: &str) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
-    known_queue(&*store, settings, Some(queue)).await?;
-    let is_forgotten = operate(&*store)?.forget_queue(queue).await?;
+    require_known_queue(&*store, settings, Some(queue)).await?;
+    let is_forgotten = admin(&*store)?.forget_queue(queue).await?;
     store.close().await;
     if is_forgotten {
         return out::single_line(format_args!("{queue} forgotten"));

@@ -2,17 +2,17 @@
 
 use serde_json::json;
 
-use super::change::operate;
+use super::change::admin;
 use super::out::{self, Format};
 use super::{Failure, database};
 use crate::config::ResolvedConfig;
+use crate::operate::format::{duration, number, timestamp};
 use crate::operate::view::{RelayView, View};
-use crate::operate::words::{moment, number, span};
 
 /// `outbox relays`
 pub(super) async fn relays(settings: &ResolvedConfig, format: Format) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
-    let relays = View::relays(operate(&*store)?).await?;
+    let relays = View::relays(admin(&*store)?).await?;
     store.close().await;
     match format {
         Format::Json => out::json(&relays.iter().map(as_json).collect::<Vec<_>>()),
@@ -25,12 +25,12 @@ pub(super) async fn relays(settings: &ResolvedConfig, format: Format) -> Result<
 
 fn as_json(relay: &RelayView) -> serde_json::Value {
     json!({
-        "relay": relay.sign.relay,
+        "relay": relay.heartbeat.relay,
         "state": relay.state(),
-        "version": relay.sign.version,
-        "host": relay.sign.host,
-        "started_at": moment(relay.sign.started_at),
-        "silent_for": relay.sign.silent_for.as_secs_f64(),
+        "version": relay.heartbeat.version,
+        "host": relay.heartbeat.host,
+        "started_at": timestamp(relay.heartbeat.started_at),
+        "silent_for": relay.heartbeat.silent_for.as_secs_f64(),
         "report": relay.report,
     })
 }
@@ -38,7 +38,7 @@ fn as_json(relay: &RelayView) -> serde_json::Value {
 fn row(relay: &RelayView) -> [String; 7] {
     let report = &relay.report;
     let state = match relay.state() {
-        word @ ("silent" | "stopped") => format!("{word} for {}", span(relay.sign.silent_for)),
+        word @ ("silent" | "stopped") => format!("{word} for {}", duration(relay.heartbeat.silent_for)),
         word => word.to_owned(),
     };
     let sinks = report.sinks.iter().map(|(name, sink)| match &sink.error {
@@ -46,10 +46,10 @@ fn row(relay: &RelayView) -> [String; 7] {
         None => name.clone(),
     });
     [
-        relay.sign.relay.clone(),
+        relay.heartbeat.relay.clone(),
         state,
-        relay.sign.version.clone().unwrap_or_else(|| "an older one".to_owned()),
-        moment(relay.sign.started_at),
+        relay.heartbeat.version.clone().unwrap_or_else(|| "an older one".to_owned()),
+        timestamp(relay.heartbeat.started_at),
         number(report.queues.values().map(|queue| queue.delivered).sum()),
         report.queues.keys().cloned().collect::<Vec<_>>().join(", "),
         sinks.collect::<Vec<_>>().join(", "),

@@ -18,11 +18,11 @@ use crate::settings::EnvelopeFormat;
 use crate::{Drained, Relay, console, http, metrics};
 
 /// Waits for a database that does not answer.
-const RETRY: ExponentialBackoff =
+const CONNECT_BACKOFF: ExponentialBackoff =
     ExponentialBackoff { first: Duration::from_millis(200), longest: Duration::from_secs(5) };
 
 /// Tries after which a drain gives up: it runs from a timer, and the next one would wait beside it.
-const DRAIN_TRIES: u32 = 5;
+const MAX_DRAIN_CONNECT_ATTEMPTS: u32 = 5;
 
 /// `outbox run`
 pub(super) async fn run(
@@ -36,15 +36,15 @@ pub(super) async fn run(
     database::check_files(&settings.store)?;
     let sinks = build_sinks(&settings)?;
     let shutdown = signals::shutdown()?;
-    let store = database::unasked(&settings).await?;
+    let store = database::open_lazily(&settings).await?;
     let listener = match &settings.listen {
         Some(address) if !args.once => Some(http::bind(address).await?),
         _ => None,
     };
     let console = match console.filter(|_| !args.once) {
-        Some(console) => {
-            Some(super::console::listen_at(&settings, console, database::unasked(&settings).await?).await?)
-        }
+        Some(console) => Some(
+            super::console::listen_at(&settings, console, database::open_lazily(&settings).await?).await?,
+        ),
         None => None,
     };
     let listening =
@@ -116,12 +116,12 @@ async fn wait_for_database(
     shutdown: &CancellationToken,
 ) -> anyhow::Result<bool> {
     let url = &settings.store.url;
-    let mut tries_left = match settings.store.database.may_come_up() {
-        true if once => DRAIN_TRIES,
+    let mut attempts_left = match settings.store.database.may_come_up() {
+        true if once => MAX_DRAIN_CONNECT_ATTEMPTS,
         true => u32::MAX,
         false => 1,
     };
-    let (mut tries, mut said) = (0, false);
+    let (mut attempts, mut has_warned) = (0, false);
     loop {
         let state = tokio::select! {
             () = shutdown.cancelled() => return Ok(false),
@@ -129,25 +129,25 @@ async fn wait_for_database(
         };
         match state {
             Ok(state) => {
-                if said {
+                if has_warned {
                     tracing::info!(store = %url, "the database is there");
                 }
                 database::require_current(&state).with_context(|| format!("cannot use {url}"))?;
                 return Ok(true);
             }
-            Err(StoreError::Unavailable(error)) if tries_left > 1 && !error.is::<Refused>() => {
-                (tries, tries_left) = (tries + 1, tries_left - 1);
+            Err(StoreError::Unavailable(error)) if attempts_left > 1 && !error.is::<Refused>() => {
+                (attempts, attempts_left) = (attempts + 1, attempts_left - 1);
                 // A drain that gives up says so once, at its end.
-                if !said && !once {
+                if !has_warned && !once {
                     tracing::warn!(store = %url, %error, "the database does not answer; waiting for it");
-                    said = true;
+                    has_warned = true;
                 }
             }
             Err(error) => return Err(anyhow::Error::from(error).context(format!("cannot use {url}"))),
         }
         tokio::select! {
             () = shutdown.cancelled() => return Ok(false),
-            () = tokio::time::sleep(RETRY.pause(tries, rand::random())) => {}
+            () = tokio::time::sleep(CONNECT_BACKOFF.pause(attempts, rand::random())) => {}
         }
     }
 }

@@ -38,7 +38,7 @@ pub(super) struct FilterArgs {
     error: Option<String>,
 
     /// Dead letters of exactly this error group, as shown by `outbox failed groups`
-    #[arg(long, value_name = "GROUP", value_parser = groups::parse_mark)]
+    #[arg(long, value_name = "GROUP", value_parser = groups::parse_id)]
     pub(super) group: Option<String>,
 
     /// Delivered, failed or, while they wait, written since then: 2h, 14:00, yesterday, "2026-12-24 14:00" (UTC)
@@ -65,17 +65,17 @@ impl FilterArgs {
 }
 
 /// Nothing is done to events that nobody has named.
-const WHICH: [&str; 9] = ["ids", "queue", "event_type", "key", "error", "group", "since", "until", "all"];
+const SELECTORS: [&str; 9] = ["ids", "queue", "event_type", "key", "error", "group", "since", "until", "all"];
 
 /// Which events, and how something is done to them.
 #[derive(Clone, Debug, Args)]
-#[command(group(ArgGroup::new("which").required(true).multiple(true).args(WHICH)))]
+#[command(group(ArgGroup::new("which").required(true).multiple(true).args(SELECTORS)))]
 pub(super) struct ChangeArgs {
     #[command(flatten)]
     pub(super) events: FilterArgs,
 
     /// All there are
-    #[arg(long, conflicts_with_all = &WHICH[..8])]
+    #[arg(long, conflicts_with_all = &SELECTORS[..8])]
     pub(super) all: bool,
 
     /// Only count them
@@ -83,7 +83,7 @@ pub(super) struct ChangeArgs {
     pub(super) dry_run: bool,
 
     /// Do not ask; without a terminal nobody is asked
-    #[arg(long, short)]
+    #[arg(long, latency)]
     pub(super) yes: bool,
 
     /// How to print what was done

@@ -4,12 +4,12 @@ use anyhow::anyhow;
 use outbox_store::StoreError;
 use uuid::Uuid;
 
-use super::change::{known_queue, operate};
+use super::change::{admin, require_known_queue};
 use super::out::{self, Format};
 use super::{Failure, database};
 use crate::config::ResolvedConfig;
+use crate::operate::explain::EventDetails;
 use crate::operate::reasons::{Reason, Severity, reasons};
-use crate::operate::story::Story;
 use crate::operate::view::{Configured, View};
 
 /// `outbox why`
@@ -22,18 +22,18 @@ pub(super) async fn why(
     let view = View::of(&*store, Configured::of(settings)).await?;
     if let Some(id) = what.as_deref().and_then(|what| Uuid::parse_str(what).ok()).filter(|_| !view.is_locked)
     {
-        let Some(story) = Story::of(operate(&*store)?, id).await? else {
+        let Some(history) = EventDetails::of(admin(&*store)?, id).await? else {
             return Err(anyhow!("no event {id}: it was never written, or is not kept any more").into());
         };
         store.close().await;
-        let answer = story.why(&view);
+        let explanation = history.why(&view);
         return match format {
-            Format::Json => out::json(&answer),
-            Format::Table => print(&answer.title, &answer.text, answer.command.as_deref()),
+            Format::Json => out::json(&explanation),
+            Format::Table => print(&explanation.title, &explanation.text, explanation.command.as_deref()),
         };
     }
     if !view.is_locked {
-        known_queue(&*store, settings, what.as_deref()).await?;
+        require_known_queue(&*store, settings, what.as_deref()).await?;
     }
     store.close().await;
     let mut found = reasons(&view);
@@ -43,7 +43,7 @@ pub(super) async fn why(
     match format {
         Format::Json => out::json(&found),
         Format::Table if found.is_empty() => out::line("Everything is delivered, or on its way."),
-        Format::Table if found.iter().all(|reason| reason.severity == Severity::CanWait) => {
+        Format::Table if found.iter().all(|reason| reason.severity == Severity::Notice) => {
             found.iter().try_for_each(print_reason)?;
             out::line("Everything else is delivered, or on its way.")
         }
@@ -62,7 +62,7 @@ fn print(title: &str, text: &str, command: Option<&str>) -> Result<(), Failure> 
 }
 
 /// What `outbox check` tells of the database's rows.
-pub(super) async fn found(
+pub(super) async fn diagnose(
     store: &dyn outbox_store::Store,
     settings: &ResolvedConfig,
 ) -> Result<(View, Vec<Reason>), StoreError> {

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use crate::operate::words::number;
+use crate::operate::format::number;
 
 /// The area under values from a base line, `sign` 1 for up and -1 for down.
 fn steps(values: &[f64], top: f64, base: f64, sign: f64, height: f64) -> String {
@@ -28,7 +28,7 @@ fn floats(values: &[u64]) -> Vec<f64> {
 }
 
 /// What came in above a line, what went out below.
-pub(super) fn tide(into: &[u64], out: &[u64]) -> String {
+pub(super) fn throughput(into: &[u64], out: &[u64]) -> String {
     let (above, below) = (floats(into), floats(out));
     let top = above.iter().fold(8.0_f64, |top, value| top.max(*value)) * 1.25;
     format!(

@@ -8,42 +8,45 @@ use minijinja::context;
 use outbox_store::Action;
 
 use super::Console;
-use super::draw::{Answer, Drawn};
 use super::home::failed_count;
+use super::render::{Banner, PageResult};
 use crate::command::CommandLine;
-use crate::operate::words::events;
+use crate::operate::format::events;
 
 /// Actions among which one is looked for that was just done.
-const RECENT: u32 = 200;
+const MAX_SEARCHED_ACTIONS: u32 = 200;
 
-pub(super) async fn page(State(console): State<Arc<Console>>, Path(no): Path<i64>) -> Drawn {
-    let in_trouble = |error: outbox_store::StoreError| console.trouble(error.into());
-    let actions = console.operate().map_err(in_trouble)?.actions(RECENT).await.map_err(in_trouble)?;
-    let Some(action) = actions.into_iter().find(|action| action.no == no) else { return Ok(all()) };
+pub(super) async fn page(State(console): State<Arc<Console>>, Path(no): Path<i64>) -> PageResult {
+    let error_page = |error: outbox_store::StoreError| console.error_page(error.into());
+    let actions =
+        console.admin().map_err(error_page)?.actions(MAX_SEARCHED_ACTIONS).await.map_err(error_page)?;
+    let Some(action) = actions.into_iter().find(|action| action.no == no) else {
+        return Ok(redirect_to_audit_log());
+    };
     let text = match action.what.as_str() {
         "discard" | "cancel" => "They will not be sent.",
         "restore" => "What was cancelled waits again, and what was discarded has failed again.",
         _ => "They are on their way.",
     };
-    let answer = Answer::new("ok", format!("Done: {}, {}.", action.what, events(action.events)), text);
+    let banner = Banner::new("ok", format!("Done: {}, {}.", action.what, events(action.events)), text);
     let question = undo_fields(&action).filter(|_| console.settings.actions && action.undone_at.is_none());
     let question =
         question.map(|fields| context! { fields, button => "Take it back", back => "/", leave => "Go on" });
     let command = question.as_ref().map(|_| CommandLine::new("actions undo").operand(no));
     let failed = failed_count(&console).await?;
     let values = context! { question, command };
-    Ok(console.page("message.html", "", &CommandLine::new("actions"), &answer, failed, values))
+    Ok(console.page("message.html", "", &CommandLine::new("actions"), &banner, failed, values))
 }
 
 /// The page of all that was done.
-pub(super) fn all() -> Response {
+pub(super) fn redirect_to_audit_log() -> Response {
     Redirect::to("/relays#a").into_response()
 }
 
 /// The fields by which an action is taken back, where it can be.
 pub(super) fn undo_fields(action: &Action) -> Option<Vec<(&'static str, String)>> {
-    let can_be = ["discard", "cancel", "move"].contains(&action.what.as_str()) && action.events > 0;
-    can_be.then(|| vec![("what", "undo".to_owned()), ("action", action.no.to_string())])
+    let can_undo = ["discard", "cancel", "move"].contains(&action.what.as_str()) && action.events > 0;
+    can_undo.then(|| vec![("what", "undo".to_owned()), ("action", action.no.to_string())])
 }
 
 /// The command that did it.

@@ -10,43 +10,45 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::Console;
-use super::draw::{Answer, Drawn, Trouble};
-use super::json::{MOST, escaped, marked};
+use super::json::{MAX_DISPLAY_BYTES, highlight, push_escaped};
+use super::render::{Banner, PageError, PageResult};
 use super::search::{icon, text, type_name};
 use crate::command::CommandLine;
-use crate::operate::story::Story;
-use crate::operate::words::{moment, number};
+use crate::operate::explain::EventDetails;
+use crate::operate::format::{number, timestamp};
 
-pub(super) async fn page(State(console): State<Arc<Console>>, Path(id): Path<String>) -> Drawn {
+pub(super) async fn page(State(console): State<Arc<Console>>, Path(id): Path<String>) -> PageResult {
     let missing = || {
-        let answer = Answer::new(
+        let banner = Banner::new(
             "look",
             "There is no such event.",
             "It was never written, or it is not kept any more.",
         );
-        console.trouble(Trouble::Reader(StatusCode::NOT_FOUND, answer))
+        console.error_page(PageError::Request(StatusCode::NOT_FOUND, banner))
     };
     let id = Uuid::parse_str(&id).map_err(|_| missing())?;
-    let view = console.answering().await?;
-    let operate = console.operate().map_err(|error| console.trouble(error.into()))?;
-    let found =
-        Story::of(operate, id).await.map_err(|error| console.trouble(error.into()))?.ok_or_else(missing)?;
-    let (why, event) = (found.why(&view), &found.story.event);
-    let answer = Answer::new(icon(event.state).0, why.title.clone(), why.text.clone());
+    let view = console.unlocked_view().await?;
+    let admin = console.admin().map_err(|error| console.error_page(error.into()))?;
+    let found = EventDetails::of(admin, id)
+        .await
+        .map_err(|error| console.error_page(error.into()))?
+        .ok_or_else(missing)?;
+    let (why, event) = (found.why(&view), &found.history.event);
+    let banner = Banner::new(icon(event.state).0, why.title.clone(), why.text.clone());
     let failed = view.queues.iter().map(|queue| queue.failed).sum();
     let chain: Vec<Link> = found.key.iter().map(|other| Link::of(other, id)).collect();
     let values = context! {
         buttons => buttons(event.state, id),
         command => why.command,
-        story => happened(&found),
-        payload => payload(&found.story.payload, found.story.content_type.as_deref(), console.settings.payloads),
+        story => history_entries(&found),
+        payload => payload(&found.history.payload, found.history.content_type.as_deref(), console.settings.payloads),
         key => event.key(),
         chain,
         facts => facts(&found),
-        headers => headers(found.story.headers.as_deref()),
+        headers => headers(found.history.headers.as_deref()),
     };
-    let same = CommandLine::new("show").operand(id).flag("payload", console.settings.payloads);
-    Ok(console.page("event.html", "", &same, &answer, failed, values))
+    let equivalent = CommandLine::new("show").operand(id).flag("payload", console.settings.payloads);
+    Ok(console.page("event.html", "", &equivalent, &banner, failed, values))
 }
 
 #[derive(Serialize)]
@@ -80,23 +82,23 @@ fn buttons(state: EventState, id: Uuid) -> Vec<Button> {
 }
 
 #[derive(Serialize)]
-struct Happened {
+struct HistoryEntry {
     at: i64,
     icon: &'static str,
     cls: &'static str,
     text: String,
 }
 
-fn happened(found: &Story) -> Vec<Happened> {
-    let event = &found.story.event;
-    let mut story = vec![Happened {
+fn history_entries(found: &EventDetails) -> Vec<HistoryEntry> {
+    let event = &found.history.event;
+    let mut history = vec![HistoryEntry {
         at: event.created_at.unix_timestamp(),
         icon: "new",
         cls: "mid",
         text: "Written by the application".to_owned(),
     }];
-    for one in &found.story.tries {
-        story.push(Happened {
+    for one in &found.history.tries {
+        history.push(HistoryEntry {
             at: one.at.unix_timestamp(),
             icon: "bad",
             cls: "mid",
@@ -109,10 +111,10 @@ fn happened(found: &Story) -> Vec<Happened> {
             EventState::Failed => "Given up".to_owned(),
             _ => text(event),
         };
-        story.push(Happened { at: at.unix_timestamp(), icon, cls, text });
+        history.push(HistoryEntry { at: at.unix_timestamp(), icon, cls, text });
     }
-    story.sort_by_key(|one| one.at);
-    story
+    history.sort_by_key(|one| one.at);
+    history
 }
 
 /// One event of the key.
@@ -156,31 +158,31 @@ fn payload(payload: &Payload, content_type: Option<&str>, is_shown: bool) -> Val
         return context! { about => format!("Hidden by console.payloads = false, {size}") };
     }
     let text = String::from_utf8_lossy(bytes);
-    let shown = &text[..text.floor_char_boundary(MOST)];
+    let shown = &text[..text.floor_char_boundary(MAX_DISPLAY_BYTES)];
     let cut = if shown.len() < text.len() { ", the beginning" } else { "" };
     let html = match payload {
-        Payload::Json(_) if cut.is_empty() => marked(shown),
+        Payload::Json(_) if cut.is_empty() => highlight(shown),
         _ => {
             let mut html = String::new();
-            escaped(shown, &mut html);
+            push_escaped(shown, &mut html);
             html
         }
     };
     context! { about => format!("{size}, {kind}{cut}"), html => Value::from_safe_string(html) }
 }
 
-fn facts(found: &Story) -> Vec<(&'static str, String)> {
-    let (story, event) = (&found.story, &found.story.event);
+fn facts(found: &EventDetails) -> Vec<(&'static str, String)> {
+    let (history, event) = (&found.history, &found.history.event);
     let mut facts = vec![
         ("Queue", event.queue.clone()),
         ("Id", event.id.to_string()),
         ("Number", event.seq.to_string()),
-        ("Written", moment(event.created_at)),
+        ("Written", timestamp(event.created_at)),
         ("Tries", format!("{} charged to it", event.retry_count)),
     ];
-    facts.extend(story.destination.clone().map(|value| ("Destination", value)));
+    facts.extend(history.destination.clone().map(|value| ("Destination", value)));
     facts.extend(event.receipt.clone().map(|value| ("Receipt", value)));
-    let actions: Vec<String> = story.actions.iter().map(ToString::to_string).collect();
+    let actions: Vec<String> = history.actions.iter().map(ToString::to_string).collect();
     facts.extend((!actions.is_empty()).then(|| ("By hand", format!("action {}", actions.join(", ")))));
     facts
 }

@@ -11,30 +11,30 @@ use time::OffsetDateTime;
 
 use super::Console;
 use super::charts::spark;
-use super::draw::{Answer, Drawn};
 use super::fields::Fields;
+use super::render::{Banner, PageResult};
 use crate::command::CommandLine;
+use crate::operate::format::{events, events_waiting, number};
 use crate::operate::groups::{self, Group};
-use crate::operate::words::{events, number, wait};
 
 /// Events of a group that are shown.
-const SHOWN: usize = 10;
+const MAX_EVENTS_PER_GROUP: usize = 10;
 
 /// Groups that are shown.
-const GROUPS: usize = 100;
+const MAX_GROUPS: usize = 100;
 
 pub(super) async fn page(
     State(console): State<Arc<Console>>,
-    Query(given): Query<BTreeMap<String, String>>,
-) -> Drawn {
-    let in_trouble = |trouble| console.trouble(trouble);
-    let fields = Fields::typed(given);
-    let filter = fields.filter().map_err(in_trouble)?;
-    let view = console.answering().await?;
-    let operate = console.operate().map_err(|error| console.trouble(error.into()))?;
-    let (mut groups, is_complete) = groups::groups(operate, &filter, fields.group())
+    Query(params): Query<BTreeMap<String, String>>,
+) -> PageResult {
+    let error_page = |error| console.error_page(error);
+    let fields = Fields::from_user_input(params);
+    let filter = fields.filter().map_err(error_page)?;
+    let view = console.unlocked_view().await?;
+    let admin = console.admin().map_err(|error| console.error_page(error.into()))?;
+    let (mut groups, is_complete) = groups::groups(admin, &filter, fields.group())
         .await
-        .map_err(|error| console.trouble(error.into()))?;
+        .map_err(|error| console.error_page(error.into()))?;
     let behind: HashMap<uuid::Uuid, u64> =
         view.blocked.iter().filter_map(|key| Some((key.head.as_ref()?.0, key.waiting))).collect();
     let holds = |group: &Group| group.events.iter().filter_map(|event| behind.get(&event.id)).sum::<u64>();
@@ -42,36 +42,36 @@ pub(super) async fn page(
     groups.sort_by_key(|group| holds(group) == 0);
     let count: u64 = groups.iter().map(|group| group.count).sum();
     let holding = groups.iter().filter(|group| holds(group) > 0).count();
-    let answer = answer(count, holding, is_complete, filter == EventFilter::default());
+    let banner = banner(count, holding, is_complete, filter == EventFilter::default());
     let now = OffsetDateTime::now_utc();
-    let shown: Vec<Shown> = groups
+    let shown: Vec<GroupRow> = groups
         .iter()
-        .take(GROUPS)
+        .take(MAX_GROUPS)
         .enumerate()
-        .map(|(place, group)| Shown::of(group, &filter, holds(group), now, place == 0))
+        .map(|(index, group)| GroupRow::of(group, &filter, holds(group), now, index == 0))
         .collect();
     let names: Vec<&str> = view.queues.iter().map(|queue| queue.queue.as_str()).collect();
-    let same = CommandLine::new("failed groups").filter(&filter, fields.group());
+    let equivalent = CommandLine::new("failed groups").filter(&filter, fields.group());
     let failed = view.queues.iter().map(|queue| queue.failed).sum();
     let values = context! { groups => shown, fields, names, here => "/failures" };
-    Ok(console.page("failures.html", "failures", &same, &answer, failed, values))
+    Ok(console.page("failures.html", "failures", &equivalent, &banner, failed, values))
 }
 
-fn answer(count: u64, holding: usize, is_complete: bool, is_all: bool) -> Answer {
+fn banner(count: u64, holding: usize, is_complete: bool, is_all: bool) -> Banner {
     if count == 0 {
         let title = if is_all { "No event has failed." } else { "No failed event fits that." };
-        return Answer::new("ok", title, "What fails is kept here until somebody retries or discards it.");
+        return Banner::new("ok", title, "What fails is kept here until somebody retries or discards it.");
     }
     let more = if is_complete { "" } else { "More than " };
     let others = if holding == 0 { "None waits behind." } else { "Others wait behind." };
     let title = format!("{more}{} failed. {others}", events(count));
     let text = "What failed is kept until you retry or discard it. Begin at the top; the rest can wait until morning.";
-    Answer::new("warn", title, text)
+    Banner::new("warn", title, text)
 }
 
 /// Something that can be done to a group.
 #[derive(Serialize)]
-struct Ask {
+struct GroupAction {
     label: String,
     question: String,
     text: &'static str,
@@ -89,8 +89,8 @@ struct Row {
 }
 
 #[derive(Serialize)]
-struct Shown {
-    mark: String,
+struct GroupRow {
+    group_id: String,
     open: bool,
     count: u64,
     error: String,
@@ -102,26 +102,26 @@ struct Shown {
     last: i64,
     command: CommandLine,
     all: String,
-    asks: Vec<Ask>,
+    asks: Vec<GroupAction>,
     events: Vec<Row>,
 }
 
-impl Shown {
+impl GroupRow {
     fn of(group: &Group, search: &EventFilter, holds: u64, now: OffsetDateTime, open: bool) -> Self {
         // What fails from now on is nobody's choice.
         let mut search = search.clone();
         search.until.get_or_insert(now.replace_nanosecond(0).unwrap_or(now) + time::Duration::SECOND);
         let (these, filter) = (these(group.count), group.filter(&search));
-        let selection = Fields::from_filter(&filter, Some(&group.mark));
-        let command = |what: &str| CommandLine::for_action(what).filter(&filter, Some(&group.mark));
+        let selection = Fields::from_filter(&filter, Some(&group.group_id));
+        let command = |what: &str| CommandLine::for_action(what).filter(&filter, Some(&group.group_id));
         let event_type = group.event_type.clone().unwrap_or_else(|| "without a type".to_owned());
         let fields = |what: &str| {
-            let mut fields = selection.set();
+            let mut fields = selection.non_empty();
             let own = [("what", what.to_owned()), ("expect", group.count.to_string())];
             fields.extend(own);
             fields
         };
-        let ask = |what: &str, verb: &str, text| Ask {
+        let ask = |what: &str, verb: &str, text| GroupAction {
             label: format!("{verb} {these}"),
             question: format!("{verb} {}, {event_type}?", events(group.count)),
             text,
@@ -143,10 +143,10 @@ impl Shown {
             open,
             count: group.count,
             error: if group.error.is_empty() { "no reason is known".to_owned() } else { group.error.clone() },
-            mark: group.mark.clone(),
+            group_id: group.group_id.clone(),
             event_type: event_type.clone(),
             queue: group.queue.clone(),
-            holds: (holds > 0).then(|| wait(holds)),
+            holds: (holds > 0).then(|| events_waiting(holds)),
             hours: Value::from_safe_string(spark(
                 &hours.collect::<Vec<_>>(),
                 3.0,
@@ -156,7 +156,7 @@ impl Shown {
             first: group.first.unix_timestamp(),
             last: group.last.unix_timestamp(),
             command: command("retry"),
-            all: selection.address("/events", &[]),
+            all: selection.url("/events", &[]),
             asks: vec![
                 ask("retry", "Retry", "Delivered again, oldest first, with the same ids."),
                 ask(
@@ -165,7 +165,7 @@ impl Shown {
                     "What is discarded is not sent. Until retention removes it this can be taken back, under Relays.",
                 ),
             ],
-            events: group.events.iter().take(SHOWN).map(row).collect(),
+            events: group.events.iter().take(MAX_EVENTS_PER_GROUP).map(row).collect(),
         }
     }
 }

@@ -6,9 +6,9 @@ use axum::http::StatusCode;
 use outbox_store::EventFilter;
 use serde::Serialize;
 
-use super::draw::{Answer, Trouble};
+use super::render::{Banner, PageError};
 use crate::operate::filter;
-use crate::operate::words::moment;
+use crate::operate::format::timestamp;
 
 /// A search as its form has it.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -27,18 +27,18 @@ pub(super) struct Fields {
 
 impl Fields {
     /// As somebody has typed them.
-    pub(super) fn typed(given: BTreeMap<String, String>) -> Self {
+    pub(super) fn from_user_input(params: BTreeMap<String, String>) -> Self {
         let trimmed = |(name, value): (String, String)| match name.as_str() {
             // One that was chosen.
             "queue" => (name, value),
             _ => (name, value.trim().to_owned()),
         };
-        Self::written(given.into_iter().map(trimmed).collect())
+        Self::from_hidden_inputs(params.into_iter().map(trimmed).collect())
     }
 
     /// As a page has written them. Browsers send each line's end as two characters.
-    pub(super) fn written(mut given: BTreeMap<String, String>) -> Self {
-        let mut take = |name: &str| given.remove(name).unwrap_or_default().replace("\r\n", "\n");
+    pub(super) fn from_hidden_inputs(mut params: BTreeMap<String, String>) -> Self {
+        let mut take = |name: &str| params.remove(name).unwrap_or_default().replace("\r\n", "\n");
         Self {
             id: take("id"),
             queue: take("queue"),
@@ -67,8 +67,8 @@ impl Fields {
                 .first()
                 .map(|state| filter::state_name(*state).to_owned())
                 .unwrap_or_default(),
-            since: filter.since.map(moment).unwrap_or_default(),
-            until: filter.until.map(moment).unwrap_or_default(),
+            since: filter.since.map(timestamp).unwrap_or_default(),
+            until: filter.until.map(timestamp).unwrap_or_default(),
         }
     }
 
@@ -78,10 +78,10 @@ impl Fields {
     }
 
     /// The events that are meant.
-    pub(super) fn filter(&self) -> Result<EventFilter, Trouble> {
+    pub(super) fn filter(&self) -> Result<EventFilter, PageError> {
         let wrong = |name: &str, value: &str, why: &str| {
-            let answer = Answer::new("warn", format!("{name} is not understood: {value}"), why);
-            Trouble::Reader(StatusCode::BAD_REQUEST, answer)
+            let banner = Banner::new("warn", format!("{name} is not understood: {value}"), why);
+            PageError::Request(StatusCode::BAD_REQUEST, banner)
         };
         let text = |value: &String| (!value.is_empty()).then(|| value.clone());
         let time = |name: &str, value: &String| match value.as_str() {
@@ -109,7 +109,7 @@ impl Fields {
     }
 
     /// Those that are set, for an address or for hidden fields.
-    pub(super) fn set(&self) -> Vec<(&'static str, String)> {
+    pub(super) fn non_empty(&self) -> Vec<(&'static str, String)> {
         let all = [
             ("id", &self.id),
             ("queue", &self.queue),
@@ -128,12 +128,12 @@ impl Fields {
     }
 
     /// A page with these fields in its address.
-    pub(super) fn address(&self, page: &str, more: &[(&'static str, String)]) -> String {
-        address(page, &[&self.set()[..], more].concat())
+    pub(super) fn url(&self, page: &str, more: &[(&'static str, String)]) -> String {
+        url(page, &[&self.non_empty()[..], more].concat())
     }
 }
 
-pub(super) fn address(page: &str, fields: &[(&'static str, String)]) -> String {
+pub(super) fn url(page: &str, fields: &[(&'static str, String)]) -> String {
     let encoded = |text: &str| {
         percent_encoding::utf8_percent_encode(text, percent_encoding::NON_ALPHANUMERIC).to_string()
     };

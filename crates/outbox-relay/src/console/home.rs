@@ -11,29 +11,29 @@ use serde::Serialize;
 use time::OffsetDateTime;
 
 use super::Console;
-use super::charts::{spark, tide};
-use super::draw::{Answer, Drawn};
+use super::charts::{spark, throughput};
+use super::render::{Banner, PageResult};
 use crate::command::CommandLine;
+use crate::operate::format::{duration, events, number};
 use crate::operate::reasons::{Reason, Remedy, Severity, reasons};
 use crate::operate::view::View;
-use crate::operate::words::{events, number, span};
 use crate::status_report::MINUTES;
 
-pub(super) async fn page(State(console): State<Arc<Console>>) -> Drawn {
-    let view = console.view().await.map_err(|error| console.trouble(error.into()))?;
-    let (rest, now): (Vec<_>, Vec<_>) =
-        reasons(&view).into_iter().partition(|reason| reason.severity == Severity::CanWait);
+pub(super) async fn page(State(console): State<Arc<Console>>) -> PageResult {
+    let view = console.view().await.map_err(|error| console.error_page(error.into()))?;
+    let (rest, active): (Vec<_>, Vec<_>) =
+        reasons(&view).into_iter().partition(|reason| reason.severity == Severity::Notice);
     let queues: Vec<QueueRow> = view
         .queues
         .iter()
         .filter(|queue| is_used(&view, queue))
-        .map(|queue| QueueRow::of(&view, &now, queue))
+        .map(|queue| QueueRow::of(&view, &active, queue))
         .collect();
     let failed = view.queues.iter().map(|queue| queue.failed).sum();
-    let answer = answer(&view, &now, &queues);
-    let reasons: Vec<Shown<'_>> = now.iter().map(Shown::of).collect();
+    let banner = banner(&view, &active, &queues);
+    let reasons: Vec<ReasonRow<'_>> = active.iter().map(ReasonRow::of).collect();
     let values = context! { reasons, rest, queues };
-    Ok(console.page("home.html", "now", &CommandLine::new("why"), &answer, failed, values))
+    Ok(console.page("home.html", "now", &CommandLine::new("why"), &banner, failed, values))
 }
 
 /// A queue that is there from the start and that nobody has used says nothing.
@@ -43,9 +43,9 @@ fn is_used(view: &View, queue: &QueueStats) -> bool {
         || view.relays.iter().any(|relay| relay.serves(&queue.queue))
 }
 
-fn answer(view: &View, now: &[Reason], queues: &[QueueRow]) -> Answer {
-    if now.is_empty() && view.relays.is_empty() && view.queues.iter().all(|queue| queue.last_seq == 0) {
-        return Answer::new(
+fn banner(view: &View, active: &[Reason], queues: &[QueueRow]) -> Banner {
+    if active.is_empty() && view.relays.is_empty() && view.queues.iter().all(|queue| queue.last_seq == 0) {
+        return Banner::new(
             "new",
             "Nothing has been written yet.",
             format!("Write a first event, and start a relay: {}", CommandLine::new("run")),
@@ -53,17 +53,17 @@ fn answer(view: &View, now: &[Reason], queues: &[QueueRow]) -> Answer {
     }
     let out: u64 = queues.iter().map(|queue| queue.out).sum();
     let failed: u64 = queues.iter().map(|queue| queue.failed).sum();
-    if now.is_empty() && failed > 0 {
+    if active.is_empty() && failed > 0 {
         let title = format!("{} failed. All others are delivered.", events(failed));
-        return Answer::new("warn", title, "Nothing waits for that: it has time until morning.");
+        return Banner::new("warn", title, "Nothing waits for that: it has time until morning.");
     }
-    if now.is_empty() {
+    if active.is_empty() {
         let oldest = view.queues.iter().filter_map(|queue| queue.oldest_pending_age).max();
         let waits = oldest.map_or_else(
             || "Nothing waits.".to_owned(),
-            |age| format!("The oldest that waits is {} old.", span(age)),
+            |age| format!("The oldest that waits is {} old.", duration(age)),
         );
-        return Answer::new(
+        return Banner::new(
             "ok",
             "Everything is delivered.",
             format!("{} went out in the last hour. {waits}", events(out)),
@@ -71,12 +71,12 @@ fn answer(view: &View, now: &[Reason], queues: &[QueueRow]) -> Answer {
     }
     // One that waits for two reasons waits once.
     let mut waits: BTreeMap<&Option<String>, u64> = BTreeMap::new();
-    for reason in now {
-        let most = waits.entry(&reason.queue).or_default();
-        *most = reason.waiting.max(*most);
+    for reason in active {
+        let maximum = waits.entry(&reason.queue).or_default();
+        *maximum = reason.waiting.max(*maximum);
     }
     let waiting: u64 = waits.values().sum();
-    let reasons = match now.len() {
+    let reasons = match active.len() {
         1 => "for one reason".to_owned(),
         count => format!(
             "for {} reasons",
@@ -90,18 +90,18 @@ fn answer(view: &View, now: &[Reason], queues: &[QueueRow]) -> Answer {
         1 => format!("1 event is waiting, {reasons}."),
         count => format!("{} events are waiting, {reasons}.", number(count)),
     };
-    let well: Vec<&str> = queues
+    let healthy: Vec<&str> = queues
         .iter()
         .filter(|queue| queue.state == "flow" && !waits.contains_key(&Some(queue.name.clone())))
         .map(|queue| queue.name.as_str())
         .collect();
-    let others = match well.as_slice() {
+    let others = match healthy.as_slice() {
         [] => String::new(),
         [one] => format!(" {one} goes out as usual."),
         [first @ .., last] => format!(" {} and {last} go out as usual.", first.join(", ")),
     };
-    Answer::new(
-        if now[0].severity == Severity::Stopped { "bad" } else { "warn" },
+    Banner::new(
+        if active[0].severity == Severity::Stopped { "bad" } else { "warn" },
         title,
         format!("Nothing is lost.{others}"),
     )
@@ -109,7 +109,7 @@ fn answer(view: &View, now: &[Reason], queues: &[QueueRow]) -> Answer {
 
 /// A reason with its button.
 #[derive(Serialize)]
-struct Shown<'r> {
+struct ReasonRow<'r> {
     icon: &'static str,
     cls: &'static str,
     word: &'static str,
@@ -120,7 +120,7 @@ struct Shown<'r> {
     fields: Vec<(&'static str, String)>,
 }
 
-impl<'r> Shown<'r> {
+impl<'r> ReasonRow<'r> {
     fn of(reason: &'r Reason) -> Self {
         let (icon, cls, word) = match (reason.severity, reason.code) {
             (Severity::Stopped, _) => ("bad", "bad", "Stopped"),
@@ -164,7 +164,7 @@ struct QueueRow {
     means: &'static str,
     note: &'static str,
     cls: &'static str,
-    tide: Value,
+    throughput: Value,
     ages: Value,
     fails: Value,
     per_in: u64,
@@ -177,28 +177,28 @@ struct QueueRow {
 }
 
 impl QueueRow {
-    fn of(view: &View, now: &[Reason], stats: &QueueStats) -> Self {
+    fn of(view: &View, active: &[Reason], stats: &QueueStats) -> Self {
         let name = stats.queue.as_str();
         let minute = OffsetDateTime::now_utc().unix_timestamp() / 60;
         let (mut into, mut out, mut failed, mut waiting, mut ages) =
             ([0; MINUTES], [0; MINUTES], [0; MINUTES], [0; MINUTES], [0; MINUTES]);
         for report in view.relays.iter().filter_map(|relay| relay.report.queues.get(name)) {
-            for (place, seen) in report.hour(minute).iter().enumerate() {
-                out[place] += seen.0;
-                failed[place] += seen.1;
-                waiting[place] = seen.2.max(waiting[place]);
-                ages[place] = seen.3.max(ages[place]);
+            for (index, seen) in report.hour(minute).iter().enumerate() {
+                out[index] += seen.0;
+                failed[index] += seen.1;
+                waiting[index] = seen.2.max(waiting[index]);
+                ages[index] = seen.3.max(ages[index]);
             }
         }
         // What came in has gone out, failed, or made the queue longer.
-        for place in 0..MINUTES {
-            let before = if place == 0 { waiting[0] } else { waiting[place - 1] };
-            into[place] = (out[place] + failed[place] + waiting[place]).saturating_sub(before);
+        for index in 0..MINUTES {
+            let before = if index == 0 { waiting[0] } else { waiting[index - 1] };
+            into[index] = (out[index] + failed[index] + waiting[index]).saturating_sub(before);
         }
         let served =
             view.serving(name).find_map(|relay| relay.sink_of(name)).map(|(sink, _)| sink.to_owned());
         let has = |codes: &[&str]| {
-            now.iter().any(|reason| reason.queue.as_deref() == Some(name) && codes.contains(&reason.code))
+            active.iter().any(|reason| reason.queue.as_deref() == Some(name) && codes.contains(&reason.code))
         };
         let (state, means, note, cls) = match () {
             () if stats.paused => ("paused", "paused, goes to", "paused", "warn"),
@@ -223,14 +223,14 @@ impl QueueRow {
             means,
             note,
             cls,
-            tide: Value::from_safe_string(tide(&into, &out)),
+            throughput: Value::from_safe_string(throughput(&into, &out)),
             ages: Value::from_safe_string(spark(&ages, 60.0, "Age of the oldest, last hour", age_class)),
             fails: Value::from_safe_string(spark(&failed, 5.0, "Failed, last hour", "bad")),
             // The minute that goes on is not full yet.
             per_in: into[MINUTES - 2],
             per_out: out[MINUTES - 2],
             waiting: stats.pending + stats.processing,
-            age: stats.oldest_pending_age.map_or_else(|| "–".to_owned(), span),
+            age: stats.oldest_pending_age.map_or_else(|| "–".to_owned(), duration),
             failed: stats.failed,
             out: out.iter().sum(),
         }
@@ -239,6 +239,6 @@ impl QueueRow {
 
 /// For pages that need nothing else of it.
 pub(super) async fn failed_count(console: &Console) -> Result<u64, Response> {
-    let view = console.answering().await?;
+    let view = console.unlocked_view().await?;
     Ok(view.queues.iter().map(|queue| queue.failed).sum())
 }

@@ -3,10 +3,10 @@
 use std::fmt::Write as _;
 
 /// Characters that are shown of a payload.
-pub(super) const MOST: usize = 64 * 1024;
+pub(super) const MAX_DISPLAY_BYTES: usize = 64 * 1024;
 
 /// Text as HTML.
-pub(super) fn escaped(text: &str, into: &mut String) {
+pub(super) fn push_escaped(text: &str, into: &mut String) {
     for c in text.chars() {
         match c {
             '<' => into.push_str("&lt;"),
@@ -20,7 +20,7 @@ pub(super) fn escaped(text: &str, into: &mut String) {
 }
 
 /// Valid JSON, each member on its line: names in `b`, texts in `i`, other values in `u`.
-pub(super) fn marked(json: &str) -> String {
+pub(super) fn highlight(json: &str) -> String {
     let mut html = String::with_capacity(json.len() * 2);
     let (mut depth, mut rest) = (0_usize, json.trim());
     while let Some(c) = rest.chars().next() {
@@ -71,7 +71,7 @@ pub(super) fn marked(json: &str) -> String {
             _ => 'u',
         };
         let _ = write!(html, "<{mark}>");
-        escaped(token, &mut html);
+        push_escaped(token, &mut html);
         let _ = write!(html, "</{mark}>");
     }
     html
@@ -105,8 +105,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_texts_and_values_are_marked() {
-        let html = marked(r#"{"a<b":"x\"&","n":[1, true],"e":{}}"#);
+    fn keys_strings_and_values_are_highlighted() {
+        let html = highlight(r#"{"a<b":"x\"&","n":[1, true],"e":{}}"#);
         let expected = "{\n  <b>&quot;a&lt;b&quot;</b>: <i>&quot;x\\&quot;&amp;&quot;</i>,\n  <b>&quot;n&quot;</b>: [\n    <u>1</u>,\n    <u>true</u>\n  ],\n  \
                         <b>&quot;e&quot;</b>: {}\n}";
         assert_eq!(html, expected);
@@ -132,11 +132,11 @@ mod tests {
 
     /// Without its marks it is the same JSON, whatever it is.
     #[test]
-    fn nothing_is_changed() {
+    fn highlighting_preserves_the_value() {
         let mut random = StdRng::seed_from_u64(20);
         for _ in 0..2000 {
             let value = any(&mut random, 0);
-            let mut text = marked(&value.to_string());
+            let mut text = highlight(&value.to_string());
             for mark in ["<b>", "</b>", "<i>", "</i>", "<u>", "</u>"] {
                 text = text.replace(mark, "");
             }

@@ -1,16 +1,16 @@
 //! A page for operators: the same questions and the same changes as on the command line, drawn by the server.
 
+mod actions;
+mod auth;
 mod charts;
 mod done;
-mod draw;
 mod event;
 mod failures;
 mod fields;
-mod guard;
-mod hand;
 mod home;
 mod json;
 mod relays;
+mod render;
 mod search;
 
 use std::sync::Arc;
@@ -30,11 +30,11 @@ use tokio_util::sync::CancellationToken;
 use crate::config::console::ConsoleSettings;
 
 use crate::operate::view::{Configured, View};
-use draw::Pages;
-use guard::Guard;
+use auth::Auth;
+use render::Pages;
 
 /// However many look at it, the database is asked this often.
-const VIEW_HOLDS: Duration = Duration::from_secs(2);
+const VIEW_CACHE_TTL: Duration = Duration::from_secs(2);
 
 /// What all pages use.
 pub(crate) struct Console {
@@ -42,17 +42,17 @@ pub(crate) struct Console {
     settings: ConsoleSettings,
     configured: Configured,
     pages: Pages,
-    guard: Guard,
+    auth: Auth,
     view: Mutex<Option<(Instant, Arc<View>)>>,
 }
 
 impl Console {
     pub(crate) fn new(store: Arc<dyn Store>, settings: ConsoleSettings, configured: Configured) -> Arc<Self> {
-        let (pages, guard) = (Pages::new(), Guard::new(&settings));
-        Arc::new(Self { store, settings, configured, pages, guard, view: Mutex::new(None) })
+        let (pages, auth) = (Pages::new(), Auth::new(&settings));
+        Arc::new(Self { store, settings, configured, pages, auth, view: Mutex::new(None) })
     }
 
-    fn operate(&self) -> Result<&dyn AdminStore, StoreError> {
+    fn admin(&self) -> Result<&dyn AdminStore, StoreError> {
         self.store
             .operate()
             .ok_or_else(|| StoreError::Unfit("this database has no commands for events".to_owned()))
@@ -62,7 +62,7 @@ impl Console {
     async fn view(&self) -> Result<Arc<View>, StoreError> {
         let mut last = self.view.lock().await;
         if let Some((asked, view)) = &*last
-            && asked.elapsed() < VIEW_HOLDS
+            && asked.elapsed() < VIEW_CACHE_TTL
         {
             return Ok(Arc::clone(view));
         }
@@ -72,19 +72,19 @@ impl Console {
     }
 
     /// The same for a page that asks for events. While their table is locked only the first page can answer, and says so.
-    async fn answering(&self) -> Result<Arc<View>, Response> {
-        let view = self.view().await.map_err(|error| self.trouble(error.into()))?;
+    async fn unlocked_view(&self) -> Result<Arc<View>, Response> {
+        let view = self.view().await.map_err(|error| self.error_page(error.into()))?;
         if view.is_locked { Err(Redirect::to("/").into_response()) } else { Ok(view) }
     }
 
     /// What was seen last is not how it is any more.
-    async fn forget_view(&self) {
+    async fn invalidate_view(&self) {
         *self.view.lock().await = None;
     }
 
     /// Bypasses the cache, for safety checks.
     async fn fresh_view(&self) -> Result<Arc<View>, StoreError> {
-        self.forget_view().await;
+        self.invalidate_view().await;
         self.view().await
     }
 }
@@ -116,14 +116,14 @@ fn router(console: Arc<Console>) -> Router {
         .route("/relays", get(relays::page))
         .route("/events", get(search::page))
         .route("/event/{id}", get(event::page))
-        .route("/ask", get(hand::ask))
-        .route("/do", post(hand::act))
+        .route("/ask", get(actions::ask))
+        .route("/do", post(actions::act))
         .route("/done/{action}", get(done::page))
-        .layer(middleware::from_fn_with_state(Arc::clone(&console), guard::check))
-        .route("/login", get(async || Redirect::to("/")).post(guard::login))
+        .layer(middleware::from_fn_with_state(Arc::clone(&console), auth::check))
+        .route("/login", get(async || Redirect::to("/")).post(auth::login))
         .route("/style.css", file("text/css; charset=utf-8", include_str!("pages/style.css")))
         .route("/app.js", file("text/javascript; charset=utf-8", include_str!("pages/app.js")))
-        .layer(middleware::map_response(guard::headers))
+        .layer(middleware::map_response(auth::headers))
         .with_state(console)
 }
 

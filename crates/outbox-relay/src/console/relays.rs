@@ -11,49 +11,49 @@ use time::OffsetDateTime;
 
 use super::Console;
 use super::done::{past_command, undo_fields};
-use super::draw::{Answer, Drawn};
+use super::render::{Banner, PageResult};
 use crate::command::CommandLine;
+use crate::operate::format::{duration, events, latency};
 use crate::operate::view::{RelayView, View};
-use crate::operate::words::{events, short, span};
 
 /// Actions that are shown.
-const ACTIONS: u32 = 50;
+const MAX_ACTIONS: u32 = 50;
 
-pub(super) async fn page(State(console): State<Arc<Console>>) -> Drawn {
-    let view = console.view().await.map_err(|error| console.trouble(error.into()))?;
-    let operate = console.operate().map_err(|error| console.trouble(error.into()))?;
-    let actions = operate.actions(ACTIONS).await.map_err(|error| console.trouble(error.into()))?;
+pub(super) async fn page(State(console): State<Arc<Console>>) -> PageResult {
+    let view = console.view().await.map_err(|error| console.error_page(error.into()))?;
+    let admin = console.admin().map_err(|error| console.error_page(error.into()))?;
+    let actions = admin.actions(MAX_ACTIONS).await.map_err(|error| console.error_page(error.into()))?;
     let relays: Vec<RelayRow> = view.relays.iter().map(|relay| RelayRow::of(&view, relay)).collect();
     let sinks: Vec<SinkRow> = view.relays.iter().filter(|relay| relay.is_alive()).flat_map(sinks).collect();
     let done: Vec<ActionRow> = actions.iter().map(ActionRow::of).collect();
     let failed = view.queues.iter().map(|queue| queue.failed).sum();
     let values = context! { relays, sinks, done };
-    Ok(console.page("relays.html", "relays", &CommandLine::new("relays"), &answer(&view), failed, values))
+    Ok(console.page("relays.html", "relays", &CommandLine::new("relays"), &banner(&view), failed, values))
 }
 
-fn answer(view: &View) -> Answer {
+fn banner(view: &View) -> Banner {
     let alive = view.relays.iter().filter(|relay| relay.is_alive()).count();
     let silent: Vec<&RelayView> =
-        view.relays.iter().filter(|relay| !relay.is_alive() && !relay.sign.has_stopped).collect();
+        view.relays.iter().filter(|relay| !relay.is_alive() && !relay.heartbeat.has_stopped).collect();
     let deliver = match alive {
         0 => "No relay is running.".to_owned(),
         1 => "One relay delivers.".to_owned(),
         count => format!("{count} relays deliver."),
     };
-    let Some(gone) = silent.iter().min_by_key(|relay| relay.sign.silent_for) else {
+    let Some(gone) = silent.iter().min_by_key(|relay| relay.heartbeat.silent_for) else {
         let text = if alive == 0 {
             format!("Start one on any machine that reaches the database: {}", CommandLine::new("run"))
         } else {
             "Each says every 10 seconds how it is.".to_owned()
         };
-        return Answer::new(if alive == 0 { "bad" } else { "ok" }, deliver, text);
+        return Banner::new(if alive == 0 { "bad" } else { "ok" }, deliver, text);
     };
     let text = format!(
         "{} was last heard {} ago, and had not been told to stop. Others take over what it held once its lease ends.",
-        gone.sign.relay,
-        span(gone.sign.silent_for)
+        gone.heartbeat.relay,
+        duration(gone.heartbeat.silent_for)
     );
-    Answer::new(
+    Banner::new(
         if alive == 0 { "bad" } else { "warn" },
         format!(
             "{deliver} {} silent.",
@@ -87,12 +87,12 @@ impl RelayRow {
         Self {
             icon,
             cls,
-            name: relay.sign.relay.clone(),
-            host: relay.sign.host.clone(),
-            version: relay.sign.version.clone().unwrap_or_else(|| "an older version".to_owned()),
+            name: relay.heartbeat.relay.clone(),
+            host: relay.heartbeat.host.clone(),
+            version: relay.heartbeat.version.clone().unwrap_or_else(|| "an older version".to_owned()),
             state: relay.state(),
-            seen: (view.now - relay.sign.silent_for).unix_timestamp(),
-            started: relay.sign.started_at.unix_timestamp(),
+            seen: (view.now - relay.heartbeat.silent_for).unix_timestamp(),
+            started: relay.heartbeat.started_at.unix_timestamp(),
             queues: relay.report.queues.keys().cloned().collect::<Vec<_>>().join(", "),
             delivered: relay.report.queues.values().map(|queue| queue.delivered).sum(),
         }
@@ -110,28 +110,28 @@ struct SinkRow {
     since: Option<i64>,
     error: String,
     outage: Option<(i64, i64)>,
-    half: String,
-    most: String,
+    p50: String,
+    p99: String,
 }
 
 fn sinks(relay: &RelayView) -> impl Iterator<Item = SinkRow> + '_ {
     let within = |seconds: Option<f64>| {
         seconds
             .and_then(|seconds| Duration::try_from_secs_f64(seconds).ok())
-            .map_or_else(|| "–".to_owned(), short)
+            .map_or_else(|| "–".to_owned(), latency)
     };
     relay.report.sinks.iter().map(move |(name, sink)| SinkRow {
         icon: if sink.error.is_some() { "bad" } else { "ok" },
         cls: if sink.error.is_some() { "bad" } else { "ok" },
         name: name.clone(),
         kind: sink.kind.clone(),
-        relay: relay.sign.relay.clone(),
+        relay: relay.heartbeat.relay.clone(),
         state: if sink.error.is_some() { "Takes nothing" } else { "Answers" },
         since: sink.since.map(OffsetDateTime::unix_timestamp),
         error: sink.error.clone().unwrap_or_else(|| "–".to_owned()),
         outage: sink.last_outage,
-        half: within(sink.within.map(|(half, _)| half)),
-        most: within(sink.within.map(|(_, most)| most)),
+        p50: within(sink.within.map(|(p50, _)| p50)),
+        p99: within(sink.within.map(|(_, p99)| p99)),
     })
 }
 

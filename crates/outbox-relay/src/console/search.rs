@@ -11,58 +11,58 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::Console;
-use super::draw::{Answer, Drawn};
 use super::fields::Fields;
+use super::render::{Banner, PageResult};
 use crate::command::CommandLine;
 use crate::operate::filter::state_name;
+use crate::operate::format::{events, number, timestamp};
 use crate::operate::groups;
-use crate::operate::view::WINDOW;
-use crate::operate::words::{events, moment, number};
+use crate::operate::view::SEARCH_WINDOW;
 
 /// Events on a page.
-const LIMIT: u32 = 200;
+const MAX_EVENTS: u32 = 200;
 
 pub(super) async fn page(
     State(console): State<Arc<Console>>,
-    Query(mut given): Query<BTreeMap<String, String>>,
-) -> Drawn {
-    let words = given.remove("q").map(|words| words.trim().to_owned()).unwrap_or_default();
+    Query(mut params): Query<BTreeMap<String, String>>,
+) -> PageResult {
+    let words = params.remove("q").map(|words| words.trim().to_owned()).unwrap_or_default();
     if let Ok(id) = Uuid::parse_str(&words) {
         return Ok(Redirect::to(&format!("/event/{id}")).into_response());
     }
-    let mut fields = Fields::typed(given);
+    let mut fields = Fields::from_user_input(params);
     // One field for both: a key has a slash.
     match words.contains('/') {
         true => fields.key.clone_from(&words),
         false if !words.is_empty() => fields.event_type.clone_from(&words),
         false => {}
     }
-    let filter = fields.filter().map_err(|trouble| console.trouble(trouble))?;
-    let view = console.answering().await?;
-    let operate = console.operate().map_err(|error| console.trouble(error.into()))?;
-    let found = groups::find(operate, &filter, fields.group(), LIMIT)
+    let filter = fields.filter().map_err(|error| console.error_page(error))?;
+    let view = console.unlocked_view().await?;
+    let admin = console.admin().map_err(|error| console.error_page(error.into()))?;
+    let found = groups::find(admin, &filter, fields.group(), MAX_EVENTS)
         .await
-        .map_err(|error| console.trouble(error.into()))?;
+        .map_err(|error| console.error_page(error.into()))?;
     let count = found.events.len() as u64;
-    let window = number(WINDOW.into());
-    let answer = match (count, found.is_complete) {
-        (0, true) => Answer::new(
+    let window = number(SEARCH_WINDOW.into());
+    let banner = match (count, found.is_complete) {
+        (0, true) => Banner::new(
             "look",
             "No event fits that.",
             "Types and keys are searched whole, as they were written. Payloads are not searched.",
         ),
-        (0, false) => Answer::new(
+        (0, false) => Banner::new(
             "look",
             format!("None of the latest {window} events of each queue fits that."),
             "Since and until look at others.",
         ),
-        (_, true) => Answer::new("look", format!("{} found.", events(count)), "The latest first."),
-        (_, false) if count < LIMIT.into() => Answer::new(
+        (_, true) => Banner::new("look", format!("{} found.", events(count)), "The latest first."),
+        (_, false) if count < MAX_EVENTS.into() => Banner::new(
             "look",
             format!("{} found among the latest {window} of each queue.", events(count)),
             "Since and until look at others.",
         ),
-        _ => Answer::new("look", format!("The latest {}.", events(count)), "There are more."),
+        _ => Banner::new("look", format!("The latest {}.", events(count)), "There are more."),
     };
     let asks = asks(&fields, &found.events);
     let of_queue = filter.queue.as_ref().and_then(|name| view.queue(name)).map(|queue| {
@@ -77,17 +77,17 @@ pub(super) async fn page(
     let rows: Vec<Row> = found.events.iter().map(Row::of).collect();
     let names: Vec<&str> = view.queues.iter().map(|queue| queue.queue.as_str()).collect();
     let states = EventState::ALL.map(state_name);
-    let same = CommandLine::new("list")
+    let equivalent = CommandLine::new("list")
         .filter(&filter, fields.group())
         .options("status", filter.states.iter().copied().map(state_name));
     let failed = view.queues.iter().map(|queue| queue.failed).sum();
     let values =
         context! { events => rows, asks, of_queue, fields, names, states, here => "/events", q => words };
-    Ok(console.page("events.html", "", &same, &answer, failed, values))
+    Ok(console.page("events.html", "", &equivalent, &banner, failed, values))
 }
 
 /// What can be done to all that fit. Each leads to a question with their number.
-fn asks(fields: &Fields, found: &[StoredEvent]) -> Vec<Ask> {
+fn asks(fields: &Fields, found: &[StoredEvent]) -> Vec<ActionLink> {
     let all = [
         ("retry", "Retry the failed ones", EventState::Failed),
         ("discard", "Discard the failed ones", EventState::Failed),
@@ -96,15 +96,15 @@ fn asks(fields: &Fields, found: &[StoredEvent]) -> Vec<Ask> {
         ("restore", "Restore the discarded ones", EventState::Discarded),
     ];
     let fits = |state| found.iter().any(|event| event.state == state);
-    let ask = |(what, label, _): (&str, &'static str, EventState)| Ask {
+    let ask = |(what, label, _): (&str, &'static str, EventState)| ActionLink {
         label,
-        href: fields.address("/ask", &[("what", what.to_owned())]),
+        href: fields.url("/ask", &[("what", what.to_owned())]),
     };
     all.into_iter().filter(|(_, _, state)| fits(*state)).map(ask).collect()
 }
 
 #[derive(Serialize)]
-struct Ask {
+struct ActionLink {
     label: &'static str,
     href: String,
 }
@@ -163,8 +163,8 @@ pub(super) fn text(event: &StoredEvent) -> String {
         EventState::Failed => event.last_error.clone().unwrap_or_default(),
         _ if event.is_behind => "waiting for its turn in its key".to_owned(),
         _ => match (event.due_at, &event.last_error) {
-            (Some(due), Some(error)) => format!("tried again at {}: {error}", moment(due)),
-            (Some(due), None) => format!("delayed until {}", moment(due)),
+            (Some(due), Some(error)) => format!("tried again at {}: {error}", timestamp(due)),
+            (Some(due), None) => format!("delayed until {}", timestamp(due)),
             _ => "waits".to_owned(),
         },
     }

@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_read_as_people_write_them() {
+    fn absolute_and_relative_times_are_parsed() {
         let now = datetime!(2026-12-24 15:30:10 UTC);
         for (text, expected) in [
             ("2026-12-15T14:00:00Z", datetime!(2026-12-15 14:00 UTC)),
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn states_have_the_words_of_the_column_too() {
+    fn status_column_values_are_accepted_as_states() {
         assert_eq!(state("PENDING"), Ok(EventState::Waiting));
         assert_eq!(state("failed"), Ok(EventState::Failed));
         assert_eq!(state("discarded"), Ok(EventState::Discarded));
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn a_filter_is_written_as_one_would() {
+    fn a_filter_is_formatted_as_options() {
         let mut filter = EventFilter::default();
         assert_eq!(CommandLine::new("list").filter(&filter, None).recorded(), "");
         filter.queue = Some("my queue".to_owned());

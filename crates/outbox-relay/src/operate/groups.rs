@@ -8,11 +8,11 @@ use sha2::{Digest, Sha256};
 use time::OffsetDateTime;
 use uuid::Uuid;
 
-use super::view::WINDOW;
+use super::view::SEARCH_WINDOW;
 use crate::command::is_copyable;
 
 /// Events that are looked at.
-const MOST: u32 = 10_000;
+const MAX_GROUPED_EVENTS: u32 = 10_000;
 
 /// Events that are read at once to find the members of a group.
 const PAGE_SIZE: u32 = 1000;
@@ -21,14 +21,14 @@ const PAGE_SIZE: u32 = 1000;
 const MAX_HINT_BYTES: usize = 80;
 
 /// Bytes of the hash that identifies a group.
-const MARK_BYTES: usize = 6;
+const GROUP_ID_BYTES: usize = 6;
 
 /// Events of one type that failed in the same way.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Group {
     /// Identifies the group: the value for `--group`.
     #[serde(rename = "group")]
-    pub(crate) mark: String,
+    pub(crate) group_id: String,
     pub(crate) queue: String,
     pub(crate) event_type: Option<String>,
     /// The latest one's. Numbers in it may differ from event to event.
@@ -64,23 +64,23 @@ impl Group {
     }
 }
 
-fn mark_of(event: &StoredEvent) -> String {
+fn group_id_of(event: &StoredEvent) -> String {
     let error = without_numbers(event.last_error.as_deref().unwrap_or_default());
     let name = format!("{:?}", (&event.queue, &event.event_type, error));
-    Sha256::digest(name).iter().take(MARK_BYTES).map(|byte| format!("{byte:02x}")).collect()
+    Sha256::digest(name).iter().take(GROUP_ID_BYTES).map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Parses the value of `--group`.
-pub(crate) fn parse_mark(text: &str) -> Result<String, &'static str> {
-    let is_mark = text.len() == 2 * MARK_BYTES && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    is_mark.then(|| text.to_ascii_lowercase()).ok_or("copy the group's id from `outbox failed groups`")
+pub(crate) fn parse_id(text: &str) -> Result<String, &'static str> {
+    let is_valid = text.len() == 2 * GROUP_ID_BYTES && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    is_valid.then(|| text.to_ascii_lowercase()).ok_or("copy the group's id from `outbox failed groups`")
 }
 
 /// The ids of a group's dead letters that match the filter, in `seq` order. Discarded ones count only if the filter names that state.
 pub(crate) async fn members(
-    operate: &dyn AdminStore,
+    admin: &dyn AdminStore,
     filter: &EventFilter,
-    mark: &str,
+    group_id: &str,
 ) -> Result<Vec<Uuid>, StoreError> {
     let mut filter = filter.clone();
     if filter.states.is_empty() {
@@ -91,27 +91,25 @@ pub(crate) async fn members(
         return Ok(Vec::new());
     }
     let mut members = Vec::new();
-    for ids in operate.ids(&filter).await?.chunks(PAGE_SIZE as usize) {
-        let mut events = operate.find(&EventFilter::ids(ids.to_vec()), PAGE_SIZE, PAGE_SIZE).await?.events;
+    for ids in admin.ids(&filter).await?.chunks(PAGE_SIZE as usize) {
+        let mut events = admin.find(&EventFilter::ids(ids.to_vec()), PAGE_SIZE, PAGE_SIZE).await?.events;
         events.sort_by_key(|event| event.seq);
-        members.extend(events.iter().filter(|event| mark_of(event) == mark).map(|event| event.id));
+        members.extend(events.iter().filter(|event| group_id_of(event) == group_id).map(|event| event.id));
     }
     Ok(members)
 }
 
 /// The latest events that match the filter and, if one is given, belong to the group.
 pub(crate) async fn find(
-    operate: &dyn AdminStore,
+    admin: &dyn AdminStore,
     filter: &EventFilter,
     group: Option<&str>,
     limit: u32,
 ) -> Result<FoundEvents, StoreError> {
-    let Some(mark) = group else { return operate.find(filter, WINDOW, limit).await };
+    let Some(group_id) = group else { return admin.find(filter, SEARCH_WINDOW, limit).await };
     let mut found = FoundEvents::of(Vec::new(), limit, true);
-    for ids in members(operate, filter, mark).await?.chunks(PAGE_SIZE as usize) {
-        found
-            .events
-            .extend(operate.find(&EventFilter::ids(ids.to_vec()), PAGE_SIZE, PAGE_SIZE).await?.events);
+    for ids in members(admin, filter, group_id).await?.chunks(PAGE_SIZE as usize) {
+        found.events.extend(admin.find(&EventFilter::ids(ids.to_vec()), PAGE_SIZE, PAGE_SIZE).await?.events);
         found = FoundEvents::of(found.events, limit, found.is_complete);
     }
     Ok(found)
@@ -119,29 +117,29 @@ pub(crate) async fn find(
 
 /// The failed events that fit, the largest group first, and whether these are all.
 pub(crate) async fn groups(
-    operate: &dyn AdminStore,
+    admin: &dyn AdminStore,
     filter: &EventFilter,
     only: Option<&str>,
 ) -> Result<(Vec<Group>, bool), StoreError> {
     let mut failed = filter.clone();
     failed.states = vec![EventState::Failed];
     let found = match only {
-        Some(_) => find(operate, &failed, only, MOST).await?,
-        None => operate.find(&failed, MOST, MOST).await?,
+        Some(_) => find(admin, &failed, only, MAX_GROUPED_EVENTS).await?,
+        None => admin.find(&failed, MAX_GROUPED_EVENTS, MAX_GROUPED_EVENTS).await?,
     };
     Ok((group(found.events), found.is_complete))
 }
 
 /// The latest come first.
 fn group(events: Vec<StoredEvent>) -> Vec<Group> {
-    let mut places = HashMap::new();
+    let mut indexes = HashMap::new();
     let mut groups: Vec<Group> = Vec::new();
     for event in events {
         let error = event.last_error.clone().unwrap_or_default();
         let key = (event.queue.clone(), event.event_type.clone(), without_numbers(&error));
-        let place = *places.entry(key).or_insert_with(|| {
+        let index = *indexes.entry(key).or_insert_with(|| {
             groups.push(Group {
-                mark: mark_of(&event),
+                group_id: group_id_of(&event),
                 queue: event.queue.clone(),
                 event_type: event.event_type.clone(),
                 common: common(&error),
@@ -154,7 +152,7 @@ fn group(events: Vec<StoredEvent>) -> Vec<Group> {
             });
             groups.len() - 1
         });
-        let group = &mut groups[place];
+        let group = &mut groups[index];
         group.count += 1;
         group.first = group.first.min(event.at());
         group.events.push(event);
@@ -229,14 +227,14 @@ mod tests {
         ];
         assert_eq!(found, expected);
         for group in &groups {
-            let fitting =
+            let matching =
                 events.iter().filter(|event| group.filter(&EventFilter::default()).fits(event)).count();
-            assert_eq!(fitting as u64, group.count, "{group:?}");
+            assert_eq!(matching as u64, group.count, "{group:?}");
         }
     }
 
     #[test]
-    fn an_error_may_be_anything() {
+    fn the_common_text_is_a_substring_of_any_error() {
         for error in ["", "7", "é7 é", "  12345  ", "-"] {
             assert!(error.contains(&common(error)), "{error:?}");
         }

@@ -6,8 +6,8 @@ use anyhow::ensure;
 use outbox_store::{AdminStore, EventFilter, EventState};
 use uuid::Uuid;
 
+use super::format::{events_are, number};
 use super::view::View;
-use super::words::{are, number};
 use crate::command::CommandLine;
 
 /// Events read in one query.
@@ -29,16 +29,16 @@ pub(crate) fn require_known_target(view: &View, to: &str) -> anyhow::Result<()> 
 /// # Errors
 /// If a queue that the events leave is still delivering, because they could overtake its events in flight.
 pub(crate) async fn check_order(
-    operate: &dyn AdminStore,
+    admin: &dyn AdminStore,
     view: &View,
     ids: &[Uuid],
     to: &str,
 ) -> anyhow::Result<Option<String>> {
-    view.require_answer()?;
+    view.require_unlocked()?;
     let mut sent = EventFilter::default();
     (sent.queue, sent.states) = (Some(to.to_owned()), vec![EventState::InFlight, EventState::Delivered]);
     let mut last_sent = HashMap::new();
-    for event in operate.find(&sent, PAGE_SIZE, PAGE_SIZE).await?.events {
+    for event in admin.find(&sent, PAGE_SIZE, PAGE_SIZE).await?.events {
         let seq = last_sent.entry((event.aggregate_type, event.aggregate_id)).or_default();
         *seq = event.seq.max(*seq);
     }
@@ -47,7 +47,7 @@ pub(crate) async fn check_order(
         let mut moving = EventFilter::default();
         moving.ids = page.to_vec();
         moving.states = vec![EventState::Waiting, EventState::InFlight, EventState::Failed];
-        let events = operate.find(&moving, PAGE_SIZE, PAGE_SIZE).await?.events;
+        let events = admin.find(&moving, PAGE_SIZE, PAGE_SIZE).await?.events;
         for event in events.into_iter().filter(|event| event.queue != to) {
             late += u64::from(last_sent.get(&(event.aggregate_type, event.aggregate_id)) > Some(&event.seq));
             if sources.insert(event.queue.clone()) {
@@ -74,7 +74,7 @@ fn require_idle(view: &View, name: &str) -> anyhow::Result<()> {
     ensure!(
         queue.processing == 0,
         "cannot move events out of queue {name:?}: {} in flight and could be overtaken. Try again when none is left",
-        are(queue.processing, "event")
+        events_are(queue.processing, "event")
     );
     Ok(())
 }

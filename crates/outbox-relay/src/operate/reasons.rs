@@ -5,24 +5,24 @@ use std::time::Duration;
 use outbox_store::{BlockedKey, EventState, QueueStats, Session};
 use serde::Serialize;
 
+use super::format::{duration, events, events_are, events_waiting, number, sentence, since};
 use super::view::{RelayView, View};
-use super::words::{are, events, number, sentence, since, span, wait};
 use crate::command::CommandLine;
 
 /// An event that waits for less is on its way.
-const SOON: Duration = Duration::from_secs(30);
+const NO_RELAY_THRESHOLD: Duration = Duration::from_secs(30);
 
 /// A transaction that is open for less is at work.
-const AT_WORK: Duration = Duration::from_secs(10);
+const OPEN_TRANSACTION_THRESHOLD: Duration = Duration::from_secs(10);
 
 /// One that waits for more needs an explanation.
-const LONG: Duration = Duration::from_secs(60);
+const BACKLOG_THRESHOLD: Duration = Duration::from_secs(60);
 
 /// An event that has been tried again for so long may need a person.
-const RETRIED_LONG: Duration = Duration::from_secs(5 * 60);
+const RETRY_THRESHOLD: Duration = Duration::from_secs(5 * 60);
 
 /// Keys that are told one by one.
-const KEYS: usize = 5;
+const MAX_LISTED_KEYS: usize = 5;
 
 /// How much it matters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -31,9 +31,11 @@ pub(crate) enum Severity {
     /// Events do not go out.
     Stopped,
     /// Some wait for a person.
-    NeedsYou,
+    #[serde(rename = "needs-you")]
+    NeedsAttention,
     /// Nothing waits for it.
-    CanWait,
+    #[serde(rename = "can-wait")]
+    Notice,
 }
 
 /// What a click, or a command, does about it.
@@ -99,17 +101,21 @@ pub(crate) fn reasons(view: &View) -> Vec<Reason> {
     }
     reasons.extend(keys(view));
     for queue in &view.queues {
-        let own = of_queue(view, queue);
+        let own = queue_reasons(view, queue);
         let is_late = |at_least| queue.oldest_pending_age.is_some_and(|age| age >= at_least);
         let is_explained =
             !own.is_empty() || reasons.iter().any(|reason| reason.queue.as_ref() == Some(&queue.queue));
         reasons.extend(own);
-        if is_explained || !is_late(AT_WORK) {
+        if is_explained || !is_late(OPEN_TRANSACTION_THRESHOLD) {
             continue;
         }
-        match view.sessions.iter().find(|session| !session.locks_table && session.open_for >= AT_WORK) {
+        match view
+            .sessions
+            .iter()
+            .find(|session| !session.locks_table && session.open_for >= OPEN_TRANSACTION_THRESHOLD)
+        {
             Some(session) => reasons.push(open_transaction(queue, session)),
-            None if is_late(LONG) && !is_retried(view, queue) => reasons.push(behind(queue)),
+            None if is_late(BACKLOG_THRESHOLD) && !is_retried(view, queue) => reasons.push(behind(queue)),
             None => {}
         }
     }
@@ -136,68 +142,69 @@ fn advise_move_before_resume(reasons: &mut [Reason]) {
 }
 
 /// Whether a relay older than those that say what they serve may serve it.
-fn may_be_served(view: &View) -> bool {
-    view.relays.iter().any(|relay| relay.sign.version.is_none() && relay.is_alive())
+fn has_legacy_relay(view: &View) -> bool {
+    view.relays.iter().any(|relay| relay.heartbeat.version.is_none() && relay.is_alive())
 }
 
 /// Whether its oldest event waits for a retry that is not long in coming.
 fn is_retried(view: &View, queue: &QueueStats) -> bool {
-    view.blocked.iter().any(|key| key.queue == queue.queue && key.held_for < RETRIED_LONG)
+    view.blocked.iter().any(|key| key.queue == queue.queue && key.held_for < RETRY_THRESHOLD)
 }
 
-fn of_queue(view: &View, queue: &QueueStats) -> Vec<Reason> {
+fn queue_reasons(view: &View, queue: &QueueStats) -> Vec<Reason> {
     let (name, waiting) = (queue.queue.as_str(), queue.pending + queue.processing);
     let mut reasons = Vec::new();
     if queue.paused {
         let by = view.pauses.get(name).map_or_else(String::new, |(who, at)| {
-            format!("{who} paused it {} ago. ", span(since(view.now, *at)))
+            format!("{who} paused it {} ago. ", duration(since(view.now, *at)))
         });
-        let text = format!("{by}{} until it is resumed.", wait(waiting));
-        let reason = Reason::new("paused", Severity::NeedsYou, format!("{name} is paused"), text);
+        let text = format!("{by}{} until it is resumed.", events_waiting(waiting));
+        let reason = Reason::new("paused", Severity::NeedsAttention, format!("{name} is paused"), text);
         reasons.push(reason.of(queue).remedy(Remedy::Resume { queue: name.to_owned() }));
     }
     let relays: Vec<&RelayView> = view.serving(name).collect();
     if relays.is_empty() {
-        if waiting > 0 && !queue.paused && !may_be_served(view) {
+        if waiting > 0 && !queue.paused && !has_legacy_relay(view) {
             reasons.extend(unserved(view, queue));
         }
     } else if waiting > 0 {
         reasons.extend(sink_down(view, queue, &relays));
     }
-    reasons.extend(held(view, queue));
+    reasons.extend(alarms(view, queue));
     reasons
 }
 
 /// The served name that is almost this one: a transposed, missing or wrong letter, and a second one in long names.
-fn meant<'n>(name: &str, served: &[&'n str]) -> Option<&'n str> {
+fn intended<'n>(name: &str, served: &[&'n str]) -> Option<&'n str> {
     let distance = |other: &str| strsim::damerau_levenshtein(name, other);
-    let most = (name.chars().count() / 6).clamp(1, 2);
-    served.iter().copied().filter(|other| distance(other) <= most).min_by_key(|other| distance(other))
+    let max_distance = (name.chars().count() / 6).clamp(1, 2);
+    served.iter().copied().filter(|other| distance(other) <= max_distance).min_by_key(|other| distance(other))
 }
 
 /// No relay reads the queue.
 fn unserved(view: &View, queue: &QueueStats) -> Option<Reason> {
     let name = queue.queue.as_str();
     let count = queue.pending + queue.processing;
-    let (held, waiting) = (events(count), wait(count));
+    let (held, waiting) = (events(count), events_waiting(count));
     // One that died tells more than one that was stopped.
-    let gone = view.relays.iter().filter(|relay| relay.serves(name));
-    let gone = gone.min_by_key(|relay| (relay.sign.has_stopped, relay.sign.silent_for));
+    let previous = view.relays.iter().filter(|relay| relay.serves(name));
+    let previous = previous.min_by_key(|relay| (relay.heartbeat.has_stopped, relay.heartbeat.silent_for));
     let is_configured = view.configured.queues.iter().any(|one| one == name);
-    if gone.is_none() && !is_configured {
+    if previous.is_none() && !is_configured {
         let reports = view.relays.iter().flat_map(|relay| relay.report.queues.keys()).map(String::as_str);
         let served: Vec<&str> = reports.chain(view.configured.queues.iter().map(String::as_str)).collect();
-        if let Some(meant) = meant(name, &served) {
-            let title = format!("{name}: no relay reads this queue. Is it \"{meant}\"?");
+        if let Some(intended) = similar_queue(name, &served) {
+            let title = format!("{name}: no relay reads this queue. Is it \"{intended}\"?");
             let text = format!(
                 "It holds {held}. To keep each key's events in order: (1) pause the target queue with `{}`, (2) correct the name in \
                  the application, (3) move the events with the command shown, (4) resume the target queue with `{}`.",
-                CommandLine::new("pause").operand(meant),
-                CommandLine::new("resume").operand(meant)
+                CommandLine::new("pause").operand(intended),
+                CommandLine::new("resume").operand(intended)
             );
-            let moved = Remedy::Move { queue: name.to_owned(), to: meant.to_owned(), events: queue.pending };
+            let moved =
+                Remedy::Move { queue: name.to_owned(), to: intended.to_owned(), events: queue.pending };
             return Some(
-                Reason::new("unknown-queue", Severity::NeedsYou, title, text).of(queue).remedy(moved),
+                Reason::new("unknown-queue", Severity::NeedsAttention, title, text).of(queue).remedy(moved),
             );
         }
         let text = format!(
@@ -210,37 +217,38 @@ fn unserved(view: &View, queue: &QueueStats) -> Option<Reason> {
         );
     }
     let age = queue.oldest_pending_age.unwrap_or_default();
-    if age < SOON {
+    if age < NO_RELAY_THRESHOLD {
         return None;
     }
-    let (title, text) = match gone {
-        Some(relay) if relay.sign.has_stopped => (
+    let (title, text) = match previous {
+        Some(relay) if relay.heartbeat.has_stopped => (
             format!("{name}: its relay has been stopped"),
             format!(
                 "{} ended {} ago, as it was told to. {waiting}. Start it again.",
-                relay.sign.relay,
-                span(relay.sign.silent_for)
+                relay.heartbeat.relay,
+                duration(relay.heartbeat.silent_for)
             ),
         ),
         Some(relay) => (
             format!("{name}: its relay is gone"),
             format!(
                 "{} on {} has been silent for {}: it died, stands still, or cannot reach the database. {waiting}. Look at it there, or start it again.",
-                relay.sign.relay,
-                relay.sign.host,
-                span(relay.sign.silent_for)
+                relay.heartbeat.relay,
+                relay.heartbeat.host,
+                duration(relay.heartbeat.silent_for)
             ),
         ),
         None if view.relays.iter().any(RelayView::is_alive) => (
             format!("{name}: no relay serves it"),
             format!(
                 "{waiting}, the oldest for {}. Those that run know nothing of it: restart one with this configuration.",
-                span(age)
+                duration(age)
             ),
         ),
-        None => {
-            (format!("{name}: no relay runs"), format!("{waiting}, the oldest for {}. Start one.", span(age)))
-        }
+        None => (
+            format!("{name}: no relay runs"),
+            format!("{waiting}, the oldest for {}. Start one.", duration(age)),
+        ),
     };
     Some(Reason::new("no-relay", Severity::Stopped, title, text).of(queue).command(&CommandLine::new("run")))
 }
@@ -268,16 +276,16 @@ fn sink_down(view: &View, queue: &QueueStats, relays: &[&RelayView]) -> Option<R
         .filter_map(|(sink, report)| report.error.as_deref().map(|error| (sink, error, report.since)))
         .collect();
     let (sink, error, since) = down.first()?;
-    let for_time = span(view.lasting(*since));
+    let outage = duration(view.elapsed_since(*since));
     if down.len() < relays.len() {
         let title = format!("{name}: {} of {} relays cannot use {sink}", down.len(), relays.len());
-        let text = format!("For {for_time}: {} The others deliver.", sentence(error));
-        let reason = Reason::new("sink-partly-down", Severity::NeedsYou, title, text);
+        let text = format!("For {outage}: {} The others deliver.", sentence(error));
+        let reason = Reason::new("sink-partly-down", Severity::NeedsAttention, title, text);
         return Some(Reason { waiting: 0, ..reason.of(queue).command(&CommandLine::new("relays")) });
     }
-    let said = error.to_lowercase();
-    let refuses_login = REFUSED_LOGINS.iter().any(|words| said.contains(words));
-    let (title, hint) = match refuses_login {
+    let lowercase = error.to_lowercase();
+    let is_auth_failure = REFUSED_LOGINS.iter().any(|words| lowercase.contains(words));
+    let (title, hint) = match is_auth_failure {
         true => (
             format!("{name}: {sink} refuses the relay's login"),
             "Put valid credentials where the relay reads them: it tries them by itself.",
@@ -288,9 +296,9 @@ fn sink_down(view: &View, queue: &QueueStats, relays: &[&RelayView]) -> Option<R
         ),
     };
     let text = format!(
-        "For {for_time}: {} {} in order, and no try is lost. {hint}",
+        "For {outage}: {} {} in order, and no try is lost. {hint}",
         sentence(error),
-        wait(queue.pending + queue.processing)
+        events_waiting(queue.pending + queue.processing)
     );
     Some(
         Reason::new("sink-down", Severity::Stopped, title, text)
@@ -300,7 +308,7 @@ fn sink_down(view: &View, queue: &QueueStats, relays: &[&RelayView]) -> Option<R
 }
 
 /// Events whose destination takes none, and claims that nobody sweeps.
-fn held(view: &View, queue: &QueueStats) -> Vec<Reason> {
+fn alarms(view: &View, queue: &QueueStats) -> Vec<Reason> {
     let mut reasons = Vec::new();
     let Some(alarm) = view.alarms.iter().find(|alarm| alarm.queue == queue.queue) else { return reasons };
     let name = queue.queue.as_str();
@@ -308,11 +316,11 @@ fn held(view: &View, queue: &QueueStats) -> Vec<Reason> {
         let error = alarm.reason.as_deref().unwrap_or("no reason is known");
         let text = format!(
             "{} snoozed, to be tried again: {} Mend that; they go on by themselves, and others go on meanwhile.",
-            are(alarm.snoozed, "event"),
+            events_are(alarm.snoozed, "event"),
             sentence(error)
         );
         let title = format!("{name}: a destination takes nothing");
-        let reason = Reason::new("destination", Severity::NeedsYou, title, text);
+        let reason = Reason::new("destination", Severity::NeedsAttention, title, text);
         let command = CommandLine::new("list").option("queue", name).option("status", "waiting");
         reasons.push(Reason { waiting: alarm.snoozed, ..reason.of(queue).command(&command) });
     }
@@ -322,7 +330,7 @@ fn held(view: &View, queue: &QueueStats) -> Vec<Reason> {
             number(alarm.expired_claims)
         );
         let title = format!("{name}: events are in the hands of a relay that is gone");
-        let reason = Reason::new("expired-claims", Severity::NeedsYou, title, text);
+        let reason = Reason::new("expired-claims", Severity::NeedsAttention, title, text);
         reasons.push(Reason {
             waiting: queue.processing,
             ..reason.of(queue).command(&CommandLine::new("sweep"))
@@ -333,20 +341,20 @@ fn held(view: &View, queue: &QueueStats) -> Vec<Reason> {
 
 /// Keys that wait for an event that a person must see to.
 fn keys(view: &View) -> Vec<Reason> {
-    let needs_you = |key: &&BlockedKey| match &key.head {
+    let needs_attention = |key: &&BlockedKey| match &key.head {
         Some((_, _, EventState::Failed)) => true,
         // While a sink is down nothing else can be said of the events that are tried again for it.
         Some(_) => {
             let is_down =
                 |relay: &RelayView| relay.sink_of(&key.queue).is_some_and(|(_, sink)| sink.error.is_some());
-            key.held_for >= RETRIED_LONG && !view.serving(&key.queue).any(is_down)
+            key.held_for >= RETRY_THRESHOLD && !view.serving(&key.queue).any(is_down)
         }
-        None => key.held_for >= LONG,
+        None => key.held_for >= BACKLOG_THRESHOLD,
     };
-    let keys: Vec<&BlockedKey> = view.blocked.iter().filter(needs_you).collect();
-    let mut reasons: Vec<Reason> = keys.iter().take(KEYS).map(|key| blocked(key)).collect();
-    if keys.len() > KEYS {
-        let more = (keys.len() - KEYS) as u64;
+    let keys: Vec<&BlockedKey> = view.blocked.iter().filter(needs_attention).collect();
+    let mut reasons: Vec<Reason> = keys.iter().take(MAX_LISTED_KEYS).map(|key| blocked(key)).collect();
+    if keys.len() > MAX_LISTED_KEYS {
+        let more = (keys.len() - MAX_LISTED_KEYS) as u64;
         let (title, text) = match more {
             1 => ("one more key waits".to_owned(), "It waits for an event that is not taken.".to_owned()),
             more => (
@@ -354,9 +362,10 @@ fn keys(view: &View) -> Vec<Reason> {
                 "Each waits for an event that is not taken.".to_owned(),
             ),
         };
-        let reason = Reason::new("blocked-key", Severity::NeedsYou, title, text)
+        let reason = Reason::new("blocked-key", Severity::NeedsAttention, title, text)
             .command(&CommandLine::new("failed groups"));
-        reasons.push(Reason { waiting: keys[KEYS..].iter().map(|key| key.waiting).sum(), ..reason });
+        reasons
+            .push(Reason { waiting: keys[MAX_LISTED_KEYS..].iter().map(|key| key.waiting).sum(), ..reason });
     }
     reasons
 }
@@ -364,7 +373,7 @@ fn keys(view: &View) -> Vec<Reason> {
 fn blocked(key: &BlockedKey) -> Reason {
     let name = format!("{}/{}", key.key.0, key.key.1);
     let error = sentence(key.reason.as_deref().unwrap_or("no reason is known"));
-    let waiting = wait(key.waiting);
+    let waiting = events_waiting(key.waiting);
     let reason = match &key.head {
         Some((id, event_type, state)) => {
             let head = event_type.as_deref().unwrap_or("An event");
@@ -375,7 +384,7 @@ fn blocked(key: &BlockedKey) -> Reason {
                         "{head} in {} was given up: {error} The rest of its key waits, so that nothing arrives out of order. Retry it once the cause is mended, or discard it.",
                         key.queue
                     );
-                    Reason::new("blocked-key", Severity::NeedsYou, title, text)
+                    Reason::new("blocked-key", Severity::NeedsAttention, title, text)
                         .remedy(Remedy::Retry { id: *id })
                 }
                 _ => {
@@ -386,10 +395,10 @@ fn blocked(key: &BlockedKey) -> Reason {
                     let text = format!(
                         "{head} in {} has not been taken for {}: {error}",
                         key.queue,
-                        span(key.held_for)
+                        duration(key.held_for)
                     );
                     let command = CommandLine::new("show").operand(id);
-                    Reason::new("retried-key", Severity::NeedsYou, title, text).command(&command)
+                    Reason::new("retried-key", Severity::NeedsAttention, title, text).command(&command)
                 }
             }
         }
@@ -399,13 +408,14 @@ fn blocked(key: &BlockedKey) -> Reason {
                 "Somebody has deleted the event that the key in {} waits for. It goes on within a minute, or by a sweep.",
                 key.queue
             );
-            Reason::new("headless-key", Severity::NeedsYou, title, text).command(&CommandLine::new("sweep"))
+            Reason::new("headless-key", Severity::NeedsAttention, title, text)
+                .command(&CommandLine::new("sweep"))
         }
     };
     Reason { queue: Some(key.queue.clone()), waiting: key.waiting, ..reason }
 }
 
-fn who(session: &Session) -> String {
+fn describe_session(session: &Session) -> String {
     match session.application.as_str() {
         "" => format!("pid {} of {}", session.pid, session.user),
         application => format!("pid {} ({application}, {})", session.pid, session.user),
@@ -413,7 +423,7 @@ fn who(session: &Session) -> String {
 }
 
 /// A session's last statement, in a line, and how it is ended.
-fn last_words(session: &Session) -> (String, String) {
+fn session_statements(session: &Session) -> (String, String) {
     let query = session.query.split_whitespace().collect::<Vec<_>>().join(" ").chars().take(200).collect();
     (query, format!("SELECT pg_terminate_backend({})", session.pid))
 }
@@ -426,11 +436,11 @@ pub(crate) fn table_lock(session: &Session) -> Option<Reason> {
             let title = "the database is locked".to_owned();
             return Reason::new("table-lock", Severity::Stopped, title, text.to_owned());
         }
-        let (query, end) = last_words(session);
+        let (query, end) = session_statements(session);
         let text = format!(
             "{} has had a transaction open for {} that everybody waits for. Its last statement: {query}. It ends by itself, or by: {end}",
-            who(session),
-            span(session.open_for)
+            describe_session(session),
+            duration(session.open_for)
         );
         Reason::new("table-lock", Severity::Stopped, "a table of the outbox is locked".to_owned(), text)
     })
@@ -438,24 +448,24 @@ pub(crate) fn table_lock(session: &Session) -> Option<Reason> {
 
 /// One that may have events in its hands, where nothing else explains why they wait.
 fn open_transaction(queue: &QueueStats, session: &Session) -> Reason {
-    let (query, end) = last_words(session);
+    let (query, end) = session_statements(session);
     let text = format!(
         "{} has had a transaction open for {}, and has written to the outbox or locked events in it: these, and what comes after them in their keys, wait. Its last statement: {query}. Commit it, or: {end}",
-        who(session),
-        span(session.open_for)
+        describe_session(session),
+        duration(session.open_for)
     );
     let title = format!("{}: an open transaction holds events", queue.queue);
-    Reason::new("open-transaction", Severity::NeedsYou, title, text).of(queue)
+    Reason::new("open-transaction", Severity::NeedsAttention, title, text).of(queue)
 }
 
 /// Nothing is wrong, and yet events wait.
 fn behind(queue: &QueueStats) -> Reason {
     let text = format!(
         "{}, the oldest for {}. A relay serves the queue and its sink answers: they may just be many.",
-        wait(queue.pending + queue.processing),
-        span(queue.oldest_pending_age.unwrap_or_default())
+        events_waiting(queue.pending + queue.processing),
+        duration(queue.oldest_pending_age.unwrap_or_default())
     );
-    let reason = Reason::new("behind", Severity::NeedsYou, format!("{} is behind", queue.queue), text);
+    let reason = Reason::new("behind", Severity::NeedsAttention, format!("{} is behind", queue.queue), text);
     reason.of(queue).command(&CommandLine::new("status --watch"))
 }
 
@@ -468,7 +478,7 @@ fn stalled(view: &View) -> Vec<Reason> {
                 "No progress in: {}. Restart it, and please report it.",
                 relay.report.stalled.join(", ")
             );
-            let title = format!("{} makes no progress", relay.sign.relay);
+            let title = format!("{} makes no progress", relay.heartbeat.relay);
             Reason::new("stalled", Severity::Stopped, title, text)
         })
         .collect()
@@ -484,7 +494,7 @@ fn failed(view: &View) -> Option<Reason> {
         let title = format!("{} FAILED event{}", number(count), if count == 1 { "" } else { "s" });
         let text =
             format!("{}. What failed is kept until somebody retries or discards it.", names.join(", "));
-        Reason::new("failed", Severity::CanWait, title, text).command(&CommandLine::new("failed groups"))
+        Reason::new("failed", Severity::Notice, title, text).command(&CommandLine::new("failed groups"))
     })
 }
 

@@ -16,15 +16,15 @@ fn queue(name: &str, pending: u64, age: u64) -> QueueStats {
 /// A relay that serves `orders` to `kafka`.
 fn relay(silent_for: u64, error: Option<&str>) -> RelayView {
     let now = OffsetDateTime::now_utc();
-    let mut sign = RelayHeartbeat::new("relay-1".to_owned(), "host".to_owned(), now);
-    (sign.version, sign.silent_for) = (Some("1".to_owned()), Duration::from_secs(silent_for));
+    let mut heartbeat = RelayHeartbeat::new("relay-1".to_owned(), "host".to_owned(), now);
+    (heartbeat.version, heartbeat.silent_for) = (Some("1".to_owned()), Duration::from_secs(silent_for));
     let mut report = RelayReport::default();
     report
         .queues
         .insert("orders".to_owned(), QueueReport { sink: "kafka".to_owned(), ..QueueReport::default() });
     let error = error.map(str::to_owned);
     report.sinks.insert("kafka".to_owned(), SinkReport { error, since: Some(now), ..SinkReport::default() });
-    RelayView { sign, report }
+    RelayView { heartbeat, report }
 }
 
 fn view(queues: Vec<QueueStats>, relays: Vec<RelayView>) -> View {
@@ -46,7 +46,7 @@ fn codes(view: &View) -> Vec<&'static str> {
 }
 
 #[test]
-fn nothing_is_wrong_while_events_go_out() {
+fn healthy_queues_have_no_reasons() {
     assert_eq!(codes(&view(vec![queue("orders", 5, 1)], vec![relay(3, None)])), [""; 0]);
     assert_eq!(codes(&view(vec![queue("orders", 5, 1)], vec![])), [""; 0], "the relay is being started");
     assert_eq!(
@@ -73,15 +73,15 @@ fn each_cause_has_its_reason() {
     let mut open = view(vec![queue("orders", 5, 100)], vec![relay(3, None)]);
     open.sessions = vec![Session::new(7, Duration::from_secs(90))];
     let mut retried = view(vec![queue("orders", 5, 100)], vec![relay(3, None)]);
-    let mut key = BlockedKey::new("orders".to_owned(), ("Order".to_owned(), "1".to_owned()), RETRIED_LONG);
+    let mut key = BlockedKey::new("orders".to_owned(), ("Order".to_owned(), "1".to_owned()), RETRY_THRESHOLD);
     key.head = Some((Uuid::now_v7(), None, EventState::Waiting));
     retried.blocked = vec![key.clone()];
     let mut retried_lately = view(vec![queue("orders", 5, 100)], vec![relay(3, None)]);
-    key.held_for = LONG;
+    key.held_for = BACKLOG_THRESHOLD;
     retried_lately.blocked = vec![key];
     let partly = view(vec![queue("orders", 5, 1)], vec![relay(3, None), relay(3, Some("no route"))]);
     let mut old = view(vec![queue("orders", 5, 40)], vec![relay(3, None)]);
-    (old.relays[0].sign.version, old.relays[0].report) = (None, RelayReport::default());
+    (old.relays[0].heartbeat.version, old.relays[0].report) = (None, RelayReport::default());
     for (view, expected) in [
         (view(vec![queue("orders", 5, 100)], vec![]), &["no-relay"][..]),
         (view(vec![queue("orders", 5, 100)], vec![relay(60, None)]), &["no-relay"]),
@@ -105,7 +105,7 @@ fn each_cause_has_its_reason() {
 }
 
 #[test]
-fn only_a_typing_error_is_taken_for_one() {
+fn only_similar_queue_names_are_suggested() {
     let served = ["orders", "orders-us", "shipments", "mailing"];
     for (name, expected) in [
         ("ordres", Some("orders")),
@@ -116,18 +116,19 @@ fn only_a_typing_error_is_taken_for_one() {
         ("billing", None),
         ("users", None),
     ] {
-        assert_eq!(meant(name, &served), expected, "{name}");
+        assert_eq!(similar_queue(name, &served), expected, "{name}");
     }
 }
 
 #[test]
-fn the_worst_comes_first_and_says_what_to_do() {
+fn reasons_are_sorted_by_severity_and_suggest_commands() {
     let mut view = view(
         vec![queue("orders", 5, 100), queue("ordres", 7, 100)],
         vec![relay(3, Some("connection refused"))],
     );
     let id = Uuid::now_v7();
-    let mut key = BlockedKey::new("orders".to_owned(), ("Invoice".to_owned(), "7".to_owned()), LONG);
+    let mut key =
+        BlockedKey::new("orders".to_owned(), ("Invoice".to_owned(), "7".to_owned()), BACKLOG_THRESHOLD);
     (key.head, key.waiting) = (Some((id, Some("InvoiceIssued".to_owned()), EventState::Failed)), 6);
     view.blocked = vec![key];
     let found = reasons(&view);

@@ -6,21 +6,21 @@ use anyhow::{Context, ensure};
 use outbox_store::{Action, AdminStore, Change};
 use uuid::Uuid;
 
-use super::by_hand::{self, Done, Manner};
+use super::bulk::{self, BulkOptions, BulkOutcome};
 use super::moves;
 use super::view::View;
 use crate::command::CommandLine;
 
 /// Undoes the action `no` for the events that no later action has changed. `warn` receives warnings about their order.
 pub(crate) async fn undo(
-    operate: &dyn AdminStore,
+    admin: &dyn AdminStore,
     view: &View,
     no: i64,
     who: &str,
     warn: impl Fn(String),
-) -> anyhow::Result<Done> {
-    view.require_answer()?;
-    let actions = operate.actions(u32::MAX).await?;
+) -> anyhow::Result<BulkOutcome> {
+    view.require_unlocked()?;
+    let actions = admin.actions(u32::MAX).await?;
     let action = actions.iter().find(|action| action.no == no);
     let action =
         action.with_context(|| format!("there is no action {no}: see `{}`", CommandLine::new("actions")))?;
@@ -31,34 +31,38 @@ pub(crate) async fn undo(
         "{what} cannot be undone: only discard, cancel and move can"
     );
 
-    let events = operate.events_of(no).await?;
-    let in_effect = actions_in_effect(operate, action, &events, &actions).await?;
-    let mut done = Done { events: 0, left: 0, action: no };
+    let events = admin.events_of(no).await?;
+    let in_effect = actions_in_effect(admin, action, &events, &actions).await?;
+    let mut done = BulkOutcome { events: 0, skipped: 0, action: no };
     // By the queue to move back to, or `None` to restore.
     let mut groups: BTreeMap<Option<String>, Vec<Uuid>> = BTreeMap::new();
     for (id, queue) in events {
         match in_effect[&id][..] {
             [] => {} // An interrupted run has undone it already.
             [only] if only == no => groups.entry((what == "move").then_some(queue)).or_default().push(id),
-            _ => done.left += 1,
+            _ => done.skipped += 1,
         }
     }
     for (queue, ids) in &groups {
         if let Some(to) = queue
-            && let Some(warning) = moves::check_order(operate, view, ids, to).await?
+            && let Some(warning) = moves::check_order(admin, view, ids, to).await?
         {
             warn(warning);
         }
     }
-    let manner = Manner { who, filter: &recorded_filter(no), rate: None, progress: &|_| {} };
+    let options = BulkOptions { who, filter: &recorded_filter(no), rate: None, progress: &|_| {} };
     for (queue, ids) in groups {
         let change = queue.map_or(Change::Restore, |to| Change::Move { to });
-        let part = by_hand::change(operate, &change, &ids, &manner).await?;
-        done = Done { events: done.events + part.events, left: done.left + part.left, action: part.action };
+        let part = bulk::change(admin, &change, &ids, &options).await?;
+        done = BulkOutcome {
+            events: done.events + part.events,
+            skipped: done.skipped + part.skipped,
+            action: part.action,
+        };
     }
     // An interrupted or partial undo can be run again.
-    if done.left == 0 {
-        operate.undone(no).await?;
+    if done.skipped == 0 {
+        admin.undone(no).await?;
     }
     Ok(done)
 }
@@ -70,7 +74,7 @@ fn recorded_filter(no: i64) -> String {
 
 /// For each event of `first`, the actions from `first` on that have not been undone. `all` has the latest action first.
 async fn actions_in_effect(
-    operate: &dyn AdminStore,
+    admin: &dyn AdminStore,
     first: &Action,
     events: &[(Uuid, String)],
     all: &[Action],
@@ -81,7 +85,7 @@ async fn actions_in_effect(
         |later: &Action| first.what != "move" || matches!(later.what.as_str(), "move" | "replay");
     for later in all.iter().rev().filter(|later| later.no > first.no && later.events > 0 && supersedes(later))
     {
-        for (id, _) in operate.events_of(later.no).await? {
+        for (id, _) in admin.events_of(later.no).await? {
             if let Some(actions) = in_effect.get_mut(&id)
                 && actions.pop_if(|last| later.filter == recorded_filter(*last)).is_none()
             {

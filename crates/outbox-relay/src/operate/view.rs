@@ -10,25 +10,25 @@ use outbox_store::{
 use time::OffsetDateTime;
 use tokio::time::timeout;
 
+use super::format::since;
 use super::reasons::reasons;
-use super::words::since;
 use crate::config::ResolvedConfig;
 use crate::status_report::RelayReport;
 
 /// Events of each queue that a search looks through where no index leads to what is looked for.
-pub(crate) const WINDOW: u32 = 100_000;
+pub(crate) const SEARCH_WINDOW: u32 = 100_000;
 
 /// Nobody waits longer for a locked table.
-const LONGEST_LOOK: Duration = Duration::from_secs(5);
+const STATS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A claim that has been expired for so many sweeps is one that nobody sweeps.
 const OVERDUE_SWEEPS: u32 = 3;
 
 /// Actions among which the last pause of a queue is looked for.
-const ACTIONS: u32 = 1000;
+const MAX_SEARCHED_ACTIONS: u32 = 1000;
 
 /// Blocked keys that are looked at.
-const KEYS: u32 = 100;
+const MAX_BLOCKED_KEYS: u32 = 100;
 
 /// What the configuration at hand says.
 #[derive(Clone, Debug)]
@@ -64,18 +64,18 @@ pub(crate) struct View {
 /// A relay and its report.
 #[derive(Clone, Debug)]
 pub(crate) struct RelayView {
-    pub(crate) sign: RelayHeartbeat,
+    pub(crate) heartbeat: RelayHeartbeat,
     pub(crate) report: RelayReport,
 }
 
 impl RelayView {
     pub(crate) fn is_alive(&self) -> bool {
-        self.sign.is_alive()
+        self.heartbeat.is_alive()
     }
 
     /// How it is, in a word or two.
     pub(crate) fn state(&self) -> &'static str {
-        match (self.sign.has_stopped, self.is_alive()) {
+        match (self.heartbeat.has_stopped, self.is_alive()) {
             (true, _) => "stopped",
             (false, true) if self.report.stalled.is_empty() => "runs",
             (false, true) => "makes no progress",
@@ -111,29 +111,29 @@ impl View {
             configured,
             pauses: BTreeMap::new(),
         };
-        let operate = store.operate();
-        if let Some(operate) = operate {
-            view.sessions = operate.sessions().await?;
-            view.relays = Self::relays(operate).await?;
+        let admin = store.operate();
+        if let Some(admin) = admin {
+            view.sessions = admin.sessions().await?;
+            view.relays = Self::relays(admin).await?;
         }
-        let looked = timeout(LONGEST_LOOK, async {
+        let result = timeout(STATS_TIMEOUT, async {
             view.queues = store.stats().await?;
             view.alarms = store.alarms(view.configured.sweep_interval * OVERDUE_SWEEPS).await?;
-            if let Some(operate) = operate {
-                view.blocked = operate.blocked_keys(KEYS).await?;
+            if let Some(admin) = admin {
+                view.blocked = admin.blocked_keys(MAX_BLOCKED_KEYS).await?;
                 if view.queues.iter().any(|queue| queue.paused) {
-                    view.pauses = pauses(operate).await?;
+                    view.pauses = pauses(admin).await?;
                 }
             }
             Ok::<_, StoreError>(())
         })
         .await;
-        match looked {
-            Ok(looked) => looked?,
+        match result {
+            Ok(result) => result?,
             Err(_) => {
                 view.is_locked = true;
-                if let Some(operate) = operate {
-                    view.sessions = operate.sessions().await?;
+                if let Some(admin) = admin {
+                    view.sessions = admin.sessions().await?;
                 }
             }
         }
@@ -141,7 +141,7 @@ impl View {
     }
 
     /// Fails where the tables are locked, with who locks them.
-    pub(crate) fn require_answer(&self) -> anyhow::Result<()> {
+    pub(crate) fn require_unlocked(&self) -> anyhow::Result<()> {
         if !self.is_locked {
             return Ok(());
         }
@@ -151,12 +151,12 @@ impl View {
     }
 
     /// The relays of the last day.
-    pub(crate) async fn relays(operate: &dyn AdminStore) -> Result<Vec<RelayView>, StoreError> {
-        let read = |sign: RelayHeartbeat| {
-            let report = serde_json::from_str(&sign.report).unwrap_or_default();
-            RelayView { sign, report }
+    pub(crate) async fn relays(admin: &dyn AdminStore) -> Result<Vec<RelayView>, StoreError> {
+        let read = |heartbeat: RelayHeartbeat| {
+            let report = serde_json::from_str(&heartbeat.report).unwrap_or_default();
+            RelayView { heartbeat, report }
         };
-        Ok(operate.relays().await?.into_iter().map(read).collect())
+        Ok(admin.relays().await?.into_iter().map(read).collect())
     }
 
     /// The relays that run and serve a queue.
@@ -165,8 +165,8 @@ impl View {
     }
 
     /// For how long a sink has been as it is.
-    pub(crate) fn lasting(&self, since_then: Option<OffsetDateTime>) -> Duration {
-        since_then.map(|then| since(self.now, then)).unwrap_or_default()
+    pub(crate) fn elapsed_since(&self, start: Option<OffsetDateTime>) -> Duration {
+        start.map(|then| since(self.now, then)).unwrap_or_default()
     }
 
     pub(crate) fn queue(&self, name: &str) -> Option<&QueueStats> {
@@ -175,9 +175,11 @@ impl View {
 }
 
 /// The last pause of each queue, by hand.
-async fn pauses(operate: &dyn AdminStore) -> Result<BTreeMap<String, (String, OffsetDateTime)>, StoreError> {
+async fn pauses(admin: &dyn AdminStore) -> Result<BTreeMap<String, (String, OffsetDateTime)>, StoreError> {
     let mut pauses = BTreeMap::new();
-    for action in operate.actions(ACTIONS).await?.into_iter().filter(|action| action.what == "pause") {
+    for action in
+        admin.actions(MAX_SEARCHED_ACTIONS).await?.into_iter().filter(|action| action.what == "pause")
+    {
         pauses.entry(action.filter).or_insert((action.who, action.at));
     }
     Ok(pauses)

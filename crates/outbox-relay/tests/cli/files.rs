@@ -2,13 +2,13 @@
 
 use std::fs::{self, File};
 
-use crate::bench::Bench;
+use crate::sandbox::Sandbox;
 
 const CONFIG: i32 = 78;
 const RUNTIME: i32 = 1;
 
 /// The same text as programs save it that mark what they write.
-fn marked(text: &str) -> [Vec<u8>; 4] {
+fn encodings(text: &str) -> [Vec<u8>; 4] {
     let utf16 = |bytes: fn(u16) -> [u8; 2]| {
         std::iter::once(0xFEFF).chain(text.encode_utf16()).flat_map(bytes).collect()
     };
@@ -29,71 +29,73 @@ const EVENT: [&str; 7] =
 
 #[test]
 fn a_configuration_may_be_saved_by_any_program() {
-    let bench = Bench::migrated();
-    let text = fs::read_to_string(bench.path("outbox.toml")).unwrap().replace('\n', "\r\n")
+    let sandbox = Sandbox::migrated();
+    let text = fs::read_to_string(sandbox.path("outbox.toml")).unwrap().replace('\n', "\r\n")
         + "relay.name = \"Büro\"\r\n";
     let text = text.replace("[sinks.out]\r\ntype", "sinks.out.type").replace("path =", "sinks.out.path =");
-    for bytes in marked(&text) {
-        fs::write(bench.path("outbox.toml"), bytes).unwrap();
-        assert!(bench.run(&["config", "show"]).good().contains("Büro"));
-        let check = bench.run(&["check"]);
+    for bytes in encodings(&text) {
+        fs::write(sandbox.path("outbox.toml"), bytes).unwrap();
+        assert!(sandbox.run(&["config", "show"]).success().contains("Büro"));
+        let check = sandbox.run(&["check"]);
         assert_eq!((check.code, check.stderr.as_str()), (0, ""), "{check:?}");
     }
-    fs::write(bench.path("outbox.toml"), latin1(&text)).unwrap();
+    fs::write(sandbox.path("outbox.toml"), latin1(&text)).unwrap();
     for command in [&["config", "show"][..], &["check"]] {
-        let answer = bench.run(command);
+        let outcome = sandbox.run(command);
         assert!(
-            answer.stderr.contains("outbox.toml line 5 is no UTF-8")
-                && answer.stderr.contains("save the file as UTF-8")
+            outcome.stderr.contains("outbox.toml line 5 is no UTF-8")
+                && outcome.stderr.contains("save the file as UTF-8")
         );
-        answer.good();
+        outcome.success();
     }
-    assert!(bench.run(&["config", "show"]).good().contains("Büro"));
+    assert!(sandbox.run(&["config", "show"]).success().contains("Büro"));
 }
 
 #[test]
-fn json_may_be_saved_by_any_program_and_is_else_left_alone() {
-    let bench = Bench::migrated();
+fn json_payloads_are_converted_to_utf8_without_reformatting() {
+    let sandbox = Sandbox::migrated();
     let json = "{ \"name\" :\"Bücher\",\"n\": 1.50 }";
-    for bytes in marked(json) {
-        fs::write(bench.path("event.json"), bytes).unwrap();
-        bench.run(&EVENT).good();
+    for bytes in encodings(json) {
+        fs::write(sandbox.path("event.json"), bytes).unwrap();
+        sandbox.run(&EVENT).success();
     }
-    fs::write(bench.path("event.json"), latin1(json)).unwrap();
-    bench.run(&EVENT).says(RUNTIME, &["no UTF-8 text (line 1)", "charset=windows-1252"]);
-    bench.run(&[&EVENT[..], &["--content-type", "application/json; charset=ISO-8859-1"]].concat()).good();
-    bench.run(&["run", "--once"]).good();
-    let delivered = fs::read_to_string(bench.path("events.jsonl")).unwrap();
+    fs::write(sandbox.path("event.json"), latin1(json)).unwrap();
+    sandbox.run(&EVENT).assert_error(RUNTIME, &["no UTF-8 text (line 1)", "charset=windows-1252"]);
+    sandbox
+        .run(&[&EVENT[..], &["--content-type", "application/json; charset=ISO-8859-1"]].concat())
+        .success();
+    sandbox.run(&["run", "--once"]).success();
+    let delivered = fs::read_to_string(sandbox.path("events.jsonl")).unwrap();
     assert_eq!(delivered.matches(json).count(), 5, "{delivered}");
     assert!(!delivered.contains("8859"), "{delivered}");
 }
 
 #[test]
-fn what_is_no_json_is_sent_as_it_is() {
-    let bench = Bench::migrated();
-    fs::write(bench.path("event.json"), b"\xEF\xBB\xBF\xFC").unwrap();
-    bench.run(&[&EVENT[..], &["--content-type", "text/plain"]].concat()).good();
-    bench.run(&["run", "--once"]).good();
-    assert_eq!(bench.delivered()[0]["payload_base64"], "77u//A==");
+fn non_json_payloads_are_sent_unchanged() {
+    let sandbox = Sandbox::migrated();
+    fs::write(sandbox.path("event.json"), b"\xEF\xBB\xBF\xFC").unwrap();
+    sandbox.run(&[&EVENT[..], &["--content-type", "text/plain"]].concat()).success();
+    sandbox.run(&["run", "--once"]).success();
+    assert_eq!(sandbox.delivered()[0]["payload_base64"], "77u//A==");
 }
 
 #[test]
-fn a_file_that_has_no_end_is_not_read_to_it() {
-    let bench = Bench::migrated();
-    File::create(bench.path("event.json")).unwrap().set_len(1 << 40).unwrap();
-    bench.run(&EVENT).says(RUNTIME, &["event.json", "at most 16 MiB"]);
-    bench
+fn oversized_files_are_rejected() {
+    let sandbox = Sandbox::migrated();
+    File::create(sandbox.path("event.json")).unwrap().set_len(1 << 40).unwrap();
+    sandbox.run(&EVENT).assert_error(RUNTIME, &["event.json", "at most 16 MiB"]);
+    sandbox
         .run(&["--config", "event.json", "status"])
-        .says(CONFIG, &["event.json", "it has more than 16.0 MiB"]);
-    bench
+        .assert_error(CONFIG, &["event.json", "it has more than 16.0 MiB"]);
+    sandbox
         .run(&["--set", "store.url_file=event.json", "status"])
-        .says(CONFIG, &["store.url_file", "it has more than 1.0 MiB"]);
+        .assert_error(CONFIG, &["store.url_file", "it has more than 1.0 MiB"]);
 }
 
 #[test]
 fn a_tilde_is_the_home_directory_in_flags_and_settings() {
-    let bench = Bench::new();
-    let home = bench.path("home");
+    let sandbox = Sandbox::new();
+    let home = sandbox.path("home");
     fs::create_dir(&home).unwrap();
     fs::write(home.join("url"), "\u{feff}sqlite://~/shop.db\r\n").unwrap();
     fs::write(home.join("event.json"), "[1]").unwrap();
@@ -104,26 +106,26 @@ fn a_tilde_is_the_home_directory_in_flags_and_settings() {
     )
     .unwrap();
     let environment = [("HOME", home.to_str().unwrap()), ("OUTBOX_CONFIG", "~/my.toml")];
-    bench.run_with(&["migrate", "up"], &environment).good();
+    sandbox.run_with(&["migrate", "up"], &environment).success();
     let event = [&EVENT[..6], &["@~/event.json"]].concat();
-    bench.run_with(&event, &environment).good();
-    bench.run_with(&["run", "--once"], &environment).good();
+    sandbox.run_with(&event, &environment).success();
+    sandbox.run_with(&["run", "--once"], &environment).success();
     assert!(home.join("shop.db").exists());
     assert!(fs::read_to_string(home.join("events.jsonl")).unwrap().contains("[1]"));
 }
 
 #[test]
-fn quotes_of_the_file_do_no_harm_in_a_flag() {
-    let bench = Bench::new();
-    let set = |assignment: &str| bench.run(&["config", "show", "--set", assignment]);
-    assert!(set("queues.default.keep_for=\"90m\"").good().contains("1h 30m"));
+fn set_accepts_toml_quotes() {
+    let sandbox = Sandbox::new();
+    let set = |assignment: &str| sandbox.run(&["config", "show", "--set", assignment]);
+    assert!(set("queues.default.keep_for=\"90m\"").success().contains("1h 30m"));
     let error = set("queues.default.keep_for=often").error(CONFIG);
     assert!(error.contains("a duration, such as 20s") && !error.contains("in quotes"), "{error}");
 }
 
 #[test]
 fn a_password_is_not_shown_whatever_its_characters() {
-    let bench = Bench::new();
+    let sandbox = Sandbox::new();
     for url in [
         "postgres://u:hun#ter2@h/db",
         "postgres://u:1/hunter2@h/db",
@@ -134,10 +136,10 @@ fn a_password_is_not_shown_whatever_its_characters() {
         for command in
             [&["config", "show"][..], &["migrate", "status", "--set", "store.sqlite.checkpoint=off"]]
         {
-            let answer = bench.run(&[command, &["--set", set.as_str()]].concat());
-            assert!(!format!("{answer:?}").contains("ter2"), "{answer:?}");
+            let outcome = sandbox.run(&[command, &["--set", set.as_str()]].concat());
+            assert!(!format!("{outcome:?}").contains("ter2"), "{outcome:?}");
         }
     }
-    let refused = bench.run(&["status", "--set", "store.url=postgres://u:1/hunter2@h/db"]);
-    refused.says(CONFIG, &["store.url", "write %2F for /"]);
+    let refused = sandbox.run(&["status", "--set", "store.url=postgres://u:1/hunter2@h/db"]);
+    refused.assert_error(CONFIG, &["store.url", "write %2F for /"]);
 }

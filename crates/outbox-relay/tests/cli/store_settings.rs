@@ -7,7 +7,7 @@ use outbox_relay::config::{
 };
 
 #[test]
-fn they_are_complete_and_the_defaults() {
+fn released_store_settings_keep_their_fields_and_defaults() {
     let postgres = PostgresConfig {
         schema: "public".to_owned(),
         wake_up: WakeUp::Notify,

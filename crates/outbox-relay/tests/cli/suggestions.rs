@@ -1,6 +1,6 @@
 //! Suggested commands do what they say when pasted, and event data cannot control the terminal.
 
-use crate::bench::Bench;
+use crate::sandbox::Sandbox;
 
 /// Groups of 1, 2, 3 and 1,200 dead letters that a substring search cannot tell apart.
 pub(crate) const OVERLAPPING_ERRORS: &str = "
@@ -13,48 +13,48 @@ pub(crate) const OVERLAPPING_ERRORS: &str = "
 const HOSTILE: &str = "-x\x1b[2J\u{9b}\u{202e}\r\n  $ echo forged\n";
 
 /// Inserts with plain SQL, because `outbox enqueue` rejects line breaks.
-fn enqueue(bench: &Bench, queue: &str, text: &str) -> String {
+fn enqueue(sandbox: &Sandbox, queue: &str, text: &str) -> String {
     let insert = "INSERT INTO outbox_tasks (queue, aggregate_type, aggregate_id, event_type, payload)
                   VALUES (?1, ?2, ?2, ?2, ?2) RETURNING id";
-    let database = rusqlite::Connection::open(bench.path("outbox.db")).unwrap();
+    let database = rusqlite::Connection::open(sandbox.path("outbox.db")).unwrap();
     database.query_row(insert, [queue, text], |row| row.get(0)).unwrap()
 }
 
-fn first_command(bench: &Bench, arguments: &[&str]) -> String {
-    let output = bench.run(arguments).good();
+fn first_command(sandbox: &Sandbox, arguments: &[&str]) -> String {
+    let output = sandbox.run(arguments).success();
     output.lines().find_map(|line| line.strip_prefix("  $ ")).expect(&output).to_owned()
 }
 
 #[test]
 fn a_pasted_command_reaches_any_queue() {
     for queue in ["a$(echo b)", "-q", r"a\'b", "a  b%41", HOSTILE] {
-        let bench = Bench::migrated();
-        enqueue(&bench, queue, "1");
-        bench.run(&["pause", "--", queue]).good();
-        bench.paste(&first_command(&bench, &["why"])).good();
-        let command = first_command(&bench, &["why"]).replace("QUEUE", "default");
-        assert_eq!(bench.paste(&command).good(), "1 moved\n", "{command}");
+        let sandbox = Sandbox::migrated();
+        enqueue(&sandbox, queue, "1");
+        sandbox.run(&["pause", "--", queue]).success();
+        sandbox.paste(&first_command(&sandbox, &["why"])).success();
+        let command = first_command(&sandbox, &["why"]).replace("QUEUE", "default");
+        assert_eq!(sandbox.paste(&command).success(), "1 moved\n", "{command}");
     }
 }
 
 #[test]
 fn a_pasted_command_reaches_the_same_database() {
     for context in [["--config", "it's prod.toml"], ["--set", "store.url=sqlite://prod.db"]] {
-        let bench = Bench::migrated();
-        bench.write("it's prod.toml", "store.url = 'sqlite://prod.db'");
+        let sandbox = Sandbox::migrated();
+        sandbox.write("it's prod.toml", "store.url = 'sqlite://prod.db'");
         let with = |arguments: &[&'static str]| [arguments, &context].concat();
-        let error = bench.run(&with(&["status"])).error(1);
-        bench.paste(error.split('`').nth(1).unwrap()).good();
-        bench.run(&with(&["pause", "default"])).good();
-        bench.paste(&first_command(&bench, &with(&["why"]))).good();
-        assert_eq!(bench.json(&with(&["status"]))[0]["paused"], false);
+        let error = sandbox.run(&with(&["status"])).error(1);
+        sandbox.paste(error.split('`').nth(1).unwrap()).success();
+        sandbox.run(&with(&["pause", "default"])).success();
+        sandbox.paste(&first_command(&sandbox, &with(&["why"]))).success();
+        assert_eq!(sandbox.json(&with(&["status"]))[0]["paused"], false);
     }
 }
 
 #[test]
 fn repeated_settings_have_their_secrets_masked() {
-    let bench = Bench::migrated();
-    bench.run(&["pause", "default"]).good();
+    let sandbox = Sandbox::migrated();
+    sandbox.run(&["pause", "default"]).success();
     let sets = [
         "--set=store.url=postgres://user:hunter2@127.0.0.1/overridden",
         "--set=store.url=sqlite://outbox.db",
@@ -62,62 +62,64 @@ fn repeated_settings_have_their_secrets_masked() {
         "--set=sinks.web.url=http://127.0.0.1/hunter2",
         "--set=sinks.web.headers.x-key=hunter2",
     ];
-    let command = first_command(&bench, &[&["why"], &sets[..]].concat());
+    let command = first_command(&sandbox, &[&["why"], &sets[..]].concat());
     assert!(!command.contains("hunter2") && command.contains("user:***@"), "{command}");
-    bench.paste(&command).good();
-    bench.run(&["run", "--once", "--set=sinks.out.path=***"]).says(78, &["sinks.out.path", "masked"]);
+    sandbox.paste(&command).success();
+    sandbox
+        .run(&["run", "--once", "--set=sinks.out.path=***"])
+        .assert_error(78, &["sinks.out.path", "masked"]);
 }
 
 #[test]
 fn the_command_of_a_group_selects_only_that_group() {
-    let bench = Bench::migrated();
-    bench.sql(OVERLAPPING_ERRORS);
-    assert_eq!(bench.json(&["failed", "retry", "--error", "timed out", "--dry-run"])["events"], 1205);
+    let sandbox = Sandbox::migrated();
+    sandbox.sql(OVERLAPPING_ERRORS);
+    assert_eq!(sandbox.json(&["failed", "retry", "--error", "timed out", "--dry-run"])["events"], 1205);
     let counts = |arguments: &[&str]| -> Vec<String> {
-        let table = bench.run(arguments).good();
+        let table = sandbox.run(arguments).success();
         let commands = table.lines().skip(1).map(|row| &row[row.find("outbox failed retry").unwrap()..]);
         commands
             .map(|command| {
-                bench.paste(&format!("{command} --dry-run")).good().replace(" would be put back\n", "")
+                sandbox.paste(&format!("{command} --dry-run")).success().replace(" would be put back\n", "")
             })
             .collect()
     };
     assert_eq!(counts(&["failed", "groups"]), ["1200", "3", "2", "1"]);
     assert_eq!(counts(&["failed", "groups", "--error", "after 110"]), ["10"]);
-    let groups = bench.json(&["failed", "groups"]);
+    let groups = sandbox.json(&["failed", "groups"]);
     let group = groups[1]["group"].as_str().unwrap();
-    assert_eq!(bench.json(&["list", "--group", group]).as_array().unwrap().len(), 3);
+    assert_eq!(sandbox.json(&["list", "--group", group]).as_array().unwrap().len(), 3);
     for action in ["discard", "restore", "retry"] {
-        assert_eq!(bench.json(&["failed", action, "--group", group])["events"], 3, "{action}");
+        assert_eq!(sandbox.json(&["failed", action, "--group", group])["events"], 3, "{action}");
     }
 }
 
 #[test]
 fn following_the_advice_for_a_misspelt_queue_keeps_the_order() {
-    let bench = Bench::migrated();
-    let first = enqueue(&bench, "defualt", "1");
-    let advice = bench.json(&["why"])[0].take();
+    let sandbox = Sandbox::migrated();
+    let first = enqueue(&sandbox, "defualt", "1");
+    let advice = sandbox.json(&["why"])[0].take();
     let steps: Vec<&str> = advice["text"].as_str().unwrap().split('`').collect();
-    bench.paste(steps[1]).good();
-    let second = enqueue(&bench, "default", "1");
-    bench.run(&["run", "--once"]).good();
-    assert!(bench.run(&["why"]).good().contains("move them before you resume"));
-    bench.paste(advice["command"].as_str().unwrap()).good();
-    bench.paste(steps[3]).good();
-    bench.run(&["run", "--once"]).good();
+    sandbox.paste(steps[1]).success();
+    let second = enqueue(&sandbox, "default", "1");
+    sandbox.run(&["run", "--once"]).success();
+    assert!(sandbox.run(&["why"]).success().contains("move them before you resume"));
+    sandbox.paste(advice["command"].as_str().unwrap()).success();
+    sandbox.paste(steps[3]).success();
+    sandbox.run(&["run", "--once"]).success();
     assert_eq!(
-        bench.delivered().iter().map(|event| event["id"].clone()).collect::<Vec<_>>(),
+        sandbox.delivered().iter().map(|event| event["id"].clone()).collect::<Vec<_>>(),
         [first, second]
     );
 }
 
 #[test]
 fn output_and_logs_escape_control_characters() {
-    let bench = Bench::migrated();
-    let id = enqueue(&bench, "default", HOSTILE);
-    enqueue(&bench, HOSTILE, HOSTILE);
+    let sandbox = Sandbox::migrated();
+    let id = enqueue(&sandbox, "default", HOSTILE);
+    enqueue(&sandbox, HOSTILE, HOSTILE);
     // The error for a reserved header quotes its name.
-    bench.sql("UPDATE outbox_tasks SET headers = json_object('outbox-' || event_type, '')");
+    sandbox.sql("UPDATE outbox_tasks SET headers = json_object('outbox-' || event_type, '')");
     for command in [
         "run --once",
         "failed retry --all",
@@ -139,13 +141,13 @@ fn output_and_logs_escape_control_characters() {
         let command = command.replace("ID", &id);
         let arguments: Vec<&str> =
             command.split(' ').map(|word| if word == "QUEUE" { HOSTILE } else { word }).collect();
-        let answer = bench.run(&arguments);
-        let text = answer.stdout + &answer.stderr;
-        assert!(answer.code <= 1, "{command}: {text:?}");
+        let outcome = sandbox.run(&arguments);
+        let text = outcome.stdout + &outcome.stderr;
+        assert!(outcome.code <= 1, "{command}: {text:?}");
         assert!(
             !text.contains(['\x1b', '\u{9b}', '\u{202e}', '\r']) && !text.contains("\n  $ echo"),
             "{command}: {text:?}"
         );
     }
-    assert_eq!(bench.json(&["list"])[0]["event_type"], HOSTILE);
+    assert_eq!(sandbox.json(&["list"])[0]["event_type"], HOSTILE);
 }

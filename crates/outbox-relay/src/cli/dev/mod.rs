@@ -29,18 +29,18 @@ const SINK: &str = "terminal";
 
 /// `outbox dev`
 pub(super) async fn dev(args: DevArgs) -> Result<(), Failure> {
-    let place = Place::new(args.file)?;
+    let demo = DemoDatabase::new(args.file)?;
     let shutdown = signals::shutdown()?;
-    let store = open(&place.file).await?;
-    let orders = Orders::open(&place.file)?;
-    explain(&place)?;
+    let store = open(&demo.file).await?;
+    let orders = Orders::open(&demo.file)?;
+    explain(&demo)?;
     let committed = Committed::default();
-    let (refused, refusals) = mpsc::unbounded_channel();
-    let sink = DevSink::new(committed.clone(), args.count, refused, shutdown.clone());
+    let (rejected, rejections) = mpsc::unbounded_channel();
+    let sink = DevSink::new(committed.clone(), args.count, rejected, shutdown.clone());
     let relay = build_relay(store.clone(), sink).map_err(anyhow::Error::msg)?;
     let producer = tokio::spawn(produce(orders, committed, shutdown.clone()));
     let mut dead = Vec::new();
-    let repairs = shutdown.run_until_cancelled(repair::repair(&*store, refusals, &mut dead));
+    let repairs = shutdown.run_until_cancelled(repair::repair(&*store, rejections, &mut dead));
     let relaying = async {
         let _end = shutdown.clone().drop_guard();
         relay.run(shutdown.clone()).await
@@ -55,17 +55,17 @@ pub(super) async fn dev(args: DevArgs) -> Result<(), Failure> {
     ended?;
     produced?;
     repaired.unwrap_or(Ok(()))?;
-    out::note(place.farewell());
+    out::note(demo.exit_message());
     Ok(())
 }
 
 /// Where the database is. A temporary one goes when this is dropped.
-struct Place {
+struct DemoDatabase {
     file: PathBuf,
     temporary: Option<TempDir>,
 }
 
-impl Place {
+impl DemoDatabase {
     fn new(file: Option<PathBuf>) -> anyhow::Result<Self> {
         if let Some(file) = file {
             let file = text::from_home(file);
@@ -79,7 +79,7 @@ impl Place {
         Ok(Self { file: directory.path().join("outbox.db"), temporary: Some(directory) })
     }
 
-    fn farewell(&self) -> String {
+    fn exit_message(&self) -> String {
         match self.temporary {
             Some(_) => "Stopped. The temporary database is removed.".to_owned(),
             None => format!("Stopped. The database stays at {}.", self.file.display()),
@@ -110,10 +110,10 @@ fn build_relay(store: Arc<dyn Store>, sink: DevSink) -> Result<Relay, String> {
 }
 
 /// What to try next, ready to paste. The program's own path: on a fresh clone there is no `outbox` in the PATH.
-fn explain(place: &Place) -> Result<(), Failure> {
+fn explain(demo: &DemoDatabase) -> Result<(), Failure> {
     let program = std::env::current_exe().unwrap_or_else(|_| PathBuf::from("outbox"));
     let program = quote(&program.to_string_lossy());
-    let url = quote(&url_of_file(&place.file));
+    let url = quote(&url_of_file(&demo.file));
     out::line(format_args!(
         "\
 An order is written every second, its event in the same transaction; the relay delivers it here. One is refused, and repaired.

@@ -10,21 +10,21 @@ use uuid::Uuid;
 use crate::cli::{Failure, out};
 
 /// Time to read what was said.
-const PAUSE: Duration = Duration::from_secs(3);
+const RETRY_DELAY: Duration = Duration::from_secs(3);
 
 /// Says of each refused event what has become of it, mends the receiver, as it were, and has the event delivered again. `dead` are
 /// those that it has not come to yet.
 pub(super) async fn repair(
     store: &dyn Store,
-    mut refused: mpsc::UnboundedReceiver<Uuid>,
+    mut rejected: mpsc::UnboundedReceiver<Uuid>,
     dead: &mut Vec<Uuid>,
 ) -> Result<(), Failure> {
-    while let Some(id) = refused.recv().await {
+    while let Some(id) = rejected.recv().await {
         dead.push(id);
         out::line(format_args!(
             "refused   {id} for good: it is a dead letter now, as `outbox failed list` shows, and nobody waits for it"
         ))?;
-        sleep(PAUSE).await;
+        sleep(RETRY_DELAY).await;
         // None, where somebody at a second terminal was faster.
         if store.retry_failed(&Selection::Ids(std::mem::take(dead))).await? > 0 {
             out::line(format_args!("repaired  the receiver, and then: outbox failed retry --id {id}"))?;

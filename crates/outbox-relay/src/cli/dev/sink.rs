@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 /// Most characters of a payload that are shown.
-const PAYLOAD_CHARS: usize = 120;
+const MAX_PAYLOAD_CHARS: usize = 120;
 
 /// When the demonstration's own events were committed. Those of a second terminal are not in it.
 #[derive(Clone, Default)]
@@ -31,34 +31,34 @@ impl Committed {
 }
 
 /// This one of the demonstration's events is refused the first time.
-const REFUSED: u64 = 3;
+const REJECTED_POSITION: u64 = 3;
 
 pub(super) struct DevSink {
     committed: Committed,
     /// Deliveries after which it is enough.
     count: Option<u64>,
-    seen: Mutex<Seen>,
+    counters: Mutex<Counters>,
     /// Hears which event was refused.
-    refused: mpsc::UnboundedSender<Uuid>,
-    enough: CancellationToken,
+    rejected: mpsc::UnboundedSender<Uuid>,
+    shutdown: CancellationToken,
 }
 
 /// How far the demonstration is.
 #[derive(Default)]
-struct Seen {
+struct Counters {
     delivered: u64,
     /// Events of its own, refused ones included.
-    own: u64,
+    generated: u64,
 }
 
 impl DevSink {
     pub(super) fn new(
         committed: Committed,
         count: Option<u64>,
-        refused: mpsc::UnboundedSender<Uuid>,
-        enough: CancellationToken,
+        rejected: mpsc::UnboundedSender<Uuid>,
+        shutdown: CancellationToken,
     ) -> Self {
-        Self { committed, count, seen: Mutex::default(), refused, enough }
+        Self { committed, count, counters: Mutex::default(), rejected, shutdown }
     }
 
     fn show(&self, message: &Message<'_>, committed: Option<Instant>) -> io::Result<()> {
@@ -84,23 +84,26 @@ impl DevSink {
     }
 
     fn deliver(&self, message: &Message<'_>) -> Answer {
-        let mut seen = self.seen.lock();
-        if self.count.is_some_and(|count| seen.delivered >= count) {
+        let mut counters = self.counters.lock();
+        if self.count.is_some_and(|count| counters.delivered >= count) {
             return Answer::Unsent;
         }
         let committed = self.committed.take(message.event.id);
-        seen.own += u64::from(committed.is_some());
-        if committed.is_some() && seen.own == REFUSED && self.refused.send(message.event.id).is_ok() {
+        counters.generated += u64::from(committed.is_some());
+        if committed.is_some()
+            && counters.generated == REJECTED_POSITION
+            && self.rejected.send(message.event.id).is_ok()
+        {
             return Answer::refused(Cause::Message, "the receiver does not know this customer");
         }
         if let Err(error) = self.show(message, committed) {
             // Nobody reads: there is nothing to demonstrate any more.
-            self.enough.cancel();
+            self.shutdown.cancel();
             return Answer::refused(Cause::Sink, format!("cannot write to standard output: {error}"));
         }
-        seen.delivered += 1;
-        if self.count == Some(seen.delivered) {
-            self.enough.cancel();
+        counters.delivered += 1;
+        if self.count == Some(counters.delivered) {
+            self.shutdown.cancel();
         }
         Answer::Acked { receipt: None }
     }
@@ -112,8 +115,8 @@ fn payload(message: &Message<'_>) -> String {
         return "(tombstone)".to_owned();
     };
     let text = String::from_utf8_lossy(body);
-    let mut shown: String = text.chars().take(PAYLOAD_CHARS).collect();
-    if text.chars().nth(PAYLOAD_CHARS).is_some() {
+    let mut shown: String = text.chars().take(MAX_PAYLOAD_CHARS).collect();
+    if text.chars().nth(MAX_PAYLOAD_CHARS).is_some() {
         shown.push('…');
     }
     shown

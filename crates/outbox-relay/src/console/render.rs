@@ -13,7 +13,7 @@ use time::macros::format_description;
 use super::Console;
 use crate::command::CommandLine;
 use crate::command::context::add_to_message;
-use crate::operate::words::{number, since, span};
+use crate::operate::format::{duration, number, since};
 
 const CLOCK: &[BorrowedFormatItem<'_>] = format_description!("[hour]:[minute]:[second]");
 const DAY_CLOCK: &[BorrowedFormatItem<'_>] =
@@ -51,24 +51,27 @@ impl Pages {
             }
         }
         templates.add_function("num", |count: u64| number(count));
-        templates.add_function("plain_clock", |at: i64| format(moment(at), CLOCK));
+        templates.add_function("plain_clock", |at: i64| format(from_unix(at), CLOCK));
         templates.add_function("clock", |at: i64| {
-            let is_today = moment(at).date() == OffsetDateTime::now_utc().date();
-            stamp(moment(at), &format(moment(at), if is_today { CLOCK } else { DAY_CLOCK }))
+            let is_today = from_unix(at).date() == OffsetDateTime::now_utc().date();
+            time_element(from_unix(at), &format(from_unix(at), if is_today { CLOCK } else { DAY_CLOCK }))
         });
         templates.add_function("ago", |at: i64, suffix: Rest<ViaDeserialize<String>>| {
             let suffix = suffix.first().map_or(" ago", |suffix| suffix.0.as_str());
-            stamp(moment(at), &format!("{}{suffix}", span(since(OffsetDateTime::now_utc(), moment(at)))))
+            time_element(
+                from_unix(at),
+                &format!("{}{suffix}", duration(since(OffsetDateTime::now_utc(), from_unix(at)))),
+            )
         });
         Self(templates)
     }
 
-    pub(super) fn draw(&self, name: &str, values: Value) -> Result<String, minijinja::Error> {
+    pub(super) fn render(&self, name: &str, values: Value) -> Result<String, minijinja::Error> {
         self.0.get_template(name)?.render(values)
     }
 }
 
-fn moment(seconds: i64) -> OffsetDateTime {
+fn from_unix(seconds: i64) -> OffsetDateTime {
     OffsetDateTime::from_unix_timestamp(seconds).unwrap_or(OffsetDateTime::UNIX_EPOCH)
 }
 
@@ -77,14 +80,14 @@ fn format(time: OffsetDateTime, format: &[BorrowedFormatItem<'_>]) -> String {
 }
 
 /// A time with the exact one behind it. All of it is made of digits and words of ours.
-fn stamp(time: OffsetDateTime, shown: &str) -> Value {
+fn time_element(time: OffsetDateTime, shown: &str) -> Value {
     let (machine, exact) = (format(time, MACHINE), format(time, EXACT));
     Value::from_safe_string(format!("<time datetime=\"{machine}\" title=\"{exact}\">{shown}</time>"))
 }
 
 /// The first sentence of a page, and what follows it.
 #[derive(Debug, Default, Serialize)]
-pub(super) struct Answer {
+pub(super) struct Banner {
     icon: &'static str,
     /// The icon's colour.
     cls: &'static str,
@@ -92,7 +95,7 @@ pub(super) struct Answer {
     pub(super) lines: Vec<String>,
 }
 
-impl Answer {
+impl Banner {
     pub(super) fn new(icon: &'static str, title: impl Into<String>, line: impl Into<String>) -> Self {
         let cls = if ["ok", "warn", "bad"].contains(&icon) { icon } else { "mid" };
         Self { icon, cls, title: title.into(), lines: vec![line.into()] }
@@ -100,27 +103,27 @@ impl Answer {
 }
 
 /// Why a page could not be drawn as asked.
-pub(super) enum Trouble {
+pub(super) enum PageError {
     Store(StoreError),
     /// What the reader wrote cannot be understood, or is not there.
-    Reader(StatusCode, Answer),
+    Request(StatusCode, Banner),
     Template(minijinja::Error),
 }
 
-impl From<StoreError> for Trouble {
+impl From<StoreError> for PageError {
     fn from(error: StoreError) -> Self {
         Self::Store(error)
     }
 }
 
-impl From<minijinja::Error> for Trouble {
+impl From<minijinja::Error> for PageError {
     fn from(error: minijinja::Error) -> Self {
         Self::Template(error)
     }
 }
 
 /// A page or what went wrong.
-pub(super) type Drawn = Result<Response, Response>;
+pub(super) type PageResult = Result<Response, Response>;
 
 pub(super) fn html(page: Result<String, minijinja::Error>) -> Response {
     match page {
@@ -134,51 +137,51 @@ pub(super) fn html(page: Result<String, minijinja::Error>) -> Response {
 }
 
 impl Console {
-    /// A whole page. `page` is its place in the navigation, `same` the command that says the same.
+    /// A whole page. `page` is its place in the navigation, `equivalent` the command that says the same.
     pub(super) fn page(
         &self,
         template: &str,
         page: &str,
-        same: &CommandLine,
-        answer: &Answer,
+        equivalent: &CommandLine,
+        banner: &Banner,
         failed: u64,
         values: Value,
     ) -> Response {
         let frame = context! {
-            title => answer.title,
+            title => banner.title,
             page,
-            same,
-            answer,
+            equivalent,
+            banner,
             failed,
             now => OffsetDateTime::now_utc().unix_timestamp(),
             actions => self.settings.actions,
-            page_token => self.guard.page_token(),
+            csrf_token => self.auth.csrf_token(),
             ..values
         };
-        html(self.pages.draw(template, frame))
+        html(self.pages.render(template, frame))
     }
 
     /// A page that only says something.
-    pub(super) fn message(&self, status: StatusCode, same: &CommandLine, answer: &Answer) -> Response {
-        (status, self.page("message.html", "", same, answer, 0, context! {})).into_response()
+    pub(super) fn message(&self, status: StatusCode, equivalent: &CommandLine, banner: &Banner) -> Response {
+        (status, self.page("message.html", "", equivalent, banner, 0, context! {})).into_response()
     }
 
     /// The page for what went wrong.
-    pub(super) fn trouble(&self, trouble: Trouble) -> Response {
-        match trouble {
-            Trouble::Store(error) => {
+    pub(super) fn error_page(&self, error: PageError) -> Response {
+        match error {
+            PageError::Store(error) => {
                 let title = match &error {
                     StoreError::Unavailable(_) => "The database does not answer.",
                     StoreError::Conflict(_) => "The database is busy.",
                     _ => "The database refuses that.",
                 };
                 let text = "What was committed waits there, and goes out when it can.";
-                let mut answer = Answer::new("bad", title, add_to_message(&error.to_string()));
-                answer.lines.push(text.to_owned());
-                self.message(StatusCode::SERVICE_UNAVAILABLE, &CommandLine::new("check"), &answer)
+                let mut banner = Banner::new("bad", title, add_to_message(&error.to_string()));
+                banner.lines.push(text.to_owned());
+                self.message(StatusCode::SERVICE_UNAVAILABLE, &CommandLine::new("check"), &banner)
             }
-            Trouble::Reader(status, answer) => self.message(status, &CommandLine::new("why"), &answer),
-            Trouble::Template(error) => html(Err(error)),
+            PageError::Request(status, banner) => self.message(status, &CommandLine::new("why"), &banner),
+            PageError::Template(error) => html(Err(error)),
         }
     }
 }

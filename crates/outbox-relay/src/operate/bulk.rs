@@ -10,11 +10,11 @@ use uuid::Uuid;
 use super::groups;
 
 /// Events that are changed in one transaction: claims of their queues wait for it.
-const PART: usize = 500;
+const BATCH_SIZE: usize = 500;
 
 /// How long somebody else's lock is waited for.
-const PATIENCE: Duration = Duration::from_secs(30);
-const AGAIN: Duration = Duration::from_millis(100);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
+const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The states of events that a change fits.
 fn states(change: &Change) -> &'static [EventState] {
@@ -28,36 +28,36 @@ fn states(change: &Change) -> &'static [EventState] {
 }
 
 /// The events that fit the filter and the change, in their order. What comes later is left alone.
-pub(crate) async fn meant(
-    operate: &dyn AdminStore,
+pub(crate) async fn select(
+    admin: &dyn AdminStore,
     change: &Change,
     filter: &EventFilter,
     group: Option<&str>,
 ) -> Result<Vec<Uuid>, StoreError> {
     let mut filter = filter.clone();
-    let fitting = states(change);
+    let eligible = states(change);
     match filter.states.is_empty() {
-        true => filter.states = fitting.to_vec(),
-        false => filter.states.retain(|state| fitting.contains(state)),
+        true => filter.states = eligible.to_vec(),
+        false => filter.states.retain(|state| eligible.contains(state)),
     }
     if filter.states.is_empty() {
         return Ok(Vec::new());
     }
     match group {
-        Some(mark) => groups::members(operate, &filter, mark).await,
-        None => operate.ids(&filter).await,
+        Some(group_id) => groups::members(admin, &filter, group_id).await,
+        None => admin.ids(&filter).await,
     }
 }
 
 /// How many that fit are being delivered, and cannot be changed.
-pub(crate) async fn in_flight(operate: &dyn AdminStore, filter: &EventFilter) -> Result<u64, StoreError> {
+pub(crate) async fn in_flight(admin: &dyn AdminStore, filter: &EventFilter) -> Result<u64, StoreError> {
     let mut filter = filter.clone();
     filter.states = vec![EventState::InFlight];
-    Ok(operate.ids(&filter).await?.len() as u64)
+    Ok(admin.ids(&filter).await?.len() as u64)
 }
 
 /// How something is done.
-pub(crate) struct Manner<'a> {
+pub(crate) struct BulkOptions<'a> {
     /// Who does it.
     pub(crate) who: &'a str,
     /// To what, as one would write it on the command line.
@@ -70,40 +70,40 @@ pub(crate) struct Manner<'a> {
 
 /// What was done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Done {
+pub(crate) struct BulkOutcome {
     pub(crate) events: u64,
     /// Could not be changed any more.
-    pub(crate) left: u64,
+    pub(crate) skipped: u64,
     pub(crate) action: i64,
 }
 
 /// Changes these events. What was done stays done when a later part fails, or when nobody waits for it any more.
 pub(crate) async fn change(
-    operate: &dyn AdminStore,
+    admin: &dyn AdminStore,
     change: &Change,
     ids: &[Uuid],
-    manner: &Manner<'_>,
-) -> anyhow::Result<Done> {
-    let action = operate.begin_action(manner.who, change.name(), manner.filter).await?;
-    let part = manner.rate.map_or(PART, |rate| as_count(rate).clamp(1, PART));
+    options: &BulkOptions<'_>,
+) -> anyhow::Result<BulkOutcome> {
+    let action = admin.begin_action(options.who, change.name(), options.filter).await?;
+    let batch_size = options.rate.map_or(BATCH_SIZE, |rate| as_count(rate).clamp(1, BATCH_SIZE));
     let mut events = 0;
-    for ids in ids.chunks(part) {
-        let began = Instant::now();
-        events += change_part(operate, change, ids, action).await.with_context(|| match change {
+    for ids in ids.chunks(batch_size) {
+        let started = Instant::now();
+        events += change_batch(admin, change, ids, action).await.with_context(|| match change {
             Change::Replay | Change::Copy => {
                 format!("the first {events} events are sent again; the same command would begin with them")
             }
             _ => format!("{events} events are done; the same command does the rest"),
         })?;
-        (manner.progress)(events);
-        let pause = match manner.rate {
-            Some(rate) => Duration::from_secs_f64(ids.len() as f64 / rate).saturating_sub(began.elapsed()),
-            None if ids.len() == part => turn_of_claims(began.elapsed(), rand::random()),
+        (options.progress)(events);
+        let pause = match options.rate {
+            Some(rate) => Duration::from_secs_f64(ids.len() as f64 / rate).saturating_sub(started.elapsed()),
+            None if ids.len() == batch_size => turn_of_claims(started.elapsed(), rand::random()),
             None => Duration::ZERO,
         };
         sleep(pause).await;
     }
-    Ok(Done { events, left: ids.len() as u64 - events, action })
+    Ok(BulkOutcome { events, skipped: ids.len() as u64 - events, action })
 }
 
 #[allow(
@@ -116,23 +116,25 @@ fn as_count(rate: f64) -> usize {
 }
 
 /// Tries again while somebody else has a lock.
-async fn change_part(
-    operate: &dyn AdminStore,
+async fn change_batch(
+    admin: &dyn AdminStore,
     change: &Change,
     ids: &[Uuid],
     action: i64,
 ) -> Result<u64, StoreError> {
-    let began = Instant::now();
+    let started = Instant::now();
     loop {
-        match operate.change(change, ids, Some(action)).await {
-            Err(StoreError::Conflict(_)) if began.elapsed() < PATIENCE => sleep(AGAIN).await,
+        match admin.change(change, ids, Some(action)).await {
+            Err(StoreError::Conflict(_)) if started.elapsed() < LOCK_TIMEOUT => {
+                sleep(LOCK_RETRY_INTERVAL).await
+            }
             changed => return changed,
         }
     }
 }
 
 /// The user and the machine.
-pub(crate) fn who() -> String {
+pub(crate) fn operator_name() -> String {
     let user = ["SUDO_USER", "USER", "LOGNAME"]
         .iter()
         .find_map(|name| std::env::var(name).ok().filter(|user| !user.is_empty()));

@@ -9,8 +9,8 @@ use time::format_description::well_known::Rfc3339;
 pub(crate) fn number(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::with_capacity(digits.len() * 4 / 3);
-    for (place, digit) in digits.chars().enumerate() {
-        if place > 0 && (digits.len() - place).is_multiple_of(3) {
+    for (index, digit) in digits.chars().enumerate() {
+        if index > 0 && (digits.len() - index).is_multiple_of(3) {
             text.push(',');
         }
         text.push(digit);
@@ -24,18 +24,18 @@ pub(crate) fn events(count: u64) -> String {
 }
 
 /// `1 event waits`, `2,000 events wait`.
-pub(crate) fn wait(count: u64) -> String {
+pub(crate) fn events_waiting(count: u64) -> String {
     format!("{} wait{}", events(count), if count == 1 { "s" } else { "" })
 }
 
 /// `1 claim is`, `2,000 claims are`.
-pub(crate) fn are(count: u64, what: &str) -> String {
+pub(crate) fn events_are(count: u64, what: &str) -> String {
     let (plural, verb) = if count == 1 { ("", "is") } else { ("s", "are") };
     format!("{} {what}{plural} {verb}", number(count))
 }
 
 /// No more precise than its size deserves.
-pub(crate) fn span(time: Duration) -> String {
+pub(crate) fn duration(time: Duration) -> String {
     match time.as_secs() {
         0 => format!("{} ms", time.as_millis()),
         seconds @ 1..60 => format!("{seconds} s"),
@@ -47,16 +47,16 @@ pub(crate) fn span(time: Duration) -> String {
 }
 
 /// A span that may be far below a second.
-pub(crate) fn short(time: Duration) -> String {
+pub(crate) fn latency(time: Duration) -> String {
     match time.as_secs_f64() * 1000.0 {
         milliseconds @ ..10.0 => format!("{milliseconds:.1} ms"),
         milliseconds @ 1000.0..10_000.0 => format!("{:.1} s", milliseconds / 1000.0),
-        _ => span(time),
+        _ => duration(time),
     }
 }
 
 /// To the second.
-pub(crate) fn moment(time: OffsetDateTime) -> String {
+pub(crate) fn timestamp(time: OffsetDateTime) -> String {
     let time = time.replace_nanosecond(0).unwrap_or(time);
     time.format(&Rfc3339).unwrap_or_else(|_| "-".to_owned())
 }
@@ -78,11 +78,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_and_times_are_for_people() {
+    fn numbers_and_durations_are_formatted() {
         assert_eq!([0, 999, 1000, 1_234_567].map(number), ["0", "999", "1,000", "1,234,567"]);
         assert_eq!([1, 1200].map(events), ["1 event", "1,200 events"]);
         let spans =
-            [0, 59, 60, 3599, 3600, 3700, 7300, 90_000].map(|seconds| span(Duration::from_secs(seconds)));
+            [0, 59, 60, 3599, 3600, 3700, 7300, 90_000].map(|seconds| duration(Duration::from_secs(seconds)));
         assert_eq!(spans, ["0 ms", "59 s", "1 min", "59 min", "1 h", "1 h 1 min", "2 h", "1 d"]);
     }
 }

@@ -11,24 +11,24 @@ use sqlx::{ConnectOptions, Connection, Executor};
 use tempfile::TempDir;
 
 /// More than anything here takes: a test that waits this long has failed.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A directory of its own, with no configuration but what the test writes.
-pub(crate) struct Bench {
+pub(crate) struct Sandbox {
     pub(crate) directory: TempDir,
 }
 
 /// How a command ended.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct Outcome {
     pub(crate) code: i32,
     pub(crate) stdout: String,
     pub(crate) stderr: String,
 }
 
-impl Answer {
+impl Outcome {
     #[track_caller]
-    pub(crate) fn good(self) -> String {
+    pub(crate) fn success(self) -> String {
         assert_eq!(self.code, 0, "{self:?}");
         self.stdout
     }
@@ -43,7 +43,7 @@ impl Answer {
     }
 
     #[track_caller]
-    pub(crate) fn says(&self, code: i32, words: &[&str]) {
+    pub(crate) fn assert_error(&self, code: i32, words: &[&str]) {
         let error = self.error(code);
         for word in words {
             assert!(error.contains(word), "{word:?} is missing in: {error}");
@@ -51,20 +51,20 @@ impl Answer {
     }
 }
 
-impl Bench {
+impl Sandbox {
     pub(crate) fn new() -> Self {
         Self { directory: TempDir::new().unwrap() }
     }
 
     /// With a migrated database, and a queue that delivers into `events.jsonl`.
     pub(crate) fn migrated() -> Self {
-        let bench = Self::new();
-        bench.write(
+        let sandbox = Self::new();
+        sandbox.write(
             "outbox.toml",
             "queues.default.sink = \"out\"\nhttp.listen = \"off\"\n[sinks.out]\ntype = \"file\"\npath = \"events.jsonl\"\n",
         );
-        bench.run(&["migrate", "up"]).good();
-        bench
+        sandbox.run(&["migrate", "up"]).success();
+        sandbox
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
@@ -87,29 +87,29 @@ impl Bench {
         command
     }
 
-    pub(crate) fn run(&self, arguments: &[&str]) -> Answer {
-        answer(&self.command(arguments).stdin(Stdio::null()).output().unwrap())
+    pub(crate) fn run(&self, arguments: &[&str]) -> Outcome {
+        outcome(&self.command(arguments).stdin(Stdio::null()).output().unwrap())
     }
 
-    pub(crate) fn run_with(&self, arguments: &[&str], environment: &[(&str, &str)]) -> Answer {
+    pub(crate) fn run_with(&self, arguments: &[&str], environment: &[(&str, &str)]) -> Outcome {
         let mut command = self.command(arguments);
-        answer(&command.envs(environment.iter().copied()).stdin(Stdio::null()).output().unwrap())
+        outcome(&command.envs(environment.iter().copied()).stdin(Stdio::null()).output().unwrap())
     }
 
-    pub(crate) fn run_with_input(&self, arguments: &[&str], input: &[u8]) -> Answer {
+    pub(crate) fn run_with_input(&self, arguments: &[&str], input: &[u8]) -> Outcome {
         let mut command = self.command(arguments);
         let command = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().unwrap();
         child.stdin.take().unwrap().write_all(input).unwrap();
-        answer(&child.wait_with_output().unwrap())
+        outcome(&child.wait_with_output().unwrap())
     }
 
     /// Runs a suggested command in a shell, as an operator would paste it.
-    pub(crate) fn paste(&self, line: &str) -> Answer {
+    pub(crate) fn paste(&self, line: &str) -> Outcome {
         let directory = std::path::Path::new(env!("CARGO_BIN_EXE_outbox")).parent().unwrap();
         let mut shell = Command::new("/bin/sh");
         shell.env_clear().env("PATH", directory).current_dir(self.directory.path());
-        answer(&shell.args(["-c", line]).stdin(Stdio::null()).output().unwrap())
+        outcome(&shell.args(["-c", line]).stdin(Stdio::null()).output().unwrap())
     }
 
     /// Starts a command that goes on.
@@ -150,7 +150,7 @@ impl Bench {
             "--payload",
             "{}",
         ];
-        self.run(&arguments).good().trim().to_owned()
+        self.run(&arguments).success().trim().to_owned()
     }
 
     pub(crate) fn delivered(&self) -> Vec<serde_json::Value> {
@@ -165,8 +165,8 @@ impl Bench {
     }
 }
 
-fn answer(output: &Output) -> Answer {
-    Answer {
+fn outcome(output: &Output) -> Outcome {
+    Outcome {
         code: output.status.code().unwrap_or(-1),
         stdout: String::from_utf8(output.stdout.clone()).unwrap(),
         stderr: String::from_utf8(output.stderr.clone()).unwrap(),
@@ -183,13 +183,13 @@ pub(crate) struct Running {
 impl Running {
     /// The next line on standard output that contains a word.
     #[track_caller]
-    pub(crate) fn prints(&self, word: &str) -> String {
+    pub(crate) fn wait_for_output(&self, word: &str) -> String {
         wait_for(&self.stdout, word)
     }
 
     /// The next line on standard error that contains a word.
     #[track_caller]
-    pub(crate) fn logs(&self, word: &str) -> String {
+    pub(crate) fn wait_for_log(&self, word: &str) -> String {
         wait_for(&self.stderr, word)
     }
 
@@ -200,8 +200,8 @@ impl Running {
 
     /// Its exit code, and what it logged that no one has waited for.
     #[track_caller]
-    pub(crate) fn ends(mut self) -> (i32, Vec<String>) {
-        let deadline = Instant::now() + PATIENCE;
+    pub(crate) fn wait_for_exit(mut self) -> (i32, Vec<String>) {
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             if let Some(status) = self.child.try_wait().unwrap() {
                 return (status.code().unwrap_or(-1), self.stderr.iter().collect());
@@ -248,7 +248,7 @@ fn pump(mut reader: impl BufRead + Send + 'static) -> Receiver<String> {
 
 #[track_caller]
 fn wait_for(lines: &Receiver<String>, word: &str) -> String {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let mut seen = Vec::new();
     loop {
         let left = deadline.saturating_duration_since(Instant::now());

@@ -1,0 +1,236 @@
+//! What a button does. A question first where many are meant, and again where they are not as many as the page said.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::{Form, Query, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Redirect, Response};
+use minijinja::context;
+use outbox_store::{Change, EventFilter};
+use tokio::time::timeout;
+use uuid::Uuid;
+
+use super::Console;
+use super::done;
+use super::fields::Fields;
+use super::home::failed_count;
+use super::render::{Banner, PageError, PageResult};
+use crate::command::CommandLine;
+use crate::operate::bulk::{self, BulkOptions, BulkOutcome};
+use crate::operate::format::events;
+use crate::operate::{moves, undo};
+
+/// A page is not kept waiting for longer: the rest is done meanwhile.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
+
+type Params = BTreeMap<String, String>;
+
+fn bad_request(title: &str, text: &str) -> PageError {
+    PageError::Request(StatusCode::BAD_REQUEST, Banner::new("warn", title, text))
+}
+
+/// What somebody wants to do, and to which events.
+struct ActionRequest {
+    change: Change,
+    fields: Fields,
+    filter: EventFilter,
+    /// How many the page said.
+    expected: Option<usize>,
+}
+
+impl ActionRequest {
+    fn of(params: &Params) -> Result<Self, PageError> {
+        let change = match params.get("what").map(String::as_str).unwrap_or_default() {
+            "retry" => Change::Retry,
+            "discard" => Change::Discard,
+            "cancel" => Change::Cancel,
+            "restore" => Change::Restore,
+            "replay" => Change::Replay,
+            "copy" => Change::Copy,
+            "move" => Change::Move { to: params.get("to").cloned().unwrap_or_default() },
+            _ => return Err(bad_request("This is not understood.", "Nothing has been done.")),
+        };
+        let fields = Fields::from_hidden_inputs(params.clone());
+        if fields.non_empty().is_empty() {
+            return Err(bad_request("It is not said which events are meant.", "Nothing has been done."));
+        }
+        let mut filter = fields.filter()?;
+        // What comes while a question stands is not meant.
+        if filter.until.is_none() && filter.ids.is_empty() {
+            let now = time::OffsetDateTime::now_utc();
+            filter.until = Some(now.replace_nanosecond(0).unwrap_or(now) + time::Duration::SECOND);
+        }
+        let expected = params.get("expect").and_then(|expected| expected.parse().ok());
+        Ok(Self { change, fields, filter, expected })
+    }
+
+    /// The selected events in their order, and a warning if they would arrive out of order.
+    async fn events(&self, console: &Console) -> Result<(Vec<Uuid>, Option<String>), PageError> {
+        let admin = console.admin()?;
+        let ids = bulk::select(admin, &self.change, &self.filter, self.fields.group()).await?;
+        let Some(to) = self.change.to() else { return Ok((ids, None)) };
+        let view = console.fresh_view().await?;
+        let rejected = |error| bad_request("These cannot move now.", &format!("{error:#}"));
+        moves::require_known_target(&view, to).map_err(rejected)?;
+        let warning = moves::check_order(admin, &view, &ids, to).await.map_err(rejected)?;
+        Ok((ids, warning))
+    }
+
+    /// Whether so many may be changed without a question.
+    fn is_confirmed(&self, count: usize) -> bool {
+        match self.expected {
+            Some(expected) => count == expected,
+            None => count == 1 && !matches!(self.change, Change::Move { .. }),
+        }
+    }
+
+    fn command(&self) -> CommandLine {
+        CommandLine::for_action(self.change.name())
+            .filter(&self.filter, self.fields.group())
+            .options("to", self.change.to())
+    }
+}
+
+/// The question, with how many are meant.
+pub(super) async fn ask(State(console): State<Arc<Console>>, Query(params): Query<Params>) -> PageResult {
+    console.unlocked_view().await?;
+    let error_page = |error| console.error_page(error);
+    let request = ActionRequest::of(&params).map_err(error_page)?;
+    let (ids, warning) = request.events(&console).await.map_err(error_page)?;
+    question(&console, &ActionRequest { expected: None, ..request }, ids.len(), warning.as_deref()).await
+}
+
+async fn question(
+    console: &Console,
+    request: &ActionRequest,
+    count: usize,
+    warning: Option<&str>,
+) -> PageResult {
+    let (these, verb) = (events(count as u64), verb(&request.change));
+    let banner = match request.expected {
+        _ if count == 0 => Banner::new("look", "No event fits that any more.", "Nothing has been done."),
+        Some(expected) => {
+            Banner::new("warn", format!("Now {these}, not {expected}."), "Nothing has been done yet.")
+        }
+        None => Banner::new("warn", format!("{verb}: {these}?"), warning.unwrap_or(effect(&request.change))),
+    };
+    let mut hidden = Fields::from_filter(&request.filter, request.fields.group()).non_empty();
+    hidden.retain(|(name, _)| *name != "status");
+    hidden.extend([("what", request.change.name().to_owned()), ("expect", count.to_string())]);
+    hidden.extend(request.change.to().map(|to| ("to", to.to_owned())));
+    let back = request.fields.url("/events", &[]);
+    let question = (count > 0 && console.settings.actions)
+        .then(|| context! { fields => hidden, button => format!("{verb}: {these}"), back });
+    let (command, failed) = (request.command(), failed_count(console).await?);
+    let equivalent = command.clone().flag("dry-run", true);
+    Ok(console.page("message.html", "", &equivalent, &banner, failed, context! { question, command }))
+}
+
+fn verb(change: &Change) -> &'static str {
+    match change {
+        Change::Retry => "Retry",
+        Change::Discard => "Discard",
+        Change::Cancel => "Do not send",
+        Change::Restore => "Restore",
+        Change::Replay => "Send again",
+        Change::Copy => "Send again as new ones",
+        _ => "Move",
+    }
+}
+
+fn effect(change: &Change) -> &'static str {
+    match change {
+        Change::Retry => "Delivered again, oldest first, with the same ids.",
+        Change::Discard | Change::Cancel => {
+            "What is given up is not sent, and its key goes on. This can be taken back, under Relays."
+        }
+        Change::Restore => "What was discarded counts as failed again, and what was cancelled waits again.",
+        Change::Replay => "Sent oldest first, with the same ids: consumers that deduplicate ignore them.",
+        Change::Copy => "Sent oldest first, with new ids.",
+        _ => "Delivered from there, in order. This can be taken back, under Relays.",
+    }
+}
+
+/// Does it.
+pub(super) async fn act(State(console): State<Arc<Console>>, Form(params): Form<Params>) -> PageResult {
+    if !console.settings.actions {
+        let text = "console.actions = true brings the buttons back.";
+        let banner = Banner::new("hand", "You may look, not change.", text);
+        return Ok(console.message(StatusCode::FORBIDDEN, &CommandLine::new("why"), &banner));
+    }
+    if !params.get("page_token").is_some_and(|token| console.auth.is_csrf_token(token)) {
+        let text = "Nothing has been done. Go back, reload it, and try again.";
+        return Err(console.error_page(bad_request("This page was too old.", text)));
+    }
+    console.unlocked_view().await?;
+    let done = match params.get("what").map(String::as_str) {
+        Some(what @ ("pause" | "resume")) => set_paused(&console, &params, what == "pause").await,
+        Some("undo") => undo(&console, &params).await,
+        _ => change(&console, &params).await,
+    };
+    console.invalidate_view().await;
+    done.map_err(|error| console.error_page(error))
+}
+
+async fn set_paused(console: &Console, params: &Params, paused: bool) -> Result<Response, PageError> {
+    let queue = params.get("queue").map(String::as_str).unwrap_or_default();
+    if console.view().await?.queue(queue).is_none() {
+        return Err(bad_request("There is no such queue.", "Nothing has been done."));
+    }
+    console.store.set_paused(queue, paused).await?;
+    let what = if paused { "pause" } else { "resume" };
+    console.admin()?.begin_action(&who(), what, queue).await?;
+    Ok(done::redirect_to_audit_log())
+}
+
+fn who() -> String {
+    format!("console of {}", bulk::operator_name())
+}
+
+async fn undo(console: &Arc<Console>, params: &Params) -> Result<Response, PageError> {
+    let Some(action) = params.get("action").and_then(|action| action.parse().ok()) else {
+        return Err(bad_request("There is no such action.", "Nothing has been done."));
+    };
+    let own = Arc::clone(console);
+    in_background(async move {
+        let warn = |warning| tracing::warn!(action, warning, "undoing a move changes the delivery order");
+        undo::undo(own.admin()?, &*own.fresh_view().await?, action, &who(), warn).await
+    })
+    .await
+}
+
+async fn change(console: &Arc<Console>, params: &Params) -> Result<Response, PageError> {
+    let request = ActionRequest::of(params)?;
+    let (ids, warning) = request.events(console).await?;
+    if ids.is_empty() || !request.is_confirmed(ids.len()) {
+        return question(console, &request, ids.len(), warning.as_deref()).await.or_else(Ok);
+    }
+    let own = Arc::clone(console);
+    in_background(async move {
+        let flags = request.command().recorded();
+        let options = BulkOptions { who: &who(), filter: &flags, rate: None, progress: &|_| {} };
+        bulk::change(own.admin()?, &request.change, &ids, &options).await
+    })
+    .await
+}
+
+/// Goes on when the page does not wait for it any longer, or its reader has left.
+async fn in_background(
+    work: impl Future<Output = anyhow::Result<BulkOutcome>> + Send + 'static,
+) -> Result<Response, PageError> {
+    let task = tokio::spawn(async move {
+        let done = work.await;
+        if let Err(error) = &done {
+            tracing::warn!(error = %format!("{error:#}"), "what was asked for on the console is not done");
+        }
+        done
+    });
+    match timeout(RESPONSE_TIMEOUT, task).await {
+        Ok(Ok(Ok(done))) => Ok(Redirect::to(&format!("/done/{}", done.action)).into_response()),
+        Err(_) => Ok(done::redirect_to_audit_log()),
+        Ok(Ok(Err(error))) => Err(bad_request("Not all of it is done.", &format!("{error:#}"))),
+        Ok(Err(died)) => Err(bad_request("Not all of it is done.", &died.to_string())),
+    }
+}
