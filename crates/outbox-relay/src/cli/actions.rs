@@ -1,8 +1,9 @@
 //! `outbox actions`: what was done by hand, and how it is taken back.
 
 use super::change::admin;
+use super::database;
+use super::failure::Failure;
 use super::out::{self, Format};
-use super::{Failure, database};
 use crate::config::ResolvedConfig;
 use crate::operate::format::{number, timestamp};
 use crate::operate::view::{Configured, View};

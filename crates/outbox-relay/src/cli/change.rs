@@ -10,9 +10,10 @@ use serde::Serialize;
 use time::OffsetDateTime;
 use tokio::time::timeout;
 
+use super::database;
+use super::failure::Failure;
 use super::out::{self, Format};
 use super::selection::ChangeArgs;
-use super::{Failure, database};
 use crate::command::CommandLine;
 use crate::config::ResolvedConfig;
 use crate::operate::bulk::{self, BulkOptions};

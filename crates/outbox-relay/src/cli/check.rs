@@ -5,8 +5,9 @@ use outbox_store::{QueueStats, SchemaState, Store};
 use serde::Serialize;
 use tokio::time::Instant;
 
+use super::failure::{Failure, one_line};
 use super::out::{self, Format};
-use super::{Failure, database, why};
+use super::{database, why};
 use crate::command::{CommandLine, context};
 use crate::config::ResolvedConfig;
 use crate::operate::reasons::{Reason, Severity};
@@ -86,7 +87,7 @@ async fn database(settings: &ResolvedConfig) -> Vec<Finding> {
     let what = format!("database {}", settings.store.url);
     let store = match database::connect(settings, false).await {
         Ok(store) => store,
-        Err(error) => return vec![Finding::failed(what, super::one_line(&error.into()))],
+        Err(error) => return vec![Finding::failed(what, one_line(&error.into()))],
     };
     let mut findings = vec![Finding::passed(what, "answers")];
     let schema = schema(&*store).await;

@@ -6,7 +6,8 @@ use outbox_store::Store;
 use tokio::net::TcpListener;
 
 use super::args::ConsoleArgs;
-use super::{Failure, database, out, signals};
+use super::failure::Failure;
+use super::{database, out, signals};
 use crate::config::console::{ConsoleConfig, ConsoleSettings, DEFAULT_LISTEN};
 use crate::config::{ConfigError, ResolvedConfig};
 use crate::console::{self, Console};

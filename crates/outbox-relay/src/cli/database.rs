@@ -6,7 +6,7 @@ use std::sync::Arc;
 use anyhow::{Context, anyhow};
 use outbox_store::{Address, ReadAgain, SchemaState, Store, StoreError};
 
-use super::one_line;
+use super::failure::one_line;
 use crate::config::{ConfigError, ResolvedConfig, ResolvedStore, secrets};
 
 /// Said wherever a command needs a queue and none is configured. The keys can be pasted into a file as they are.

@@ -7,7 +7,8 @@ use outbox_schema::{EnqueueError, Enqueued, MAX_PAYLOAD_BYTES, NewEvent};
 use outbox_store::is_json;
 
 use super::args::EnqueueArgs;
-use super::{Failure, out};
+use super::failure::Failure;
+use super::out;
 use crate::config::{ResolvedConfig, ResolvedStore};
 use crate::text::{self, Unmarked};
 

@@ -6,8 +6,9 @@ use serde_json::json;
 
 use super::args::{ListArgs, ShowArgs};
 use super::change::{admin, note_truncated, unless_locked};
+use super::database;
+use super::failure::Failure;
 use super::out::{self, Format};
-use super::{Failure, database};
 use crate::command::CommandLine;
 use crate::config::ResolvedConfig;
 use crate::operate::explain::EventDetails;

@@ -2,9 +2,10 @@ use outbox_store::{Change, EventFilter, FailedEvent, Selection};
 
 use super::args::FailedCommand;
 use super::change::{admin, change, note_truncated, unless_locked};
+use super::database;
+use super::failure::Failure;
 use super::out::{self, Format};
 use super::selection::FilterArgs;
-use super::{Failure, database};
 use crate::command::CommandLine;
 use crate::config::ResolvedConfig;
 use crate::operate::format::{number, timestamp};

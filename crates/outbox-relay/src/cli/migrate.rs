@@ -2,8 +2,9 @@ use anyhow::anyhow;
 use outbox_store::SchemaState;
 
 use super::args::MigrateCommand;
+use super::failure::Failure;
 use super::out::{self, Format};
-use super::{Failure, database, signals};
+use super::{database, signals};
 use crate::command::CommandLine;
 use crate::config::ResolvedConfig;
 

@@ -10,6 +10,7 @@ mod dev;
 mod enqueue;
 mod events;
 mod failed;
+mod failure;
 mod migrate;
 mod out;
 mod queues;
@@ -22,7 +23,6 @@ mod signals;
 mod sweep;
 mod why;
 
-use std::io;
 use std::process::ExitCode;
 
 use outbox_store::{Change, StoreError};
@@ -33,51 +33,8 @@ use crate::config::load::LoadedConfig;
 use crate::config::{ConfigError, ResolvedConfig};
 use crate::logging::{self, LogFormat};
 use args::{ActionsCommand, Cli, Command};
+use failure::{EXIT_CONFIG, EXIT_RUNTIME, Failure, one_line};
 use out::Format;
-
-/// Exit code of a wrong configuration: EX_CONFIG of sysexits.
-const EXIT_CONFIG: u8 = 78;
-/// Exit code of everything else that went wrong while running; wrong usage is clap's 2.
-const EXIT_RUNTIME: u8 = 1;
-
-/// Why a command did not do what it was asked for.
-enum Failure {
-    /// The configuration cannot be used.
-    Config(ConfigError),
-    /// Anything else.
-    Runtime(anyhow::Error),
-    /// What is wrong has been printed as the command's own answer.
-    Reported,
-    /// Nobody reads what is printed any more: `outbox status | head -1`.
-    BrokenPipe,
-}
-
-impl Failure {
-    fn from_write(error: io::Error) -> Self {
-        match error.kind() {
-            io::ErrorKind::BrokenPipe => Self::BrokenPipe,
-            _ => Self::Runtime(error.into()),
-        }
-    }
-}
-
-impl From<ConfigError> for Failure {
-    fn from(error: ConfigError) -> Self {
-        Self::Config(error)
-    }
-}
-
-impl From<anyhow::Error> for Failure {
-    fn from(error: anyhow::Error) -> Self {
-        Self::Runtime(error)
-    }
-}
-
-impl From<StoreError> for Failure {
-    fn from(error: StoreError) -> Self {
-        Self::Runtime(error.into())
-    }
-}
 
 /// Parses the command line, does what it says, and says how it ended.
 #[must_use]
@@ -144,20 +101,6 @@ fn report(log: LogFormat, failure: &Failure) -> ExitCode {
         }
     }
     ExitCode::from(code)
-}
-
-/// An error and its causes in one line. A cause whose text is part of its effect's is not repeated.
-fn one_line(error: &anyhow::Error) -> String {
-    let mut line = String::new();
-    for cause in error.chain() {
-        let text = cause.to_string().split_whitespace().collect::<Vec<_>>().join(" ");
-        if line.is_empty() {
-            line = text;
-        } else if !line.contains(&text) {
-            line = format!("{line}: {text}");
-        }
-    }
-    context::add_to_message(&line)
 }
 
 async fn execute(cli: Cli) -> Result<(), Failure> {

@@ -4,7 +4,7 @@
 use std::fmt::Display;
 use std::io::{self, Write};
 
-use super::Failure;
+use super::failure::Failure;
 use crate::terminal::{escape, escape_json, escape_multiline};
 
 /// How a list is printed.

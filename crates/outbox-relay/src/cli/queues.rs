@@ -6,8 +6,9 @@ use serde_json::json;
 use time::OffsetDateTime;
 
 use super::change::{admin, require_known_queue};
+use super::database;
+use super::failure::Failure;
 use super::out::{self, Format};
-use super::{Failure, database};
 use crate::config::ResolvedConfig;
 use crate::operate::bulk;
 use crate::operate::format::{duration, number};

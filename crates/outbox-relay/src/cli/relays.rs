@@ -3,8 +3,9 @@
 use serde_json::json;
 
 use super::change::admin;
+use super::database;
+use super::failure::Failure;
 use super::out::{self, Format};
-use super::{Failure, database};
 use crate::config::ResolvedConfig;
 use crate::operate::format::{duration, number, timestamp};
 use crate::operate::view::{RelayView, View};

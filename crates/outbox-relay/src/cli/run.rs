@@ -10,7 +10,8 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use super::args::RunArgs;
-use super::{Failure, database, signals};
+use super::failure::Failure;
+use super::{database, signals};
 use crate::config::console::ConsoleSettings;
 use crate::config::{ConfigError, ResolvedConfig};
 use crate::health::Health;

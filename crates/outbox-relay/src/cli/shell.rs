@@ -5,8 +5,8 @@ use std::io::{self, Write};
 use clap::CommandFactory;
 use clap_complete::Shell;
 
-use super::Failure;
 use super::args::Cli;
+use super::failure::Failure;
 
 /// `outbox completions`
 pub(super) fn completions(shell: Shell) -> Result<(), Failure> {

@@ -1,4 +1,4 @@
-use super::Failure;
+use super::failure::Failure;
 use super::out::{self, Format};
 use crate::config::load::LoadedConfig;
 

@@ -3,7 +3,7 @@
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
-use super::{EXIT_RUNTIME, Failure};
+use super::failure::{EXIT_RUNTIME, Failure};
 
 /// A token that the first signal cancels. The second ends the process at once; what was in flight is then left to
 /// its lease.

@@ -1,7 +1,8 @@
 use outbox_sweeper::{Sweeper, SweeperSettings};
 
+use super::database;
+use super::failure::Failure;
 use super::out::{self, Format};
-use super::{Failure, database};
 use crate::command::CommandLine;
 use crate::config::ResolvedConfig;
 

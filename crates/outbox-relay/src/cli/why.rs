@@ -5,8 +5,9 @@ use outbox_store::StoreError;
 use uuid::Uuid;
 
 use super::change::{admin, require_known_queue};
+use super::database;
+use super::failure::Failure;
 use super::out::{self, Format};
-use super::{Failure, database};
 use crate::config::ResolvedConfig;
 use crate::operate::explain::EventDetails;
 use crate::operate::reasons::{Reason, Severity, reasons};

@@ -1,28 +1,20 @@
 //! The `--config` and `--set` options of this process. Suggested commands repeat them to reach the same database.
 
-use std::ffi::OsString;
 use std::path::Path;
-use std::sync::OnceLock;
 
 use outbox_sinks::secret::{HIDDEN, redact};
 
-use super::CommandLine;
+use super::line::{CommandLine, GLOBAL_OPTIONS};
 use crate::config::ConfigError;
 use crate::text;
 
-static OPTIONS: OnceLock<Vec<OsString>> = OnceLock::new();
-
 /// Records the options, once, at startup.
 pub(crate) fn init(config: Option<&Path>, sets: &[String]) {
-    OPTIONS.get_or_init(|| {
+    GLOBAL_OPTIONS.get_or_init(|| {
         let config = config.map(text::from_home).map(|path| std::path::absolute(&path).unwrap_or(path));
         let command = CommandLine::new("").options("config", config);
         command.options("set", sets.iter().filter_map(|set| repeated(set))).options
     });
-}
-
-pub(super) fn options() -> &'static [OsString] {
-    OPTIONS.get().map_or(&[], Vec::as_slice)
 }
 
 /// Returns a `--set` assignment with its secrets masked, or `None` if it applies only to this process.

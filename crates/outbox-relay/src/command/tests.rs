@@ -1,3 +1,4 @@
+use std::ffi::OsString;
 use std::process::Command;
 
 use clap::Parser;
@@ -5,7 +6,7 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 
-use super::*;
+use super::line::{CommandLine, ENCODED_FLAG, decode_arguments};
 
 /// Text that is special to a shell, a terminal or the argument parser.
 const FRAGMENTS: [&str; 48] = [

@@ -12,11 +12,11 @@ use outbox_store::{Change, EventFilter};
 use tokio::time::timeout;
 use uuid::Uuid;
 
-use super::Console;
 use super::done;
 use super::fields::Fields;
 use super::home::failed_count;
 use super::render::{Banner, PageError, PageResult};
+use super::state::Console;
 use crate::command::CommandLine;
 use crate::operate::bulk::{self, BulkOptions, BulkOutcome};
 use crate::operate::format::events;

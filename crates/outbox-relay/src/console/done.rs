@@ -7,9 +7,9 @@ use axum::response::{IntoResponse, Redirect, Response};
 use minijinja::context;
 use outbox_store::Action;
 
-use super::Console;
 use super::home::failed_count;
 use super::render::{Banner, PageResult};
+use super::state::Console;
 use crate::command::CommandLine;
 use crate::operate::format::events;
 

@@ -9,10 +9,10 @@ use outbox_store::{EventState, Payload};
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::Console;
 use super::json::{MAX_DISPLAY_BYTES, highlight, push_escaped};
 use super::render::{Banner, PageError, PageResult};
 use super::search::{icon, text, type_name};
+use super::state::Console;
 use crate::command::CommandLine;
 use crate::operate::explain::EventDetails;
 use crate::operate::format::{number, timestamp};

@@ -9,10 +9,10 @@ use outbox_store::EventFilter;
 use serde::Serialize;
 use time::OffsetDateTime;
 
-use super::Console;
 use super::charts::spark;
 use super::fields::Fields;
 use super::render::{Banner, PageResult};
+use super::state::Console;
 use crate::command::CommandLine;
 use crate::operate::format::{events, events_waiting, number};
 use crate::operate::groups::{self, Group};

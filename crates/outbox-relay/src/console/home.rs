@@ -10,9 +10,9 @@ use outbox_store::QueueStats;
 use serde::Serialize;
 use time::OffsetDateTime;
 
-use super::Console;
 use super::charts::{spark, throughput};
 use super::render::{Banner, PageResult};
+use super::state::Console;
 use crate::command::CommandLine;
 use crate::operate::format::{duration, events, number};
 use crate::operate::reasons::{Reason, Remedy, Severity, reasons};

@@ -9,9 +9,9 @@ use outbox_store::Action;
 use serde::Serialize;
 use time::OffsetDateTime;
 
-use super::Console;
 use super::done::{past_command, undo_fields};
 use super::render::{Banner, PageResult};
+use super::state::Console;
 use crate::command::CommandLine;
 use crate::operate::format::{duration, events, latency};
 use crate::operate::view::{RelayView, View};

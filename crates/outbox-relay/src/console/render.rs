@@ -3,16 +3,13 @@
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use minijinja::value::{Rest, ViaDeserialize};
-use minijinja::{AutoEscape, Environment, UndefinedBehavior, Value, context};
+use minijinja::{AutoEscape, Environment, UndefinedBehavior, Value};
 use outbox_store::StoreError;
 use serde::Serialize;
 use time::OffsetDateTime;
 use time::format_description::BorrowedFormatItem;
 use time::macros::format_description;
 
-use super::Console;
-use crate::command::CommandLine;
-use crate::command::context::add_to_message;
 use crate::operate::format::{duration, number, since};
 
 const CLOCK: &[BorrowedFormatItem<'_>] = format_description!("[hour]:[minute]:[second]");
@@ -132,56 +129,6 @@ pub(super) fn html(page: Result<String, minijinja::Error>) -> Response {
             tracing::error!(error = %format!("{error:#}"), "a page of the console cannot be drawn");
             (StatusCode::INTERNAL_SERVER_ERROR, "This page cannot be drawn; the relay's log says why.")
                 .into_response()
-        }
-    }
-}
-
-impl Console {
-    /// A whole page. `page` is its place in the navigation, `equivalent` the command that says the same.
-    pub(super) fn page(
-        &self,
-        template: &str,
-        page: &str,
-        equivalent: &CommandLine,
-        banner: &Banner,
-        failed: u64,
-        values: Value,
-    ) -> Response {
-        let frame = context! {
-            title => banner.title,
-            page,
-            equivalent,
-            banner,
-            failed,
-            now => OffsetDateTime::now_utc().unix_timestamp(),
-            actions => self.settings.actions,
-            csrf_token => self.auth.csrf_token(),
-            ..values
-        };
-        html(self.pages.render(template, frame))
-    }
-
-    /// A page that only says something.
-    pub(super) fn message(&self, status: StatusCode, equivalent: &CommandLine, banner: &Banner) -> Response {
-        (status, self.page("message.html", "", equivalent, banner, 0, context! {})).into_response()
-    }
-
-    /// The page for what went wrong.
-    pub(super) fn error_page(&self, error: PageError) -> Response {
-        match error {
-            PageError::Store(error) => {
-                let title = match &error {
-                    StoreError::Unavailable(_) => "The database does not answer.",
-                    StoreError::Conflict(_) => "The database is busy.",
-                    _ => "The database refuses that.",
-                };
-                let text = "What was committed waits there, and goes out when it can.";
-                let mut banner = Banner::new("bad", title, add_to_message(&error.to_string()));
-                banner.lines.push(text.to_owned());
-                self.message(StatusCode::SERVICE_UNAVAILABLE, &CommandLine::new("check"), &banner)
-            }
-            PageError::Request(status, banner) => self.message(status, &CommandLine::new("why"), &banner),
-            PageError::Template(error) => html(Err(error)),
         }
     }
 }

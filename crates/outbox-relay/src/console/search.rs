@@ -10,9 +10,9 @@ use outbox_store::{EventState, StoredEvent};
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::Console;
 use super::fields::Fields;
 use super::render::{Banner, PageResult};
+use super::state::Console;
 use crate::command::CommandLine;
 use crate::operate::filter::state_name;
 use crate::operate::format::{events, number, timestamp};

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use anyhow::anyhow;
 use outbox_store::{BlockedKey, EventState, QueueStats, Session};
 use serde::Serialize;
 
@@ -124,6 +125,18 @@ pub(crate) fn reasons(view: &View) -> Vec<Reason> {
     reasons.extend(failed(view));
     reasons.sort_by_key(|reason| (reason.severity, std::cmp::Reverse(reason.waiting)));
     reasons
+}
+
+impl View {
+    /// Fails where the tables are locked, with who locks them.
+    pub(crate) fn require_unlocked(&self) -> anyhow::Result<()> {
+        if !self.is_locked {
+            return Ok(());
+        }
+        let reason = reasons(self).into_iter().next();
+        let text = reason.map_or_else(String::new, |reason| format!("{}: {}", reason.title, reason.text));
+        Err(anyhow!("the database does not answer in time: {text}"))
+    }
 }
 
 /// Resuming the target of a pending move would let its newer events overtake the moved ones.

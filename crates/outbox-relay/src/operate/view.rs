@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use anyhow::anyhow;
 use outbox_store::{
     AdminStore, BlockedKey, QueueAlarm, QueueStats, RelayHeartbeat, Session, Store, StoreError,
 };
@@ -11,7 +10,6 @@ use time::OffsetDateTime;
 use tokio::time::timeout;
 
 use super::format::since;
-use super::reasons::reasons;
 use crate::config::ResolvedConfig;
 use crate::status_report::RelayReport;
 
@@ -138,16 +136,6 @@ impl View {
             }
         }
         Ok(view)
-    }
-
-    /// Fails where the tables are locked, with who locks them.
-    pub(crate) fn require_unlocked(&self) -> anyhow::Result<()> {
-        if !self.is_locked {
-            return Ok(());
-        }
-        let reason = reasons(self).into_iter().next();
-        let text = reason.map_or_else(String::new, |reason| format!("{}: {}", reason.title, reason.text));
-        Err(anyhow!("the database does not answer in time: {text}"))
     }
 
     /// The relays of the last day.

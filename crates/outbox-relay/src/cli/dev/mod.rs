@@ -15,7 +15,8 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::args::DevArgs;
-use super::{Failure, database, out, signals};
+use super::failure::Failure;
+use super::{database, out, signals};
 use crate::command::shell::quote;
 use crate::config::format::QueueOptions;
 use crate::settings::{Backoff, Envelope, QueueSettings};

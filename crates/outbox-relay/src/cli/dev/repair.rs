@@ -7,7 +7,8 @@ use tokio::sync::mpsc;
 use tokio::time::sleep;
 use uuid::Uuid;
 
-use crate::cli::{Failure, out};
+use crate::cli::failure::Failure;
+use crate::cli::out;
 
 /// Time to read what was said.
 const RETRY_DELAY: Duration = Duration::from_secs(3);

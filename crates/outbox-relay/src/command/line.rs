@@ -1,0 +1,138 @@
+//! Builds and quotes a suggested command line.
+
+use std::ffi::{OsStr, OsString};
+use std::fmt;
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::sync::OnceLock;
+
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode, percent_encode};
+
+use super::shell;
+
+/// The `--config` and `--set` options that are appended to every suggested command.
+pub(super) static GLOBAL_OPTIONS: OnceLock<Vec<OsString>> = OnceLock::new();
+
+pub(super) const ENCODED_FLAG: &str = "--percent-encoded";
+const ENCODED_BYTES: &AsciiSet = &CONTROLS.add(b'%').add(b' ').add(b'`');
+
+/// A suggested command. `Display` quotes its arguments, and repeats the `--config` and `--set` of this process.
+#[derive(Clone, Debug)]
+pub(crate) struct CommandLine {
+    subcommand: Vec<OsString>,
+    operand: Option<OsString>,
+    pub(super) options: Vec<OsString>,
+}
+
+impl CommandLine {
+    /// Starts a command from fixed words, such as `failed retry`.
+    pub(crate) fn new(subcommand: &str) -> Self {
+        let subcommand = subcommand.split_whitespace().map(OsString::from).collect();
+        Self { subcommand, operand: None, options: Vec::new() }
+    }
+
+    /// Starts the command for an action, given by its name in the audit log.
+    pub(crate) fn for_action(name: &str) -> Self {
+        match name {
+            "retry" | "discard" | "restore" => Self::new(&format!("failed {name}")),
+            "copy" => Self::new("replay --new-ids"),
+            _ => Self::new(name),
+        }
+    }
+
+    /// Sets the positional argument.
+    pub(crate) fn operand(self, value: impl fmt::Display) -> Self {
+        Self { operand: Some(value.to_string().into()), ..self }
+    }
+
+    /// Adds `--name` if `is_set`.
+    pub(crate) fn flag(mut self, name: &str, is_set: bool) -> Self {
+        self.options.extend(is_set.then(|| format!("--{name}").into()));
+        self
+    }
+
+    /// Adds `--name VALUE`.
+    pub(crate) fn option(self, name: &str, value: impl fmt::Display) -> Self {
+        self.options(name, [value.to_string()])
+    }
+
+    /// Adds `--name VALUE` for each value.
+    pub(crate) fn options(mut self, name: &str, values: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Self {
+        for value in values {
+            let pair = [format!("--{name}").into(), value.as_ref().to_owned()];
+            if looks_like_flag(value.as_ref()) {
+                self.options.push(pair.join(OsStr::new("=")));
+            } else {
+                self.options.extend(pair);
+            }
+        }
+        self
+    }
+
+    /// The options alone, as the audit log records them.
+    pub(crate) fn recorded(&self) -> String {
+        render(&[], &self.options)
+    }
+
+    /// Adds options from the audit log. They are parsed and quoted again, because the stored text may not be safe to paste.
+    pub(crate) fn with_recorded(mut self, recorded: &str) -> Self {
+        let words = decode_arguments(shell::split(recorded).into_iter().map(OsString::from));
+        let mut words = words.into_iter().skip_while(|word| word == ENCODED_FLAG);
+        while let Some(word) = words.next() {
+            match word.to_str() {
+                // Older versions recorded a value that starts with `-` as a word of its own.
+                Some(flag @ ("--queue" | "--type" | "--key" | "--error" | "--to")) => {
+                    self = self.options(&flag[2..], words.next());
+                }
+                _ => self.options.push(word),
+            }
+        }
+        self
+    }
+}
+
+impl fmt::Display for CommandLine {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut arguments = self.options.clone();
+        arguments.extend(GLOBAL_OPTIONS.get().into_iter().flatten().cloned());
+        match self.operand.clone() {
+            Some(operand) if looks_like_flag(&operand) => arguments.extend(["--".into(), operand]),
+            Some(operand) => arguments.insert(0, operand),
+            None => {}
+        }
+        write!(f, "outbox {}", render(&self.subcommand, &arguments))
+    }
+}
+
+impl serde::Serialize for CommandLine {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+fn looks_like_flag(word: &OsStr) -> bool {
+    word.as_bytes().starts_with(b"-")
+}
+
+/// Whether text survives being displayed and copied. Browsers collapse runs of spaces, and messages delimit commands with backticks.
+pub(crate) fn is_copyable(text: &str) -> bool {
+    !text.contains("  ") && text.chars().all(|c| c != '`' && (matches!(c, ' '..='~') || c.is_alphanumeric()))
+}
+
+fn render(subcommand: &[OsString], arguments: &[OsString]) -> String {
+    let is_encoded = !subcommand.iter().chain(arguments).all(|word| word.to_str().is_some_and(is_copyable));
+    let quote = |word: &OsString| match is_encoded {
+        true => shell::quote(&percent_encode(word.as_bytes(), ENCODED_BYTES).to_string()),
+        false => shell::quote(&word.to_string_lossy()),
+    };
+    let flag = is_encoded.then(|| ENCODED_FLAG.to_owned());
+    subcommand.iter().map(quote).chain(flag).chain(arguments.iter().map(quote)).collect::<Vec<_>>().join(" ")
+}
+
+/// Decodes the arguments of a command line if `--percent-encoded` is among its flags.
+pub(crate) fn decode_arguments(arguments: impl Iterator<Item = OsString>) -> Vec<OsString> {
+    let arguments: Vec<OsString> = arguments.collect();
+    if !arguments.iter().take_while(|word| *word != "--").any(|word| word == ENCODED_FLAG) {
+        return arguments;
+    }
+    arguments.iter().map(|word| OsString::from_vec(percent_decode(word.as_bytes()).collect())).collect()
+}

@@ -1,0 +1,122 @@
+//! The state shared by all request handlers: the store, the cached snapshot and the page layout.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Redirect, Response};
+use minijinja::{Value, context};
+use outbox_store::{AdminStore, Store, StoreError};
+use time::OffsetDateTime;
+use tokio::sync::Mutex;
+
+use super::auth::Auth;
+use super::render::{Banner, PageError, Pages, html};
+use crate::command::CommandLine;
+use crate::command::context::add_to_message;
+use crate::config::console::ConsoleSettings;
+use crate::operate::view::{Configured, View};
+
+/// However many look at it, the database is asked this often.
+const VIEW_CACHE_TTL: Duration = Duration::from_secs(2);
+
+/// What all pages use.
+pub(crate) struct Console {
+    pub(super) store: Arc<dyn Store>,
+    pub(super) settings: ConsoleSettings,
+    configured: Configured,
+    pub(super) pages: Pages,
+    pub(super) auth: Auth,
+    view: Mutex<Option<(Instant, Arc<View>)>>,
+}
+
+impl Console {
+    pub(crate) fn new(store: Arc<dyn Store>, settings: ConsoleSettings, configured: Configured) -> Arc<Self> {
+        let (pages, auth) = (Pages::new(), Auth::new(&settings));
+        Arc::new(Self { store, settings, configured, pages, auth, view: Mutex::new(None) })
+    }
+
+    pub(super) fn admin(&self) -> Result<&dyn AdminStore, StoreError> {
+        self.store
+            .operate()
+            .ok_or_else(|| StoreError::Unfit("this database has no commands for events".to_owned()))
+    }
+
+    /// How everything is, as of a moment ago at most.
+    pub(super) async fn view(&self) -> Result<Arc<View>, StoreError> {
+        let mut last = self.view.lock().await;
+        if let Some((asked, view)) = &*last
+            && asked.elapsed() < VIEW_CACHE_TTL
+        {
+            return Ok(Arc::clone(view));
+        }
+        let view = Arc::new(View::of(&*self.store, self.configured.clone()).await?);
+        *last = Some((Instant::now(), Arc::clone(&view)));
+        Ok(view)
+    }
+
+    /// The same for a page that asks for events. While their table is locked only the first page can answer, and says so.
+    pub(super) async fn unlocked_view(&self) -> Result<Arc<View>, Response> {
+        let view = self.view().await.map_err(|error| self.error_page(error.into()))?;
+        if view.is_locked { Err(Redirect::to("/").into_response()) } else { Ok(view) }
+    }
+
+    /// What was seen last is not how it is any more.
+    pub(super) async fn invalidate_view(&self) {
+        *self.view.lock().await = None;
+    }
+
+    /// Bypasses the cache, for safety checks.
+    pub(super) async fn fresh_view(&self) -> Result<Arc<View>, StoreError> {
+        self.invalidate_view().await;
+        self.view().await
+    }
+
+    /// A whole page. `page` is its place in the navigation, `equivalent` the command that says the same.
+    pub(super) fn page(
+        &self,
+        template: &str,
+        page: &str,
+        equivalent: &CommandLine,
+        banner: &Banner,
+        failed: u64,
+        values: Value,
+    ) -> Response {
+        let frame = context! {
+            title => banner.title,
+            page,
+            equivalent,
+            banner,
+            failed,
+            now => OffsetDateTime::now_utc().unix_timestamp(),
+            actions => self.settings.actions,
+            csrf_token => self.auth.csrf_token(),
+            ..values
+        };
+        html(self.pages.render(template, frame))
+    }
+
+    /// A page that only says something.
+    pub(super) fn message(&self, status: StatusCode, equivalent: &CommandLine, banner: &Banner) -> Response {
+        (status, self.page("message.html", "", equivalent, banner, 0, context! {})).into_response()
+    }
+
+    /// The page for what went wrong.
+    pub(super) fn error_page(&self, error: PageError) -> Response {
+        match error {
+            PageError::Store(error) => {
+                let title = match &error {
+                    StoreError::Unavailable(_) => "The database does not answer.",
+                    StoreError::Conflict(_) => "The database is busy.",
+                    _ => "The database refuses that.",
+                };
+                let text = "What was committed waits there, and goes out when it can.";
+                let mut banner = Banner::new("bad", title, add_to_message(&error.to_string()));
+                banner.lines.push(text.to_owned());
+                self.message(StatusCode::SERVICE_UNAVAILABLE, &CommandLine::new("check"), &banner)
+            }
+            PageError::Request(status, banner) => self.message(status, &CommandLine::new("why"), &banner),
+            PageError::Template(error) => html(Err(error)),
+        }
+    }
+}
