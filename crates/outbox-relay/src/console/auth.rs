@@ -5,7 +5,10 @@ use std::time::Duration;
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 use axum::response::Response;
-use sha2::{Digest, Sha256};
+use cookie::Cookie;
+use hmac::{Hmac, Mac};
+use sha2::Sha256;
+use subtle::ConstantTimeEq;
 use tokio::sync::Mutex;
 
 use crate::config::console::{ConsoleSettings, is_own_name};
@@ -35,12 +38,13 @@ impl Auth {
         }
     }
 
+    /// Returns the HMAC of `text` in hex. `purpose` keeps CSRF tokens and session cookies distinct.
     fn sign(&self, purpose: &str, text: &str) -> String {
-        let mut hash = Sha256::new();
-        for part in [&self.secret[..], purpose.as_bytes(), b"\0", text.as_bytes()] {
-            hash.update(part);
+        let mut mac = Hmac::<Sha256>::new_from_slice(&self.secret).expect("HMAC accepts keys of any length");
+        for part in [purpose.as_bytes(), b"\0", text.as_bytes()] {
+            mac.update(part);
         }
-        hash.finalize().iter().map(|byte| format!("{byte:02x}")).collect()
+        mac.finalize().into_bytes().iter().map(|byte| format!("{byte:02x}")).collect()
     }
 
     /// Stands in each form: who has it has read a page.
@@ -49,8 +53,7 @@ impl Auth {
     }
 
     pub(super) fn is_csrf_token(&self, token: &str) -> bool {
-        // Compared by their hashes, which tell nothing by the time it takes.
-        self.sign("compared", token) == self.sign("compared", &self.csrf_token())
+        constant_time_eq(token, &self.csrf_token())
     }
 
     /// A page that another site has led the browser to by a name of its own is not shown to it.
@@ -95,7 +98,7 @@ impl Auth {
 
     /// Compares the hashes of two tokens, so that timing does not reveal the expected token's length.
     pub(super) fn is_same_token(&self, given: &str, expected: &str) -> bool {
-        self.session(given) == self.session(expected)
+        constant_time_eq(&self.session(given), &self.session(expected))
     }
 
     /// Accepts a bearer token or a session cookie. An empty or unreadable token file denies all access.
@@ -106,10 +109,9 @@ impl Auth {
         }
         let bearer = header_text(headers, &header::AUTHORIZATION).strip_prefix("Bearer ").unwrap_or_default();
         let cookies = header_text(headers, &header::COOKIE);
-        let cookie =
-            cookies.split(';').find_map(|one| one.trim().strip_prefix(COOKIE_NAME)?.strip_prefix('='));
-        let session = self.session(&token);
-        self.session(bearer) == session || cookie == Some(session.as_str())
+        let cookie = Cookie::split_parse(cookies).flatten().find(|cookie| cookie.name() == COOKIE_NAME);
+        self.is_same_token(bearer, &token)
+            || cookie.is_some_and(|cookie| constant_time_eq(cookie.value(), &self.session(&token)))
     }
 }
 
@@ -128,4 +130,8 @@ pub(super) async fn headers(mut response: Response) -> Response {
 
 pub(super) fn header_text<'h>(headers: &'h HeaderMap, name: &HeaderName) -> &'h str {
     headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
+}
+
+fn constant_time_eq(left: &str, right: &str) -> bool {
+    left.as_bytes().ct_eq(right.as_bytes()).into()
 }
