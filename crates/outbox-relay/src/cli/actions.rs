@@ -5,7 +5,7 @@ use super::database;
 use super::failure::Failure;
 use super::out::{self, Format};
 use crate::config::ResolvedConfig;
-use crate::operate::format::{number, timestamp};
+use crate::operate::format::{events, number, timestamp};
 use crate::operate::view::{Configured, View};
 use crate::operate::{bulk, undo};
 
@@ -20,15 +20,12 @@ pub(super) async fn list(settings: &ResolvedConfig, limit: u32, format: Format) 
             let rows: Vec<[String; 7]> = actions
                 .into_iter()
                 .map(|action| {
-                    let undone = action
-                        .undone_at
-                        .map(|at| format!("taken back at {}", timestamp(at)))
-                        .unwrap_or_default();
+                    let undone = action.undone_at.map(timestamp).unwrap_or_default();
                     let (no, events) = (action.no.to_string(), number(action.events));
                     [no, timestamp(action.at), action.who, action.what, events, action.filter, undone]
                 })
                 .collect();
-            out::table(["NO", "AT", "WHO", "WHAT", "EVENTS", "TO WHAT", ""], &rows)
+            out::table(["ID", "TIME", "USER", "ACTION", "EVENTS", "FILTER", "UNDONE AT"], &rows)
         }
     }
 }
@@ -37,13 +34,13 @@ pub(super) async fn list(settings: &ResolvedConfig, limit: u32, format: Format) 
 pub(super) async fn undo(settings: &ResolvedConfig, no: i64) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     let view = View::of(&*store, Configured::of(settings)).await?;
-    let done = undo::undo(admin(&*store)?, &view, no, &bulk::operator_name(), out::note).await?;
+    let (done, summary) = undo::undo(admin(&*store)?, &view, no, &bulk::operator_name(), out::note).await?;
     store.close().await;
-    out::line(format_args!("{} as they were before", number(done.events)))?;
+    out::single_line(summary)?;
     if done.skipped > 0 {
         out::note(format_args!(
-            "{} could not be undone: they have since been delivered, deleted or changed by a later action",
-            number(done.skipped)
+            "Skipped {} that had since been delivered, deleted or changed by a later action.",
+            events(done.skipped)
         ));
     }
     Ok(())

@@ -8,12 +8,14 @@ use outbox_store::EventState;
 use uuid::Uuid;
 
 use super::out::Format;
-use super::selection::{self, ChangeArgs, FilterArgs};
+use super::selection::{self, ChangeArgs, FILTER_HEADING, FilterArgs};
 use crate::command::decode_arguments;
 use crate::logging::LogFormat;
 use crate::operate::filter;
 
-/// Delivers what an application commits to its outbox table: at least once, in order per aggregate.
+const GLOBAL_HEADING: &str = "Global options";
+
+/// Deliver events from a transactional outbox table, at least once and in order per key
 #[derive(Debug, Parser)]
 #[command(
     name = "outbox",
@@ -21,43 +23,46 @@ use crate::operate::filter;
     max_term_width = 100,
     after_help = "\
 Try it:
-  outbox dev                     a relay with a demonstration, in one command
+  outbox dev                     Run a self-contained demo
 
 Set it up:
-  outbox migrate up              create the tables (or print them: outbox migrate sql)
-  outbox check                   is everything as it must be?
-  outbox run                     deliver
+  outbox migrate up              Create the tables (to print the SQL: outbox migrate sql)
+  outbox check                   Check the configuration, database and sinks
+  outbox run                     Deliver events
 
 Operate it:
-  outbox why                     what keeps events from going out, and what to do
-  outbox failed groups           what failed, by cause
+  outbox why                     Explain why events are not being delivered
+  outbox failed groups           Show failed events grouped by error
 
-Settings come from outbox.toml, then OUTBOX_* variables (OUTBOX_STORE__URL is store.url), then --set.
-Exit codes: 0 done, 1 failed, 2 wrong usage, 78 wrong configuration."
+Settings are read from outbox.toml. OUTBOX_* variables override the file (OUTBOX_STORE__URL sets
+store.url), and --set overrides both.
+Exit codes: 0 success, 1 failure, 2 usage error, 78 configuration error."
 )]
 pub(super) struct Cli {
-    /// The configuration file [default: ./outbox.toml, then /etc/outbox/outbox.toml, then none]
+    /// Configuration file [default: ./outbox.toml or /etc/outbox/outbox.toml, if present]
     #[arg(long, global = true, env = "OUTBOX_CONFIG", value_name = "PATH", hide_env = true)]
+    #[arg(help_heading = GLOBAL_HEADING)]
     pub(super) config: Option<PathBuf>,
 
-    /// Sets one key over file and environment: --set queues.default.batch=100
-    #[arg(long, global = true, value_name = "KEY=VALUE")]
+    /// Override a setting, such as queues.default.batch=100 (repeatable)
+    #[arg(long, global = true, value_name = "KEY=VALUE", help_heading = GLOBAL_HEADING)]
     pub(super) set: Vec<String>,
 
-    /// How log lines look; they go to standard error, and RUST_LOG sets the level
+    /// Format of the logs on standard error (RUST_LOG sets the level)
     #[arg(
         long,
         global = true,
         env = "OUTBOX_LOG",
         value_name = "FORMAT",
         default_value = "human",
-        hide_env = true
+        hide_env = true,
+        help_heading = GLOBAL_HEADING
     )]
     pub(super) log: LogFormat,
 
     /// Decode %XX in all arguments, for values with control characters: --queue a%0Ab
     // Declared for the help only: `decode_arguments` applies it before parsing.
-    #[arg(long = "percent-encoded", global = true)]
+    #[arg(long = "percent-encoded", global = true, help_heading = GLOBAL_HEADING)]
     _percent_encoded: bool,
 
     #[command(subcommand)]
@@ -65,9 +70,9 @@ pub(super) struct Cli {
 }
 
 impl Cli {
-    /// Parses the process's command line; ends the process when it cannot be understood.
+    /// Parses the process's arguments, and exits on a usage error.
     pub(super) fn from_environment() -> Self {
-        // Compose files pass variables that are empty, which is no value.
+        // Compose files pass unset variables as empty strings, so treat those as unset.
         let is_empty = |variable: &str| std::env::var_os(variable).is_some_and(|value| value.is_empty());
         let flags = [("config", "OUTBOX_CONFIG"), ("log", "OUTBOX_LOG")];
         let ignored = flags.into_iter().filter(|(_, variable)| is_empty(variable));
@@ -81,143 +86,146 @@ impl Cli {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
-    /// Show the relay at work, with events of its own, in one command
+    /// Run a self-contained demo that writes and delivers sample events
     Dev(DevArgs),
-    /// Deliver until stopped
+    /// Run the relay and deliver events until stopped
     #[command(after_help = "\
-Waits for a database that refuses connections. A sink that is down never stops the start.
-SIGTERM, SIGINT and SIGHUP end it within relay.shutdown_grace; a second signal at once.
+The relay waits for an unreachable database, and starts even if a sink is unavailable.
+SIGTERM, SIGINT or SIGHUP shuts it down within relay.shutdown_grace.
+A second signal stops it immediately.
 
 Example:
   outbox run --config /etc/outbox/outbox.toml --log json")]
     Run(RunArgs),
-    /// Create or look at the outbox tables
+    /// Create, upgrade or inspect the outbox tables
     #[command(subcommand)]
     Migrate(MigrateCommand),
     /// Insert one event and print its id
     #[command(after_help = "\
 Examples:
-  outbox enqueue --aggregate-type Order --aggregate-id 101 --event-type OrderCreated --payload '{\"total\": 42}'
-  outbox enqueue --aggregate-type Order --aggregate-id 101 --payload @event.json --header tenant=acme --delay 5m
-  outbox enqueue --aggregate-type Invoice --aggregate-id 7 --key invoice:7:send-email    (once, however often it is run)
-  outbox enqueue --aggregate-type Order --aggregate-id 101                               (a tombstone: no payload)")]
+  outbox enqueue --aggregate-type Order --aggregate-id 101 --payload '{\"total\": 42}'
+  outbox enqueue --aggregate-type Order --aggregate-id 101 --payload @event.json --delay 5m
+  outbox enqueue --aggregate-type Invoice --aggregate-id 7 --key invoice:7:send-email")]
     Enqueue(EnqueueArgs),
-    /// Look for everything that is wrong: configuration, database, sinks, stuck rows
-    #[command(after_help = "Exits 1 when something is wrong.")]
+    /// Check the configuration, database, queues and sinks for problems
+    #[command(after_help = "Exits with code 1 if any check fails.")]
     Check {
-        /// How to print the findings
+        /// Output format
         #[arg(long, value_name = "FORMAT", default_value = "table")]
         format: Format,
     },
-    /// Show how every queue stands
+    /// Show queue status
     Status {
-        /// How to print the queues
+        /// Output format
         #[arg(long, value_name = "FORMAT", default_value = "table")]
         format: Format,
 
-        /// Show it anew every 2 seconds
+        /// Refresh every 2 seconds
         #[arg(long)]
         watch: bool,
     },
-    /// Say what keeps events from going out, and what to do
+    /// Explain why events are not being delivered, and how to fix it
     #[command(after_help = "\
 Examples:
-  outbox why                                            everything that is wrong, the worst first
-  outbox why orders                                     one queue
-  outbox why 0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90       one event")]
+  outbox why                                            # all problems, most severe first
+  outbox why orders                                     # one queue
+  outbox why 0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90       # one event")]
     Why {
-        /// A queue's name or an event's id
+        /// Explain only this queue or event
         #[arg(value_name = "QUEUE|ID")]
         what: Option<String>,
 
-        /// How to print the reasons
+        /// Output format
         #[arg(long, value_name = "FORMAT", default_value = "table")]
         format: Format,
     },
-    /// Show who is delivering
+    /// List relays and the status of their sinks
     Relays {
-        /// How to print the relays
+        /// Output format
         #[arg(long, value_name = "FORMAT", default_value = "table")]
         format: Format,
     },
-    /// Serve a page for operators: the same questions and changes, in a browser
+    /// Serve the web console
     #[command(after_help = "\
-`console.listen` serves it from `outbox run` too. Another address than this machine's needs `console.token_file`.
+To serve the console from `outbox run` instead, set `console.listen`.
+Listening on a non-loopback address requires `console.token_file`.
 
 Example:
   outbox console --actions")]
     Console(ConsoleArgs),
-    /// Find events, the latest first
+    /// List events, newest first
     #[command(after_help = "\
 Examples:
   outbox list --key Order/101
   outbox list --queue webhooks --status failed --since yesterday")]
     List(ListArgs),
-    /// Show one event's whole story
+    /// Show an event's details and history
     Show(ShowArgs),
     /// Recover expired claims and apply retention, once, for the configured queues
     Sweep {
-        /// How to print what was done
+        /// Output format
         #[arg(long, value_name = "FORMAT", default_value = "table")]
         format: Format,
     },
-    /// List, retry or discard events that could not be delivered
+    /// List, retry or discard failed events (dead letters)
     #[command(subcommand)]
     Failed(FailedCommand),
-    /// Send delivered events again, oldest first
+    /// Queue delivered events for delivery again, oldest first
     #[command(after_help = "\
-Consumers that deduplicate by id ignore an event that comes again: --new-ids makes new ones of them. What was sent again counts as
-delivered at that time.
+Replayed events keep their ids, so consumers that deduplicate ignore them unless you use --new-ids.
+After a replay, --since and --until match the new delivery time.
 
 Example:
   outbox replay --queue orders --since \"2026-12-15 14:00\" --until \"2026-12-15 15:00\"")]
     Replay(ReplayArgs),
-    /// Take back events that have not gone out yet; their keys go on
+    /// Cancel waiting events so that they are not delivered
     #[command(after_help = "\
+Later events with the same key continue. To undo, run `outbox actions undo`.
+
 Example:
   outbox cancel --type OrderCreated --since 14:00")]
     Cancel(ChangeArgs),
-    /// Put events that wait or FAILED into another queue, in order
+    /// Move waiting or failed events to another queue
     #[command(after_help = "\
 Example:
   outbox move --queue ordres --to orders")]
     Move(MoveArgs),
-    /// Show what was done by hand, or take it back
+    /// Show the audit log of operator actions, or undo an action
     Actions(ActionsArgs),
-    /// Stop delivering a queue, on every relay, until it is resumed
+    /// Pause delivery of a queue on all relays
     Pause {
         /// The queue's name
         queue: String,
     },
-    /// Deliver a paused queue again
+    /// Resume delivery of a paused queue
     Resume {
         /// The queue's name
         queue: String,
     },
-    /// Forget a queue that nobody uses and that has no events
+    /// Remove an unused, empty queue from the list of queues
     Forget {
         /// The queue's name
         queue: String,
     },
-    /// Look at the configuration
+    /// Inspect the configuration
     #[command(subcommand)]
     Config(ConfigCommand),
-    /// Print a script that completes commands in a shell
+    /// Print a shell completion script
     #[command(after_help = "\
 Examples:
   outbox completions bash > /etc/bash_completion.d/outbox
   outbox completions zsh > \"${fpath[1]}/_outbox\"
   outbox completions fish > ~/.config/fish/completions/outbox.fish")]
     Completions {
-        /// The shell
+        /// The shell to generate the script for
         shell: clap_complete::Shell,
     },
-    /// Print the manual page: outbox man | man -l -
+    /// Print the manual page (view it with `outbox man | man -l -`)
     Man,
 }
 
 impl Command {
-    /// How the command was asked to print.
+    /// Returns the requested output format.
     pub(super) fn format(&self) -> Format {
         match self {
             Self::Check { format }
@@ -246,11 +254,11 @@ impl Command {
 
 #[derive(Debug, Args)]
 pub(super) struct ConsoleArgs {
-    /// Where to serve it [default: console.listen, or 127.0.0.1:9465]
+    /// Address to listen on [default: console.listen, or 127.0.0.1:9465]
     #[arg(long, value_name = "ADDRESS")]
     pub(super) listen: Option<String>,
 
-    /// With buttons that change events, as console.actions = true
+    /// Enable the buttons that change events (same as console.actions = true)
     #[arg(long)]
     pub(super) actions: bool,
 }
@@ -260,15 +268,16 @@ pub(super) struct ListArgs {
     #[command(flatten)]
     pub(super) events: FilterArgs,
 
-    /// In this state: waiting, in-flight, delivered, failed or discarded; may be repeated
-    #[arg(long = "status", value_name = "STATE", value_parser = filter::state)]
+    /// Match this state: waiting, in-flight, delivered, failed or discarded, which includes cancelled
+    /// (repeatable)
+    #[arg(long = "status", value_name = "STATE", value_parser = filter::state, help_heading = FILTER_HEADING)]
     pub(super) states: Vec<EventState>,
 
-    /// Show at most this many
+    /// Maximum number of events to show
     #[arg(long, value_name = "N", default_value_t = 100)]
     pub(super) limit: u32,
 
-    /// How to print them
+    /// Output format
     #[arg(long, value_name = "FORMAT", default_value = "table")]
     pub(super) format: Format,
 }
@@ -279,11 +288,11 @@ pub(super) struct ShowArgs {
     #[arg(value_parser = selection::id)]
     pub(super) id: Uuid,
 
-    /// What it carries too
+    /// Include the payload
     #[arg(long)]
     pub(super) payload: bool,
 
-    /// How to print it
+    /// Output format
     #[arg(long, value_name = "FORMAT", default_value = "table")]
     pub(super) format: Format,
 }
@@ -293,11 +302,11 @@ pub(super) struct ReplayArgs {
     #[command(flatten)]
     pub(super) change: ChangeArgs,
 
-    /// At most this many a second
+    /// Maximum number of events to queue per second
     #[arg(long, value_name = "N", value_parser = rate)]
     pub(super) rate: Option<f64>,
 
-    /// As new events, with ids of their own
+    /// Enqueue copies with new ids, so that consumers do not treat them as duplicates
     #[arg(long)]
     pub(super) new_ids: bool,
 }
@@ -307,7 +316,7 @@ fn rate(text: &str) -> Result<f64, &'static str> {
     text.parse()
         .ok()
         .filter(|rate: &f64| rate.is_finite() && *rate >= 0.01)
-        .ok_or("write a number of events, such as 50")
+        .ok_or("expected a number of events per second, such as 50 (minimum 0.01)")
 }
 
 #[derive(Debug, Args)]
@@ -315,7 +324,7 @@ pub(super) struct MoveArgs {
     #[command(flatten)]
     pub(super) change: ChangeArgs,
 
-    /// The queue to put them into
+    /// The target queue
     #[arg(long, value_name = "NAME")]
     pub(super) to: String,
 }
@@ -326,34 +335,36 @@ pub(super) struct ActionsArgs {
     #[command(subcommand)]
     pub(super) command: Option<ActionsCommand>,
 
-    /// Show at most this many
+    /// Maximum number of actions to show
     #[arg(long, value_name = "N", default_value_t = 20)]
     pub(super) limit: u32,
 
-    /// How to print them
+    /// Output format
     #[arg(long, value_name = "FORMAT", default_value = "table")]
     pub(super) format: Format,
 }
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ActionsCommand {
-    /// Take a discard, a cancel or a move back
+    /// Undo a discard, cancel or move
     Undo {
-        /// The action's number
+        /// The action's id, as shown by `outbox actions`
+        #[arg(value_name = "ID")]
         no: i64,
     },
 }
 
 #[derive(Debug, Args)]
 pub(super) struct RunArgs {
-    /// Deliver what is due and what is in flight, then exit: 0, or 1 when a sink that is down holds back due rows
+    /// Deliver the events that are due or in flight, then exit (with code 1 if a sink outage leaves some
+    /// undelivered)
     #[arg(long)]
     pub(super) once: bool,
 }
 
 #[derive(Debug, Args)]
 pub(super) struct DevArgs {
-    /// The SQLite file to use, kept afterwards [default: a temporary one]
+    /// SQLite file to use and keep afterwards [default: a temporary file]
     #[arg(long, value_name = "PATH")]
     pub(super) file: Option<PathBuf>,
 
@@ -364,25 +375,25 @@ pub(super) struct DevArgs {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum MigrateCommand {
-    /// Apply the migrations that are missing
+    /// Apply pending migrations
     Up,
-    /// Show how the database's schema stands to this binary
+    /// Show whether the database schema is up to date
     Status {
-        /// How to print it
+        /// Output format
         #[arg(long, value_name = "FORMAT", default_value = "table")]
         format: Format,
     },
-    /// Print the migrations, for a migration tool of your own; needs no database
+    /// Print the migration SQL for your own migration tool, without connecting to the database
     #[command(
-        after_help = "The engine is that of store.url, and so is the schema.\n\nExamples:\n  outbox migrate sql --set store.url=postgres:///app > V7__outbox.sql\n  outbox migrate sql --after 8 > V12__outbox.sql     (an upgrade; `outbox migrate status` shows what is applied)"
+        after_help = "store.url selects the SQL dialect, and store.postgres.schema selects the PostgreSQL schema.\nFor an upgrade, pass the version shown by `outbox migrate status` to --after.\n\nExamples:\n  outbox migrate sql --set store.url=postgres:///app > V7__outbox.sql\n  outbox migrate sql --after 8 > V12__outbox.sql"
     )]
     Sql {
-        /// Only what is newer than this migration, for a database that has the others
+        /// Print only the migrations after this version
         #[arg(long, value_name = "VERSION", default_value_t = 0, hide_default_value = true, value_parser = clap::value_parser!(i64).range(0..))]
         after: i64,
 
-        /// Without begin and commit, for a tool that runs it in a transaction of its own. A SQLite file must then be put into
-        /// WAL mode separately: PRAGMA journal_mode = WAL
+        /// Omit BEGIN and COMMIT, for tools that manage the transaction. On SQLite, you must then run `PRAGMA
+        /// journal_mode = WAL` separately
         #[arg(long)]
         no_transaction: bool,
     },
@@ -390,51 +401,51 @@ pub(super) enum MigrateCommand {
 
 #[derive(Debug, Args)]
 pub(super) struct EnqueueArgs {
-    /// The queue that delivers it
+    /// The queue to add the event to
     #[arg(long, value_name = "NAME", default_value = "default")]
     pub(super) queue: String,
 
-    /// First half of the ordering key
+    /// Aggregate type, such as Order (first part of the ordering key)
     #[arg(long, value_name = "TYPE")]
     pub(super) aggregate_type: String,
 
-    /// Second half of the ordering key
+    /// Aggregate id, such as 101 (second part of the ordering key)
     #[arg(long, value_name = "ID")]
     pub(super) aggregate_id: String,
 
-    /// What happened
+    /// Event type, such as OrderCreated
     #[arg(long, value_name = "TYPE")]
     pub(super) event_type: Option<String>,
 
-    /// JSON text, @FILE, or - for standard input; without it the event is a tombstone
+    /// JSON text, @FILE, or - for standard input (omit it to enqueue a tombstone)
     #[arg(long, value_name = "JSON|@FILE|-")]
     pub(super) payload: Option<String>,
 
-    /// The payload's media type; one that is not JSON sends the payload as bytes
+    /// Media type of the payload (non-JSON payloads are sent as raw bytes)
     #[arg(long, value_name = "TYPE")]
     pub(super) content_type: Option<String>,
 
-    /// A header that travels with the event; may be repeated
+    /// Header to send with the event (repeatable)
     #[arg(long = "header", value_name = "NAME=VALUE", value_parser = header)]
     pub(super) headers: Vec<(String, String)>,
 
-    /// Where it goes, instead of where the queue's template says
+    /// Override the queue's destination, such as the topic
     #[arg(long, value_name = "DESTINATION")]
     pub(super) destination: Option<String>,
 
-    /// Deliver it after this time: 30s, 5m, 2h
+    /// Delay delivery by this duration, such as 30s, 5m or 2h
     #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
     pub(super) delay: Option<Duration>,
 
-    /// Idempotency key: the same key in the same queue is inserted once
-    #[arg(long, value_name = "KEY")]
+    /// Idempotency key (not the ordering key). Nothing is inserted if the queue already has an event with it
+    #[arg(long, value_name = "IDEMPOTENCY_KEY")]
     pub(super) key: Option<String>,
 
-    /// Retries before it is FAILED, instead of the queue's setting
+    /// Override the queue's max_retries for this event
     #[arg(long, value_name = "N")]
     pub(super) max_retries: Option<u32>,
 
-    /// Higher goes first, in queues with ordering = "none"
+    /// Events with a higher priority are delivered first (only in queues with ordering = "none")
     #[arg(long, value_name = "N", default_value_t = 0, allow_negative_numbers = true)]
     pub(super) priority: i16,
 }
@@ -442,46 +453,48 @@ pub(super) struct EnqueueArgs {
 fn header(text: &str) -> Result<(String, String), &'static str> {
     match text.split_once('=') {
         Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
-        _ => Err("write NAME=VALUE"),
+        _ => Err("expected NAME=VALUE"),
     }
 }
 
 #[derive(Debug, Subcommand)]
 pub(super) enum FailedCommand {
-    /// Show failed events, newest first
+    /// List failed events, newest first
     List {
-        /// Only of this queue
+        /// Show only this queue
         #[arg(long, value_name = "NAME")]
         queue: Option<String>,
 
-        /// Show at most this many
+        /// Maximum number of events to show
         #[arg(long, value_name = "N", default_value_t = 100)]
         limit: u32,
 
-        /// How to print them
+        /// Output format
         #[arg(long, value_name = "FORMAT", default_value = "table")]
         format: Format,
     },
-    /// Deliver dead letters again, with both counts at 0
+    /// Queue failed events for retry and reset their attempt counts
     #[command(after_help = "\
 Examples:
   outbox failed retry --id 0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90
   outbox failed retry --queue default
   outbox failed retry --type OrderShipped --error 422 --since yesterday")]
     Retry(ChangeArgs),
-    /// Discard dead letters for good; what waited behind them goes on
+    /// Discard failed events and unblock their keys
     #[command(after_help = "\
+You can undo this with `outbox failed restore` until retention deletes the events.
+
 Example:
   outbox failed discard --id 0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90")]
     Discard(ChangeArgs),
-    /// Take back that events were discarded or cancelled
+    /// Restore discarded events as failed, and queue cancelled events for delivery again
     Restore(ChangeArgs),
-    /// Show what failed, by error and event type
+    /// Show failed events grouped by queue, event type and error
     Groups {
         #[command(flatten)]
         events: FilterArgs,
 
-        /// How to print them
+        /// Output format
         #[arg(long, value_name = "FORMAT", default_value = "table")]
         format: Format,
     },
@@ -489,9 +502,9 @@ Example:
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ConfigCommand {
-    /// Show every setting in effect and who set it; secrets are hidden
+    /// Show every effective setting and its source, with secrets hidden
     Show {
-        /// How to print them
+        /// Output format
         #[arg(long, value_name = "FORMAT", default_value = "table")]
         format: Format,
     },

@@ -17,7 +17,7 @@ use super::selection::ChangeArgs;
 use crate::command::CommandLine;
 use crate::config::ResolvedConfig;
 use crate::operate::bulk::{self, BulkOptions};
-use crate::operate::format::{events, events_are, number, timestamp};
+use crate::operate::format::{completed_action, events_are, number, proposed_action, timestamp};
 use crate::operate::moves;
 use crate::operate::reasons::table_lock;
 use crate::operate::view::{Configured, View};
@@ -37,7 +37,7 @@ pub(super) async fn change(
     let filter = args.events.filter(Vec::new());
     let group = args.events.group.as_deref();
     if filter.since.zip(filter.until).is_some_and(|(since, until)| since >= until) {
-        return Err(anyhow!("--since is not before --until: nothing can fit").into());
+        return Err(anyhow!("--since must be earlier than --until").into());
     }
     let ids = unless_locked(admin, async {
         require_known_queue(&*store, settings, args.events.queue.as_deref()).await?;
@@ -56,10 +56,11 @@ pub(super) async fn change(
         warn_about_retention(settings, &kind, &filter);
         store.close().await;
         let result = ChangeSummary { events: ids.len() as u64, action: None, in_flight: 0, error: None };
-        return print_summary(args.format, &result, &format!("would be {}", done_word(&kind)));
+        let summary = format!("Would {}", proposed_action(kind.name(), result.events).to_lowercase());
+        return print_summary(args.format, &result, &summary);
     }
     if !args.yes && ids.len() > CONFIRMATION_THRESHOLD && !confirm(&kind, ids.len() as u64)? {
-        return Err(anyhow!("nothing was done").into());
+        return Err(anyhow!("aborted: no events were changed").into());
     }
     let progress = |done| {
         if io::stderr().is_terminal() && ids.len() > CONFIRMATION_THRESHOLD {
@@ -83,7 +84,7 @@ pub(super) async fn change(
         in_flight,
         error: missing.as_deref(),
     };
-    print_summary(args.format, &result, done_word(&kind))?;
+    print_summary(args.format, &result, &completed_action(kind.name(), done.events))?;
     match missing {
         Some(error) if args.format == Format::Table => Err(anyhow!(error).into()),
         Some(_) => Err(Failure::Reported),
@@ -97,14 +98,14 @@ struct ChangeSummary<'a> {
     events: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     action: Option<i64>,
-    #[serde(skip_serializing_if = "is_none")]
+    #[serde(skip_serializing_if = "is_zero")]
     in_flight: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<&'a str>,
 }
 
-#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde wants a reference")]
-fn is_none(count: &u64) -> bool {
+#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+fn is_zero(count: &u64) -> bool {
     *count == 0
 }
 
@@ -122,14 +123,14 @@ pub(super) async fn unless_locked<T>(
             return result;
         }
         if let Some(lock) = admin.sessions().await?.iter().find_map(table_lock) {
-            return Err(anyhow!("{}: {}", lock.title, lock.text).into());
+            return Err(anyhow!(lock.paragraph()).into());
         }
     }
 }
 
 /// The store's work for operators.
 pub(super) fn admin(store: &dyn Store) -> Result<&dyn AdminStore, Failure> {
-    store.operate().ok_or_else(|| anyhow!("this database has no commands for events").into())
+    store.operate().ok_or_else(|| anyhow!("this store does not support operator commands").into())
 }
 
 /// A queue that is not there is a typing error.
@@ -147,40 +148,30 @@ pub(super) async fn require_known_queue(
         return Ok(());
     }
     let known: Vec<&str> = stats.iter().map(|one| one.queue.as_str()).collect();
-    let known = if known.is_empty() { "there is none yet".to_owned() } else { known.join(", ") };
-    Err(anyhow!("no queue {queue:?} in the database; known: {known}").into())
-}
-
-fn done_word(kind: &Change) -> &'static str {
-    match kind {
-        Change::Retry => "put back",
-        Change::Discard => "discarded",
-        Change::Cancel => "cancelled",
-        Change::Restore => "restored",
-        Change::Replay => "sent again",
-        Change::Copy => "copied, to be sent as new events",
-        _ => "moved",
-    }
+    let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
+    Err(anyhow!("no queue {queue:?} in the database; known queues: {known}").into())
 }
 
 fn confirm(kind: &Change, count: u64) -> Result<bool, Failure> {
     if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
         return Ok(true);
     }
-    out::ask(format_args!("{}: {}? [y/N] ", kind.name(), events(count)));
+    out::ask(format_args!("{}? [y/N] ", proposed_action(kind.name(), count)));
     let mut result = String::new();
     io::stdin().lock().read_line(&mut result).map_err(anyhow::Error::from)?;
     Ok(["y", "yes"].contains(&result.trim().to_lowercase().as_str()))
 }
 
-fn print_summary(format: Format, result: &ChangeSummary<'_>, word: &str) -> Result<(), Failure> {
+fn print_summary(format: Format, result: &ChangeSummary<'_>, summary: &str) -> Result<(), Failure> {
     if format == Format::Json {
         return out::json(result);
     }
-    out::line(format_args!("{} {word}", result.events))?;
+    out::line(summary)?;
     if result.in_flight > 0 {
-        let these = events_are(result.in_flight, "event");
-        out::note(format_args!("{these} being delivered, and left alone: run it again for what comes back"));
+        out::note(format_args!(
+            "{} in flight and could not be changed. Repeat the command to change any that are requeued.",
+            events_are(result.in_flight)
+        ));
     }
     Ok(())
 }
@@ -192,15 +183,15 @@ fn missing(kind: &Change, filter: &EventFilter, count: u64) -> Option<String> {
         return None;
     }
     let state = match kind {
-        Change::Retry | Change::Discard => "FAILED",
+        Change::Retry | Change::Discard => "failed",
         Change::Cancel => "waiting",
         Change::Restore => "discarded or cancelled",
         Change::Replay | Change::Copy => "delivered",
-        _ => "waiting or FAILED",
+        _ => "waiting or failed",
     };
-    let skipped = named - count;
+    let (skipped, named) = (number(named - count), number(named));
     Some(format!(
-        "{skipped} of {named} events are not {state}, or do not fit the other flags: `{}` says how each stands",
+        "skipped {skipped} of {named} given ids: an event must be {state} and match the other filters. Check its state with `{}`",
         CommandLine::new("show ID")
     ))
 }
@@ -218,7 +209,7 @@ fn warn_about_retention(settings: &ResolvedConfig, kind: &Change, filter: &Event
         let name = &policy.name;
         if policy.published == Published::Delete {
             out::note(format_args!(
-                "{name} keeps no delivered events: queues.{name}.published is \"delete\""
+                "Queue {name:?} keeps no delivered events to replay (queues.{name}.published is \"delete\")."
             ));
             continue;
         }
@@ -227,7 +218,7 @@ fn warn_about_retention(settings: &ResolvedConfig, kind: &Change, filter: &Event
             let kept = humantime::format_duration(policy.keep_for);
             let cutoff = timestamp(oldest);
             out::note(format_args!(
-                "{name}: what was delivered before {cutoff} is gone (queues.{name}.keep_for is {kept})"
+                "Queue {name:?}: events delivered before {cutoff} are past retention (queues.{name}.keep_for is {kept})."
             ));
         }
     }
@@ -237,10 +228,14 @@ fn warn_about_retention(settings: &ResolvedConfig, kind: &Change, filter: &Event
 pub(super) fn note_truncated(shown: usize, all: Option<u64>) {
     match all {
         Some(all) => {
-            out::note(format_args!("{} of {}: --limit shows more", number(shown as u64), number(all)));
+            out::note(format_args!(
+                "Showing {} of {}. Raise --limit to see more.",
+                number(shown as u64),
+                number(all)
+            ));
         }
         None => out::note(format_args!(
-            "the latest {}; there may be more: --limit, --since or --queue",
+            "Showing the latest {}, but there may be more. Raise --limit, or filter with --since or --queue.",
             number(shown as u64)
         )),
     }

@@ -10,6 +10,7 @@ use super::out::{self, Format};
 use super::{database, why};
 use crate::command::{CommandLine, context};
 use crate::config::ResolvedConfig;
+use crate::operate::format::{counted, number};
 use crate::operate::reasons::{Reason, Severity};
 
 /// How long a sink may take to say that it is there.
@@ -47,8 +48,9 @@ impl Finding {
             reason.queue.as_ref().map_or_else(|| "database".to_owned(), |queue| format!("queue {queue}"));
         let command =
             reason.command.clone().filter(|command| *command != CommandLine::new("check").to_string());
-        let suggestion = command.as_ref().map(|command| format!(" `{command}`")).unwrap_or_default();
-        let detail = format!("{}. {}{suggestion}", reason.title, reason.text);
+        let suggestion =
+            command.as_ref().map(|command| format!(" Suggested command: `{command}`")).unwrap_or_default();
+        let detail = reason.paragraph() + &suggestion;
         Self { severity: Some(reason.severity), command, ..Self::failed(what, detail) }
     }
 }
@@ -67,10 +69,10 @@ fn print(findings: &[Finding], format: Format) -> Result<(), Failure> {
         Format::Json => out::json(&findings),
         Format::Table => {
             let row = |finding: &Finding| {
-                let state = if finding.ok { "ok" } else { "WRONG" };
+                let state = if finding.ok { "ok" } else { "FAIL" };
                 [state.to_owned(), finding.what.clone(), finding.detail.clone()]
             };
-            out::table(["STATE", "WHAT", "FOUND"], &findings.iter().map(row).collect::<Vec<_>>())
+            out::table(["RESULT", "CHECK", "DETAILS"], &findings.iter().map(row).collect::<Vec<_>>())
         }
     }
 }
@@ -89,7 +91,7 @@ async fn database(settings: &ResolvedConfig) -> Vec<Finding> {
         Ok(store) => store,
         Err(error) => return vec![Finding::failed(what, one_line(&error.into()))],
     };
-    let mut findings = vec![Finding::passed(what, "answers")];
+    let mut findings = vec![Finding::passed(what, "connected")];
     let schema = schema(&*store).await;
     let is_current = schema.ok;
     findings.push(schema);
@@ -136,8 +138,12 @@ async fn queues(store: &dyn Store, settings: &ResolvedConfig) -> (Vec<Finding>, 
         |stats: &&QueueStats| reasons.iter().all(|reason| reason.queue.as_ref() != Some(&stats.queue));
     let passed = view.queues.iter().filter(is_healthy).map(|stats| {
         let QueueStats { queue, pending, processing, blocked_keys, .. } = stats;
-        let detail =
-            format!("{pending} pending, {processing} processing, {blocked_keys} keys wait for a retry");
+        let detail = format!(
+            "{} waiting, {} in flight, {}",
+            number(*pending),
+            number(*processing),
+            counted(*blocked_keys, "blocked key")
+        );
         Finding::passed(format!("queue {queue}"), detail)
     });
     (passed.chain(reasons.iter().map(Finding::of)).collect(), view.is_locked)

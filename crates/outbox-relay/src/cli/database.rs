@@ -10,7 +10,7 @@ use super::failure::one_line;
 use crate::config::{ConfigError, ResolvedConfig, ResolvedStore, secrets};
 
 /// Said wherever a command needs a queue and none is configured. The keys can be pasted into a file as they are.
-pub(super) const NO_QUEUE: &str = r#"no queue is configured, so there is nothing to deliver: write to outbox.toml, for a start, the two lines: queues.default.sink = "out" and: sinks.out.type = "stdout""#;
+pub(super) const NO_QUEUE: &str = r#"no queue is configured. To get started, add the lines `queues.default.sink = "out"` and `sinks.out.type = "stdout"` to outbox.toml"#;
 
 /// Makes the store, for a relay that waits for its server: a file is opened, a server is not asked yet.
 pub(super) async fn open_lazily(settings: &ResolvedConfig) -> anyhow::Result<Arc<dyn Store>> {
@@ -54,15 +54,15 @@ pub(super) fn require_current(state: &SchemaState) -> anyhow::Result<()> {
         SchemaState::Current { .. } => Ok(()),
         SchemaState::Missing => Err(anyhow!("the database has no outbox tables: run `outbox migrate up`")),
         SchemaState::Behind { applied: 0, .. } => Err(anyhow!(
-            "the outbox tables are there, but no migration is on their list, as in a copy of the schema without its rows: \
+            "the outbox tables exist but their migration history is empty, as in a schema-only copy: \
              run `outbox migrate up`"
         )),
         SchemaState::Behind { applied, needed } if applied >= needed => Err(anyhow!(
             "a migration before {applied} is missing, for example an interrupted index build: run `outbox migrate up`"
         )),
         SchemaState::Behind { applied, needed } => Err(anyhow!(
-            "the database is at migration {applied} and this binary needs {needed}: run `outbox migrate up`, or what \
-             `outbox migrate sql --after {applied}` prints"
+            "the database is at migration {applied} and this binary needs {needed}: run `outbox migrate up`, or apply the output of \
+             `outbox migrate sql --after {applied}`"
         )),
         SchemaState::Newer { applied, known } => Err(newer(applied, known)),
     }
@@ -71,7 +71,7 @@ pub(super) fn require_current(state: &SchemaState) -> anyhow::Result<()> {
 /// A database that this binary must not touch.
 pub(super) fn newer(applied: i64, known: i64) -> anyhow::Error {
     anyhow!(
-        "the database is at migration {applied} and this binary knows only up to {known}: use the newer outbox that migrated it"
+        "the database is at migration {applied}, but this binary supports only up to {known}: use the newer outbox version that migrated it"
     )
 }
 

@@ -19,14 +19,14 @@ const MAX_INPUT_BYTES: usize = 2 * MAX_PAYLOAD_BYTES + 2;
 pub(super) async fn enqueue(settings: &ResolvedConfig, args: EnqueueArgs) -> Result<(), Failure> {
     if !settings.queues.is_empty() && !settings.queues.iter().any(|queue| queue.policy.name == args.queue) {
         out::note(format_args!(
-            "warning: no queue {:?} is configured here: does another relay serve it?",
+            "warning: queue {:?} is not in this configuration. Make sure that another relay serves it.",
             args.queue
         ));
     }
     let event = event(args)?;
     event.validate().map_err(|error| match error {
         EnqueueError::NotJson(cause) => {
-            anyhow!("the payload is not valid JSON: {cause}; say what else it is with --content-type")
+            anyhow!("the payload is not valid JSON: {cause}; set --content-type to send another format")
         }
         error => error.into(),
     })?;
@@ -80,8 +80,8 @@ fn json(bytes: Vec<u8>, content_type: &mut Option<String>) -> anyhow::Result<Str
             .and_then(|encoding| encoding.decode_without_bom_handling_and_without_replacement(&bytes));
         text.map(Cow::into_owned).ok_or_else(|| {
             anyhow!(
-                "the payload is no UTF-8 text (line {line}), so no JSON: say what it is with --content-type; for JSON in an \
-                 older encoding, such as --content-type 'application/json; charset=windows-1252'"
+                "the JSON payload is not valid UTF-8 (line {line}): set its format or encoding, for example with \
+                 --content-type 'application/json; charset=windows-1252'"
             )
         })
     })?;

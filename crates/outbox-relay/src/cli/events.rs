@@ -12,8 +12,8 @@ use super::out::{self, Format};
 use crate::command::CommandLine;
 use crate::config::ResolvedConfig;
 use crate::operate::explain::EventDetails;
-use crate::operate::filter::state_name;
-use crate::operate::format::{number, timestamp};
+use crate::operate::filter::state_label;
+use crate::operate::format::{counted, number, timestamp};
 use crate::operate::groups;
 use crate::operate::view::{Configured, SEARCH_WINDOW, View};
 
@@ -32,7 +32,7 @@ pub(super) async fn list(settings: &ResolvedConfig, args: ListArgs) -> Result<()
         Format::Table => {
             let rows: Vec<[String; 8]> = found.events.iter().map(row).collect();
             out::table(
-                ["ID", "AT", "STATE", "QUEUE", "KEY", "TYPE", "TRIES", "LAST ERROR OR RECEIPT"],
+                ["ID", "TIME", "STATE", "QUEUE", "KEY", "TYPE", "FAILED ATTEMPTS", "LAST ERROR OR RECEIPT"],
                 &rows,
             )?;
         }
@@ -43,7 +43,7 @@ pub(super) async fn list(settings: &ResolvedConfig, args: ListArgs) -> Result<()
     if found.events.len() < args.limit as usize {
         let window = number(SEARCH_WINDOW.into());
         out::note(format_args!(
-            "looked through the latest {window} events of each queue: --since and --until look at others"
+            "Searched only the latest {window} events of each queue. Use --since and --until to search older events."
         ));
     } else {
         note_truncated(found.events.len(), None);
@@ -59,7 +59,7 @@ fn row(event: &StoredEvent) -> [String; 8] {
     [
         event.id.to_string(),
         timestamp(event.at()),
-        state_name(event.state).to_owned(),
+        state_label(event).to_owned(),
         event.queue.clone(),
         event.key(),
         event.event_type.clone().unwrap_or_else(|| "-".to_owned()),
@@ -74,7 +74,9 @@ pub(super) async fn show(settings: &ResolvedConfig, args: ShowArgs) -> Result<()
     let view = View::of(&*store, Configured::of(settings)).await?;
     view.require_unlocked()?;
     let Some(history) = EventDetails::of(admin(&*store)?, args.id).await? else {
-        return Err(anyhow!("no event {}: it was never written, or is not kept any more", args.id).into());
+        return Err(
+            anyhow!("event {} not found: it was never committed, or it has been deleted", args.id).into()
+        );
     };
     store.close().await;
     match args.format {
@@ -118,8 +120,8 @@ fn print(found: &EventDetails, view: &View, with_payload: bool) -> Result<(), Fa
         ["id", &event.id.to_string()].map(str::to_owned),
         ["queue", &event.queue].map(str::to_owned),
         ["key", &event.key()].map(str::to_owned),
-        ["number", &event.seq.to_string()].map(str::to_owned),
-        ["written", &timestamp(event.created_at)].map(str::to_owned),
+        ["seq", &event.seq.to_string()].map(str::to_owned),
+        ["enqueued", &timestamp(event.created_at)].map(str::to_owned),
     ];
     let mut fact = |name: &str, value: Option<&str>| {
         facts.extend(value.map(|value| [name.to_owned(), value.to_owned()]));
@@ -129,12 +131,12 @@ fn print(found: &EventDetails, view: &View, with_payload: bool) -> Result<(), Fa
     fact("receipt", event.receipt.as_deref());
     fact("headers", history.headers.as_deref());
     for one in &history.tries {
-        fact("refused", Some(&format!("{}  {}", timestamp(one.at), one.error)));
+        fact("error", Some(&format!("{}  {}", timestamp(one.at), one.error)));
     }
     for action in &history.actions {
-        fact("by hand", Some(&format!("action {action}, see `{}`", CommandLine::new("actions"))));
+        fact("action", Some(&format!("{action} (see `{}`)", CommandLine::new("actions"))));
     }
-    out::table(["FACT", ""], &facts)?;
+    out::table(["FIELD", "VALUE"], &facts)?;
     if found.key.len() > 1 {
         out::line("")?;
         let rows: Vec<[String; 4]> = found
@@ -143,15 +145,10 @@ fn print(found: &EventDetails, view: &View, with_payload: bool) -> Result<(), Fa
             .map(|other| {
                 let this = if other.id == event.id { "this event" } else { "" };
                 let name = other.event_type.clone().unwrap_or_else(|| "-".to_owned());
-                [
-                    name,
-                    state_name(other.state).to_owned(),
-                    timestamp(other.at()),
-                    format!("{} {this}", other.id),
-                ]
+                [name, state_label(other).to_owned(), timestamp(other.at()), format!("{} {this}", other.id)]
             })
             .collect();
-        out::table(["ITS KEY, IN ORDER", "STATE", "AT", "ID"], &rows)?;
+        out::table(["EVENTS WITH THIS KEY", "STATE", "TIME", "ID"], &rows)?;
     }
     if with_payload {
         out::line("")?;
@@ -163,8 +160,8 @@ fn print(found: &EventDetails, view: &View, with_payload: bool) -> Result<(), Fa
             _ => out::single_line(text)?,
         }
     } else if !history.payload.is_empty() {
-        let bytes = number(history.payload.len() as u64);
-        out::note(format_args!("its payload has {bytes} bytes: --payload shows it"));
+        let bytes = counted(history.payload.len() as u64, "byte");
+        out::note(format_args!("Use --payload to show the payload ({bytes})."));
     }
     Ok(())
 }

@@ -39,7 +39,10 @@ async fn list(
         Format::Json => out::json(&events)?,
         Format::Table => {
             let rows: Vec<[String; 8]> = events.iter().map(row).collect();
-            out::table(["ID", "SEQ", "QUEUE", "KEY", "EVENT TYPE", "TRIES", "FAILED AT", "ERROR"], &rows)?;
+            out::table(
+                ["ID", "SEQ", "QUEUE", "KEY", "EVENT TYPE", "FAILED ATTEMPTS", "FAILED AT", "ERROR"],
+                &rows,
+            )?;
         }
     }
     let all: u64 = stats
@@ -76,13 +79,13 @@ async fn groups(settings: &ResolvedConfig, events: &FilterArgs, format: Format) 
             .await?;
     store.close().await;
     if !is_complete {
-        out::note("there are more failed events than were looked at: --queue or --since look at fewer");
+        out::note("There are too many failed events to group them all. Filter with --queue or --since.");
     }
     match format {
         Format::Json => out::json(&groups),
         Format::Table => {
             let rows: Vec<[String; 7]> = groups.iter().map(|group| group_row(group, &filter)).collect();
-            out::table(["EVENTS", "QUEUE", "EVENT TYPE", "ERROR", "FIRST", "LAST", "TO RETRY THEM"], &rows)
+            out::table(["EVENTS", "QUEUE", "EVENT TYPE", "ERROR", "FIRST", "LAST", "RETRY COMMAND"], &rows)
         }
     }
 }

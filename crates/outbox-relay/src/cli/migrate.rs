@@ -45,14 +45,16 @@ async fn status(settings: &ResolvedConfig, format: Format) -> Result<(), Failure
         SchemaState::Missing => ("missing", None, None, run_up.as_str()),
         SchemaState::Behind { applied, needed } => ("behind", Some(applied), Some(needed), run_up.as_str()),
         SchemaState::Current { applied } => ("current", Some(applied), Some(applied), ""),
-        SchemaState::Newer { applied, known } => ("newer", Some(applied), Some(known), "use a newer outbox"),
+        SchemaState::Newer { applied, known } => {
+            ("newer", Some(applied), Some(known), "use a newer outbox version")
+        }
     };
     match format {
         Format::Json => out::json(&serde_json::json!({ "state": word, "applied": applied, "known": known })),
         Format::Table => {
             let version = |version: Option<i64>| version.map_or_else(|| "-".to_owned(), |v| v.to_string());
             let row = [word.to_owned(), version(applied), version(known), hint.to_owned()];
-            out::table(["SCHEMA", "APPLIED", "KNOWN", "TO DO"], &[row])
+            out::table(["SCHEMA", "APPLIED", "LATEST KNOWN", "NEXT STEP"], &[row])
         }
     }
 }

@@ -5,6 +5,7 @@ use std::fmt::Display;
 use std::io::{self, Write};
 
 use super::failure::Failure;
+use crate::operate::format::number;
 use crate::terminal::{escape, escape_json, escape_multiline};
 
 /// How a list is printed.
@@ -50,7 +51,7 @@ pub(super) fn ask(text: impl Display) {
 /// How far it has come, in a line that the next one overwrites.
 pub(super) fn progress(done: u64, all: u64) {
     let end = if done >= all { "\n" } else { "" };
-    let _ = write!(io::stderr().lock(), "\r{done} of {all}{end}");
+    let _ = write!(io::stderr().lock(), "\r{} of {}{end}", number(done), number(all));
 }
 
 /// A JSON document, one line.

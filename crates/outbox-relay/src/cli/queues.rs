@@ -47,13 +47,13 @@ async fn show(
         Format::Table => {
             let headings = [
                 "QUEUE",
-                "PENDING",
-                "PROCESSING",
+                "WAITING",
+                "IN FLIGHT",
                 "DELIVERED",
                 "FAILED",
                 "BLOCKED KEYS",
                 "OLDEST",
-                "A MINUTE",
+                "RATE/MIN",
                 "RELAYS",
                 "SINK",
                 "STATE",
@@ -101,8 +101,8 @@ fn row(view: &View, stats: &QueueStats) -> [String; 11] {
     let served = served(view, &stats.queue);
     let state = match &served.sink_error {
         _ if stats.paused => "paused",
-        Some(_) => "sink down",
-        None => "on",
+        Some(_) => "sink unavailable",
+        None => "enabled",
     };
     [
         stats.queue.clone(),
@@ -138,7 +138,10 @@ pub(super) async fn forget(settings: &ResolvedConfig, queue: &str) -> Result<(),
     let is_forgotten = admin(&*store)?.forget_queue(queue).await?;
     store.close().await;
     if is_forgotten {
-        return out::single_line(format_args!("{queue} forgotten"));
+        return out::single_line(format_args!("{queue} removed"));
     }
-    Err(anyhow::anyhow!("{queue} has events, waiting or FAILED: deliver, move or discard them first").into())
+    Err(anyhow::anyhow!(
+        "cannot remove queue {queue:?}: it has waiting or failed events. Deliver, move or discard them first"
+    )
+    .into())
 }

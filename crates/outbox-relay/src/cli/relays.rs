@@ -39,8 +39,10 @@ fn as_json(relay: &RelayView) -> serde_json::Value {
 fn row(relay: &RelayView) -> [String; 7] {
     let report = &relay.report;
     let state = match relay.state() {
-        word @ ("silent" | "stopped") => format!("{word} for {}", duration(relay.heartbeat.silent_for)),
-        word => word.to_owned(),
+        "silent" | "stopped" => {
+            format!("{} for {}", relay.state_label(), duration(relay.heartbeat.silent_for))
+        }
+        _ => relay.state_label().to_owned(),
     };
     let sinks = report.sinks.iter().map(|(name, sink)| match &sink.error {
         Some(error) => format!("{name}: {error}"),
@@ -49,7 +51,7 @@ fn row(relay: &RelayView) -> [String; 7] {
     [
         relay.heartbeat.relay.clone(),
         state,
-        relay.heartbeat.version.clone().unwrap_or_else(|| "an older one".to_owned()),
+        relay.heartbeat.version.clone().unwrap_or_else(|| "unknown (older release)".to_owned()),
         timestamp(relay.heartbeat.started_at),
         number(report.queues.values().map(|queue| queue.delivered).sum()),
         report.queues.keys().cloned().collect::<Vec<_>>().join(", "),

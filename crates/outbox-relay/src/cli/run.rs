@@ -67,10 +67,10 @@ pub(super) async fn run(
     shutdown.cancel();
     store.close().await;
     if let Some(server) = server {
-        server.await.context("the HTTP server died")??;
+        server.await.context("the HTTP server task failed")??;
     }
     if let Some(console) = console {
-        console.await.context("the console died")??;
+        console.await.context("the web console task failed")??;
     }
     finish(ended?)
 }
@@ -131,7 +131,7 @@ async fn wait_for_database(
         match state {
             Ok(state) => {
                 if has_warned {
-                    tracing::info!(store = %url, "the database is there");
+                    tracing::info!(store = %url, "connected to the database");
                 }
                 database::require_current(&state).with_context(|| format!("cannot use {url}"))?;
                 return Ok(true);
@@ -140,7 +140,7 @@ async fn wait_for_database(
                 (attempts, attempts_left) = (attempts + 1, attempts_left - 1);
                 // A drain that gives up says so once, at its end.
                 if !has_warned && !once {
-                    tracing::warn!(store = %url, %error, "the database does not answer; waiting for it");
+                    tracing::warn!(store = %url, %error, "database is unavailable; waiting for it");
                     has_warned = true;
                 }
             }
@@ -160,7 +160,10 @@ fn finish(drained: Drained) -> Result<(), Failure> {
     let blocked: Vec<String> =
         drained.blocked.iter().map(|(queue, sink)| format!("{queue} (sink {sink})")).collect();
     let queues = blocked.join(", ");
-    Err(anyhow!("due events are left because their sink is unavailable: {queues}; see `outbox check`").into())
+    Err(anyhow!(
+        "some due events were not delivered because their sink is unavailable: {queues}; see `outbox check`"
+    )
+    .into())
 }
 
 /// A sink with its name and envelope.

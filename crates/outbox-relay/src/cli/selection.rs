@@ -9,6 +9,8 @@ use uuid::Uuid;
 use super::out::Format;
 use crate::operate::{filter, groups};
 
+pub(super) const FILTER_HEADING: &str = "Filters";
+
 /// As it is pasted.
 pub(super) fn id(text: &str) -> Result<Uuid, uuid::Error> {
     text.trim().parse()
@@ -17,36 +19,38 @@ pub(super) fn id(text: &str) -> Result<Uuid, uuid::Error> {
 /// Which events: those that fit all flags.
 #[derive(Clone, Debug, Default, Args)]
 pub(super) struct FilterArgs {
-    /// This event; may be repeated
-    #[arg(long = "id", value_name = "ID", value_parser = id)]
+    /// Match this event id (repeatable)
+    #[arg(long = "id", value_name = "ID", value_parser = id, help_heading = FILTER_HEADING)]
     pub(super) ids: Vec<Uuid>,
 
-    /// Of this queue
-    #[arg(long, value_name = "NAME")]
+    /// Match this queue
+    #[arg(long, value_name = "NAME", help_heading = FILTER_HEADING)]
     pub(super) queue: Option<String>,
 
-    /// Of this event type
-    #[arg(long = "type", value_name = "TYPE")]
+    /// Match this event type
+    #[arg(long = "type", value_name = "TYPE", help_heading = FILTER_HEADING)]
     event_type: Option<String>,
 
-    /// Of this aggregate: Order/101
-    #[arg(long, value_name = "TYPE/ID", value_parser = filter::key)]
+    /// Match this ordering key (aggregate type and id), such as Order/101
+    #[arg(long, value_name = "TYPE/ID", value_parser = filter::key, help_heading = FILTER_HEADING)]
     key: Option<(String, String)>,
 
-    /// With this text in their last error
+    /// Match events whose last error contains this text, ignoring case
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(help_heading = FILTER_HEADING)]
     error: Option<String>,
 
-    /// Dead letters of exactly this error group, as shown by `outbox failed groups`
-    #[arg(long, value_name = "GROUP", value_parser = groups::parse_id)]
+    /// Match failed events in this error group, as shown by `outbox failed groups`
+    #[arg(long, value_name = "GROUP", value_parser = groups::parse_id, help_heading = FILTER_HEADING)]
     pub(super) group: Option<String>,
 
-    /// Delivered, failed or, while they wait, written since then: 2h, 14:00, yesterday, "2026-12-24 14:00" (UTC)
-    #[arg(long, value_name = "TIME", value_parser = filter::time)]
+    /// Match events from this time on, such as 2h, 14:00, yesterday or "2026-12-24 14:00" (UTC). Uses the
+    /// time of delivery or failure, or the enqueue time of a waiting event
+    #[arg(long, value_name = "TIME", value_parser = filter::time, help_heading = FILTER_HEADING)]
     since: Option<OffsetDateTime>,
 
-    /// And before this time
-    #[arg(long, value_name = "TIME", value_parser = filter::time)]
+    /// Match events before this time
+    #[arg(long, value_name = "TIME", value_parser = filter::time, help_heading = FILTER_HEADING)]
     until: Option<OffsetDateTime>,
 }
 
@@ -64,29 +68,29 @@ impl FilterArgs {
     }
 }
 
-/// Nothing is done to events that nobody has named.
+/// A change requires at least one of these options, so that it never affects all events by accident.
 const SELECTORS: [&str; 9] = ["ids", "queue", "event_type", "key", "error", "group", "since", "until", "all"];
 
-/// Which events, and how something is done to them.
+/// Options of the commands that change events.
 #[derive(Clone, Debug, Args)]
 #[command(group(ArgGroup::new("which").required(true).multiple(true).args(SELECTORS)))]
 pub(super) struct ChangeArgs {
     #[command(flatten)]
     pub(super) events: FilterArgs,
 
-    /// All there are
-    #[arg(long, conflicts_with_all = &SELECTORS[..8])]
+    /// Select all events
+    #[arg(long, conflicts_with_all = &SELECTORS[..8], help_heading = FILTER_HEADING)]
     pub(super) all: bool,
 
-    /// Only count them
+    /// Count the matching events without changing them
     #[arg(long)]
     pub(super) dry_run: bool,
 
-    /// Do not ask; without a terminal nobody is asked
+    /// Skip confirmation (implied when not on a terminal)
     #[arg(long, latency)]
     pub(super) yes: bool,
 
-    /// How to print what was done
+    /// Output format
     #[arg(long, value_name = "FORMAT", default_value = "table")]
     pub(super) format: Format,
 }

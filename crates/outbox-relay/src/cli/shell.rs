@@ -27,7 +27,7 @@ pub(super) fn man() -> Result<(), Failure> {
 
 /// Each command with its flags, as `--help` prints them.
 fn commands(command: &clap::Command, page: &mut Vec<u8>) -> io::Result<()> {
-    writeln!(page, ".SH \"COMMANDS IN FULL\"")?;
+    writeln!(page, ".SH \"COMMAND REFERENCE\"")?;
     each(command, page)
 }
 

@@ -10,7 +10,7 @@ pub(super) fn config(loaded: &LoadedConfig, format: Format) -> Result<(), Failur
         Format::Table => {
             let rows: Vec<[String; 3]> =
                 entries.into_iter().map(|entry| [entry.key, entry.value, entry.from]).collect();
-            out::table(["KEY", "VALUE", "FROM"], &rows)?;
+            out::table(["KEY", "VALUE", "SOURCE"], &rows)?;
         }
     }
     for warning in &loaded.warnings {

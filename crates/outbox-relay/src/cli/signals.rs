@@ -36,10 +36,10 @@ fn is_hangup_ignored() -> bool {
 
 async fn listen(mut signals: Signals, token: CancellationToken) {
     let name = signals.next().await;
-    tracing::info!(signal = name, "stopping; a second signal stops at once");
+    tracing::info!(signal = name, "shutting down; send a second signal to exit immediately");
     token.cancel();
     let name = signals.next().await;
-    tracing::warn!(signal = name, "stopped at once; what was in flight is left to its lease");
+    tracing::warn!(signal = name, "forced exit; in-flight events will be recovered when their lease expires");
     std::process::exit(EXIT_RUNTIME.into());
 }
 

@@ -5,6 +5,7 @@ use super::failure::Failure;
 use super::out::{self, Format};
 use crate::command::CommandLine;
 use crate::config::ResolvedConfig;
+use crate::operate::format::number;
 
 /// `outbox sweep`
 pub(super) async fn sweep(settings: &ResolvedConfig, format: Format) -> Result<(), Failure> {
@@ -12,7 +13,7 @@ pub(super) async fn sweep(settings: &ResolvedConfig, format: Format) -> Result<(
     let queues: Vec<_> = settings.queues.iter().map(|queue| queue.policy.clone()).collect();
     if queues.is_empty() {
         out::note(format_args!(
-            "warning: no queue is configured, so there is nothing to sweep: see {}",
+            "warning: no queue is configured, so there is nothing to sweep: see `{}`",
             CommandLine::new("config show")
         ));
     }
@@ -35,8 +36,8 @@ pub(super) async fn sweep(settings: &ResolvedConfig, format: Format) -> Result<(
                 ("purged", report.purged),
             ];
             let rows: Vec<[String; 2]> =
-                figures.iter().map(|(name, count)| [(*name).to_owned(), count.to_string()]).collect();
-            out::table(["WHAT", "COUNT"], &rows)?;
+                figures.iter().map(|(name, count)| [(*name).to_owned(), number(*count)]).collect();
+            out::table(["RESULT", "COUNT"], &rows)?;
         }
     }
     if report.errors.is_empty() {

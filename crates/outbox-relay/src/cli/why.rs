@@ -24,7 +24,9 @@ pub(super) async fn why(
     if let Some(id) = what.as_deref().and_then(|what| Uuid::parse_str(what).ok()).filter(|_| !view.is_locked)
     {
         let Some(history) = EventDetails::of(admin(&*store)?, id).await? else {
-            return Err(anyhow!("no event {id}: it was never written, or is not kept any more").into());
+            return Err(
+                anyhow!("event {id} not found: it was never committed, or it has been deleted").into()
+            );
         };
         store.close().await;
         let explanation = history.why(&view);
@@ -43,10 +45,10 @@ pub(super) async fn why(
     }
     match format {
         Format::Json => out::json(&found),
-        Format::Table if found.is_empty() => out::line("Everything is delivered, or on its way."),
+        Format::Table if found.is_empty() => out::line("No delivery problems found."),
         Format::Table if found.iter().all(|reason| reason.severity == Severity::Notice) => {
             found.iter().try_for_each(print_reason)?;
-            out::line("Everything else is delivered, or on its way.")
+            out::line("No other delivery problems found.")
         }
         Format::Table => found.iter().try_for_each(print_reason),
     }

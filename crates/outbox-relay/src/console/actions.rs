@@ -19,7 +19,7 @@ use super::render::{Banner, PageError, PageResult};
 use super::state::Console;
 use crate::command::CommandLine;
 use crate::operate::bulk::{self, BulkOptions, BulkOutcome};
-use crate::operate::format::events;
+use crate::operate::format::{events, number, proposed_action};
 use crate::operate::{moves, undo};
 
 /// A page is not kept waiting for longer: the rest is done meanwhile.
@@ -50,11 +50,11 @@ impl ActionRequest {
             "replay" => Change::Replay,
             "copy" => Change::Copy,
             "move" => Change::Move { to: params.get("to").cloned().unwrap_or_default() },
-            _ => return Err(bad_request("This is not understood.", "Nothing has been done.")),
+            _ => return Err(bad_request("Unknown action.", "Nothing was changed.")),
         };
         let fields = Fields::from_hidden_inputs(params.clone());
         if fields.non_empty().is_empty() {
-            return Err(bad_request("It is not said which events are meant.", "Nothing has been done."));
+            return Err(bad_request("Set at least one filter.", "Nothing was changed."));
         }
         let mut filter = fields.filter()?;
         // What comes while a question stands is not meant.
@@ -72,7 +72,7 @@ impl ActionRequest {
         let ids = bulk::select(admin, &self.change, &self.filter, self.fields.group()).await?;
         let Some(to) = self.change.to() else { return Ok((ids, None)) };
         let view = console.fresh_view().await?;
-        let rejected = |error| bad_request("These cannot move now.", &format!("{error:#}"));
+        let rejected = |error| bad_request("Cannot move these events.", &format!("{error:#}"));
         moves::require_known_target(&view, to).map_err(rejected)?;
         let warning = moves::check_order(admin, &view, &ids, to).await.map_err(rejected)?;
         Ok((ids, warning))
@@ -108,13 +108,18 @@ async fn question(
     count: usize,
     warning: Option<&str>,
 ) -> PageResult {
-    let (these, verb) = (events(count as u64), verb(&request.change));
+    let proposal = proposed_action(request.change.name(), count as u64);
     let banner = match request.expected {
-        _ if count == 0 => Banner::new("look", "No event fits that any more.", "Nothing has been done."),
+        _ if count == 0 => Banner::new("look", "No matching events.", "Nothing was changed."),
         Some(expected) => {
-            Banner::new("warn", format!("Now {these}, not {expected}."), "Nothing has been done yet.")
+            let title = format!(
+                "The filter now matches {} instead of {}.",
+                events(count as u64),
+                number(expected as u64)
+            );
+            Banner::new("warn", title, "Nothing was changed. Confirm again to continue.")
         }
-        None => Banner::new("warn", format!("{verb}: {these}?"), warning.unwrap_or(effect(&request.change))),
+        None => Banner::new("warn", format!("{proposal}?"), warning.unwrap_or(effect(&request.change))),
     };
     let mut hidden = Fields::from_filter(&request.filter, request.fields.group()).non_empty();
     hidden.retain(|(name, _)| *name != "status");
@@ -122,47 +127,42 @@ async fn question(
     hidden.extend(request.change.to().map(|to| ("to", to.to_owned())));
     let back = request.fields.url("/events", &[]);
     let question = (count > 0 && console.settings.actions)
-        .then(|| context! { fields => hidden, button => format!("{verb}: {these}"), back });
+        .then(|| context! { fields => hidden, button => proposal, back });
     let (command, failed) = (request.command(), failed_count(console).await?);
     let equivalent = command.clone().flag("dry-run", true);
     Ok(console.page("message.html", "", &equivalent, &banner, failed, context! { question, command }))
 }
 
-fn verb(change: &Change) -> &'static str {
+/// Describes the consequences of a change, for its confirmation.
+pub(super) fn effect(change: &Change) -> &'static str {
     match change {
-        Change::Retry => "Retry",
-        Change::Discard => "Discard",
-        Change::Cancel => "Do not send",
-        Change::Restore => "Restore",
-        Change::Replay => "Send again",
-        Change::Copy => "Send again as new ones",
-        _ => "Move",
-    }
-}
-
-fn effect(change: &Change) -> &'static str {
-    match change {
-        Change::Retry => "Delivered again, oldest first, with the same ids.",
+        Change::Retry => "These events will be queued for delivery, oldest first, with the same ids.",
         Change::Discard | Change::Cancel => {
-            "What is given up is not sent, and its key goes on. This can be taken back, under Relays."
+            "These events will not be delivered. Later events with the same key will continue. You can undo this on the Relays page until retention deletes the events."
         }
-        Change::Restore => "What was discarded counts as failed again, and what was cancelled waits again.",
-        Change::Replay => "Sent oldest first, with the same ids: consumers that deduplicate ignore them.",
-        Change::Copy => "Sent oldest first, with new ids.",
-        _ => "Delivered from there, in order. This can be taken back, under Relays.",
+        Change::Restore => {
+            "Discarded events return to the failed list. Cancelled events will be queued for delivery."
+        }
+        Change::Replay => {
+            "These events will be queued again, oldest first. They keep their ids, so consumers that deduplicate will ignore them."
+        }
+        Change::Copy => "Copies of these events will be queued with new ids, oldest first.",
+        _ => {
+            "These events will move to the target queue in order. You can undo this on the Relays page until they are delivered."
+        }
     }
 }
 
 /// Does it.
 pub(super) async fn act(State(console): State<Arc<Console>>, Form(params): Form<Params>) -> PageResult {
     if !console.settings.actions {
-        let text = "console.actions = true brings the buttons back.";
-        let banner = Banner::new("hand", "You may look, not change.", text);
+        let text = "Set console.actions = true to allow changes.";
+        let banner = Banner::new("hand", "This console is read-only.", text);
         return Ok(console.message(StatusCode::FORBIDDEN, &CommandLine::new("why"), &banner));
     }
     if !params.get("page_token").is_some_and(|token| console.auth.is_csrf_token(token)) {
-        let text = "Nothing has been done. Go back, reload it, and try again.";
-        return Err(console.error_page(bad_request("This page was too old.", text)));
+        let text = "Nothing was changed. Go back, reload the page and try again.";
+        return Err(console.error_page(bad_request("This form has expired.", text)));
     }
     console.unlocked_view().await?;
     let done = match params.get("what").map(String::as_str) {
@@ -177,7 +177,7 @@ pub(super) async fn act(State(console): State<Arc<Console>>, Form(params): Form<
 async fn set_paused(console: &Console, params: &Params, paused: bool) -> Result<Response, PageError> {
     let queue = params.get("queue").map(String::as_str).unwrap_or_default();
     if console.view().await?.queue(queue).is_none() {
-        return Err(bad_request("There is no such queue.", "Nothing has been done."));
+        return Err(bad_request("Queue not found.", "Nothing was changed."));
     }
     console.store.set_paused(queue, paused).await?;
     let what = if paused { "pause" } else { "resume" };
@@ -191,12 +191,13 @@ fn who() -> String {
 
 async fn undo(console: &Arc<Console>, params: &Params) -> Result<Response, PageError> {
     let Some(action) = params.get("action").and_then(|action| action.parse().ok()) else {
-        return Err(bad_request("There is no such action.", "Nothing has been done."));
+        return Err(bad_request("Action not found.", "Nothing was changed."));
     };
     let own = Arc::clone(console);
     in_background(async move {
         let warn = |warning| tracing::warn!(action, warning, "undoing a move changes the delivery order");
-        undo::undo(own.admin()?, &*own.fresh_view().await?, action, &who(), warn).await
+        let view = own.fresh_view().await?;
+        undo::undo(own.admin()?, &view, action, &who(), warn).await.map(|(done, _)| done)
     })
     .await
 }
@@ -223,14 +224,14 @@ async fn in_background(
     let task = tokio::spawn(async move {
         let done = work.await;
         if let Err(error) = &done {
-            tracing::warn!(error = %format!("{error:#}"), "what was asked for on the console is not done");
+            tracing::warn!(error = %format!("{error:#}"), "web console action failed");
         }
         done
     });
     match timeout(RESPONSE_TIMEOUT, task).await {
         Ok(Ok(Ok(done))) => Ok(Redirect::to(&format!("/done/{}", done.action)).into_response()),
         Err(_) => Ok(done::redirect_to_audit_log()),
-        Ok(Ok(Err(error))) => Err(bad_request("Not all of it is done.", &format!("{error:#}"))),
-        Ok(Err(died)) => Err(bad_request("Not all of it is done.", &died.to_string())),
+        Ok(Ok(Err(error))) => Err(bad_request("The action did not complete.", &format!("{error:#}"))),
+        Ok(Err(died)) => Err(bad_request("The action did not complete.", &died.to_string())),
     }
 }

@@ -21,6 +21,7 @@ const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; style-src 'self'; scr
 
 /// Drawn at the start, and never told.
 pub(super) struct Auth {
+    /// The HMAC key for session cookies and CSRF tokens. It is random, so both are valid only in this process.
     secret: [u8; 32],
     token_file: Option<PathBuf>,
     hosts: Vec<String>,

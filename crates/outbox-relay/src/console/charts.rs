@@ -22,7 +22,7 @@ fn steps(values: &[f64], top: f64, base: f64, sign: f64, height: f64) -> String 
     path
 }
 
-#[allow(clippy::cast_precision_loss, reason = "it is drawn")]
+#[allow(clippy::cast_precision_loss, reason = "charts do not need exact values")]
 fn floats(values: &[u64]) -> Vec<f64> {
     values.iter().map(|value| *value as f64).collect()
 }
@@ -32,7 +32,7 @@ pub(super) fn throughput(into: &[u64], out: &[u64]) -> String {
     let (above, below) = (floats(into), floats(out));
     let top = above.iter().fold(8.0_f64, |top, value| top.max(*value)) * 1.25;
     format!(
-        "<svg class=\"tide\" viewBox=\"0 0 60 40\" preserveAspectRatio=\"none\" role=\"img\" aria-label=\"Last hour: {} came in, {} went out\">\
+        "<svg class=\"tide\" viewBox=\"0 0 60 40\" preserveAspectRatio=\"none\" role=\"img\" aria-label=\"Last hour: {} enqueued, {} delivered\">\
          <path class=\"z\" d=\"M0 19.5H60V20.5H0Z\"/><path class=\"i\" d=\"{}\"/><path class=\"o\" d=\"{}\"/></svg>",
         number(into.iter().sum()),
         number(out.iter().sum()),
@@ -60,6 +60,10 @@ mod tests {
     #[test]
     fn a_step_is_drawn_where_a_value_changes() {
         assert_eq!(steps(&[0.0, 5.0, 5.0, 10.0], 10.0, 17.0, 1.0, 16.0), "M0 17V17H1V9H3V1H4V17Z");
-        assert_eq!(steps(&[20.0], 10.0, 17.0, 1.0, 16.0), "M0 17V1H1V17Z", "cut off");
+        assert_eq!(
+            steps(&[20.0], 10.0, 17.0, 1.0, 16.0),
+            "M0 17V1H1V17Z",
+            "values above the maximum are clipped"
+        );
     }
 }

@@ -11,7 +11,7 @@ use super::home::failed_count;
 use super::render::{Banner, PageResult};
 use super::state::Console;
 use crate::command::CommandLine;
-use crate::operate::format::events;
+use crate::operate::format::completed_action;
 
 /// Actions among which one is looked for that was just done.
 const MAX_SEARCHED_ACTIONS: u32 = 200;
@@ -24,14 +24,15 @@ pub(super) async fn page(State(console): State<Arc<Console>>, Path(no): Path<i64
         return Ok(redirect_to_audit_log());
     };
     let text = match action.what.as_str() {
-        "discard" | "cancel" => "They will not be sent.",
-        "restore" => "What was cancelled waits again, and what was discarded has failed again.",
-        _ => "They are on their way.",
+        "discard" | "cancel" => "These events will not be delivered.",
+        "restore" => {
+            "Discarded events are back in the failed list. Cancelled events are queued for delivery."
+        }
+        _ => "You can follow the queue's progress on the overview.",
     };
-    let banner = Banner::new("ok", format!("Done: {}, {}.", action.what, events(action.events)), text);
+    let banner = Banner::new("ok", format!("{}.", completed_action(&action.what, action.events)), text);
     let question = undo_fields(&action).filter(|_| console.settings.actions && action.undone_at.is_none());
-    let question =
-        question.map(|fields| context! { fields, button => "Take it back", back => "/", leave => "Go on" });
+    let question = question.map(|fields| context! { fields, button => "Undo", back => "/", is_undo => true });
     let command = question.as_ref().map(|_| CommandLine::new("actions undo").operand(no));
     let failed = failed_count(&console).await?;
     let values = context! { question, command };

@@ -19,11 +19,8 @@ use crate::operate::format::{number, timestamp};
 
 pub(super) async fn page(State(console): State<Arc<Console>>, Path(id): Path<String>) -> PageResult {
     let missing = || {
-        let banner = Banner::new(
-            "look",
-            "There is no such event.",
-            "It was never written, or it is not kept any more.",
-        );
+        let banner =
+            Banner::new("look", "Event not found.", "It was never committed, or it has been deleted.");
         console.error_page(PageError::Request(StatusCode::NOT_FOUND, banner))
     };
     let id = Uuid::parse_str(&id).map_err(|_| missing())?;
@@ -69,14 +66,14 @@ fn buttons(state: EventState, id: Uuid) -> Vec<Button> {
     };
     match state {
         EventState::Failed => {
-            vec![button("Try it again", "retry"), button("Discard it", "discard")]
+            vec![button("Retry", "retry"), button("Discard", "discard")]
         }
         EventState::Waiting => {
             let ask = Some(format!("/ask?what=cancel&id={id}"));
-            vec![Button { ask, ..button("Do not send it", "cancel") }]
+            vec![Button { ask, ..button("Cancel event", "cancel") }]
         }
-        EventState::Discarded => vec![button("Restore it", "restore")],
-        EventState::Delivered => vec![button("Send it again", "replay")],
+        EventState::Discarded => vec![button("Restore", "restore")],
+        EventState::Delivered => vec![button("Replay", "replay")],
         _ => Vec::new(),
     }
 }
@@ -95,20 +92,20 @@ fn history_entries(found: &EventDetails) -> Vec<HistoryEntry> {
         at: event.created_at.unix_timestamp(),
         icon: "new",
         cls: "mid",
-        text: "Written by the application".to_owned(),
+        text: "Enqueued".to_owned(),
     }];
     for one in &found.history.tries {
         history.push(HistoryEntry {
             at: one.at.unix_timestamp(),
             icon: "bad",
             cls: "mid",
-            text: format!("Refused: {}", one.error),
+            text: format!("Delivery error: {}", one.error),
         });
     }
     if let Some(at) = event.settled_at {
         let (icon, cls) = icon(event.state);
         let text = match event.state {
-            EventState::Failed => "Given up".to_owned(),
+            EventState::Failed => "Failed".to_owned(),
             _ => text(event),
         };
         history.push(HistoryEntry { at: at.unix_timestamp(), icon, cls, text });
@@ -137,7 +134,7 @@ impl Link {
             here: event.id == here,
             icon,
             cls,
-            state: crate::operate::filter::state_name(event.state),
+            state: crate::operate::filter::state_label(event),
             id: event.id.to_string(),
             event_type: type_name(event),
             text: text(event),
@@ -152,14 +149,14 @@ fn payload(payload: &Payload, content_type: Option<&str>, is_shown: bool) -> Val
         count => format!("{} bytes", number(count as u64)),
     };
     let Some(kind) = content_type.or(payload.default_content_type()) else {
-        return context! { about => "none: a tombstone" };
+        return context! { about => "None (tombstone)" };
     };
     if !is_shown {
         return context! { about => format!("Hidden by console.payloads = false, {size}") };
     }
     let text = String::from_utf8_lossy(bytes);
     let shown = &text[..text.floor_char_boundary(MAX_DISPLAY_BYTES)];
-    let cut = if shown.len() < text.len() { ", the beginning" } else { "" };
+    let cut = if shown.len() < text.len() { ", truncated" } else { "" };
     let html = match payload {
         Payload::Json(_) if cut.is_empty() => highlight(shown),
         _ => {
@@ -175,15 +172,15 @@ fn facts(found: &EventDetails) -> Vec<(&'static str, String)> {
     let (history, event) = (&found.history, &found.history.event);
     let mut facts = vec![
         ("Queue", event.queue.clone()),
-        ("Id", event.id.to_string()),
-        ("Number", event.seq.to_string()),
-        ("Written", timestamp(event.created_at)),
-        ("Tries", format!("{} charged to it", event.retry_count)),
+        ("ID", event.id.to_string()),
+        ("Seq", event.seq.to_string()),
+        ("Enqueued", timestamp(event.created_at)),
+        ("Failed attempts", number(event.retry_count.into())),
     ];
     facts.extend(history.destination.clone().map(|value| ("Destination", value)));
     facts.extend(event.receipt.clone().map(|value| ("Receipt", value)));
     let actions: Vec<String> = history.actions.iter().map(ToString::to_string).collect();
-    facts.extend((!actions.is_empty()).then(|| ("By hand", format!("action {}", actions.join(", ")))));
+    facts.extend((!actions.is_empty()).then(|| ("Audit log", format!("action {}", actions.join(", ")))));
     facts
 }
 
@@ -195,6 +192,6 @@ fn headers(text: Option<&str>) -> Vec<(String, String)> {
             .into_iter()
             .map(|(name, value)| (name, value.as_str().map_or_else(|| value.to_string(), str::to_owned)))
             .collect(),
-        _ => vec![("not readable".to_owned(), text.to_owned())],
+        _ => vec![("Invalid headers".to_owned(), text.to_owned())],
     }
 }

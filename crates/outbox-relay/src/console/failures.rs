@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use axum::extract::{Query, State};
 use minijinja::{Value, context};
-use outbox_store::EventFilter;
+use outbox_store::{Change, EventFilter};
 use serde::Serialize;
 use time::OffsetDateTime;
 
+use super::actions::effect;
 use super::charts::spark;
 use super::fields::Fields;
 use super::render::{Banner, PageResult};
@@ -59,13 +60,14 @@ pub(super) async fn page(
 
 fn banner(count: u64, holding: usize, is_complete: bool, is_all: bool) -> Banner {
     if count == 0 {
-        let title = if is_all { "No event has failed." } else { "No failed event fits that." };
-        return Banner::new("ok", title, "What fails is kept here until somebody retries or discards it.");
+        let title = if is_all { "No failed events." } else { "No matching failed events." };
+        return Banner::new("ok", title, "Events that cannot be delivered appear here.");
     }
     let more = if is_complete { "" } else { "More than " };
-    let others = if holding == 0 { "None waits behind." } else { "Others wait behind." };
-    let title = format!("{more}{} failed. {others}", events(count));
-    let text = "What failed is kept until you retry or discard it. Begin at the top; the rest can wait until morning.";
+    let others = if holding == 0 { "" } else { " Later events are blocked." };
+    let title = format!("{more}{} failed.{others}", events(count));
+    let text =
+        "Review each group, then retry or discard it. Groups that block other events are listed first.";
     Banner::new("warn", title, text)
 }
 
@@ -114,7 +116,7 @@ impl GroupRow {
         let (these, filter) = (these(group.count), group.filter(&search));
         let selection = Fields::from_filter(&filter, Some(&group.group_id));
         let command = |what: &str| CommandLine::for_action(what).filter(&filter, Some(&group.group_id));
-        let event_type = group.event_type.clone().unwrap_or_else(|| "without a type".to_owned());
+        let event_type = group.event_type.clone().unwrap_or_else(|| "(no type)".to_owned());
         let fields = |what: &str| {
             let mut fields = selection.non_empty();
             let own = [("what", what.to_owned()), ("expect", group.count.to_string())];
@@ -123,7 +125,7 @@ impl GroupRow {
         };
         let ask = |what: &str, verb: &str, text| GroupAction {
             label: format!("{verb} {these}"),
-            question: format!("{verb} {}, {event_type}?", events(group.count)),
+            question: format!("{verb} {} of type {event_type}?", events(group.count)),
             text,
             button: format!("{verb} {}", events(group.count)),
             command: command(what),
@@ -142,7 +144,11 @@ impl GroupRow {
         Self {
             open,
             count: group.count,
-            error: if group.error.is_empty() { "no reason is known".to_owned() } else { group.error.clone() },
+            error: if group.error.is_empty() {
+                "No error was recorded".to_owned()
+            } else {
+                group.error.clone()
+            },
             group_id: group.group_id.clone(),
             event_type: event_type.clone(),
             queue: group.queue.clone(),
@@ -150,7 +156,7 @@ impl GroupRow {
             hours: Value::from_safe_string(spark(
                 &hours.collect::<Vec<_>>(),
                 3.0,
-                "When they failed, last 24 hours",
+                "Failures in the last 24 hours",
                 "",
             )),
             first: group.first.unix_timestamp(),
@@ -158,12 +164,8 @@ impl GroupRow {
             command: command("retry"),
             all: selection.url("/events", &[]),
             asks: vec![
-                ask("retry", "Retry", "Delivered again, oldest first, with the same ids."),
-                ask(
-                    "discard",
-                    "Discard",
-                    "What is discarded is not sent. Until retention removes it this can be taken back, under Relays.",
-                ),
+                ask("retry", "Retry", effect(&Change::Retry)),
+                ask("discard", "Discard", effect(&Change::Discard)),
             ],
             events: group.events.iter().take(MAX_EVENTS_PER_GROUP).map(row).collect(),
         }
@@ -171,5 +173,5 @@ impl GroupRow {
 }
 
 fn these(count: u64) -> String {
-    if count == 1 { "it".to_owned() } else { format!("these {}", number(count)) }
+    if count == 1 { "this event".to_owned() } else { format!("these {}", number(count)) }
 }

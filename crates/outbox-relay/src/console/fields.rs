@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::render::{Banner, PageError};
 use crate::operate::filter;
-use crate::operate::format::timestamp;
+use crate::operate::format::{capitalized, sentence, timestamp};
 
 /// A search as its form has it.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -80,7 +80,11 @@ impl Fields {
     /// The events that are meant.
     pub(super) fn filter(&self) -> Result<EventFilter, PageError> {
         let wrong = |name: &str, value: &str, why: &str| {
-            let banner = Banner::new("warn", format!("{name} is not understood: {value}"), why);
+            let banner = Banner::new(
+                "warn",
+                format!("Invalid value for {name}: {value}"),
+                sentence(&capitalized(why)),
+            );
             PageError::Request(StatusCode::BAD_REQUEST, banner)
         };
         let text = |value: &String| (!value.is_empty()).then(|| value.clone());
@@ -91,7 +95,7 @@ impl Fields {
         let mut found = EventFilter::default();
         for id in self.id.split(',').filter(|id| !id.is_empty()) {
             let id = id.trim();
-            found.ids.push(id.parse().map_err(|_| wrong("Id", id, "It is a UUID."))?);
+            found.ids.push(id.parse().map_err(|_| wrong("ID", id, "expected a UUID"))?);
         }
         found.queue = text(&self.queue);
         found.event_type = text(&self.event_type);

@@ -14,7 +14,7 @@ use super::charts::{spark, throughput};
 use super::render::{Banner, PageResult};
 use super::state::Console;
 use crate::command::CommandLine;
-use crate::operate::format::{duration, events, number};
+use crate::operate::format::{counted, duration, events, events_waiting, sentence};
 use crate::operate::reasons::{Reason, Remedy, Severity, reasons};
 use crate::operate::view::View;
 use crate::status_report::MINUTES;
@@ -47,26 +47,26 @@ fn banner(view: &View, active: &[Reason], queues: &[QueueRow]) -> Banner {
     if active.is_empty() && view.relays.is_empty() && view.queues.iter().all(|queue| queue.last_seq == 0) {
         return Banner::new(
             "new",
-            "Nothing has been written yet.",
-            format!("Write a first event, and start a relay: {}", CommandLine::new("run")),
+            "No events yet.",
+            format!("Enqueue an event, then start a relay with: {}", CommandLine::new("run")),
         );
     }
     let out: u64 = queues.iter().map(|queue| queue.out).sum();
     let failed: u64 = queues.iter().map(|queue| queue.failed).sum();
     if active.is_empty() && failed > 0 {
-        let title = format!("{} failed. All others are delivered.", events(failed));
-        return Banner::new("warn", title, "Nothing waits for that: it has time until morning.");
+        let title = format!("{} failed. No other problems found.", events(failed));
+        return Banner::new("warn", title, "Review the errors, then retry or discard the events.");
     }
     if active.is_empty() {
         let oldest = view.queues.iter().filter_map(|queue| queue.oldest_pending_age).max();
         let waits = oldest.map_or_else(
-            || "Nothing waits.".to_owned(),
-            |age| format!("The oldest that waits is {} old.", duration(age)),
+            || "No events are due.".to_owned(),
+            |age| format!("The oldest waiting event is {} old.", duration(age)),
         );
         return Banner::new(
             "ok",
-            "Everything is delivered.",
-            format!("{} went out in the last hour. {waits}", events(out)),
+            "No delivery problems found.",
+            format!("Delivered {} in the last hour. {waits}", events(out)),
         );
     }
     // One that waits for two reasons waits once.
@@ -76,19 +76,11 @@ fn banner(view: &View, active: &[Reason], queues: &[QueueRow]) -> Banner {
         *maximum = reason.waiting.max(*maximum);
     }
     let waiting: u64 = waits.values().sum();
-    let reasons = match active.len() {
-        1 => "for one reason".to_owned(),
-        count => format!(
-            "for {} reasons",
-            ["no", "one", "two", "three", "four", "five", "six"]
-                .get(count)
-                .map_or_else(|| count.to_string(), |word| (*word).to_owned())
-        ),
-    };
-    let title = match waiting {
-        0 => format!("Something needs you, {reasons}."),
-        1 => format!("1 event is waiting, {reasons}."),
-        count => format!("{} events are waiting, {reasons}.", number(count)),
+    let problems = counted(active.len() as u64, "problem");
+    let title = match (waiting, active) {
+        (0, [only]) => sentence(&only.title),
+        (0, _) => format!("{problems} found."),
+        _ => format!("{problems} found. {}.", events_waiting(waiting)),
     };
     let healthy: Vec<&str> = queues
         .iter()
@@ -97,13 +89,13 @@ fn banner(view: &View, active: &[Reason], queues: &[QueueRow]) -> Banner {
         .collect();
     let others = match healthy.as_slice() {
         [] => String::new(),
-        [one] => format!(" {one} goes out as usual."),
-        [first @ .., last] => format!(" {} and {last} go out as usual.", first.join(", ")),
+        [one] => format!(" No problem is specific to queue {one}."),
+        [first @ .., last] => format!(" No problem is specific to queues {} and {last}.", first.join(", ")),
     };
     Banner::new(
         if active[0].severity == Severity::Stopped { "bad" } else { "warn" },
         title,
-        format!("Nothing is lost.{others}"),
+        format!("See below for causes and fixes.{others}"),
     )
 }
 
@@ -124,8 +116,8 @@ impl<'r> ReasonRow<'r> {
     fn of(reason: &'r Reason) -> Self {
         let (icon, cls, word) = match (reason.severity, reason.code) {
             (Severity::Stopped, _) => ("bad", "bad", "Stopped"),
-            (_, "blocked-key" | "paused") => ("wait", "warn", "Waits"),
-            _ => ("warn", "warn", "Needs you"),
+            (_, "blocked-key" | "paused") => ("wait", "warn", "Waiting"),
+            _ => ("warn", "warn", "Needs attention"),
         };
         let (button, fields) = match &reason.remedy {
             Some(Remedy::Resume { queue }) => {
@@ -137,7 +129,7 @@ impl<'r> ReasonRow<'r> {
                 (format!("Move {} to {to}", events(*count)), fields.to_vec())
             }
             Some(Remedy::Retry { id }) => {
-                ("Try it again".to_owned(), vec![("what", "retry".to_owned()), ("id", id.to_string())])
+                ("Retry".to_owned(), vec![("what", "retry".to_owned()), ("id", id.to_string())])
             }
             None => (String::new(), Vec::new()),
         };
@@ -201,31 +193,39 @@ impl QueueRow {
             active.iter().any(|reason| reason.queue.as_deref() == Some(name) && codes.contains(&reason.code))
         };
         let (state, means, note, cls) = match () {
-            () if stats.paused => ("paused", "paused, goes to", "paused", "warn"),
-            () if has(&["sink-down"]) => ("refused", "is refused by", "takes nothing", "bad"),
-            () if served.is_none() && !has(&[]) => {
-                ("nobody", "is read by", if stats.pending > 0 { "no relay reads it" } else { "" }, "warn")
-            }
+            () if stats.paused => ("paused", "delivery paused to", "paused", "warn"),
+            () if has(&["sink-down"]) => ("refused", "cannot deliver to", "sink unavailable", "bad"),
+            () if served.is_none() && !has(&[]) => (
+                "nobody",
+                "is served by",
+                if stats.pending > 0 { "no relay serves this queue" } else { "" },
+                "warn",
+            ),
             () if has(&["blocked-key", "headless-key"]) => {
-                ("blocked", "partly blocked, goes to", "a key is blocked", "warn")
+                ("blocked", "partly blocked, delivers to", "a key is blocked", "warn")
             }
             () if has(&["destination"]) => {
-                ("blocked", "partly blocked, goes to", "a destination takes nothing", "warn")
+                ("blocked", "partly blocked, delivers to", "destination unavailable", "warn")
             }
-            () => ("flow", "goes to", "", ""),
+            () => ("flow", "delivers to", "", ""),
         };
         let age_class =
             if stats.oldest_pending_age.is_some_and(|age| age.as_secs() > 60) { "warn" } else { "" };
         Self {
             name: name.to_owned(),
-            sink: served.unwrap_or_else(|| "nobody".to_owned()),
+            sink: served.unwrap_or_else(|| "no relay".to_owned()),
             state,
             means,
             note,
             cls,
             throughput: Value::from_safe_string(throughput(&into, &out)),
-            ages: Value::from_safe_string(spark(&ages, 60.0, "Age of the oldest, last hour", age_class)),
-            fails: Value::from_safe_string(spark(&failed, 5.0, "Failed, last hour", "bad")),
+            ages: Value::from_safe_string(spark(
+                &ages,
+                60.0,
+                "Age of the oldest waiting event in the last hour",
+                age_class,
+            )),
+            fails: Value::from_safe_string(spark(&failed, 5.0, "Failures in the last hour", "bad")),
             // The minute that goes on is not full yet.
             per_in: into[MINUTES - 2],
             per_out: out[MINUTES - 2],

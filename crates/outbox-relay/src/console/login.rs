@@ -22,7 +22,7 @@ pub(super) async fn require_access(
     let headers = request.headers();
     if !console.auth.is_known_host(headers) {
         let text = format!(
-            "This page is not served under the name {:?}. If a proxy does that, add the name to console.hosts.",
+            "The host {:?} is not allowed. To serve the console through a proxy, add the host to console.hosts and set console.token_file.",
             header_text(headers, &header::HOST)
         );
         return (StatusCode::MISDIRECTED_REQUEST, text).into_response();
@@ -35,7 +35,10 @@ pub(super) async fn require_access(
         return login_page(&console, StatusCode::UNAUTHORIZED, &next);
     }
     if request.method() == Method::POST && !console.auth.is_same_origin(headers) {
-        return (StatusCode::FORBIDDEN, "This request does not come from a page of the console.")
+        return (
+            StatusCode::FORBIDDEN,
+            "Cross-origin request rejected. If you use a proxy, add its host to console.hosts.",
+        )
             .into_response();
     }
     next.run(request).await

@@ -41,7 +41,7 @@ pub(crate) async fn serve(
     let server = axum::serve(listener, router(console));
     let ended = tokio::select! {
         () = shutdown.cancelled() => Ok(()),
-        ended = server => ended.context("the console's listener broke"),
+        ended = server => ended.context("the web console's listener failed"),
     };
     store.close().await;
     ended

@@ -13,7 +13,7 @@ use super::done::{past_command, undo_fields};
 use super::render::{Banner, PageResult};
 use super::state::Console;
 use crate::command::CommandLine;
-use crate::operate::format::{duration, events, latency};
+use crate::operate::format::{capitalized, completed_action, duration, latency};
 use crate::operate::view::{RelayView, View};
 
 /// Actions that are shown.
@@ -37,27 +37,27 @@ fn banner(view: &View) -> Banner {
         view.relays.iter().filter(|relay| !relay.is_alive() && !relay.heartbeat.has_stopped).collect();
     let deliver = match alive {
         0 => "No relay is running.".to_owned(),
-        1 => "One relay delivers.".to_owned(),
-        count => format!("{count} relays deliver."),
+        1 => "1 relay is running.".to_owned(),
+        count => format!("{count} relays are running."),
     };
     let Some(gone) = silent.iter().min_by_key(|relay| relay.heartbeat.silent_for) else {
         let text = if alive == 0 {
-            format!("Start one on any machine that reaches the database: {}", CommandLine::new("run"))
+            format!("Start one on any host that can reach the database: {}", CommandLine::new("run"))
         } else {
-            "Each says every 10 seconds how it is.".to_owned()
+            "Relays send a heartbeat every 10 s.".to_owned()
         };
         return Banner::new(if alive == 0 { "bad" } else { "ok" }, deliver, text);
     };
     let text = format!(
-        "{} was last heard {} ago, and had not been told to stop. Others take over what it held once its lease ends.",
+        "Relay {} sent its last heartbeat {} ago and did not shut down normally. Another relay can recover its in-flight events once their lease expires.",
         gone.heartbeat.relay,
         duration(gone.heartbeat.silent_for)
     );
     Banner::new(
         if alive == 0 { "bad" } else { "warn" },
         format!(
-            "{deliver} {} silent.",
-            if silent.len() == 1 { "One is".to_owned() } else { format!("{} are", silent.len()) }
+            "{deliver} {} unresponsive.",
+            if silent.len() == 1 { "1 is".to_owned() } else { format!("{} are", silent.len()) }
         ),
         text,
     )
@@ -90,7 +90,7 @@ impl RelayRow {
             name: relay.heartbeat.relay.clone(),
             host: relay.heartbeat.host.clone(),
             version: relay.heartbeat.version.clone().unwrap_or_else(|| "an older version".to_owned()),
-            state: relay.state(),
+            state: relay.state_label(),
             seen: (view.now - relay.heartbeat.silent_for).unix_timestamp(),
             started: relay.heartbeat.started_at.unix_timestamp(),
             queues: relay.report.queues.keys().cloned().collect::<Vec<_>>().join(", "),
@@ -126,7 +126,7 @@ fn sinks(relay: &RelayView) -> impl Iterator<Item = SinkRow> + '_ {
         name: name.clone(),
         kind: sink.kind.clone(),
         relay: relay.heartbeat.relay.clone(),
-        state: if sink.error.is_some() { "Takes nothing" } else { "Answers" },
+        state: if sink.error.is_some() { "Unavailable" } else { "Available" },
         since: sink.since.map(OffsetDateTime::unix_timestamp),
         error: sink.error.clone().unwrap_or_else(|| "–".to_owned()),
         outage: sink.last_outage,
@@ -148,8 +148,8 @@ struct ActionRow {
 impl ActionRow {
     fn of(action: &Action) -> Self {
         let what = match action.what.as_str() {
-            what @ ("pause" | "resume") => format!("{what}d {}", action.filter),
-            what => format!("{what}: {}", events(action.events)),
+            what @ ("pause" | "resume") => format!("{}d {}", capitalized(what), action.filter),
+            what => completed_action(what, action.events),
         };
         Self {
             at: action.at.unix_timestamp(),

@@ -126,8 +126,8 @@ pub(super) fn html(page: Result<String, minijinja::Error>) -> Response {
     match page {
         Ok(page) => ([(header::CONTENT_TYPE, "text/html; charset=utf-8")], page).into_response(),
         Err(error) => {
-            tracing::error!(error = %format!("{error:#}"), "a page of the console cannot be drawn");
-            (StatusCode::INTERNAL_SERVER_ERROR, "This page cannot be drawn; the relay's log says why.")
+            tracing::error!(error = %format!("{error:#}"), "cannot render a web console page");
+            (StatusCode::INTERNAL_SERVER_ERROR, "Cannot render this page. See the server log for details.")
                 .into_response()
         }
     }

@@ -14,8 +14,8 @@ use super::fields::Fields;
 use super::render::{Banner, PageResult};
 use super::state::Console;
 use crate::command::CommandLine;
-use crate::operate::filter::state_name;
-use crate::operate::format::{events, number, timestamp};
+use crate::operate::filter::{state_label, state_name};
+use crate::operate::format::{capitalized, events, number, timestamp};
 use crate::operate::groups;
 use crate::operate::view::SEARCH_WINDOW;
 
@@ -48,21 +48,25 @@ pub(super) async fn page(
     let banner = match (count, found.is_complete) {
         (0, true) => Banner::new(
             "look",
-            "No event fits that.",
-            "Types and keys are searched whole, as they were written. Payloads are not searched.",
+            "No matching events.",
+            "Types and keys must match exactly. Payloads are not searched.",
         ),
         (0, false) => Banner::new(
             "look",
-            format!("None of the latest {window} events of each queue fits that."),
-            "Since and until look at others.",
+            format!("No matches among the latest {window} events of each queue."),
+            "Set Since and Until to search older events.",
         ),
-        (_, true) => Banner::new("look", format!("{} found.", events(count)), "The latest first."),
+        (_, true) => Banner::new("look", format!("{} found.", events(count)), "Newest first."),
         (_, false) if count < MAX_EVENTS.into() => Banner::new(
             "look",
             format!("{} found among the latest {window} of each queue.", events(count)),
-            "Since and until look at others.",
+            "Set Since and Until to search older events.",
         ),
-        _ => Banner::new("look", format!("The latest {}.", events(count)), "There are more."),
+        _ => Banner::new(
+            "look",
+            format!("Showing the latest {}.", events(count)),
+            "Narrow the search to see others.",
+        ),
     };
     let asks = asks(&fields, &found.events);
     let of_queue = filter.queue.as_ref().and_then(|name| view.queue(name)).map(|queue| {
@@ -89,11 +93,11 @@ pub(super) async fn page(
 /// What can be done to all that fit. Each leads to a question with their number.
 fn asks(fields: &Fields, found: &[StoredEvent]) -> Vec<ActionLink> {
     let all = [
-        ("retry", "Retry the failed ones", EventState::Failed),
-        ("discard", "Discard the failed ones", EventState::Failed),
-        ("cancel", "Do not send the waiting ones", EventState::Waiting),
-        ("replay", "Send the delivered ones again", EventState::Delivered),
-        ("restore", "Restore the discarded ones", EventState::Discarded),
+        ("retry", "Retry failed events", EventState::Failed),
+        ("discard", "Discard failed events", EventState::Failed),
+        ("cancel", "Cancel waiting events", EventState::Waiting),
+        ("replay", "Replay delivered events", EventState::Delivered),
+        ("restore", "Restore discarded and cancelled events", EventState::Discarded),
     ];
     let fits = |state| found.iter().any(|event| event.state == state);
     let ask = |(what, label, _): (&str, &'static str, EventState)| ActionLink {
@@ -128,7 +132,7 @@ impl Row {
         Self {
             icon,
             cls,
-            state: state_name(event.state),
+            state: state_label(event),
             id: event.id.to_string(),
             event_type: type_name(event),
             key: event.key(),
@@ -139,7 +143,7 @@ impl Row {
 }
 
 pub(super) fn type_name(event: &StoredEvent) -> String {
-    event.event_type.clone().unwrap_or_else(|| "without a type".to_owned())
+    event.event_type.clone().unwrap_or_else(|| "(no type)".to_owned())
 }
 
 /// An icon and its colour.
@@ -156,16 +160,16 @@ pub(super) fn icon(state: EventState) -> (&'static str, &'static str) {
 pub(super) fn text(event: &StoredEvent) -> String {
     let receipt = event.receipt.as_deref().unwrap_or_default();
     match event.state {
-        EventState::Delivered if receipt.is_empty() => "delivered".to_owned(),
-        EventState::Delivered => format!("delivered: {receipt}"),
-        EventState::Discarded => format!("{receipt} by hand"),
-        EventState::InFlight => "being delivered".to_owned(),
+        EventState::Delivered if receipt.is_empty() => "Delivered".to_owned(),
+        EventState::Delivered => format!("Delivered: {receipt}"),
+        EventState::Discarded => format!("{} by an operator", capitalized(state_label(event))),
+        EventState::InFlight => "In flight".to_owned(),
         EventState::Failed => event.last_error.clone().unwrap_or_default(),
-        _ if event.is_behind => "waiting for its turn in its key".to_owned(),
+        _ if event.is_behind => "Waiting behind earlier events with the same key".to_owned(),
         _ => match (event.due_at, &event.last_error) {
-            (Some(due), Some(error)) => format!("tried again at {}: {error}", timestamp(due)),
-            (Some(due), None) => format!("delayed until {}", timestamp(due)),
-            _ => "waits".to_owned(),
+            (Some(due), Some(error)) => format!("Next retry at {}: {error}", timestamp(due)),
+            (Some(due), None) => format!("Delayed until {}", timestamp(due)),
+            _ => "Waiting".to_owned(),
         },
     }
 }

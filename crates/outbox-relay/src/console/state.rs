@@ -39,7 +39,7 @@ impl Console {
     pub(super) fn admin(&self) -> Result<&dyn AdminStore, StoreError> {
         self.store
             .operate()
-            .ok_or_else(|| StoreError::Unfit("this database has no commands for events".to_owned()))
+            .ok_or_else(|| StoreError::Unfit("this store does not support operator commands".to_owned()))
     }
 
     /// How everything is, as of a moment ago at most.
@@ -106,11 +106,11 @@ impl Console {
         match error {
             PageError::Store(error) => {
                 let title = match &error {
-                    StoreError::Unavailable(_) => "The database does not answer.",
+                    StoreError::Unavailable(_) => "The database is unavailable.",
                     StoreError::Conflict(_) => "The database is busy.",
-                    _ => "The database refuses that.",
+                    _ => "The database rejected the request.",
                 };
-                let text = "What was committed waits there, and goes out when it can.";
+                let text = "Reload the page to try again, or run the command below for details.";
                 let mut banner = Banner::new("bad", title, add_to_message(&error.to_string()));
                 banner.lines.push(text.to_owned());
                 self.message(StatusCode::SERVICE_UNAVAILABLE, &CommandLine::new("check"), &banner)

@@ -7,7 +7,7 @@ use outbox_store::{AdminStore, Change, EventFilter, EventState, StoreError, turn
 use tokio::time::sleep;
 use uuid::Uuid;
 
-use super::groups;
+use super::{format, groups};
 
 /// Events that are changed in one transaction: claims of their queues wait for it.
 const BATCH_SIZE: usize = 500;
@@ -91,9 +91,9 @@ pub(crate) async fn change(
         let started = Instant::now();
         events += change_batch(admin, change, ids, action).await.with_context(|| match change {
             Change::Replay | Change::Copy => {
-                format!("the first {events} events are sent again; the same command would begin with them")
+format!("replay stopped after queuing {}, which would be replayed twice if you repeat the command", format::events(events))
             }
-            _ => format!("{events} events are done; the same command does the rest"),
+_ => format!("stopped after changing {} (repeat the command to change the rest)", format::events(events)),
         })?;
         (options.progress)(events);
         let pause = match options.rate {
@@ -109,7 +109,7 @@ pub(crate) async fn change(
 #[allow(
     clippy::cast_possible_truncation,
     clippy::cast_sign_loss,
-    reason = "a rate is above 0, and any size will do"
+    reason = "the rate is positive, and the caller clamps the result"
 )]
 fn as_count(rate: f64) -> usize {
     rate as usize

@@ -3,13 +3,15 @@
 use outbox_store::{AdminStore, EventFilter, EventHistory, EventState, StoreError, StoredEvent};
 use serde::Serialize;
 
-use super::format::{duration, events_waiting, sentence, since, timestamp};
+use super::filter::state_label;
+use super::format::{counted, duration, events_waiting, number, sentence, since, timestamp};
 use super::reasons::{Severity, reasons};
 use super::view::View;
 use crate::command::CommandLine;
 
 /// Events of the same key that are looked for where no index leads to them, and those that are shown.
 const KEY_SEARCH_WINDOW: u32 = 5_000;
+/// Maximum number of events with the same key that are shown.
 const MAX_KEY_EVENTS: u32 = 200;
 
 /// One event with its place in its key.
@@ -56,7 +58,7 @@ impl EventDetails {
     pub(crate) fn why(&self, view: &View) -> Explanation {
         let event = &self.history.event;
         let name = event.event_type.as_deref().unwrap_or("The event");
-        let error = event.last_error.as_deref().unwrap_or("no reason is known");
+        let error = event.last_error.as_deref().unwrap_or("no error was recorded");
         let explanation =
             |title: String, text: String, command: Option<String>| Explanation { title, text, command };
         let ago =
@@ -66,40 +68,47 @@ impl EventDetails {
                 let text = event
                     .receipt
                     .as_deref()
-                    .map_or_else(String::new, |receipt| format!("The sink's receipt: {receipt}. "));
+                    .map_or_else(String::new, |receipt| format!("Receipt: {} ", sentence(receipt)));
                 let again = CommandLine::new("replay").option("id", event.id).to_string();
-                explanation(format!("{name} was delivered {ago}"), text + "To send it again:", Some(again))
+                explanation(
+                    format!("{name} was delivered {ago}"),
+                    text + "Replay the event to deliver it again.",
+                    Some(again),
+                )
             }
             EventState::Failed => {
-                let text = format!("{} Retry it once the cause is mended, or discard it.", sentence(error));
+                let text = format!(
+                    "Last error: {} Fix the cause and retry the event, or discard it.",
+                    sentence(error)
+                );
                 let retry = CommandLine::new("failed retry").option("id", event.id).to_string();
                 explanation(format!("{name} failed {ago}, {}", self.describe_attempts()), text, Some(retry))
             }
             EventState::Discarded => {
-                let state = event.receipt.as_deref().unwrap_or("given up");
+                let state = state_label(event);
                 let restore = CommandLine::new("failed restore").option("id", event.id).to_string();
                 explanation(
                     format!("{name} was {state} {ago}"),
-                    "Somebody gave it up. To take that back:".to_owned(),
+                    "The event will not be delivered. Restore it to undo this.".to_owned(),
                     Some(restore),
                 )
             }
             EventState::InFlight => {
                 let text = self.history.claim.as_ref().map_or_else(
-                    || "Its claim is gone: the next sweep puts it back.".to_owned(),
+                    || "The event's claim no longer exists. A sweep will requeue the event.".to_owned(),
                     |(relay, until)| {
                         if *until < view.now {
                             return format!(
-                                "{relay} had it, and died or stands still: the next sweep puts it back."
+                                "The claim of relay {relay} has expired, so that relay may have crashed or hung. The next sweep will requeue the event."
                             );
                         }
                         format!(
-                            "{relay} has it, at the latest until {}; then another one takes it.",
+                            "Relay {relay} has claimed the event. If it does not finish by {}, the event will be requeued.",
                             timestamp(*until)
                         )
                     },
                 );
-                explanation(format!("{name} is being delivered"), text, None)
+                explanation(format!("{name} is in flight"), text, None)
             }
             _ => self.why_waiting(view, name),
         }
@@ -108,9 +117,11 @@ impl EventDetails {
     fn describe_attempts(&self) -> String {
         let event = &self.history.event;
         match event.retry_count {
-            0 | 1 if event.lost_count > 0 => format!("with {} relays that died", event.lost_count),
-            0 | 1 => "at its first try".to_owned(),
-            count => format!("after {count} tries"),
+            0 | 1 if event.lost_count > 0 => {
+                format!("after {}", counted(event.lost_count.into(), "expired claim"))
+            }
+            0 | 1 => "on its first attempt".to_owned(),
+            count => format!("after {}", counted(count.into(), "attempt")),
         }
     }
 
@@ -125,19 +136,23 @@ impl EventDetails {
         });
         if let Some(reason) = queue_problem {
             return Explanation {
-                title: format!("{name} waits: {}", reason.title),
+                title: format!("{name} is waiting. {}", reason.title),
                 text: reason.text,
                 command: reason.command,
             };
         }
         let due = event.due_at.filter(|due| *due > view.now);
         let due_time = due
-            .map(|due| format!("until {}, in {}", timestamp(due), duration(since(due, view.now))))
+            .map(|due| format!("{} (in {})", timestamp(due), duration(since(due, view.now))))
             .unwrap_or_default();
         if let (Some(_), Some(error)) = (due, &event.last_error) {
-            let text = format!("{} Tries that were charged to it: {}.", sentence(error), event.retry_count);
+            let text = format!(
+                "Last error: {} Failed attempts: {}.",
+                sentence(error),
+                number(event.retry_count.into())
+            );
             return Explanation {
-                title: format!("{name} waits for its next try {due_time}"),
+                title: format!("{name} is waiting for a retry at {due_time}"),
                 text,
                 command: None,
             };
@@ -146,27 +161,27 @@ impl EventDetails {
             return self.why_behind(view, name);
         }
         if due.is_some() {
-            let text = "The application wants it to go out then.".to_owned();
-            return Explanation { title: format!("{name} is delayed {due_time}"), text, command: None };
+            let text = "The event was scheduled for delivery at that time.".to_owned();
+            return Explanation { title: format!("{name} is delayed until {due_time}"), text, command: None };
         }
         if let Some(pid) = self.history.locked_by {
             let text = format!(
-                "The session {pid} of the database has the row: until its transaction ends the event cannot go out. It ends by itself, or by: SELECT pg_terminate_backend({pid})"
+                "The event cannot be delivered while that database session locks its row. Commit or roll back the transaction, or terminate the session with `SELECT pg_terminate_backend({pid})`."
             );
             return Explanation { title: format!("{name} is locked by pid {pid}"), text, command: None };
         }
         let waiting = view.queue(&event.queue).map_or(0, |queue| queue.pending);
         let mut text = format!(
-            "Written {} ago; {} in {}, and nothing holds it back.",
+            "Enqueued {} ago. {} in queue {:?}. No problem was found with this event.",
             duration(since(view.now, event.created_at)),
             events_waiting(waiting),
             event.queue
         );
         let earlier = self.head().map(|head| CommandLine::new("why").operand(head.id).to_string());
         if earlier.is_some() {
-            text += " An earlier event of its key has not gone out either:";
+            text += " An earlier event with the same key has not been delivered either.";
         }
-        Explanation { title: format!("{name} is on its way"), text, command: earlier }
+        Explanation { title: format!("{name} is waiting to be claimed"), text, command: earlier }
     }
 
     /// Another event of its key comes first.
@@ -178,22 +193,22 @@ impl EventDetails {
         let known = known.or_else(|| self.head().map(|head| (head.id, head.event_type.clone(), head.state)));
         let Some((id, event_type, state)) = known else {
             let text = format!(
-                "Events of {} are delivered in order. This one is next, unless an earlier one is still waiting.",
+                "Events with key {} are delivered in order. This one is next, unless an earlier one is still waiting.",
                 event.key()
             );
             return Explanation { title: format!("{name} is waiting for its turn"), text, command: None };
         };
         let text = format!(
-            "Events of {} go out in order, and that one {}.",
+            "Events with key {} are delivered in order, and the earlier event {}.",
             event.key(),
             match state {
                 EventState::Failed => "has failed",
-                EventState::InFlight => "is being delivered",
-                _ => "has not gone out yet",
+                EventState::InFlight => "is in flight",
+                _ => "is still waiting",
             }
         );
         let other = event_type.as_deref().unwrap_or("an event");
-        let title = format!("{name} waits behind {other}, {id}");
+        let title = format!("{name} is waiting behind {other} ({id})");
         Explanation { title, text, command: Some(CommandLine::new("why").operand(id).to_string()) }
     }
 }

@@ -1,6 +1,6 @@
 //! Which events are meant: as it is written on a command line, and back.
 
-use outbox_store::{EventFilter, EventState};
+use outbox_store::{CANCELLED, EventFilter, EventState, StoredEvent};
 use time::format_description::BorrowedFormatItem;
 use time::format_description::well_known::Rfc3339;
 use time::macros::format_description;
@@ -43,8 +43,13 @@ fn time_at(text: &str, now: OffsetDateTime) -> Result<OffsetDateTime, String> {
         return Ok(if today > now { today - time::Duration::DAY } else { today });
     }
     match humantime::parse_duration(text.strip_suffix(" ago").unwrap_or(text)) {
-        Ok(ago) => now.checked_sub(ago.try_into().unwrap_or(time::Duration::MAX)).ok_or_else(|| "too long ago".to_owned()),
-        Err(_) => Err("write a time in UTC such as \"2026-12-24 14:00\", 14:00 (the last one) or yesterday, or how long ago, such as 2h".to_owned()),
+        Ok(ago) => now
+            .checked_sub(ago.try_into().unwrap_or(time::Duration::MAX))
+            .ok_or_else(|| "the time is too far in the past".to_owned()),
+        Err(_) => {
+            Err("expected a UTC time such as \"2026-12-24 14:00\", 14:00 or yesterday, or an age such as 2h"
+                .to_owned())
+        }
     }
 }
 
@@ -52,7 +57,7 @@ fn time_at(text: &str, now: OffsetDateTime) -> Result<OffsetDateTime, String> {
 pub(crate) fn key(text: &str) -> Result<(String, String), &'static str> {
     match text.split_once('/') {
         Some((kind, id)) => Ok((kind.to_owned(), id.to_owned())),
-        None => Err("write TYPE/ID, such as Order/101"),
+        None => Err("expected TYPE/ID, such as Order/101"),
     }
 }
 
@@ -67,6 +72,14 @@ pub(crate) fn state_name(state: EventState) -> &'static str {
     }
 }
 
+/// Returns the state to display for an event. Unlike [`state_name`], it distinguishes cancelled events.
+pub(crate) fn state_label(event: &StoredEvent) -> &'static str {
+    match event.state {
+        EventState::Discarded if event.receipt.as_deref() == Some(CANCELLED) => "cancelled",
+        state => state_name(state),
+    }
+}
+
 /// The state of a word; that of the column `status` is one too.
 pub(crate) fn state(text: &str) -> Result<EventState, String> {
     let word = text.to_lowercase();
@@ -74,7 +87,9 @@ pub(crate) fn state(text: &str) -> Result<EventState, String> {
         state_name(*state) == word
             || *state != EventState::Discarded && state.status().eq_ignore_ascii_case(&word)
     });
-    found.ok_or_else(|| "it must be waiting, in-flight, delivered, failed or discarded".to_owned())
+    found.ok_or_else(|| {
+        "expected waiting, in-flight, delivered, failed or discarded (which includes cancelled)".to_owned()
+    })
 }
 
 impl CommandLine {

@@ -18,20 +18,52 @@ pub(crate) fn number(number: u64) -> String {
     text
 }
 
-/// `1 event`, `2,000 events`.
+/// Formats a count with a noun that has a regular plural: `1 claim`, `2,000 claims`.
+pub(crate) fn counted(count: u64, noun: &str) -> String {
+    format!("{} {noun}{}", number(count), if count == 1 { "" } else { "s" })
+}
+
+/// Formats a count as `1 event` or `2,000 events`.
 pub(crate) fn events(count: u64) -> String {
-    format!("{} event{}", number(count), if count == 1 { "" } else { "s" })
+    counted(count, "event")
 }
 
-/// `1 event waits`, `2,000 events wait`.
+/// Formats a count as `1 event is` or `2,000 events are`.
+pub(crate) fn events_are(count: u64) -> String {
+    format!("{} {}", events(count), if count == 1 { "is" } else { "are" })
+}
+
+/// Formats a count as `1 event is waiting` or `2,000 events are waiting`.
 pub(crate) fn events_waiting(count: u64) -> String {
-    format!("{} wait{}", events(count), if count == 1 { "s" } else { "" })
+    format!("{} waiting", events_are(count))
 }
 
-/// `1 claim is`, `2,000 claims are`.
-pub(crate) fn events_are(count: u64, what: &str) -> String {
-    let (plural, verb) = if count == 1 { ("", "is") } else { ("s", "are") };
-    format!("{} {what}{plural} {verb}", number(count))
+/// Describes a proposed action, given by its name in the audit log: `Cancel 50 events`.
+pub(crate) fn proposed_action(action: &str, count: u64) -> String {
+    match action {
+        "copy" => format!("Replay {} with new ids", events(count)),
+        _ => format!("{} {}", capitalized(action), events(count)),
+    }
+}
+
+/// Describes a completed action, given by its name in the audit log: `Cancelled 50 events`.
+pub(crate) fn completed_action(action: &str, count: u64) -> String {
+    let events = events(count);
+    match action {
+        "retry" | "replay" => format!("Queued {events} for {action}"),
+        "copy" => format!("Queued {events} for replay with new ids"),
+        "discard" => format!("Discarded {events}"),
+        "cancel" => format!("Cancelled {events}"),
+        "restore" => format!("Restored {events}"),
+        "move" => format!("Moved {events}"),
+        _ => format!("{action}: {events}"),
+    }
+}
+
+/// Converts the first letter to upper case.
+pub(crate) fn capitalized(text: &str) -> String {
+    let mut chars = text.chars();
+    chars.next().into_iter().flat_map(char::to_uppercase).chain(chars).collect()
 }
 
 /// No more precise than its size deserves.
@@ -68,7 +100,7 @@ pub(crate) fn since(now: OffsetDateTime, time: OffsetDateTime) -> Duration {
 
 /// Somebody else's words as a sentence among others.
 pub(crate) fn sentence(text: &str) -> String {
-    let text = text.trim();
+    let text = text.trim().trim_end_matches([';', ':', ',']);
     let is_ended = text.ends_with(['.', '!', '?']);
     format!("{text}{}", if is_ended || text.is_empty() { "" } else { "." })
 }
@@ -84,5 +116,10 @@ mod tests {
         let spans =
             [0, 59, 60, 3599, 3600, 3700, 7300, 90_000].map(|seconds| duration(Duration::from_secs(seconds)));
         assert_eq!(spans, ["0 ms", "59 s", "1 min", "59 min", "1 h", "1 h 1 min", "2 h", "1 d"]);
+    }
+
+    #[test]
+    fn sentences_end_with_one_punctuation_mark() {
+        assert_eq!(["a", "a.", "a?", "a; ", ""].map(sentence), ["a.", "a.", "a?", "a.", ""]);
     }
 }

@@ -18,7 +18,7 @@ pub(crate) fn require_known_target(view: &View, to: &str) -> anyhow::Result<()> 
     let known: Vec<&str> = view.queues.iter().map(|queue| queue.queue.as_str()).collect();
     ensure!(
         known.contains(&to) || view.configured.queues.iter().any(|queue| queue == to),
-        "no relay knows the queue {to:?}; known: {}",
+        "cannot move events to unknown queue {to:?}; known queues: {}",
         known.join(", ")
     );
     Ok(())
@@ -73,8 +73,8 @@ fn require_idle(view: &View, name: &str) -> anyhow::Result<()> {
     );
     ensure!(
         queue.processing == 0,
-        "cannot move events out of queue {name:?}: {} in flight and could be overtaken. Try again when none is left",
-        events_are(queue.processing, "event")
+        "cannot move events out of queue {name:?}: {} in flight and could be overtaken. Try again when no events are in flight",
+        events_are(queue.processing)
     );
     Ok(())
 }

@@ -6,8 +6,8 @@ use anyhow::anyhow;
 use outbox_store::{BlockedKey, EventState, QueueStats, Session};
 use serde::Serialize;
 
-use super::format::{duration, events, events_are, events_waiting, number, sentence, since};
-use super::view::{RelayView, View};
+use super::format::{counted, duration, events, events_are, events_waiting, number, sentence, since};
+use super::view::{MAX_BLOCKED_KEYS, RelayView, View};
 use crate::command::CommandLine;
 
 /// An event that waits for less is on its way.
@@ -76,6 +76,11 @@ impl Reason {
         Self { queue: Some(queue.queue.clone()), waiting: queue.pending + queue.processing, ..self }
     }
 
+    /// Joins the title and the text into one paragraph.
+    pub(crate) fn paragraph(&self) -> String {
+        format!("{} {}", sentence(&self.title), self.text)
+    }
+
     fn command(self, command: &CommandLine) -> Self {
         Self { command: Some(command.to_string()), ..self }
     }
@@ -96,8 +101,8 @@ impl Reason {
 pub(crate) fn reasons(view: &View) -> Vec<Reason> {
     let mut reasons: Vec<Reason> = view.sessions.iter().filter_map(table_lock).collect();
     if view.is_locked && reasons.is_empty() {
-        let text = "The tables of the outbox do not answer within 5 s. Who locks them cannot be seen: the role may lack pg_read_all_stats.";
-        let title = "the database is slow, or locked".to_owned();
+        let text = "A query on the outbox tables timed out after 5 s. Cannot identify a blocking session. On PostgreSQL, your role may need pg_read_all_stats to see it.";
+        let title = "The database is slow or locked".to_owned();
         reasons.push(Reason::new("slow-database", Severity::Stopped, title, text.to_owned()));
     }
     reasons.extend(keys(view));
@@ -134,8 +139,8 @@ impl View {
             return Ok(());
         }
         let reason = reasons(self).into_iter().next();
-        let text = reason.map_or_else(String::new, |reason| format!("{}: {}", reason.title, reason.text));
-        Err(anyhow!("the database does not answer in time: {text}"))
+        let text = reason.as_ref().map_or_else(String::new, Reason::paragraph);
+        Err(anyhow!("the database query timed out. {text}"))
     }
 }
 
@@ -148,8 +153,10 @@ fn advise_move_before_resume(reasons: &mut [Reason]) {
                 .iter_mut()
                 .find(|reason| reason.code == "paused" && reason.queue.as_ref() == Some(&to))
         {
-            paused.text =
-                format!("{} If the events in {queue} belong here, move them before you resume.", paused.text);
+            paused.text = format!(
+                "{} If the events in queue {queue:?} belong here, move them before you resume.",
+                paused.text
+            );
         }
     }
 }
@@ -169,10 +176,11 @@ fn queue_reasons(view: &View, queue: &QueueStats) -> Vec<Reason> {
     let mut reasons = Vec::new();
     if queue.paused {
         let by = view.pauses.get(name).map_or_else(String::new, |(who, at)| {
-            format!("{who} paused it {} ago. ", duration(since(view.now, *at)))
+            format!("Paused {} ago by {who}. ", duration(since(view.now, *at)))
         });
-        let text = format!("{by}{} until it is resumed.", events_waiting(waiting));
-        let reason = Reason::new("paused", Severity::NeedsAttention, format!("{name} is paused"), text);
+        let text = format!("{by}{}. Resume the queue to continue delivery.", events_waiting(waiting));
+        let reason =
+            Reason::new("paused", Severity::NeedsAttention, format!("Queue {name:?} is paused"), text);
         reasons.push(reason.of(queue).remedy(Remedy::Resume { queue: name.to_owned() }));
     }
     let relays: Vec<&RelayView> = view.serving(name).collect();
@@ -198,7 +206,7 @@ fn intended<'n>(name: &str, served: &[&'n str]) -> Option<&'n str> {
 fn unserved(view: &View, queue: &QueueStats) -> Option<Reason> {
     let name = queue.queue.as_str();
     let count = queue.pending + queue.processing;
-    let (held, waiting) = (events(count), events_waiting(count));
+    let waiting = events_waiting(count);
     // One that died tells more than one that was stopped.
     let previous = view.relays.iter().filter(|relay| relay.serves(name));
     let previous = previous.min_by_key(|relay| (relay.heartbeat.has_stopped, relay.heartbeat.silent_for));
@@ -207,9 +215,9 @@ fn unserved(view: &View, queue: &QueueStats) -> Option<Reason> {
         let reports = view.relays.iter().flat_map(|relay| relay.report.queues.keys()).map(String::as_str);
         let served: Vec<&str> = reports.chain(view.configured.queues.iter().map(String::as_str)).collect();
         if let Some(intended) = similar_queue(name, &served) {
-            let title = format!("{name}: no relay reads this queue. Is it \"{intended}\"?");
+            let title = format!("No relay serves queue {name:?}. Did you mean {intended:?}?");
             let text = format!(
-                "It holds {held}. To keep each key's events in order: (1) pause the target queue with `{}`, (2) correct the name in \
+                "{waiting}. To keep each key's events in order: (1) pause the target queue with `{}`, (2) correct the name in \
                  the application, (3) move the events with the command shown, (4) resume the target queue with `{}`.",
                 CommandLine::new("pause").operand(intended),
                 CommandLine::new("resume").operand(intended)
@@ -221,10 +229,10 @@ fn unserved(view: &View, queue: &QueueStats) -> Option<Reason> {
             );
         }
         let text = format!(
-            "It holds {held}, and is not served by any relay: add [queues.{name}] to a relay's configuration, or move them."
+            "{waiting}. Add [queues.{name}] to a relay's configuration, or move the events to another queue."
         );
         let reason =
-            Reason::new("unserved", Severity::Stopped, format!("{name}: no relay reads this queue"), text);
+            Reason::new("unserved", Severity::Stopped, format!("No relay serves queue {name:?}"), text);
         return Some(
             reason.of(queue).command(&CommandLine::new("move").option("queue", name).option("to", "QUEUE")),
         );
@@ -235,32 +243,32 @@ fn unserved(view: &View, queue: &QueueStats) -> Option<Reason> {
     }
     let (title, text) = match previous {
         Some(relay) if relay.heartbeat.has_stopped => (
-            format!("{name}: its relay has been stopped"),
+            format!("Queue {name:?}: its relay was shut down"),
             format!(
-                "{} ended {} ago, as it was told to. {waiting}. Start it again.",
+                "Relay {} shut down normally {} ago. {waiting}. Start the relay again.",
                 relay.heartbeat.relay,
                 duration(relay.heartbeat.silent_for)
             ),
         ),
         Some(relay) => (
-            format!("{name}: its relay is gone"),
+            format!("Queue {name:?}: its relay is unresponsive"),
             format!(
-                "{} on {} has been silent for {}: it died, stands still, or cannot reach the database. {waiting}. Look at it there, or start it again.",
+                "Relay {} on {} has sent no heartbeat for {}. It has crashed, hung or lost its database connection. {waiting}. Check the relay's log, or restart it.",
                 relay.heartbeat.relay,
                 relay.heartbeat.host,
                 duration(relay.heartbeat.silent_for)
             ),
         ),
         None if view.relays.iter().any(RelayView::is_alive) => (
-            format!("{name}: no relay serves it"),
+            format!("No relay serves queue {name:?}"),
             format!(
-                "{waiting}, the oldest for {}. Those that run know nothing of it: restart one with this configuration.",
+                "{waiting} (oldest: {}). The running relays are not configured for this queue. Restart one with the current configuration.",
                 duration(age)
             ),
         ),
         None => (
-            format!("{name}: no relay runs"),
-            format!("{waiting}, the oldest for {}. Start one.", duration(age)),
+            format!("Queue {name:?}: no relay is running"),
+            format!("{waiting} (oldest: {}). Start a relay.", duration(age)),
         ),
     };
     Some(Reason::new("no-relay", Severity::Stopped, title, text).of(queue).command(&CommandLine::new("run")))
@@ -291,8 +299,12 @@ fn sink_down(view: &View, queue: &QueueStats, relays: &[&RelayView]) -> Option<R
     let (sink, error, since) = down.first()?;
     let outage = duration(view.elapsed_since(*since));
     if down.len() < relays.len() {
-        let title = format!("{name}: {} of {} relays cannot use {sink}", down.len(), relays.len());
-        let text = format!("For {outage}: {} The others deliver.", sentence(error));
+        let title = format!(
+            "Queue {name:?}: sink {sink:?} is unavailable to {} of {} relays",
+            down.len(),
+            relays.len()
+        );
+        let text = format!("Failing for {outage}: {} The other relays report no error.", sentence(error));
         let reason = Reason::new("sink-partly-down", Severity::NeedsAttention, title, text);
         return Some(Reason { waiting: 0, ..reason.of(queue).command(&CommandLine::new("relays")) });
     }
@@ -300,16 +312,16 @@ fn sink_down(view: &View, queue: &QueueStats, relays: &[&RelayView]) -> Option<R
     let is_auth_failure = REFUSED_LOGINS.iter().any(|words| lowercase.contains(words));
     let (title, hint) = match is_auth_failure {
         true => (
-            format!("{name}: {sink} refuses the relay's login"),
-            "Put valid credentials where the relay reads them: it tries them by itself.",
+            format!("Queue {name:?}: authentication to sink {sink:?} failed"),
+            "Update the credentials. The relay reloads secret files automatically. Other changes need a restart.",
         ),
         false => (
-            format!("{name}: {sink} takes nothing"),
-            "It is asked again and again, and goes on by itself once it answers.",
+            format!("Queue {name:?}: sink {sink:?} is unavailable"),
+            "Delivery resumes automatically when the sink recovers.",
         ),
     };
     let text = format!(
-        "For {outage}: {} {} in order, and no try is lost. {hint}",
+        "Failing for {outage}: {} {}. The outage does not use up retries. {hint}",
         sentence(error),
         events_waiting(queue.pending + queue.processing)
     );
@@ -326,23 +338,23 @@ fn alarms(view: &View, queue: &QueueStats) -> Vec<Reason> {
     let Some(alarm) = view.alarms.iter().find(|alarm| alarm.queue == queue.queue) else { return reasons };
     let name = queue.queue.as_str();
     if alarm.snoozed > 0 {
-        let error = alarm.reason.as_deref().unwrap_or("no reason is known");
+        let error = alarm.reason.as_deref().unwrap_or("no error was recorded");
         let text = format!(
-            "{} snoozed, to be tried again: {} Mend that; they go on by themselves, and others go on meanwhile.",
-            events_are(alarm.snoozed, "event"),
+            "{} snoozed. Last error: {} The relay keeps retrying, and delivery resumes automatically once this is fixed.",
+            events_are(alarm.snoozed),
             sentence(error)
         );
-        let title = format!("{name}: a destination takes nothing");
+        let title = format!("Queue {name:?}: a destination is unavailable");
         let reason = Reason::new("destination", Severity::NeedsAttention, title, text);
         let command = CommandLine::new("list").option("queue", name).option("status", "waiting");
         reasons.push(Reason { waiting: alarm.snoozed, ..reason.of(queue).command(&command) });
     }
     if alarm.expired_claims > 0 {
         let text = format!(
-            "Claims past their lease that nobody has swept: {}. Their relay died, and no other one sweeps the queue, or somebody has locked one of their events.",
-            number(alarm.expired_claims)
+            "{} expired without being recovered. Either no running relay sweeps this queue, or another session has locked one of the claimed events.",
+            counted(alarm.expired_claims, "claim")
         );
-        let title = format!("{name}: events are in the hands of a relay that is gone");
+        let title = format!("Queue {name:?}: events are stuck in expired claims");
         let reason = Reason::new("expired-claims", Severity::NeedsAttention, title, text);
         reasons.push(Reason {
             waiting: queue.processing,
@@ -367,34 +379,43 @@ fn keys(view: &View) -> Vec<Reason> {
     let keys: Vec<&BlockedKey> = view.blocked.iter().filter(needs_attention).collect();
     let mut reasons: Vec<Reason> = keys.iter().take(MAX_LISTED_KEYS).map(|key| blocked(key)).collect();
     if keys.len() > MAX_LISTED_KEYS {
-        let more = (keys.len() - MAX_LISTED_KEYS) as u64;
-        let (title, text) = match more {
-            1 => ("one more key waits".to_owned(), "It waits for an event that is not taken.".to_owned()),
-            more => (
-                format!("{} more keys wait", number(more)),
-                "Each waits for an event that is not taken.".to_owned(),
-            ),
-        };
-        let reason = Reason::new("blocked-key", Severity::NeedsAttention, title, text)
-            .command(&CommandLine::new("failed groups"));
-        reasons
-            .push(Reason { waiting: keys[MAX_LISTED_KEYS..].iter().map(|key| key.waiting).sum(), ..reason });
+        reasons.push(remaining_keys(view, &keys[MAX_LISTED_KEYS..]));
     }
     reasons
 }
 
+/// Summarizes the blocked keys that are not reported individually.
+fn remaining_keys(view: &View, keys: &[&BlockedKey]) -> Reason {
+    let is_truncated = view.blocked.len() >= MAX_BLOCKED_KEYS as usize;
+    let all_failed = keys.iter().all(|key| matches!(key.head, Some((_, _, EventState::Failed))));
+    let title = format!(
+        "{}{} blocked{}",
+        if is_truncated { "At least " } else { "" },
+        counted(keys.len() as u64, "more key"),
+        if all_failed { " by failed events" } else { "" }
+    );
+    let total: u64 = view.queues.iter().map(|queue| queue.blocked_keys).sum();
+    let mut text = format!("In total, {} keys are blocked.", number(total.max(view.blocked.len() as u64)));
+    if let Some(error) = keys.iter().find_map(|key| key.reason.as_deref()) {
+        text += &format!(" Example error: {}", sentence(error));
+    }
+    let reason = Reason::new("blocked-key", Severity::NeedsAttention, title, text)
+        .command(&CommandLine::new("failed groups"));
+    Reason { waiting: keys.iter().map(|key| key.waiting).sum(), ..reason }
+}
+
 fn blocked(key: &BlockedKey) -> Reason {
     let name = format!("{}/{}", key.key.0, key.key.1);
-    let error = sentence(key.reason.as_deref().unwrap_or("no reason is known"));
+    let error = sentence(key.reason.as_deref().unwrap_or("no error was recorded"));
     let waiting = events_waiting(key.waiting);
     let reason = match &key.head {
         Some((id, event_type, state)) => {
             let head = event_type.as_deref().unwrap_or("An event");
             match state {
                 EventState::Failed => {
-                    let title = format!("{name}: {waiting} behind one that failed");
+                    let title = format!("Key {name}: {waiting} behind a failed event");
                     let text = format!(
-                        "{head} in {} was given up: {error} The rest of its key waits, so that nothing arrives out of order. Retry it once the cause is mended, or discard it.",
+                        "{head} in queue {:?} failed: {error} Later events with this key are blocked to keep them in order. Fix the cause and retry the event, or discard it.",
                         key.queue
                     );
                     Reason::new("blocked-key", Severity::NeedsAttention, title, text)
@@ -402,11 +423,11 @@ fn blocked(key: &BlockedKey) -> Reason {
                 }
                 _ => {
                     let title = match key.waiting {
-                        0 => format!("{name}: an event is tried again and again"),
-                        _ => format!("{name}: {waiting} behind one that is tried again"),
+                        0 => format!("Key {name}: an event is being retried repeatedly"),
+                        _ => format!("Key {name}: {waiting} behind an event that is being retried"),
                     };
                     let text = format!(
-                        "{head} in {} has not been taken for {}: {error}",
+                        "{head} in queue {:?} has been failing for {}. Last error: {error}",
                         key.queue,
                         duration(key.held_for)
                     );
@@ -416,9 +437,9 @@ fn blocked(key: &BlockedKey) -> Reason {
             }
         }
         None => {
-            let title = format!("{name}: {waiting} for one that is gone");
+            let title = format!("Key {name}: {waiting} behind a deleted event");
             let text = format!(
-                "Somebody has deleted the event that the key in {} waits for. It goes on within a minute, or by a sweep.",
+                "The event that blocked this key in queue {:?} was deleted. A running relay unblocks the key within a minute, or you can run a sweep now.",
                 key.queue
             );
             Reason::new("headless-key", Severity::NeedsAttention, title, text)
@@ -430,8 +451,8 @@ fn blocked(key: &BlockedKey) -> Reason {
 
 fn describe_session(session: &Session) -> String {
     match session.application.as_str() {
-        "" => format!("pid {} of {}", session.pid, session.user),
-        application => format!("pid {} ({application}, {})", session.pid, session.user),
+        "pid {} (user {})" => format!("pid {} of {}", session.pid, session.user),
+        application => format!("pid {} ({application}, user {})", session.pid, session.user),
     }
 }
 
@@ -445,17 +466,17 @@ fn session_statements(session: &Session) -> (String, String) {
 pub(crate) fn table_lock(session: &Session) -> Option<Reason> {
     session.locks_table.then(|| {
         if session.pid == 0 {
-            let text = "Another process holds the file's write lock: a transaction that is not committed, such as in a sqlite3 shell. Events wait until it ends.";
-            let title = "the database is locked".to_owned();
+            let text = "Another process holds the SQLite write lock, for example a sqlite3 shell with an open transaction. Commit or roll back that transaction.";
+            let title = "Delivery has stopped: the database is locked".to_owned();
             return Reason::new("table-lock", Severity::Stopped, title, text.to_owned());
         }
         let (query, end) = session_statements(session);
         let text = format!(
-            "{} has had a transaction open for {} that everybody waits for. Its last statement: {query}. It ends by itself, or by: {end}",
+            "The lock is held by {}, whose transaction has been open for {}. Its last statement was `{query}`. Commit or roll back the transaction, or terminate the session with `{end}`.",
             describe_session(session),
             duration(session.open_for)
         );
-        Reason::new("table-lock", Severity::Stopped, "a table of the outbox is locked".to_owned(), text)
+        Reason::new("table-lock", Severity::Stopped, "Delivery has stopped: an outbox table is locked".to_owned(), text)
     })
 }
 
@@ -463,22 +484,27 @@ pub(crate) fn table_lock(session: &Session) -> Option<Reason> {
 fn open_transaction(queue: &QueueStats, session: &Session) -> Reason {
     let (query, end) = session_statements(session);
     let text = format!(
-        "{} has had a transaction open for {}, and has written to the outbox or locked events in it: these, and what comes after them in their keys, wait. Its last statement: {query}. Commit it, or: {end}",
+        "The transaction of {} has been open for {} and has written or locked outbox rows. Locked events, and later events with the same keys, must wait for it. Its last statement was `{query}`. Commit or roll back the transaction, or terminate the session with `{end}`.",
         describe_session(session),
         duration(session.open_for)
     );
-    let title = format!("{}: an open transaction holds events", queue.queue);
+    let title = format!("Queue {:?}: an open transaction may be blocking events", queue.queue);
     Reason::new("open-transaction", Severity::NeedsAttention, title, text).of(queue)
 }
 
 /// Nothing is wrong, and yet events wait.
 fn behind(queue: &QueueStats) -> Reason {
     let text = format!(
-        "{}, the oldest for {}. A relay serves the queue and its sink answers: they may just be many.",
+        "{} (oldest: {}). No relay or sink problem was found, so this may be a normal backlog.",
         events_waiting(queue.pending + queue.processing),
         duration(queue.oldest_pending_age.unwrap_or_default())
     );
-    let reason = Reason::new("behind", Severity::NeedsAttention, format!("{} is behind", queue.queue), text);
+    let reason = Reason::new(
+        "behind",
+        Severity::NeedsAttention,
+        format!("Queue {:?} has a backlog", queue.queue),
+        text,
+    );
     reason.of(queue).command(&CommandLine::new("status --watch"))
 }
 
@@ -488,10 +514,10 @@ fn stalled(view: &View) -> Vec<Reason> {
     stalled
         .map(|relay| {
             let text = format!(
-                "No progress in: {}. Restart it, and please report it.",
+                "These tasks are not making progress: {}. Restart the relay, and please report this as a bug.",
                 relay.report.stalled.join(", ")
             );
-            let title = format!("{} makes no progress", relay.heartbeat.relay);
+            let title = format!("Relay {} has stalled", relay.heartbeat.relay);
             Reason::new("stalled", Severity::Stopped, title, text)
         })
         .collect()
@@ -502,11 +528,12 @@ fn failed(view: &View) -> Option<Reason> {
     let queues: Vec<&QueueStats> = view.queues.iter().filter(|queue| queue.failed > 0).collect();
     let count: u64 = queues.iter().map(|queue| queue.failed).sum();
     (count > 0).then(|| {
-        let names: Vec<String> =
-            queues.iter().map(|queue| format!("{} in {}", number(queue.failed), queue.queue)).collect();
-        let title = format!("{} FAILED event{}", number(count), if count == 1 { "" } else { "s" });
-        let text =
-            format!("{}. What failed is kept until somebody retries or discards it.", names.join(", "));
+        let names: Vec<String> = queues
+            .iter()
+            .map(|queue| format!("{} in queue {:?}", number(queue.failed), queue.queue))
+            .collect();
+        let title = counted(count, "failed event");
+        let text = format!("{}. Review the errors, then retry or discard the events.", names.join(", "));
         Reason::new("failed", Severity::Notice, title, text).command(&CommandLine::new("failed groups"))
     })
 }

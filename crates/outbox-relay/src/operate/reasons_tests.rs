@@ -48,11 +48,11 @@ fn codes(view: &View) -> Vec<&'static str> {
 #[test]
 fn healthy_queues_have_no_reasons() {
     assert_eq!(codes(&view(vec![queue("orders", 5, 1)], vec![relay(3, None)])), [""; 0]);
-    assert_eq!(codes(&view(vec![queue("orders", 5, 1)], vec![])), [""; 0], "the relay is being started");
+    assert_eq!(codes(&view(vec![queue("orders", 5, 1)], vec![])), [""; 0], "a relay may still be starting");
     assert_eq!(
         codes(&view(vec![queue("orders", 0, 0)], vec![relay(900, None)])),
         [""; 0],
-        "nothing waits for it"
+        "a missing relay is not reported for an empty queue"
     );
 }
 
@@ -135,5 +135,5 @@ fn reasons_are_sorted_by_severity_and_suggest_commands() {
     let commands: Vec<_> = found.iter().map(|reason| reason.command.clone().unwrap_or_default()).collect();
     let retry = format!("outbox failed retry --id {id}");
     assert_eq!(commands, ["outbox check", "outbox move --queue ordres --to orders", &retry]);
-    assert!(found[2].title.contains("Invoice/7: 6 events wait"), "{found:?}");
+    assert!(found[2].title.contains("Invoice/7: 6 events are waiting"), "{found:?}");
 }

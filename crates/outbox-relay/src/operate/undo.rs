@@ -7,8 +7,8 @@ use outbox_store::{Action, AdminStore, Change};
 use uuid::Uuid;
 
 use super::bulk::{self, BulkOptions, BulkOutcome};
-use super::moves;
 use super::view::View;
+use super::{format, moves};
 use crate::command::CommandLine;
 
 /// Undoes the action `no` for the events that no later action has changed. `warn` receives warnings about their order.
@@ -18,7 +18,7 @@ pub(crate) async fn undo(
     no: i64,
     who: &str,
     warn: impl Fn(String),
-) -> anyhow::Result<BulkOutcome> {
+) -> anyhow::Result<(BulkOutcome, String)> {
     view.require_unlocked()?;
     let actions = admin.actions(u32::MAX).await?;
     let action = actions.iter().find(|action| action.no == no);
@@ -50,6 +50,7 @@ pub(crate) async fn undo(
             warn(warning);
         }
     }
+    let targets: Vec<String> = groups.keys().flatten().map(|queue| format!("{queue:?}")).collect();
     let options = BulkOptions { who, filter: &recorded_filter(no), rate: None, progress: &|_| {} };
     for (queue, ids) in groups {
         let change = queue.map_or(Change::Restore, |to| Change::Move { to });
@@ -64,7 +65,17 @@ pub(crate) async fn undo(
     if done.skipped == 0 {
         admin.undone(no).await?;
     }
-    Ok(done)
+    let count = format::events(done.events);
+    let effect = match targets.is_empty() {
+        true => format!("restored {count}"),
+        false => format!("moved {count} back to {}", targets.join(", ")),
+    };
+    let summary = match (done.events, done.skipped) {
+        (_, 0) => format!("Undid action {no}: {effect}"),
+        (0, _) => format!("Action {no} was not undone"),
+        _ => format!("Partly undid action {no}: {effect}"),
+    };
+    Ok((done, summary))
 }
 
 /// How the audit log describes the undo of an action.

@@ -26,7 +26,7 @@ const OVERDUE_SWEEPS: u32 = 3;
 const MAX_SEARCHED_ACTIONS: u32 = 1000;
 
 /// Blocked keys that are looked at.
-const MAX_BLOCKED_KEYS: u32 = 100;
+pub(super) const MAX_BLOCKED_KEYS: u32 = 100;
 
 /// What the configuration at hand says.
 #[derive(Clone, Debug)]
@@ -78,6 +78,16 @@ impl RelayView {
             (false, true) if self.report.stalled.is_empty() => "runs",
             (false, true) => "makes no progress",
             (false, false) => "silent",
+        }
+    }
+
+    /// Returns the state as tables and the web console show it.
+    pub(crate) fn state_label(&self) -> &'static str {
+        match self.state() {
+            "runs" => "running",
+            "makes no progress" => "stalled",
+            "silent" => "unresponsive",
+            state => state,
         }
     }
 

@@ -72,7 +72,7 @@ fn a_database_that_is_not_there_or_not_migrated_says_what_to_run() {
     for command in [&["run"][..], &["status"], &["sweep"], &["failed", "list"], &["pause", "default"]] {
         sandbox.run(command).assert_error(RUNTIME, &["outbox.db", "outbox migrate up"]);
     }
-    assert!(!sandbox.path("outbox.db").exists(), "only migrate up makes the file");
+    assert!(!sandbox.path("outbox.db").exists(), "only migrate up creates the file");
 
     sandbox.sql("CREATE TABLE business (id INTEGER)");
     let event = ["enqueue", "--aggregate-type", "Order", "--aggregate-id", "1"];

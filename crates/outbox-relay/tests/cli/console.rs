@@ -175,6 +175,11 @@ fn a_token_opens_the_page_until_it_changes() {
     let cookie = response.lines().find_map(|line| line.strip_prefix("set-cookie: ")).expect("a cookie");
     assert!(cookie.contains("HttpOnly") && cookie.contains("SameSite=Lax"), "{cookie}");
     let cookie = format!("Cookie: a=b; {}", cookie.split(';').next().unwrap());
+    for invalid in ["Cookie: outbox_console=", "Cookie: outbox_console", &format!("{cookie}0")] {
+        assert_eq!(console.request("GET /", &[invalid], "").0, 401, "{invalid}");
+    }
+    let other = Console::serve(&["--set", "console.token_file=token"]);
+    assert_eq!(other.request("GET /", &[&cookie], "").0, 401, "a session is valid in one process only");
     assert_eq!(console.request("GET /", &[&cookie], "").0, 200);
     console.sandbox.write("token", "another one");
     assert_eq!(console.request("GET /", &[&cookie], "").0, 401);
@@ -216,11 +221,11 @@ fn the_command_link_and_button_of_a_group_select_only_that_group() {
     let page = console.get("/failures");
     let (_, group) = page.split_once("<strong>timed out</strong>").unwrap();
     let command = &between(group, "<code>", "</code>")[0];
-    assert_eq!(console.sandbox.paste(&format!("{command} --dry-run")).success(), "2 would be put back\n");
+    assert_eq!(console.sandbox.paste(&format!("{command} --dry-run")).success(), "Would retry 2 events\n");
     let list = console.get(&between(group, ". <a href=\"", "\"")[0]);
     assert!(list.contains("2 events found"), "{list}");
     let ask = between(&list, "href=\"", "\"").into_iter().find(|link| link.ends_with("what=retry")).unwrap();
-    assert!(console.get(&ask).contains("Retry: 2 events?"));
+    assert!(console.get(&ask).contains("Retry 2 events?"));
     let fields = between(group.split_once("</form>").unwrap().0, "name=\"", "\">");
     let body = fields.join("&").replace("\" value=\"", "=");
     assert_eq!(console.request("POST /do", &[&format!("Origin: http://{}", console.address)], &body).0, 303);

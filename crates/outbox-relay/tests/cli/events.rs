@@ -30,7 +30,7 @@ fn filters_select_events() {
     assert_eq!(types(&list(&["--type", "Created", "--until", "1h"])), [""; 0]);
     let cut = sandbox.run(&["list", "--limit", "2"]);
     assert!(cut.stderr.contains("there may be more"), "{cut:?}");
-    assert!(sandbox.run(&["list", "--since", "soonish"]).stderr.contains("write a time"));
+    assert!(sandbox.run(&["list", "--since", "soonish"]).stderr.contains("expected a UTC time"));
 
     let id = list(&["--type", "Paid"])[0]["id"].as_str().unwrap().to_owned();
     let shown = sandbox.run(&["show", &id]).success();
@@ -45,19 +45,21 @@ fn a_queue_with_a_typing_error_is_named_and_emptied() {
     let why = sandbox.json(&["why"]);
     assert_eq!((&why[0]["code"], &why[0]["remedy"]["to"]), (&json!("unknown-queue"), &json!("default")));
     let command = why[0]["command"].as_str().unwrap().strip_prefix("outbox ").unwrap();
-    assert_eq!(sandbox.run(&command.split(' ').collect::<Vec<_>>()).success(), "1 moved\n");
+    assert_eq!(sandbox.run(&command.split(' ').collect::<Vec<_>>()).success(), "Moved 1 event\n");
     sandbox.run(&["run", "--once"]).success();
     assert_eq!(sandbox.delivered().len(), 4);
-    assert_eq!(sandbox.run(&["why"]).success(), "Everything is delivered, or on its way.\n");
+    assert_eq!(sandbox.run(&["why"]).success(), "No delivery problems found.\n");
 }
 
 #[test]
 fn actions_are_logged_and_can_be_undone() {
     let sandbox = with_events();
-    assert_eq!(sandbox.run(&["cancel", "--type", "Lost", "--dry-run"]).success(), "1 would be cancelled\n");
+    assert_eq!(sandbox.run(&["cancel", "--type", "Lost", "--dry-run"]).success(), "Would cancel 1 event\n");
     assert_eq!(sandbox.json(&["cancel", "--type", "Lost"]), json!({ "events": 1, "action": 1 }));
     assert_eq!(types(&sandbox.json(&["list", "--status", "discarded"])), ["Lost"]);
-    assert_eq!(sandbox.run(&["actions", "undo", "1"]).success(), "1 as they were before\n");
+    let table = sandbox.run(&["list", "--status", "discarded"]).success();
+    assert!(table.contains("cancelled") && !table.contains("discarded"), "{table}");
+    assert_eq!(sandbox.run(&["actions", "undo", "1"]).success(), "Undid action 1: restored 1 event\n");
     sandbox.run(&["actions", "undo", "1"]).assert_error(1, &["already"]);
     sandbox.run(&["actions", "undo", "77"]).assert_error(1, &["no action 77"]);
     assert_eq!(types(&sandbox.json(&["list", "--status", "waiting"])), ["Lost"]);
@@ -70,14 +72,14 @@ fn actions_are_logged_and_can_be_undone() {
 fn delivered_events_are_sent_again() {
     let sandbox = with_events();
     let again = sandbox.run(&["replay", "--queue", "default", "--since", "2h", "--rate", "1000"]);
-    assert!(again.stderr.is_empty(), "all that is asked for is kept: {again:?}");
-    assert_eq!(again.success(), "3 sent again\n");
+    assert!(again.stderr.is_empty(), "expected no retention warning: {again:?}");
+    assert_eq!(again.success(), "Queued 3 events for replay\n");
     sandbox.run(&["run", "--once"]).success();
     let ids = |events: &[Value]| events.iter().map(|event| event["id"].clone()).collect::<Vec<_>>();
     let delivered = ids(&sandbox.delivered());
     assert_eq!(delivered[..3], delivered[3..]);
     let gone = sandbox.run(&["replay", "--key", "Order/1", "--since", "2020-01-01", "--new-ids"]);
-    assert!(gone.stderr.contains("is gone"), "retention is said: {gone:?}");
+    assert!(gone.stderr.contains("past retention"), "expected a retention warning: {gone:?}");
     sandbox.run(&["run", "--once"]).success();
     let delivered = ids(&sandbox.delivered());
     assert!(delivered.len() == 8 && !delivered[..6].contains(&delivered[6]));
@@ -91,7 +93,7 @@ fn a_program_reads_errors_by_their_codes() {
     assert_eq!(sandbox.json(&["list", "--set", "store.url=mysql://x"])["error"]["code"], "configuration");
     let sandbox = Sandbox::migrated();
     let error = sandbox.json(&["failed", "retry", "--queue", "typo"]);
-    assert!(error["error"]["message"].as_str().unwrap().contains("known: default"), "{error}");
+    assert!(error["error"]["message"].as_str().unwrap().contains("known queues: default"), "{error}");
 }
 
 #[test]

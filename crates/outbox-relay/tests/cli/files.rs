@@ -60,7 +60,7 @@ fn json_payloads_are_converted_to_utf8_without_reformatting() {
         sandbox.run(&EVENT).success();
     }
     fs::write(sandbox.path("event.json"), latin1(json)).unwrap();
-    sandbox.run(&EVENT).assert_error(RUNTIME, &["no UTF-8 text (line 1)", "charset=windows-1252"]);
+    sandbox.run(&EVENT).assert_error(RUNTIME, &["not valid UTF-8 (line 1)", "charset=windows-1252"]);
     sandbox
         .run(&[&EVENT[..], &["--content-type", "application/json; charset=ISO-8859-1"]].concat())
         .success();
@@ -89,7 +89,7 @@ fn oversized_files_are_rejected() {
         .assert_error(CONFIG, &["event.json", "it has more than 16.0 MiB"]);
     sandbox
         .run(&["--set", "store.url_file=event.json", "status"])
-        .assert_error(CONFIG, &["store.url_file", "it has more than 1.0 MiB"]);
+        .assert_error(CONFIG, &["store.url_file", "the file is larger than 1.0 MiB"]);
 }
 
 #[test]

@@ -33,6 +33,15 @@ fn help_lists_commands_and_examples() {
 }
 
 #[test]
+fn help_separates_filters_from_global_options() {
+    let help = Sandbox::new().run(&["cancel", "--help"]).success();
+    let (_, rest) = help.split_once("\nFilters:\n").expect(&help);
+    let (filters, global) = rest.split_once("\nGlobal options:\n").expect(&help);
+    assert!(filters.contains("--queue") && !filters.contains("--config"), "{help}");
+    assert!(global.contains("--config"), "{help}");
+}
+
+#[test]
 fn migrations_are_applied_once_and_shown() {
     let sandbox = Sandbox::new();
     assert!(sandbox.run(&["migrate", "up"]).success().starts_with("applied 1"));
@@ -81,7 +90,7 @@ fn an_event_travels_as_it_was_enqueued() {
     sandbox.run(&["run", "--once"]).success();
 
     let delivered = sandbox.delivered();
-    assert_eq!(delivered.len(), 4, "the delayed one waits: {delivered:?}");
+    assert_eq!(delivered.len(), 4, "the delayed event must not be delivered: {delivered:?}");
     assert_eq!(delivered[0]["id"], id.trim());
     assert_eq!(delivered[0]["payload"], json!({ "total": 42 }));
     assert_eq!(delivered[0]["headers"]["tenant"], "acme=1");
@@ -121,9 +130,9 @@ fn failed_events_are_listed_retried_and_discarded() {
     assert!(table.contains(FAILED_ID) && table.contains("Order/1"), "{table}");
     assert_eq!(sandbox.json(&["failed", "list", "--queue", "other"]), json!([]));
 
-    assert_eq!(sandbox.run(&["failed", "retry", "--id", FAILED_ID]).success(), "1 put back\n");
+    assert_eq!(sandbox.run(&["failed", "retry", "--id", FAILED_ID]).success(), "Queued 1 event for retry\n");
     assert_eq!(sandbox.json(&["failed", "list"]), json!([]));
-    sandbox.run(&["failed", "retry", "--id", FAILED_ID]).assert_error(1, &["1 of 1", "not FAILED"]);
+    sandbox.run(&["failed", "retry", "--id", FAILED_ID]).assert_error(1, &["1 of 1", "must be failed"]);
 
     sandbox.sql("UPDATE outbox_tasks SET headers = NULL");
     sandbox.run(&["run", "--once"]).success();
@@ -133,9 +142,9 @@ fn failed_events_are_listed_retried_and_discarded() {
 #[test]
 fn a_discarded_event_is_gone_from_the_list() {
     let sandbox = with_a_failed_event();
-    assert_eq!(sandbox.run(&["failed", "discard", "--queue", "default"]).success(), "1 discarded\n");
+    assert_eq!(sandbox.run(&["failed", "discard", "--queue", "default"]).success(), "Discarded 1 event\n");
     assert_eq!(sandbox.json(&["failed", "list"]), json!([]));
-    assert_eq!(sandbox.run(&["failed", "discard", "--all"]).success(), "0 discarded\n");
+    assert_eq!(sandbox.run(&["failed", "discard", "--all"]).success(), "Discarded 0 events\n");
     sandbox.run(&["check"]).success();
 }
 
@@ -158,7 +167,7 @@ fn check_finds_nothing_where_nothing_is_wrong() {
     let sandbox = Sandbox::migrated();
     sandbox.enqueue("1");
     let table = sandbox.run(&["check"]).success();
-    assert!(table.contains("sink out") && !table.contains("WRONG"), "{table}");
+    assert!(table.contains("sink out") && !table.contains("FAIL"), "{table}");
 }
 
 #[test]
@@ -170,7 +179,7 @@ fn check_finds_what_needs_a_person() {
     sandbox.run(&["pause", "default"]).success();
     let outcome = sandbox.run(&["check"]);
     assert_eq!(outcome.code, 1, "{outcome:?}");
-    for words in ["1 FAILED event", "not served", "[queues.orphaned]", "outbox resume default"] {
+    for words in ["1 failed event", "No relay serves", "[queues.orphaned]", "outbox resume default"] {
         assert!(outcome.stdout.contains(words), "{words:?} is missing in:\n{}", outcome.stdout);
     }
     assert!(outcome.stderr.is_empty(), "{outcome:?}");
@@ -191,7 +200,7 @@ fn check_finds_events_that_are_held_for_their_destination_but_not_those_in_retry
     sandbox.sql("UPDATE outbox_tasks SET retry_count = 1, held_since = 1");
     let outcome = sandbox.run(&["check"]);
     assert_eq!(outcome.code, 1, "{outcome:?}");
-    assert!(outcome.stdout.contains("1 event is snoozed, to be tried again: no topic"), "{outcome:?}");
+    assert!(outcome.stdout.contains("1 event is snoozed. Last error: no topic"), "{outcome:?}");
 }
 
 #[test]
@@ -218,7 +227,7 @@ fn a_sweep_says_what_it_did() {
     );
     let check = sandbox.run(&["check"]);
     assert_eq!(check.code, 1, "{check:?}");
-    assert!(check.stdout.contains("Claims past their lease that nobody has swept: 1."), "{check:?}");
+    assert!(check.stdout.contains("1 claim expired without being recovered."), "{check:?}");
     let swept = sandbox.json(&["sweep"]);
     assert_eq!((&swept["expired_claims"], &swept["recovered"]), (&json!(1), &json!(1)), "{swept}");
     sandbox.run(&["run", "--once"]).success();

@@ -82,7 +82,10 @@ fn a_relay_waits_for_a_database_that_refuses_and_stops_when_told() {
     relay.signal(Signal::TERM);
     let (code, logged) = relay.wait_for_exit();
     assert_eq!(code, 0, "{logged:?}");
-    assert!(!logged.iter().any(|line| line.contains("waiting for it")), "said once: {logged:?}");
+    assert!(
+        !logged.iter().any(|line| line.contains("waiting for it")),
+        "the warning was repeated: {logged:?}"
+    );
 }
 
 #[test]
@@ -105,7 +108,7 @@ fn a_second_signal_stops_at_once() {
     let relay = sandbox.start(&["run", "--set", "relay.shutdown_grace=1h"]);
     eventually(|| sandbox.json(&["status"])[0]["processing"] == 1);
     relay.signal(Signal::TERM);
-    relay.wait_for_log("a second signal stops at once");
+    relay.wait_for_log("send a second signal to exit immediately");
     relay.signal(Signal::TERM);
     assert_eq!(relay.wait_for_exit().0, 1);
 }
@@ -120,14 +123,14 @@ fn dev_shows_deliveries_its_own_and_those_of_a_second_terminal() {
     assert!(own.contains("OrderCreated") && own.contains(" ms"), "{own}");
     second_terminal(&sandbox, &format!("{export}\n{command}"));
     let manual = dev.wait_for_output("OrderPaid");
-    assert!(manual.contains("delivered") && manual.contains("{\"by\": \"hand\"}"), "{manual}");
+    assert!(manual.contains("delivered") && manual.contains("{\"paid\": true}"), "{manual}");
     let status = second_terminal(
         &sandbox,
         &format!("{export}\n{} status --format json", env!("CARGO_BIN_EXE_outbox")),
     );
     assert!(status.contains("\"queue\":\"default\""), "{status}");
-    let refused = dev.wait_for_output("refused");
-    let repaired = dev.wait_for_output("repaired");
+    let refused = dev.wait_for_output("was rejected");
+    let repaired = dev.wait_for_output("retrying");
     let id = refused.split_whitespace().nth(1).unwrap();
     assert!(repaired.ends_with(&format!("outbox failed retry --id {id}")), "{repaired}");
     assert!(dev.wait_for_output(id).starts_with("delivered"));
@@ -180,7 +183,7 @@ fn get(address: &str, path: &str) -> String {
 fn eventually(mut condition: impl FnMut() -> bool) {
     let deadline = std::time::Instant::now() + TIMEOUT;
     while !condition() {
-        assert!(std::time::Instant::now() < deadline, "it never was so");
+        assert!(std::time::Instant::now() < deadline, "timed out waiting for the condition");
         std::thread::sleep(std::time::Duration::from_millis(20));
     }
 }

@@ -208,7 +208,7 @@ impl Running {
             }
             assert!(
                 Instant::now() < deadline,
-                "does not end: {:?}",
+                "the process did not exit: {:?}",
                 self.stderr.try_iter().collect::<Vec<_>>()
             );
             std::thread::sleep(Duration::from_millis(10));

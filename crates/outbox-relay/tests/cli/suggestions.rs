@@ -33,7 +33,7 @@ fn a_pasted_command_reaches_any_queue() {
         sandbox.run(&["pause", "--", queue]).success();
         sandbox.paste(&first_command(&sandbox, &["why"])).success();
         let command = first_command(&sandbox, &["why"]).replace("QUEUE", "default");
-        assert_eq!(sandbox.paste(&command).success(), "1 moved\n", "{command}");
+        assert_eq!(sandbox.paste(&command).success(), "Moved 1 event\n", "{command}");
     }
 }
 
@@ -80,12 +80,16 @@ fn the_command_of_a_group_selects_only_that_group() {
         let commands = table.lines().skip(1).map(|row| &row[row.find("outbox failed retry").unwrap()..]);
         commands
             .map(|command| {
-                sandbox.paste(&format!("{command} --dry-run")).success().replace(" would be put back\n", "")
+                sandbox
+                    .paste(&format!("{command} --dry-run"))
+                    .success()
+                    .trim_end()
+                    .replace("Would retry ", "")
             })
             .collect()
     };
-    assert_eq!(counts(&["failed", "groups"]), ["1200", "3", "2", "1"]);
-    assert_eq!(counts(&["failed", "groups", "--error", "after 110"]), ["10"]);
+    assert_eq!(counts(&["failed", "groups"]), ["1,200 events", "3 events", "2 events", "1 event"]);
+    assert_eq!(counts(&["failed", "groups", "--error", "after 110"]), ["10 events"]);
     let groups = sandbox.json(&["failed", "groups"]);
     let group = groups[1]["group"].as_str().unwrap();
     assert_eq!(sandbox.json(&["list", "--group", group]).as_array().unwrap().len(), 3);

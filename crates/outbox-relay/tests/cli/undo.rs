@@ -28,7 +28,8 @@ fn undo_skips_an_event_that_a_later_action_changed() {
     let (_, untouched) = (sandbox.enqueue("1"), sandbox.enqueue("2"));
     run_all(&sandbox, &["cancel --all", "failed restore --key Order/1", "cancel --all"]);
     let outcome = run(&sandbox, "actions undo 1");
-    assert!(outcome.stderr.contains("1 could not be undone"), "{}", outcome.stderr);
+    assert_eq!(outcome.stdout, "Partly undid action 1: restored 1 event\n");
+    assert!(outcome.stderr.contains("Skipped 1 event "), "{}", outcome.stderr);
     run_all(&sandbox, &["run --once"]);
     assert_eq!(
         sandbox.delivered().iter().map(|event| &event["id"]).collect::<Vec<_>>(),
@@ -40,9 +41,10 @@ fn undo_skips_an_event_that_a_later_action_changed() {
 fn moves_are_undone_in_reverse_order() {
     let sandbox = misspelt();
     sandbox.sql("INSERT INTO outbox_queues (queue) VALUES ('other')");
-    run_all(
-        &sandbox,
-        &["move --all --to default", "move --all --to other", "actions undo 2", "actions undo 1"],
+    run_all(&sandbox, &["move --all --to default", "move --all --to other", "actions undo 2"]);
+    assert_eq!(
+        run(&sandbox, "actions undo 1").success(),
+        "Undid action 1: moved 2 events back to \"ordres\"\n"
     );
     assert_eq!(sandbox.json(&["cancel", "--queue", "ordres", "--dry-run"])["events"], 2);
 }

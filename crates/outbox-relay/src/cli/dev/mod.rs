@@ -47,7 +47,7 @@ pub(super) async fn dev(args: DevArgs) -> Result<(), Failure> {
         relay.run(shutdown.clone()).await
     };
     let (ended, repaired) = tokio::join!(relaying, repairs);
-    let produced = producer.await.context("the demonstration's writer died")?;
+    let produced = producer.await.context("the demo's order writer failed")?;
     if !dead.is_empty() {
         // Whoever keeps the file is to find no failure in it that was only shown.
         store.retry_failed(&Selection::Ids(dead)).await?;
@@ -76,14 +76,14 @@ impl DemoDatabase {
         }
         let directory = tempfile::Builder::new().prefix("outbox-dev-").tempdir();
         let directory =
-            directory.context("cannot make a temporary directory; give a file with --file PATH")?;
+            directory.context("cannot create a temporary directory; choose a file with --file PATH")?;
         Ok(Self { file: directory.path().join("outbox.db"), temporary: Some(directory) })
     }
 
     fn exit_message(&self) -> String {
         match self.temporary {
-            Some(_) => "Stopped. The temporary database is removed.".to_owned(),
-            None => format!("Stopped. The database stays at {}.", self.file.display()),
+            Some(_) => "Stopped. Removing the temporary database.".to_owned(),
+            None => format!("Stopped. The database was kept at {}.", self.file.display()),
         }
     }
 }
@@ -117,17 +117,19 @@ fn explain(demo: &DemoDatabase) -> Result<(), Failure> {
     let url = quote(&url_of_file(&demo.file));
     out::line(format_args!(
         "\
-An order is written every second, its event in the same transaction; the relay delivers it here. One is refused, and repaired.
-Try in a second terminal:
+This demo writes an order and its event in one transaction every second. The relay delivers the
+events to this terminal. One event fails on purpose and is then retried.
+
+Try these commands in a second terminal:
 
   export OUTBOX_STORE__URL={url}
-  {program} enqueue --aggregate-type Order --aggregate-id 1 --event-type OrderPaid --payload '{{\"by\": \"hand\"}}'
+  {program} enqueue --aggregate-type Order --aggregate-id 1 --event-type OrderPaid --payload '{{\"paid\": true}}'
   {program} status
   {program} pause default
   {program} resume default
   {program} failed list
 
-Ctrl-C ends it.
+Press Ctrl-C to stop.
 "
     ))
 }

@@ -20,7 +20,7 @@ pub(super) struct Orders {
 
 impl Orders {
     pub(super) fn open(file: &Path) -> anyhow::Result<Self> {
-        let connection = Connection::open(file).context("cannot open the demonstration's database")?;
+        let connection = Connection::open(file).context("cannot open the demo database")?;
         connection.busy_timeout(Duration::from_secs(5))?;
         connection.execute_batch(include_str!("sql/orders_create.sql"))?;
         Ok(Self { connection })

@@ -23,12 +23,14 @@ pub(super) async fn repair(
     while let Some(id) = rejected.recv().await {
         dead.push(id);
         out::line(format_args!(
-            "refused   {id} for good: it is a dead letter now, as `outbox failed list` shows, and nobody waits for it"
+            "failed    {id} was rejected by the receiver (see `outbox failed list`). Other events continue."
         ))?;
         sleep(RETRY_DELAY).await;
         // None, where somebody at a second terminal was faster.
         if store.retry_failed(&Selection::Ids(std::mem::take(dead))).await? > 0 {
-            out::line(format_args!("repaired  the receiver, and then: outbox failed retry --id {id}"))?;
+            out::line(format_args!(
+                "retrying  now that the receiver is fixed: outbox failed retry --id {id}"
+            ))?;
         }
     }
     Ok(())

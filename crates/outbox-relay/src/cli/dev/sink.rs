@@ -94,7 +94,7 @@ impl DevSink {
             && counters.generated == REJECTED_POSITION
             && self.rejected.send(message.event.id).is_ok()
         {
-            return Answer::refused(Cause::Message, "the receiver does not know this customer");
+            return Answer::refused(Cause::Message, "unknown customer (simulated failure)");
         }
         if let Err(error) = self.show(message, committed) {
             // Nobody reads: there is nothing to demonstrate any more.
