@@ -1,4 +1,4 @@
-//! `outbox actions`: what was done by hand, and how it is taken back.
+//! `outbox actions`: shows the audit log and undoes actions.
 
 use super::change::admin;
 use super::database;
@@ -9,7 +9,7 @@ use crate::operate::format::{events, number, timestamp};
 use crate::operate::view::{Configured, View};
 use crate::operate::{bulk, undo};
 
-/// `outbox actions`
+/// Runs `outbox actions`.
 pub(super) async fn list(settings: &ResolvedConfig, limit: u32, format: Format) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     let actions = admin(&*store)?.actions(limit).await?;
@@ -30,7 +30,7 @@ pub(super) async fn list(settings: &ResolvedConfig, limit: u32, format: Format) 
     }
 }
 
-/// `outbox actions undo`
+/// Runs `outbox actions undo`.
 pub(super) async fn undo(settings: &ResolvedConfig, no: i64) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     let view = View::of(&*store, Configured::of(settings)).await?;

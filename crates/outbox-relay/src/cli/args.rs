@@ -1,4 +1,4 @@
-//! The command line.
+//! Defines the command line. The doc comments on commands and arguments are their `--help` text.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! `outbox failed retry`, `discard` and `restore`, `outbox cancel`, `move` and `replay`: one way for all.
+//! Implements the commands that change events: retry, discard, restore, cancel, move and replay.
 
 use std::io::{self, BufRead, IsTerminal};
 use std::pin::pin;
@@ -22,10 +22,10 @@ use crate::operate::moves;
 use crate::operate::reasons::table_lock;
 use crate::operate::view::{Configured, View};
 
-/// More are asked about on a terminal.
+/// On a terminal, changing more events than this requires confirmation.
 const CONFIRMATION_THRESHOLD: usize = 100;
 
-/// Does it, unless nobody is meant or somebody says no.
+/// Selects the events, asks for confirmation if necessary, applies the change and prints the result.
 pub(super) async fn change(
     settings: &ResolvedConfig,
     kind: Change,
@@ -92,7 +92,7 @@ pub(super) async fn change(
     }
 }
 
-/// What is printed of what was done.
+/// The result of a change, as `--format json` prints it.
 #[derive(Serialize)]
 struct ChangeSummary<'a> {
     events: u64,
@@ -109,10 +109,10 @@ fn is_zero(count: &u64) -> bool {
     *count == 0
 }
 
-/// Time between two looks whether a locked table is what a command waits for.
+/// How often a slow command checks whether it is waiting for a table lock.
 const LOCK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Waits for an answer, but not for somebody who has locked the table.
+/// Runs a query, but fails with a description of the blocking session if an outbox table is locked.
 pub(super) async fn unless_locked<T>(
     admin: &dyn AdminStore,
     result: impl Future<Output = Result<T, Failure>>,
@@ -128,12 +128,12 @@ pub(super) async fn unless_locked<T>(
     }
 }
 
-/// The store's work for operators.
+/// Returns the store's administration interface.
 pub(super) fn admin(store: &dyn Store) -> Result<&dyn AdminStore, Failure> {
     store.operate().ok_or_else(|| anyhow!("this store does not support operator commands").into())
 }
 
-/// A queue that is not there is a typing error.
+/// Rejects a queue that is neither configured nor in the database, because the name is probably a typo.
 pub(super) async fn require_known_queue(
     store: &dyn Store,
     settings: &ResolvedConfig,
@@ -176,7 +176,7 @@ fn print_summary(format: Format, result: &ChangeSummary<'_>, summary: &str) -> R
     Ok(())
 }
 
-/// An event that was named and could not be changed is an error, so that a typing error is seen.
+/// Returns an error message if an event given with `--id` was not changed, so that a typo is noticed.
 fn missing(kind: &Change, filter: &EventFilter, count: u64) -> Option<String> {
     let named = filter.ids.len() as u64;
     if count >= named {
@@ -196,7 +196,7 @@ fn missing(kind: &Change, filter: &EventFilter, count: u64) -> Option<String> {
     ))
 }
 
-/// Says what cannot be sent again because it is not kept.
+/// Warns if a replay covers delivered events that have already been deleted.
 fn warn_about_retention(settings: &ResolvedConfig, kind: &Change, filter: &EventFilter) {
     if !matches!(kind, Change::Replay | Change::Copy) || !filter.ids.is_empty() {
         return;
@@ -224,7 +224,7 @@ fn warn_about_retention(settings: &ResolvedConfig, kind: &Change, filter: &Event
     }
 }
 
-/// A count of a page that may be cut.
+/// Prints a note that a list was truncated. `all` is the total, if it is known.
 pub(super) fn note_truncated(shown: usize, all: Option<u64>) {
     match all {
         Some(all) => {

@@ -1,3 +1,5 @@
+//! `outbox check`: checks the configuration, database, queues and sinks.
+
 use std::time::Duration;
 
 use outbox_sinks::Sink;
@@ -13,22 +15,22 @@ use crate::config::ResolvedConfig;
 use crate::operate::format::{counted, number};
 use crate::operate::reasons::{Reason, Severity};
 
-/// How long a sink may take to say that it is there.
+/// Time limit for checking one sink or destination.
 const SINK_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// One thing that was looked at.
+/// The result of one check.
 #[derive(Debug, Serialize)]
 struct Finding {
-    /// What was looked at.
+    /// The component that was checked.
     what: String,
-    /// It is as it must be.
+    /// Whether the check passed.
     ok: bool,
-    /// What was found, and what to do.
+    /// The result, including the fix if the check failed.
     detail: String,
-    /// How much it matters, where it is wrong.
+    /// Set only if the check failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     severity: Option<Severity>,
-    /// What mends it, or says more.
+    /// A command that fixes the problem or shows more detail.
     #[serde(skip_serializing_if = "Option::is_none")]
     command: Option<String>,
 }
@@ -55,7 +57,7 @@ impl Finding {
     }
 }
 
-/// `outbox check`
+/// Runs `outbox check`.
 pub(super) async fn check(settings: &ResolvedConfig, format: Format) -> Result<(), Failure> {
     let mut findings = vec![configuration(settings)];
     findings.extend(database(settings).await);
@@ -99,13 +101,13 @@ async fn database(settings: &ResolvedConfig) -> Vec<Finding> {
         true => queues(&*store, settings).await,
         false => (Vec::new(), false),
     };
-    // That would wait for the lock.
+    // Inspecting the schema would block on a locked table.
     if !is_locked {
         match store.flaws().await {
             Ok(problems) => {
                 findings.extend(problems.into_iter().map(|problem| Finding::failed("schema", problem)))
             }
-            // It has been said already.
+            // The schema problem has already been reported.
             Err(_) if !is_current => {}
             Err(error) => findings.push(Finding::failed("schema", error.to_string())),
         }
@@ -128,7 +130,7 @@ async fn schema(store: &dyn Store) -> Finding {
     }
 }
 
-/// What is to be said of the queues, one line each where nothing is wrong; and whether their tables are locked.
+/// Returns one finding per healthy queue and one per problem, and whether the tables are locked.
 async fn queues(store: &dyn Store, settings: &ResolvedConfig) -> (Vec<Finding>, bool) {
     let (view, reasons) = match why::diagnose(store, settings).await {
         Ok(found) => found,
@@ -172,7 +174,7 @@ async fn sinks(settings: &ResolvedConfig) -> Vec<Finding> {
     findings
 }
 
-/// The destinations of queues that send everything to one; where a template leads shows with each event.
+/// Checks the fixed destinations of a sink's queues. Templates are skipped, because they depend on the event.
 async fn destinations(name: &str, sink: &dyn Sink, settings: &ResolvedConfig) -> Vec<Finding> {
     let mut findings = Vec::new();
     for queue in settings.queues.iter().filter(|queue| queue.sink == name) {

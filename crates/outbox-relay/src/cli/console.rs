@@ -1,4 +1,4 @@
-//! `outbox console`: the page for operators, without a relay.
+//! `outbox console`: serves the web console without running a relay.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::console::{self, Console};
 use crate::http;
 use crate::operate::view::Configured;
 
-/// `outbox console`
+/// Runs `outbox console`.
 pub(super) async fn console(
     settings: &ResolvedConfig,
     config: &ConsoleConfig,
@@ -32,7 +32,7 @@ pub(super) async fn console(
     Ok(console::serve(listener, console, shutdown).await?)
 }
 
-/// Binds its address, and puts it together.
+/// Binds the console's address and creates its shared state.
 pub(super) async fn listen_at(
     settings: &ResolvedConfig,
     console: ConsoleSettings,

@@ -1,4 +1,4 @@
-//! From settings to a store.
+//! Opens the configured store and verifies its schema version.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -9,38 +9,39 @@ use outbox_store::{Address, ReadAgain, SchemaState, Store, StoreError};
 use super::failure::one_line;
 use crate::config::{ConfigError, ResolvedConfig, ResolvedStore, secrets};
 
-/// Said wherever a command needs a queue and none is configured. The keys can be pasted into a file as they are.
+/// The error for a configuration without queues. Its settings can be pasted into the file unchanged.
 pub(super) const NO_QUEUE: &str = r#"no queue is configured. To get started, add the lines `queues.default.sink = "out"` and `sinks.out.type = "stdout"` to outbox.toml"#;
 
-/// Makes the store, for a relay that waits for its server: a file is opened, a server is not asked yet.
+/// Creates the store without contacting the server, so that the relay can wait for it. A SQLite file is
+/// opened immediately.
 pub(super) async fn open_lazily(settings: &ResolvedConfig) -> anyhow::Result<Arc<dyn Store>> {
     Ok(store(settings, false).await?)
 }
 
-/// Opens the database as it is, and sees that it answers.
+/// Opens an existing database and checks that it responds.
 pub(super) async fn open(settings: &ResolvedConfig) -> anyhow::Result<Arc<dyn Store>> {
     connect(settings, false).await.with_context(|| format!("cannot use {}", settings.store.url))
 }
 
-/// As [`open`]; a file that is missing is created.
+/// Opens the database like [`open`], but creates a missing SQLite file.
 pub(super) async fn create(settings: &ResolvedConfig) -> anyhow::Result<Arc<dyn Store>> {
     connect(settings, true).await.with_context(|| format!("cannot use {}", settings.store.url))
 }
 
-/// As [`open`] and [`create`], for who has named the database already.
+/// Opens and pings the database. Unlike [`open`], it does not add the URL to errors.
 pub(super) async fn connect(settings: &ResolvedConfig, create: bool) -> Result<Arc<dyn Store>, StoreError> {
     let store = store(settings, create).await?;
     store.ping().await?;
     Ok(store)
 }
 
-/// Looks at the files that the URL names, if it does.
+/// Checks any files that the URL refers to, such as TLS certificates.
 pub(super) fn check_files(store: &ResolvedStore) -> Result<(), ConfigError> {
     let checked = store.database.check_files(store.url.expose());
     checked.map_err(|error| ConfigError::from(format!("store: {}", one_line(&error.into()))))
 }
 
-/// Opens the database and makes sure that its schema is what this binary needs.
+/// Opens the database and checks that its schema version is compatible with this binary.
 pub(super) async fn migrated(settings: &ResolvedConfig) -> anyhow::Result<Arc<dyn Store>> {
     let store = open(settings).await?;
     let state = store.schema_state().await.with_context(|| format!("cannot use {}", settings.store.url))?;
@@ -48,7 +49,7 @@ pub(super) async fn migrated(settings: &ResolvedConfig) -> anyhow::Result<Arc<dy
     Ok(store)
 }
 
-/// What to do about a schema that is not what this binary needs.
+/// Returns an error with the required fix unless the schema is up to date.
 pub(super) fn require_current(state: &SchemaState) -> anyhow::Result<()> {
     match *state {
         SchemaState::Current { .. } => Ok(()),
@@ -68,7 +69,7 @@ pub(super) fn require_current(state: &SchemaState) -> anyhow::Result<()> {
     }
 }
 
-/// A database that this binary must not touch.
+/// Returns the error for a database whose schema is too new for this binary.
 pub(super) fn newer(applied: i64, known: i64) -> anyhow::Error {
     anyhow!(
         "the database is at migration {applied}, but this binary supports only up to {known}: use the newer outbox version that migrated it"

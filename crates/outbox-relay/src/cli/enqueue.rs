@@ -1,3 +1,5 @@
+//! `outbox enqueue`: inserts one event.
+
 use std::borrow::Cow;
 use std::fs::File;
 
@@ -12,10 +14,10 @@ use super::out;
 use crate::config::{ResolvedConfig, ResolvedStore};
 use crate::text::{self, Unmarked};
 
-/// Most bytes that are read: UTF-16 takes two for what is one in the payload.
+/// Maximum input size. It allows for UTF-16, which has two bytes per ASCII character and a byte-order mark.
 const MAX_INPUT_BYTES: usize = 2 * MAX_PAYLOAD_BYTES + 2;
 
-/// `outbox enqueue`
+/// Runs `outbox enqueue`.
 pub(super) async fn enqueue(settings: &ResolvedConfig, args: EnqueueArgs) -> Result<(), Failure> {
     if !settings.queues.is_empty() && !settings.queues.iter().any(|queue| queue.policy.name == args.queue) {
         out::note(format_args!(
@@ -72,7 +74,7 @@ fn event(args: EnqueueArgs) -> anyhow::Result<NewEvent> {
     })
 }
 
-/// The text of JSON. It is sent as UTF-8 whatever it was saved as, so a media type that names another encoding no longer does.
+/// Decodes a JSON payload. It is always sent as UTF-8, so any other charset is removed from `content_type`.
 fn json(bytes: Vec<u8>, content_type: &mut Option<String>) -> anyhow::Result<String> {
     let declared = content_type.as_deref().and_then(charset).filter(|encoding| *encoding != UTF_8);
     let text = text::decode(bytes).or_else(|Unmarked { bytes, line }| {
@@ -91,7 +93,7 @@ fn json(bytes: Vec<u8>, content_type: &mut Option<String>) -> anyhow::Result<Str
     Ok(text)
 }
 
-/// The encoding that a media type names.
+/// Returns the encoding in a media type's `charset` parameter.
 fn charset(content_type: &str) -> Option<&'static Encoding> {
     let named = content_type.split(';').find(|parameter| is_charset(parameter))?;
     Encoding::for_label(named.split_once('=')?.1.trim().trim_matches('"').as_bytes())

@@ -1,4 +1,4 @@
-//! `outbox list` and `outbox show`.
+//! `outbox list` and `outbox show`: search for events and show their details.
 
 use anyhow::anyhow;
 use outbox_store::{EventState, Payload, StoredEvent};
@@ -17,7 +17,7 @@ use crate::operate::format::{counted, number, timestamp};
 use crate::operate::groups;
 use crate::operate::view::{Configured, SEARCH_WINDOW, View};
 
-/// `outbox list`
+/// Runs `outbox list`.
 pub(super) async fn list(settings: &ResolvedConfig, args: ListArgs) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     let filter = args.events.filter(args.states);
@@ -68,7 +68,7 @@ fn row(event: &StoredEvent) -> [String; 8] {
     ]
 }
 
-/// `outbox show`
+/// Runs `outbox show`.
 pub(super) async fn show(settings: &ResolvedConfig, args: ShowArgs) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     let view = View::of(&*store, Configured::of(settings)).await?;

@@ -1,3 +1,5 @@
+//! `outbox failed`: lists, groups, retries, discards and restores dead letters.
+
 use outbox_store::{Change, EventFilter, FailedEvent, Selection};
 
 use super::args::FailedCommand;
@@ -11,7 +13,7 @@ use crate::config::ResolvedConfig;
 use crate::operate::format::{number, timestamp};
 use crate::operate::groups::{self, Group};
 
-/// `outbox failed …`
+/// Runs `outbox failed`.
 pub(super) async fn failed(settings: &ResolvedConfig, command: FailedCommand) -> Result<(), Failure> {
     match command {
         FailedCommand::List { queue, limit, format } => list(settings, queue, limit, format).await,
@@ -69,7 +71,7 @@ fn row(event: &FailedEvent) -> [String; 8] {
     ]
 }
 
-/// `outbox failed groups`
+/// Runs `outbox failed groups`.
 async fn groups(settings: &ResolvedConfig, events: &FilterArgs, format: Format) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     let filter = events.filter(Vec::new());

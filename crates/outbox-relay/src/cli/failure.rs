@@ -7,20 +7,20 @@ use outbox_store::StoreError;
 use crate::command::context;
 use crate::config::ConfigError;
 
-/// Exit code of a wrong configuration: EX_CONFIG of sysexits.
+/// Exit code for an invalid configuration (`EX_CONFIG` in `sysexits.h`).
 pub(super) const EXIT_CONFIG: u8 = 78;
-/// Exit code of everything else that went wrong while running; wrong usage is clap's 2.
+/// Exit code for any other failure. For usage errors, clap exits with 2.
 pub(super) const EXIT_RUNTIME: u8 = 1;
 
-/// Why a command did not do what it was asked for.
+/// The reason a command failed, which determines its exit code.
 pub(super) enum Failure {
-    /// The configuration cannot be used.
+    /// The configuration is invalid.
     Config(ConfigError),
-    /// Anything else.
+    /// An error occurred while the command was running.
     Runtime(anyhow::Error),
-    /// What is wrong has been printed as the command's own answer.
+    /// The command has already described the failure in its output.
     Reported,
-    /// Nobody reads what is printed any more: `outbox status | head -1`.
+    /// Standard output was closed, as in `outbox status | head -1`.
     BrokenPipe,
 }
 
@@ -51,7 +51,7 @@ impl From<StoreError> for Failure {
     }
 }
 
-/// An error and its causes in one line. A cause whose text is part of its effect's is not repeated.
+/// Formats an error and its causes as one line, omitting causes that an outer error already quotes.
 pub(super) fn one_line(error: &anyhow::Error) -> String {
     let mut line = String::new();
     for cause in error.chain() {

@@ -1,3 +1,5 @@
+//! `outbox migrate`: applies, inspects or prints the schema migrations.
+
 use anyhow::anyhow;
 use outbox_store::SchemaState;
 
@@ -8,7 +10,7 @@ use super::{database, signals};
 use crate::command::CommandLine;
 use crate::config::ResolvedConfig;
 
-/// `outbox migrate …`
+/// Runs `outbox migrate`.
 pub(super) async fn migrate(settings: &ResolvedConfig, command: MigrateCommand) -> Result<(), Failure> {
     match command {
         MigrateCommand::Up => up(settings).await,

@@ -1,4 +1,4 @@
-//! The commands of the binary `outbox`.
+//! The `outbox` command line: parses the arguments, runs a command and reports errors.
 
 mod actions;
 mod args;
@@ -36,7 +36,7 @@ use args::{ActionsCommand, Cli, Command};
 use failure::{EXIT_CONFIG, EXIT_RUNTIME, Failure, one_line};
 use out::Format;
 
-/// Parses the command line, does what it says, and says how it ended.
+/// Parses the command line, runs the command and returns its exit code.
 #[must_use]
 pub fn main() -> ExitCode {
     outbox_sinks::install_crypto_provider();
@@ -58,14 +58,14 @@ pub fn main() -> ExitCode {
     }
 }
 
-/// The error for programs that read the answer. Its codes stay the same from version to version.
+/// Prints the error for `--format json`. The error codes are stable across releases.
 fn print_json_error(failure: &Failure) {
     let (code, message) = match failure {
         Failure::Config(error) => ("configuration", error.problems.join("; ")),
         Failure::Runtime(error) => (code(error), one_line(error)),
         Failure::Reported | Failure::BrokenPipe => return,
     };
-    // Who does not read it has the exit code.
+    // If the write fails, the exit code still reports the failure.
     let _ = out::json(&serde_json::json!({ "error": { "code": code, "message": message } }));
 }
 
@@ -79,7 +79,7 @@ fn code(error: &anyhow::Error) -> &'static str {
     }
 }
 
-/// Commands that end at once say what they have to say themselves.
+/// Returns the default log level. Commands other than `run` print their results, so they log only problems.
 fn level(command: &Command) -> LevelFilter {
     match command {
         Command::Run(_) => LevelFilter::INFO,
@@ -104,7 +104,7 @@ fn report(log: LogFormat, failure: &Failure) -> ExitCode {
 }
 
 async fn execute(cli: Cli) -> Result<(), Failure> {
-    // `dev` has a configuration of its own: it must not touch what an outbox.toml in this directory names.
+    // `dev` ignores the configuration, so that the demo cannot touch a real database named in outbox.toml.
     if let Command::Dev(args) = cli.command {
         return dev::dev(args).await;
     }
@@ -155,7 +155,7 @@ async fn execute(cli: Cli) -> Result<(), Failure> {
     }
 }
 
-/// The environment; a variable that is not UTF-8 is none of ours.
+/// Returns the environment variables, skipping any that are not valid UTF-8.
 fn environment() -> impl Iterator<Item = (String, String)> {
     std::env::vars_os().filter_map(|(key, value)| Some((key.into_string().ok()?, value.into_string().ok()?)))
 }

@@ -1,5 +1,5 @@
-//! The one writer of what a command prints. Data goes to standard output, everything said about it to standard error.
-//! Control characters are always escaped.
+//! Prints command output. Results go to standard output, and notes and prompts go to standard error. Control
+//! characters are always escaped.
 
 use std::fmt::Display;
 use std::io::{self, Write};
@@ -8,12 +8,12 @@ use super::failure::Failure;
 use crate::operate::format::number;
 use crate::terminal::{escape, escape_json, escape_multiline};
 
-/// How a list is printed.
+/// The output format of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum Format {
-    /// Columns for people.
+    /// Human-readable text
     Table,
-    /// One JSON document.
+    /// One JSON document
     Json,
 }
 
@@ -37,29 +37,29 @@ fn write(text: impl Display) -> Result<(), Failure> {
     write!(out, "{text}").and_then(|()| out.flush()).map_err(Failure::from_write)
 }
 
-/// One line about what is going on. Nobody can be told when this fails.
+/// Prints one line to standard error. Write errors are ignored, because there is nowhere to report them.
 pub(super) fn note(text: impl Display) {
     let _ = writeln!(io::stderr().lock(), "{}", escape(&text.to_string()));
 }
 
-/// A question, to be answered in its line.
+/// Prints a prompt without a trailing newline.
 pub(super) fn ask(text: impl Display) {
     let mut err = io::stderr().lock();
     let _ = write!(err, "{}", escape(&text.to_string())).and_then(|()| err.flush());
 }
 
-/// How far it has come, in a line that the next one overwrites.
+/// Prints a progress line that overwrites the previous one.
 pub(super) fn progress(done: u64, all: u64) {
     let end = if done >= all { "\n" } else { "" };
     let _ = write!(io::stderr().lock(), "\r{} of {}{end}", number(done), number(all));
 }
 
-/// A JSON document, one line.
+/// Prints a value as one line of JSON.
 pub(super) fn json(value: &impl serde::Serialize) -> Result<(), Failure> {
     line(escape_json(&serde_json::to_string(value).map_err(anyhow::Error::from)?))
 }
 
-/// Rows under their headings, each column as wide as its longest cell.
+/// Prints a table in which each column is as wide as its longest cell.
 pub(super) fn table<const N: usize>(headings: [&str; N], rows: &[[String; N]]) -> Result<(), Failure> {
     let mut widths = headings.map(|heading| heading.chars().count());
     for row in rows {

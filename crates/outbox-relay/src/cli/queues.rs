@@ -1,3 +1,5 @@
+//! `outbox status`, `pause`, `resume` and `forget`: the commands that work on whole queues.
+
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
@@ -14,10 +16,10 @@ use crate::operate::bulk;
 use crate::operate::format::{duration, number};
 use crate::operate::view::{Configured, View};
 
-/// Time between two looks of `--watch`.
+/// The refresh interval of `--watch`.
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 
-/// `outbox status`
+/// Runs `outbox status`.
 pub(super) async fn status(settings: &ResolvedConfig, format: Format, watch: bool) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     loop {
@@ -63,7 +65,7 @@ async fn show(
     }
 }
 
-/// What relays say of a queue.
+/// A queue's delivery status, aggregated from relay heartbeats.
 struct DeliveryStatus {
     delivered: u64,
     /// Delivered in the last whole minute.
@@ -119,7 +121,7 @@ fn row(view: &View, stats: &QueueStats) -> [String; 11] {
     ]
 }
 
-/// `outbox pause` and `outbox resume`
+/// Runs `outbox pause` and `outbox resume`.
 pub(super) async fn set_paused(settings: &ResolvedConfig, queue: &str, paused: bool) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     require_known_queue(&*store, settings, Some(queue)).await?;
@@ -131,7 +133,7 @@ pub(super) async fn set_paused(settings: &ResolvedConfig, queue: &str, paused: b
     out::single_line(format_args!("{queue} {what}d"))
 }
 
-/// `outbox forget`
+/// Runs `outbox forget`.
 pub(super) async fn forget(settings: &ResolvedConfig, queue: &str) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     require_known_queue(&*store, settings, Some(queue)).await?;

@@ -1,4 +1,4 @@
-//! `outbox relays`: who is delivering.
+//! `outbox relays`: lists the relays and the status of their sinks.
 
 use serde_json::json;
 
@@ -10,7 +10,7 @@ use crate::config::ResolvedConfig;
 use crate::operate::format::{duration, number, timestamp};
 use crate::operate::view::{RelayView, View};
 
-/// `outbox relays`
+/// Runs `outbox relays`.
 pub(super) async fn relays(settings: &ResolvedConfig, format: Format) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     let relays = View::relays(admin(&*store)?).await?;

@@ -1,3 +1,5 @@
+//! `outbox run`: starts the relay, its health and metrics server, and the optional web console.
+
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,14 +20,15 @@ use crate::health::Health;
 use crate::settings::EnvelopeFormat;
 use crate::{Drained, Relay, console, http, metrics};
 
-/// Waits for a database that does not answer.
+/// The backoff between attempts to reach the database at startup.
 const CONNECT_BACKOFF: ExponentialBackoff =
     ExponentialBackoff { first: Duration::from_millis(200), longest: Duration::from_secs(5) };
 
-/// Tries after which a drain gives up: it runs from a timer, and the next one would wait beside it.
+/// Connection attempts before `run --once` gives up. It typically runs from a timer, so waiting forever would
+/// let processes pile up.
 const MAX_DRAIN_CONNECT_ATTEMPTS: u32 = 5;
 
-/// `outbox run`
+/// Runs `outbox run`.
 pub(super) async fn run(
     settings: ResolvedConfig,
     console: Option<ConsoleSettings>,
@@ -75,14 +78,14 @@ pub(super) async fn run(
     finish(ended?)
 }
 
-/// Probes and metrics from here on, also while the database is waited for. A server that breaks stops the relay.
+/// Starts serving health checks and metrics. If the server fails, the relay shuts down.
 fn serve(
     listener: TcpListener,
     health: Arc<Health>,
     shutdown: &CancellationToken,
 ) -> anyhow::Result<tokio::task::JoinHandle<anyhow::Result<()>>> {
     let recorder = http::install_recorder()?;
-    // Said from here on, also while the database is waited for.
+    // Export these now, so that they are visible while the relay waits for the database.
     metrics::describe();
     metrics::store_up(false);
     let shutdown = shutdown.clone();
@@ -107,9 +110,10 @@ async fn deliver(relay: Relay, shutdown: &CancellationToken, once: bool) -> anyh
     relay.run(shutdown.clone()).await.map(|()| Drained::default())
 }
 
-/// Until the database answers and its schema is right; false when it was the shutdown that came first. Only a server
-/// is waited for, in a drain for a few tries: a file that cannot be opened now will not be opened later, and a login that is
-/// refused now will not be taken later.
+/// Waits for the database and verifies its schema. Returns false if shutdown is requested first.
+///
+/// Only an unreachable server is retried, and only a few times with `--once`. An authentication failure or a
+/// file that cannot be opened fails immediately, because waiting would not fix it.
 async fn wait_for_database(
     settings: &ResolvedConfig,
     store: &Arc<dyn Store>,
@@ -138,7 +142,7 @@ async fn wait_for_database(
             }
             Err(StoreError::Unavailable(error)) if attempts_left > 1 && !error.is::<Refused>() => {
                 (attempts, attempts_left) = (attempts + 1, attempts_left - 1);
-                // A drain that gives up says so once, at its end.
+                // With `--once`, only the final error is reported.
                 if !has_warned && !once {
                     tracing::warn!(store = %url, %error, "database is unavailable; waiting for it");
                     has_warned = true;

@@ -1,4 +1,4 @@
-//! The flags by which events are meant, and by which something is done to them.
+//! Defines the filter and confirmation options that several commands share.
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgGroup, Args};
@@ -11,12 +11,12 @@ use crate::operate::{filter, groups};
 
 pub(super) const FILTER_HEADING: &str = "Filters";
 
-/// As it is pasted.
+/// Parses an event id, ignoring surrounding whitespace from copy and paste.
 pub(super) fn id(text: &str) -> Result<Uuid, uuid::Error> {
     text.trim().parse()
 }
 
-/// Which events: those that fit all flags.
+/// Options that select events. An event must match all of them.
 #[derive(Clone, Debug, Default, Args)]
 pub(super) struct FilterArgs {
     /// Match this event id (repeatable)

@@ -1,4 +1,4 @@
-//! `outbox completions` and `outbox man`: the command line, for shells and readers.
+//! `outbox completions` and `outbox man`: generate shell completions and the manual page.
 
 use std::io::{self, Write};
 
@@ -8,14 +8,14 @@ use clap_complete::Shell;
 use super::args::Cli;
 use super::failure::Failure;
 
-/// `outbox completions`
+/// Runs `outbox completions`.
 pub(super) fn completions(shell: Shell) -> Result<(), Failure> {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut Cli::command(), "outbox", &mut script);
     io::stdout().lock().write_all(&script).map_err(Failure::from_write)
 }
 
-/// `outbox man`: one page with every command.
+/// Prints a single manual page that covers every command.
 pub(super) fn man() -> Result<(), Failure> {
     let mut page = Vec::new();
     let mut command = Cli::command().disable_help_subcommand(true);
@@ -25,7 +25,7 @@ pub(super) fn man() -> Result<(), Failure> {
     io::stdout().lock().write_all(&page).map_err(Failure::from_write)
 }
 
-/// Each command with its flags, as `--help` prints them.
+/// Appends the `--help` text of every subcommand.
 fn commands(command: &clap::Command, page: &mut Vec<u8>) -> io::Result<()> {
     writeln!(page, ".SH \"COMMAND REFERENCE\"")?;
     each(command, page)
@@ -38,7 +38,7 @@ fn each(command: &clap::Command, page: &mut Vec<u8>) -> io::Result<()> {
         let help = inner.clone().render_long_help().to_string();
         for line in help.lines() {
             let line = line.replace('\\', "\\\\").replace('-', "\\-");
-            // A dot or a quote at a line's beginning is an instruction.
+            // `\&` stops roff from treating a leading dot or quote as a request.
             writeln!(page, "\\&{line}")?;
         }
         writeln!(page, ".fi")?;

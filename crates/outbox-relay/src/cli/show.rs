@@ -1,8 +1,10 @@
+//! `outbox config show`: prints the effective settings and their sources.
+
 use super::failure::Failure;
 use super::out::{self, Format};
 use crate::config::load::LoadedConfig;
 
-/// `outbox config show`
+/// Runs `outbox config show`.
 pub(super) fn config(loaded: &LoadedConfig, format: Format) -> Result<(), Failure> {
     let entries = loaded.entries();
     match format {

@@ -1,17 +1,18 @@
-//! SIGTERM, SIGINT and SIGHUP: the first asks to stop, the second does not ask.
+//! Handles SIGTERM, SIGINT and SIGHUP. The first signal starts a graceful shutdown, and a second forces an
+//! exit.
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 use super::failure::{EXIT_RUNTIME, Failure};
 
-/// A token that the first signal cancels. The second ends the process at once; what was in flight is then left to
-/// its lease.
+/// Returns a token that the first signal cancels. A second signal exits immediately, and any in-flight events
+/// are recovered when their lease expires.
 pub(super) fn shutdown() -> Result<CancellationToken, Failure> {
     let token = CancellationToken::new();
     let terminate = signal(SignalKind::terminate()).map_err(anyhow::Error::from)?;
     let interrupt = signal(SignalKind::interrupt()).map_err(anyhow::Error::from)?;
-    // Who started it with `nohup` wants it to go on without a terminal.
+    // Under `nohup`, SIGHUP must stay ignored so that the process outlives its terminal.
     let hangup = match is_hangup_ignored() {
         true => None,
         false => Some(signal(SignalKind::hangup()).map_err(anyhow::Error::from)?),
@@ -26,7 +27,7 @@ struct Signals {
     hangup: Option<Signal>,
 }
 
-/// Only Linux tells; elsewhere it is not ignored.
+/// Returns whether the process ignores SIGHUP. This reads `/proc`, so it is always false outside Linux.
 fn is_hangup_ignored() -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));

@@ -1,3 +1,5 @@
+//! `outbox sweep`: recovers expired claims and applies retention once.
+
 use outbox_sweeper::{Sweeper, SweeperSettings};
 
 use super::database;
@@ -7,7 +9,7 @@ use crate::command::CommandLine;
 use crate::config::ResolvedConfig;
 use crate::operate::format::number;
 
-/// `outbox sweep`
+/// Runs `outbox sweep`.
 pub(super) async fn sweep(settings: &ResolvedConfig, format: Format) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     let queues: Vec<_> = settings.queues.iter().map(|queue| queue.policy.clone()).collect();

@@ -1,4 +1,4 @@
-//! `outbox why`: what keeps events from going out.
+//! `outbox why`: explains why events are not being delivered.
 
 use anyhow::anyhow;
 use outbox_store::StoreError;
@@ -13,7 +13,7 @@ use crate::operate::explain::EventDetails;
 use crate::operate::reasons::{Reason, Severity, reasons};
 use crate::operate::view::{Configured, View};
 
-/// `outbox why`
+/// Runs `outbox why`.
 pub(super) async fn why(
     settings: &ResolvedConfig,
     what: Option<String>,
@@ -64,7 +64,7 @@ fn print(title: &str, text: &str, command: Option<&str>) -> Result<(), Failure> 
     command.map_or(Ok(()), |command| out::single_line(format_args!("  $ {command}")))
 }
 
-/// What `outbox check` tells of the database's rows.
+/// Loads a snapshot and diagnoses it, for `outbox check`.
 pub(super) async fn diagnose(
     store: &dyn outbox_store::Store,
     settings: &ResolvedConfig,

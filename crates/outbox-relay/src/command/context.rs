@@ -1,4 +1,5 @@
-//! The `--config` and `--set` options of this process. Suggested commands repeat them to reach the same database.
+//! The `--config` and `--set` options of this process. Suggested commands repeat them to reach the same
+//! database.
 
 use std::path::Path;
 
@@ -19,14 +20,15 @@ pub(crate) fn init(config: Option<&Path>, sets: &[String]) {
 
 /// Returns a `--set` assignment with its secrets masked, or `None` if it applies only to this process.
 ///
-/// An assignment with a secret is not dropped, because the command would then fall back to another database or sink.
+/// An assignment with a secret is not dropped, because the command would then fall back to another database
+/// or sink.
 fn repeated(assignment: &str) -> Option<String> {
     let (key, value) = assignment.split_once('=')?;
     let value = match key.trim().split('.').collect::<Vec<_>>()[..] {
         ["console" | "http" | "relay", ..] => return None,
         // Headers and client properties can hold credentials under any name.
         ["sinks", _, _, _, ..] => HIDDEN.to_owned(),
-        // So can any part of a webhook's URL.
+        // Any part of a webhook's URL can hold credentials too.
         ["sinks", _, "url"] if value.to_ascii_lowercase().starts_with("http") => {
             format!("https://hidden.invalid/{HIDDEN}")
         }

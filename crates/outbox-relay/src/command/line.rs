@@ -15,7 +15,8 @@ pub(super) static GLOBAL_OPTIONS: OnceLock<Vec<OsString>> = OnceLock::new();
 pub(super) const ENCODED_FLAG: &str = "--percent-encoded";
 const ENCODED_BYTES: &AsciiSet = &CONTROLS.add(b'%').add(b' ').add(b'`');
 
-/// A suggested command. `Display` quotes its arguments, and repeats the `--config` and `--set` of this process.
+/// A suggested command. `Display` quotes its arguments, and repeats the `--config` and `--set` of this
+/// process.
 #[derive(Clone, Debug)]
 pub(crate) struct CommandLine {
     subcommand: Vec<OsString>,
@@ -68,12 +69,13 @@ impl CommandLine {
         self
     }
 
-    /// The options alone, as the audit log records them.
+    /// Returns only the options, in the form that the audit log stores.
     pub(crate) fn recorded(&self) -> String {
         render(&[], &self.options)
     }
 
-    /// Adds options from the audit log. They are parsed and quoted again, because the stored text may not be safe to paste.
+    /// Adds options from the audit log. They are parsed and quoted again, because the stored text may not be
+    /// safe to paste.
     pub(crate) fn with_recorded(mut self, recorded: &str) -> Self {
         let words = decode_arguments(shell::split(recorded).into_iter().map(OsString::from));
         let mut words = words.into_iter().skip_while(|word| word == ENCODED_FLAG);
@@ -113,7 +115,8 @@ fn looks_like_flag(word: &OsStr) -> bool {
     word.as_bytes().starts_with(b"-")
 }
 
-/// Whether text survives being displayed and copied. Browsers collapse runs of spaces, and messages delimit commands with backticks.
+/// Returns whether text survives being displayed and copied. Browsers collapse runs of spaces, and messages
+/// delimit commands with backticks.
 pub(crate) fn is_copyable(text: &str) -> bool {
     !text.contains("  ") && text.chars().all(|c| c != '`' && (matches!(c, ' '..='~') || c.is_alphanumeric()))
 }

@@ -1,7 +1,7 @@
 //! Builds every `outbox` command that is suggested to an operator, so that it is safe to paste into a shell.
 //!
-//! Shells have no common syntax for control characters. A command that needs one has its arguments percent-encoded instead,
-//! and carries the flag `--percent-encoded`.
+//! Shells have no common syntax for control characters. A command that needs one has its arguments
+//! percent-encoded instead, and carries the flag `--percent-encoded`.
 
 pub(crate) mod context;
 mod line;

@@ -1,3 +1,5 @@
+//! Tests that suggested commands pass their arguments unchanged through real shells.
+
 use std::ffi::OsString;
 use std::process::Command;
 
@@ -69,7 +71,7 @@ struct Parsed {
     _encoded: bool,
 }
 
-/// Every fragment, and random combinations of them. Set `OUTBOX_TEST_SEED` for other combinations.
+/// Returns every fragment, and random combinations of them. Set `OUTBOX_TEST_SEED` for other combinations.
 fn values() -> Vec<String> {
     let seed = std::env::var("OUTBOX_TEST_SEED").map_or(1, |seed| seed.parse().unwrap());
     let mut random = StdRng::seed_from_u64(seed);

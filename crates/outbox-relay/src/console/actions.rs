@@ -1,4 +1,7 @@
-//! What a button does. A question first where many are meant, and again where they are not as many as the page said.
+//! Handles the buttons that change events and queues.
+//!
+//! Bulk changes need confirmation. If the number of matching events changes in the meantime, the operator has
+//! to confirm again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +25,7 @@ use crate::operate::bulk::{self, BulkOptions, BulkOutcome};
 use crate::operate::format::{events, number, proposed_action};
 use crate::operate::{moves, undo};
 
-/// A page is not kept waiting for longer: the rest is done meanwhile.
+/// How long a request waits for its action. After that, the action continues in the background.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 type Params = BTreeMap<String, String>;
@@ -31,12 +34,12 @@ fn bad_request(title: &str, text: &str) -> PageError {
     PageError::Request(StatusCode::BAD_REQUEST, Banner::new("warn", title, text))
 }
 
-/// What somebody wants to do, and to which events.
+/// A requested change and the events that it applies to.
 struct ActionRequest {
     change: Change,
     fields: Fields,
     filter: EventFilter,
-    /// How many the page said.
+    /// The number of events that the operator confirmed.
     expected: Option<usize>,
 }
 
@@ -57,7 +60,7 @@ impl ActionRequest {
             return Err(bad_request("Set at least one filter.", "Nothing was changed."));
         }
         let mut filter = fields.filter()?;
-        // What comes while a question stands is not meant.
+        // Exclude events that arrive while the operator is reading the confirmation page.
         if filter.until.is_none() && filter.ids.is_empty() {
             let now = time::OffsetDateTime::now_utc();
             filter.until = Some(now.replace_nanosecond(0).unwrap_or(now) + time::Duration::SECOND);
@@ -66,7 +69,7 @@ impl ActionRequest {
         Ok(Self { change, fields, filter, expected })
     }
 
-    /// The selected events in their order, and a warning if they would arrive out of order.
+    /// Returns the selected events in `seq` order, and a warning if they would arrive out of order.
     async fn events(&self, console: &Console) -> Result<(Vec<Uuid>, Option<String>), PageError> {
         let admin = console.admin()?;
         let ids = bulk::select(admin, &self.change, &self.filter, self.fields.group()).await?;
@@ -78,7 +81,7 @@ impl ActionRequest {
         Ok((ids, warning))
     }
 
-    /// Whether so many may be changed without a question.
+    /// Returns whether `count` events may be changed without further confirmation.
     fn is_confirmed(&self, count: usize) -> bool {
         match self.expected {
             Some(expected) => count == expected,
@@ -93,7 +96,7 @@ impl ActionRequest {
     }
 }
 
-/// The question, with how many are meant.
+/// Shows the confirmation page with the number of matching events.
 pub(super) async fn ask(State(console): State<Arc<Console>>, Query(params): Query<Params>) -> PageResult {
     console.unlocked_view().await?;
     let error_page = |error| console.error_page(error);
@@ -153,7 +156,7 @@ pub(super) fn effect(change: &Change) -> &'static str {
     }
 }
 
-/// Does it.
+/// Verifies the CSRF token and performs the submitted action.
 pub(super) async fn act(State(console): State<Arc<Console>>, Form(params): Form<Params>) -> PageResult {
     if !console.settings.actions {
         let text = "Set console.actions = true to allow changes.";
@@ -217,7 +220,8 @@ async fn change(console: &Arc<Console>, params: &Params) -> Result<Response, Pag
     .await
 }
 
-/// Goes on when the page does not wait for it any longer, or its reader has left.
+/// Runs an action in its own task, so that it finishes even if the request times out or the client
+/// disconnects.
 async fn in_background(
     work: impl Future<Output = anyhow::Result<BulkOutcome>> + Send + 'static,
 ) -> Result<Response, PageError> {

@@ -1,4 +1,4 @@
-//! Who may see the page, and that a change comes from it.
+//! Token authentication, CSRF protection and security headers for the web console.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -15,17 +15,17 @@ use crate::config::console::{ConsoleSettings, is_own_name};
 
 const COOKIE_NAME: &str = "outbox_console";
 
-/// Only what comes from here is loaded, sent or framed.
+/// Restricts resources and form targets to the console's own origin, and forbids framing.
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; img-src 'self'; \
                       form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
-/// Drawn at the start, and never told.
+/// Decides whether a request is authenticated and comes from the console's own pages.
 pub(super) struct Auth {
     /// The HMAC key for session cookies and CSRF tokens. It is random, so both are valid only in this process.
     secret: [u8; 32],
     token_file: Option<PathBuf>,
     hosts: Vec<String>,
-    /// Who guesses a token waits, one after the other.
+    /// Serializes the delay after a wrong token, so that concurrent failures are delayed one at a time.
     failure_lock: Mutex<()>,
 }
 
@@ -48,7 +48,7 @@ impl Auth {
         mac.finalize().into_bytes().iter().map(|byte| format!("{byte:02x}")).collect()
     }
 
-    /// Stands in each form: who has it has read a page.
+    /// Returns the CSRF token that every form which changes data must include.
     pub(super) fn csrf_token(&self) -> String {
         self.sign("page", "")
     }
@@ -57,7 +57,7 @@ impl Auth {
         constant_time_eq(token, &self.csrf_token())
     }
 
-    /// A page that another site has led the browser to by a name of its own is not shown to it.
+    /// Prevents DNS rebinding: a console without a token accepts only loopback names in the `Host` header.
     pub(super) fn is_known_host(&self, headers: &HeaderMap) -> bool {
         let host = header_text(headers, &header::HOST);
         let name =
@@ -65,7 +65,7 @@ impl Auth {
         self.token_file.is_some() || is_own_name(name)
     }
 
-    /// A change must come from a page of this very address, or of the proxy's.
+    /// Returns whether the request's origin is the console itself or one of `console.hosts`.
     pub(super) fn is_same_origin(&self, headers: &HeaderMap) -> bool {
         let (origin, host) = (header_text(headers, &header::ORIGIN), header_text(headers, &header::HOST));
         let site = headers.get("sec-fetch-site").and_then(|value| value.to_str().ok());
@@ -80,14 +80,14 @@ impl Auth {
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
 
-    /// The token that the file has now.
+    /// Reads the token file on every call, so that the token can be rotated without a restart.
     pub(super) fn token(&self) -> Option<String> {
         let file = self.token_file.as_ref()?;
         let token = std::fs::read_to_string(file).unwrap_or_default();
         Some(token.trim().to_owned())
     }
 
-    /// A cookie's value: good until the token changes, or the process ends.
+    /// Returns the session cookie's value, which is valid until the token changes or the process exits.
     fn session(&self, token: &str) -> String {
         self.sign("session", token)
     }
@@ -116,7 +116,7 @@ impl Auth {
     }
 }
 
-/// What every answer says to the browser.
+/// Adds the security headers to every response.
 pub(super) async fn headers(mut response: Response) -> Response {
     let headers = response.headers_mut();
     let mut set = |name: &'static str, value: &'static str| {

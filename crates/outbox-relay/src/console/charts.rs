@@ -1,10 +1,10 @@
-//! Small charts, as SVG: one step a minute.
+//! Renders small step charts as inline SVG.
 
 use std::fmt::Write as _;
 
 use crate::operate::format::number;
 
-/// The area under values from a base line, `sign` 1 for up and -1 for down.
+/// Returns the SVG path of the area between the values and a baseline. `sign` is 1 for up and -1 for down.
 fn steps(values: &[f64], top: f64, base: f64, sign: f64, height: f64) -> String {
     let mut path = format!("M0 {base}");
     let mut last = None;
@@ -27,7 +27,7 @@ fn floats(values: &[u64]) -> Vec<f64> {
     values.iter().map(|value| *value as f64).collect()
 }
 
-/// What came in above a line, what went out below.
+/// Renders enqueued events above the axis and delivered events below it.
 pub(super) fn throughput(into: &[u64], out: &[u64]) -> String {
     let (above, below) = (floats(into), floats(out));
     let top = above.iter().fold(8.0_f64, |top, value| top.max(*value)) * 1.25;
@@ -41,7 +41,7 @@ pub(super) fn throughput(into: &[u64], out: &[u64]) -> String {
     )
 }
 
-/// A line of values; `label` and `class` are words of ours, never a user's.
+/// Renders a sparkline. `label` and `class` are not escaped, so they must never contain user input.
 pub(super) fn spark(values: &[u64], floor: f64, label: &'static str, class: &'static str) -> String {
     let values = floats(values);
     let top = values.iter().fold(floor, |top, value| top.max(*value));

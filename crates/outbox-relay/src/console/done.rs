@@ -1,4 +1,4 @@
-//! What was done by hand, and how it is taken back.
+//! The result page of an operator action, with its Undo button.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use super::state::Console;
 use crate::command::CommandLine;
 use crate::operate::format::completed_action;
 
-/// Actions among which one is looked for that was just done.
+/// Number of recent audit log entries that are searched for the action.
 const MAX_SEARCHED_ACTIONS: u32 = 200;
 
 pub(super) async fn page(State(console): State<Arc<Console>>, Path(no): Path<i64>) -> PageResult {
@@ -39,18 +39,18 @@ pub(super) async fn page(State(console): State<Arc<Console>>, Path(no): Path<i64
     Ok(console.page("message.html", "", &CommandLine::new("actions"), &banner, failed, values))
 }
 
-/// The page of all that was done.
+/// Redirects to the audit log.
 pub(super) fn redirect_to_audit_log() -> Response {
     Redirect::to("/relays#a").into_response()
 }
 
-/// The fields by which an action is taken back, where it can be.
+/// Returns the form fields that undo an action, or `None` if it cannot be undone.
 pub(super) fn undo_fields(action: &Action) -> Option<Vec<(&'static str, String)>> {
     let can_undo = ["discard", "cancel", "move"].contains(&action.what.as_str()) && action.events > 0;
     can_undo.then(|| vec![("what", "undo".to_owned()), ("action", action.no.to_string())])
 }
 
-/// The command that did it.
+/// Reconstructs the command line of an audit log entry.
 pub(super) fn past_command(action: &Action) -> CommandLine {
     let command = CommandLine::for_action(&action.what);
     match (action.what.as_str(), action.filter.strip_prefix("undo ")) {

@@ -1,4 +1,4 @@
-//! One event's whole story.
+//! The event page: one event's state, history, payload and the other events with its key.
 
 use std::sync::Arc;
 
@@ -53,7 +53,7 @@ struct Button {
     label: &'static str,
     command: CommandLine,
     fields: Vec<(&'static str, String)>,
-    /// Asks first.
+    /// The URL of the confirmation page, if the action needs one.
     ask: Option<String>,
 }
 
@@ -114,7 +114,7 @@ fn history_entries(found: &EventDetails) -> Vec<HistoryEntry> {
     history
 }
 
-/// One event of the key.
+/// An entry in the list of events with the same key.
 #[derive(Serialize)]
 struct Link {
     here: bool,
@@ -184,7 +184,7 @@ fn facts(found: &EventDetails) -> Vec<(&'static str, String)> {
     facts
 }
 
-/// A JSON object of strings, or what stands there instead.
+/// Parses the headers into name-value pairs. Returns the raw text if it is not a JSON object.
 fn headers(text: Option<&str>) -> Vec<(String, String)> {
     let Some(text) = text else { return Vec::new() };
     match serde_json::from_str(text) {

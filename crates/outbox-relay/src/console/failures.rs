@@ -1,4 +1,4 @@
-//! Failed events by what went wrong, and what is done to a group of them.
+//! The Failed page: dead letters grouped by error, with buttons to retry or discard each group.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -18,10 +18,10 @@ use crate::command::CommandLine;
 use crate::operate::format::{events, events_waiting, number};
 use crate::operate::groups::{self, Group};
 
-/// Events of a group that are shown.
+/// Maximum number of events shown per group.
 const MAX_EVENTS_PER_GROUP: usize = 10;
 
-/// Groups that are shown.
+/// Maximum number of groups shown.
 const MAX_GROUPS: usize = 100;
 
 pub(super) async fn page(
@@ -39,7 +39,7 @@ pub(super) async fn page(
     let behind: HashMap<uuid::Uuid, u64> =
         view.blocked.iter().filter_map(|key| Some((key.head.as_ref()?.0, key.waiting))).collect();
     let holds = |group: &Group| group.events.iter().filter_map(|event| behind.get(&event.id)).sum::<u64>();
-    // Who holds others up comes first.
+    // Show the groups that block other events first.
     groups.sort_by_key(|group| holds(group) == 0);
     let count: u64 = groups.iter().map(|group| group.count).sum();
     let holding = groups.iter().filter(|group| holds(group) > 0).count();
@@ -71,7 +71,7 @@ fn banner(count: u64, holding: usize, is_complete: bool, is_all: bool) -> Banner
     Banner::new("warn", title, text)
 }
 
-/// Something that can be done to a group.
+/// A button for a group, with its confirmation form.
 #[derive(Serialize)]
 struct GroupAction {
     label: String,
@@ -110,7 +110,7 @@ struct GroupRow {
 
 impl GroupRow {
     fn of(group: &Group, search: &EventFilter, holds: u64, now: OffsetDateTime, open: bool) -> Self {
-        // What fails from now on is nobody's choice.
+        // Exclude events that fail after the page is rendered, because the operator has not seen them.
         let mut search = search.clone();
         search.until.get_or_insert(now.replace_nanosecond(0).unwrap_or(now) + time::Duration::SECOND);
         let (these, filter) = (these(group.count), group.filter(&search));

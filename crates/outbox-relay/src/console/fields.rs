@@ -1,4 +1,4 @@
-//! What a form or an address says of events.
+//! Converts between event filters and the fields of forms and query strings.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use super::render::{Banner, PageError};
 use crate::operate::filter;
 use crate::operate::format::{capitalized, sentence, timestamp};
 
-/// A search as its form has it.
+/// The unparsed fields of the search form.
 #[derive(Clone, Debug, Default, Serialize)]
 pub(super) struct Fields {
     pub(super) id: String,
@@ -26,17 +26,18 @@ pub(super) struct Fields {
 }
 
 impl Fields {
-    /// As somebody has typed them.
+    /// Reads fields that a user typed, trimming surrounding whitespace.
     pub(super) fn from_user_input(params: BTreeMap<String, String>) -> Self {
         let trimmed = |(name, value): (String, String)| match name.as_str() {
-            // One that was chosen.
+            // The queue comes from a drop-down list, so any whitespace is part of its name.
             "queue" => (name, value),
             _ => (name, value.trim().to_owned()),
         };
         Self::from_hidden_inputs(params.into_iter().map(trimmed).collect())
     }
 
-    /// As a page has written them. Browsers send each line's end as two characters.
+    /// Reads fields that a page generated, without trimming. Browsers submit line breaks as CRLF, which is
+    /// converted back to LF.
     pub(super) fn from_hidden_inputs(mut params: BTreeMap<String, String>) -> Self {
         let mut take = |name: &str| params.remove(name).unwrap_or_default().replace("\r\n", "\n");
         Self {
@@ -52,7 +53,7 @@ impl Fields {
         }
     }
 
-    /// Of a filter, as the form would send it.
+    /// Converts a filter to form fields.
     pub(super) fn from_filter(filter: &EventFilter, group: Option<&str>) -> Self {
         let text = |value: &Option<String>| value.clone().unwrap_or_default();
         Self {
@@ -72,12 +73,12 @@ impl Fields {
         }
     }
 
-    /// The error group that the search is limited to.
+    /// Returns the error group that the search is limited to.
     pub(super) fn group(&self) -> Option<&str> {
         Some(self.group.as_str()).filter(|group| !group.is_empty())
     }
 
-    /// The events that are meant.
+    /// Parses the fields into a filter.
     pub(super) fn filter(&self) -> Result<EventFilter, PageError> {
         let wrong = |name: &str, value: &str, why: &str| {
             let banner = Banner::new(
@@ -112,7 +113,7 @@ impl Fields {
         Ok(found)
     }
 
-    /// Those that are set, for an address or for hidden fields.
+    /// Returns the non-empty fields, for a query string or hidden inputs.
     pub(super) fn non_empty(&self) -> Vec<(&'static str, String)> {
         let all = [
             ("id", &self.id),
@@ -131,7 +132,7 @@ impl Fields {
             .collect()
     }
 
-    /// A page with these fields in its address.
+    /// Returns the URL of `page` with these fields and `more` as its query string.
     pub(super) fn url(&self, page: &str, more: &[(&'static str, String)]) -> String {
         url(page, &[&self.non_empty()[..], more].concat())
     }

@@ -1,4 +1,4 @@
-//! The first page: is everything delivered? If not, why, and what mends it.
+//! The overview page: current problems, their fixes and the status of each queue.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,7 +36,7 @@ pub(super) async fn page(State(console): State<Arc<Console>>) -> PageResult {
     Ok(console.page("home.html", "now", &CommandLine::new("why"), &banner, failed, values))
 }
 
-/// A queue that is there from the start and that nobody has used says nothing.
+/// Returns false for queues that the overview hides, such as an unused `default` queue.
 fn is_used(view: &View, queue: &QueueStats) -> bool {
     queue.pending + queue.processing + queue.failed > 0
         || queue.paused
@@ -69,7 +69,7 @@ fn banner(view: &View, active: &[Reason], queues: &[QueueRow]) -> Banner {
             format!("Delivered {} in the last hour. {waits}", events(out)),
         );
     }
-    // One that waits for two reasons waits once.
+    // Problems in one queue can hold up the same events, so take the maximum per queue instead of the sum.
     let mut waits: BTreeMap<&Option<String>, u64> = BTreeMap::new();
     for reason in active {
         let maximum = waits.entry(&reason.queue).or_default();
@@ -99,7 +99,7 @@ fn banner(view: &View, active: &[Reason], queues: &[QueueRow]) -> Banner {
     )
 }
 
-/// A reason with its button.
+/// A problem as the template shows it, with an optional button that fixes it.
 #[derive(Serialize)]
 struct ReasonRow<'r> {
     icon: &'static str,
@@ -147,7 +147,7 @@ impl<'r> ReasonRow<'r> {
     }
 }
 
-/// A line of the table.
+/// A row of the queue table.
 #[derive(Serialize)]
 struct QueueRow {
     name: String,
@@ -182,7 +182,7 @@ impl QueueRow {
                 ages[index] = seen.3.max(ages[index]);
             }
         }
-        // What came in has gone out, failed, or made the queue longer.
+        // Relays do not count enqueued events, so derive them: delivered + failed + growth of the backlog.
         for index in 0..MINUTES {
             let before = if index == 0 { waiting[0] } else { waiting[index - 1] };
             into[index] = (out[index] + failed[index] + waiting[index]).saturating_sub(before);
@@ -226,7 +226,7 @@ impl QueueRow {
                 age_class,
             )),
             fails: Value::from_safe_string(spark(&failed, 5.0, "Failures in the last hour", "bad")),
-            // The minute that goes on is not full yet.
+            // Use the previous minute, because the current one is incomplete.
             per_in: into[MINUTES - 2],
             per_out: out[MINUTES - 2],
             waiting: stats.pending + stats.processing,
@@ -237,7 +237,7 @@ impl QueueRow {
     }
 }
 
-/// For pages that need nothing else of it.
+/// Returns the number of dead letters, for the badge in the navigation bar.
 pub(super) async fn failed_count(console: &Console) -> Result<u64, Response> {
     let view = console.unlocked_view().await?;
     Ok(view.queues.iter().map(|queue| queue.failed).sum())

@@ -1,11 +1,11 @@
-//! A payload for people: JSON with its lines broken and its parts marked, nothing changed.
+//! Pretty-prints and highlights JSON payloads as HTML, without changing their values or key order.
 
 use std::fmt::Write as _;
 
-/// Characters that are shown of a payload.
+/// Payloads are truncated to this size for display.
 pub(super) const MAX_DISPLAY_BYTES: usize = 64 * 1024;
 
-/// Text as HTML.
+/// Appends text with HTML special characters escaped.
 pub(super) fn push_escaped(text: &str, into: &mut String) {
     for c in text.chars() {
         match c {
@@ -19,7 +19,8 @@ pub(super) fn push_escaped(text: &str, into: &mut String) {
     }
 }
 
-/// Valid JSON, each member on its line: names in `b`, texts in `i`, other values in `u`.
+/// Formats valid JSON with one member per line. Wraps keys in `<b>`, strings in `<i>` and other values in
+/// `<u>`.
 pub(super) fn highlight(json: &str) -> String {
     let mut html = String::with_capacity(json.len() * 2);
     let (mut depth, mut rest) = (0_usize, json.trim());
@@ -30,7 +31,7 @@ pub(super) fn highlight(json: &str) -> String {
                 html.push(c);
                 let inner = rest[1..].trim_start();
                 match inner.starts_with(['}', ']']) {
-                    // Nothing is in it.
+                    // Keep an empty object or array on one line.
                     true => {
                         html.push_str(&inner[..1]);
                         rest = &inner[1..];
@@ -82,7 +83,7 @@ fn line(html: &mut String, depth: usize) {
     html.extend(std::iter::repeat_n("  ", depth));
 }
 
-/// Length of the string that the text begins with, quotes included.
+/// Returns the length of the JSON string at the start of `text`, including its quotes.
 fn string_length(text: &str) -> usize {
     let mut is_escaped = false;
     for (at, c) in text.char_indices().skip(1) {
@@ -130,7 +131,7 @@ mod tests {
         }
     }
 
-    /// Without its marks it is the same JSON, whatever it is.
+    /// Removing the markup must give back the original value, for any JSON input.
     #[test]
     fn highlighting_preserves_the_value() {
         let mut random = StdRng::seed_from_u64(20);

@@ -13,7 +13,7 @@ use super::auth::header_text;
 use super::render;
 use super::state::Console;
 
-/// Lets those in who may come.
+/// Rejects unknown hosts, unauthenticated requests and cross-origin POST requests.
 pub(super) async fn require_access(
     State(console): State<Arc<Console>>,
     request: Request,
@@ -44,14 +44,14 @@ pub(super) async fn require_access(
     next.run(request).await
 }
 
-/// `next` is the page that was asked for.
+/// Renders the sign-in form. `next` is the page to open after signing in.
 fn login_page(console: &Console, status: StatusCode, next: &str) -> Response {
     let page =
         console.pages.render("login.html", context! { wrong => status == StatusCode::FORBIDDEN, next });
     (status, render::html(page)).into_response()
 }
 
-/// Takes a token, and gives a cookie for it.
+/// Verifies the submitted token and sets the session cookie.
 pub(super) async fn submit(
     State(console): State<Arc<Console>>,
     headers: HeaderMap,
@@ -59,7 +59,7 @@ pub(super) async fn submit(
 ) -> Response {
     let given = fields.get("token").map(|token| token.trim()).unwrap_or_default();
     let token = console.auth.token().unwrap_or_default();
-    // Only a page of ours.
+    // Accept only local paths, to prevent an open redirect.
     let is_page = |next: &&String| next.starts_with('/') && !next.starts_with("//") && !next.contains('\\');
     let next = fields.get("next").filter(is_page).map_or("/", String::as_str);
     if !console.auth.is_known_host(&headers)

@@ -1,4 +1,4 @@
-//! A page for operators: the same questions and the same changes as on the command line, drawn by the server.
+//! The web console: server-rendered pages with the same diagnostics and actions as the command line.
 
 mod actions;
 mod auth;
@@ -28,10 +28,10 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) use state::Console;
 
-/// Answers until `shutdown`.
+/// Serves the console until `shutdown` is cancelled.
 ///
 /// # Errors
-/// When the listener breaks.
+/// Returns an error if the listener fails.
 pub(crate) async fn serve(
     listener: TcpListener,
     console: Arc<Console>,

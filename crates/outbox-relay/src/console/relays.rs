@@ -1,4 +1,4 @@
-//! Relays, sinks, and what was done by hand.
+//! The Relays page: relay heartbeats, sink status and the audit log.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::command::CommandLine;
 use crate::operate::format::{capitalized, completed_action, duration, latency};
 use crate::operate::view::{RelayView, View};
 
-/// Actions that are shown.
+/// Maximum number of audit log entries shown.
 const MAX_ACTIONS: u32 = 50;
 
 pub(super) async fn page(State(console): State<Arc<Console>>) -> PageResult {

@@ -1,4 +1,4 @@
-//! From templates to pages.
+//! Loads the HTML templates and defines the types that pages are rendered from.
 
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -20,13 +20,13 @@ const EXACT: &[BorrowedFormatItem<'_>] =
 const MACHINE: &[BorrowedFormatItem<'_>] =
     format_description!("[year]-[month]-[day]T[hour]:[minute]:[second]Z");
 
-/// The templates.
+/// The compiled templates.
 pub(super) struct Pages(Environment<'static>);
 
 impl Pages {
     pub(super) fn new() -> Self {
         let mut templates = Environment::new();
-        // Users' text is text everywhere.
+        // Event data is untrusted, so every template escapes its values.
         templates.set_auto_escape_callback(|_| AutoEscape::Html);
         templates.set_undefined_behavior(UndefinedBehavior::Lenient);
         templates.set_trim_blocks(true);
@@ -76,17 +76,17 @@ fn format(time: OffsetDateTime, format: &[BorrowedFormatItem<'_>]) -> String {
     time.format(format).unwrap_or_default()
 }
 
-/// A time with the exact one behind it. All of it is made of digits and words of ours.
+/// Renders a `<time>` element with the exact time as a tooltip. `shown` is not escaped and must be trusted.
 fn time_element(time: OffsetDateTime, shown: &str) -> Value {
     let (machine, exact) = (format(time, MACHINE), format(time, EXACT));
     Value::from_safe_string(format!("<time datetime=\"{machine}\" title=\"{exact}\">{shown}</time>"))
 }
 
-/// The first sentence of a page, and what follows it.
+/// The headline at the top of a page, and the text below it.
 #[derive(Debug, Default, Serialize)]
 pub(super) struct Banner {
     icon: &'static str,
-    /// The icon's colour.
+    /// The CSS class that sets the icon's colour.
     cls: &'static str,
     pub(super) title: String,
     pub(super) lines: Vec<String>,
@@ -99,10 +99,10 @@ impl Banner {
     }
 }
 
-/// Why a page could not be drawn as asked.
+/// An error that prevents a page from being rendered.
 pub(super) enum PageError {
     Store(StoreError),
-    /// What the reader wrote cannot be understood, or is not there.
+    /// The request is invalid or refers to something that does not exist.
     Request(StatusCode, Banner),
     Template(minijinja::Error),
 }
@@ -119,7 +119,7 @@ impl From<minijinja::Error> for PageError {
     }
 }
 
-/// A page or what went wrong.
+/// The requested page, or an error page.
 pub(super) type PageResult = Result<Response, Response>;
 
 pub(super) fn html(page: Result<String, minijinja::Error>) -> Response {

@@ -1,4 +1,4 @@
-//! Finds events, and leads to what can be done to all that are found.
+//! The search page: lists matching events and links to bulk actions for them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::operate::format::{capitalized, events, number, timestamp};
 use crate::operate::groups;
 use crate::operate::view::SEARCH_WINDOW;
 
-/// Events on a page.
+/// Maximum number of events shown.
 const MAX_EVENTS: u32 = 200;
 
 pub(super) async fn page(
@@ -31,7 +31,7 @@ pub(super) async fn page(
         return Ok(Redirect::to(&format!("/event/{id}")).into_response());
     }
     let mut fields = Fields::from_user_input(params);
-    // One field for both: a key has a slash.
+    // The search box accepts both keys and event types. Text with a slash is treated as a key.
     match words.contains('/') {
         true => fields.key.clone_from(&words),
         false if !words.is_empty() => fields.event_type.clone_from(&words),
@@ -90,7 +90,7 @@ pub(super) async fn page(
     Ok(console.page("events.html", "", &equivalent, &banner, failed, values))
 }
 
-/// What can be done to all that fit. Each leads to a question with their number.
+/// Returns the bulk actions that apply to the results. Each one links to a confirmation page.
 fn asks(fields: &Fields, found: &[StoredEvent]) -> Vec<ActionLink> {
     let all = [
         ("retry", "Retry failed events", EventState::Failed),
@@ -146,7 +146,7 @@ pub(super) fn type_name(event: &StoredEvent) -> String {
     event.event_type.clone().unwrap_or_else(|| "(no type)".to_owned())
 }
 
-/// An icon and its colour.
+/// Returns the icon and CSS colour class for a state.
 pub(super) fn icon(state: EventState) -> (&'static str, &'static str) {
     match state {
         EventState::Delivered => ("ok", "ok"),
@@ -156,7 +156,7 @@ pub(super) fn icon(state: EventState) -> (&'static str, &'static str) {
     }
 }
 
-/// What became of an event, in a few words.
+/// Returns a short description of an event's state.
 pub(super) fn text(event: &StoredEvent) -> String {
     let receipt = event.receipt.as_deref().unwrap_or_default();
     match event.state {

@@ -17,10 +17,10 @@ use crate::command::context::add_to_message;
 use crate::config::console::ConsoleSettings;
 use crate::operate::view::{Configured, View};
 
-/// However many look at it, the database is asked this often.
+/// How long a snapshot is cached. This limits the load on the database regardless of the number of viewers.
 const VIEW_CACHE_TTL: Duration = Duration::from_secs(2);
 
-/// What all pages use.
+/// The state that all request handlers share.
 pub(crate) struct Console {
     pub(super) store: Arc<dyn Store>,
     pub(super) settings: ConsoleSettings,
@@ -42,7 +42,7 @@ impl Console {
             .ok_or_else(|| StoreError::Unfit("this store does not support operator commands".to_owned()))
     }
 
-    /// How everything is, as of a moment ago at most.
+    /// Returns the cached snapshot, reloading it if it has expired.
     pub(super) async fn view(&self) -> Result<Arc<View>, StoreError> {
         let mut last = self.view.lock().await;
         if let Some((asked, view)) = &*last
@@ -55,13 +55,14 @@ impl Console {
         Ok(view)
     }
 
-    /// The same for a page that asks for events. While their table is locked only the first page can answer, and says so.
+    /// Returns the snapshot for a page that also queries events. If the tables are locked, redirects to the
+    /// overview, which explains the lock.
     pub(super) async fn unlocked_view(&self) -> Result<Arc<View>, Response> {
         let view = self.view().await.map_err(|error| self.error_page(error.into()))?;
         if view.is_locked { Err(Redirect::to("/").into_response()) } else { Ok(view) }
     }
 
-    /// What was seen last is not how it is any more.
+    /// Clears the cached snapshot, for example after a change.
     pub(super) async fn invalidate_view(&self) {
         *self.view.lock().await = None;
     }
@@ -72,7 +73,8 @@ impl Console {
         self.view().await
     }
 
-    /// A whole page. `page` is its place in the navigation, `equivalent` the command that says the same.
+    /// Renders a full page. `page` names the active navigation item, and `equivalent` is the equivalent CLI
+    /// command.
     pub(super) fn page(
         &self,
         template: &str,
@@ -96,12 +98,12 @@ impl Console {
         html(self.pages.render(template, frame))
     }
 
-    /// A page that only says something.
+    /// Renders a page that contains only a banner.
     pub(super) fn message(&self, status: StatusCode, equivalent: &CommandLine, banner: &Banner) -> Response {
         (status, self.page("message.html", "", equivalent, banner, 0, context! {})).into_response()
     }
 
-    /// The page for what went wrong.
+    /// Renders an error page.
     pub(super) fn error_page(&self, error: PageError) -> Response {
         match error {
             PageError::Store(error) => {

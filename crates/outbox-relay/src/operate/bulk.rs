@@ -1,4 +1,4 @@
-//! Does by hand what is asked for: in parts, so that relays go on, and written down.
+//! Applies an operator action to many events in batches, and records it in the audit log.
 
 use std::time::{Duration, Instant};
 
@@ -9,14 +9,14 @@ use uuid::Uuid;
 
 use super::{format, groups};
 
-/// Events that are changed in one transaction: claims of their queues wait for it.
+/// Events changed per transaction. Claims on the affected queues wait until each transaction ends.
 const BATCH_SIZE: usize = 500;
 
-/// How long somebody else's lock is waited for.
+/// How long a batch is retried while another session holds a conflicting lock.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
 const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The states of events that a change fits.
+/// Returns the event states that a change applies to.
 fn states(change: &Change) -> &'static [EventState] {
     match change {
         Change::Retry | Change::Discard => &[EventState::Failed],
@@ -27,7 +27,9 @@ fn states(change: &Change) -> &'static [EventState] {
     }
 }
 
-/// The events that fit the filter and the change, in their order. What comes later is left alone.
+/// Returns the ids of the events that match the filter and that the change applies to, in `seq` order.
+///
+/// The ids are read once, so the change does not affect events that are written afterwards.
 pub(crate) async fn select(
     admin: &dyn AdminStore,
     change: &Change,
@@ -49,35 +51,36 @@ pub(crate) async fn select(
     }
 }
 
-/// How many that fit are being delivered, and cannot be changed.
+/// Counts the matching events that cannot be changed because they are in flight.
 pub(crate) async fn in_flight(admin: &dyn AdminStore, filter: &EventFilter) -> Result<u64, StoreError> {
     let mut filter = filter.clone();
     filter.states = vec![EventState::InFlight];
     Ok(admin.ids(&filter).await?.len() as u64)
 }
 
-/// How something is done.
+/// Audit log details and pacing for a bulk change.
 pub(crate) struct BulkOptions<'a> {
-    /// Who does it.
+    /// The operator's name, for the audit log.
     pub(crate) who: &'a str,
-    /// To what, as one would write it on the command line.
+    /// The selection as command-line options, for the audit log.
     pub(crate) filter: &'a str,
-    /// Events a second, at most.
+    /// Maximum number of events per second.
     pub(crate) rate: Option<f64>,
-    /// Told after each part how many are done.
+    /// Called after each batch with the number of events changed so far.
     pub(crate) progress: &'a (dyn Fn(u64) + Send + Sync),
 }
 
-/// What was done.
+/// The result of a bulk change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BulkOutcome {
     pub(crate) events: u64,
-    /// Could not be changed any more.
+    /// Selected events that were skipped because their state had changed.
     pub(crate) skipped: u64,
     pub(crate) action: i64,
 }
 
-/// Changes these events. What was done stays done when a later part fails, or when nobody waits for it any more.
+/// Applies the change in batches. Completed batches stay committed if a later one fails or the future is
+/// dropped.
 pub(crate) async fn change(
     admin: &dyn AdminStore,
     change: &Change,
@@ -115,7 +118,7 @@ fn as_count(rate: f64) -> usize {
     rate as usize
 }
 
-/// Tries again while somebody else has a lock.
+/// Changes one batch, retrying while another session holds a conflicting lock.
 async fn change_batch(
     admin: &dyn AdminStore,
     change: &Change,
@@ -133,7 +136,7 @@ async fn change_batch(
     }
 }
 
-/// The user and the machine.
+/// Returns `user@host`, which identifies the operator in the audit log.
 pub(crate) fn operator_name() -> String {
     let user = ["SUDO_USER", "USER", "LOGNAME"]
         .iter()

@@ -1,4 +1,4 @@
-//! Why one event is where it is.
+//! Explains the current state of a single event, for `outbox why ID`, `outbox show` and the web console.
 
 use outbox_store::{AdminStore, EventFilter, EventHistory, EventState, StoreError, StoredEvent};
 use serde::Serialize;
@@ -9,20 +9,20 @@ use super::reasons::{Severity, reasons};
 use super::view::View;
 use crate::command::CommandLine;
 
-/// Events of the same key that are looked for where no index leads to them, and those that are shown.
+/// Maximum number of rows scanned for events with the same key, where no index covers the search.
 const KEY_SEARCH_WINDOW: u32 = 5_000;
 /// Maximum number of events with the same key that are shown.
 const MAX_KEY_EVENTS: u32 = 200;
 
-/// One event with its place in its key.
+/// An event's history and the other events with the same key.
 #[derive(Debug)]
 pub(crate) struct EventDetails {
     pub(crate) history: EventHistory,
-    /// Events of its key in their order, itself included: the latest.
+    /// The latest events with the same key in `seq` order, including this event.
     pub(crate) key: Vec<StoredEvent>,
 }
 
-/// The reason in a sentence, and what to do.
+/// A summary of an event's state, the reason for it, and a suggested command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Explanation {
     pub(crate) title: String,
@@ -31,7 +31,7 @@ pub(crate) struct Explanation {
 }
 
 impl EventDetails {
-    /// Looks an event up.
+    /// Loads an event, or returns `None` if it does not exist.
     pub(crate) async fn of(admin: &dyn AdminStore, id: uuid::Uuid) -> Result<Option<Self>, StoreError> {
         let Some(history) = admin.story(id).await? else { return Ok(None) };
         let mut filter = EventFilter::default();
@@ -45,7 +45,7 @@ impl EventDetails {
         Ok(Some(Self { history, key }))
     }
 
-    /// The earliest event of its key that is not done with.
+    /// Returns the first earlier event with the same key that is waiting, in flight or failed.
     fn head(&self) -> Option<&StoredEvent> {
         let event = &self.history.event;
         let is_open = |other: &&StoredEvent| {
@@ -54,7 +54,7 @@ impl EventDetails {
         self.key.iter().filter(|other| other.seq < event.seq).find(is_open)
     }
 
-    /// Why it is where it is.
+    /// Explains why the event is in its current state.
     pub(crate) fn why(&self, view: &View) -> Explanation {
         let event = &self.history.event;
         let name = event.event_type.as_deref().unwrap_or("The event");
@@ -127,7 +127,7 @@ impl EventDetails {
 
     fn why_waiting(&self, view: &View, name: &str) -> Explanation {
         let event = &self.history.event;
-        // What holds all of its queue.
+        // A problem that stops the whole queue takes precedence.
         let queue_problem = reasons(view).into_iter().find(|reason| {
             reason.queue.as_ref() == Some(&event.queue)
                 && (reason.severity == Severity::Stopped
@@ -184,7 +184,7 @@ impl EventDetails {
         Explanation { title: format!("{name} is waiting to be claimed"), text, command: earlier }
     }
 
-    /// Another event of its key comes first.
+    /// Explains an event that is waiting behind an earlier event with the same key.
     fn why_behind(&self, view: &View, name: &str) -> Explanation {
         let event = &self.history.event;
         let key = (event.aggregate_type.clone(), event.aggregate_id.clone());

@@ -1,4 +1,4 @@
-//! Which events are meant: as it is written on a command line, and back.
+//! Parses event filters from user input, and formats them as command-line options.
 
 use outbox_store::{CANCELLED, EventFilter, EventState, StoredEvent};
 use time::format_description::BorrowedFormatItem;
@@ -15,8 +15,8 @@ const DATE_TIME: &[BorrowedFormatItem<'_>] =
 const CLOCK: &[BorrowedFormatItem<'_>] =
     format_description!("[hour padding:none]:[minute][optional [:[second]]]");
 
-/// A time as people write it: `2026-12-24T14:00:00Z`, `2026-12-24 14:00`, `14:00` (the last one), `today`, `yesterday`, or `2h` for two
-/// hours ago.
+/// Parses a time such as `2026-12-24T14:00:00Z`, `2026-12-24 14:00`, `today`, `yesterday` or `2h` (two hours
+/// ago). A time of day such as `14:00` means its most recent occurrence.
 pub(crate) fn time(text: &str) -> Result<OffsetDateTime, String> {
     time_at(text.trim(), OffsetDateTime::now_utc())
 }
@@ -53,7 +53,7 @@ fn time_at(text: &str, now: OffsetDateTime) -> Result<OffsetDateTime, String> {
     }
 }
 
-/// `Order/101`: what stands before the first slash is the type.
+/// Parses an ordering key such as `Order/101`. The first slash separates the aggregate type from the id.
 pub(crate) fn key(text: &str) -> Result<(String, String), &'static str> {
     match text.split_once('/') {
         Some((kind, id)) => Ok((kind.to_owned(), id.to_owned())),
@@ -61,7 +61,7 @@ pub(crate) fn key(text: &str) -> Result<(String, String), &'static str> {
     }
 }
 
-/// The word of a state.
+/// Returns the name of a state as `--status` accepts it.
 pub(crate) fn state_name(state: EventState) -> &'static str {
     match state {
         EventState::Waiting => "waiting",
@@ -80,7 +80,7 @@ pub(crate) fn state_label(event: &StoredEvent) -> &'static str {
     }
 }
 
-/// The state of a word; that of the column `status` is one too.
+/// Parses a state name. Values of the `status` column, such as `PENDING`, are accepted too.
 pub(crate) fn state(text: &str) -> Result<EventState, String> {
     let word = text.to_lowercase();
     let found = EventState::ALL.into_iter().find(|state| {
@@ -93,7 +93,8 @@ pub(crate) fn state(text: &str) -> Result<EventState, String> {
 }
 
 impl CommandLine {
-    /// Adds the options that select a filter's events. Its states are left out, because most commands imply them.
+    /// Adds the options that select a filter's events. Its states are left out, because most commands imply
+    /// them.
     pub(crate) fn filter(self, filter: &EventFilter, group: Option<&str>) -> Self {
         let exact = |time: OffsetDateTime| time.format(&Rfc3339).unwrap_or_else(|_| time.to_string());
         self.options("id", filter.ids.iter().map(ToString::to_string))

@@ -1,11 +1,11 @@
-//! Numbers and times as people say them.
+//! Formats numbers, times and phrases for human-readable output.
 
 use std::time::Duration;
 
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-/// With a comma between thousands.
+/// Formats a number with thousands separators.
 pub(crate) fn number(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::with_capacity(digits.len() * 4 / 3);
@@ -66,7 +66,7 @@ pub(crate) fn capitalized(text: &str) -> String {
     chars.next().into_iter().flat_map(char::to_uppercase).chain(chars).collect()
 }
 
-/// No more precise than its size deserves.
+/// Formats a duration, using coarser units for longer durations.
 pub(crate) fn duration(time: Duration) -> String {
     match time.as_secs() {
         0 => format!("{} ms", time.as_millis()),
@@ -78,7 +78,7 @@ pub(crate) fn duration(time: Duration) -> String {
     }
 }
 
-/// A span that may be far below a second.
+/// Formats a latency, with one decimal place where whole units would be too coarse.
 pub(crate) fn latency(time: Duration) -> String {
     match time.as_secs_f64() * 1000.0 {
         milliseconds @ ..10.0 => format!("{milliseconds:.1} ms"),
@@ -87,18 +87,18 @@ pub(crate) fn latency(time: Duration) -> String {
     }
 }
 
-/// To the second.
+/// Formats a time as RFC 3339, truncated to whole seconds.
 pub(crate) fn timestamp(time: OffsetDateTime) -> String {
     let time = time.replace_nanosecond(0).unwrap_or(time);
     time.format(&Rfc3339).unwrap_or_else(|_| "-".to_owned())
 }
 
-/// For how long before `now`.
+/// Returns the duration from `time` to `now`, or zero if `time` is later.
 pub(crate) fn since(now: OffsetDateTime, time: OffsetDateTime) -> Duration {
     Duration::try_from(now - time).unwrap_or_default()
 }
 
-/// Somebody else's words as a sentence among others.
+/// Ends text, such as a sink's error, with sentence punctuation so that another sentence can follow it.
 pub(crate) fn sentence(text: &str) -> String {
     let text = text.trim().trim_end_matches([';', ':', ',']);
     let is_ended = text.ends_with(['.', '!', '?']);

@@ -1,4 +1,4 @@
-//! Failed events by what went wrong.
+//! Groups dead letters by queue, event type and error.
 
 use std::collections::HashMap;
 
@@ -11,13 +11,13 @@ use uuid::Uuid;
 use super::view::SEARCH_WINDOW;
 use crate::command::is_copyable;
 
-/// Events that are looked at.
+/// Maximum number of dead letters that are read for grouping.
 const MAX_GROUPED_EVENTS: u32 = 10_000;
 
-/// Events that are read at once to find the members of a group.
+/// Events read per query when searching for the members of a group.
 const PAGE_SIZE: u32 = 1000;
 
-/// Longer values are left out of the command for a group.
+/// Filter values longer than this are omitted from the command suggested for a group.
 const MAX_HINT_BYTES: usize = 80;
 
 /// Bytes of the hash that identifies a group.
@@ -31,23 +31,24 @@ pub(crate) struct Group {
     pub(crate) group_id: String,
     pub(crate) queue: String,
     pub(crate) event_type: Option<String>,
-    /// The latest one's. Numbers in it may differ from event to event.
+    /// The error of the most recent event. Numbers in it may differ between the group's events.
     pub(crate) error: String,
-    /// What all their errors have in common, to find them by.
+    /// The longest text that all errors in the group share, usable with `--error`.
     pub(crate) common: String,
     pub(crate) count: u64,
     #[serde(with = "time::serde::rfc3339")]
     pub(crate) first: OffsetDateTime,
     #[serde(with = "time::serde::rfc3339")]
     pub(crate) last: OffsetDateTime,
-    /// The latest one.
+    /// The id of the most recent event.
     pub(crate) example: Uuid,
     #[serde(skip)]
     pub(crate) events: Vec<StoredEvent>,
 }
 
 impl Group {
-    /// Narrows a search towards this group, which makes its command readable and fast. Only the mark selects it exactly.
+    /// Returns a filter that approximates this group, which makes the suggested command readable and fast.
+    /// Only the group id selects the group exactly.
     pub(crate) fn filter(&self, within: &EventFilter) -> EventFilter {
         let hint = |text: &str| {
             let is_readable =
@@ -76,7 +77,8 @@ pub(crate) fn parse_id(text: &str) -> Result<String, &'static str> {
     is_valid.then(|| text.to_ascii_lowercase()).ok_or("copy the group's id from `outbox failed groups`")
 }
 
-/// The ids of a group's dead letters that match the filter, in `seq` order. Discarded ones count only if the filter names that state.
+/// Returns the ids of a group's dead letters that match the filter, in `seq` order. Discarded events are
+/// included only if the filter names that state.
 pub(crate) async fn members(
     admin: &dyn AdminStore,
     filter: &EventFilter,
@@ -99,7 +101,7 @@ pub(crate) async fn members(
     Ok(members)
 }
 
-/// The latest events that match the filter and, if one is given, belong to the group.
+/// Returns the latest events that match the filter and belong to `group`, if one is given.
 pub(crate) async fn find(
     admin: &dyn AdminStore,
     filter: &EventFilter,
@@ -115,7 +117,7 @@ pub(crate) async fn find(
     Ok(found)
 }
 
-/// The failed events that fit, the largest group first, and whether these are all.
+/// Groups the matching dead letters, largest group first. The flag is false if there were too many to read.
 pub(crate) async fn groups(
     admin: &dyn AdminStore,
     filter: &EventFilter,
@@ -130,7 +132,7 @@ pub(crate) async fn groups(
     Ok((group(found.events), found.is_complete))
 }
 
-/// The latest come first.
+/// Groups events, which must be sorted newest first.
 fn group(events: Vec<StoredEvent>) -> Vec<Group> {
     let mut indexes = HashMap::new();
     let mut groups: Vec<Group> = Vec::new();
@@ -161,12 +163,12 @@ fn group(events: Vec<StoredEvent>) -> Vec<Group> {
     groups
 }
 
-/// Errors that differ in sizes, ids and times only are the same.
+/// Masks numbers and ids, so that errors that differ only in sizes, ids or times compare equal.
 fn without_numbers(error: &str) -> String {
     pieces(error).collect::<Vec<_>>().join("#")
 }
 
-/// The text between what looks like a number or an id. A status such as 422 is no such number.
+/// Splits an error at numbers and ids. Three-digit numbers are kept, because they may be HTTP status codes.
 fn pieces(error: &str) -> impl Iterator<Item = &str> {
     let mut ranges = Vec::new();
     let (mut start, mut from) = (0, 0);
@@ -187,7 +189,7 @@ fn pieces(error: &str) -> impl Iterator<Item = &str> {
     ranges.into_iter().map(move |range| &error[range])
 }
 
-/// The longest text that all such errors have.
+/// Returns the longest part of an error that contains no variable number or id.
 fn common(error: &str) -> String {
     let longest = pieces(error).map(str::trim).max_by_key(|piece| piece.len()).unwrap_or_default();
     longest.to_owned()

@@ -1,4 +1,4 @@
-//! What operators ask and do, for the command line and the page alike.
+//! Diagnostics and operator actions, shared by the command line and the web console.
 
 pub(crate) mod bulk;
 pub(crate) mod explain;

@@ -13,7 +13,8 @@ use crate::command::CommandLine;
 /// Events read in one query.
 const PAGE_SIZE: u32 = 5_000;
 
-/// Rejects a target queue that is neither configured nor in the database, which is most likely a typing error.
+/// Rejects a target queue that is neither configured nor in the database, which is most likely a typing
+/// error.
 pub(crate) fn require_known_target(view: &View, to: &str) -> anyhow::Result<()> {
     let known: Vec<&str> = view.queues.iter().map(|queue| queue.queue.as_str()).collect();
     ensure!(
@@ -27,7 +28,7 @@ pub(crate) fn require_known_target(view: &View, to: &str) -> anyhow::Result<()> 
 /// Returns a warning if the target queue has recently sent later events of the same keys.
 ///
 /// # Errors
-/// If a queue that the events leave is still delivering, because they could overtake its events in flight.
+/// Fails if a source queue is still delivering, because the moved events could overtake its in-flight events.
 pub(crate) async fn check_order(
     admin: &dyn AdminStore,
     view: &View,

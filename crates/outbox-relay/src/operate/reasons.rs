@@ -1,4 +1,7 @@
-//! Why events wait, and what to do about it: one rule a cause.
+//! Diagnoses why events are not being delivered, for `outbox why`, `outbox check` and the web console.
+//!
+//! The diagnosis is a pure function of a [`View`]. Each reason code has a section in
+//! `docs/troubleshooting.md`.
 
 use std::time::Duration;
 
@@ -10,36 +13,36 @@ use super::format::{counted, duration, events, events_are, events_waiting, numbe
 use super::view::{MAX_BLOCKED_KEYS, RelayView, View};
 use crate::command::CommandLine;
 
-/// An event that waits for less is on its way.
+/// How long events must wait before a missing relay is reported. This allows time for a restart.
 const NO_RELAY_THRESHOLD: Duration = Duration::from_secs(30);
 
-/// A transaction that is open for less is at work.
+/// How long a transaction must be open, and events must wait, before the transaction is reported.
 const OPEN_TRANSACTION_THRESHOLD: Duration = Duration::from_secs(10);
 
-/// One that waits for more needs an explanation.
+/// How long events must wait before a backlog, or a key with a deleted blocking event, is reported.
 const BACKLOG_THRESHOLD: Duration = Duration::from_secs(60);
 
-/// An event that has been tried again for so long may need a person.
+/// How long an event must be retried before its key is reported.
 const RETRY_THRESHOLD: Duration = Duration::from_secs(5 * 60);
 
-/// Keys that are told one by one.
+/// Maximum number of blocked keys that are reported individually. The rest are summarized.
 const MAX_LISTED_KEYS: usize = 5;
 
-/// How much it matters.
+/// How serious a problem is, most severe first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Severity {
-    /// Events do not go out.
+    /// Delivery has stopped.
     Stopped,
-    /// Some wait for a person.
+    /// Some events are held up, and an operator may have to act.
     #[serde(rename = "needs-you")]
     NeedsAttention,
-    /// Nothing waits for it.
+    /// The problem does not itself hold up other events.
     #[serde(rename = "can-wait")]
     Notice,
 }
 
-/// What a click, or a command, does about it.
+/// A fix that the web console can offer as a button.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "what", rename_all = "kebab-case")]
 pub(crate) enum Remedy {
@@ -48,22 +51,22 @@ pub(crate) enum Remedy {
     Retry { id: uuid::Uuid },
 }
 
-/// One cause, with what it holds up.
+/// A diagnosed problem and its impact.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Reason {
-    /// Stays the same from version to version.
+    /// A machine-readable identifier that is stable across releases.
     pub(crate) code: &'static str,
     pub(crate) severity: Severity,
     pub(crate) queue: Option<String>,
-    /// What, in a few words.
+    /// A one-line summary.
     pub(crate) title: String,
-    /// Why, and what to do.
+    /// The cause, the impact and the recommended action.
     pub(crate) text: String,
-    /// Events that wait for it.
+    /// The number of events that the problem holds up.
     pub(crate) waiting: u64,
-    /// What mends it, or says more.
+    /// A command that fixes the problem or shows more detail.
     pub(crate) command: Option<String>,
-    /// The same for a page's button, where a click can do it.
+    /// The fix in structured form, if the web console can apply it.
     pub(crate) remedy: Option<Remedy>,
 }
 
@@ -97,7 +100,7 @@ impl Reason {
     }
 }
 
-/// All that keeps events from going out, the worst first.
+/// Returns all problems that affect delivery, most severe first.
 pub(crate) fn reasons(view: &View) -> Vec<Reason> {
     let mut reasons: Vec<Reason> = view.sessions.iter().filter_map(table_lock).collect();
     if view.is_locked && reasons.is_empty() {
@@ -133,7 +136,7 @@ pub(crate) fn reasons(view: &View) -> Vec<Reason> {
 }
 
 impl View {
-    /// Fails where the tables are locked, with who locks them.
+    /// Returns an error that describes the blocking session if the tables are locked.
     pub(crate) fn require_unlocked(&self) -> anyhow::Result<()> {
         if !self.is_locked {
             return Ok(());
@@ -161,12 +164,12 @@ fn advise_move_before_resume(reasons: &mut [Reason]) {
     }
 }
 
-/// Whether a relay older than those that say what they serve may serve it.
+/// Returns whether a relay from a release without heartbeats is running. Such a relay could serve any queue.
 fn has_legacy_relay(view: &View) -> bool {
     view.relays.iter().any(|relay| relay.heartbeat.version.is_none() && relay.is_alive())
 }
 
-/// Whether its oldest event waits for a retry that is not long in coming.
+/// Returns whether a key in the queue was blocked only recently, so that a normal retry explains the delay.
 fn is_retried(view: &View, queue: &QueueStats) -> bool {
     view.blocked.iter().any(|key| key.queue == queue.queue && key.held_for < RETRY_THRESHOLD)
 }
@@ -195,19 +198,19 @@ fn queue_reasons(view: &View, queue: &QueueStats) -> Vec<Reason> {
     reasons
 }
 
-/// The served name that is almost this one: a transposed, missing or wrong letter, and a second one in long names.
+/// Returns the served queue that `name` is probably a typo of. Allows one edit, or two in long names.
 fn intended<'n>(name: &str, served: &[&'n str]) -> Option<&'n str> {
     let distance = |other: &str| strsim::damerau_levenshtein(name, other);
     let max_distance = (name.chars().count() / 6).clamp(1, 2);
     served.iter().copied().filter(|other| distance(other) <= max_distance).min_by_key(|other| distance(other))
 }
 
-/// No relay reads the queue.
+/// Explains why no running relay serves the queue.
 fn unserved(view: &View, queue: &QueueStats) -> Option<Reason> {
     let name = queue.queue.as_str();
     let count = queue.pending + queue.processing;
     let waiting = events_waiting(count);
-    // One that died tells more than one that was stopped.
+    // Prefer a relay that disappeared over one that was shut down, because it is the likelier cause.
     let previous = view.relays.iter().filter(|relay| relay.serves(name));
     let previous = previous.min_by_key(|relay| (relay.heartbeat.has_stopped, relay.heartbeat.silent_for));
     let is_configured = view.configured.queues.iter().any(|one| one == name);
@@ -274,7 +277,7 @@ fn unserved(view: &View, queue: &QueueStats) -> Option<Reason> {
     Some(Reason::new("no-relay", Severity::Stopped, title, text).of(queue).command(&CommandLine::new("run")))
 }
 
-/// What receivers and brokers say to a login that they refuse.
+/// Lowercase fragments of sink errors that indicate an authentication failure.
 const REFUSED_LOGINS: [&str; 10] = [
     "http 401",
     "http 403",
@@ -288,7 +291,7 @@ const REFUSED_LOGINS: [&str; 10] = [
     "noauth",
 ];
 
-/// The relays cannot use the queue's sink.
+/// Reports a sink that is unavailable to some or all of the queue's relays.
 fn sink_down(view: &View, queue: &QueueStats, relays: &[&RelayView]) -> Option<Reason> {
     let name = queue.queue.as_str();
     let down: Vec<_> = relays
@@ -332,7 +335,7 @@ fn sink_down(view: &View, queue: &QueueStats, relays: &[&RelayView]) -> Option<R
     )
 }
 
-/// Events whose destination takes none, and claims that nobody sweeps.
+/// Reports events snoozed for an unavailable destination, and expired claims that no sweep has recovered.
 fn alarms(view: &View, queue: &QueueStats) -> Vec<Reason> {
     let mut reasons = Vec::new();
     let Some(alarm) = view.alarms.iter().find(|alarm| alarm.queue == queue.queue) else { return reasons };
@@ -364,11 +367,11 @@ fn alarms(view: &View, queue: &QueueStats) -> Vec<Reason> {
     reasons
 }
 
-/// Keys that wait for an event that a person must see to.
+/// Reports the blocked keys that need an operator's attention.
 fn keys(view: &View) -> Vec<Reason> {
     let needs_attention = |key: &&BlockedKey| match &key.head {
         Some((_, _, EventState::Failed)) => true,
-        // While a sink is down nothing else can be said of the events that are tried again for it.
+        // Retries are expected during a sink outage, which is reported separately.
         Some(_) => {
             let is_down =
                 |relay: &RelayView| relay.sink_of(&key.queue).is_some_and(|(_, sink)| sink.error.is_some());
@@ -456,13 +459,13 @@ fn describe_session(session: &Session) -> String {
     }
 }
 
-/// A session's last statement, in a line, and how it is ended.
+/// Returns a session's last statement, shortened to one line, and the SQL that terminates the session.
 fn session_statements(session: &Session) -> (String, String) {
     let query = session.query.split_whitespace().collect::<Vec<_>>().join(" ").chars().take(200).collect();
     (query, format!("SELECT pg_terminate_backend({})", session.pid))
 }
 
-/// A session that keeps everybody from a table.
+/// Reports the session if it has locked an outbox table.
 pub(crate) fn table_lock(session: &Session) -> Option<Reason> {
     session.locks_table.then(|| {
         if session.pid == 0 {
@@ -480,7 +483,7 @@ pub(crate) fn table_lock(session: &Session) -> Option<Reason> {
     })
 }
 
-/// One that may have events in its hands, where nothing else explains why they wait.
+/// Reports an open transaction as the likely cause of a delay that nothing else explains.
 fn open_transaction(queue: &QueueStats, session: &Session) -> Reason {
     let (query, end) = session_statements(session);
     let text = format!(
@@ -492,7 +495,7 @@ fn open_transaction(queue: &QueueStats, session: &Session) -> Reason {
     Reason::new("open-transaction", Severity::NeedsAttention, title, text).of(queue)
 }
 
-/// Nothing is wrong, and yet events wait.
+/// Reports a backlog for which no cause was found.
 fn behind(queue: &QueueStats) -> Reason {
     let text = format!(
         "{} (oldest: {}). No relay or sink problem was found, so this may be a normal backlog.",
@@ -508,7 +511,7 @@ fn behind(queue: &QueueStats) -> Reason {
     reason.of(queue).command(&CommandLine::new("status --watch"))
 }
 
-/// Relays that run and stand still.
+/// Reports relays that still send heartbeats but have stopped making progress.
 fn stalled(view: &View) -> Vec<Reason> {
     let stalled = view.relays.iter().filter(|relay| relay.is_alive() && !relay.report.stalled.is_empty());
     stalled
@@ -523,7 +526,7 @@ fn stalled(view: &View) -> Vec<Reason> {
         .collect()
 }
 
-/// Failed events that nothing waits for.
+/// Reports the number of dead letters. Any keys that they block are reported separately.
 fn failed(view: &View) -> Option<Reason> {
     let queues: Vec<&QueueStats> = view.queues.iter().filter(|queue| queue.failed > 0).collect();
     let count: u64 = queues.iter().map(|queue| queue.failed).sum();

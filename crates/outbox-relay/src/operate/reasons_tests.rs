@@ -1,3 +1,5 @@
+//! Tests the diagnosis rules, and that the troubleshooting guide covers every reason code and alert.
+
 use std::collections::BTreeMap;
 
 use outbox_store::{QueueAlarm, RelayHeartbeat};
@@ -13,7 +15,7 @@ fn queue(name: &str, pending: u64, age: u64) -> QueueStats {
     QueueStats { queue: name.to_owned(), pending, oldest_pending_age, ..QueueStats::default() }
 }
 
-/// A relay that serves `orders` to `kafka`.
+/// Returns a relay that delivers the queue `orders` to the sink `kafka`.
 fn relay(silent_for: u64, error: Option<&str>) -> RelayView {
     let now = OffsetDateTime::now_utc();
     let mut heartbeat = RelayHeartbeat::new("relay-1".to_owned(), "host".to_owned(), now);

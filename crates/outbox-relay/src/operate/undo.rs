@@ -11,7 +11,8 @@ use super::view::View;
 use super::{format, moves};
 use crate::command::CommandLine;
 
-/// Undoes the action `no` for the events that no later action has changed. `warn` receives warnings about their order.
+/// Undoes the action `no` for the events that no later action has changed, and returns the outcome with a
+/// one-line summary. `warn` is called if the events could be delivered out of order.
 pub(crate) async fn undo(
     admin: &dyn AdminStore,
     view: &View,
@@ -34,7 +35,7 @@ pub(crate) async fn undo(
     let events = admin.events_of(no).await?;
     let in_effect = actions_in_effect(admin, action, &events, &actions).await?;
     let mut done = BulkOutcome { events: 0, skipped: 0, action: no };
-    // By the queue to move back to, or `None` to restore.
+    // Keyed by the queue to move the events back to, or by `None` for events to restore.
     let mut groups: BTreeMap<Option<String>, Vec<Uuid>> = BTreeMap::new();
     for (id, queue) in events {
         match in_effect[&id][..] {
@@ -78,12 +79,13 @@ pub(crate) async fn undo(
     Ok((done, summary))
 }
 
-/// How the audit log describes the undo of an action.
+/// Returns the text that identifies the undo of an action in the audit log.
 fn recorded_filter(no: i64) -> String {
     format!("undo {no}")
 }
 
-/// For each event of `first`, the actions from `first` on that have not been undone. `all` has the latest action first.
+/// Returns, for each event of `first`, the actions from `first` onwards that have not been undone. `all` must
+/// be sorted newest first.
 async fn actions_in_effect(
     admin: &dyn AdminStore,
     first: &Action,

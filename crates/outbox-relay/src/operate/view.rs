@@ -1,4 +1,4 @@
-//! All that is known of an outbox at one moment.
+//! Loads a snapshot of the queues, relays, blocked keys and database sessions for diagnosis.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,25 +13,25 @@ use super::format::since;
 use crate::config::ResolvedConfig;
 use crate::status_report::RelayReport;
 
-/// Events of each queue that a search looks through where no index leads to what is looked for.
+/// Maximum number of events scanned per queue by a search that no index covers.
 pub(crate) const SEARCH_WINDOW: u32 = 100_000;
 
-/// Nobody waits longer for a locked table.
+/// If reading the statistics takes longer than this, the tables are assumed to be locked.
 const STATS_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A claim that has been expired for so many sweeps is one that nobody sweeps.
+/// An expired claim is reported once it has gone unrecovered for this many sweep intervals.
 const OVERDUE_SWEEPS: u32 = 3;
 
-/// Actions among which the last pause of a queue is looked for.
+/// Number of audit log entries that are searched for a queue's latest pause.
 const MAX_SEARCHED_ACTIONS: u32 = 1000;
 
-/// Blocked keys that are looked at.
+/// Maximum number of blocked keys in a snapshot.
 pub(super) const MAX_BLOCKED_KEYS: u32 = 100;
 
-/// What the configuration at hand says.
+/// The parts of this process's configuration that the diagnosis needs.
 #[derive(Clone, Debug)]
 pub(crate) struct Configured {
-    /// The queues that it serves.
+    /// The names of the configured queues.
     pub(crate) queues: Vec<String>,
     pub(crate) sweep_interval: Duration,
 }
@@ -43,7 +43,7 @@ impl Configured {
     }
 }
 
-/// What the database says.
+/// A snapshot of the outbox's status.
 #[derive(Debug)]
 pub(crate) struct View {
     pub(crate) now: OffsetDateTime,
@@ -52,14 +52,14 @@ pub(crate) struct View {
     pub(crate) alarms: Vec<QueueAlarm>,
     pub(crate) blocked: Vec<BlockedKey>,
     pub(crate) sessions: Vec<Session>,
-    /// The tables are locked: only sessions and relays could be asked, if these.
+    /// Reading the statistics timed out, so only `sessions` and `relays` are complete.
     pub(crate) is_locked: bool,
     pub(crate) configured: Configured,
-    /// Who paused the paused queues, and when.
+    /// The operator and time of each queue's latest pause.
     pub(crate) pauses: BTreeMap<String, (String, OffsetDateTime)>,
 }
 
-/// A relay and its report.
+/// A relay's latest heartbeat and the status report parsed from it.
 #[derive(Clone, Debug)]
 pub(crate) struct RelayView {
     pub(crate) heartbeat: RelayHeartbeat,
@@ -71,7 +71,7 @@ impl RelayView {
         self.heartbeat.is_alive()
     }
 
-    /// How it is, in a word or two.
+    /// Returns the state for JSON output. These values are stable across releases.
     pub(crate) fn state(&self) -> &'static str {
         match (self.heartbeat.has_stopped, self.is_alive()) {
             (true, _) => "stopped",
@@ -95,7 +95,7 @@ impl RelayView {
         self.report.queues.contains_key(queue)
     }
 
-    /// The sink of a queue, with its name.
+    /// Returns the name and status of a queue's sink.
     pub(crate) fn sink_of(&self, queue: &str) -> Option<(&str, &crate::status_report::SinkReport)> {
         let name = &self.report.queues.get(queue)?.sink;
         self.report.sinks.get_key_value(name).map(|(name, sink)| (name.as_str(), sink))
@@ -103,10 +103,10 @@ impl RelayView {
 }
 
 impl View {
-    /// Asks the database.
+    /// Loads a snapshot from the database.
     ///
     /// # Errors
-    /// It does not answer, or refuses. A locked table is no error.
+    /// Fails if the database is unavailable or rejects a query. A locked table sets `is_locked` instead.
     pub(crate) async fn of(store: &dyn Store, configured: Configured) -> Result<Self, StoreError> {
         let mut view = Self {
             now: OffsetDateTime::now_utc(),
@@ -148,7 +148,7 @@ impl View {
         Ok(view)
     }
 
-    /// The relays of the last day.
+    /// Loads the relays that were seen in the last day.
     pub(crate) async fn relays(admin: &dyn AdminStore) -> Result<Vec<RelayView>, StoreError> {
         let read = |heartbeat: RelayHeartbeat| {
             let report = serde_json::from_str(&heartbeat.report).unwrap_or_default();
@@ -157,12 +157,12 @@ impl View {
         Ok(admin.relays().await?.into_iter().map(read).collect())
     }
 
-    /// The relays that run and serve a queue.
+    /// Returns the running relays that serve a queue.
     pub(crate) fn serving(&self, queue: &str) -> impl Iterator<Item = &RelayView> {
         self.relays.iter().filter(move |relay| relay.is_alive() && relay.serves(queue))
     }
 
-    /// For how long a sink has been as it is.
+    /// Returns the time from `start` to this snapshot, or zero if `start` is unknown.
     pub(crate) fn elapsed_since(&self, start: Option<OffsetDateTime>) -> Duration {
         start.map(|then| since(self.now, then)).unwrap_or_default()
     }
@@ -172,7 +172,7 @@ impl View {
     }
 }
 
-/// The last pause of each queue, by hand.
+/// Finds the latest pause of each queue in the audit log.
 async fn pauses(admin: &dyn AdminStore) -> Result<BTreeMap<String, (String, OffsetDateTime)>, StoreError> {
     let mut pauses = BTreeMap::new();
     for action in

@@ -1,4 +1,4 @@
-//! Every mistake is one line that says what to do, and an exit code that says whose it is.
+//! Tests that invalid input produces a one-line error with the fix, and the right exit code.
 
 use std::net::TcpListener;
 

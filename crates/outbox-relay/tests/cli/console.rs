@@ -1,4 +1,4 @@
-//! The page for operators: who may see it, and who may change something.
+//! Tests the web console's authentication, CSRF protection, escaping and actions.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -29,7 +29,7 @@ impl Console {
         Self { sandbox, address, _running: running }
     }
 
-    /// Status and the whole answer.
+    /// Sends a request, and returns the status code and the raw response.
     fn request(&self, request: &str, headers: &[&str], body: &str) -> (u16, String) {
         let host = format!("Host: {}", self.address);
         let has_host = headers.iter().any(|header| header.starts_with("Host:"));
@@ -55,14 +55,14 @@ impl Console {
         response
     }
 
-    /// What each form of a page has.
+    /// Extracts the CSRF token from a form.
     fn page_token(&self) -> String {
         let page = self.get("/failures");
         let (_, rest) = page.split_once("name=\"page_token\" value=\"").expect("a form");
         rest[..64].to_owned()
     }
 
-    /// Whether the event is still failed after somebody asked for a retry.
+    /// Submits a retry, and returns the status code and whether the event was retried.
     fn retry(&self, headers: &[&str], page_token: &str) -> (u16, bool) {
         let body = format!("page_token={page_token}&what=retry&id={FAILED_ID}");
         let (status, _) = self.request("POST /do", headers, &body);
@@ -144,7 +144,7 @@ fn unknown_hosts_are_rejected() {
     }
 }
 
-/// A proxy may pass its own name on, or the console's.
+/// A proxy may rewrite the `Host` header, so `Origin` is also compared with `console.hosts`.
 #[test]
 fn a_proxy_needs_a_token_and_its_name() {
     let sandbox = Sandbox::migrated();
@@ -195,7 +195,7 @@ fn a_non_loopback_address_requires_a_token() {
     assert!(shown.lines().any(|line| line.starts_with("console.listen") && line.contains("off")), "{shown}");
 }
 
-/// The unescaped text between each `start` and the next `end` in a page.
+/// Returns the unescaped text between each `start` and the next `end` in a page.
 fn between(page: &str, start: &str, end: &str) -> Vec<String> {
     let entities =
         [("&#x27;", "'"), ("&#x2f;", "/"), ("&quot;", "\""), ("&lt;", "<"), ("&gt;", ">"), ("&amp;", "&")];

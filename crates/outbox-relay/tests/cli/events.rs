@@ -1,10 +1,10 @@
-//! Events that are found, changed by what they have in common, and taken back.
+//! Tests searching for events, bulk changes and the audit log.
 
 use serde_json::{Value, json};
 
 use crate::sandbox::Sandbox;
 
-/// Delivered events of two types, and one that waits in a queue of a wrong name.
+/// Creates three delivered events of two types, and one event waiting in a misspelt queue.
 fn with_events() -> Sandbox {
     let sandbox = Sandbox::migrated();
     sandbox.sql(

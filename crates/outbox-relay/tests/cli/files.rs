@@ -1,4 +1,4 @@
-//! Files, paths and values as people and their programs write them.
+//! Tests file encodings, size limits, path expansion and quoting in user input.
 
 use std::fs::{self, File};
 
@@ -7,7 +7,7 @@ use crate::sandbox::Sandbox;
 const CONFIG: i32 = 78;
 const RUNTIME: i32 = 1;
 
-/// The same text as programs save it that mark what they write.
+/// Encodes text as plain UTF-8, and as UTF-8, UTF-16LE and UTF-16BE with a byte-order mark.
 fn encodings(text: &str) -> [Vec<u8>; 4] {
     let utf16 = |bytes: fn(u16) -> [u8; 2]| {
         std::iter::once(0xFEFF).chain(text.encode_utf16()).flat_map(bytes).collect()

@@ -1,4 +1,4 @@
-//! The binary as its users meet it: what it prints, where, and how it exits. All on SQLite.
+//! Runs the `outbox` binary against SQLite, and checks its output and exit codes.
 
 mod bad_input;
 mod console;

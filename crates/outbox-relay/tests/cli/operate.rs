@@ -1,4 +1,4 @@
-//! What operators do: look, retry, give up, pause.
+//! Tests the everyday commands, such as `migrate`, `enqueue`, `failed`, `pause`, `check` and `sweep`.
 
 use std::process::Stdio;
 
@@ -6,7 +6,7 @@ use serde_json::json;
 
 use crate::sandbox::Sandbox;
 
-/// An event whose headers cannot be read: FAILED at its first delivery.
+/// Creates a dead letter from an event with invalid headers.
 fn with_a_failed_event() -> Sandbox {
     let sandbox = Sandbox::migrated();
     sandbox.sql(

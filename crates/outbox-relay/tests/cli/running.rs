@@ -1,4 +1,4 @@
-//! Commands that go on until they are told to stop.
+//! Tests the long-running commands `run` and `dev`, including startup and shutdown.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -102,7 +102,7 @@ fn a_drain_gives_up_on_a_database_that_refuses() {
 fn a_second_signal_stops_at_once() {
     let sandbox = Sandbox::migrated();
     sandbox.enqueue("1");
-    // Somebody else has the file: the relay waits for it with the event in hand.
+    // Lock the sink's file, so that the relay blocks with the event in flight.
     let file = std::fs::File::create(sandbox.path("events.jsonl")).unwrap();
     rustix::fs::flock(&file, rustix::fs::FlockOperation::LockExclusive).unwrap();
     let relay = sandbox.start(&["run", "--set", "relay.shutdown_grace=1h"]);
@@ -178,7 +178,7 @@ fn get(address: &str, path: &str) -> String {
     response
 }
 
-/// Asks until it is so.
+/// Polls until the condition is true, and panics on timeout.
 #[track_caller]
 fn eventually(mut condition: impl FnMut() -> bool) {
     let deadline = std::time::Instant::now() + TIMEOUT;

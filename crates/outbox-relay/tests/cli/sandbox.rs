@@ -1,4 +1,4 @@
-//! A directory to run the binary in, and what it answered.
+//! Runs the binary in a temporary directory and captures its output.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::PathBuf;
@@ -10,15 +10,15 @@ use sqlx::sqlite::SqliteConnectOptions;
 use sqlx::{ConnectOptions, Connection, Executor};
 use tempfile::TempDir;
 
-/// More than anything here takes: a test that waits this long has failed.
+/// A generous limit for any wait. Reaching it fails the test.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A directory of its own, with no configuration but what the test writes.
+/// A temporary working directory, isolated from the caller's `OUTBOX_*` variables.
 pub(crate) struct Sandbox {
     pub(crate) directory: TempDir,
 }
 
-/// How a command ended.
+/// The exit code and output of a finished command.
 #[derive(Debug)]
 pub(crate) struct Outcome {
     pub(crate) code: i32,
@@ -33,7 +33,7 @@ impl Outcome {
         self.stdout
     }
 
-    /// The one line that a failed command says, without its `error: `.
+    /// Asserts the exit code, and returns the single error line without its `error: ` prefix.
     #[track_caller]
     pub(crate) fn error(&self, code: i32) -> String {
         assert_eq!(self.code, code, "{self:?}");
@@ -56,7 +56,7 @@ impl Sandbox {
         Self { directory: TempDir::new().unwrap() }
     }
 
-    /// With a migrated database, and a queue that delivers into `events.jsonl`.
+    /// Creates a sandbox with a migrated database and a queue that delivers to `events.jsonl`.
     pub(crate) fn migrated() -> Self {
         let sandbox = Self::new();
         sandbox.write(
@@ -112,7 +112,7 @@ impl Sandbox {
         outcome(&shell.args(["-c", line]).stdin(Stdio::null()).output().unwrap())
     }
 
-    /// Starts a command that goes on.
+    /// Starts a long-running command.
     pub(crate) fn start(&self, arguments: &[&str]) -> Running {
         let mut command = self.command(arguments);
         let command = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -137,7 +137,7 @@ impl Sandbox {
         });
     }
 
-    /// Enqueues an event and gives its id.
+    /// Enqueues an event and returns its id.
     pub(crate) fn enqueue(&self, id: &str) -> String {
         let arguments = [
             "enqueue",
@@ -158,7 +158,7 @@ impl Sandbox {
         text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
     }
 
-    /// What a command prints with `--format json`.
+    /// Runs a command with `--format json` and parses its output.
     pub(crate) fn json(&self, arguments: &[&str]) -> serde_json::Value {
         let arguments = [arguments, &["--format", "json"]].concat();
         serde_json::from_str(&self.run(&arguments).stdout).unwrap()
@@ -173,7 +173,7 @@ fn outcome(output: &Output) -> Outcome {
     }
 }
 
-/// A command that is running; killed when the test is over.
+/// A running command, which is killed on drop.
 pub(crate) struct Running {
     child: Child,
     stdout: Receiver<String>,
@@ -181,13 +181,13 @@ pub(crate) struct Running {
 }
 
 impl Running {
-    /// The next line on standard output that contains a word.
+    /// Waits for the next line on standard output that contains `word`.
     #[track_caller]
     pub(crate) fn wait_for_output(&self, word: &str) -> String {
         wait_for(&self.stdout, word)
     }
 
-    /// The next line on standard error that contains a word.
+    /// Waits for the next line on standard error that contains `word`.
     #[track_caller]
     pub(crate) fn wait_for_log(&self, word: &str) -> String {
         wait_for(&self.stderr, word)
@@ -198,7 +198,7 @@ impl Running {
         rustix::process::kill_process(pid, signal).unwrap();
     }
 
-    /// Its exit code, and what it logged that no one has waited for.
+    /// Waits for the process to exit, and returns its exit code and the unread log lines.
     #[track_caller]
     pub(crate) fn wait_for_exit(mut self) -> (i32, Vec<String>) {
         let deadline = Instant::now() + TIMEOUT;
@@ -231,7 +231,7 @@ fn error_lines(stderr: ChildStderr) -> Receiver<String> {
     pump(BufReader::new(stderr))
 }
 
-/// Reads on a thread, so that a test can give up waiting.
+/// Reads lines on a separate thread, so that tests can wait with a timeout.
 fn pump(mut reader: impl BufRead + Send + 'static) -> Receiver<String> {
     let (sender, receiver) = channel();
     std::thread::spawn(move || {

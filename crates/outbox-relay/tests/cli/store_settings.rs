@@ -1,4 +1,4 @@
-//! Settings of the databases as programs write them out in Rust, by the names under which they were released.
+//! Checks that the released store settings can still be built with struct literals and matched exhaustively.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ fn released_store_settings_keep_their_fields_and_defaults() {
     let written = StoreConfig { url: SecretUrl::new("sqlite://outbox.db"), postgres: None, sqlite: None };
     assert_eq!(format!("{written:?}"), format!("{:?}", StoreConfig::default()));
     let settings = StoreSettings { url: written.url, engine: Engine::Postgres(postgres) };
-    // Complete without a further arm.
+    // This match must compile without a wildcard arm.
     match settings.engine {
         Engine::Postgres(PostgresConfig { pooler: Pooler::None | Pooler::Transaction, wake_up, .. }) => {
             assert!(matches!(wake_up, WakeUp::Notify | WakeUp::Poll));

@@ -1,4 +1,4 @@
-//! Suggested commands do what they say when pasted, and event data cannot control the terminal.
+//! Tests that suggested commands work when pasted, and that event data cannot control the terminal.
 
 use crate::sandbox::Sandbox;
 

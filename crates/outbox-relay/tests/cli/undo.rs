@@ -1,4 +1,4 @@
-//! The safety checks of `outbox move` and `outbox actions undo`.
+//! Tests the safety checks of `outbox move` and `outbox actions undo`.
 
 use crate::sandbox::{Outcome, Sandbox};
 
@@ -12,7 +12,7 @@ fn run_all(sandbox: &Sandbox, commands: &[&str]) {
     }
 }
 
-/// Two events of one key in a queue that no relay serves.
+/// Creates two events with the same key in a queue that no relay serves.
 fn misspelt() -> Sandbox {
     let sandbox = Sandbox::migrated();
     sandbox.sql(

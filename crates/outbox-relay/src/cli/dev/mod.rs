@@ -1,4 +1,4 @@
-//! `outbox dev`: the relay at work, with events of its own.
+//! `outbox dev`: a self-contained demo that writes sample events to SQLite and delivers them to the terminal.
 
 mod orders;
 mod repair;
@@ -24,11 +24,11 @@ use crate::{Relay, text};
 use orders::Orders;
 use sink::{Committed, DevSink};
 
-/// The queue and its sink. An event that names no queue goes here.
+/// The demo uses the default queue, so that `outbox enqueue` works without `--queue`.
 const QUEUE: &str = "default";
 const SINK: &str = "terminal";
 
-/// `outbox dev`
+/// Runs `outbox dev`.
 pub(super) async fn dev(args: DevArgs) -> Result<(), Failure> {
     let demo = DemoDatabase::new(args.file)?;
     let shutdown = signals::shutdown()?;
@@ -49,7 +49,7 @@ pub(super) async fn dev(args: DevArgs) -> Result<(), Failure> {
     let (ended, repaired) = tokio::join!(relaying, repairs);
     let produced = producer.await.context("the demo's order writer failed")?;
     if !dead.is_empty() {
-        // Whoever keeps the file is to find no failure in it that was only shown.
+        // Do not leave the simulated failure behind in a database that the user keeps.
         store.retry_failed(&Selection::Ids(dead)).await?;
     }
     store.close().await;
@@ -60,7 +60,7 @@ pub(super) async fn dev(args: DevArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Where the database is. A temporary one goes when this is dropped.
+/// The demo's database file. A temporary file is deleted when this is dropped.
 struct DemoDatabase {
     file: PathBuf,
     temporary: Option<TempDir>,
@@ -110,7 +110,7 @@ fn build_relay(store: Arc<dyn Store>, sink: DevSink) -> Result<Relay, String> {
     Relay::builder("dev", store).sink(SINK, Arc::new(sink), Envelope::Raw).queue(queue).build()
 }
 
-/// What to try next, ready to paste. The program's own path: on a fresh clone there is no `outbox` in the PATH.
+/// Prints commands to try next. They use this program's full path, because `outbox` may not be on the `PATH`.
 fn explain(demo: &DemoDatabase) -> Result<(), Failure> {
     let program = std::env::current_exe().unwrap_or_else(|_| PathBuf::from("outbox"));
     let program = quote(&program.to_string_lossy());
@@ -134,7 +134,7 @@ Press Ctrl-C to stop.
     ))
 }
 
-/// Writes an order a second until `shutdown`; a failure stops everything.
+/// Writes one order per second until `shutdown`. An error stops the whole demo.
 async fn produce(orders: Orders, committed: Committed, shutdown: CancellationToken) -> anyhow::Result<()> {
     let result = orders.write_until(&shutdown, &committed).await;
     shutdown.cancel();

@@ -1,4 +1,4 @@
-//! The application of the demonstration: it writes an order and its event in one transaction.
+//! The demo's application, which writes each order and its event in one transaction.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -26,7 +26,7 @@ impl Orders {
         Ok(Self { connection })
     }
 
-    /// Writes an order a second until `shutdown`.
+    /// Writes one order per second until `shutdown`.
     pub(super) async fn write_until(
         mut self,
         shutdown: &CancellationToken,
@@ -53,7 +53,8 @@ impl Orders {
             .event_type("OrderCreated")
             .json(&serde_json::json!({ "order_id": order_id, "total_cents": total_cents }))?;
         let id = enqueue(&transaction, event)?.id();
-        // Before the commit: the relay may deliver it before this task goes on.
+        // Record the time before committing, because the relay may deliver the event before this task
+        // resumes.
         committed.insert(id, Instant::now());
         transaction.commit()?;
         Ok(())

@@ -1,4 +1,4 @@
-//! What an operator does about a dead letter.
+//! Simulates an operator who retries the demo's dead letter.
 
 use std::time::Duration;
 
@@ -10,11 +10,11 @@ use uuid::Uuid;
 use crate::cli::failure::Failure;
 use crate::cli::out;
 
-/// Time to read what was said.
+/// Gives the user time to read about the failure before the retry.
 const RETRY_DELAY: Duration = Duration::from_secs(3);
 
-/// Says of each refused event what has become of it, mends the receiver, as it were, and has the event delivered again. `dead` are
-/// those that it has not come to yet.
+/// Reports each rejected event and retries it after a pause. `dead` holds the events that have not been
+/// retried yet, so that the caller can clean up after a shutdown.
 pub(super) async fn repair(
     store: &dyn Store,
     mut rejected: mpsc::UnboundedReceiver<Uuid>,
@@ -26,7 +26,7 @@ pub(super) async fn repair(
             "failed    {id} was rejected by the receiver (see `outbox failed list`). Other events continue."
         ))?;
         sleep(RETRY_DELAY).await;
-        // None, where somebody at a second terminal was faster.
+        // The count is 0 if the user has already retried the event from a second terminal.
         if store.retry_failed(&Selection::Ids(std::mem::take(dead))).await? > 0 {
             out::line(format_args!(
                 "retrying  now that the receiver is fixed: outbox failed retry --id {id}"

@@ -1,4 +1,4 @@
-//! Shows each event in one line.
+//! The demo's sink, which prints one line per event and rejects one event on purpose.
 
 use std::collections::HashMap;
 use std::io::{self, Write};
@@ -13,10 +13,10 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-/// Most characters of a payload that are shown.
+/// Maximum number of payload characters shown.
 const MAX_PAYLOAD_CHARS: usize = 120;
 
-/// When the demonstration's own events were committed. Those of a second terminal are not in it.
+/// The commit times of the events that the demo generated. Events that the user enqueues are not included.
 #[derive(Clone, Default)]
 pub(super) struct Committed(Arc<Mutex<HashMap<Uuid, Instant>>>);
 
@@ -30,24 +30,23 @@ impl Committed {
     }
 }
 
-/// This one of the demonstration's events is refused the first time.
+/// The position of the generated event that is rejected on its first attempt, counting from 1.
 const REJECTED_POSITION: u64 = 3;
 
 pub(super) struct DevSink {
     committed: Committed,
-    /// Deliveries after which it is enough.
+    /// The demo stops after this many deliveries.
     count: Option<u64>,
     counters: Mutex<Counters>,
-    /// Hears which event was refused.
+    /// Sends the id of the rejected event to the task that retries it.
     rejected: mpsc::UnboundedSender<Uuid>,
     shutdown: CancellationToken,
 }
 
-/// How far the demonstration is.
 #[derive(Default)]
 struct Counters {
     delivered: u64,
-    /// Events of its own, refused ones included.
+    /// Generated events received so far, including the rejected one.
     generated: u64,
 }
 
@@ -63,7 +62,7 @@ impl DevSink {
 
     fn show(&self, message: &Message<'_>, committed: Option<Instant>) -> io::Result<()> {
         let event = message.event;
-        // On this machine the database's clock is ours, so that `created_at` will do for other events.
+        // SQLite uses this machine's clock, so `created_at` is accurate enough for the user's own events.
         let latency = match committed {
             Some(at) => at.elapsed(),
             None => (OffsetDateTime::now_utc() - event.created_at).try_into().unwrap_or_default(),
@@ -97,7 +96,7 @@ impl DevSink {
             return Answer::refused(Cause::Message, "unknown customer (simulated failure)");
         }
         if let Err(error) = self.show(message, committed) {
-            // Nobody reads: there is nothing to demonstrate any more.
+            // Standard output is closed, so stop the demo.
             self.shutdown.cancel();
             return Answer::refused(Cause::Sink, format!("cannot write to standard output: {error}"));
         }
@@ -109,7 +108,7 @@ impl DevSink {
     }
 }
 
-/// The payload in one line.
+/// Returns the payload as text, truncated for display.
 fn payload(message: &Message<'_>) -> String {
     let Some(body) = &message.body else {
         return "(tombstone)".to_owned();
