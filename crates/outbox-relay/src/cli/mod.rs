@@ -14,6 +14,8 @@ mod failure;
 mod migrate;
 mod out;
 mod queues;
+#[cfg(test)]
+mod reference;
 mod relays;
 mod run;
 mod selection;
