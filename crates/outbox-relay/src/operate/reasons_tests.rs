@@ -139,3 +139,52 @@ fn reasons_are_sorted_by_severity_and_suggest_commands() {
     assert_eq!(commands, ["outbox check", "outbox move --queue ordres --to orders", &retry]);
     assert!(found[2].title.contains("Invoice/7: 6 events are waiting"), "{found:?}");
 }
+
+#[track_caller]
+fn assert_documented(names: &[&str]) {
+    let guide = include_str!("../../../../docs/troubleshooting.md");
+    assert!(!names.is_empty(), "found no names to check");
+    for name in names {
+        assert!(
+            guide.lines().any(|line| line.starts_with("### ") && line.contains(&format!("`{name}`"))),
+            "docs/troubleshooting.md has no section for `{name}`"
+        );
+    }
+}
+
+/// Reads the codes from the source, so that there is no separate list to keep up to date.
+#[test]
+fn every_reason_code_has_a_troubleshooting_section() {
+    let calls = include_str!("reasons.rs").split("Reason::new(").skip(1);
+    let codes: Vec<&str> = calls
+        .map(|call| call.trim_start().strip_prefix('"').expect("a reason code must be a string literal"))
+        .map(|literal| literal.split_once('"').unwrap().0)
+        .collect();
+    assert_documented(&codes);
+}
+
+#[test]
+fn every_alert_has_a_troubleshooting_section() {
+    let rules = include_str!("../../../../deploy/prometheus/rules.yaml");
+    let alerts: Vec<&str> = rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
+    assert_documented(&alerts);
+}
+
+#[test]
+fn the_summary_of_blocked_keys_has_the_total_and_an_error() {
+    let mut view = view(vec![queue("orders", 0, 0)], vec![relay(3, None)]);
+    let mut key = BlockedKey::new("orders".to_owned(), ("Order".to_owned(), "1".to_owned()), Duration::ZERO);
+    (key.head, key.reason) = (Some((Uuid::now_v7(), None, EventState::Failed)), Some("HTTP 413".to_owned()));
+    view.blocked = vec![key; MAX_BLOCKED_KEYS as usize];
+    view.queues[0].blocked_keys = 300;
+    assert_eq!(
+        reasons(&view)[MAX_LISTED_KEYS].paragraph(),
+        "At least 95 more keys blocked by failed events. In total, 300 keys are blocked. Example error: HTTP 413."
+    );
+}
+
+#[test]
+fn severities_keep_their_released_json_values() {
+    let severities = [Severity::Stopped, Severity::NeedsAttention, Severity::Notice];
+    assert_eq!(serde_json::to_string(&severities).unwrap(), r#"["stopped","needs-you","can-wait"]"#);
+}
