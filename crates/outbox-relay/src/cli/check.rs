@@ -105,7 +105,7 @@ async fn database(settings: &ResolvedConfig) -> Vec<Finding> {
     if !is_locked {
         match store.flaws().await {
             Ok(problems) => {
-                findings.extend(problems.into_iter().map(|problem| Finding::failed("schema", problem)))
+                findings.extend(problems.into_iter().map(|problem| Finding::failed("schema", problem)));
             }
             // The schema problem has already been reported.
             Err(_) if !is_current => {}

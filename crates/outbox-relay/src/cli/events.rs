@@ -73,15 +73,15 @@ pub(super) async fn show(settings: &ResolvedConfig, args: ShowArgs) -> Result<()
     let store = database::migrated(settings).await?;
     let view = View::of(&*store, Configured::of(settings)).await?;
     view.require_unlocked()?;
-    let Some(history) = EventDetails::of(admin(&*store)?, args.id).await? else {
+    let Some(details) = EventDetails::of(admin(&*store)?, args.id).await? else {
         return Err(
             anyhow!("event {} not found: it was never committed, or it has been deleted", args.id).into()
         );
     };
     store.close().await;
     match args.format {
-        Format::Json => out::json(&as_json(&history, &view, args.payload)),
-        Format::Table => print(&history, &view, args.payload),
+        Format::Json => out::json(&as_json(&details, &view, args.payload)),
+        Format::Table => print(&details, &view, args.payload),
     }
 }
 

@@ -87,7 +87,7 @@ pub(super) struct ChangeArgs {
     pub(super) dry_run: bool,
 
     /// Skip confirmation (implied when not on a terminal)
-    #[arg(long, latency)]
+    #[arg(long, short)]
     pub(super) yes: bool,
 
     /// Output format

@@ -23,13 +23,13 @@ pub(super) async fn why(
     let view = View::of(&*store, Configured::of(settings)).await?;
     if let Some(id) = what.as_deref().and_then(|what| Uuid::parse_str(what).ok()).filter(|_| !view.is_locked)
     {
-        let Some(history) = EventDetails::of(admin(&*store)?, id).await? else {
+        let Some(details) = EventDetails::of(admin(&*store)?, id).await? else {
             return Err(
                 anyhow!("event {id} not found: it was never committed, or it has been deleted").into()
             );
         };
         store.close().await;
-        let explanation = history.why(&view);
+        let explanation = details.why(&view);
         return match format {
             Format::Json => out::json(&explanation),
             Format::Table => print(&explanation.title, &explanation.text, explanation.command.as_deref()),

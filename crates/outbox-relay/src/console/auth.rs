@@ -21,7 +21,7 @@ const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; style-src 'self'; scr
 
 /// Decides whether a request is authenticated and comes from the console's own pages.
 pub(super) struct Auth {
-    /// The HMAC key for session cookies and CSRF tokens. It is random, so both are valid only in this process.
+    /// The HMAC key for session cookies and CSRF tokens. It is random, so they work only in this process.
     secret: [u8; 32],
     token_file: Option<PathBuf>,
     hosts: Vec<String>,

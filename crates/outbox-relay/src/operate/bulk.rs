@@ -129,7 +129,7 @@ async fn change_batch(
     loop {
         match admin.change(change, ids, Some(action)).await {
             Err(StoreError::Conflict(_)) if started.elapsed() < LOCK_TIMEOUT => {
-                sleep(LOCK_RETRY_INTERVAL).await
+                sleep(LOCK_RETRY_INTERVAL).await;
             }
             changed => return changed,
         }

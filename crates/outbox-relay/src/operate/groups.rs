@@ -23,7 +23,7 @@ const MAX_HINT_BYTES: usize = 80;
 /// Bytes of the hash that identifies a group.
 const GROUP_ID_BYTES: usize = 6;
 
-/// Events of one type that failed in the same way.
+/// Dead letters with the same queue, event type and error.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Group {
     /// Identifies the group: the value for `--group`.

@@ -9,7 +9,7 @@ use anyhow::anyhow;
 use outbox_store::{BlockedKey, EventState, QueueStats, Session};
 use serde::Serialize;
 
-use super::format::{counted, duration, events, events_are, events_waiting, number, sentence, since};
+use super::format::{counted, duration, events_are, events_waiting, number, sentence, since};
 use super::view::{MAX_BLOCKED_KEYS, RelayView, View};
 use crate::command::CommandLine;
 
@@ -199,7 +199,7 @@ fn queue_reasons(view: &View, queue: &QueueStats) -> Vec<Reason> {
 }
 
 /// Returns the served queue that `name` is probably a typo of. Allows one edit, or two in long names.
-fn intended<'n>(name: &str, served: &[&'n str]) -> Option<&'n str> {
+fn similar_queue<'n>(name: &str, served: &[&'n str]) -> Option<&'n str> {
     let distance = |other: &str| strsim::damerau_levenshtein(name, other);
     let max_distance = (name.chars().count() / 6).clamp(1, 2);
     served.iter().copied().filter(|other| distance(other) <= max_distance).min_by_key(|other| distance(other))

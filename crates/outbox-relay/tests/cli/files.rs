@@ -43,7 +43,7 @@ fn a_configuration_may_be_saved_by_any_program() {
     for command in [&["config", "show"][..], &["check"]] {
         let outcome = sandbox.run(command);
         assert!(
-            outcome.stderr.contains("outbox.toml line 5 is no UTF-8")
+            outcome.stderr.contains("outbox.toml line 5 is not valid UTF-8")
                 && outcome.stderr.contains("save the file as UTF-8")
         );
         outcome.success();
@@ -86,7 +86,7 @@ fn oversized_files_are_rejected() {
     sandbox.run(&EVENT).assert_error(RUNTIME, &["event.json", "at most 16 MiB"]);
     sandbox
         .run(&["--config", "event.json", "status"])
-        .assert_error(CONFIG, &["event.json", "it has more than 16.0 MiB"]);
+        .assert_error(CONFIG, &["event.json", "the input is larger than 16.0 MiB"]);
     sandbox
         .run(&["--set", "store.url_file=event.json", "status"])
         .assert_error(CONFIG, &["store.url_file", "the file is larger than 1.0 MiB"]);
