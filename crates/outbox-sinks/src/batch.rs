@@ -78,7 +78,7 @@ impl Published {
 }
 
 /// Sends a batch like [`publish_keyed`], and records each accepted message in `progress` immediately.
-pub(crate) async fn publish_telling<'m, F, Fut>(
+pub(crate) async fn publish_with_progress<'m, F, Fut>(
     batch: &'m [Message<'m>],
     progress: &Progress,
     concurrency: usize,
@@ -132,7 +132,7 @@ fn cut_off<P: Eq + Hash>(targets: &[P], sends: &[Option<Sent<Answer>>], deadline
     targets.iter().zip(sends).map(is_cut_off).collect()
 }
 
-/// Sends a batch like [`publish_telling`], for a sink that produces [`Report`]s directly.
+/// Sends a batch like [`publish_with_progress`], for a sink that produces [`Report`]s directly.
 ///
 /// Sends that are still pending at the deadline become [`SendResult::Silent`].
 pub(crate) async fn deliver_keyed<'m, F, Fut>(
@@ -442,7 +442,7 @@ mod tests {
             }
             None => std::future::pending().await,
         };
-        let reports = publish_telling(&batch, &progress, 3, send).await.reports();
+        let reports = publish_with_progress(&batch, &progress, 3, send).await.reports();
         let letter = |report: Report| match report.seen {
             SendResult::Accepted { .. } => '+',
             SendResult::Silent { .. } => '.',

@@ -112,20 +112,20 @@ impl<'a> TlsFiles<'a> {
     }
 
     /// Returns the paths that are set.
-    pub(crate) fn named(&self) -> Vec<&'a Path> {
+    pub(crate) fn paths(&self) -> Vec<&'a Path> {
         [self.ca_file, self.cert_file, self.key_file].into_iter().flatten().map(PathBuf::as_path).collect()
     }
 
     /// Returns whether any path is set.
     pub(crate) fn any(&self) -> bool {
-        !self.named().is_empty()
+        !self.paths().is_empty()
     }
 
     /// Checks that TLS files are configured only if TLS is enabled, because they would otherwise be ignored.
     ///
     /// # Errors
     /// Returns an error that suggests the URL scheme `scheme` if a file is set and `tls` is false.
-    pub(crate) fn need(&self, sink: &str, tls: bool, scheme: &str) -> Result<(), OptionError> {
+    pub(crate) fn require_tls(&self, sink: &str, tls: bool, scheme: &str) -> Result<(), OptionError> {
         if tls || !self.any() {
             return Ok(());
         }
@@ -179,7 +179,7 @@ impl<'a> TlsFiles<'a> {
 }
 
 fn read(sink: &str, option: &str, path: &Path) -> Result<Vec<u8>, OptionError> {
-    std::fs::read(path).map_err(|error| cannot_be_read(sink, &format!("`{option}` ="), path, &error))
+    std::fs::read(path).map_err(|error| read_error(sink, &format!("`{option}` ="), path, &error))
 }
 
 fn read_certificates(sink: &str, option: &str, path: &Path) -> Result<Vec<u8>, OptionError> {
@@ -195,7 +195,7 @@ fn unusable(sink: &str, option: &str, path: &Path, what: &OptionError) -> Option
 }
 
 /// Builds the error for an unreadable file. `what` is printed before the path.
-pub(crate) fn cannot_be_read(sink: &str, what: &str, path: &Path, error: &io::Error) -> OptionError {
+pub(crate) fn read_error(sink: &str, what: &str, path: &Path, error: &io::Error) -> OptionError {
     format!("sinks.{sink}: {what} \"{}\" cannot be read: {error}; check path and permissions", path.display())
         .into()
 }

@@ -155,7 +155,7 @@ impl<C: Connector> Pool<C> {
     /// # Errors
     /// Returns an error if connecting fails or the deadline passes.
     pub(crate) async fn reach(&self, deadline: Instant) -> Result<(), String> {
-        self.get(deadline).await?.give_back();
+        self.get(deadline).await?.release();
         Ok(())
     }
 
@@ -176,7 +176,7 @@ impl<C: Connector> Pool<C> {
     }
 
     /// Returns an additional connection for a batch, or `None` if one is not available quickly.
-    pub(crate) async fn another(&self, deadline: Instant) -> Option<Pooled<'_, C>> {
+    pub(crate) async fn get_extra(&self, deadline: Instant) -> Option<Pooled<'_, C>> {
         if self.state(|state| state.idle.is_empty() && state.backoff.not_before().is_some()) {
             return None;
         }
@@ -200,14 +200,14 @@ impl<C: Connector> Pooled<'_, C> {
         let is_sink_failure =
             |answer: &Answer| matches!(answer, Answer::Refused(Refusal { cause: Cause::Sink, .. }));
         if no_pending_responses && !answers.iter().any(is_sink_failure) {
-            self.give_back();
+            self.release();
         } else {
             drop(self.pool.take_idle());
         }
     }
 
     /// Returns the connection to the pool. It must have no pending responses.
-    pub(crate) fn give_back(self) {
+    pub(crate) fn release(self) {
         self.pool.state(|state| {
             if state.idle.len() < MAX_IDLE_CONNECTIONS {
                 state.idle.push((self.connection, Instant::now()));
@@ -267,17 +267,17 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn only_returned_live_connections_are_reused() {
         let pool = Pool::new(FakeConnector::default());
-        pooled(&pool).await.give_back();
+        pooled(&pool).await.release();
         {
             let (zero, one) = (pooled(&pool).await, pooled(&pool).await);
             assert_eq!((*zero, *one), (0, 1));
-            one.give_back();
+            one.release();
         }
         assert_eq!(*pooled(&pool).await, 1, "1 was just returned, and 0 was dropped");
-        pooled(&pool).await.give_back();
+        pooled(&pool).await.release();
         tokio::time::advance(Duration::from_secs(1)).await;
         assert_eq!(*pooled(&pool).await, 2, "2 passes the liveness check");
-        pooled(&pool).await.give_back();
+        pooled(&pool).await.release();
         tokio::time::advance(Duration::from_secs(1)).await;
         assert_eq!(*pooled(&pool).await, 4, "3 is dead");
     }
@@ -313,10 +313,10 @@ mod tests {
     async fn an_extra_connection_is_not_awaited_during_backoff() {
         let pool = Pool::new(FakeConnector { refusals: 1, ..FakeConnector::default() });
         let began = Instant::now();
-        assert!(pool.another(soon()).await.is_none(), "the first attempt fails");
-        assert!(pool.another(soon()).await.is_none(), "the backoff has not expired");
+        assert!(pool.get_extra(soon()).await.is_none(), "the first attempt fails");
+        assert!(pool.get_extra(soon()).await.is_none(), "the backoff has not expired");
         assert_eq!((pool.connector.attempts.load(Ordering::Relaxed), began.elapsed()), (1, Duration::ZERO));
-        pooled(&pool).await.give_back();
-        assert_eq!(pool.another(soon()).await.as_deref(), Some(&1), "an idle connection is reused");
+        pooled(&pool).await.release();
+        assert_eq!(pool.get_extra(soon()).await.as_deref(), Some(&1), "an idle connection is reused");
     }
 }

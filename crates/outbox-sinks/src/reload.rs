@@ -8,11 +8,11 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use crate::error::OptionError;
-use crate::options::cannot_be_read;
+use crate::options::read_error;
 use crate::secret::Secret;
 
 /// A sink configuration that can refer to secret and certificate files.
-pub(crate) trait Renewable: Clone + Send + Sync + 'static {
+pub(crate) trait ReloadableConfig: Clone + Send + Sync + 'static {
     /// Returns all secrets in the configuration. Those that came from a file will be reloaded.
     fn secrets(&mut self) -> Vec<&mut Secret>;
 
@@ -21,7 +21,7 @@ pub(crate) trait Renewable: Clone + Send + Sync + 'static {
 }
 
 /// A value that is built from a sink's configuration, and rebuilt when one of its files changes.
-pub(crate) struct Renewed<T> {
+pub(crate) struct Reloading<T> {
     sink: String,
     files: Vec<PathBuf>,
     build: Box<dyn Fn() -> Result<T, OptionError> + Send + Sync>,
@@ -39,12 +39,12 @@ struct State<T> {
 /// A file's device, inode, change time and size. These reveal when the file is modified or replaced.
 type FileVersion = (u64, u64, i64, i64, u64);
 
-impl<T: 'static> Renewed<T> {
+impl<T: 'static> Reloading<T> {
     /// Builds the initial value.
     ///
     /// # Errors
     /// Returns an error if a file cannot be read or `build` fails.
-    pub(crate) fn new<C: Renewable>(
+    pub(crate) fn new<C: ReloadableConfig>(
         sink: &str,
         config: &C,
         build: fn(&C, &str) -> Result<T, OptionError>,
@@ -62,9 +62,7 @@ impl<T: 'static> Renewed<T> {
             for secret in config.secrets() {
                 let file = secret.file().filter(|_| rereads).map(Path::to_owned);
                 if let Some(file) = file {
-                    secret
-                        .read_again()
-                        .map_err(|error| cannot_be_read(&name, "the secret in", &file, &error))?;
+                    secret.read_again().map_err(|error| read_error(&name, "the secret in", &file, &error))?;
                 }
             }
             build(&config, &name)
@@ -113,7 +111,7 @@ mod tests {
         certificate: PathBuf,
     }
 
-    impl Renewable for Options {
+    impl ReloadableConfig for Options {
         fn secrets(&mut self) -> Vec<&mut Secret> {
             vec![&mut self.password]
         }
@@ -143,23 +141,23 @@ mod tests {
         };
         let password = Secret::new("old").kept_in(file("password", "p1\n"));
         let options = Options { password, certificate: file("certificate", "c1") };
-        let renewed = Renewed::new("orders", &options, Options::both).unwrap();
-        let first = renewed.get();
+        let reloading = Reloading::new("orders", &options, Options::both).unwrap();
+        let first = reloading.get();
         assert_eq!(*first, "p1 c1", "the file's current content is used");
-        assert!(Arc::ptr_eq(&first, &renewed.get()), "nothing has changed");
+        assert!(Arc::ptr_eq(&first, &reloading.get()), "nothing has changed");
 
         file("password", "p2\n");
-        assert_eq!(*renewed.get(), "p2 c1");
+        assert_eq!(*reloading.get(), "p2 c1");
         file("certificate", "invalid");
         file("password", "p3");
-        assert_eq!(*renewed.get(), "p2 c1");
-        assert_eq!(renewed.state.lock().last_error.as_deref(), Some("sinks.orders: invalid"));
+        assert_eq!(*reloading.get(), "p2 c1");
+        assert_eq!(reloading.state.lock().last_error.as_deref(), Some("sinks.orders: invalid"));
         fs::remove_file(directory.path().join("password")).unwrap();
         file("certificate", "c2");
-        assert_eq!(*renewed.get(), "p2 c1");
+        assert_eq!(*reloading.get(), "p2 c1");
         // Replace the file by renaming another over it, as happens when a mounted secret is updated.
         fs::rename(file("next", "p4"), directory.path().join("password")).unwrap();
-        assert_eq!(*renewed.get(), "p4 c2");
+        assert_eq!(*reloading.get(), "p4 c2");
     }
 
     #[test]
@@ -169,8 +167,8 @@ mod tests {
         fs::write(&certificate, "c1").unwrap();
         assert!(std::process::Command::new("mkfifo").arg(&pipe).status().unwrap().success());
         let options = Options { password: Secret::new("p1").kept_in(pipe), certificate: certificate.clone() };
-        let renewed = Renewed::new("orders", &options, Options::both).unwrap();
+        let reloading = Reloading::new("orders", &options, Options::both).unwrap();
         fs::write(&certificate, "c2").unwrap();
-        assert_eq!(*renewed.get(), "p1 c1");
+        assert_eq!(*reloading.get(), "p1 c1");
     }
 }

@@ -16,7 +16,7 @@ use super::resolver::{self, PrivateAddress};
 use crate::Sink;
 use crate::error::OptionError;
 use crate::options::{self, TlsFiles};
-use crate::reload::{Renewable, Renewed};
+use crate::reload::{ReloadableConfig, Reloading};
 use crate::secret::{Secret, SecretUrl};
 
 /// The upper limit for `concurrency`. Each concurrent request needs its own connection.
@@ -84,14 +84,14 @@ fn request_timeout() -> Duration {
     Duration::from_secs(15)
 }
 
-impl Renewable for Config {
+impl ReloadableConfig for Config {
     fn secrets(&mut self) -> Vec<&mut Secret> {
         let options = [&mut self.signing_secret, &mut self.bearer_token, &mut self.password];
         iter::once(self.url.as_secret()).chain(options.into_iter().flatten()).collect()
     }
 
     fn files(&self) -> Vec<&Path> {
-        self.tls_files().named()
+        self.tls_files().paths()
     }
 }
 
@@ -102,7 +102,7 @@ impl Config {
     /// Returns an error that names the sink and the option if an option is invalid.
     pub fn build(&self, name: &str) -> Result<Arc<dyn Sink>, String> {
         self.check_limits().map_err(|problem| format!("sinks.{name}: {problem}"))?;
-        let endpoint = Renewed::new(name, self, Endpoint::new)?;
+        let endpoint = Reloading::new(name, self, Endpoint::new)?;
         Ok(Arc::new(Http {
             endpoint,
             request_timeout: self.request_timeout,

@@ -87,7 +87,7 @@ fn with_tls(
     let pem = files.read(name)?;
     let via_tls = config.proxy.as_ref().is_some_and(|proxy| proxy.expose().starts_with("https://"));
     if url.scheme() == "http" && !via_tls {
-        files.need(name, false, "https://")?;
+        files.require_tls(name, false, "https://")?;
         // Plain HTTP must work on systems without a trust store, so do not load one.
         return Ok(builder.tls_certs_only([]));
     }

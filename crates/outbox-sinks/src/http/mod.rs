@@ -21,14 +21,14 @@ use tokio::time::Instant;
 
 pub use config::Config;
 
-use crate::reload::Renewed;
+use crate::reload::Reloading;
 use crate::{Answer, Message, Progress, Report, Scope, Sink, classify};
 use concurrency::ConcurrencyLimiter;
 use connection::Endpoint;
 
 /// Posts events to a URL.
 struct Http {
-    endpoint: Renewed<Endpoint>,
+    endpoint: Reloading<Endpoint>,
     request_timeout: Duration,
     concurrency: usize,
     limiter: ConcurrencyLimiter,

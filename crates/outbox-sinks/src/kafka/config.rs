@@ -13,7 +13,7 @@ use super::{Kafka, NewTopicSettings, RecordSettings, kerberos};
 use crate::Sink;
 use crate::error::OptionError;
 use crate::options::{TlsFiles, TlsPem, lenient, lenient_option};
-use crate::reload::{Renewable, Renewed};
+use crate::reload::{ReloadableConfig, Reloading};
 use crate::secret::Secret;
 
 /// Capacity of a producer's local queue in KiB. This is several times the default byte limit of a claim.
@@ -206,13 +206,13 @@ impl SaslMechanism {
     }
 }
 
-impl Renewable for Config {
+impl ReloadableConfig for Config {
     fn secrets(&mut self) -> Vec<&mut Secret> {
         [&mut self.key_password, &mut self.sasl_password].into_iter().flatten().collect()
     }
 
     fn files(&self) -> Vec<&Path> {
-        self.tls_files().named()
+        self.tls_files().paths()
     }
 }
 
@@ -222,7 +222,7 @@ impl Config {
     /// # Errors
     /// Returns a one-line message that identifies the sink and the invalid option.
     pub fn build(&self, name: &str) -> Result<Arc<dyn Sink>, String> {
-        let client = Renewed::new(name, self, Self::client)?;
+        let client = Reloading::new(name, self, Self::client)?;
         let creation = self.create.then(|| NewTopicSettings {
             partitions: self.partitions.map_or(-1, to_i32),
             replication_factor: self.replication_factor.map_or(-1, to_i32),

@@ -27,7 +27,7 @@ use super::message::{headers, millis};
 use crate::Message;
 use crate::error::Unreachable;
 use crate::options::tls_hint;
-use crate::reload::Renewed;
+use crate::reload::Reloading;
 
 /// Maximum idle producers per queue. A queue normally has two batches in flight.
 const MAX_IDLE: usize = 2;
@@ -240,13 +240,13 @@ impl Producer {
 
 /// Idle producers, grouped by queue because the delivery timeout depends on the queue's settings.
 pub(super) struct Pool {
-    config: Renewed<ClientConfig>,
+    config: Reloading<ClientConfig>,
     /// `None` once closed.
     idle: Mutex<Option<HashMap<String, Vec<Producer>>>>,
 }
 
 impl Pool {
-    pub(super) fn new(config: Renewed<ClientConfig>) -> Self {
+    pub(super) fn new(config: Reloading<ClientConfig>) -> Self {
         Self { config, idle: Mutex::new(Some(HashMap::new())) }
     }
 

@@ -26,7 +26,7 @@ pub use self::config::{Compression, Config, Partitioner, SaslMechanism};
 use self::connection::Pool;
 pub use self::properties::Properties;
 use crate::classify::answers;
-use crate::reload::Renewed;
+use crate::reload::Reloading;
 use crate::{Answer, Message, Progress, Report, Scope, Sink};
 
 /// Settings for topics that the sink creates. A value of -1 selects the broker default.
@@ -64,7 +64,7 @@ struct Kafka {
 
 impl Kafka {
     fn new(
-        config: Renewed<ClientConfig>,
+        config: Reloading<ClientConfig>,
         records: RecordSettings,
         creation: Option<NewTopicSettings>,
     ) -> Self {

@@ -15,9 +15,9 @@ use super::JetStream;
 use super::connection::{ConnectSettings, Servers};
 use super::publish::NewStream;
 use crate::error::OptionError;
-use crate::options::{self, TlsFiles, TlsPem, cannot_be_read, decoded};
+use crate::options::{self, TlsFiles, TlsPem, decoded, read_error};
 use crate::pool::Pool;
-use crate::reload::{Renewable, Renewed};
+use crate::reload::{ReloadableConfig, Reloading};
 use crate::secret::{self, Secret, SecretUrl};
 use crate::{Sink, install_crypto_provider};
 
@@ -80,13 +80,13 @@ fn replicas() -> usize {
     1
 }
 
-impl Renewable for Config {
+impl ReloadableConfig for Config {
     fn secrets(&mut self) -> Vec<&mut Secret> {
         iter::once(self.url.as_secret()).chain(&mut self.password).chain(&mut self.token).collect()
     }
 
     fn files(&self) -> Vec<&Path> {
-        self.credentials_file.iter().map(PathBuf::as_path).chain(self.tls_files().named()).collect()
+        self.credentials_file.iter().map(PathBuf::as_path).chain(self.tls_files().paths()).collect()
     }
 }
 
@@ -97,7 +97,7 @@ impl Config {
     /// Returns a one-line message that identifies the sink and the invalid option.
     pub fn build(&self, name: &str) -> Result<Arc<dyn Sink>, String> {
         install_crypto_provider();
-        let settings = Renewed::new(name, self, Self::settings)?;
+        let settings = Reloading::new(name, self, Self::settings)?;
         let servers = Servers { settings, domain: self.domain.clone() };
         let create = self.new_stream(name)?;
         let (pool, ack_timeout) = (Pool::new(servers), self.ack_timeout);
@@ -112,7 +112,7 @@ impl Config {
         let addresses = self.addresses(name)?;
         let files = self.tls_files();
         let pem = files.read(name)?;
-        files.need(name, addresses.iter().any(ServerAddr::tls_required), "tls://")?;
+        files.require_tls(name, addresses.iter().any(ServerAddr::tls_required), "tls://")?;
         let (mut options, auth_hint) = self.login(name, &addresses)?;
         if addresses.iter().any(is_tls_first) {
             options = options.tls_first();
@@ -165,7 +165,7 @@ impl Config {
             (None, None, Some(token), None) => Ok((options.token(expose(token)), check("`token`"))),
             (None, None, None, Some(path)) => {
                 let credentials = secret::read(path)
-                    .map_err(|error| cannot_be_read(name, "`credentials_file` =", path, &error))?;
+                    .map_err(|error| read_error(name, "`credentials_file` =", path, &error))?;
                 if let Ok(pair) = KeyPair::from_seed(&credentials) {
                     let auth_hint =
                         format!("check that the server is configured with the nkey {}", pair.public_key());
@@ -322,7 +322,7 @@ mod tests {
         std::fs::write(&ca, generated.cert.pem()).unwrap();
         let json = format!(r#"{{"url":"tls://localhost:{port}?tls_first=true","ca_file":{:?}}}"#, ca.path());
         let config: Config = serde_json::from_str(&json).unwrap();
-        let settings = Renewed::new("orders", &config, Config::settings).unwrap();
+        let settings = Reloading::new("orders", &config, Config::settings).unwrap();
         let connected = Servers { settings, domain: None }.connect().await;
         assert!(connected.is_ok(), "{:?}", connected.err());
     }

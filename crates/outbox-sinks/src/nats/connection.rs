@@ -18,7 +18,7 @@ use tokio::sync::watch;
 
 use crate::error::Unreachable;
 use crate::pool::Connector;
-use crate::reload::Renewed;
+use crate::reload::Reloading;
 
 /// Interval between pings to an idle or unresponsive server. The client disconnects after the third missed
 /// reply.
@@ -46,7 +46,7 @@ pub(super) struct ConnectSettings {
 
 /// Opens NATS connections for the pool.
 pub(super) struct Servers {
-    pub(super) settings: Renewed<ConnectSettings>,
+    pub(super) settings: Reloading<ConnectSettings>,
     pub(super) domain: Option<String>,
 }
 

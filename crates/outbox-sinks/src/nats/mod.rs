@@ -69,7 +69,7 @@ impl Sink for JetStream {
         let connection = self.pool.get(deadline).await?;
         let found = timeout_at(deadline, self.publisher(&connection).find(destination)).await;
         let found = found.map_err(|_| format!("subject `{destination}`: the stream lookup timed out"))?;
-        connection.give_back();
+        connection.release();
         Ok(found?)
     }
 

@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout};
 
 use super::connection::{Connection, LOOKUP_TIMEOUT, RequestError};
 use super::{JetStream, check, errors, message};
-use crate::batch::{Published, publish_telling};
+use crate::batch::{Published, publish_with_progress};
 use crate::error::Unreachable;
 use crate::{Answer, Cause, Message, Progress};
 
@@ -67,7 +67,7 @@ impl JetStream {
         };
         let publisher = self.publisher(&connection);
         let send = |message| publisher.send(message);
-        let published = publish_telling(batch, progress, MAX_IN_FLIGHT, send).await;
+        let published = publish_with_progress(batch, progress, MAX_IN_FLIGHT, send).await;
         let is_idle = connection.is_idle();
         connection.end(&published.answers, is_idle);
         published

@@ -17,7 +17,7 @@ use crate::Sink;
 use crate::error::OptionError;
 use crate::options::{TlsFiles, lenient};
 use crate::pool::Pool;
-use crate::reload::{Renewable, Renewed};
+use crate::reload::{ReloadableConfig, Reloading};
 use crate::secret::{Secret, SecretUrl};
 
 /// Options for the RabbitMQ sink.
@@ -85,13 +85,13 @@ fn default_heartbeat() -> Duration {
     Duration::from_secs(10)
 }
 
-impl Renewable for Config {
+impl ReloadableConfig for Config {
     fn secrets(&mut self) -> Vec<&mut Secret> {
         iter::once(self.url.as_secret()).chain(&mut self.password).collect()
     }
 
     fn files(&self) -> Vec<&Path> {
-        self.tls_files().named()
+        self.tls_files().paths()
     }
 }
 
@@ -106,7 +106,7 @@ impl Config {
 
     fn build_sink(&self, name: &str) -> Result<RabbitMq, OptionError> {
         let invalid = |problem: &str| Err(format!("sinks.{name}: {problem}").into());
-        let settings = Renewed::new(name, self, Self::settings)?;
+        let settings = Reloading::new(name, self, Self::settings)?;
         if self.exchange.len() > address::MAX_NAME_BYTES {
             return invalid("`exchange` is longer than 255 bytes");
         }
@@ -132,7 +132,7 @@ impl Config {
     fn settings(&self, name: &str) -> Result<ConnectSettings, OptionError> {
         let uri = self.uri().map_err(|problem| format!("sinks.{name}: {problem}"))?;
         let encrypted = uri.scheme == AMQPScheme::AMQPS;
-        self.tls_files().need(name, encrypted, "amqps://")?;
+        self.tls_files().require_tls(name, encrypted, "amqps://")?;
         let tls = encrypted.then(|| self.tls(name)).transpose()?;
         let has_only_certificate = self.cert_file.is_some()
             && uri.authority.userinfo.username == "guest"

@@ -23,7 +23,7 @@ use super::message::Outgoing;
 use super::shared_channel::{Outcome, SharedChannel};
 use crate::error::Unreachable;
 use crate::pool::{Connector, OtherScheme};
-use crate::reload::Renewed;
+use crate::reload::Reloading;
 
 /// Timeout for closing a connection gracefully.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -42,7 +42,7 @@ pub(super) struct ConnectSettings {
 
 /// Opens RabbitMQ connections for the pool.
 pub(super) struct Endpoint {
-    pub(super) settings: Renewed<ConnectSettings>,
+    pub(super) settings: Reloading<ConnectSettings>,
     pub(super) timeout: Duration,
     /// The connection name that the server displays.
     pub(super) name: String,

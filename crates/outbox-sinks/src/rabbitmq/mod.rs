@@ -65,7 +65,7 @@ impl Sink for RabbitMq {
         let Ok(found) = timeout_at(deadline, self.inspect(&link)).await else {
             return Err(format!("{server}: the check timed out"));
         };
-        link.give_back();
+        link.release();
         let version = server_version::version(&self.pool.connector.settings.get().uri, deadline).await;
         let version = version.map(|version| format!(" (version {version})")).unwrap_or_default();
         found.map(|found| format!("{server}{version}: {found}")).map_err(|error| format!("{server}: {error}"))
@@ -88,7 +88,7 @@ impl Sink for RabbitMq {
         };
         let found =
             timeout_at(deadline, inspect).await.map_err(|_| format!("{target}: the lookup timed out"))?;
-        link.give_back();
+        link.release();
         found
     }
 

@@ -11,7 +11,7 @@ use super::connection::Link;
 use super::message::Outgoing;
 use super::shared_channel::Outcome;
 use super::{BLOCKED, RabbitMq, errors};
-use crate::batch::{Published, publish_telling};
+use crate::batch::{Published, publish_with_progress};
 use crate::{Answer, Cause, Message, Progress, Refusal};
 
 /// How long before the deadline a confirmed message stops waiting for unconfirmed messages on the same
@@ -29,14 +29,14 @@ impl RabbitMq {
             Err(error) => return all(&error),
         };
         if link.is_blocked() {
-            link.give_back();
+            link.release();
             return all(BLOCKED);
         }
         let (routed, concurrency) =
             (RoutingLog::default(), self.config.max_in_flight.min(link.channel_limit()));
         let resolve_by = deadline.checked_sub(RESOLVE_MARGIN).unwrap_or(deadline);
         let send = |message| self.send(&link, message, resolve_by, &routed);
-        let mut published = publish_telling(batch, progress, concurrency, send).await;
+        let mut published = publish_with_progress(batch, progress, concurrency, send).await;
         routed.reclassify(batch, &mut published.answers);
         // A message that timed out may still be buffered, so discard the connection in that case.
         let any_timed_out = explain_timeouts(&mut published.answers, link.is_blocked());

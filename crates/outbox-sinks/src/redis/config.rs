@@ -15,7 +15,7 @@ use super::publish::Confirmation;
 use crate::error::OptionError;
 use crate::options::{self, TlsFiles};
 use crate::pool::Pool;
-use crate::reload::{Renewable, Renewed};
+use crate::reload::{ReloadableConfig, Reloading};
 use crate::secret::{Secret, SecretUrl};
 use crate::{Sink, install_crypto_provider};
 
@@ -64,13 +64,13 @@ fn wait_timeout() -> Duration {
     WAIT_TIMEOUT
 }
 
-impl Renewable for Config {
+impl ReloadableConfig for Config {
     fn secrets(&mut self) -> Vec<&mut Secret> {
         iter::once(self.url.as_secret()).chain(&mut self.password).collect()
     }
 
     fn files(&self) -> Vec<&Path> {
-        self.tls_files().named()
+        self.tls_files().paths()
     }
 }
 
@@ -93,7 +93,7 @@ impl Config {
         if self.wait_timeout < Duration::from_millis(1) {
             return invalid("`wait_timeout` must be at least 1ms");
         }
-        let client = Renewed::new(name, self, Self::client)?;
+        let client = Reloading::new(name, self, Self::client)?;
         Ok(Arc::new(Streams {
             pool: Pool::new(Server { client, requirements: self.requirements() }),
             trim: self.max_length.map(|length| Trim { length, exact: self.max_length_exact }),
@@ -118,7 +118,7 @@ impl Config {
         let info = self.log_in(name, info)?;
         let files = self.tls_files();
         let ConnectionAddr::TcpTls { insecure, .. } = info.addr() else {
-            files.need(name, false, "rediss://")?;
+            files.require_tls(name, false, "rediss://")?;
             return Ok(Client::open(info).map_err(invalid_url)?);
         };
         if *insecure {

@@ -12,7 +12,7 @@ use async_trait::async_trait;
 use super::errors;
 use crate::error::Unreachable;
 use crate::pool::{self, Connector, OtherScheme};
-use crate::reload::Renewed;
+use crate::reload::Reloading;
 
 /// A connection that has been idle for this long is tested with `PING` before reuse.
 const PING_AFTER_IDLE: Duration = Duration::from_secs(1);
@@ -36,7 +36,7 @@ pub(super) struct Requirement {
 
 /// Opens Redis connections for the pool.
 pub(super) struct Server {
-    pub(super) client: Renewed<Client>,
+    pub(super) client: Reloading<Client>,
     pub(super) requirements: Vec<Requirement>,
 }
 

@@ -53,7 +53,7 @@ impl Sink for Streams {
         let (replicas, aof) = self.confirmation.as_ref().map_or((0, false), |wait| (wait.replicas, wait.aof));
         let described = found.describe(&address, replicas, aof);
         match &described {
-            Ok(_) => connection.give_back(),
+            Ok(_) => connection.release(),
             // Drop the connections, so that the next check resolves the host name again and can follow a
             // failover.
             Err(_) => drop(self.pool.take_idle()),
@@ -72,7 +72,7 @@ impl Sink for Streams {
         let connection = self.pool.get(deadline).await?;
         let found = timeout_at(deadline, check::find(&connection, destination)).await;
         let found = found.map_err(|_| format!("stream `{destination}`: the lookup timed out"))?;
-        connection.give_back();
+        connection.release();
         Ok(found?)
     }
 

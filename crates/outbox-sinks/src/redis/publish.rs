@@ -64,7 +64,7 @@ impl Streams {
     async fn connections(&self, wanted: usize, deadline: Instant) -> Result<Vec<Pooled<'_>>, Unreachable> {
         let mut connections = vec![self.pool.get(deadline).await?];
         while connections.len() < wanted
-            && let Some(connection) = self.pool.another(deadline).await
+            && let Some(connection) = self.pool.get_extra(deadline).await
         {
             connections.push(connection);
         }

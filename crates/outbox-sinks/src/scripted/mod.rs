@@ -23,7 +23,7 @@ use tokio::time::{Instant, timeout_at};
 pub use controller::{Controller, Recorded, Script};
 pub use wire::{Delivery, Reply};
 
-use crate::batch::{Published, publish_telling};
+use crate::batch::{Published, publish_with_progress};
 use crate::error::Unreachable;
 use crate::{Answer, Cause, Message, Progress, Report, Sink};
 use wire::WireReply;
@@ -134,7 +134,7 @@ impl Scripted {
         if self.pipelined {
             return Published::at_once(began, send_all(batch, deadline, send).await);
         }
-        publish_telling(batch, progress, batch.len(), send).await
+        publish_with_progress(batch, progress, batch.len(), send).await
     }
 }
 
