@@ -3,6 +3,7 @@
 //! Each built-in sink has its own module and Cargo feature. Deserialize a [`SinkSpec`] to build one from its
 //! configuration. A sink returns a [`Report`] for each message, and [`classify`] determines the cause of failures.
 
+mod answer;
 #[allow(dead_code, reason = "unused in builds without a sink that sends messages one at a time")]
 pub mod batch;
 #[allow(dead_code, reason = "only some sinks classify their own results")]
@@ -12,6 +13,7 @@ mod error;
 mod headers;
 #[cfg(any(feature = "stdout", feature = "file"))]
 mod json_lines;
+mod message;
 #[cfg(any(feature = "http", feature = "kafka", feature = "nats", feature = "rabbitmq", feature = "redis"))]
 #[allow(dead_code, reason = "a build with a single sink uses only part of this module")]
 mod options;
@@ -49,12 +51,14 @@ pub mod scripted;
 #[cfg(feature = "stdout")]
 pub mod stdout;
 
+pub use answer::{Answer, Cause, Refusal};
 pub use compat::{About, Complaint, Place, Seen, SinkConfig, blame, build};
 pub use headers::Header;
+pub use message::Message;
 pub use progress::Progress;
 pub use registry::{NotInThisBuild, SinkSpec};
 pub use report::{ErrorKind, Report, Scope, SendError, SendResult};
-pub use sink::{Answer, Cause, Message, Refusal, Sink};
+pub use sink::Sink;
 
 /// Installs *ring* as the process-wide rustls cryptography provider, unless one is already installed.
 ///

@@ -10,13 +10,11 @@ use reqwest::Url;
 use serde::{Deserialize, Serialize};
 
 use super::Http;
-use super::concurrency::ConcurrencyLimiter;
-use super::connection::Endpoint;
 use super::resolver::{self, PrivateAddress};
 use crate::Sink;
 use crate::error::OptionError;
 use crate::options::{self, TlsFiles};
-use crate::reload::{ReloadableConfig, Reloading};
+use crate::reload::ReloadableConfig;
 use crate::secret::{Secret, SecretUrl};
 
 /// The upper limit for `concurrency`. Each concurrent request needs its own connection.
@@ -102,13 +100,7 @@ impl Config {
     /// Returns an error that names the sink and the option if an option is invalid.
     pub fn build(&self, name: &str) -> Result<Arc<dyn Sink>, String> {
         self.check_limits().map_err(|problem| format!("sinks.{name}: {problem}"))?;
-        let endpoint = Reloading::new(name, self, Endpoint::new)?;
-        Ok(Arc::new(Http {
-            endpoint,
-            request_timeout: self.request_timeout,
-            concurrency: self.concurrency as usize,
-            limiter: ConcurrencyLimiter::new(self.concurrency as usize),
-        }))
+        Ok(Arc::new(Http::new(name, self)?))
     }
 
     fn check_limits(&self) -> Result<(), OptionError> {

@@ -21,6 +21,7 @@ use tokio::time::Instant;
 
 pub use config::Config;
 
+use crate::error::OptionError;
 use crate::reload::Reloading;
 use crate::{Answer, Message, Progress, Report, Scope, Sink, classify};
 use concurrency::ConcurrencyLimiter;
@@ -32,6 +33,18 @@ struct Http {
     request_timeout: Duration,
     concurrency: usize,
     limiter: ConcurrencyLimiter,
+}
+
+impl Http {
+    fn new(name: &str, config: &Config) -> Result<Self, OptionError> {
+        let concurrency = config.concurrency as usize;
+        Ok(Self {
+            endpoint: Reloading::new(name, config, Endpoint::new)?,
+            request_timeout: config.request_timeout,
+            concurrency,
+            limiter: ConcurrencyLimiter::new(concurrency),
+        })
+    }
 }
 
 #[async_trait]

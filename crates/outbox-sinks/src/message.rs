@@ -1,0 +1,24 @@
+//! The message that the relay passes to a sink.
+
+use std::borrow::Cow;
+
+use bytes::Bytes;
+use outbox_store::Event;
+use time::OffsetDateTime;
+
+/// An event that has been routed and encoded for a sink.
+#[derive(Clone, Debug)]
+pub struct Message<'a> {
+    /// The outbox row that this message was built from.
+    pub event: &'a Event,
+    /// The queue that the event was claimed from.
+    pub queue: &'a str,
+    /// The topic, routing key, stream or subject. `None` if neither the event nor its queue sets one.
+    pub destination: Option<Cow<'a, str>>,
+    /// The envelope's metadata and the application's headers, in the order to send them.
+    pub headers: Vec<(Cow<'a, str>, Cow<'a, str>)>,
+    /// The body; `None` for a tombstone.
+    pub body: Option<Bytes>,
+    /// The time of the claim according to the database, because the relay's own clock may be wrong.
+    pub claimed_at: OffsetDateTime,
+}
