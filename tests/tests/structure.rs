@@ -1,12 +1,13 @@
-//! Checks that the source files of each crate have no import cycles.
+//! Checks that no crate has an import cycle between sibling modules.
 //!
 //! A file depends on another if its non-test code names an item defined there, in a `use` item or a path.
 //! Re-exports are followed to the defining file. `mod` declarations, re-exports themselves and method calls
-//! are not dependencies, and neither are the individual names behind a glob import.
+//! are not dependencies, and glob re-exports are not followed. A module includes its submodules, so two
+//! directories that import each other form a cycle even if they do so through different files.
 //!
-//! One kind of cycle is allowed: a module, other than the crate root, with its own submodules. A parent often
-//! defines a type or trait that its children help to implement. Rust lets children see the parent's private
-//! fields, so moving the type elsewhere would only widen their visibility.
+//! A module and its own submodules may import each other. A parent often defines a type or trait that its
+//! children help to implement. Rust lets children see the parent's private fields, so moving the type
+//! elsewhere would only widen their visibility.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -87,7 +88,7 @@ impl Crate {
         for item in items.into_iter().filter(|item| !is_test_only(item)) {
             match item {
                 Item::Use(item) => {
-                    module.add_use(Vec::new(), &item.tree, !matches!(item.vis, Visibility::Inherited))
+                    module.add_use(Vec::new(), &item.tree, !matches!(item.vis, Visibility::Inherited));
                 }
                 Item::Mod(item) => {
                     let child = [&path[..], &[item.ident.to_string()]].concat();
@@ -122,7 +123,7 @@ impl Crate {
                 ("crate", _) => module.clear(),
                 ("super", _) => drop(module.pop()),
                 _ if self.0.contains_key(&child) && (import.is_none() || index + 1 < path.len()) => {
-                    module = child
+                    module = child;
                 }
                 (_, Some(import)) => match self.resolve(&module, import)? {
                     (target, None) => module = target,
@@ -148,53 +149,35 @@ fn is_test_only(item: &Item) -> bool {
         .any(|text| text == "[cfg(test)]" || text.starts_with("[cfg(all(test,"))
 }
 
-/// Returns one entry for each group of files that depend on each other, with the imports between them.
+/// Returns one entry for each group of sibling modules that depend on each other, listing their imports.
 fn crate_cycles(src: &Path, root: &str) -> Vec<String> {
     let mut modules = Crate::default();
     modules.load(src, Vec::new(), Path::new(root), parse(&src.join(root)));
-    let mut edges = BTreeMap::<_, BTreeSet<String>>::new();
-    for (scope, module) in &modules.0 {
-        for (target, name) in module.references.iter().filter_map(|path| modules.resolve(scope, path)) {
-            let (from, to) = (&*module.file, &*modules.0[&target].file);
-            if let Some(name) = name.filter(|_| from != to) {
-                edges.entry((from, to)).or_default().insert(name);
-            }
+    let mut edges = BTreeMap::<(ItemPath, ItemPath), BTreeSet<String>>::new();
+    for (from, module) in &modules.0 {
+        for path in &module.references {
+            let Some((to, Some(name))) = modules.resolve(from, path) else { continue };
+            // The paths diverge at a pair of siblings, unless one module contains the other.
+            let Some(depth) = from.iter().zip(&to).position(|(a, b)| a != b) else { continue };
+            let import =
+                format!("  {} -> {}: {name}\n", module.file.display(), modules.0[&to].file.display());
+            edges.entry((from[..=depth].to_vec(), to[..=depth].to_vec())).or_default().insert(import);
         }
     }
-    let mut cycles = BTreeSet::new();
-    for &(from, to) in edges.keys() {
-        // A cycle through a module that contains both files is allowed, so the search skips those modules.
-        let reachable = |start| {
-            let (mut seen, mut pending) = (BTreeSet::new(), vec![start]);
-            while let Some(file) = pending.pop() {
-                if !contains_both(file, [from, to]) && seen.insert(file) {
-                    pending.extend(edges.keys().filter(|edge| edge.0 == file).map(|edge| edge.1));
-                }
+    let mut cycles = BTreeMap::<_, String>::new();
+    for ((from, to), imports) in &edges {
+        let (mut reachable, mut pending) = (BTreeSet::new(), vec![to]);
+        while let Some(module) = pending.pop() {
+            if reachable.insert(module) {
+                pending.extend(edges.keys().filter(|edge| edge.0 == *module).map(|edge| &edge.1));
             }
-            seen
-        };
-        let mut files = reachable(to);
-        if files.contains(from) {
-            files.retain(|file| reachable(file).contains(from));
-            let inside = edges.iter().filter(|((from, to), _)| files.contains(from) && files.contains(to));
-            cycles.insert(String::from_iter(inside.map(|((from, to), names)| {
-                format!(
-                    "  {} -> {}: {}\n",
-                    from.display(),
-                    to.display(),
-                    Vec::from_iter(names.clone()).join(", ")
-                )
-            })));
+        }
+        // All members of a cycle reach the same modules, so that set identifies the cycle.
+        if reachable.contains(from) {
+            cycles.entry(reachable).or_default().extend(imports.iter().map(String::as_str));
         }
     }
-    cycles.into_iter().collect()
-}
-
-/// Returns whether each of `files` is `parent` itself or one of its submodules.
-fn contains_both(parent: &Path, files: [&Path; 2]) -> bool {
-    let directory =
-        if parent.ends_with("mod.rs") { parent.with_file_name("") } else { parent.with_extension("") };
-    files.iter().all(|file| *file == parent || file.starts_with(&directory))
+    cycles.into_values().collect()
 }
 
 fn workspace_cycles(workspace: &Path) -> String {
@@ -234,8 +217,10 @@ fn a_cycle_is_found_through_reexports_macros_and_local_imports() {
     ] {
         fs::write(src.path().join(file), text).unwrap();
     }
-    assert_eq!(
-        crate_cycles(src.path(), "lib.rs"),
-        ["  a.rs -> b.rs: B\n  b.rs -> c.rs: run\n  c.rs -> a.rs: A\n"]
-    );
+    let cycle = "  a.rs -> b.rs: B\n  b.rs -> c.rs: run\n  c.rs -> a.rs: A\n";
+    assert_eq!(crate_cycles(src.path(), "lib.rs"), [cycle]);
+
+    // An import in a submodule counts for its parent.
+    fs::write(src.path().join("leaf/part.rs"), "use crate::a::A; pub struct Part;").unwrap();
+    assert!(crate_cycles(src.path(), "lib.rs")[0].contains("leaf/part.rs -> a.rs: A"));
 }
