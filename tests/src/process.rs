@@ -84,8 +84,7 @@ pub fn orders_bin() -> anyhow::Result<PathBuf> {
 /// # Errors
 /// Returns an error if the binary is missing. The error includes the build command.
 pub fn released_app_bin() -> anyhow::Result<PathBuf> {
-    let build = "cargo build --manifest-path tests/released/app/Cargo.toml --target-dir target";
-    find_binary("compat", "OUTBOX_RELEASED_APP_BIN", build)
+    find_binary("compat", "OUTBOX_RELEASED_APP_BIN", "cargo build -p compat")
 }
 
 /// Returns the CPU time used by these processes and their exited children, at clock tick resolution.

@@ -5,10 +5,6 @@ use crate::table::{Table, named_table};
 #[cfg(any(feature = "postgres", feature = "_sqlite"))]
 use crate::{Connection, Engine, ProcessedError, connection::sealed::Handle, validate::validate_key};
 
-/// Maximum combined length of the aggregate type and id, in bytes. This matches the limits of
-/// `outbox-schema`.
-pub const MAX_KEY_BYTES: usize = 255 + 1024;
-
 /// Whether an event arrived in order relative to other events of its aggregate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use = "an out-of-order event may need to be skipped"]
@@ -69,7 +65,8 @@ impl SeqGuard {
     /// in sorted order to avoid deadlocks.
     ///
     /// # Errors
-    /// Returns [`ProcessedError::TooLarge`] if the aggregate type and id together exceed [`MAX_KEY_BYTES`],
+    /// Returns [`ProcessedError::TooLarge`] if the aggregate type and id together exceed
+    /// [`MAX_KEY_BYTES`](crate::MAX_KEY_BYTES),
     /// and [`ProcessedError::Invalid`] if either contains NUL. Database errors are the same as for
     /// [`ProcessedEvents::once`](crate::ProcessedEvents::once).
     pub async fn advance<C: Connection + ?Sized>(
