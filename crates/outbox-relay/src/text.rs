@@ -8,7 +8,7 @@ use encoding_rs::Encoding;
 
 /// Input that could not be decoded. It is either binary data or text in a legacy encoding.
 #[derive(Debug)]
-pub(crate) struct Unmarked {
+pub(crate) struct Undecodable {
     /// The original bytes.
     pub(crate) bytes: Vec<u8>,
     /// The first line that is not valid UTF-8, counted from 1.
@@ -16,7 +16,7 @@ pub(crate) struct Unmarked {
 }
 
 /// Decodes UTF-8, or UTF-16 with a byte-order mark. Any byte-order mark is removed.
-pub(crate) fn decode(bytes: Vec<u8>) -> Result<String, Unmarked> {
+pub(crate) fn decode(bytes: Vec<u8>) -> Result<String, Undecodable> {
     if let Some((encoding, mark)) = Encoding::for_bom(&bytes)
         && let Some(text) = encoding.decode_without_bom_handling_and_without_replacement(&bytes[mark..])
     {
@@ -25,7 +25,7 @@ pub(crate) fn decode(bytes: Vec<u8>) -> Result<String, Unmarked> {
     String::from_utf8(bytes).map_err(|error| {
         let valid = error.utf8_error().valid_up_to();
         let bytes = error.into_bytes();
-        Unmarked { line: bytes[..valid].iter().filter(|byte| **byte == b'\n').count() + 1, bytes }
+        Undecodable { line: bytes[..valid].iter().filter(|byte| **byte == b'\n').count() + 1, bytes }
     })
 }
 
@@ -41,7 +41,7 @@ pub(crate) fn read_at_most(source: impl Read, limit: usize) -> io::Result<Vec<u8
 }
 
 /// Expands a leading `~/` to the home directory.
-pub(crate) fn from_home(path: impl Into<PathBuf>) -> PathBuf {
+pub(crate) fn expand_home(path: impl Into<PathBuf>) -> PathBuf {
     let path = path.into();
     match (path.strip_prefix("~"), std::env::home_dir()) {
         (Ok(inner), Some(home)) => home.join(inner),
@@ -86,9 +86,9 @@ mod tests {
     #[test]
     fn only_a_tilde_of_its_own_is_the_home_directory() {
         let home = std::env::home_dir().unwrap();
-        assert_eq!(from_home("~/a/b"), home.join("a/b"));
+        assert_eq!(expand_home("~/a/b"), home.join("a/b"));
         for path in ["/~/a", "a/~", "~a/b", ""] {
-            assert_eq!(from_home(path), PathBuf::from(path));
+            assert_eq!(expand_home(path), PathBuf::from(path));
         }
     }
 }

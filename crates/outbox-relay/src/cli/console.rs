@@ -22,7 +22,7 @@ pub(super) async fn console(
 ) -> Result<(), Failure> {
     let configured = Some(config.listen.as_str()).filter(|listen| *listen != "off");
     let listen = args.listen.as_deref().or(configured).unwrap_or(DEFAULT_LISTEN);
-    let mut wanted = config.at(listen).map_err(ConfigError::from)?;
+    let mut wanted = config.settings_at(listen).map_err(ConfigError::from)?;
     wanted.actions |= args.actions;
     let store = database::migrated(settings).await?;
     let (listener, console) = listen_at(settings, wanted, store).await?;

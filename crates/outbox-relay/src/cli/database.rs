@@ -81,7 +81,7 @@ async fn store(settings: &ResolvedConfig, create: bool) -> Result<Arc<dyn Store>
     let read_again = url.file().map(Path::to_owned).map(|file| -> ReadAgain {
         let database = Arc::clone(database);
         Arc::new(move || {
-            let url = secrets::url_in(&file).map_err(|error| error.to_string())?;
+            let url = secrets::read_url(&file).map_err(|error| error.to_string())?;
             database.understood(&url).map_err(|error| error.to_string())
         })
     });

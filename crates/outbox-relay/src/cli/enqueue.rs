@@ -12,7 +12,7 @@ use super::args::EnqueueArgs;
 use super::failure::Failure;
 use super::out;
 use crate::config::{ResolvedConfig, ResolvedStore};
-use crate::text::{self, Unmarked};
+use crate::text::{self, Undecodable};
 
 /// Maximum input size. It allows for UTF-16, which has two bytes per ASCII character and a byte-order mark.
 const MAX_INPUT_BYTES: usize = 2 * MAX_PAYLOAD_BYTES + 2;
@@ -77,7 +77,7 @@ fn event(args: EnqueueArgs) -> anyhow::Result<NewEvent> {
 /// Decodes a JSON payload. It is always sent as UTF-8, so any other charset is removed from `content_type`.
 fn json(bytes: Vec<u8>, content_type: &mut Option<String>) -> anyhow::Result<String> {
     let declared = content_type.as_deref().and_then(charset).filter(|encoding| *encoding != UTF_8);
-    let text = text::decode(bytes).or_else(|Unmarked { bytes, line }| {
+    let text = text::decode(bytes).or_else(|Undecodable { bytes, line }| {
         let text = declared
             .and_then(|encoding| encoding.decode_without_bom_handling_and_without_replacement(&bytes));
         text.map(Cow::into_owned).ok_or_else(|| {
@@ -115,7 +115,7 @@ fn read(payload: &str) -> anyhow::Result<Vec<u8>> {
     let Some(file) = payload.strip_prefix('@') else {
         return Ok(payload.as_bytes().to_vec());
     };
-    File::open(text::from_home(file))
+    File::open(text::expand_home(file))
         .and_then(|file| text::read_at_most(file, MAX_INPUT_BYTES))
         .with_context(|| format!("cannot read the payload from {file} (at most 16 MiB are allowed)"))
 }

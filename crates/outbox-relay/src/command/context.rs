@@ -12,7 +12,7 @@ use crate::text;
 /// Records the options, once, at startup.
 pub(crate) fn init(config: Option<&Path>, sets: &[String]) {
     GLOBAL_OPTIONS.get_or_init(|| {
-        let config = config.map(text::from_home).map(|path| std::path::absolute(&path).unwrap_or(path));
+        let config = config.map(text::expand_home).map(|path| std::path::absolute(&path).unwrap_or(path));
         let command = CommandLine::new("").options("config", config);
         command.options("set", sets.iter().filter_map(|set| repeated(set))).options
     });

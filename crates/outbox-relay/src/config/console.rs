@@ -50,11 +50,11 @@ impl ConsoleConfig {
         if self.listen == "off" {
             return Ok(None);
         }
-        self.at(&self.listen).map(Some)
+        self.settings_at(&self.listen).map(Some)
     }
 
     /// Like [`Self::settings`], but uses the given listen address.
-    pub(crate) fn at(&self, listen: &str) -> Result<ConsoleSettings, String> {
+    pub(crate) fn settings_at(&self, listen: &str) -> Result<ConsoleSettings, String> {
         if self.token_file.is_none() && !(is_loopback(listen) && self.hosts.is_empty()) {
             let setting = match self.hosts.is_empty() {
                 true => format!("console.listen = {listen:?}"),
@@ -79,12 +79,12 @@ impl ConsoleConfig {
 fn is_loopback(listen: &str) -> bool {
     match listen.parse::<SocketAddr>() {
         Ok(address) => address.ip().is_loopback(),
-        Err(_) => listen.rsplit_once(':').is_some_and(|(host, _)| is_own_name(host)),
+        Err(_) => listen.rsplit_once(':').is_some_and(|(host, _)| is_loopback_host(host)),
     }
 }
 
 /// Returns whether `host` is `localhost` or a loopback IP address.
-pub(crate) fn is_own_name(host: &str) -> bool {
+pub(crate) fn is_loopback_host(host: &str) -> bool {
     let host = host.trim_start_matches('[').trim_end_matches(']');
     host.eq_ignore_ascii_case("localhost")
         || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
@@ -99,12 +99,12 @@ mod tests {
         let mut config = ConsoleConfig::default();
         assert!(config.settings().unwrap().is_none());
         for own in ["127.0.0.1:1", "[::1]:1", "localhost:1"] {
-            assert!(config.at(own).is_ok(), "{own}");
+            assert!(config.settings_at(own).is_ok(), "{own}");
         }
         for open in ["0.0.0.0:1", "[::]:1", "10.0.0.1:1", "example.com:1"] {
-            assert!(config.at(open).unwrap_err().contains("console.token_file"), "{open}");
+            assert!(config.settings_at(open).unwrap_err().contains("console.token_file"), "{open}");
         }
         config.token_file = Some("/run/token".into());
-        assert!(config.at("0.0.0.0:1").is_ok());
+        assert!(config.settings_at("0.0.0.0:1").is_ok());
     }
 }

@@ -10,7 +10,7 @@ use figment::{Figment, Metadata, Profile, Provider};
 
 use super::error::ConfigError;
 use super::syntax;
-use crate::text::{self, Unmarked};
+use crate::text::{self, Undecodable};
 
 /// Prefix of the environment variables that are read.
 const PREFIX: &str = "OUTBOX_";
@@ -138,7 +138,7 @@ pub(super) fn merge(layers: &[Layer]) -> Figment {
 /// Returns the given path or, if there is none, the first default file that exists.
 pub(super) fn locate(explicit: Option<&Path>) -> Option<PathBuf> {
     match explicit {
-        Some(path) => Some(text::from_home(path)),
+        Some(path) => Some(text::expand_home(path)),
         None => DEFAULT_FILES.iter().map(PathBuf::from).find(|path| path.exists()),
     }
 }
@@ -149,7 +149,7 @@ pub(super) fn from_file(path: &Path, warnings: &mut Vec<String>) -> Result<Layer
     let bytes = File::open(path)
         .and_then(|file| text::read_at_most(file, MAX_FILE_BYTES))
         .map_err(|error| format!("cannot read the configuration file {shown}: {error}; check --config"))?;
-    let text = text::decode(bytes).unwrap_or_else(|Unmarked { bytes, line }| {
+    let text = text::decode(bytes).unwrap_or_else(|Undecodable { bytes, line }| {
         warnings.push(format!(
             "{shown} line {line} is not valid UTF-8, so the file is read as Windows-1252: save the file as UTF-8"
         ));

@@ -139,7 +139,7 @@ impl LoadedConfig {
         for (option, value) in &mut table {
             let Value::String(_, text) = value else { continue };
             if option == "path" || option.ends_with("_file") {
-                *text = text::from_home(&*text).to_string_lossy().into_owned();
+                *text = text::expand_home(&*text).to_string_lossy().into_owned();
             } else if let Some(file) = self.secret_files.get(&format!("sinks.{name}.{option}")) {
                 // Pass the path along, so that the sink can reload the secret when the file changes.
                 let file = file.to_string_lossy().into_owned();

@@ -16,7 +16,7 @@ pub(super) fn secret_files(layers: &[Layer]) -> BTreeMap<String, PathBuf> {
     let mut find = |path: &str, table: &Dict| {
         for (key, value) in table {
             match (secret_stem(key), value.as_str()) {
-                (Some(stem), Some(file)) => files.insert(format!("{path}.{stem}"), text::from_home(file)),
+                (Some(stem), Some(file)) => files.insert(format!("{path}.{stem}"), text::expand_home(file)),
                 _ => files.remove(&format!("{path}.{key}")),
             };
         }
@@ -43,7 +43,7 @@ fn secret_stem(key: &str) -> Option<&str> {
 ///
 /// # Errors
 /// Returns an error if the file is unreadable or is not a regular file.
-pub(crate) fn url_in(file: &Path) -> Result<String, ConfigError> {
+pub(crate) fn read_url(file: &Path) -> Result<String, ConfigError> {
     // A pipe has already been consumed, and opening it again would block until there is a new writer.
     if std::fs::metadata(file).is_ok_and(|found| !found.is_file()) {
         return Err(
@@ -76,7 +76,7 @@ fn read_secrets(table: &mut Dict, path: &[String], origin: &Origin, problems: &m
             problems.push(format!("{}.{key} must be the path of a file, in quotes", path.join(".")));
             continue;
         };
-        let file = text::from_home(file);
+        let file = text::expand_home(file);
         let shown = format!("{}.{key} = {file:?} ({})", path.join("."), origin.describe(path));
         match secret::read(&file) {
             Err(error) => {

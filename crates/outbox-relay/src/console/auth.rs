@@ -11,7 +11,7 @@ use sha2::Sha256;
 use subtle::ConstantTimeEq;
 use tokio::sync::Mutex;
 
-use crate::config::console::{ConsoleSettings, is_own_name};
+use crate::config::console::{ConsoleSettings, is_loopback_host};
 
 const COOKIE_NAME: &str = "outbox_console";
 
@@ -62,7 +62,7 @@ impl Auth {
         let host = header_text(headers, &header::HOST);
         let name =
             if host.ends_with(']') { host } else { host.rsplit_once(':').map_or(host, |(name, _)| name) };
-        self.token_file.is_some() || is_own_name(name)
+        self.token_file.is_some() || is_loopback_host(name)
     }
 
     /// Returns whether the request's origin is the console itself or one of `console.hosts`.

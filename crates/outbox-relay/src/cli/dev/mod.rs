@@ -69,7 +69,7 @@ struct DemoDatabase {
 impl DemoDatabase {
     fn new(file: Option<PathBuf>) -> anyhow::Result<Self> {
         if let Some(file) = file {
-            let file = text::from_home(file);
+            let file = text::expand_home(file);
             let file = std::path::absolute(&file)
                 .with_context(|| format!("cannot use --file {}", file.display()))?;
             return Ok(Self { file, temporary: None });
