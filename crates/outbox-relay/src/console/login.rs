@@ -59,8 +59,12 @@ pub(super) async fn submit(
 ) -> Response {
     let given = fields.get("token").map(|token| token.trim()).unwrap_or_default();
     let token = console.auth.token().unwrap_or_default();
-    // Accept only local paths, to prevent an open redirect.
-    let is_page = |next: &&String| next.starts_with('/') && !next.starts_with("//") && !next.contains('\\');
+    // Accept only local paths, to prevent an open redirect. Browsers ignore tabs and line breaks in a URL.
+    let is_page = |next: &&String| {
+        next.starts_with('/')
+            && !next.starts_with("//")
+            && !next.contains(|c: char| c == '\\' || c.is_control())
+    };
     let next = fields.get("next").filter(is_page).map_or("/", String::as_str);
     if !console.auth.is_known_host(&headers)
         || !console.auth.is_same_origin(&headers)

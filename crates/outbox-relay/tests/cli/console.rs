@@ -170,6 +170,13 @@ fn a_token_opens_the_page_until_it_changes() {
     assert_eq!(console.request("GET /", &["Authorization: Bearer open sesame"], "").0, 200);
     let here = format!("Origin: http://{}", console.address);
     assert_eq!(console.request("POST /login", &[&here], "token=wrong").0, 403);
+    for (next, location) in
+        [("/relays", "/relays"), ("//other.test", "/"), ("/%09/other.test", "/"), ("/%0A", "/")]
+    {
+        let (_, response) =
+            console.request("POST /login", &[&here], &format!("token=open+sesame&next={next}"));
+        assert!(response.lines().any(|line| line == format!("location: {location}")), "{response}");
+    }
     let (status, response) = console.request("POST /login", &[&here], "token=open+sesame");
     assert_eq!(status, 303, "{response}");
     let cookie = response.lines().find_map(|line| line.strip_prefix("set-cookie: ")).expect("a cookie");
