@@ -1,4 +1,5 @@
 //! Support code for the integration tests: temporary servers, relay processes and store contract harnesses.
+#![allow(clippy::exhaustive_enums, clippy::exhaustive_structs, reason = "this crate is not released")]
 
 pub mod brokers;
 pub mod browser;

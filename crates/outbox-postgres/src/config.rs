@@ -19,6 +19,7 @@ use crate::url;
 /// The `[store.postgres]` section of the configuration.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
+#[expect(clippy::exhaustive_structs, reason = "released")]
 pub struct Config {
     /// The schema that holds the outbox tables.
     pub schema: String,
@@ -34,6 +35,7 @@ pub struct Config {
 /// A connection pooler between the relay and a PostgreSQL server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "lowercase")]
+#[expect(clippy::exhaustive_enums, reason = "released")]
 pub enum Pooler {
     /// No pooler, or one that passes startup parameters on and gives each session its own server connection.
     #[default]
@@ -46,6 +48,7 @@ pub enum Pooler {
 /// How an idle relay detects new events on PostgreSQL.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "lowercase")]
+#[expect(clippy::exhaustive_enums, reason = "released")]
 pub enum WakeUp {
     /// Producers send a notification while the relay is idle.
     #[default]

@@ -3,6 +3,7 @@
 //! Programs construct and match these types exhaustively, so they can never gain a field or variant. If a
 //! configuration uses a setting that they cannot represent, the adapters return an error instead of dropping
 //! it.
+#![expect(clippy::exhaustive_enums, clippy::exhaustive_structs, reason = "released")]
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

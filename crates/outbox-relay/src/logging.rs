@@ -14,6 +14,7 @@ use crate::terminal;
 
 /// The format of log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+#[expect(clippy::exhaustive_enums, reason = "released")]
 pub enum LogFormat {
     /// Human-readable text, with colours on a terminal.
     Human,

@@ -4,6 +4,7 @@ use uuid::Uuid;
 
 /// The outcome of enqueueing an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(clippy::exhaustive_enums, reason = "released")]
 pub enum Enqueued {
     /// The event was inserted with this id. The relay can deliver it once the transaction commits.
     Inserted(Uuid),

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 /// The cause of a failed send, which determines how the event is retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[expect(clippy::exhaustive_enums, reason = "released")]
 pub enum Cause {
     /// The message can never be delivered. The event becomes a dead letter immediately.
     Message,
@@ -31,6 +32,7 @@ impl Cause {
 
 /// The details of a failed send.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::exhaustive_structs, reason = "released")]
 pub struct Refusal {
     /// The cause of the failure.
     pub cause: Cause,
@@ -52,6 +54,7 @@ impl Refusal {
 
 /// The result of [`Sink::publish`](crate::Sink::publish) for one message.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::exhaustive_enums, reason = "released")]
 pub enum Answer {
     /// The sink durably accepted the message.
     Acked {

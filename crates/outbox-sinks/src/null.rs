@@ -11,6 +11,7 @@ use crate::{Answer, Message, Sink};
 /// The configuration of the null sink, which has no options.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
+#[expect(clippy::exhaustive_structs, reason = "released")]
 pub struct Config {}
 
 impl Config {
@@ -25,6 +26,7 @@ impl Config {
 
 /// A sink that acknowledges and discards every event.
 #[derive(Debug)]
+#[expect(clippy::exhaustive_structs, reason = "released")]
 pub struct Null;
 
 #[async_trait]

@@ -25,6 +25,7 @@ const CHUNK_BYTES: usize = 4096;
 /// The configuration of the stdout sink, which has no options.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
+#[expect(clippy::exhaustive_structs, reason = "released")]
 pub struct Config {}
 
 impl Config {

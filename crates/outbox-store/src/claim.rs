@@ -8,6 +8,7 @@ use crate::{Event, QueuePolicy, StoreError};
 
 /// A batch of events that one relay owns until it settles them or its lease expires.
 #[derive(Debug)]
+#[expect(clippy::exhaustive_structs, reason = "released")]
 pub struct Claim {
     /// A random number that identifies the claim. A transaction may settle the events only if it succeeds in
     /// deleting the claim record with this token.
@@ -62,6 +63,7 @@ impl Claim {
 
 /// The result of trying to claim events.
 #[derive(Debug)]
+#[expect(clippy::exhaustive_enums, reason = "released")]
 pub enum Claimed {
     /// Events were claimed and can be delivered.
     Rows(Claim),
@@ -83,6 +85,7 @@ pub enum Claimed {
 
 /// The outcome to record for one claimed event.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::exhaustive_enums, reason = "released")]
 pub enum Verdict {
     /// The sink acknowledged that it stored the event durably.
     Published {
@@ -128,6 +131,7 @@ impl Verdict {
 
 /// The result of settling a claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(clippy::exhaustive_enums, reason = "released")]
 pub enum Settled {
     /// The verdict of every event was recorded.
     Done,

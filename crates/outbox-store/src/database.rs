@@ -14,6 +14,7 @@ pub type ReadAgain = Arc<dyn Fn() -> Result<String, String> + Send + Sync>;
 
 /// The URL of a database, with an optional way to reload it.
 #[derive(Clone)]
+#[expect(clippy::exhaustive_structs, reason = "released")]
 pub struct Address {
     /// The connection URL, including any password.
     pub url: String,

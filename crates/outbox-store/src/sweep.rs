@@ -4,6 +4,7 @@ use uuid::Uuid;
 
 /// An event that a sweep turned into a dead letter.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::exhaustive_structs, reason = "released")]
 pub struct SweptRow {
     /// The event's id.
     pub id: Uuid,
@@ -15,6 +16,7 @@ pub struct SweptRow {
 
 /// The result of recovering one expired claim.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::exhaustive_structs, reason = "released")]
 pub struct Swept {
     /// The claim's token.
     pub token: i64,
@@ -39,6 +41,7 @@ pub const HEADLESS_KEYS: i32 = 2;
 /// A cursor for resuming a scan for orphans, which are PROCESSING rows without a claim. Each store defines
 /// its own scan order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::exhaustive_structs, reason = "released")]
 pub struct OrphansFrom {
     /// The current step of the scan. Each step reads a different category of rows.
     pub step: i32,
@@ -52,6 +55,7 @@ pub struct OrphansFrom {
 
 /// The result of a SQLite write-ahead log (WAL) checkpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(clippy::exhaustive_structs, reason = "released")]
 pub struct WalCheckpoint {
     /// The number of frames in the WAL.
     pub wal_frames: u64,

@@ -36,6 +36,7 @@ const MAX_CONFLICT_ATTEMPTS: u32 = 3;
 
 /// The sweeper's schedule.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::exhaustive_structs, reason = "released")]
 pub struct SweeperSettings {
     /// The interval between rounds. A jitter of ±20% keeps relays that started together from sweeping
     /// together.

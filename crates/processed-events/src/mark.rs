@@ -17,6 +17,7 @@ pub const MAX_HORIZON: Duration = Duration::from_secs(3650 * 24 * 3600);
 /// Whether this transaction is the first to process an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use = "a duplicate event must be skipped"]
+#[expect(clippy::exhaustive_enums, reason = "released")]
 pub enum Outcome {
     /// The event has not been processed before. Apply it in this transaction.
     First,

@@ -13,6 +13,7 @@ const INDEX_SUFFIX: &str = "_processed_at";
 
 /// The database engine to generate SQL for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(clippy::exhaustive_enums, reason = "released")]
 pub enum Engine {
     /// PostgreSQL.
     Postgres,

@@ -29,6 +29,7 @@ const MAX_SOCKET_TIMEOUT: Duration = Duration::from_secs(300);
 /// Options for the Kafka sink.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
+#[expect(clippy::exhaustive_structs, reason = "released")]
 pub struct Config {
     /// The bootstrap brokers, as a comma-separated list of `host:port`.
     pub brokers: String,
@@ -131,6 +132,7 @@ fn default_connect_timeout() -> Duration {
 /// The compression codec for producer batches.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "lowercase")]
+#[expect(clippy::exhaustive_enums, reason = "released")]
 pub enum Compression {
     /// No compression.
     #[default]
@@ -162,6 +164,7 @@ impl Compression {
 /// Partitioners that spread one key over several partitions are not supported, because they break ordering.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "snake_case")]
+#[expect(clippy::exhaustive_enums, reason = "released")]
 pub enum Partitioner {
     /// MurmurHash2. Matches the Java client, so topics are co-partitioned with those of Java producers.
     #[default]
@@ -184,6 +187,7 @@ impl Partitioner {
 
 /// A SASL mechanism that authenticates with a username and password.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[expect(clippy::exhaustive_enums, reason = "released")]
 pub enum SaslMechanism {
     /// Sends the username and password without hashing them.
     #[serde(rename = "PLAIN")]

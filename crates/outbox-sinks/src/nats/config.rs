@@ -31,6 +31,7 @@ const NO_CREDENTIALS_HINT: &str =
 /// Options for the NATS sink.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
+#[expect(clippy::exhaustive_structs, reason = "released")]
 pub struct Config {
     /// Comma-separated server URLs: `nats://host:port` or `tls://host:port`.
     ///

@@ -11,6 +11,7 @@ use crate::{Answer, Cause, Message, Refusal};
 
 /// One message as a relay sent it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::exhaustive_structs, reason = "released")]
 pub struct Delivery {
     /// The request number, which matches a reply to this delivery.
     pub number: u64,
@@ -59,6 +60,7 @@ impl Delivery {
 
 /// The result that a script chooses for a message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::exhaustive_enums, reason = "released")]
 pub enum Reply {
     /// Delivered and acknowledged.
     Ack,

@@ -8,6 +8,7 @@ use crate::Payload;
 
 /// When a test row becomes available for delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(clippy::exhaustive_enums, reason = "released")]
 pub enum When {
     /// Immediately: `available_at` is NULL.
     Now,
@@ -22,6 +23,7 @@ pub enum When {
 /// A row as an application inserts it.
 #[derive(Clone, Debug)]
 #[allow(missing_docs, reason = "the fields mirror the table's columns")]
+#[expect(clippy::exhaustive_structs, reason = "released")]
 pub struct NewRow {
     pub id: Uuid,
     pub queue: String,
@@ -96,6 +98,7 @@ impl NewRow {
 
 /// The meaning of a stored row's `available_at` column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(clippy::exhaustive_enums, reason = "released")]
 pub enum Available {
     /// The column is NULL, so the row has no delay.
     Ready,
@@ -110,6 +113,7 @@ pub enum Available {
 /// A row as it is stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the fields mirror the table's columns")]
+#[expect(clippy::exhaustive_structs, reason = "released")]
 pub struct Row {
     pub id: Uuid,
     pub seq: i64,
@@ -133,6 +137,7 @@ pub struct Row {
 /// A row of `outbox_blocked_keys`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the fields mirror the table's columns")]
+#[expect(clippy::exhaustive_structs, reason = "released")]
 pub struct Block {
     pub key: String,
     pub hold_after: i64,
