@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use crate::checker;
-use crate::stage::{Engine, Stage};
+use crate::fixture::{Engine, Stage};
 use crate::writers::{Load, write_postgres, write_sqlite};
 
 const LEASE: Duration = Duration::from_secs(3);

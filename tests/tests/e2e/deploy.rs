@@ -11,7 +11,7 @@ use outbox_tests::brokers::free_port;
 use outbox_tests::process::{Relay, outbox_bin, wait_until};
 use tempfile::TempDir;
 
-use crate::stage::{Engine, Stage};
+use crate::fixture::{Engine, Stage};
 use crate::zombie::{free_address, scrape};
 
 const SOON: Duration = Duration::from_secs(60);

@@ -10,8 +10,8 @@ use outbox_schema::idempotent_id;
 use outbox_sinks::scripted::{Controller, Reply};
 use uuid::Uuid;
 
+use crate::fixture::{Engine, Stage};
 use crate::rollbacks::ORDERS;
-use crate::stage::{Engine, Stage};
 
 /// What most programs may do with the tables on PostgreSQL.
 const INSERT: &str = "INSERT";

@@ -1,12 +1,15 @@
 //! Whole relays, as processes, between a real database and a sink that the test steers.
 
+mod authentication;
 mod chaos;
 mod checker;
+mod cli;
 mod deploy;
-mod drill;
 mod faults;
+mod fixture;
+mod grants;
+mod incident;
 mod languages;
-mod logins;
 mod memory;
 mod oldest_postgres;
 mod operate;
@@ -16,16 +19,13 @@ mod privileges;
 mod released;
 mod repairs;
 mod restored;
-mod rights;
 mod rollbacks;
 mod shells;
 mod sinks;
-mod stage;
 mod tls;
 mod triggers;
 mod unreadable_rows;
 mod upgrades;
-mod way;
 mod why;
 mod writers;
 mod zombie;

@@ -8,9 +8,9 @@ use anyhow::{Context, Result, ensure};
 use outbox_tests::process::Relay;
 use uuid::Uuid;
 
+use crate::fixture::{Engine, Stage};
 use crate::sinks::Broker;
 use crate::sinks::kafka::Cluster;
-use crate::stage::{Engine, Stage};
 
 const MOST_KIB: u64 = 150 * 1024;
 const AT_MOST: Duration = Duration::from_secs(1800);

@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use outbox_tests::postgres::{oldest, until_true};
 
-use crate::way::{Way, connect, delivers, sql};
+use crate::cli::{Way, connect, delivers, sql};
 
 const ID: &str = "0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90";
 

@@ -8,8 +8,8 @@ use outbox_sinks::scripted::{Controller, Reply};
 use outbox_tests::postgres::{Options, Postgres};
 use outbox_tests::process::wait_until;
 
+use crate::fixture::{Engine, Stage};
 use crate::released;
-use crate::stage::{Engine, Stage};
 use crate::zombie::{free_address, scrape};
 
 const SOON: Duration = Duration::from_secs(60);

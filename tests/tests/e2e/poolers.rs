@@ -4,7 +4,7 @@ use anyhow::{Context, Result, ensure};
 use outbox_tests::pgbouncer::Pgbouncer;
 use outbox_tests::postgres::shared;
 
-use crate::way::{Way, connect, delivers};
+use crate::cli::{Way, connect, delivers};
 
 const TOLD: &str = "postgres.pooler = \"transaction\"";
 

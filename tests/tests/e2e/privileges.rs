@@ -3,10 +3,10 @@
 use anyhow::{Context, Result, ensure};
 use sqlx::PgConnection;
 
+use crate::cli::{Way, connect, delivers, sql};
+use crate::fixture::Engine;
+use crate::grants::{documented_grants, stranger};
 use crate::released::{RELEASES, restore};
-use crate::rights::{documented_grants, stranger};
-use crate::stage::Engine;
-use crate::way::{Way, connect, delivers, sql};
 
 const INSERT: &str =
     "insert into outbox_tasks (aggregate_type, aggregate_id, available_at) values ('Order', 'new', now())";

@@ -15,7 +15,7 @@ use outbox_tests::process::{outbox_bin, released_app_bin, wait_until};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::stage::{Database, Engine, Stage};
+use crate::fixture::{Database, Engine, Stage};
 use crate::zombie::free_address;
 
 const SOON: Duration = Duration::from_secs(60);

@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use crate::chaos::seed;
 use crate::checker::{self, Attempt, Fate};
-use crate::stage::{Engine, Stage};
+use crate::fixture::{Engine, Stage};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// With this batch size, a claim looks at up to 256 rows.

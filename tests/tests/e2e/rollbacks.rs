@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use uuid::Uuid;
 
 use crate::checker::{self, Attempt, Fate};
-use crate::stage::{Engine, Stage};
+use crate::fixture::{Engine, Stage};
 
 const TRANSACTIONS: u64 = 10_000;
 const WRITERS: u64 = 4;

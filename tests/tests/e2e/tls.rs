@@ -8,7 +8,7 @@ use outbox_tests::certificates::make_certificates;
 use outbox_tests::postgres::{Options, Postgres};
 use tempfile::TempDir;
 
-use crate::way::Way;
+use crate::cli::Way;
 
 /// A server that shows `server.crt` and wants the role `guest` to show a certificate.
 fn server(certificates: &TempDir) -> Result<Postgres> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use outbox_sinks::scripted::{Controller, Reply};
 
-use crate::stage::{Engine, Stage};
+use crate::fixture::{Engine, Stage};
 
 const ROWS: i64 = 20;
 

@@ -7,7 +7,7 @@ use outbox_tests::postgres::shared;
 use serde_json::Value;
 use uuid::Uuid;
 
-use crate::stage::{Database, Engine, Stage};
+use crate::fixture::{Database, Engine, Stage};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const UNSETTLED: &str = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";

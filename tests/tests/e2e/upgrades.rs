@@ -9,8 +9,8 @@ use outbox_tests::process::Relay;
 use rustix::process::{Pid, Signal, kill_process};
 use sqlx::PgConnection;
 
-use crate::stage::{Database, Engine};
-use crate::way::{Way, connect, delivers, sql};
+use crate::cli::{Way, connect, delivers, sql};
+use crate::fixture::{Database, Engine};
 
 const SOON: Duration = Duration::from_secs(60);
 const INSERT: &str = "insert into outbox_tasks (aggregate_type, aggregate_id) values ('Order', '1')";

@@ -7,7 +7,7 @@ use outbox_sinks::scripted::{Controller, Reply};
 use serde_json::Value;
 use sqlx::{Connection, PgConnection, Row};
 
-use crate::stage::{Engine, Stage};
+use crate::fixture::{Engine, Stage};
 use crate::zombie::{free_address, get};
 
 const SOON: Duration = Duration::from_secs(90);

@@ -9,7 +9,7 @@ use outbox_sinks::scripted::{Controller, Reply};
 use outbox_tests::brokers::free_port;
 use outbox_tests::process::wait_until;
 
-use crate::stage::{Engine, Stage};
+use crate::fixture::{Engine, Stage};
 
 const ROWS: i64 = 30;
 

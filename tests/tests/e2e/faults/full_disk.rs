@@ -7,7 +7,7 @@ use outbox_sinks::scripted::{Controller, Reply};
 use outbox_tests::process::wait_until;
 
 use super::disk::SmallDisk;
-use crate::stage::{Engine, Stage};
+use crate::fixture::{Engine, Stage};
 
 const ROWS: u32 = 500;
 

@@ -6,9 +6,9 @@
 
 mod disk;
 mod full_disk;
+mod inject;
 mod plan;
-mod play;
-mod world;
+mod system;
 
 use std::time::{Duration, Instant};
 
@@ -18,10 +18,10 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use crate::checker;
-use crate::stage::Engine;
+use crate::fixture::Engine;
 use crate::writers::{Load, write_postgres, write_sqlite};
 use plan::Plan;
-use world::World;
+use system::World;
 
 /// Longest time until all is delivered and deleted once nothing goes wrong any more. Seconds as a rule; but long work,
 /// such as a sweep, that was under way on a link that went silent is given up only after 105 s.
@@ -105,7 +105,7 @@ async fn soak_through(engine: Engine, seed: u64) -> Result<()> {
     });
     let (of_relays, of_servers) = world.faults();
     let plans = [Plan::new(seed, of_relays), Plan::new(seed.rotate_left(32), of_servers)];
-    let done = play::act(&mut world, plans, soak()).await?;
+    let done = inject::act(&mut world, plans, soak()).await?;
     scanned(&world).await?;
     stop.cancel();
     let mut attempts = Vec::new();

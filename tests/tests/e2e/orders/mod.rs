@@ -22,9 +22,9 @@ use uuid::Uuid;
 
 use self::gate::Gate;
 use self::load::{Ordered, place_orders, request};
+use crate::fixture::{Database, Engine, Stage};
 use crate::sinks::Broker;
 use crate::sinks::kafka::Cluster;
-use crate::stage::{Database, Engine, Stage};
 
 const WAITS: Duration = Duration::from_secs(60);
 

@@ -10,7 +10,7 @@ use rand::{Rng, SeedableRng};
 use uuid::Uuid;
 
 use super::{Broker, Received, play};
-use crate::stage::{Engine, Stage};
+use crate::fixture::{Engine, Stage};
 
 /// Events and keys of a run.
 pub(crate) const EVENTS: usize = 20_000;

@@ -20,7 +20,7 @@ use tokio::net::{TcpListener, TcpStream};
 use uuid::Uuid;
 
 use super::{Broker, Received, fidelity, missing, outage, play, python, received, tls};
-use crate::stage::{Engine, Stage};
+use crate::fixture::{Engine, Stage};
 
 const SOON: Duration = Duration::from_secs(60);
 const PUBLISHED: &str = "SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'";

@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use super::fidelity::Limits;
 use super::{Broker, Received, consume, fidelity, missing, outage, play};
-use crate::stage::{Engine, Stage};
+use crate::fixture::{Engine, Stage};
 
 const PARTITIONS: &str = "4";
 

@@ -17,7 +17,7 @@ use tempfile::TempDir;
 use uuid::Uuid;
 
 use super::{Received, consume, python, received};
-use crate::stage::{Engine, Stage};
+use crate::fixture::{Engine, Stage};
 
 const SOON: Duration = Duration::from_secs(60);
 const ENVELOPES: [&str; 3] = ["raw", "cloudevents-binary", "cloudevents-structured"];

@@ -8,7 +8,7 @@ use outbox_schema::NewEvent;
 use uuid::Uuid;
 
 use super::{Broker, play};
-use crate::stage::{Engine, Stage};
+use crate::fixture::{Engine, Stage};
 
 const EACH: i64 = 40;
 

@@ -7,7 +7,7 @@ mod fidelity;
 mod http;
 pub(crate) mod kafka;
 #[cfg(feature = "kafka-tls")]
-mod kafka_logins;
+mod kafka_auth;
 mod meta;
 mod missing;
 mod nats;

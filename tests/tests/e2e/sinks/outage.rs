@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::{Broker, play};
 use crate::checker;
-use crate::stage::{Engine, Stage};
+use crate::fixture::{Engine, Stage};
 use crate::writers::{Load, write_postgres, write_sqlite};
 
 /// How long a broker that became ready is let alone before it is killed.

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::{Broker, Received, consume, fidelity, missing, outage, play, tls};
-use crate::stage::{Engine, Stage};
+use crate::fixture::{Engine, Stage};
 
 const WAITS: Duration = Duration::from_secs(60);
 

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use uuid::Uuid;
 
 use super::{Broker, Received, consume, fidelity, missing, outage, play, tls};
-use crate::stage::{Engine, Stage};
+use crate::fixture::{Engine, Stage};
 
 const SOON: Duration = Duration::from_secs(60);
 

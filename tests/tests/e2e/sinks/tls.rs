@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 
 use super::Broker;
-use crate::stage::{Engine, Stage};
+use crate::fixture::{Engine, Stage};
 
 pub(super) const SOON: Duration = Duration::from_secs(60);
 pub(super) const PUBLISHED: &str = "SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'";

@@ -12,7 +12,7 @@ use outbox_tests::process::Relay;
 use serde_json::Value;
 use thirtyfour::prelude::*;
 
-use crate::stage::{Engine, Stage};
+use crate::fixture::{Engine, Stage};
 use crate::zombie::free_address;
 
 const LONG: Duration = Duration::from_secs(120);

@@ -12,8 +12,8 @@ use uuid::Uuid;
 
 use super::disk::SmallDisk;
 use super::plan::Fault;
+use crate::fixture::{Engine, Stage};
 use crate::sinks::{Received, consume};
-use crate::stage::{Engine, Stage};
 use crate::zombie::{free_address, scrape};
 
 pub(crate) const LEASE: Duration = Duration::from_secs(3);

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use outbox_tests::postgres::shared;
 use sqlx::PgConnection;
 
-use crate::way::{Way, connect, delivers, sql};
+use crate::cli::{Way, connect, delivers, sql};
 
 const GUIDE: &str = include_str!("../../../docs/operations.md");
 

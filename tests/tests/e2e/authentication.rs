@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use outbox_tests::postgres::{Options, Postgres, shared};
 use sqlx::PgConnection;
 
-use crate::way::{Way, connect, delivers, sql};
+use crate::cli::{Way, connect, delivers, sql};
 
 const SOON: Duration = Duration::from_secs(60);
 

@@ -11,7 +11,7 @@ use outbox_tests::kerberos::Realm;
 
 use super::kafka::{Cluster, topic};
 use super::{Broker, tls};
-use crate::stage::{Engine, Stage};
+use crate::fixture::{Engine, Stage};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tls_with_an_authority_of_ones_own_and_a_client_certificate() -> Result<()> {

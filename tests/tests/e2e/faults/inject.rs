@@ -7,8 +7,8 @@ use outbox_tests::proxy::{Proxy, Weather};
 use tokio::time::{Instant, sleep};
 
 use super::plan::{Fault, Plan, Step};
-use super::world::{LEASE, Player, SWEEP, Servers, Store, World};
-use crate::stage::{Database, Engine, Stage};
+use super::system::{LEASE, Player, SWEEP, Servers, Store, World};
+use crate::fixture::{Database, Engine, Stage};
 
 /// How long a relay may take to get a claim before it is harmed without one.
 const CATCH: Duration = Duration::from_secs(5);
