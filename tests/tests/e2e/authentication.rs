@@ -8,14 +8,15 @@ use anyhow::{Context, Result, ensure};
 use outbox_tests::postgres::{Options, Postgres, shared};
 use sqlx::PgConnection;
 
-use crate::cli::{Way, connect, delivers, sql};
+use crate::cli::{Cli, connect, delivers, sql};
 
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-const CUT: &str = "select pg_terminate_backend(pid) from pg_stat_activity where usename = 'relay'";
+const DISCONNECT_RELAY: &str =
+    "select pg_terminate_backend(pid) from pg_stat_activity where usename = 'relay'";
 
 /// A server that asks the role `relay` for its password, and a migrated database whose owner it is.
-async fn guarded() -> Result<(Postgres, PgConnection, String)> {
+async fn server_with_password() -> Result<(Postgres, PgConnection, String)> {
     let hba = tempfile::Builder::new().prefix("outbox-hba").tempfile()?.keep()?.1;
     fs::write(&hba, "host all postgres 127.0.0.1/32 trust\nhost all all 127.0.0.1/32 scram-sha-256\n")?;
     // The server may run as another user.
@@ -41,61 +42,61 @@ fn with_password(url: &str, password: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rotated_password_needs_no_restart() -> Result<()> {
-    let (_server, mut db, url) = guarded().await?;
+    let (_server, mut db, url) = server_with_password().await?;
     let directory = tempfile::TempDir::new()?;
     let file = directory.path().join("url");
     fs::write(&file, with_password(&url, "first"))?;
-    let way = Way::new(&format!("url_file = \"{}\"", file.display()))?;
-    way.succeeds(&["migrate", "up"])?;
-    let relay = way.relay()?;
+    let cli = Cli::new(&format!("url_file = \"{}\"", file.display()))?;
+    cli.succeeds(&["migrate", "up"])?;
+    let relay = cli.relay()?;
     delivers(&mut db, &relay).await?;
 
     fs::write(&file, with_password(&url, "second") + "\n")?;
-    sql(&mut db, &format!("alter role relay password 'second'; {CUT}")).await?;
+    sql(&mut db, &format!("alter role relay password 'second'; {DISCONNECT_RELAY}")).await?;
     delivers(&mut db, &relay).await?;
 
     // The file comes late: until then it is said, at /readyz too.
-    sql(&mut db, &format!("alter role relay password 'third'; {CUT}")).await?;
-    let said = relay.says("the database does not let the relay in", SOON).await?;
-    ensure!(said.contains("ERROR") && said.contains("password authentication failed"), "{said}");
-    way.readyz_says(&["503", "password authentication failed"]).await?;
+    sql(&mut db, &format!("alter role relay password 'third'; {DISCONNECT_RELAY}")).await?;
+    let output = relay.says("the database does not let the relay in", TIMEOUT).await?;
+    ensure!(output.contains("ERROR") && output.contains("password authentication failed"), "{output}");
+    cli.wait_for_readyz(&["503", "password authentication failed"]).await?;
     fs::write(&file, with_password(&url, "third"))?;
     delivers(&mut db, &relay).await?;
-    way.readyz_says(&["200 OK"]).await?;
-    let said = relay.log();
-    ensure!(!["first", "second", "third"].iter().any(|password| said.contains(password)), "{said}");
+    cli.wait_for_readyz(&["200 OK"]).await?;
+    let output = relay.log();
+    ensure!(!["first", "second", "third"].iter().any(|password| output.contains(password)), "{output}");
     Ok(())
 }
 
 /// A wrong password does not mend itself: whoever starts the relay is told at once.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_login_that_is_refused_at_first_ends_the_relay() -> Result<()> {
-    let (_server, _db, url) = guarded().await?;
-    let way = Way::new(&format!("url = \"{}\"", with_password(&url, "hunter2")))?;
+async fn an_authentication_failure_at_startup_is_fatal() -> Result<()> {
+    let (_server, _db, url) = server_with_password().await?;
+    let cli = Cli::new(&format!("url = \"{}\"", with_password(&url, "hunter2")))?;
     for arguments in [&["run"][..], &["check"]] {
-        let said = way.fails(arguments, &["password authentication failed", "store.url"])?;
-        ensure!(!said.contains("hunter2") && !said.contains("at line"), "{said}");
-        ensure!(said.matches("postgres://").count() == 1, "the url is said once: {said}");
+        let output = cli.fails(arguments, &["password authentication failed", "store.url"])?;
+        ensure!(!output.contains("hunter2") && !output.contains("at line"), "{output}");
+        ensure!(output.matches("postgres://").count() == 1, "the url is said once: {output}");
     }
     Ok(())
 }
 
 /// Settings that a role brings along are told or overruled.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn settings_of_the_role_do_not_stop_the_relay_in_silence() -> Result<()> {
+async fn role_settings_are_reported_or_overridden() -> Result<()> {
     for server in shared() {
         let url = server.create_database(None).await?;
         let mut db = connect(&url).await?;
         let name = url.rsplit('/').next().unwrap_or_default().to_owned();
-        let way = Way::new(&format!("url = \"{url}\""))?;
-        way.succeeds(&["migrate", "up"])?;
+        let cli = Cli::new(&format!("url = \"{url}\""))?;
+        cli.succeeds(&["migrate", "up"])?;
         sql(
             &mut db,
             &format!("alter role postgres in database {name} set default_transaction_read_only = on"),
         )
         .await?;
         for command in ["run", "check"] {
-            way.fails(&[command], &["default_transaction_read_only = off"])?;
+            cli.fails(&[command], &["default_transaction_read_only = off"])?;
         }
         let mut settings = format!(
             "set default_transaction_read_only = off; alter role postgres in database {name} reset default_transaction_read_only;"
@@ -106,7 +107,7 @@ async fn settings_of_the_role_do_not_stop_the_relay_in_silence() -> Result<()> {
             settings.push_str(&format!("alter database {name} set {setting} = '300ms';"));
         }
         sql(&mut db, &settings).await?;
-        let relay = way.relay()?;
+        let relay = cli.relay()?;
         delivers(&mut db, &relay).await?;
         tokio::time::sleep(Duration::from_secs(2)).await;
         delivers(&mut db, &relay).await?;

@@ -14,21 +14,21 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use crate::checker;
-use crate::fixture::{Engine, Stage};
+use crate::fixture::{Engine, Fixture};
 use crate::writers::{Load, write_postgres, write_sqlite};
 
 const LEASE: Duration = Duration::from_secs(3);
-const SWEEP: Duration = Duration::from_millis(500);
+const SWEEP_INTERVAL: Duration = Duration::from_millis(500);
 
 /// What a busy machine may add to a sweep.
 const MARGIN: Duration = Duration::from_secs(3);
 
 /// One run of the storm.
-struct Storm {
+struct ChaosRun {
     engine: Engine,
     relays: usize,
     load: Load,
-    lasts: Duration,
+    duration: Duration,
     kills: usize,
 }
 
@@ -37,10 +37,10 @@ pub(crate) fn seed() -> u64 {
 }
 
 /// The whole minute with `--long`, a shorter one otherwise.
-fn storm(engine: Engine, relays: usize, load: Load) -> Storm {
+fn chaos_run(engine: Engine, relays: usize, load: Load) -> ChaosRun {
     let long = std::env::var_os("OUTBOX_TEST_LONG").is_some();
-    let (lasts, kills) = if long { (Duration::from_secs(75), 40) } else { (Duration::from_secs(25), 10) };
-    Storm { engine, relays, load, lasts, kills }
+    let (duration, kills) = if long { (Duration::from_secs(75), 40) } else { (Duration::from_secs(25), 10) };
+    ChaosRun { engine, relays, load, duration, kills }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -51,11 +51,11 @@ async fn no_loss_and_order_on_postgres_while_relays_are_killed() -> Result<()> {
         writers: 20,
         rollbacks: 0.2,
         late: 0.02,
-        late_at_most: Duration::from_secs(2),
+        max_commit_delay: Duration::from_secs(2),
         pause: Duration::from_millis(25),
         seed: seed(),
     };
-    storm(Engine::Postgres, 4, load).run().await
+    chaos_run(Engine::Postgres, 4, load).run().await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -67,49 +67,49 @@ async fn no_loss_and_order_on_sqlite_while_relays_are_killed() -> Result<()> {
         writers: 4,
         rollbacks: 0.2,
         late: 0.002,
-        late_at_most: Duration::from_secs(2),
+        max_commit_delay: Duration::from_secs(2),
         pause: Duration::from_millis(10),
         seed: seed(),
     };
-    storm(Engine::Sqlite, 2, load).run().await
+    chaos_run(Engine::Sqlite, 2, load).run().await
 }
 
-impl Storm {
+impl ChaosRun {
     async fn run(self) -> Result<()> {
         eprintln!("OUTBOX_TEST_SEED={}", self.load.seed);
-        let mut draws = StdRng::seed_from_u64(self.load.seed);
+        let mut rng = StdRng::seed_from_u64(self.load.seed);
         let script = move |_: &_| {
-            if draws.random_bool(0.02) { Reply::Nack("scripted".to_owned()) } else { Reply::Ack }
+            if rng.random_bool(0.02) { Reply::Nack("scripted".to_owned()) } else { Reply::Ack }
         };
         let sink = Controller::bind(script).await?;
-        let play = format!(
+        let config = format!(
             "[queues.default]\nsink = \"scripted\"\nbatch = 100\nlease = \"{}ms\"\npublish_timeout = \"1500ms\"\n\
              retry = {{ initial = \"100ms\", factor = 2.0, max = \"1s\", jitter = 0.2 }}\n\
              [sinks.scripted]\ntype = \"scripted\"\naddress = \"{}\"\nrelay = \"RELAY\"\n[sweeper]\ninterval = \"{}ms\"\n",
             LEASE.as_millis(),
             sink.address(),
-            SWEEP.as_millis()
+            SWEEP_INTERVAL.as_millis()
         );
-        let mut stage = Stage::set(self.engine, play).await?;
+        let mut fixture = Fixture::new(self.engine, config).await?;
         let stop = CancellationToken::new();
         let writers = {
-            let (url, load, stop) = (stage.url.clone(), self.load, stop.clone());
+            let (url, load, stop) = (fixture.url.clone(), self.load, stop.clone());
             match self.engine {
                 Engine::Postgres => tokio::spawn(async move { write_postgres(&url, load, stop).await }),
                 Engine::Sqlite => tokio::spawn(async move { write_sqlite(&url, load, stop).await }),
             }
         };
-        let (mut relays, killed_holding) = self.kill_relays(&mut stage).await?;
-        sweep_is_in_time(&mut stage).await?;
+        let (mut relays, killed_holding) = self.kill_relays(&mut fixture).await?;
+        check_claims_recovered(&mut fixture).await?;
         stop.cancel();
         let attempts = writers.await?;
-        stage.check_invariants().await?;
-        drain(&mut stage).await?;
-        stage.check_invariants().await?;
+        fixture.check_invariants().await?;
+        drain(&mut fixture).await?;
+        fixture.check_invariants().await?;
 
         let deliveries: Vec<Uuid> = sink.delivered().into_iter().map(|delivery| delivery.id).collect();
         let report = checker::check(&attempts, &deliveries);
-        let retried = stage.number("SELECT count(*) FROM outbox_tasks WHERE retry_count > 0").await?;
+        let retried = fixture.number("SELECT count(*) FROM outbox_tasks WHERE retry_count > 0").await?;
         eprintln!(
             "{:?}: {} committed of {} attempted, {} delivered, {} duplicates, {} retried, {killed_holding} kills of a relay with a claim in hand",
             self.engine,
@@ -122,7 +122,7 @@ impl Storm {
         report.assert_clean();
         let ids: HashSet<Uuid> = deliveries.into_iter().collect();
         ensure!(ids.len() == report.delivered, "the checker and the sink count the same");
-        ensure!(stage.count("FAILED").await? == 0, "an innocent row FAILED");
+        ensure!(fixture.count("FAILED").await? == 0, "an innocent row FAILED");
         ensure!(report.committed > 1000 && retried > 0, "the storm was too weak to show anything");
         ensure!(
             killed_holding >= self.kills,
@@ -136,11 +136,11 @@ impl Storm {
     }
 
     /// Once a second the relay whose turn it is, as soon as it holds a claim, is killed and started again.
-    async fn kill_relays(&self, stage: &mut Stage) -> Result<(Vec<Relay>, usize)> {
+    async fn kill_relays(&self, fixture: &mut Fixture) -> Result<(Vec<Relay>, usize)> {
         let names: Vec<String> = (0..self.relays).map(|n| format!("relay-{n}")).collect();
-        let mut relays = names.iter().map(|name| stage.relay(name)).collect::<Result<Vec<_>>>()?;
+        let mut relays = names.iter().map(|name| fixture.relay(name)).collect::<Result<Vec<_>>>()?;
         let (end, mut killed, mut ticks) =
-            (Instant::now() + self.lasts, 0, tokio::time::interval(Duration::from_secs(1)));
+            (Instant::now() + self.duration, 0, tokio::time::interval(Duration::from_secs(1)));
         // The first tick is immediate: the relays get a second to start.
         ticks.tick().await;
         for turn in (0..self.relays).cycle() {
@@ -148,10 +148,10 @@ impl Storm {
             if Instant::now() >= end {
                 break;
             }
-            if holds_a_claim(stage, &names[turn]).await? {
+            if holds_a_claim(fixture, &names[turn]).await? {
                 relays[turn].kill();
-                killed += usize::from(stage.number(&claims_of(&names[turn])).await? > 0);
-                relays[turn] = stage.relay(&names[turn])?;
+                killed += usize::from(fixture.number(&claims_of(&names[turn])).await? > 0);
+                relays[turn] = fixture.relay(&names[turn])?;
             }
         }
         Ok((relays, killed))
@@ -163,10 +163,10 @@ fn claims_of(relay: &str) -> String {
 }
 
 /// Watches for up to a second for the relay to hold a claim.
-async fn holds_a_claim(stage: &mut Stage, relay: &str) -> Result<bool> {
+async fn holds_a_claim(fixture: &mut Fixture, relay: &str) -> Result<bool> {
     let end = Instant::now() + Duration::from_secs(1);
     while Instant::now() < end {
-        if stage.number(&claims_of(relay)).await? > 0 {
+        if fixture.number(&claims_of(relay)).await? > 0 {
             return Ok(true);
         }
         tokio::time::sleep(Duration::from_millis(1)).await;
@@ -175,16 +175,16 @@ async fn holds_a_claim(stage: &mut Stage, relay: &str) -> Result<bool> {
 }
 
 /// After a lease and a sweep no row is PROCESSING any more that is so now, whether its relay lives or was killed.
-async fn sweep_is_in_time(stage: &mut Stage) -> Result<()> {
-    let tokens = stage.texts("SELECT CAST(token AS TEXT) FROM outbox_claims").await?;
+async fn check_claims_recovered(fixture: &mut Fixture) -> Result<()> {
+    let tokens = fixture.texts("SELECT CAST(token AS TEXT) FROM outbox_claims").await?;
     ensure!(!tokens.is_empty(), "no claim is left by the relay that was killed last");
     let rows = "SELECT count(*) FROM outbox_tasks WHERE status = 'PROCESSING' AND claim_token IN";
-    stage.until(&format!("{rows} ({})", tokens.join(", ")), 0, LEASE + SWEEP + MARGIN).await
+    fixture.until(&format!("{rows} ({})", tokens.join(", ")), 0, LEASE + SWEEP_INTERVAL + MARGIN).await
 }
 
 /// All is delivered in the end, and no claim is left.
-async fn drain(stage: &mut Stage) -> Result<()> {
-    let at_most = LEASE + SWEEP + Duration::from_secs(60);
-    stage.until("SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL", 0, at_most).await?;
-    stage.until("SELECT count(*) FROM outbox_claims", 0, at_most).await
+async fn drain(fixture: &mut Fixture) -> Result<()> {
+    let timeout = LEASE + SWEEP_INTERVAL + Duration::from_secs(60);
+    fixture.until("SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL", 0, timeout).await?;
+    fixture.until("SELECT count(*) FROM outbox_claims", 0, timeout).await
 }

@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 /// What became of an insert, as its writer saw it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub(crate) enum Outcome {
     /// The commit was answered.
     Committed,
     /// The transaction was rolled back.
@@ -23,7 +23,7 @@ pub(crate) struct Attempt {
     pub(crate) key: String,
     /// Position among the attempts of its key. Writers of a key are serialised, so this is commit order.
     pub(crate) position: u64,
-    pub(crate) fate: Fate,
+    pub(crate) outcome: Outcome,
 }
 
 /// What a run did, in figures.
@@ -61,13 +61,13 @@ impl Report {
 pub(crate) fn check(attempts: &[Attempt], deliveries: &[Uuid]) -> Report {
     let by_id: HashMap<Uuid, &Attempt> = attempts.iter().map(|attempt| (attempt.id, attempt)).collect();
     let mut report = Report {
-        committed: attempts.iter().filter(|attempt| attempt.fate == Fate::Committed).count(),
+        committed: attempts.iter().filter(|attempt| attempt.outcome == Outcome::Committed).count(),
         ..Report::default()
     };
     let mut seen = HashSet::new();
     let mut newest: HashMap<&str, &Attempt> = HashMap::new();
     for id in deliveries {
-        let Some(attempt) = by_id.get(id).filter(|attempt| attempt.fate != Fate::RolledBack) else {
+        let Some(attempt) = by_id.get(id).filter(|attempt| attempt.outcome != Outcome::RolledBack) else {
             report.unexpected.push(*id);
             continue;
         };
@@ -85,7 +85,7 @@ pub(crate) fn check(attempts: &[Attempt], deliveries: &[Uuid]) -> Report {
     }
     report.lost = attempts
         .iter()
-        .filter(|attempt| attempt.fate == Fate::Committed && !seen.contains(&attempt.id))
+        .filter(|attempt| attempt.outcome == Outcome::Committed && !seen.contains(&attempt.id))
         .map(|attempt| attempt.id)
         .collect();
     report
@@ -93,18 +93,18 @@ pub(crate) fn check(attempts: &[Attempt], deliveries: &[Uuid]) -> Report {
 
 #[test]
 fn the_checker_sees_loss_phantoms_duplicates_and_inversions() {
-    let attempt = |position, fate| Attempt { id: Uuid::now_v7(), key: "a".into(), position, fate };
+    let attempt = |position, outcome| Attempt { id: Uuid::now_v7(), key: "a".into(), position, outcome };
     let all = [
-        attempt(0, Fate::Committed),
-        attempt(1, Fate::Committed),
-        attempt(2, Fate::RolledBack),
-        attempt(3, Fate::Committed),
-        attempt(4, Fate::Unknown),
+        attempt(0, Outcome::Committed),
+        attempt(1, Outcome::Committed),
+        attempt(2, Outcome::RolledBack),
+        attempt(3, Outcome::Committed),
+        attempt(4, Outcome::Unknown),
     ];
-    let stranger = Uuid::now_v7();
-    let report = check(&all, &[all[1].id, all[0].id, all[1].id, all[2].id, stranger]);
+    let unknown_id = Uuid::now_v7();
+    let report = check(&all, &[all[1].id, all[0].id, all[1].id, all[2].id, unknown_id]);
     assert_eq!(report.lost, [all[3].id], "an unknown fate is no loss");
-    assert_eq!(report.unexpected, [all[2].id, stranger]);
+    assert_eq!(report.unexpected, [all[2].id, unknown_id]);
     assert_eq!((report.duplicates, report.delivered, report.committed), (1, 2, 3));
     assert_eq!(report.inversions, [("a".to_owned(), all[0].id, all[1].id)]);
     check(&all[..2], &[all[0].id, all[1].id]).assert_clean();

@@ -12,15 +12,15 @@ use uuid::Uuid;
 
 use crate::zombie::{free_address, get};
 
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(crate) struct Way {
+pub(crate) struct Cli {
     pub(crate) directory: TempDir,
     address: String,
     config: PathBuf,
 }
 
-impl Way {
+impl Cli {
     /// `store` is what stands under `[store]`.
     pub(crate) fn new(store: &str) -> Result<Self> {
         let (directory, address) = (TempDir::new()?, free_address()?);
@@ -36,23 +36,26 @@ impl Way {
     pub(crate) fn command(&self, arguments: &[&str]) -> Result<(Option<i32>, String)> {
         let log = self.directory.path().join(format!("{}.log", Uuid::now_v7()));
         let mut command = Relay::start(&self.config, arguments, &log)?;
-        let status = command.wait(SOON)?;
+        let status = command.wait(TIMEOUT)?;
         Ok((status.code(), command.log()))
     }
 
     /// The same with one that must succeed.
     pub(crate) fn succeeds(&self, arguments: &[&str]) -> Result<String> {
-        let (code, said) = self.command(arguments)?;
-        ensure!(code == Some(0), "{arguments:?}: {code:?} {said}");
-        Ok(said)
+        let (code, output) = self.command(arguments)?;
+        ensure!(code == Some(0), "{arguments:?}: {code:?} {output}");
+        Ok(output)
     }
 
     /// The same with one that must fail and say these words.
-    pub(crate) fn fails(&self, arguments: &[&str], words: &[&str]) -> Result<String> {
-        let (code, said) = self.command(arguments)?;
-        ensure!(code == Some(1), "{arguments:?}: {code:?} {said}");
-        ensure!(words.iter().all(|word| said.contains(word)), "{arguments:?}: {words:?} in {said}");
-        Ok(said)
+    pub(crate) fn fails(&self, arguments: &[&str], fragments: &[&str]) -> Result<String> {
+        let (code, output) = self.command(arguments)?;
+        ensure!(code == Some(1), "{arguments:?}: {code:?} {output}");
+        ensure!(
+            fragments.iter().all(|word| output.contains(word)),
+            "{arguments:?}: {fragments:?} in {output}"
+        );
+        Ok(output)
     }
 
     pub(crate) fn relay(&self) -> Result<Relay> {
@@ -65,14 +68,14 @@ impl Way {
     }
 
     /// Waits until `/readyz` has these words.
-    pub(crate) async fn readyz_says(&self, words: &[&str]) -> Result<()> {
-        let end = tokio::time::Instant::now() + SOON;
+    pub(crate) async fn wait_for_readyz(&self, fragments: &[&str]) -> Result<()> {
+        let end = tokio::time::Instant::now() + TIMEOUT;
         loop {
-            let said = self.readyz().unwrap_or_default();
-            if words.iter().all(|word| said.contains(word)) {
+            let output = self.readyz().unwrap_or_default();
+            if fragments.iter().all(|word| output.contains(word)) {
                 return Ok(());
             }
-            ensure!(tokio::time::Instant::now() < end, "no {words:?} in {said}");
+            ensure!(tokio::time::Instant::now() < end, "no {fragments:?} in {output}");
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
@@ -83,7 +86,7 @@ pub(crate) async fn delivers(db: &mut PgConnection, relay: &Relay) -> Result<()>
     let insert =
         "insert into outbox_tasks (aggregate_type, aggregate_id) values ('Order', '1') returning seq";
     let seq: i64 = sqlx::query_scalar(insert).fetch_one(&mut *db).await?;
-    let end = tokio::time::Instant::now() + SOON;
+    let end = tokio::time::Instant::now() + TIMEOUT;
     let left = "select count(*) from outbox_tasks where seq = $1 and status <> 'PUBLISHED'";
     while sqlx::query_scalar::<_, i64>(left).bind(seq).fetch_one(&mut *db).await? > 0 {
         ensure!(tokio::time::Instant::now() < end, "not delivered: {}", relay.log());

@@ -11,10 +11,10 @@ use outbox_tests::brokers::free_port;
 use outbox_tests::process::{Relay, outbox_bin, wait_until};
 use tempfile::TempDir;
 
-use crate::fixture::{Engine, Stage};
+use crate::fixture::{Engine, Fixture};
 use crate::zombie::{free_address, scrape};
 
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn deploy(path: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../deploy").join(path)
@@ -51,7 +51,7 @@ fn compose_accepts_its_file() -> Result<()> {
 }
 
 #[test]
-fn systemd_accepts_the_unit_and_finds_it_little_exposed() -> Result<()> {
+fn systemd_accepts_the_unit_with_a_low_exposure_score() -> Result<()> {
     if run("systemd-analyze", &["--version"]).is_none() {
         outbox_tests::skip("systemd-analyze is not installed");
         return Ok(());
@@ -83,7 +83,7 @@ fn the_relay_accepts_the_configuration_that_compose_mounts() -> Result<()> {
         let mut arguments = arguments.to_vec();
         arguments.extend(["--set", "store.url=postgres://outbox:outbox@postgres/outbox"]);
         let mut outbox = Relay::start(&config, &arguments, &directory.path().join(number.to_string()))?;
-        ensure!(outbox.wait(SOON)?.success(), "{arguments:?}: {}", outbox.log());
+        ensure!(outbox.wait(TIMEOUT)?.success(), "{arguments:?}: {}", outbox.log());
         ensure!(!outbox.log().contains("warning"), "{}", outbox.log());
         ensure!(number > 0 || outbox.log().contains("kafka:9092"), "{}", outbox.log());
     }
@@ -103,20 +103,20 @@ fn the_image_is_built_with_the_toolchain_of_the_workspace() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_image_s_healthcheck_tells_a_relay_that_lives() -> Result<()> {
-    let stage = Stage::set(
+async fn the_image_healthcheck_detects_a_running_relay() -> Result<()> {
+    let fixture = Fixture::new(
         Engine::Sqlite,
         "[queues.default]\nsink = \"null\"\n[sinks.null]\ntype = \"null\"\n".into(),
     );
-    let stage = stage.await?;
+    let fixture = fixture.await?;
     let port = free_port()?;
     let healthy = || -> Result<bool> {
         let mut check = Command::new(deploy("docker/healthcheck"));
         Ok(check.env("OUTBOX_HTTP__LISTEN", format!("[::]:{port}")).output()?.status.success())
     };
     ensure!(!healthy()?, "healthy, though nothing runs");
-    let mut relay = stage.relay_listening("relay", &format!("127.0.0.1:{port}"))?;
-    wait_until("a healthy relay", SOON, || healthy().unwrap_or(false))?;
+    let mut relay = fixture.relay_listening("relay", &format!("127.0.0.1:{port}"))?;
+    wait_until("a healthy relay", TIMEOUT, || healthy().unwrap_or(false))?;
     relay.kill();
     ensure!(!healthy()?, "healthy, though it was killed");
     Ok(())
@@ -134,21 +134,21 @@ async fn prometheus_accepts_rules_and_metrics() -> Result<()> {
         ensure!(output.status.success(), "{}", text(&output));
     }
 
-    let play = "[queues.default]\nsink = \"out\"\n[sinks.out]\ntype = \"null\"\n";
-    let mut stage = Stage::set(Engine::Sqlite, play.to_owned()).await?;
-    stage
+    let config = "[queues.default]\nsink = \"out\"\n[sinks.out]\ntype = \"null\"\n";
+    let mut fixture = Fixture::new(Engine::Sqlite, config.to_owned()).await?;
+    fixture
         .execute(
             "INSERT INTO outbox_tasks (queue, aggregate_type, aggregate_id) VALUES ('lost', 'Order', '1')",
         )
         .await?;
-    stage.insert("a", 1).await?;
+    fixture.insert("a", 1).await?;
     let address = free_address()?;
-    let relay = stage.relay_listening("relay", &address)?;
+    let relay = fixture.relay_listening("relay", &address)?;
     let is_there = || {
         scrape(&address)
             .is_ok_and(|text| text.contains("outbox_relays 1") && text.contains("process_open_fds"))
     };
-    wait_until("the relay has seen itself", SOON, is_there).with_context(|| relay.log())?;
+    wait_until("the relay has seen itself", TIMEOUT, is_there).with_context(|| relay.log())?;
     let scraped = scrape(&address)?;
     let (_, metrics) = scraped.split_once("\r\n\r\n").context("a body")?;
     let mut lint = Command::new("promtool").args(["check", "metrics"]).stdin(Stdio::piped()).spawn()?;

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use uuid::Uuid;
 
 /// How a relay is run.
-const RUN: [&str; 3] = ["--log", "json", "run"];
+const RUN_ARGUMENTS: [&str; 3] = ["--log", "json", "run"];
 
 /// Which database a test plays on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,42 +62,42 @@ impl Database {
 }
 
 /// Where a test plays: a fresh, migrated database and a place for configurations and logs.
-pub(crate) struct Stage {
+pub(crate) struct Fixture {
     pub(crate) url: String,
     /// The same database as relays reach it.
     relays_url: String,
     directory: TempDir,
     database: Database,
     /// Everything of the configuration but `[store]`, `[relay]` and `[http]`; `RELAY` stands for the relay's name.
-    play: String,
+    template: String,
     /// What relays and commands find in their environment.
     pub(crate) environment: Vec<(&'static str, String)>,
 }
 
-impl Stage {
-    /// `play` is the configuration without `[store]`, `[relay]` and `[http]`; `RELAY` in it stands for the relay's name.
-    pub(crate) async fn set(engine: Engine, play: String) -> Result<Self> {
+impl Fixture {
+    /// `template` is the configuration without `[store]`, `[relay]` and `[http]`; `RELAY` in it stands for the relay's name.
+    pub(crate) async fn new(engine: Engine, template: String) -> Result<Self> {
         let directory = TempDir::new()?;
         let url = match engine {
             Engine::Postgres => postgres::shared()[0].create_database(None).await?,
             Engine::Sqlite => format!("sqlite://{}", directory.path().join("outbox.db").display()),
         };
-        Self::build(engine, directory, url, play).await
+        Self::build(engine, directory, url, template).await
     }
 
     /// The same on an empty database that is already there.
-    pub(crate) async fn on(engine: Engine, url: String, play: String) -> Result<Self> {
-        Self::build(engine, TempDir::new()?, url, play).await
+    pub(crate) async fn with_url(engine: Engine, url: String, template: String) -> Result<Self> {
+        Self::build(engine, TempDir::new()?, url, template).await
     }
 
-    async fn build(engine: Engine, directory: TempDir, url: String, play: String) -> Result<Self> {
-        let config = write_config(&directory, &url, &play, "migrate", "off")?;
+    async fn build(engine: Engine, directory: TempDir, url: String, template: String) -> Result<Self> {
+        let config = write_config(&directory, &url, &template, "migrate", "off")?;
         let log = directory.path().join("migrate.log");
         let mut migrate = Relay::start(&config, &["migrate", "up"], &log)?;
         ensure!(migrate.wait(Duration::from_secs(60))?.success(), "migrate up: {}", migrate.log());
         let database = Database::connect(engine, &url).await?;
         let (relays_url, environment) = (url.clone(), Vec::new());
-        Ok(Self { relays_url, url, directory, database, play, environment })
+        Ok(Self { relays_url, url, directory, database, template, environment })
     }
 
     /// Relays that start from now on reach the database server through this port instead of its own.
@@ -123,16 +123,16 @@ impl Stage {
     /// The same with probes and metrics at this address.
     pub(crate) fn relay_listening(&self, name: &str, listen: &str) -> Result<Relay> {
         let (config, log) = self.relay_files(name, listen)?;
-        Relay::start_in(&config, &RUN, &log, &self.environment)
+        Relay::start_in(&config, &RUN_ARGUMENTS, &log, &self.environment)
     }
 
     /// Stops a relay where it is, but not in a write to a SQLite file: nobody else could write until it goes on.
     pub(crate) async fn pause(&self, relay: &Relay) -> Result<()> {
         relay.pause();
         if matches!(self.database, Database::Sqlite(_)) {
-            let mut look = Database::connect(Engine::Sqlite, &self.url).await?;
-            look.execute("PRAGMA busy_timeout = 0").await?;
-            while look.execute("BEGIN IMMEDIATE; ROLLBACK").await.is_err() {
+            let mut probe = Database::connect(Engine::Sqlite, &self.url).await?;
+            probe.execute("PRAGMA busy_timeout = 0").await?;
+            while probe.execute("BEGIN IMMEDIATE; ROLLBACK").await.is_err() {
                 relay.resume();
                 tokio::time::sleep(Duration::from_millis(5)).await;
                 relay.pause();
@@ -142,14 +142,14 @@ impl Stage {
     }
 
     /// A relay whose wall clock is so many seconds off.
-    pub(crate) fn relay_with_clock(&self, name: &str, off: i32) -> Result<Relay> {
+    pub(crate) fn relay_with_clock(&self, name: &str, offset_secs: i32) -> Result<Relay> {
         let (config, log) = self.relay_files(name, "off")?;
-        Relay::start_with_clock(&config, &RUN, &log, off)
+        Relay::start_with_clock(&config, &RUN_ARGUMENTS, &log, offset_secs)
     }
 
     /// Its configuration and its log.
     fn relay_files(&self, name: &str, listen: &str) -> Result<(PathBuf, PathBuf)> {
-        let config = write_config(&self.directory, &self.relays_url, &self.play, name, listen)?;
+        let config = write_config(&self.directory, &self.relays_url, &self.template, name, listen)?;
         Ok((config, self.directory.path().join(format!("{name}.log"))))
     }
 
@@ -159,16 +159,16 @@ impl Stage {
     }
 
     /// The same with a command that finds something wrong.
-    pub(crate) fn outbox_finds(&self, arguments: &[&str]) -> Result<String> {
+    pub(crate) fn outbox_fails(&self, arguments: &[&str]) -> Result<String> {
         self.command(arguments, 1)
     }
 
     fn command(&self, arguments: &[&str], code: i32) -> Result<String> {
-        let config = write_config(&self.directory, &self.url, &self.play, "command", "off")?;
+        let config = write_config(&self.directory, &self.url, &self.template, "command", "off")?;
         let log = self.directory.path().join(format!("{}.log", Uuid::now_v7()));
         let mut command = Relay::start_in(&config, arguments, &log, &self.environment)?;
-        let ended = command.wait(Duration::from_secs(60))?.code();
-        ensure!(ended == Some(code), "{arguments:?}: {ended:?} {}", command.log());
+        let exit_code = command.wait(Duration::from_secs(60))?.code();
+        ensure!(exit_code == Some(code), "{arguments:?}: {exit_code:?} {}", command.log());
         Ok(command.log())
     }
 
@@ -248,23 +248,26 @@ impl Stage {
     }
 
     /// Waits until a query answers with this number.
-    pub(crate) async fn until(&mut self, sql: &str, wanted: i64, at_most: Duration) -> Result<()> {
-        let end = tokio::time::Instant::now() + at_most;
+    pub(crate) async fn until(&mut self, sql: &str, expected: i64, timeout: Duration) -> Result<()> {
+        let end = tokio::time::Instant::now() + timeout;
         loop {
             let found = self.number(sql).await?;
-            if found == wanted {
+            if found == expected {
                 return Ok(());
             }
-            ensure!(tokio::time::Instant::now() < end, "{sql} is {found} and not {wanted} after {at_most:?}");
+            ensure!(
+                tokio::time::Instant::now() < end,
+                "{sql} is {found} and not {expected} after {timeout:?}"
+            );
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
 }
 
-fn write_config(directory: &TempDir, url: &str, play: &str, name: &str, listen: &str) -> Result<PathBuf> {
+fn write_config(directory: &TempDir, url: &str, template: &str, name: &str, listen: &str) -> Result<PathBuf> {
     let path = directory.path().join(format!("{name}.toml"));
     let own =
         format!("[store]\nurl = \"{url}\"\n[relay]\nname = \"{name}\"\n[http]\nlisten = \"{listen}\"\n");
-    fs::write(&path, [own, play.replace("RELAY", name)].concat())?;
+    fs::write(&path, [own, template.replace("RELAY", name)].concat())?;
     Ok(path)
 }

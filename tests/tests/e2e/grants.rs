@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use outbox_tests::postgres::shared;
 use sqlx::PgConnection;
 
-use crate::cli::{Way, connect, delivers, sql};
+use crate::cli::{Cli, connect, delivers, sql};
 
 const GUIDE: &str = include_str!("../../../docs/operations.md");
 
@@ -18,24 +18,24 @@ pub(crate) fn documented_grants(role: &str) -> Result<String> {
 }
 
 /// A migrated database, a connection of its owner, and a way to it for a role that may do nothing yet.
-pub(crate) async fn stranger() -> Result<(PgConnection, String, Way)> {
+pub(crate) async fn unprivileged_role() -> Result<(PgConnection, String, Cli)> {
     let url = shared()[0].create_database(None).await?;
-    Way::new(&format!("url = \"{url}\""))?.succeeds(&["migrate", "up"])?;
+    Cli::new(&format!("url = \"{url}\""))?.succeeds(&["migrate", "up"])?;
     let mut db = connect(&url).await?;
     let role = format!("relay_{}", url.rsplit('/').next().unwrap_or_default());
     sql(&mut db, &format!("create role {role} login")).await?;
-    let way = Way::new(&format!("url = \"{}\"", url.replace("postgres@", &format!("{role}@"))))?;
-    Ok((db, role, way))
+    let cli = Cli::new(&format!("url = \"{}\"", url.replace("postgres@", &format!("{role}@"))))?;
+    Ok((db, role, cli))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_role_with_the_documented_grants_delivers() -> Result<()> {
-    let (mut db, role, way) = stranger().await?;
+    let (mut db, role, cli) = unprivileged_role().await?;
     sql(&mut db, &documented_grants(&role)?).await?;
-    way.succeeds(&["check"])?;
-    let relay = way.relay()?;
+    cli.succeeds(&["check"])?;
+    let relay = cli.relay()?;
     delivers(&mut db, &relay).await?;
-    way.readyz_says(&["200 OK"]).await?;
+    cli.wait_for_readyz(&["200 OK"]).await?;
     // It sleeps, is woken, and takes what a retry left: all functions are used.
     tokio::time::sleep(Duration::from_secs(1)).await;
     delivers(&mut db, &relay).await?;
@@ -45,8 +45,8 @@ async fn a_role_with_the_documented_grants_delivers() -> Result<()> {
 
 /// Who may only look sees all that operators do, and changes nothing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_may_only_look_sees_everything() -> Result<()> {
-    let (mut db, role, way) = stranger().await?;
+async fn a_read_only_role_can_inspect_but_not_modify() -> Result<()> {
+    let (mut db, role, cli) = unprivileged_role().await?;
     sql(&mut db, &documented_grants(&role)?.replace("SELECT, INSERT, UPDATE, DELETE", "SELECT")).await?;
     sql(&mut db, "insert into outbox_tasks (aggregate_type, aggregate_id) values ('Order', '1')").await?;
     for command in [
@@ -58,18 +58,18 @@ async fn who_may_only_look_sees_everything() -> Result<()> {
         &["failed", "groups"],
         &["actions"],
     ] {
-        way.succeeds(command)?;
+        cli.succeeds(command)?;
     }
-    way.fails(&["cancel", "--all"], &["permission denied"])?;
+    cli.fails(&["cancel", "--all"], &["permission denied"])?;
     Ok(())
 }
 
 /// What `check` prints for a role without rights is what it takes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn missing_rights_are_named_with_their_grants() -> Result<()> {
-    let (mut db, _, way) = stranger().await?;
-    let said = way.fails(&["check", "--format", "json"], &["GRANT EXECUTE", "outbox_claim_v1"])?;
-    let findings: Vec<serde_json::Value> = serde_json::from_str(&said).with_context(|| said.clone())?;
+async fn check_prints_grants_for_missing_privileges() -> Result<()> {
+    let (mut db, _, cli) = unprivileged_role().await?;
+    let output = cli.fails(&["check", "--format", "json"], &["GRANT EXECUTE", "outbox_claim_v1"])?;
+    let findings: Vec<serde_json::Value> = serde_json::from_str(&output).with_context(|| output.clone())?;
     let mut granted = 0;
     for finding in &findings {
         let detail = finding["detail"].as_str().unwrap_or_default();
@@ -78,37 +78,37 @@ async fn missing_rights_are_named_with_their_grants() -> Result<()> {
             granted += 1;
         }
     }
-    ensure!(granted >= 4, "{said}");
-    way.succeeds(&["check"])?;
-    delivers(&mut db, &way.relay()?).await
+    ensure!(granted >= 4, "{output}");
+    cli.succeeds(&["check"])?;
+    delivers(&mut db, &cli.relay()?).await
 }
 
 /// A claim that is refused makes the relay unready, with the reason, until it is allowed again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_refused_claim_shows_at_readyz() -> Result<()> {
-    let (mut db, role, way) = stranger().await?;
+    let (mut db, role, cli) = unprivileged_role().await?;
     sql(&mut db, &documented_grants(&role)?).await?;
-    let relay = way.relay()?;
+    let relay = cli.relay()?;
     delivers(&mut db, &relay).await?;
     sql(&mut db, &format!("revoke execute on all functions in schema public from {role}")).await?;
-    way.readyz_says(&["503", "permission denied for function", "Rights"]).await?;
+    cli.wait_for_readyz(&["503", "permission denied for function", "Rights"]).await?;
     sql(&mut db, &documented_grants(&role)?).await?;
-    way.readyz_says(&["200 OK"]).await?;
+    cli.wait_for_readyz(&["200 OK"]).await?;
     delivers(&mut db, &relay).await
 }
 
 /// Without a policy the tables look empty to the role, which is no error.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn row_level_security_that_hides_all_rows_is_told() -> Result<()> {
-    let (mut db, role, way) = stranger().await?;
+async fn row_level_security_that_hides_all_rows_is_reported() -> Result<()> {
+    let (mut db, role, cli) = unprivileged_role().await?;
     sql(&mut db, &documented_grants(&role)?).await?;
     sql(&mut db, "alter table outbox_tasks enable row level security").await?;
-    way.fails(&["check"], &["row-level security", "outbox_tasks", "BYPASSRLS"])?;
-    let relay = way.relay()?;
-    way.readyz_says(&["503", "row-level security"]).await?;
+    cli.fails(&["check"], &["row-level security", "outbox_tasks", "BYPASSRLS"])?;
+    let relay = cli.relay()?;
+    cli.wait_for_readyz(&["503", "row-level security"]).await?;
     relay.says("row-level security", Duration::from_secs(10)).await?;
     sql(&mut db, &format!("create policy relay on outbox_tasks to {role} using (true) with check (true)"))
         .await?;
-    way.succeeds(&["check"])?;
+    cli.succeeds(&["check"])?;
     delivers(&mut db, &relay).await
 }

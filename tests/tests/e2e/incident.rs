@@ -12,11 +12,11 @@ use outbox_tests::process::Relay;
 use serde_json::Value;
 use thirtyfour::prelude::*;
 
-use crate::fixture::{Engine, Stage};
+use crate::fixture::{Engine, Fixture};
 use crate::zombie::free_address;
 
-const LONG: Duration = Duration::from_secs(120);
-const SOON: Duration = Duration::from_secs(60);
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(120);
+const PAGE_TIMEOUT: Duration = Duration::from_secs(60);
 const DELIVERED: &str = "SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'";
 const FAILED: &str = "SELECT count(*) FROM outbox_tasks WHERE failed_at IS NOT NULL";
 
@@ -26,33 +26,33 @@ const STRANGE: &str = "Strange<b>&\"'";
 const STALE: &str = "Stale";
 
 /// A relay in trouble, and the receiver's switch.
-struct Night {
-    stage: Stage,
+struct Incident {
+    fixture: Fixture,
     sink: Controller,
-    is_mended: Arc<AtomicBool>,
+    is_fixed: Arc<AtomicBool>,
     relay: Relay,
 }
 
-impl Night {
-    async fn begin(engine: Engine, console: &str) -> Result<Self> {
-        let is_mended = Arc::new(AtomicBool::new(false));
-        let mended = Arc::clone(&is_mended);
-        let answer = move |delivery: &Delivery| match delivery.event_type.as_deref() {
-            _ if mended.load(Ordering::Relaxed) => Reply::Ack,
+impl Incident {
+    async fn begin(engine: Engine, console_config: &str) -> Result<Self> {
+        let is_fixed = Arc::new(AtomicBool::new(false));
+        let fixed = Arc::clone(&is_fixed);
+        let respond = move |delivery: &Delivery| match delivery.event_type.as_deref() {
+            _ if fixed.load(Ordering::Relaxed) => Reply::Ack,
             Some(LARGE) => Reply::Reject(format!("message of {} bytes is too large", 1000 + delivery.seq)),
             Some(STRANGE) => Reply::Reject("no such customer <i>".to_owned()),
             Some(STALE) => Reply::Reject("422 Unprocessable Entity".to_owned()),
             _ => Reply::Ack,
         };
-        let sink = Controller::bind(answer).await?;
-        let play = format!(
-            "[queues.default]\nsink = \"scripted\"\n{console}\n\
+        let sink = Controller::bind(respond).await?;
+        let config = format!(
+            "[queues.default]\nsink = \"scripted\"\n{console_config}\n\
              [sinks.scripted]\ntype = \"scripted\"\naddress = \"{}\"\nrelay = \"RELAY\"\n",
             sink.address()
         );
-        let mut stage = Stage::set(engine, play).await?;
+        let mut fixture = Fixture::new(engine, config).await?;
         let strange = STRANGE.replace('\'', "''");
-        stage
+        fixture
             .execute(&format!(
                 "INSERT INTO outbox_tasks (aggregate_type, aggregate_id, event_type)
                  WITH RECURSIVE numbers (n) AS (SELECT 0 UNION ALL SELECT n + 1 FROM numbers WHERE n < 9999)
@@ -61,23 +61,23 @@ impl Night {
                  FROM numbers"
             ))
             .await?;
-        let relay = stage.relay("relay")?;
-        let mut night = Self { stage, sink, is_mended, relay };
-        night.until(FAILED, 300).await?;
-        night.until(DELIVERED, 9700).await?;
-        Ok(night)
+        let relay = fixture.relay("relay")?;
+        let mut incident = Self { fixture, sink, is_fixed, relay };
+        incident.until(FAILED, 300).await?;
+        incident.until(DELIVERED, 9700).await?;
+        Ok(incident)
     }
 
-    async fn until(&mut self, sql: &str, wanted: i64) -> Result<()> {
-        self.stage.until(sql, wanted, LONG).await.with_context(|| self.relay.log())
+    async fn until(&mut self, sql: &str, expected: i64) -> Result<()> {
+        self.fixture.until(sql, expected, DELIVERY_TIMEOUT).await.with_context(|| self.relay.log())
     }
 
-    fn mend(&self) {
-        self.is_mended.store(true, Ordering::Relaxed);
+    fn fix_receiver(&self) {
+        self.is_fixed.store(true, Ordering::Relaxed);
     }
 
     /// Each event was delivered once, and of each key and kind in order: what failed came after what did not.
-    fn is_in_order(&self) -> Result<()> {
+    fn check_order(&self) -> Result<()> {
         let delivered = self.sink.delivered();
         ensure!(delivered.len() == 10_000, "{} deliveries", delivered.len());
         let mut last: HashMap<(&str, Option<&str>), i64> = HashMap::new();
@@ -95,39 +95,41 @@ fn json(text: &str) -> Result<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn three_hundred_failures_are_seen_to_on_postgres() -> Result<()> {
-    by_commands(Engine::Postgres).await
+async fn dead_letters_are_resolved_with_the_cli_on_postgres() -> Result<()> {
+    resolve_with_cli(Engine::Postgres).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn three_hundred_failures_are_seen_to_on_sqlite() -> Result<()> {
-    by_commands(Engine::Sqlite).await
+async fn dead_letters_are_resolved_with_the_cli_on_sqlite() -> Result<()> {
+    resolve_with_cli(Engine::Sqlite).await
 }
 
-async fn by_commands(engine: Engine) -> Result<()> {
-    let mut night = Night::begin(engine, "").await?;
-    let groups = json(&night.stage.outbox(&["failed", "groups", "--format", "json"])?)?;
+async fn resolve_with_cli(engine: Engine) -> Result<()> {
+    let mut incident = Incident::begin(engine, "").await?;
+    let groups = json(&incident.fixture.outbox(&["failed", "groups", "--format", "json"])?)?;
     let found: Vec<_> = groups.as_array().context("a list")?.iter().map(|group| &group["count"]).collect();
     ensure!(found == [100, 100, 100], "{groups}");
-    ensure!(night.stage.outbox_finds(&["check"])?.contains("300 FAILED events"));
+    ensure!(incident.fixture.outbox_fails(&["check"])?.contains("300 FAILED events"));
 
-    night.mend();
+    incident.fix_receiver();
     let large = ["failed", "retry", "--type", LARGE, "--error", "is too large"];
-    ensure!(night.stage.outbox(&[&large[..], &["--dry-run"]].concat())?.contains("100 would be put back"));
-    ensure!(night.stage.outbox(&large)?.contains("100 put back"));
-    night.until(DELIVERED, 9800).await?;
+    ensure!(
+        incident.fixture.outbox(&[&large[..], &["--dry-run"]].concat())?.contains("100 would be put back")
+    );
+    ensure!(incident.fixture.outbox(&large)?.contains("100 put back"));
+    incident.until(DELIVERED, 9800).await?;
 
-    night.stage.outbox(&["failed", "discard", "--type", STRANGE])?;
-    night.until(FAILED, 100).await?;
-    let actions = json(&night.stage.outbox(&["actions", "--format", "json"])?)?;
+    incident.fixture.outbox(&["failed", "discard", "--type", STRANGE])?;
+    incident.until(FAILED, 100).await?;
+    let actions = json(&incident.fixture.outbox(&["actions", "--format", "json"])?)?;
     ensure!(actions[0]["what"] == "discard" && actions[0]["events"] == 100, "{actions}");
-    night.stage.outbox(&["actions", "undo", &actions[0]["no"].to_string()])?;
-    night.until(FAILED, 200).await?;
+    incident.fixture.outbox(&["actions", "undo", &actions[0]["no"].to_string()])?;
+    incident.until(FAILED, 200).await?;
 
-    night.stage.outbox(&["failed", "retry", "--all"])?;
-    night.until(DELIVERED, 10_000).await?;
-    night.is_in_order()?;
-    night.stage.outbox(&["check"]).map(|_| ())
+    incident.fixture.outbox(&["failed", "retry", "--all"])?;
+    incident.until(DELIVERED, 10_000).await?;
+    incident.check_order()?;
+    incident.fixture.outbox(&["check"]).map(|_| ())
 }
 
 /// One browser, as wide as this.
@@ -140,19 +142,19 @@ async fn open(browser: &Browser) -> Result<WebDriver> {
 }
 
 /// A page as its reader sees it.
-struct Reader {
+struct Console {
     driver: WebDriver,
     address: String,
 }
 
-impl Reader {
-    async fn goes_to(&self, page: &str) -> Result<()> {
+impl Console {
+    async fn visit(&self, page: &str) -> Result<()> {
         Ok(self.driver.goto(format!("http://{}{page}", self.address)).await?)
     }
 
     /// Waits for a page that begins with this sentence.
-    async fn reads(&self, sentence: &str) -> Result<()> {
-        let end = tokio::time::Instant::now() + SOON;
+    async fn wait_for_heading(&self, sentence: &str) -> Result<()> {
+        let end = tokio::time::Instant::now() + PAGE_TIMEOUT;
         loop {
             let headline = match self.driver.find(By::Css("h1")).await {
                 Ok(headline) => headline.text().await.unwrap_or_default(),
@@ -167,12 +169,12 @@ impl Reader {
     }
 
     /// Presses the button with this label, or follows the link.
-    async fn presses(&self, label: &str) -> Result<()> {
-        self.presses_in("main", label).await
+    async fn click(&self, label: &str) -> Result<()> {
+        self.click_in("main", label).await
     }
 
     /// The same in a part of the page. A page that refreshes under the finger is looked at again.
-    async fn presses_in(&self, part: &str, label: &str) -> Result<()> {
+    async fn click_in(&self, part: &str, label: &str) -> Result<()> {
         let path = format!(".//*[self::button or self::a or self::summary][normalize-space()='{label}']");
         for _ in 0..5 {
             let part = self.driver.find(By::Css(part)).await?;
@@ -186,7 +188,7 @@ impl Reader {
     }
 
     /// Opens the group of a type, and says where it is.
-    async fn opens_group(&self, event_type: &str) -> Result<String> {
+    async fn open_group(&self, event_type: &str) -> Result<String> {
         for group in self.driver.find_all(By::Css(".group")).await? {
             let summary = group.find(By::Css("summary")).await?;
             if !summary.text().await?.contains(event_type) {
@@ -200,78 +202,78 @@ impl Reader {
         anyhow::bail!("no group of {event_type}")
     }
 
-    async fn evaluates(&self, script: &str) -> Result<Value> {
+    async fn evaluate(&self, script: &str) -> Result<Value> {
         Ok(self.driver.execute(script, Vec::new()).await?.json().clone())
     }
 
-    async fn types(&self, text: &str) -> Result<()> {
+    async fn type_text(&self, text: &str) -> Result<()> {
         Ok(self.driver.active_element().await?.send_keys(text).await?)
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn three_hundred_failures_are_seen_to_on_the_page() -> Result<()> {
+async fn dead_letters_are_resolved_in_the_web_console() -> Result<()> {
     let address = free_address()?;
-    let console = format!("[console]\nlisten = \"{address}\"\nactions = true\n");
-    let mut night = Night::begin(Engine::Postgres, &console).await?;
+    let console_config = format!("[console]\nlisten = \"{address}\"\nactions = true\n");
+    let mut incident = Incident::begin(Engine::Postgres, &console_config).await?;
     let browser = Browser::start(1280, 1000)?;
-    let reader = Reader { driver: open(&browser).await?, address };
-    let seen = by_page(&mut night, &reader).await;
-    reader.driver.clone().quit().await?;
-    seen
+    let console = Console { driver: open(&browser).await?, address };
+    let result = resolve_in_console(&mut incident, &console).await;
+    console.driver.clone().quit().await?;
+    result
 }
 
-async fn by_page(night: &mut Night, reader: &Reader) -> Result<()> {
-    reader.goes_to("/").await?;
-    reader.reads("300 events failed. All others are delivered.").await?;
-    reader.presses_in("nav", "Failed 300").await?;
-    ensure!(reader.driver.find_all(By::Css(".group")).await?.len() == 3);
+async fn resolve_in_console(incident: &mut Incident, console: &Console) -> Result<()> {
+    console.visit("/").await?;
+    console.wait_for_heading("300 events failed. All others are delivered.").await?;
+    console.click_in("nav", "Failed 300").await?;
+    ensure!(console.driver.find_all(By::Css(".group")).await?.len() == 3);
     ensure!(
-        reader.evaluates("return document.querySelectorAll('.what b, .what i').length").await? == 0,
+        console.evaluate("return document.querySelectorAll('.what b, .what i').length").await? == 0,
         "users' text is text"
     );
 
-    night.mend();
-    let group = reader.opens_group(LARGE).await?;
-    reader.presses_in(&group, "Retry these 100").await?;
-    reader.presses_in(&group, "Retry 100 events").await?;
-    reader.reads("Done: retry, 100 events.").await?;
-    night.until(DELIVERED, 9800).await?;
+    incident.fix_receiver();
+    let group = console.open_group(LARGE).await?;
+    console.click_in(&group, "Retry these 100").await?;
+    console.click_in(&group, "Retry 100 events").await?;
+    console.wait_for_heading("Done: retry, 100 events.").await?;
+    incident.until(DELIVERED, 9800).await?;
 
-    reader.goes_to("/failures").await?;
-    let group = reader.opens_group(STRANGE).await?;
-    reader.presses_in(&group, "Discard these 100").await?;
-    reader.presses_in(&group, "Discard 100 events").await?;
-    night.until(FAILED, 100).await?;
-    reader.presses("Take it back").await?;
-    night.until(FAILED, 200).await?;
+    console.visit("/failures").await?;
+    let group = console.open_group(STRANGE).await?;
+    console.click_in(&group, "Discard these 100").await?;
+    console.click_in(&group, "Discard 100 events").await?;
+    incident.until(FAILED, 100).await?;
+    console.click("Take it back").await?;
+    incident.until(FAILED, 200).await?;
 
     // The rest by the search, whose question says how many are meant; and by keyboard alone.
-    reader.goes_to("/").await?;
-    reader.types("/").await?;
-    reader.types(&format!("{STALE}\u{e007}")).await?;
-    reader.reads("100 events found.").await?;
-    reader.presses("Retry the failed ones").await?;
-    reader.reads("Retry: 100 events?").await?;
-    reader.presses("Retry: 100 events").await?;
-    night.until(DELIVERED, 9900).await?;
-    reader.goes_to("/ask?what=retry&queue=default").await?;
-    reader.presses("Retry: 100 events").await?;
-    night.until(DELIVERED, 10_000).await?;
-    night.is_in_order()?;
+    console.visit("/").await?;
+    console.type_text("/").await?;
+    console.type_text(&format!("{STALE}\u{e007}")).await?;
+    console.wait_for_heading("100 events found.").await?;
+    console.click("Retry the failed ones").await?;
+    console.wait_for_heading("Retry: 100 events?").await?;
+    console.click("Retry: 100 events").await?;
+    incident.until(DELIVERED, 9900).await?;
+    console.visit("/ask?what=retry&queue=default").await?;
+    console.click("Retry: 100 events").await?;
+    incident.until(DELIVERED, 10_000).await?;
+    incident.check_order()?;
 
     // It refreshes by itself.
-    reader.goes_to("/").await?;
-    reader.reads("Everything is delivered.").await?;
-    fits_a_phone(reader).await
+    console.visit("/").await?;
+    console.wait_for_heading("Everything is delivered.").await?;
+    fits_a_phone(console).await
 }
 
 /// Nothing is wider than a phone.
-async fn fits_a_phone(reader: &Reader) -> Result<()> {
-    reader.driver.set_window_rect(0, 0, 500, 900).await?;
+async fn fits_a_phone(console: &Console) -> Result<()> {
+    console.driver.set_window_rect(0, 0, 500, 900).await?;
     for page in ["/", "/failures", "/relays", "/events"] {
-        reader.goes_to(page).await?;
-        let beyond = reader.evaluates("return document.documentElement.scrollWidth - innerWidth").await?;
+        console.visit(page).await?;
+        let beyond = console.evaluate("return document.documentElement.scrollWidth - innerWidth").await?;
         ensure!(beyond.as_i64().is_some_and(|beyond| beyond <= 0), "{page} is {beyond} too wide");
     }
     Ok(())

@@ -8,12 +8,12 @@ use anyhow::{Context, Result, ensure};
 use outbox_tests::process::Relay;
 use uuid::Uuid;
 
-use crate::fixture::{Engine, Stage};
+use crate::fixture::{Engine, Fixture};
 use crate::sinks::Broker;
 use crate::sinks::kafka::Cluster;
 
-const MOST_KIB: u64 = 150 * 1024;
-const AT_MOST: Duration = Duration::from_secs(1800);
+const MAX_RESIDENT_KIB: u64 = 150 * 1024;
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1800);
 
 /// So many rows of so many bytes.
 #[derive(Clone, Copy)]
@@ -56,16 +56,16 @@ async fn kafka(topic: &str) -> Result<String> {
 }
 
 async fn drain(engine: Engine, destination: &str, sink: &str, backlog: Backlog) -> Result<()> {
-    let play = format!(
+    let config = format!(
         "[queues.default]\nsink = \"measured\"\ndestination = \"{destination}\"\n[sinks.measured]\n{sink}\n"
     );
-    let mut stage = Stage::set(engine, play).await?;
-    stage.execute(&insert(engine, backlog)).await?;
-    let mut relay = stage.relay("relay")?;
+    let mut fixture = Fixture::new(engine, config).await?;
+    fixture.execute(&insert(engine, backlog)).await?;
+    let mut relay = fixture.relay("relay")?;
     let unsettled = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";
-    stage.until(unsettled, 0, AT_MOST).await.with_context(|| relay.log())?;
+    fixture.until(unsettled, 0, DRAIN_TIMEOUT).await.with_context(|| relay.log())?;
     let rows = i64::try_from(backlog.rows)?;
-    ensure!(stage.count("PUBLISHED").await? == rows, "every row is delivered");
+    ensure!(fixture.count("PUBLISHED").await? == rows, "every row is delivered");
     let peak = peak_kib(&relay)?;
     eprintln!(
         "{engine:?}, {} rows of {} bytes, {}: {} MiB at most",
@@ -74,7 +74,7 @@ async fn drain(engine: Engine, destination: &str, sink: &str, backlog: Backlog) 
         sink.lines().next().unwrap_or_default(),
         peak / 1024
     );
-    ensure!(peak < MOST_KIB, "{peak} KiB resident at most");
+    ensure!(peak < MAX_RESIDENT_KIB, "{peak} KiB resident at most");
     relay.terminate();
     ensure!(relay.wait(Duration::from_secs(20))?.success(), "SIGTERM: {}", relay.log());
     Ok(())

@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use outbox_tests::postgres::{oldest, until_true};
 
-use crate::cli::{Way, connect, delivers, sql};
+use crate::cli::{Cli, connect, delivers, sql};
 
 const ID: &str = "0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90";
 
@@ -11,11 +11,11 @@ const ID: &str = "0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90";
 async fn every_database_command_works() -> Result<()> {
     let Some(server) = oldest() else { return Ok(()) };
     let url = server.create_database(None).await?;
-    let way = Way::new(&format!("url = \"{url}\"\n[queues.other]\nsink = \"out\"\nordering = \"none\""))?;
+    let cli = Cli::new(&format!("url = \"{url}\"\n[queues.other]\nsink = \"out\"\nordering = \"none\""))?;
     let run = |commands: &str| {
         commands
             .split(';')
-            .try_for_each(|line| way.succeeds(&line.split_whitespace().collect::<Vec<_>>()).map(drop))
+            .try_for_each(|line| cli.succeeds(&line.split_whitespace().collect::<Vec<_>>()).map(drop))
     };
     run(
         "migrate up; migrate status; run --once; check; enqueue --aggregate-type Order --aggregate-id 2 --payload {}",
@@ -35,7 +35,7 @@ async fn every_database_command_works() -> Result<()> {
     ))?;
     sql(&mut db, "update outbox_tasks set status = 'PENDING', queue = 'default'").await?;
 
-    let relay = way.relay()?;
+    let relay = cli.relay()?;
     let is_asleep = "exists (select from pg_locks join pg_database d on d.oid = database \
                      where datname = current_database() and locktype = 'advisory')";
     until_true(&mut db, is_asleep).await?;

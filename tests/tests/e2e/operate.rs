@@ -8,24 +8,24 @@ use outbox_sinks::scripted::{Controller, Reply};
 use outbox_tests::postgres::{Options, Postgres};
 use outbox_tests::process::wait_until;
 
-use crate::fixture::{Engine, Stage};
+use crate::fixture::{Engine, Fixture};
 use crate::released;
 use crate::zombie::{free_address, scrape};
 
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const UNSETTLED: &str = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_blocked_key_is_operated_on_postgres() -> Result<()> {
+async fn retry_and_discard_unblock_keys_on_postgres() -> Result<()> {
     blocked_key(Engine::Postgres).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_blocked_key_is_operated_on_sqlite() -> Result<()> {
+async fn retry_and_discard_unblock_keys_on_sqlite() -> Result<()> {
     blocked_key(Engine::Sqlite).await
 }
 
-fn play(sink: &Controller, queue: &str) -> String {
+fn config(sink: &Controller, queue: &str) -> String {
     format!(
         "[queues.default]\nsink = \"scripted\"\n{queue}\n\
          [sinks.scripted]\ntype = \"scripted\"\naddress = \"{}\"\nrelay = \"RELAY\"\n[sweeper]\ninterval = \"200ms\"\n",
@@ -55,21 +55,21 @@ async fn blocked_key(engine: Engine) -> Result<()> {
         if bad { Reply::Reject("too large".to_owned()) } else { Reply::Ack }
     };
     let sink = Controller::bind(rejects).await?;
-    let mut stage = Stage::set(engine, play(&sink, "on_failed = \"block\"")).await?;
+    let mut fixture = Fixture::new(engine, config(&sink, "on_failed = \"block\"")).await?;
     for key in ["retried", "discarded", "good"] {
-        stage.insert(key, 3).await?;
+        fixture.insert(key, 3).await?;
     }
-    let relay = stage.relay("relay")?;
+    let relay = fixture.relay("relay")?;
     let failed = "SELECT count(*) FROM outbox_tasks WHERE status = 'FAILED'";
-    stage.until(failed, 2, SOON).await.with_context(|| relay.log())?;
-    stage.until("SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'", 3, SOON).await?;
+    fixture.until(failed, 2, TIMEOUT).await.with_context(|| relay.log())?;
+    fixture.until("SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'", 3, TIMEOUT).await?;
     ensure!(delivered(&sink, "good") == [0, 1, 2], "the other key goes on");
     ensure!(
         delivered(&sink, "retried").is_empty() && delivered(&sink, "discarded").is_empty(),
         "followers wait"
     );
 
-    let list = stage.outbox(&["failed", "list", "--format", "json"])?;
+    let list = fixture.outbox(&["failed", "list", "--format", "json"])?;
     let rows: Vec<serde_json::Value> = serde_json::from_str(&list).with_context(|| list.clone())?;
     ensure!(rows.len() == 2 && rows.iter().all(|row| row["last_error"] == "too large"), "{list}");
     let id_of = |key: &str| {
@@ -83,9 +83,9 @@ async fn blocked_key(engine: Engine) -> Result<()> {
     );
 
     sink.set_script(|_| Reply::Ack);
-    stage.outbox(&["failed", "retry", "--id", &id_of("retried")])?;
-    stage.outbox(&["failed", "discard", "--id", &id_of("discarded")])?;
-    stage.until(UNSETTLED, 0, SOON).await.with_context(|| relay.log())?;
+    fixture.outbox(&["failed", "retry", "--id", &id_of("retried")])?;
+    fixture.outbox(&["failed", "discard", "--id", &id_of("discarded")])?;
+    fixture.until(UNSETTLED, 0, TIMEOUT).await.with_context(|| relay.log())?;
     ensure!(
         delivered(&sink, "retried") == [0, 1, 2],
         "a retried row keeps its place: {:?}",
@@ -94,8 +94,8 @@ async fn blocked_key(engine: Engine) -> Result<()> {
     ensure!(delivered(&sink, "discarded") == [1, 2], "a discarded row is skipped");
     let discarded = "SELECT count(*) FROM outbox_tasks
         WHERE status = 'FAILED' AND failed_at IS NULL AND receipt = 'discarded'";
-    ensure!(stage.number(discarded).await? == 1, "a discarded row stays until retention takes it");
-    stage.until("SELECT count(*) FROM outbox_blocked_keys", 0, SOON).await
+    ensure!(fixture.number(discarded).await? == 1, "a discarded row stays until retention takes it");
+    fixture.until("SELECT count(*) FROM outbox_blocked_keys", 0, TIMEOUT).await
 }
 
 fn log_has(log: &str, message: &str, id: &str) -> bool {
@@ -117,16 +117,16 @@ async fn a_paused_queue_waits_on_sqlite() -> Result<()> {
 
 async fn paused(engine: Engine) -> Result<()> {
     let sink = Controller::bind(|_| Reply::Ack).await?;
-    let mut stage = Stage::set(engine, play(&sink, "")).await?;
-    stage.outbox(&["pause", "default"])?;
-    stage.insert("a", 2).await?;
+    let mut fixture = Fixture::new(engine, config(&sink, "")).await?;
+    fixture.outbox(&["pause", "default"])?;
+    fixture.insert("a", 2).await?;
     // A drain looks once and says that all that may go has gone.
-    stage.outbox(&["run", "--once"])?;
-    ensure!(sink.arrived() == 0 && stage.count("PENDING").await? == 2, "a paused queue delivers nothing");
-    stage.outbox(&["resume", "default"])?;
-    stage.outbox(&["run", "--once"])?;
+    fixture.outbox(&["run", "--once"])?;
+    ensure!(sink.arrived() == 0 && fixture.count("PENDING").await? == 2, "a paused queue delivers nothing");
+    fixture.outbox(&["resume", "default"])?;
+    fixture.outbox(&["run", "--once"])?;
     ensure!(
-        delivered(&sink, "a") == [0, 1] && stage.count("PUBLISHED").await? == 2,
+        delivered(&sink, "a") == [0, 1] && fixture.count("PUBLISHED").await? == 2,
         "a resumed queue goes on"
     );
     Ok(())
@@ -139,17 +139,21 @@ async fn a_database_that_crashes_is_waited_for() -> Result<()> {
     let url = server.create_database(None).await?;
     let sink = Controller::bind(|_| Reply::Ack).await?;
     let queue = "lease = \"2s\"\npublish_timeout = \"1500ms\"";
-    let mut stage = Stage::on(Engine::Postgres, url.clone(), play(&sink, queue)).await?;
-    let relay = stage.relay("relay")?;
-    stage.insert("a", 3).await?;
-    stage.until(UNSETTLED, 0, SOON).await.with_context(|| relay.log())?;
+    let mut fixture = Fixture::with_url(Engine::Postgres, url.clone(), config(&sink, queue)).await?;
+    let relay = fixture.relay("relay")?;
+    fixture.insert("a", 3).await?;
+    fixture.until(UNSETTLED, 0, TIMEOUT).await.with_context(|| relay.log())?;
 
     server.kill()?;
-    ensure!(waited(|| relay.log().contains("does not answer")).await, "the outage is said: {}", relay.log());
+    ensure!(
+        eventually(|| relay.log().contains("does not answer")).await,
+        "the outage is said: {}",
+        relay.log()
+    );
     server.launch()?;
-    stage.reconnect().await?;
-    stage.insert("a", 3).await?;
-    stage.until(UNSETTLED, 0, SOON).await.with_context(|| relay.log())?;
+    fixture.reconnect().await?;
+    fixture.insert("a", 3).await?;
+    fixture.until(UNSETTLED, 0, TIMEOUT).await.with_context(|| relay.log())?;
     // A settle that the crash undid makes duplicates, and nothing else.
     let order = delivered(&sink, "a");
     ensure!(order == [0, 1, 2, 0, 1, 2], "first deliveries {order:?}");
@@ -157,22 +161,22 @@ async fn a_database_that_crashes_is_waited_for() -> Result<()> {
     Ok(())
 }
 
-async fn waited(condition: impl Fn() -> bool) -> bool {
+async fn eventually(condition: impl Fn() -> bool) -> bool {
     let wait = async {
         while !condition() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(SOON, wait).await.is_ok()
+    tokio::time::timeout(TIMEOUT, wait).await.is_ok()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn check_finds_what_a_missing_destination_holds_on_postgres() -> Result<()> {
+async fn check_reports_snoozed_events_on_postgres() -> Result<()> {
     missing_destination(Engine::Postgres).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn check_finds_what_a_missing_destination_holds_on_sqlite() -> Result<()> {
+async fn check_reports_snoozed_events_on_sqlite() -> Result<()> {
     missing_destination(Engine::Sqlite).await
 }
 
@@ -187,35 +191,35 @@ async fn missing_destination(engine: Engine) -> Result<()> {
     let sink = Controller::bind(script).await?;
     let retry = "retry = { initial = \"50ms\", factor = 1.0, max = \"50ms\", jitter = 0.2 }";
     let loose = format!("{retry}\n[queues.loose]\nsink = \"scripted\"\nordering = \"none\"\n{retry}");
-    let mut stage = Stage::set(engine, play(&sink, &format!("on_failed = \"block\"\n{loose}"))).await?;
+    let mut fixture = Fixture::new(engine, config(&sink, &format!("on_failed = \"block\"\n{loose}"))).await?;
     for key in ["nacked-before", "held", "rejected"] {
-        stage.insert(key, 2).await?;
+        fixture.insert(key, 2).await?;
     }
-    stage
+    fixture
         .execute(
             "INSERT INTO outbox_tasks (queue, aggregate_type, aggregate_id) VALUES ('loose', 'Order', '1')",
         )
         .await?;
-    let mut relay = stage.relay("relay")?;
+    let mut relay = fixture.relay("relay")?;
     // The first is snoozed at once where the others' refusals are known before its turn comes, and refused for itself later.
     let held = "held_since IS NOT NULL AND (aggregate_id <> 'nacked-before' OR retry_count = 1)";
-    for (rows, wanted) in [("status = 'FAILED'", 1), (held, 3)] {
+    for (rows, expected) in [("status = 'FAILED'", 1), (held, 3)] {
         let count = format!("SELECT count(*) FROM outbox_tasks WHERE {rows}");
-        stage.until(&count, wanted, SOON).await.with_context(|| relay.log())?;
+        fixture.until(&count, expected, TIMEOUT).await.with_context(|| relay.log())?;
     }
     relay.terminate();
-    ensure!(relay.wait(SOON)?.success(), "{}", relay.log());
-    stage.outbox(&["failed", "retry", "--all"])?;
-    let found = stage.outbox_finds(&["check"])?;
+    ensure!(relay.wait(TIMEOUT)?.success(), "{}", relay.log());
+    fixture.outbox(&["failed", "retry", "--all"])?;
+    let found = fixture.outbox_fails(&["check"])?;
     for (queue, events) in [("default", "2 events are"), ("loose", "1 event is")] {
         let held = format!("{events} snoozed, to be tried again: no such topic");
         ensure!(found.lines().any(|line| line.contains(queue) && line.contains(&held)), "{queue}: {found}");
     }
 
     sink.set_script(|_| Reply::Ack);
-    let relay = stage.relay("relay")?;
-    stage.until(UNSETTLED, 0, SOON).await.with_context(|| relay.log())?;
-    stage.outbox(&["check"]).map(|_| ())
+    let relay = fixture.relay("relay")?;
+    fixture.until(UNSETTLED, 0, TIMEOUT).await.with_context(|| relay.log())?;
+    fixture.outbox(&["check"]).map(|_| ())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -227,19 +231,19 @@ async fn every_metric_is_there_on_postgres() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn check_finds_a_counter_that_was_set_back_on_sqlite() -> Result<()> {
     let sink = Controller::bind(|_| Reply::Ack).await?;
-    let mut stage = Stage::set(Engine::Sqlite, play(&sink, "")).await?;
-    stage.outbox(&["check"])?;
-    stage.insert("1", 3).await?;
-    stage.outbox(&["check"])?;
+    let mut fixture = Fixture::new(Engine::Sqlite, config(&sink, "")).await?;
+    fixture.outbox(&["check"])?;
+    fixture.insert("1", 3).await?;
+    fixture.outbox(&["check"])?;
     for set_back in ["UPDATE sqlite_sequence SET seq = 0", "DELETE FROM sqlite_sequence"] {
-        stage.execute(set_back).await?;
-        let found = stage.outbox_finds(&["check"])?;
-        let (_, mend) = found.split_once("Run: ").with_context(|| found.clone())?;
-        let (mend, _) = mend.split_once(", or a higher").with_context(|| found.clone())?;
-        stage.execute(mend).await?;
-        stage.outbox(&["check"])?;
+        fixture.execute(set_back).await?;
+        let found = fixture.outbox_fails(&["check"])?;
+        let (_, fix) = found.split_once("Run: ").with_context(|| found.clone())?;
+        let (fix, _) = fix.split_once(", or a higher").with_context(|| found.clone())?;
+        fixture.execute(fix).await?;
+        fixture.outbox(&["check"])?;
     }
-    ensure!(stage.number("SELECT seq FROM sqlite_sequence WHERE name = 'outbox_tasks'").await? == 3);
+    ensure!(fixture.number("SELECT seq FROM sqlite_sequence WHERE name = 'outbox_tasks'").await? == 3);
     Ok(())
 }
 
@@ -256,24 +260,24 @@ async fn every_metric(engine: Engine) -> Result<()> {
         released::lines("metrics.txt")?.into_iter().filter(|line| has_wal || !line.contains("outbox_wal_"));
     let metrics: Vec<String> = metrics.collect();
     let sink = Controller::bind(|_| Reply::Ack).await?;
-    let mut stage = Stage::set(engine, play(&sink, "")).await?;
-    stage
+    let mut fixture = Fixture::new(engine, config(&sink, "")).await?;
+    fixture
         .execute(
             "INSERT INTO outbox_tasks (queue, aggregate_type, aggregate_id) VALUES ('lost', 'Order', '1')",
         )
         .await?;
-    stage.insert("a", 1).await?;
+    fixture.insert("a", 1).await?;
     let address = free_address()?;
-    let relay = stage.relay_listening("relay", &address)?;
+    let relay = fixture.relay_listening("relay", &address)?;
     let mut missing = Vec::new();
-    wait_until("every metric", SOON, || {
+    wait_until("every metric", TIMEOUT, || {
         let scraped = scrape(&address).unwrap_or_default();
-        let there: HashSet<&str> = scraped
+        let exported: HashSet<&str> = scraped
             .lines()
             .flat_map(|line| [Some(line), line.rsplit_once(' ').map(|(series, _)| series)])
             .flatten()
             .collect();
-        missing = metrics.iter().filter(|metric| !there.contains(metric.as_str())).collect();
+        missing = metrics.iter().filter(|metric| !exported.contains(metric.as_str())).collect();
         missing.is_empty()
     })
     .with_context(|| format!("missing: {missing:?}; {}", relay.log()))?;

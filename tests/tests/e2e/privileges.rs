@@ -3,9 +3,9 @@
 use anyhow::{Context, Result, ensure};
 use sqlx::PgConnection;
 
-use crate::cli::{Way, connect, delivers, sql};
+use crate::cli::{Cli, connect, delivers, sql};
 use crate::fixture::Engine;
-use crate::grants::{documented_grants, stranger};
+use crate::grants::{documented_grants, unprivileged_role};
 use crate::released::{RELEASES, restore};
 
 const INSERT: &str =
@@ -33,7 +33,7 @@ async fn permitted(db: &mut PgConnection, become_role: &str) -> Result<Vec<Strin
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn execute_alone_permits_nothing_and_select_only_reading() -> Result<()> {
     for switch in ["set local role", "set local session authorization"] {
-        let (mut db, role, _) = stranger().await?;
+        let (mut db, role, _) = unprivileged_role().await?;
         let become_role = format!("{switch} {role}");
         sql(&mut db, &format!("grant execute on all functions in schema public to {role}")).await?;
         sql(&mut db, &format!("grant insert, select (id) on outbox_tasks to {role}")).await?;
@@ -56,7 +56,7 @@ async fn execute_alone_permits_nothing_and_select_only_reading() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_insert_trigger_function_rejects_other_tables() -> Result<()> {
-    let (mut db, ..) = stranger().await?;
+    let (mut db, ..) = unprivileged_role().await?;
     let attach = "create temp table outbox_tasks (like public.outbox_tasks including all); \
                   create trigger copy before insert on outbox_tasks for each row execute function outbox_on_insert()";
     sql(&mut db, attach).await?;
@@ -96,8 +96,8 @@ impl Installation {
         Ok(role)
     }
 
-    fn as_role(&self, role: &str) -> Result<Way> {
-        Way::new(&format!("url = \"{}\"", self.url.replace("postgres@", &format!("{role}@"))))
+    fn as_role(&self, role: &str) -> Result<Cli> {
+        Cli::new(&format!("url = \"{}\"", self.url.replace("postgres@", &format!("{role}@"))))
     }
 
     async fn superuser_functions(&mut self) -> Result<Vec<String>> {
@@ -128,17 +128,17 @@ async fn documented_roles_keep_working_after_an_upgrade_by_a_superuser() -> Resu
             &format!("set role {producer}; {INSERT}; select outbox_enqueue('Order', 'new'); reset role"),
         )
         .await?;
-        let (relays_way, readers_way) = (db.as_role(&relay)?, db.as_role(&reader)?);
-        relays_way.succeeds(&["cancel", "--key", "Order/new"])?;
-        readers_way.fails(&["failed", "restore", "--all"], &["permission denied"])?;
+        let (relay_cli, reader_cli) = (db.as_role(&relay)?, db.as_role(&reader)?);
+        relay_cli.succeeds(&["cancel", "--key", "Order/new"])?;
+        reader_cli.fails(&["failed", "restore", "--all"], &["permission denied"])?;
         let recorded = "select session_role from outbox_actions where session_role is not null";
         assert_eq!(texts(&mut db.admin, recorded).await?, [relay]);
-        let running = relays_way.relay()?;
+        let running = relay_cli.relay()?;
         delivers(&mut db.admin, &running).await?;
         let heartbeat = "exists (select from outbox_relays where host <> 'example')";
         outbox_tests::postgres::until_true(&mut db.admin, heartbeat).await?;
         for command in ["status", "why", "relays", "list", "actions"] {
-            readers_way.succeeds(&[command])?;
+            reader_cli.succeeds(&[command])?;
         }
     }
     Ok(())
@@ -147,9 +147,9 @@ async fn documented_roles_keep_working_after_an_upgrade_by_a_superuser() -> Resu
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn functions_left_with_a_superuser_are_repaired() -> Result<()> {
     const DAMAGE: &str = "alter function outbox_on_insert owner to postgres; alter function outbox_on_update owner to postgres";
-    for more in ["outbox_guard", "outbox_claim_v1"] {
+    for extra in ["outbox_guard", "outbox_claim_v1"] {
         let mut db = Installation::of("43ef3df").await?;
-        sql(&mut db.admin, &format!("{DAMAGE}; alter function {more} owner to postgres")).await?;
+        sql(&mut db.admin, &format!("{DAMAGE}; alter function {extra} owner to postgres")).await?;
         db.as_role("postgres")?.succeeds(&["migrate", "up"])?;
         assert_eq!(db.superuser_functions().await?, [""; 0]);
     }

@@ -15,10 +15,10 @@ use outbox_tests::process::{outbox_bin, released_app_bin, wait_until};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::fixture::{Database, Engine, Stage};
+use crate::fixture::{Database, Engine, Fixture};
 use crate::zombie::free_address;
 
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The folders of `tests/released/`, oldest first.
 pub(crate) const RELEASES: [&str; 2] = ["b04bd5a", "43ef3df"];
@@ -73,8 +73,8 @@ fn commands_keep_their_flags() -> Result<()> {
             helps.insert(command.to_owned(), outbox(&words)?);
         }
         // A flag's line begins with it, or with its short form: `-h, --help`.
-        let is_of = |line: &str| line.split_whitespace().take(2).any(|word| word == flag);
-        if !helps[command].lines().any(is_of) {
+        let defines_flag = |line: &str| line.split_whitespace().take(2).any(|word| word == flag);
+        if !helps[command].lines().any(defines_flag) {
             broken.push(line);
         }
     }
@@ -86,13 +86,13 @@ fn settings_keep_their_names_defaults_and_values() -> Result<()> {
     let mut broken = Vec::new();
     for line in lines("settings.txt")? {
         let holds = match line.split(' ').collect::<Vec<_>>().as_slice() {
-            ["default", key, value @ ..] => shown(key, None)?.as_deref() == Some(&value.join(" ")),
-            ["takes", key, value] => shown(key, Some(value))?.as_deref() == Some(value),
+            ["default", key, value @ ..] => shown_value(key, None)?.as_deref() == Some(&value.join(" ")),
+            ["takes", key, value] => shown_value(key, Some(value))?.as_deref() == Some(value),
             ["sink", kind, option @ ..] => is_option(kind, option)?,
             [key, "=", value @ .., source] => {
                 let value = value.join(" ");
                 let value = value.trim_matches('"');
-                shown(key, (*source != "default").then_some(value))?.as_deref() == Some(value)
+                shown_value(key, (*source != "default").then_some(value))?.as_deref() == Some(value)
             }
             _ => false,
         };
@@ -104,9 +104,9 @@ fn settings_keep_their_names_defaults_and_values() -> Result<()> {
 }
 
 /// What `outbox config show` says of a key, by default or once it is set.
-fn shown(key: &str, value: Option<&str>) -> Result<Option<String>> {
+fn shown_value(key: &str, value: Option<&str>) -> Result<Option<String>> {
     // A table of an engine is shown when a key of it is set: another than the one that is asked for.
-    let beside = match key.rsplit_once('.') {
+    let other_setting = match key.rsplit_once('.') {
         Some(("store.postgres", "schema")) => "store.postgres.pooler=none",
         Some(("store.postgres", _)) => "store.postgres.schema=public",
         Some(("store.sqlite", "synchronous")) => "store.sqlite.busy_timeout=5s",
@@ -114,10 +114,10 @@ fn shown(key: &str, value: Option<&str>) -> Result<Option<String>> {
         _ => "queues.default.sink=s",
     };
     let set = value.map(|value| format!("{key}={value}"));
-    let mut arguments = vec!["config", "show", "--format", "json", "--set", beside];
+    let mut arguments = vec!["config", "show", "--format", "json", "--set", other_setting];
     arguments.extend(set.iter().flat_map(|set| ["--set", set.as_str()]));
-    let answer = outbox(&arguments)?;
-    let Ok(Value::Array(entries)) = serde_json::from_str(&answer) else {
+    let output = outbox(&arguments)?;
+    let Ok(Value::Array(entries)) = serde_json::from_str(&output) else {
         return Ok(None);
     };
     let entry = entries.iter().find(|entry| entry["key"] == key);
@@ -133,48 +133,48 @@ fn is_option(kind: &str, option: &[&str]) -> Result<bool> {
     }
     let mut arguments = vec!["migrate", "sql"];
     arguments.extend(sets.iter().flat_map(|set| ["--set", set.as_str()]));
-    let answer = outbox(&arguments)?;
-    Ok(answer.contains("unknown key \"sinks.s.~\"")
+    let output = outbox(&arguments)?;
+    Ok(output.contains("unknown key \"sinks.s.~\"")
         && match option {
             [] | ["envelope", _] => true,
-            [name, ..] => answer.contains(&format!("\"{name}\"")),
+            [name, ..] => output.contains(&format!("\"{name}\"")),
         })
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn postgres_keeps_its_columns_functions_and_statuses() -> Result<()> {
-    let there = "
+    let current = "
         SELECT format('function %s(%s) returns %s', proname, pg_get_function_arguments(oid), pg_get_function_result(oid))
         FROM pg_proc WHERE pronamespace = 'public'::regnamespace
         UNION ALL SELECT format('column %s.%s %s', table_name, column_name, data_type)
         FROM information_schema.columns WHERE table_schema = 'public'
         UNION ALL SELECT 'status ' || unnest(enum_range(NULL::outbox_status))";
-    still_there(Engine::Postgres, "postgres.txt", there).await
+    check_schema(Engine::Postgres, "postgres.txt", current).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sqlite_keeps_its_columns() -> Result<()> {
-    let there = "
+    let current = "
         SELECT trim('column ' || tables.name || '.' || columns.name || ' ' || iif(tables.type = 'view', '', columns.type))
         FROM sqlite_schema AS tables, pragma_table_info(tables.name) AS columns WHERE tables.type IN ('table', 'view')";
-    still_there(Engine::Sqlite, "sqlite.txt", there).await
+    check_schema(Engine::Sqlite, "sqlite.txt", current).await
 }
 
-async fn still_there(engine: Engine, file: &str, query: &str) -> Result<()> {
-    let mut stage = Stage::set(engine, String::new()).await?;
-    let there: HashSet<String> = stage.texts(query).await?.into_iter().collect();
-    let broken: Vec<String> = lines(file)?.into_iter().filter(|line| !there.contains(line)).collect();
+async fn check_schema(engine: Engine, file: &str, query: &str) -> Result<()> {
+    let mut fixture = Fixture::new(engine, String::new()).await?;
+    let current: HashSet<String> = fixture.texts(query).await?.into_iter().collect();
+    let broken: Vec<String> = lines(file)?.into_iter().filter(|line| !current.contains(line)).collect();
     nothing_broken(&broken)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_application_that_was_written_for_it_is_right() -> Result<()> {
+async fn an_application_using_the_released_api_still_works() -> Result<()> {
     let url = shared()[0].create_database(None).await?;
     let mut command = command(released_app_bin()?);
     command.env("OUTBOX_BIN", outbox_bin()?).env("OUTBOX_COMPAT_PG", url);
     let output = tokio::task::spawn_blocking(move || command.output()).await??;
-    let said = String::from_utf8_lossy(&output.stdout);
-    ensure!(output.status.success(), "{said}{}", String::from_utf8_lossy(&output.stderr));
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    ensure!(output.status.success(), "{stdout}{}", String::from_utf8_lossy(&output.stderr));
     Ok(())
 }
 
@@ -207,7 +207,7 @@ const PRESERVED: [&str; 7] = [
 ];
 
 /// Upgrades a copy of a release's database, and checks that no stored row is lost or changed.
-async fn upgraded(release: &str, engine: Engine, directory: &TempDir) -> Result<Stage> {
+async fn upgraded(release: &str, engine: Engine, directory: &TempDir) -> Result<Fixture> {
     let url = restore(release, engine, directory.path()).await?;
     let preserved = if release == RELEASES[0] { &PRESERVED[..3] } else { &PRESERVED[..] };
     // SQLite has one payload column, whose type tells text from bytes.
@@ -228,23 +228,23 @@ async fn upgraded(release: &str, engine: Engine, directory: &TempDir) -> Result<
         });
     let sink =
         format!("[sinks.s]\ntype = \"file\"\npath = \"{}\"\n", directory.path().join("events").display());
-    let mut stage = Stage::on(engine, url, queues.concat() + sink.as_str()).await?;
+    let mut fixture = Fixture::with_url(engine, url, queues.concat() + sink.as_str()).await?;
     for (n, rows) in preserved.iter().enumerate() {
         let lost = format!("SELECT count(*) FROM (SELECT * FROM before_{n} EXCEPT SELECT {rows}) AS lost");
-        ensure!(stage.number(&lost).await? == 0, "{release}, {engine:?}: the upgrade changed {rows}");
+        ensure!(fixture.number(&lost).await? == 0, "{release}, {engine:?}: the upgrade changed {rows}");
     }
-    Ok(stage)
+    Ok(fixture)
 }
 
 /// Retries the dead letters, and checks that all but `left` events reach the sink.
-async fn deliver(stage: &mut Stage, directory: &TempDir, left: usize) -> Result<()> {
+async fn deliver(fixture: &mut Fixture, directory: &TempDir, left: usize) -> Result<()> {
     let undelivered = "FROM outbox_tasks WHERE status <> 'PUBLISHED'";
-    let mut ids = stage.texts(&format!("SELECT CAST(id AS TEXT) {undelivered}")).await?;
-    stage.outbox(&["resume", "paused"])?;
-    stage.outbox(&["failed", "retry", "--all"])?;
-    let relay = stage.relay("relay")?;
+    let mut ids = fixture.texts(&format!("SELECT CAST(id AS TEXT) {undelivered}")).await?;
+    fixture.outbox(&["resume", "paused"])?;
+    fixture.outbox(&["failed", "retry", "--all"])?;
+    let relay = fixture.relay("relay")?;
     let count = format!("SELECT count(*) {undelivered}");
-    stage.until(&count, left.try_into()?, SOON).await.with_context(|| relay.log())?;
+    fixture.until(&count, left.try_into()?, TIMEOUT).await.with_context(|| relay.log())?;
     let delivered = std::fs::read_to_string(directory.path().join("events"))?;
     ids.retain(|id| !delivered.contains(id));
     ensure!(ids.len() == left, "the sink did not receive {ids:?}");
@@ -258,8 +258,10 @@ async fn what_was_stored_is_delivered() -> Result<()> {
     for (release, left) in RELEASES.into_iter().zip(left) {
         for engine in [Engine::Sqlite, Engine::Postgres] {
             let directory = TempDir::new()?;
-            let mut stage = upgraded(release, engine, &directory).await?;
-            deliver(&mut stage, &directory, left).await.with_context(|| format!("{release}, {engine:?}"))?;
+            let mut fixture = upgraded(release, engine, &directory).await?;
+            deliver(&mut fixture, &directory, left)
+                .await
+                .with_context(|| format!("{release}, {engine:?}"))?;
         }
     }
     Ok(())
@@ -269,20 +271,21 @@ async fn what_was_stored_is_delivered() -> Result<()> {
 async fn recorded_actions_can_be_undone() -> Result<()> {
     for engine in [Engine::Sqlite, Engine::Postgres] {
         let directory = TempDir::new()?;
-        let mut stage = upgraded("43ef3df", engine, &directory).await?;
+        let mut fixture = upgraded("43ef3df", engine, &directory).await?;
         for (action, count, restored) in [
             ("2", 2, "event_type LIKE 'discarded-_' AND status = 'FAILED' AND receipt IS NULL"),
             ("3", 2, "aggregate_id = 'cancelled' AND status = 'PENDING'"),
             ("4", 2, "aggregate_id = 'moved' AND queue = 'nobody'"),
             ("5", 1, "event_type = 'discarded-for-good' AND status = 'FAILED' AND receipt IS NULL"),
         ] {
-            stage.outbox(&["actions", "undo", action])?;
-            let found = stage.number(&format!("SELECT count(*) FROM outbox_tasks WHERE {restored}")).await?;
+            fixture.outbox(&["actions", "undo", action])?;
+            let found =
+                fixture.number(&format!("SELECT count(*) FROM outbox_tasks WHERE {restored}")).await?;
             ensure!(found == count, "{engine:?}: undoing action {action} restored {found} of {count} events");
         }
         // This one was undone before the upgrade.
-        stage.outbox_finds(&["actions", "undo", "8"])?;
-        deliver(&mut stage, &directory, 1).await?;
+        fixture.outbox_fails(&["actions", "undo", "8"])?;
+        deliver(&mut fixture, &directory, 1).await?;
     }
     Ok(())
 }
@@ -302,7 +305,7 @@ fn has_path(value: &Value, path: &[&str]) -> bool {
 }
 
 /// Runs a command of `json.txt`. Commands that change events select none, so that their order does not matter.
-fn json_output(stage: &Stage, command: &str, id: &str) -> Result<Value> {
+fn json_output(fixture: &Fixture, command: &str, id: &str) -> Result<Value> {
     let command = command.trim_start_matches("outbox ").replace("ID", id);
     let mut arguments: Vec<&str> = command.split(' ').collect();
     match arguments[..] {
@@ -315,8 +318,8 @@ fn json_output(stage: &Stage, command: &str, id: &str) -> Result<Value> {
     }
     arguments.extend(["--format", "json"]);
     let output = match command.as_str() {
-        "error" | "check" => stage.outbox_finds(&arguments)?,
-        _ => stage.outbox(&arguments)?,
+        "error" | "check" => fixture.outbox_fails(&arguments)?,
+        _ => fixture.outbox(&arguments)?,
     };
     output.lines().find_map(|line| serde_json::from_str(line).ok()).with_context(|| output.clone())
 }
@@ -326,15 +329,15 @@ async fn json_output_keeps_its_keys() -> Result<()> {
     let mut broken = Vec::new();
     for (engine, now) in [(Engine::Sqlite, "unixepoch() * 1000"), (Engine::Postgres, "now()")] {
         let directory = TempDir::new()?;
-        let mut stage = upgraded("43ef3df", engine, &directory).await?;
+        let mut fixture = upgraded("43ef3df", engine, &directory).await?;
         // Only recent relays are listed.
-        stage.execute(&format!("UPDATE outbox_relays SET seen_at = {now}")).await?;
-        let id = stage.texts(DEAD_LETTER).await?.concat();
+        fixture.execute(&format!("UPDATE outbox_relays SET seen_at = {now}")).await?;
+        let id = fixture.texts(DEAD_LETTER).await?.concat();
         let mut outputs = HashMap::new();
         for line in lines("json.txt")? {
             let (command, path) = line.rsplit_once(' ').context("a command and a key path")?;
             if !outputs.contains_key(command) {
-                outputs.insert(command.to_owned(), json_output(&stage, command, &id)?);
+                outputs.insert(command.to_owned(), json_output(&fixture, command, &id)?);
             }
             let path = path.replace("[]", ".[]");
             if !has_path(&outputs[command], &path.split('.').skip(1).collect::<Vec<_>>()) {
@@ -348,7 +351,7 @@ async fn json_output_keeps_its_keys() -> Result<()> {
 /// The status of the response to a request with an empty form.
 fn status(address: &str, method: &str, path: &str) -> Result<u16> {
     let mut stream = TcpStream::connect(address)?;
-    stream.set_read_timeout(Some(SOON))?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
     write!(
         stream,
         "{method} {path} HTTP/1.0\r\nHost: {address}\r\nOrigin: http://{address}\r\n\
@@ -362,12 +365,12 @@ fn status(address: &str, method: &str, path: &str) -> Result<u16> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn routes_are_still_served() -> Result<()> {
     let directory = TempDir::new()?;
-    let mut stage = upgraded("43ef3df", Engine::Sqlite, &directory).await?;
-    let id = stage.texts(DEAD_LETTER).await?.concat();
+    let mut fixture = upgraded("43ef3df", Engine::Sqlite, &directory).await?;
+    let id = fixture.texts(DEAD_LETTER).await?.concat();
     let (http, console) = (free_address()?, free_address()?);
-    stage.environment.push(("OUTBOX_CONSOLE__LISTEN", console.clone()));
-    let relay = stage.relay_listening("relay", &http)?;
-    wait_until("readiness", SOON, || status(&http, "GET", "/readyz").is_ok_and(|status| status == 200))
+    fixture.environment.push(("OUTBOX_CONSOLE__LISTEN", console.clone()));
+    let relay = fixture.relay_listening("relay", &http)?;
+    wait_until("readiness", TIMEOUT, || status(&http, "GET", "/readyz").is_ok_and(|status| status == 200))
         .with_context(|| relay.log())?;
     ensure!(status(&console, "POST", "/no-such-route")? == 404, "a removed route would go unnoticed");
     let mut broken = Vec::new();

@@ -12,8 +12,8 @@ use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
 use crate::chaos::seed;
-use crate::checker::{self, Attempt, Fate};
-use crate::fixture::{Engine, Stage};
+use crate::checker::{self, Attempt, Outcome};
+use crate::fixture::{Engine, Fixture};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// With this batch size, a claim looks at up to 256 rows.
@@ -61,42 +61,42 @@ async fn run(engine: Engine, seed: u64) -> Result<()> {
         _ => Reply::Ack,
     })
     .await?;
-    let mut stage = Stage::set(engine, config(&sink)).await?;
-    let mut relays = [stage.relay("relay-0")?, stage.relay("relay-1")?];
-    stage.outbox(&["pause", "aside"])?;
+    let mut fixture = Fixture::new(engine, config(&sink)).await?;
+    let mut relays = [fixture.relay("relay-0")?, fixture.relay("relay-1")?];
+    fixture.outbox(&["pause", "aside"])?;
     let (mut repairs, mut attempts) = (REPAIRS, Vec::new());
     repairs.shuffle(&mut rng);
     for steps in repairs {
-        stage.outbox(&["pause", "default"])?;
-        write(&mut stage, &mut rng, &mut attempts).await?;
-        stage.until("SELECT count(*) FROM outbox_claims", 0, TIMEOUT).await?;
+        fixture.outbox(&["pause", "default"])?;
+        write(&mut fixture, &mut rng, &mut attempts).await?;
+        fixture.until("SELECT count(*) FROM outbox_claims", 0, TIMEOUT).await?;
         for step in steps {
-            perform(&mut stage, step).await?;
-            stage.check_invariants().await.context(*step)?;
+            perform(&mut fixture, step).await?;
+            fixture.check_invariants().await.context(*step)?;
         }
-        stage.outbox(&["resume", "default"])?;
-        stage.outbox(&["failed", "retry", "--all"])?;
+        fixture.outbox(&["resume", "default"])?;
+        fixture.outbox(&["failed", "retry", "--all"])?;
         sleep(Duration::from_millis(rng.random_range(50..400))).await;
         if let Some((n, relay)) = relays.iter_mut().enumerate().nth(rng.random_range(0..4)) {
             relay.kill();
-            *relay = stage.relay(&format!("relay-{n}"))?;
+            *relay = fixture.relay(&format!("relay-{n}"))?;
         }
     }
     sink.set_script(|_| Reply::Ack);
     let deadline = Instant::now() + TIMEOUT;
-    while stage.number("SELECT count(*) FROM outbox_tasks WHERE status <> 'PUBLISHED'").await? > 0 {
+    while fixture.number("SELECT count(*) FROM outbox_tasks WHERE status <> 'PUBLISHED'").await? > 0 {
         ensure!(Instant::now() < deadline, "events are stuck: {}", relays[0].log());
-        perform(&mut stage, "SET status = 'PENDING' WHERE status = 'FAILED'").await?;
+        perform(&mut fixture, "SET status = 'PENDING' WHERE status = 'FAILED'").await?;
         sleep(Duration::from_millis(200)).await;
     }
-    stage.check_invariants().await?;
+    fixture.check_invariants().await?;
 
     let deliveries: Vec<Uuid> = sink.delivered().into_iter().map(|delivery| delivery.id).collect();
     let mut report = checker::check(&attempts, &deliveries);
     // The only events that the test did not write are the copies made by `replay --new-ids`.
     report.unexpected.sort_unstable();
     report.unexpected.dedup();
-    let copies = stage.number("SELECT events FROM outbox_actions WHERE what = 'copy'").await?;
+    let copies = fixture.number("SELECT events FROM outbox_actions WHERE what = 'copy'").await?;
     assert_eq!(std::mem::take(&mut report.unexpected).len(), usize::try_from(copies)?);
     ensure!(
         report.lost.is_empty() && report.inversions.is_empty(),
@@ -120,30 +120,30 @@ fn config(sink: &Controller) -> String {
 }
 
 /// Writes one round of events. A few keys get a quarter of them.
-async fn write(stage: &mut Stage, rng: &mut StdRng, attempts: &mut Vec<Attempt>) -> Result<()> {
+async fn write(fixture: &mut Fixture, rng: &mut StdRng, attempts: &mut Vec<Attempt>) -> Result<()> {
     let mut rows = Vec::new();
     for _ in 0..EVENTS_PER_ROUND {
         let keys = if rng.random_bool(0.25) { 3 } else { KEYS };
         let (id, key) = (Uuid::now_v7(), rng.random_range(0..keys).to_string());
         rows.push(format!("('{id}', 'Order', '{key}', '{}')", ["a", "b", "c"][rng.random_range(0..3)]));
-        attempts.push(Attempt { id, key, position: attempts.len() as u64, fate: Fate::Committed });
+        attempts.push(Attempt { id, key, position: attempts.len() as u64, outcome: Outcome::Committed });
     }
     let rows = rows.join(", ");
-    stage
+    fixture
         .execute(&format!(
             "INSERT INTO outbox_tasks (id, aggregate_type, aggregate_id, event_type) VALUES {rows}"
         ))
         .await
 }
 
-async fn perform(stage: &mut Stage, step: &str) -> Result<()> {
+async fn perform(fixture: &mut Fixture, step: &str) -> Result<()> {
     if step.starts_with("SET") {
-        return stage.execute(&format!("UPDATE outbox_tasks {step}")).await;
+        return fixture.execute(&format!("UPDATE outbox_tasks {step}")).await;
     }
     let mut command = step.to_owned();
     if step == "undo" {
         let latest = "SELECT max(no) FROM outbox_actions WHERE undone_at IS NULL AND what <> 'restore'";
-        command = format!("actions undo {}", stage.number(latest).await?);
+        command = format!("actions undo {}", fixture.number(latest).await?);
     }
-    stage.outbox(&command.split(' ').collect::<Vec<_>>()).map(drop)
+    fixture.outbox(&command.split(' ').collect::<Vec<_>>()).map(drop)
 }

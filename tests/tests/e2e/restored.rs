@@ -8,7 +8,7 @@ use outbox_tests::process::wait_until;
 use tempfile::TempDir;
 use uuid::Uuid;
 
-use crate::shells::{SOON, shell, start};
+use crate::shells::{TIMEOUT, shell, start};
 
 /// How a backup comes to its place.
 type Restore = fn(&Path, &Path) -> std::io::Result<()>;
@@ -27,14 +27,14 @@ fn restored(restore: Restore) -> Result<()> {
     let file = |name: &str| directory.path().join(name);
     let (database, backup, events) = (file("app.db"), file("backup.db"), file("events.jsonl"));
     let mut migrate = start(directory.path(), &["migrate", "up"])?;
-    ensure!(migrate.wait(SOON)?.success(), "migrate up: {}", migrate.log());
+    ensure!(migrate.wait(TIMEOUT)?.success(), "migrate up: {}", migrate.log());
     let delivered = |id: &str| fs::read_to_string(&events).is_ok_and(|text| text.contains(id));
 
     let mut relay = start(directory.path(), &["run"])?;
     let before = insert(&database)?;
-    wait_until("the event before", SOON, || delivered(&before)).with_context(|| relay.log())?;
+    wait_until("the event before", TIMEOUT, || delivered(&before)).with_context(|| relay.log())?;
     let settled = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NOT NULL";
-    wait_until("it is settled", SOON, || shell(&database, settled).is_ok_and(|count| count == "1"))?;
+    wait_until("it is settled", TIMEOUT, || shell(&database, settled).is_ok_and(|count| count == "1"))?;
     shell(&database, &format!(".backup '{}'", backup.display()))?;
     for name in ["app.db-wal", "app.db-shm"] {
         fs::remove_file(file(name)).context(name)?;
@@ -42,7 +42,7 @@ fn restored(restore: Restore) -> Result<()> {
     restore(&backup, &database)?;
     let after = insert(&database)?;
 
-    let ended = relay.wait(SOON)?;
+    let ended = relay.wait(TIMEOUT)?;
     let log = relay.log();
     ensure!(ended.code() == Some(1), "{ended}: {log}");
     let last = log.lines().last().unwrap_or_default();
@@ -50,7 +50,7 @@ fn restored(restore: Restore) -> Result<()> {
     ensure!(!delivered(&after), "it did not see the new file");
 
     let relay = start(directory.path(), &["run"])?;
-    wait_until("the event after", SOON, || delivered(&after)).with_context(|| relay.log())?;
+    wait_until("the event after", TIMEOUT, || delivered(&after)).with_context(|| relay.log())?;
     let integrity = shell(&database, "PRAGMA integrity_check")?;
     ensure!(integrity == "ok", "{integrity}");
     ensure!(shell(&database, "SELECT count(*) FROM outbox_tasks")? == "2");

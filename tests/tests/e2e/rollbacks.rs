@@ -10,8 +10,8 @@ use sqlx::{Connection, PgConnection, SqliteConnection};
 use tokio::task::JoinSet;
 use uuid::Uuid;
 
-use crate::checker::{self, Attempt, Fate};
-use crate::fixture::{Engine, Stage};
+use crate::checker::{self, Attempt, Outcome};
+use crate::fixture::{Engine, Fixture};
 
 const TRANSACTIONS: u64 = 10_000;
 const WRITERS: u64 = 4;
@@ -65,17 +65,17 @@ fn orders(writer: u64) -> impl Iterator<Item = Order> {
 
 async fn run(engine: Engine) -> Result<()> {
     let sink = Controller::bind(|_| Reply::Ack).await?;
-    let play = format!(
+    let config = format!(
         "[queues.default]\nsink = \"scripted\"\nbatch = 100\n\
          [sinks.scripted]\ntype = \"scripted\"\naddress = \"{}\"\nrelay = \"RELAY\"\n",
         sink.address()
     );
-    let mut stage = Stage::set(engine, play).await?;
-    stage.execute(ORDERS).await?;
-    let mut relay = stage.relay("relay")?;
+    let mut fixture = Fixture::new(engine, config).await?;
+    fixture.execute(ORDERS).await?;
+    let mut relay = fixture.relay("relay")?;
     let mut writers = JoinSet::new();
     for writer in 0..WRITERS {
-        let url = stage.url.clone();
+        let url = fixture.url.clone();
         match engine {
             Engine::Postgres => writers.spawn(async move { write_postgres(&url, writer).await }),
             Engine::Sqlite => writers.spawn(async move { write_sqlite(&url, writer).await }),
@@ -86,7 +86,7 @@ async fn run(engine: Engine) -> Result<()> {
         attempts.extend(written?);
     }
     let unsettled = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";
-    stage.until(unsettled, 0, Duration::from_secs(60)).await.with_context(|| relay.log())?;
+    fixture.until(unsettled, 0, Duration::from_secs(60)).await.with_context(|| relay.log())?;
     relay.terminate();
     ensure!(relay.wait(Duration::from_secs(15))?.success(), "SIGTERM: {}", relay.log());
 
@@ -103,15 +103,18 @@ async fn run(engine: Engine) -> Result<()> {
     report.assert_clean();
     ensure!((attempts.len(), rolled_back) == (10_000, 3_000), "the load is not the one that was asked for");
     let committed = report.committed as i64;
-    ensure!(stage.count("PUBLISHED").await? == committed, "each committed event is there");
-    ensure!(stage.number("SELECT count(*) FROM outbox_tasks").await? == committed, "and no other");
-    ensure!(stage.number("SELECT count(*) FROM orders").await? == committed, "events and orders are as many");
+    ensure!(fixture.count("PUBLISHED").await? == committed, "each committed event is there");
+    ensure!(fixture.number("SELECT count(*) FROM outbox_tasks").await? == committed, "and no other");
+    ensure!(
+        fixture.number("SELECT count(*) FROM orders").await? == committed,
+        "events and orders are as many"
+    );
     Ok(())
 }
 
 fn attempt(order: Order) -> Attempt {
-    let fate = if order.end == End::Commit { Fate::Committed } else { Fate::RolledBack };
-    Attempt { id: order.event_id, key: order.key, position: order.position, fate }
+    let outcome = if order.end == End::Commit { Outcome::Committed } else { Outcome::RolledBack };
+    Attempt { id: order.event_id, key: order.key, position: order.position, outcome }
 }
 
 fn event(order: &Order) -> NewEvent {

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use uuid::Uuid;
 
 const ROWS: usize = 30;
-pub(crate) const SOON: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What a new `sqlite3` process answers.
 pub(crate) fn shell(database: &Path, sql: &str) -> Result<String> {
@@ -52,7 +52,7 @@ fn thirty_shells(orders: bool) -> Result<()> {
     let directory = TempDir::new()?;
     let (database, events) = (directory.path().join("app.db"), directory.path().join("events.jsonl"));
     let mut migrate = start(directory.path(), &["migrate", "up"])?;
-    ensure!(migrate.wait(SOON)?.success(), "migrate up: {}", migrate.log());
+    ensure!(migrate.wait(TIMEOUT)?.success(), "migrate up: {}", migrate.log());
     let mut order = "";
     if orders {
         shell(&database, "CREATE TABLE orders (note TEXT)")?;
@@ -70,22 +70,22 @@ fn thirty_shells(orders: bool) -> Result<()> {
         // Each finds the relay in another state: idle, at work, after a checkpoint.
         std::thread::sleep(Duration::from_millis(7 * n as u64 % 50));
     }
-    wait_until("all events", SOON, || delivered() >= ROWS)
+    wait_until("all events", TIMEOUT, || delivered() >= ROWS)
         .with_context(|| format!("{} are delivered: {}", delivered(), relay.log()))?;
     let settled = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";
-    wait_until("all are settled", SOON, || shell(&database, settled).is_ok_and(|count| count == "0"))?;
+    wait_until("all are settled", TIMEOUT, || shell(&database, settled).is_ok_and(|count| count == "0"))?;
     check(&database, orders)?;
     relay.terminate();
-    ensure!(relay.wait(SOON)?.success(), "SIGTERM: {}", relay.log());
+    ensure!(relay.wait(TIMEOUT)?.success(), "SIGTERM: {}", relay.log());
     check(&database, orders).context("after the relay's end")
 }
 
 #[test]
-fn thirty_shells_beside_a_relay() -> Result<()> {
+fn short_lived_connections_lose_no_events() -> Result<()> {
     thirty_shells(false)
 }
 
 #[test]
-fn thirty_shells_beside_a_relay_on_the_application_s_own_file() -> Result<()> {
+fn short_lived_connections_lose_no_application_rows() -> Result<()> {
     thirty_shells(true)
 }

@@ -8,7 +8,7 @@ use outbox_tests::certificates::make_certificates;
 use outbox_tests::postgres::{Options, Postgres};
 use tempfile::TempDir;
 
-use crate::cli::Way;
+use crate::cli::Cli;
 
 /// A server that shows `server.crt` and wants the role `guest` to show a certificate.
 fn server(certificates: &TempDir) -> Result<Postgres> {
@@ -40,17 +40,17 @@ async fn certificates_are_used_and_missing_ones_are_named() -> Result<()> {
     let server = server(&certificates)?;
     let plain = server.create_database(None).await?.replace("127.0.0.1", "localhost");
     let file = |name: &str| certificates.path().join(name).display().to_string();
-    let way = |query: &str| Way::new(&format!("url = \"{plain}?sslmode=verify-full{query}\""));
+    let cli = |query: &str| Cli::new(&format!("url = \"{plain}?sslmode=verify-full{query}\""));
     let (ca, crt, key) = (file("ca.crt"), file("client.crt"), file("client.key"));
 
-    let known = way(&format!("&sslrootcert={ca}"))?;
+    let known = cli(&format!("&sslrootcert={ca}"))?;
     known.succeeds(&["migrate", "up"])?;
     known.succeeds(&["check"])?;
     for arguments in ["run", "check"] {
-        way("")?.fails(&[arguments], &["UnknownIssuer", "sslrootcert=FILE"])?;
+        cli("")?.fails(&[arguments], &["UnknownIssuer", "sslrootcert=FILE"])?;
     }
     let guest = |query: &str| {
-        Way::new(&format!(
+        Cli::new(&format!(
             "url = \"{}?sslmode=verify-full&sslrootcert={ca}{query}\"",
             plain.replace("postgres@", "guest@")
         ))
@@ -60,8 +60,8 @@ async fn certificates_are_used_and_missing_ones_are_named() -> Result<()> {
     guest(&format!("&sslcert={crt}&sslkey={key}"))?
         .fails(&["run"], &["certificate authentication failed"])?;
 
-    let (code, said) = way("&sslrootcert=/no/such.crt&sslpassword=hunter2")?.command(&["run"])?;
-    ensure!(code == Some(78) && said.contains("sslrootcert=/no/such.crt"), "{code:?} {said}");
-    ensure!(said.contains("sslpassword") && !said.contains("hunter2"), "{said}");
+    let (code, output) = cli("&sslrootcert=/no/such.crt&sslpassword=hunter2")?.command(&["run"])?;
+    ensure!(code == Some(78) && output.contains("sslrootcert=/no/such.crt"), "{code:?} {output}");
+    ensure!(output.contains("sslpassword") && !output.contains("hunter2"), "{output}");
     Ok(())
 }

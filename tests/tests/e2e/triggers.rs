@@ -5,12 +5,12 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use outbox_sinks::scripted::{Controller, Reply};
 
-use crate::fixture::{Engine, Stage};
+use crate::fixture::{Engine, Fixture};
 
 const ROWS: i64 = 20;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_that_forbids_failed_events_repeats_no_others_on_postgres() -> Result<()> {
+async fn a_rejected_update_causes_no_duplicates_on_postgres() -> Result<()> {
     let rule = "CREATE FUNCTION never_failed() RETURNS trigger LANGUAGE plpgsql AS
         $$BEGIN RAISE EXCEPTION 'our own rule'; END$$";
     let trigger = "CREATE TRIGGER never_failed BEFORE UPDATE ON outbox_tasks FOR EACH ROW
@@ -19,7 +19,7 @@ async fn one_that_forbids_failed_events_repeats_no_others_on_postgres() -> Resul
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_that_forbids_failed_events_repeats_no_others_on_sqlite() -> Result<()> {
+async fn a_rejected_update_causes_no_duplicates_on_sqlite() -> Result<()> {
     let trigger = "CREATE TRIGGER never_failed BEFORE UPDATE ON outbox_tasks
         WHEN new.status = 'FAILED' BEGIN SELECT RAISE(ABORT, 'our own rule'); END";
     forbidden(Engine::Sqlite, &[trigger]).await
@@ -30,22 +30,22 @@ async fn forbidden(engine: Engine, rules: &[&str]) -> Result<()> {
         if delivery.aggregate_id == "k7" { Reply::Reject("no such order".into()) } else { Reply::Ack }
     })
     .await?;
-    let play = format!(
+    let config = format!(
         "[queues.default]\nsink = \"scripted\"\n[sinks.scripted]\ntype = \"scripted\"\naddress = \"{}\"\nrelay = \"RELAY\"\n",
         sink.address()
     );
-    let mut stage = Stage::set(engine, play).await?;
+    let mut fixture = Fixture::new(engine, config).await?;
     for rule in rules {
-        stage.execute(rule).await?;
+        fixture.execute(rule).await?;
     }
     for key in 0..ROWS {
-        stage.insert(&format!("k{key}"), 1).await?;
+        fixture.insert(&format!("k{key}"), 1).await?;
     }
-    let relay = stage.relay("relay")?;
+    let relay = fixture.relay("relay")?;
     let published = "SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'";
-    stage.until(published, ROWS - 1, Duration::from_secs(60)).await.with_context(|| relay.log())?;
+    fixture.until(published, ROWS - 1, Duration::from_secs(60)).await.with_context(|| relay.log())?;
     let postponed = "SELECT last_error FROM outbox_tasks WHERE status = 'PENDING'";
-    let errors = stage.texts(postponed).await?;
+    let errors = fixture.texts(postponed).await?;
     ensure!(errors.len() == 1 && errors[0].contains("no such order"), "{errors:?}");
     ensure!(errors[0].contains("our own rule"), "{errors:?}");
     let sent = sink.recorded().len();

@@ -7,7 +7,7 @@ use outbox_tests::postgres::shared;
 use serde_json::Value;
 use uuid::Uuid;
 
-use crate::fixture::{Database, Engine, Stage};
+use crate::fixture::{Database, Engine, Fixture};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const UNSETTLED: &str = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";
@@ -21,15 +21,15 @@ unordered = { sink = "s", ordering = "none" }
 type = "null"
 "#;
 
-async fn postgres(encoding: &str) -> Result<Stage> {
+async fn postgres(encoding: &str) -> Result<Fixture> {
     let (server, name) = (&shared()[0], format!("encoded_{}", Uuid::now_v7().simple()));
     let mut admin = Database::connect(Engine::Postgres, &server.url("postgres")).await?;
     admin.execute(&format!("CREATE DATABASE {name} ENCODING '{encoding}' TEMPLATE template0")).await?;
-    Stage::on(Engine::Postgres, server.url(&name), CONFIG.to_owned()).await
+    Fixture::with_url(Engine::Postgres, server.url(&name), CONFIG.to_owned()).await
 }
 
 /// Inserts an event whose `column` is the SQL expression `value`.
-async fn insert(stage: &mut Stage, queue: &str, key: &str, column: &str, value: &str) -> Result<()> {
+async fn insert(fixture: &mut Fixture, queue: &str, key: &str, column: &str, value: &str) -> Result<()> {
     let (queue, key) = (format!("'{queue}'"), format!("'{key}'"));
     let mut row = std::collections::BTreeMap::from([
         ("queue", &*queue),
@@ -38,33 +38,33 @@ async fn insert(stage: &mut Stage, queue: &str, key: &str, column: &str, value: 
     ]);
     row.insert(column, value);
     let (columns, values): (Vec<_>, Vec<_>) = row.into_iter().unzip();
-    stage
+    fixture
         .execute(&format!("INSERT INTO outbox_tasks ({}) VALUES ({})", columns.join(", "), values.join(", ")))
         .await
 }
 
-async fn run_until_left(stage: &mut Stage, left: i64) -> Result<()> {
-    let mut relay = stage.relay("relay")?;
-    stage.until(UNSETTLED, left, TIMEOUT).await.with_context(|| relay.log())?;
+async fn run_until_left(fixture: &mut Fixture, left: i64) -> Result<()> {
+    let mut relay = fixture.relay("relay")?;
+    fixture.until(UNSETTLED, left, TIMEOUT).await.with_context(|| relay.log())?;
     relay.terminate();
     ensure!(relay.wait(TIMEOUT)?.success() && !relay.log().contains("database refuses"), "{}", relay.log());
     Ok(())
 }
 
-async fn commands_work(stage: &mut Stage) -> Result<()> {
-    let ids = stage
+async fn commands_work(fixture: &mut Fixture) -> Result<()> {
+    let ids = fixture
         .texts("SELECT CAST(id AS TEXT) FROM outbox_tasks WHERE queue NOT IN ('skip', 'unordered')")
         .await?;
     let commands =
         ["status", "why", "list", "failed list", "failed groups", "actions", "sweep"].map(str::to_owned);
     for command in commands.into_iter().chain(ids.iter().map(|id| format!("show {id} --payload"))) {
-        stage.outbox(&command.split(' ').chain(["--format", "json"]).collect::<Vec<_>>())?;
+        fixture.outbox(&command.split(' ').chain(["--format", "json"]).collect::<Vec<_>>())?;
     }
     Ok(())
 }
 
 /// `bad` is an SQL expression for an unconvertible JSON string.
-async fn becomes_a_dead_letter(mut stage: Stage, bad: &str) -> Result<()> {
+async fn becomes_a_dead_letter(mut fixture: Fixture, bad: &str) -> Result<()> {
     let json = format!("{bad}::json");
     let mut columns = ["aggregate_type", "aggregate_id", "event_type", "content_type", "destination"]
         .map(|name| (name, bad))
@@ -72,33 +72,33 @@ async fn becomes_a_dead_letter(mut stage: Stage, bad: &str) -> Result<()> {
     columns.extend([("headers", &*json), ("payload", &*json)]);
     for queue in QUEUES {
         for (column, value) in &columns {
-            insert(&mut stage, queue, column, column, value).await?;
+            insert(&mut fixture, queue, column, column, value).await?;
         }
-        insert(&mut stage, queue, "event_type", "event_type", "'follower'").await?;
-        insert(&mut stage, queue, "é", "last_error", bad).await?;
-        insert(&mut stage, queue, "é", "receipt", bad).await?;
+        insert(&mut fixture, queue, "event_type", "event_type", "'follower'").await?;
+        insert(&mut fixture, queue, "é", "last_error", bad).await?;
+        insert(&mut fixture, queue, "é", "receipt", bad).await?;
     }
-    insert(&mut stage, "", "unserved", "queue", bad).await?;
-    commands_work(&mut stage).await?;
+    insert(&mut fixture, "", "unserved", "queue", bad).await?;
+    commands_work(&mut fixture).await?;
     for _ in 0..2 {
-        stage.outbox(&["failed", "retry", "--all"])?;
+        fixture.outbox(&["failed", "retry", "--all"])?;
         // Only the unserved event and the follower in the blocking queue remain.
-        run_until_left(&mut stage, 2).await?;
-        ensure!(stage.count("PUBLISHED").await? == 8);
+        run_until_left(&mut fixture, 2).await?;
+        ensure!(fixture.count("PUBLISHED").await? == 8);
         for (column, _) in &columns {
             let failed = format!(
                 "SELECT count(*) FROM outbox_tasks WHERE status = 'FAILED' AND last_error LIKE '{column}:%UTF-8%'"
             );
-            ensure!(stage.number(&failed).await? == 3, "{column}");
+            ensure!(fixture.number(&failed).await? == 3, "{column}");
         }
     }
-    commands_work(&mut stage).await?;
-    stage.execute("UPDATE outbox_tasks SET event_type = 'fixed' WHERE status = 'FAILED' AND aggregate_id = 'event_type'").await?;
-    stage.outbox(&["failed", "retry", "--type", "fixed"])?;
-    stage.outbox(&["failed", "discard", "--all"])?;
-    stage.outbox(&["move", "--key", "Order/unserved", "--to", "skip"])?;
-    run_until_left(&mut stage, 0).await?;
-    ensure!(stage.count("PUBLISHED").await? == 13);
+    commands_work(&mut fixture).await?;
+    fixture.execute("UPDATE outbox_tasks SET event_type = 'fixed' WHERE status = 'FAILED' AND aggregate_id = 'event_type'").await?;
+    fixture.outbox(&["failed", "retry", "--type", "fixed"])?;
+    fixture.outbox(&["failed", "discard", "--all"])?;
+    fixture.outbox(&["move", "--key", "Order/unserved", "--to", "skip"])?;
+    run_until_left(&mut fixture, 0).await?;
+    ensure!(fixture.count("PUBLISHED").await? == 13);
     Ok(())
 }
 
@@ -113,41 +113,41 @@ async fn unconvertible_text_becomes_a_dead_letter_on_postgres() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn invalid_utf8_is_delivered_on_sqlite() -> Result<()> {
-    let mut stage = Stage::set(Engine::Sqlite, CONFIG.to_owned()).await?;
+    let mut fixture = Fixture::new(Engine::Sqlite, CONFIG.to_owned()).await?;
     for column in ["aggregate_type", "aggregate_id", "event_type", "payload", "last_error"] {
-        insert(&mut stage, "block", column, column, "CAST(x'22e922' AS TEXT)").await?;
+        insert(&mut fixture, "block", column, column, "CAST(x'22e922' AS TEXT)").await?;
     }
-    commands_work(&mut stage).await?;
-    run_until_left(&mut stage, 0).await?;
-    ensure!(stage.count("PUBLISHED").await? == 5);
+    commands_work(&mut fixture).await?;
+    run_until_left(&mut fixture, 0).await?;
+    ensure!(fixture.count("PUBLISHED").await? == 5);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unconvertible_names_can_be_swept_and_selected() -> Result<()> {
-    let mut stage = postgres("WIN1252").await?;
+    let mut fixture = postgres("WIN1252").await?;
     let bad = r"convert_from('\x5c81', 'WIN1252')";
-    insert(&mut stage, "skip", "lost", "event_type", bad).await?;
-    stage.execute("INSERT INTO outbox_queues (queue) VALUES ('skip')").await?;
-    stage.execute("SELECT count(*) FROM outbox_claim_v1('skip', 1, 'r', 0, 1, 100, false, 0, '-infinity', '{}', '{}', '{}', 0, false, 1)").await?;
+    insert(&mut fixture, "skip", "lost", "event_type", bad).await?;
+    fixture.execute("INSERT INTO outbox_queues (queue) VALUES ('skip')").await?;
+    fixture.execute("SELECT count(*) FROM outbox_claim_v1('skip', 1, 'r', 0, 1, 100, false, 0, '-infinity', '{}', '{}', '{}', 0, false, 1)").await?;
     // More delayed events than the sweep reads at once, so that it continues from this key.
-    stage
+    fixture
         .execute(&format!(
             "INSERT INTO outbox_tasks (queue, aggregate_type, aggregate_id, available_at)
              SELECT 'skip', {bad}, {bad}, now() + '1h' FROM generate_series(0, 10000)"
         ))
         .await?;
-    ensure!(stage.outbox(&["sweep", "--format", "json"])?.contains("\"recovered\":1"));
+    ensure!(fixture.outbox(&["sweep", "--format", "json"])?.contains("\"recovered\":1"));
 
-    insert(&mut stage, "", "unserved", "queue", bad).await?;
-    let reasons: Value = serde_json::from_str(&stage.outbox(&["why", "--format", "json"])?)?;
+    insert(&mut fixture, "", "unserved", "queue", bad).await?;
+    let reasons: Value = serde_json::from_str(&fixture.outbox(&["why", "--format", "json"])?)?;
     let queue = reasons[0]["queue"].as_str().context("the unserved queue")?;
-    ensure!(stage.outbox(&["move", "--queue", queue, "--to", "block"])?.contains("1 moved"));
-    stage.outbox(&["actions", "undo", "1"])?;
-    ensure!(stage.number(&format!("SELECT count(*) FROM outbox_tasks WHERE queue = {bad}")).await? == 1);
-    stage.outbox(&["pause", queue])?;
+    ensure!(fixture.outbox(&["move", "--queue", queue, "--to", "block"])?.contains("1 moved"));
+    fixture.outbox(&["actions", "undo", "1"])?;
+    ensure!(fixture.number(&format!("SELECT count(*) FROM outbox_tasks WHERE queue = {bad}")).await? == 1);
+    fixture.outbox(&["pause", queue])?;
     ensure!(
-        stage.number(&format!("SELECT count(*) FROM outbox_queues WHERE paused AND queue = {bad}")).await?
+        fixture.number(&format!("SELECT count(*) FROM outbox_queues WHERE paused AND queue = {bad}")).await?
             == 1
     );
     Ok(())
@@ -155,11 +155,11 @@ async fn unconvertible_names_can_be_swept_and_selected() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_error_that_the_encoding_cannot_store_is_escaped() -> Result<()> {
-    let mut stage = postgres("LATIN1").await?;
+    let mut fixture = postgres("LATIN1").await?;
     // The error quotes the name of the reserved header.
-    insert(&mut stage, "skip", "a", "headers", r#"'{"outbox-\u20ac": "1"}'"#).await?;
-    run_until_left(&mut stage, 0).await?;
-    ensure!(stage.texts("SELECT last_error FROM outbox_tasks").await?.concat().contains(r"outbox-\u20ac"));
+    insert(&mut fixture, "skip", "a", "headers", r#"'{"outbox-\u20ac": "1"}'"#).await?;
+    run_until_left(&mut fixture, 0).await?;
+    ensure!(fixture.texts("SELECT last_error FROM outbox_tasks").await?.concat().contains(r"outbox-\u20ac"));
     Ok(())
 }
 
@@ -177,7 +177,7 @@ async fn extreme_times_and_counts_are_delivered() -> Result<()> {
             ["0", "4294967296", "9223372036854775807"],
         ),
     ] {
-        let mut stage = Stage::set(engine, CONFIG.to_owned()).await?;
+        let mut fixture = Fixture::new(engine, CONFIG.to_owned()).await?;
         for queue in ["block", "unordered"] {
             for (columns, values) in [
                 (["created_at", "updated_at", "held_since"], &times[..]),
@@ -186,15 +186,15 @@ async fn extreme_times_and_counts_are_delivered() -> Result<()> {
                 for (column, value) in
                     columns.iter().flat_map(|column| values.iter().map(move |value| (column, value)))
                 {
-                    insert(&mut stage, queue, column, column, value).await?;
+                    insert(&mut fixture, queue, column, column, value).await?;
                 }
             }
-            insert(&mut stage, queue, "past", "available_at", times[0]).await?;
-            insert(&mut stage, queue, "future", "available_at", times[3]).await?;
+            insert(&mut fixture, queue, "past", "available_at", times[0]).await?;
+            insert(&mut fixture, queue, "future", "available_at", times[3]).await?;
         }
-        commands_work(&mut stage).await?;
-        run_until_left(&mut stage, 2).await?;
-        ensure!(stage.count("FAILED").await? == 0);
+        commands_work(&mut fixture).await?;
+        run_until_left(&mut fixture, 2).await?;
+        ensure!(fixture.count("FAILED").await? == 0);
     }
     Ok(())
 }

@@ -9,10 +9,10 @@ use outbox_tests::process::Relay;
 use rustix::process::{Pid, Signal, kill_process};
 use sqlx::PgConnection;
 
-use crate::cli::{Way, connect, delivers, sql};
+use crate::cli::{Cli, connect, delivers, sql};
 use crate::fixture::{Database, Engine};
 
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const INSERT: &str = "insert into outbox_tasks (aggregate_type, aggregate_id) values ('Order', '1')";
 const IS_MIGRATING: &str = "exists (select from pg_stat_activity where datname = current_database() \
                             and wait_event in ('PgSleep', 'relation'))";
@@ -20,7 +20,7 @@ const IS_MIGRATING: &str = "exists (select from pg_stat_activity where datname =
 /// The schema of the first release, owned by an ordinary role, while another role has a transaction open.
 struct BusyDatabase {
     owner_url: String,
-    way: Way,
+    cli: Cli,
     admin: PgConnection,
     application: PgConnection,
     application_pid: i32,
@@ -41,7 +41,7 @@ impl BusyDatabase {
         sql(&mut application, &format!("set application_name = shop; begin; {statement}")).await?;
         let owner_url = url.replace("postgres@", &format!("{owner}@"));
         Ok(Self {
-            way: Way::new(&format!("url = \"{owner_url}\""))?,
+            cli: Cli::new(&format!("url = \"{owner_url}\""))?,
             owner_url,
             admin,
             application,
@@ -50,7 +50,7 @@ impl BusyDatabase {
     }
 
     fn start_migration(&self) -> Result<Relay> {
-        let directory = self.way.directory.path();
+        let directory = self.cli.directory.path();
         Relay::start(&directory.join("outbox.toml"), &["migrate", "up"], &directory.join("up.log"))
     }
 
@@ -68,10 +68,10 @@ async fn migrate_up_waits_without_blocking_or_aborting_the_application() -> Resu
             let mut database = BusyDatabase::new(server, statement).await?;
             let mut migration = database.start_migration()?;
             let blocker = format!("pid {} (role postgres, application 'shop'", database.application_pid);
-            migration.says(&blocker, SOON).await?;
+            migration.says(&blocker, TIMEOUT).await?;
             database.keep_writing().await?;
-            ensure!(migration.wait(SOON)?.success(), "{}", migration.log());
-            delivers(&mut database.admin, &database.way.relay()?).await?;
+            ensure!(migration.wait(TIMEOUT)?.success(), "{}", migration.log());
+            delivers(&mut database.admin, &database.cli.relay()?).await?;
         }
     }
     Ok(())
@@ -85,7 +85,7 @@ async fn the_printed_script_waits_in_the_same_way() -> Result<()> {
     until_true(&mut database.admin, IS_MIGRATING).await?;
     database.keep_writing().await?;
     migration.await??;
-    ensure!(database.way.succeeds(&["migrate", "status"])?.contains("current"));
+    ensure!(database.cli.succeeds(&["migrate", "status"])?.contains("current"));
     Ok(())
 }
 
@@ -94,14 +94,14 @@ async fn the_printed_script_waits_in_the_same_way() -> Result<()> {
 async fn a_signal_cancels_the_statement_on_the_server() -> Result<()> {
     let mut database = BusyDatabase::new(&shared()[0], INSERT).await?;
     let url = format!("{}?options[outbox.migration_lock_timeout]=10min", database.owner_url);
-    database.way = Way::new(&format!("url = \"{url}\""))?;
+    database.cli = Cli::new(&format!("url = \"{url}\""))?;
     for signal in [Signal::INT, Signal::TERM] {
         let mut migration = database.start_migration()?;
         let keeps_waiting = "exists (select from pg_stat_activity where datname = current_database() \
                              and wait_event = 'relation' and query_start < now() - interval '1 s')";
         until_true(&mut database.admin, keeps_waiting).await?;
         kill_process(Pid::from_raw(migration.pid().try_into()?).context("pid")?, signal)?;
-        ensure!(migration.wait(SOON)?.code() == Some(1), "{}", migration.log());
+        ensure!(migration.wait(TIMEOUT)?.code() == Some(1), "{}", migration.log());
         ensure!(
             migration.log().contains("interrupted") && !migration.log().contains("WARN"),
             "{}",
@@ -110,7 +110,7 @@ async fn a_signal_cancels_the_statement_on_the_server() -> Result<()> {
         sql(&mut database.admin, INSERT).await?;
     }
     database.keep_writing().await?;
-    ensure!(database.way.succeeds(&["migrate", "up"])?.starts_with("applied 9"));
+    ensure!(database.cli.succeeds(&["migrate", "up"])?.starts_with("applied 9"));
     Ok(())
 }
 
@@ -129,21 +129,21 @@ async fn an_applications_own_outbox_tasks_is_left_alone() -> Result<()> {
     ] {
         let mut database = Database::connect(engine, &url).await?;
         database.execute("create table outbox_tasks as select 1 as id, 'PENDING' as status").await?;
-        let way = Way::new(&format!("url = \"{url}\""))?;
+        let cli = Cli::new(&format!("url = \"{url}\""))?;
         for command in [&["migrate", "up"][..], &["run"], &["check"]] {
             let output =
-                way.fails(command, &["not created by outbox", "store.postgres.schema"])?.to_lowercase();
+                cli.fails(command, &["not created by outbox", "store.postgres.schema"])?.to_lowercase();
             ensure!(!output.contains("drop") && !output.contains("delete"), "{output}");
         }
         ensure!(database.number(&format!("select count(*) from {objects}")).await? == 1);
         ensure!(database.number("select count(*) from outbox_tasks").await? == 1);
 
         if engine == Engine::Postgres {
-            way.succeeds(&["migrate", "up", "--set", "store.postgres.schema=outbox"])?;
+            cli.succeeds(&["migrate", "up", "--set", "store.postgres.schema=outbox"])?;
         } else {
-            let output = way.fails(&["migrate", "up"], &[])?;
+            let output = cli.fails(&["migrate", "up"], &[])?;
             database.execute(output.rsplit(": ").next().context("advice")?).await?;
-            way.succeeds(&["migrate", "up"])?;
+            cli.succeeds(&["migrate", "up"])?;
         }
     }
     Ok(())

@@ -7,21 +7,21 @@ use outbox_sinks::scripted::{Controller, Reply};
 use serde_json::Value;
 use sqlx::{Connection, PgConnection, Row};
 
-use crate::fixture::{Engine, Stage};
+use crate::fixture::{Engine, Fixture};
 use crate::zombie::{free_address, get};
 
-const SOON: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 const UNSETTLED: &str = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";
 
 /// Waits until the worst reason has this code, and sees that `check` fails by it too.
-async fn names(stage: &Stage, code: &str) -> Result<Value> {
-    let end = tokio::time::Instant::now() + SOON;
+async fn wait_for_reason(fixture: &Fixture, code: &str) -> Result<Value> {
+    let end = tokio::time::Instant::now() + TIMEOUT;
     loop {
-        let said = stage.outbox(&["why", "--format", "json"])?;
-        let reasons: Value = serde_json::from_str(&said).with_context(|| said.clone())?;
+        let output = fixture.outbox(&["why", "--format", "json"])?;
+        let reasons: Value = serde_json::from_str(&output).with_context(|| output.clone())?;
         let mut found = String::new();
         if reasons[0]["code"] == code {
-            found = stage.outbox_finds(&["check"])?;
+            found = fixture.outbox_fails(&["check"])?;
             // More events may have come between the two.
             if found.contains(reasons[0]["title"].as_str().context("a title")?) {
                 return Ok(reasons[0].clone());
@@ -33,10 +33,10 @@ async fn names(stage: &Stage, code: &str) -> Result<Value> {
 }
 
 /// Runs the command that a reason gives.
-fn mends(stage: &Stage, reason: &Value) -> Result<()> {
+fn apply_fix(fixture: &Fixture, reason: &Value) -> Result<()> {
     let command = reason["command"].as_str().context("a command")?;
     let arguments: Vec<&str> = command.split(' ').skip(1).collect();
-    stage.outbox(&arguments).map(|_| ())
+    fixture.outbox(&arguments).map(|_| ())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -51,108 +51,111 @@ async fn every_fault_is_named_on_sqlite() -> Result<()> {
 
 async fn faults(engine: Engine) -> Result<()> {
     let sink = Controller::bind(|_| Reply::Refuse("HTTP 401 Unauthorized".to_owned())).await?;
-    let page = free_address()?;
-    let play = format!(
-        "[console]\nlisten = \"{page}\"\n[queues.default]\nsink = \"scripted\"\non_failed = \"block\"\nretry = {{ initial = \"200ms\", max = \"200ms\" }}\n\
+    let console = free_address()?;
+    let config = format!(
+        "[console]\nlisten = \"{console}\"\n[queues.default]\nsink = \"scripted\"\non_failed = \"block\"\nretry = {{ initial = \"200ms\", max = \"200ms\" }}\n\
          [sinks.scripted]\ntype = \"scripted\"\naddress = \"{}\"\nrelay = \"RELAY\"\n",
         sink.address()
     );
-    let mut stage = Stage::set(engine, play).await?;
-    let mut relay = stage.relay("relay")?;
-    stage.insert("a", 2).await?;
-    let login = names(&stage, "sink-down").await?;
+    let mut fixture = Fixture::new(engine, config).await?;
+    let mut relay = fixture.relay("relay")?;
+    fixture.insert("a", 2).await?;
+    let login = wait_for_reason(&fixture, "sink-down").await?;
     ensure!(
         login["title"].as_str().is_some_and(|title| title.contains("refuses the relay's login")),
         "{login}"
     );
     sink.set_script(|_| Reply::Ack);
-    stage.until(UNSETTLED, 0, SOON).await.with_context(|| relay.log())?;
+    fixture.until(UNSETTLED, 0, TIMEOUT).await.with_context(|| relay.log())?;
 
     sink.set_script(|_| Reply::Miss("no such topic".to_owned()));
-    stage.insert("b", 2).await?;
-    names(&stage, "destination").await?;
+    fixture.insert("b", 2).await?;
+    wait_for_reason(&fixture, "destination").await?;
     sink.set_script(|_| Reply::Ack);
-    stage.until(UNSETTLED, 0, SOON).await.with_context(|| relay.log())?;
+    fixture.until(UNSETTLED, 0, TIMEOUT).await.with_context(|| relay.log())?;
 
     sink.set_script(|_| Reply::Reject("too large".to_owned()));
-    stage.insert("c", 3).await?;
-    let blocked = names(&stage, "blocked-key").await?;
+    fixture.insert("c", 3).await?;
+    let blocked = wait_for_reason(&fixture, "blocked-key").await?;
     sink.set_script(|_| Reply::Ack);
-    mends(&stage, &blocked)?;
-    stage.until(UNSETTLED, 0, SOON).await.with_context(|| relay.log())?;
+    apply_fix(&fixture, &blocked)?;
+    fixture.until(UNSETTLED, 0, TIMEOUT).await.with_context(|| relay.log())?;
 
-    stage
+    fixture
         .execute(
             "INSERT INTO outbox_tasks (queue, aggregate_type, aggregate_id) VALUES ('defualt', 'Order', 'd')",
         )
         .await?;
-    let misspelt = names(&stage, "unknown-queue").await?;
-    mends(&stage, &misspelt)?;
-    stage.until(UNSETTLED, 0, SOON).await.with_context(|| relay.log())?;
+    let misspelt = wait_for_reason(&fixture, "unknown-queue").await?;
+    apply_fix(&fixture, &misspelt)?;
+    fixture.until(UNSETTLED, 0, TIMEOUT).await.with_context(|| relay.log())?;
 
-    stage.outbox(&["pause", "default"])?;
-    stage.insert("e", 1).await?;
-    let paused = names(&stage, "paused").await?;
-    mends(&stage, &paused)?;
-    stage.until(UNSETTLED, 0, SOON).await.with_context(|| relay.log())?;
-    stage.outbox(&["check"])?;
+    fixture.outbox(&["pause", "default"])?;
+    fixture.insert("e", 1).await?;
+    let paused = wait_for_reason(&fixture, "paused").await?;
+    apply_fix(&fixture, &paused)?;
+    fixture.until(UNSETTLED, 0, TIMEOUT).await.with_context(|| relay.log())?;
+    fixture.outbox(&["check"])?;
     match engine {
-        Engine::Postgres => locks(&mut stage, &page).await?,
+        Engine::Postgres => locks(&mut fixture, &console).await?,
         Engine::Sqlite => {
-            stage.execute("BEGIN IMMEDIATE").await?;
-            names(&stage, "table-lock").await?;
-            stage.execute("COMMIT").await?;
+            fixture.execute("BEGIN IMMEDIATE").await?;
+            wait_for_reason(&fixture, "table-lock").await?;
+            fixture.execute("COMMIT").await?;
         }
     }
 
     relay.kill();
-    stage.insert("f", 1).await?;
+    fixture.insert("f", 1).await?;
     let (long_ago, seen) = match engine {
         Engine::Postgres => ("created_at - interval '10 minutes'", "seen_at - interval '10 minutes'"),
         Engine::Sqlite => ("created_at - 600000", "seen_at - 600000"),
     };
-    stage
+    fixture
         .execute(&format!("UPDATE outbox_tasks SET created_at = {long_ago} WHERE settled_at IS NULL"))
         .await?;
-    stage.execute(&format!("UPDATE outbox_relays SET seen_at = {seen}")).await?;
-    let gone = names(&stage, "no-relay").await?;
+    fixture.execute(&format!("UPDATE outbox_relays SET seen_at = {seen}")).await?;
+    let gone = wait_for_reason(&fixture, "no-relay").await?;
     ensure!(gone["text"].as_str().is_some_and(|text| text.contains("silent for 10 min")), "{gone}");
     Ok(())
 }
 
 /// Other people's locks: of a row, and of the whole table.
-async fn locks(stage: &mut Stage, page: &str) -> Result<()> {
-    stage.outbox(&["pause", "default"])?;
-    stage.insert("locked", 1).await?;
-    let mut stranger = PgConnection::connect(&stage.url).await?;
-    let mut transaction = stranger.begin().await?;
+async fn locks(fixture: &mut Fixture, console: &str) -> Result<()> {
+    fixture.outbox(&["pause", "default"])?;
+    fixture.insert("locked", 1).await?;
+    let mut other_session = PgConnection::connect(&fixture.url).await?;
+    let mut transaction = other_session.begin().await?;
     let row = sqlx::query("SELECT id::text FROM outbox_tasks WHERE aggregate_id = 'locked' FOR UPDATE");
     let id: String = row.fetch_one(&mut *transaction).await?.try_get(0)?;
-    stage.outbox(&["resume", "default"])?;
-    let locked = stage.outbox(&["why", &id])?;
+    fixture.outbox(&["resume", "default"])?;
+    let locked = fixture.outbox(&["why", &id])?;
     ensure!(locked.contains("is locked by pid") && locked.contains("pg_terminate_backend"), "{locked}");
-    stage.insert("locked", 1).await?;
+    fixture.insert("locked", 1).await?;
     let next = sqlx::query(
         "SELECT id::text FROM outbox_tasks WHERE aggregate_id = 'locked' ORDER BY seq DESC LIMIT 1",
     );
     let next: String = next.fetch_one(&mut *transaction).await?.try_get(0)?;
-    let behind = stage.outbox(&["why", &next])?;
+    let behind = fixture.outbox(&["why", &next])?;
     ensure!(behind.contains(&format!("outbox why {id}")), "{behind}");
-    names(stage, "open-transaction").await?;
+    wait_for_reason(fixture, "open-transaction").await?;
     transaction.rollback().await?;
-    stage.until(UNSETTLED, 0, SOON).await?;
+    fixture.until(UNSETTLED, 0, TIMEOUT).await?;
 
-    let mut transaction = stranger.begin().await?;
+    let mut transaction = other_session.begin().await?;
     sqlx::query("LOCK TABLE outbox_tasks IN ACCESS EXCLUSIVE MODE").execute(&mut *transaction).await?;
-    names(stage, "table-lock").await?;
-    let status = stage.outbox_finds(&["status"])?;
+    wait_for_reason(fixture, "table-lock").await?;
+    let status = fixture.outbox_fails(&["status"])?;
     ensure!(status.contains("LOCK TABLE"), "{status}");
-    let first = get(page, "/")?;
+    let first = get(console, "/")?;
     ensure!(first.contains("a table of the outbox is locked"), "{first}");
     for other in ["/events", "/failures", &format!("/event/{id}"), "/ask?what=retry&queue=default"] {
-        let answer = get(page, other)?;
-        ensure!(answer.contains("303 See Other") && answer.contains("location: /"), "{other}: {answer}");
+        let response = get(console, other)?;
+        ensure!(
+            response.contains("303 See Other") && response.contains("location: /"),
+            "{other}: {response}"
+        );
     }
     transaction.rollback().await?;
-    stage.outbox(&["check"]).map(|_| ())
+    fixture.outbox(&["check"]).map(|_| ())
 }

@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use crate::checker::{Attempt, Fate};
+use crate::checker::{Attempt, Outcome};
 
 /// How the writers write.
 #[derive(Clone, Copy, Debug)]
@@ -25,7 +25,7 @@ pub(crate) struct Load {
     pub(crate) rollbacks: f64,
     /// Share of transactions that commit late, and how late at most.
     pub(crate) late: f64,
-    pub(crate) late_at_most: Duration,
+    pub(crate) max_commit_delay: Duration,
     /// Pause between two transactions of a writer: the offered load.
     pub(crate) pause: Duration,
     pub(crate) seed: u64,
@@ -34,11 +34,11 @@ pub(crate) struct Load {
 /// One transaction, decided before it is run.
 struct Transaction {
     events: Vec<(Uuid, String)>,
-    fate: Fate,
+    outcome: Outcome,
     late: Option<Duration>,
 }
 
-fn draw(rng: &mut StdRng, load: &Load, writer: u64) -> Transaction {
+fn random_transaction(rng: &mut StdRng, load: &Load, writer: u64) -> Transaction {
     let own_keys = load.keys / load.writers;
     let events = (0..rng.random_range(1..=4))
         .map(|_| {
@@ -48,9 +48,9 @@ fn draw(rng: &mut StdRng, load: &Load, writer: u64) -> Transaction {
             )
         })
         .collect();
-    let fate = if rng.random_bool(load.rollbacks) { Fate::RolledBack } else { Fate::Committed };
-    let late = rng.random_bool(load.late).then(|| load.late_at_most.mul_f64(rng.random_range(0.1..=1.0)));
-    Transaction { events, fate, late }
+    let outcome = if rng.random_bool(load.rollbacks) { Outcome::RolledBack } else { Outcome::Committed };
+    let late = rng.random_bool(load.late).then(|| load.max_commit_delay.mul_f64(rng.random_range(0.1..=1.0)));
+    Transaction { events, outcome, late }
 }
 
 /// Remembers attempts and numbers them per key.
@@ -61,18 +61,18 @@ struct Journal {
 }
 
 impl Journal {
-    fn note(&mut self, transaction: Transaction, fate: Fate) {
+    fn record(&mut self, transaction: Transaction, outcome: Outcome) {
         for (id, key) in transaction.events {
             let next = self.next.entry(key.clone()).or_default();
-            self.attempts.push(Attempt { id, key, position: *next, fate });
+            self.attempts.push(Attempt { id, key, position: *next, outcome });
             *next += 1;
         }
     }
 }
 
-fn fate_of(planned: Fate, end: Result<(), sqlx::Error>) -> Fate {
+fn observed_outcome(planned: Outcome, end: Result<(), sqlx::Error>) -> Outcome {
     match (planned, end) {
-        (Fate::Committed, Err(_)) => Fate::Unknown,
+        (Outcome::Committed, Err(_)) => Outcome::Unknown,
         (planned, _) => planned,
     }
 }
@@ -87,11 +87,11 @@ pub(crate) async fn write_postgres(url: &str, load: Load, stop: CancellationToke
             let mut rng = StdRng::seed_from_u64(load.seed ^ writer);
             let mut journal = Journal::default();
             while !stop.is_cancelled() {
-                let plan = draw(&mut rng, &load, writer);
+                let plan = random_transaction(&mut rng, &load, writer);
                 let end = run_postgres(&mut connection, &plan).await;
                 let broken = end.is_err();
-                let fate = fate_of(plan.fate, end);
-                journal.note(plan, fate);
+                let outcome = observed_outcome(plan.outcome, end);
+                journal.record(plan, outcome);
                 tokio::time::sleep(load.pause).await;
                 // The server was away: this writer goes on when it is back.
                 if broken && let Ok(fresh) = PgConnection::connect(&url).await {
@@ -119,8 +119,8 @@ async fn run_postgres(connection: &mut PgConnection, plan: &Transaction) -> Resu
     if let Some(late) = plan.late {
         tokio::time::sleep(late).await;
     }
-    match plan.fate {
-        Fate::RolledBack => tx.rollback().await,
+    match plan.outcome {
+        Outcome::RolledBack => tx.rollback().await,
         _ => tx.commit().await,
     }
 }
@@ -137,11 +137,11 @@ pub(crate) async fn write_sqlite(url: &str, load: Load, stop: CancellationToken)
             let mut rng = StdRng::seed_from_u64(load.seed ^ writer);
             let mut journal = Journal::default();
             while !stop.is_cancelled() {
-                let plan = draw(&mut rng, &load, writer);
+                let plan = random_transaction(&mut rng, &load, writer);
                 let end = run_sqlite(&mut connection, &plan).await;
                 let broken = end.is_err();
-                let fate = fate_of(plan.fate, end);
-                journal.note(plan, fate);
+                let outcome = observed_outcome(plan.outcome, end);
+                journal.record(plan, outcome);
                 tokio::time::sleep(load.pause).await;
                 // SQLite has rolled back what did not fit on the disk, which sqlx does not know.
                 if broken && let Ok(fresh) = options.connect().await {
@@ -170,8 +170,8 @@ async fn run_sqlite(connection: &mut SqliteConnection, plan: &Transaction) -> Re
     if let Some(late) = plan.late {
         tokio::time::sleep(late).await;
     }
-    match plan.fate {
-        Fate::RolledBack => tx.rollback().await,
+    match plan.outcome {
+        Outcome::RolledBack => tx.rollback().await,
         _ => tx.commit().await,
     }
 }

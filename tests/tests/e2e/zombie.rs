@@ -9,7 +9,7 @@ use outbox_sinks::scripted::{Controller, Reply};
 use outbox_tests::brokers::free_port;
 use outbox_tests::process::wait_until;
 
-use crate::fixture::{Engine, Stage};
+use crate::fixture::{Engine, Fixture};
 
 const ROWS: i64 = 30;
 
@@ -28,35 +28,35 @@ async fn sleeper(engine: Engine) -> Result<()> {
     let sink =
         Controller::bind(|delivery| if delivery.relay == "sleeper" { Reply::Hold } else { Reply::Ack })
             .await?;
-    let play = format!(
+    let config = format!(
         "[queues.default]\nsink = \"scripted\"\nlease = \"2s\"\npublish_timeout = \"1500ms\"\n\
          [sinks.scripted]\ntype = \"scripted\"\naddress = \"{}\"\nrelay = \"RELAY\"\n[sweeper]\ninterval = \"200ms\"\n",
         sink.address()
     );
-    let mut stage = Stage::set(engine, play).await?;
+    let mut fixture = Fixture::new(engine, config).await?;
     for key in 0..ROWS {
-        stage.insert(&format!("k{key}"), 1).await?;
+        fixture.insert(&format!("k{key}"), 1).await?;
     }
     let metrics = free_address()?;
-    let sleeper = stage.relay_listening("sleeper", &metrics)?;
+    let sleeper = fixture.relay_listening("sleeper", &metrics)?;
     wait_until("the first relay holds all rows", Duration::from_secs(20), || sink.held() == ROWS as usize)
         .with_context(|| sleeper.log())?;
-    stage.pause(&sleeper).await?;
+    fixture.pause(&sleeper).await?;
     // The answers wait in its socket until it wakes.
     sink.answer_held(|_| Some(Reply::Ack));
 
-    let second = stage.relay("second")?;
+    let second = fixture.relay("second")?;
     let all_published = "SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'";
-    stage.until(all_published, ROWS, Duration::from_secs(30)).await.with_context(|| second.log())?;
+    fixture.until(all_published, ROWS, Duration::from_secs(30)).await.with_context(|| second.log())?;
     ensure!(
-        stage.number("SELECT sum(lost_count) FROM outbox_tasks").await? == ROWS,
+        fixture.number("SELECT sum(lost_count) FROM outbox_tasks").await? == ROWS,
         "every row was lost once"
     );
     let changes = match engine {
         Engine::Postgres => "SELECT sum(extract(epoch FROM updated_at) * 1000000)::bigint FROM outbox_tasks",
         Engine::Sqlite => "SELECT sum(updated_at) FROM outbox_tasks",
     };
-    let before = stage.number(changes).await?;
+    let before = fixture.number(changes).await?;
 
     sleeper.resume();
     wait_until("the first relay counts its lost lease", Duration::from_secs(20), || {
@@ -64,16 +64,16 @@ async fn sleeper(engine: Engine) -> Result<()> {
     })
     .with_context(|| sleeper.log())?;
     ensure!(
-        stage.number(changes).await? == before,
+        fixture.number(changes).await? == before,
         "the first relay has changed a row that it no longer owns"
     );
-    ensure!(stage.count("PUBLISHED").await? == ROWS, "every row is PUBLISHED once and for all");
+    ensure!(fixture.count("PUBLISHED").await? == ROWS, "every row is PUBLISHED once and for all");
     for (relay, message) in [
         (&second, "a claim's lease ran out; its rows are PENDING again"),
         (&sleeper, "the lease ran out before the batch was settled"),
     ] {
-        let told = [message, r#""queue":"default""#, r#""event_types":"Changed""#, r#""attempts":1"#];
-        let log = || relay.log().lines().any(|line| told.iter().all(|part| line.contains(part)));
+        let fragments = [message, r#""queue":"default""#, r#""event_types":"Changed""#, r#""attempts":1"#];
+        let log = || relay.log().lines().any(|line| fragments.iter().all(|part| line.contains(part)));
         wait_until(message, Duration::from_secs(20), log).with_context(|| relay.log())?;
     }
     Ok(())

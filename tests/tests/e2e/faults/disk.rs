@@ -9,7 +9,7 @@ use anyhow::Result;
 use tempfile::TempDir;
 
 /// Unmounts and removes the directory $1 when the pipe closes, which it does however this process ends.
-const KEEPER: &str = r#"
+const CLEANUP_SCRIPT: &str = r#"
 cat >/dev/null
 umount -l "$1"
 rm -rf "$1"
@@ -18,7 +18,7 @@ rm -rf "$1"
 /// A tmpfs for a SQLite file.
 pub(crate) struct SmallDisk {
     directory: PathBuf,
-    keeper: Child,
+    cleanup: Child,
 }
 
 impl SmallDisk {
@@ -31,10 +31,10 @@ impl SmallDisk {
             fs::remove_dir(&directory)?;
             return Ok(None);
         }
-        let mut keeper = Command::new("sh");
-        keeper.arg("-c").arg(KEEPER).arg("sh").arg(&directory).current_dir("/");
-        let keeper = keeper.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
-        Ok(Some(Self { directory, keeper }))
+        let mut cleanup = Command::new("sh");
+        cleanup.arg("-c").arg(CLEANUP_SCRIPT).arg("sh").arg(&directory).current_dir("/");
+        let cleanup = cleanup.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
+        Ok(Some(Self { directory, cleanup }))
     }
 
     /// A database file on it.
@@ -63,8 +63,8 @@ impl SmallDisk {
 
 impl Drop for SmallDisk {
     fn drop(&mut self) {
-        drop(self.keeper.stdin.take());
+        drop(self.cleanup.stdin.take());
         // Nothing can be done about what it cannot unmount.
-        let _ = self.keeper.wait();
+        let _ = self.cleanup.wait();
     }
 }

@@ -7,7 +7,7 @@ use outbox_sinks::scripted::{Controller, Reply};
 use outbox_tests::process::wait_until;
 
 use super::disk::SmallDisk;
-use crate::fixture::{Engine, Stage};
+use crate::fixture::{Engine, Fixture};
 
 const ROWS: u32 = 500;
 
@@ -18,17 +18,17 @@ async fn a_full_disk_is_waited_for_on_sqlite() -> Result<()> {
         return Ok(());
     };
     let sink = Controller::bind(|_| Reply::Ack).await?;
-    let play = format!(
+    let config = format!(
         "[queues.default]\nsink = \"scripted\"\nbatch = 100\nlease = \"3s\"\npublish_timeout = \"1500ms\"\n\
          [sinks.scripted]\ntype = \"scripted\"\naddress = \"{}\"\n[sweeper]\ninterval = \"500ms\"\n",
         sink.address()
     );
-    let mut stage = Stage::on(Engine::Sqlite, disk.url(), play).await?;
+    let mut fixture = Fixture::with_url(Engine::Sqlite, disk.url(), config).await?;
     // The queue is registered, so that the first write that fails is a claim.
-    stage.outbox(&["run", "--once"])?;
-    stage.insert("k", ROWS).await?;
+    fixture.outbox(&["run", "--once"])?;
+    fixture.insert("k", ROWS).await?;
     disk.fill()?;
-    let mut relay = stage.relay("relay")?;
+    let mut relay = fixture.relay("relay")?;
     wait_until("the relay says that the disk is full", Duration::from_secs(30), || {
         relay.log().contains("disk is full")
     })
@@ -37,9 +37,9 @@ async fn a_full_disk_is_waited_for_on_sqlite() -> Result<()> {
 
     disk.make_room()?;
     let unsettled = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";
-    stage.until(unsettled, 0, Duration::from_secs(60)).await.with_context(|| relay.log())?;
-    ensure!(stage.count("PUBLISHED").await? == i64::from(ROWS), "every row is delivered");
-    ensure!(stage.number("SELECT count(*) FROM outbox_claims").await? == 0, "no claim is left");
+    fixture.until(unsettled, 0, Duration::from_secs(60)).await.with_context(|| relay.log())?;
+    ensure!(fixture.count("PUBLISHED").await? == i64::from(ROWS), "every row is delivered");
+    ensure!(fixture.number("SELECT count(*) FROM outbox_claims").await? == 0, "no claim is left");
     let mut seen = std::collections::HashSet::new();
     let first: Vec<i64> = sink
         .delivered()

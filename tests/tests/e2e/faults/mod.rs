@@ -21,11 +21,11 @@ use crate::checker;
 use crate::fixture::Engine;
 use crate::writers::{Load, write_postgres, write_sqlite};
 use plan::Plan;
-use system::World;
+use system::System;
 
 /// Longest time until all is delivered and deleted once nothing goes wrong any more. Seconds as a rule; but long work,
 /// such as a sweep, that was under way on a link that went silent is given up only after 105 s.
-const CALM: Duration = Duration::from_secs(180);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_loss_and_order_on_postgres_whatever_goes_wrong() -> Result<()> {
@@ -46,7 +46,7 @@ fn number(variable: &str) -> Option<u64> {
 }
 
 /// How long faults go on for, at least: until each has come once.
-fn soak() -> Duration {
+fn soak_duration() -> Duration {
     let usual = if std::env::var_os("OUTBOX_TEST_LONG").is_some() { 75 } else { 25 };
     Duration::from_secs(number("OUTBOX_TEST_SOAK").unwrap_or(usual))
 }
@@ -65,7 +65,7 @@ fn loads(engine: Engine, seed: u64) -> [Load; 2] {
         writers,
         rollbacks: 0.2,
         late: 0.0,
-        late_at_most: Duration::from_millis(1),
+        max_commit_delay: Duration::from_millis(1),
         pause: Duration::from_millis(30),
         seed,
     };
@@ -74,7 +74,7 @@ fn loads(engine: Engine, seed: u64) -> [Load; 2] {
         keys: 8,
         writers: 2,
         late,
-        late_at_most: Duration::from_secs(if engine == Engine::Postgres { 6 } else { 2 }),
+        max_commit_delay: Duration::from_secs(if engine == Engine::Postgres { 6 } else { 2 }),
         seed: !seed,
         ..usual
     };
@@ -83,19 +83,19 @@ fn loads(engine: Engine, seed: u64) -> [Load; 2] {
 
 async fn run(engine: Engine) -> Result<()> {
     let seed = number("OUTBOX_TEST_SEED").unwrap_or_else(rand::random);
-    let again = format!("OUTBOX_TEST_SEED={seed} OUTBOX_TEST_SOAK={}", soak().as_secs());
-    eprintln!("{engine:?}: {again}");
-    soak_through(engine, seed).await.context(again)
+    let reproduce_with = format!("OUTBOX_TEST_SEED={seed} OUTBOX_TEST_SOAK={}", soak_duration().as_secs());
+    eprintln!("{engine:?}: {reproduce_with}");
+    run_soak(engine, seed).await.context(reproduce_with)
 }
 
-async fn soak_through(engine: Engine, seed: u64) -> Result<()> {
-    let mut world = World::build(engine).await?;
-    if engine == Engine::Sqlite && world.servers.disk.is_none() {
+async fn run_soak(engine: Engine, seed: u64) -> Result<()> {
+    let mut system = System::build(engine).await?;
+    if engine == Engine::Sqlite && system.servers.disk.is_none() {
         eprintln!("{engine:?}: this user may not mount a tmpfs, so the disk is never full");
     }
     let stop = CancellationToken::new();
     let writers = loads(engine, seed).map(|load| {
-        let (url, stop) = (world.stage.url.clone(), stop.clone());
+        let (url, stop) = (system.fixture.url.clone(), stop.clone());
         tokio::spawn(async move {
             match engine {
                 Engine::Postgres => write_postgres(&url, load, stop).await,
@@ -103,23 +103,23 @@ async fn soak_through(engine: Engine, seed: u64) -> Result<()> {
             }
         })
     });
-    let (of_relays, of_servers) = world.faults();
-    let plans = [Plan::new(seed, of_relays), Plan::new(seed.rotate_left(32), of_servers)];
-    let done = inject::act(&mut world, plans, soak()).await?;
-    scanned(&world).await?;
+    let (for_relays, for_servers) = system.faults();
+    let plans = [Plan::new(seed, for_relays), Plan::new(seed.rotate_left(32), for_servers)];
+    let done = inject::run_plans(&mut system, plans, soak_duration()).await?;
+    wait_for_safety_scans(&system).await?;
     stop.cancel();
     let mut attempts = Vec::new();
     for writer in writers {
         attempts.extend(writer.await?);
     }
-    world.stage.reconnect().await?;
-    world.stage.check_invariants().await?;
+    system.fixture.reconnect().await?;
+    system.fixture.check_invariants().await?;
     let quiet = Instant::now();
-    drain(&mut world).await.with_context(|| world.logs())?;
+    drain(&mut system).await.with_context(|| system.logs())?;
     let quiet = quiet.elapsed();
-    world.stage.check_invariants().await?;
+    system.fixture.check_invariants().await?;
 
-    let deliveries: Vec<Uuid> = world.delivered().await?;
+    let deliveries: Vec<Uuid> = system.delivered().await?;
     let report = checker::check(&attempts, &deliveries);
     eprintln!(
         "{engine:?}: {done} faults, then {quiet:.1?} to the end; {} committed of {} attempted, {} delivered, {} duplicates; \
@@ -133,29 +133,29 @@ async fn soak_through(engine: Engine, seed: u64) -> Result<()> {
         report.inversions.len(),
     );
     // First, for it tells why others may be out of order.
-    check_scans(&world)?;
+    check_scans(&system)?;
     report.assert_clean();
     ensure!(report.committed > 500, "too few events to show anything");
-    check_harm(&world, report.duplicates)?;
-    world.end()
+    check_faults_had_effect(&system, report.duplicates)?;
+    system.end()
 }
 
 /// Until the relay that nobody harms has made its safety scans, one a minute and two more: on a busy machine they are rarer
 /// than they should be, because they may take only so much of its time.
-async fn scanned(world: &World) -> Result<()> {
-    let (enough, end) = (soak().as_secs_f64() / 60.0 + 2.0, Instant::now() + CALM);
-    while world.witnessed("outbox_safety_scans_total")?.is_some_and(|scans| scans < enough) {
-        ensure!(Instant::now() < end, "too few safety scans to show anything: {}", world.logs());
+async fn wait_for_safety_scans(system: &System) -> Result<()> {
+    let (enough, end) = (soak_duration().as_secs_f64() / 60.0 + 2.0, Instant::now() + RECOVERY_TIMEOUT);
+    while system.observer_counter("outbox_safety_scans_total")?.is_some_and(|scans| scans < enough) {
+        ensure!(Instant::now() < end, "too few safety scans to show anything: {}", system.logs());
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     Ok(())
 }
 
 /// The claims remember right where rows may still come: scans from the first row on find nothing more.
-fn check_scans(world: &World) -> Result<()> {
-    let Some(scans) = world.witnessed("outbox_safety_scans_total")? else { return Ok(()) };
-    let misses = world.witnessed("outbox_scan_misses_total")?.unwrap_or_default();
-    let logged = world.logged("only the safety scan found them");
+fn check_scans(system: &System) -> Result<()> {
+    let Some(scans) = system.observer_counter("outbox_safety_scans_total")? else { return Ok(()) };
+    let misses = system.observer_counter("outbox_scan_misses_total")?.unwrap_or_default();
+    let logged = system.logged("only the safety scan found them");
     eprintln!(
         "{scans} safety scans of the relay that nobody harmed, {misses} misses; {logged} logged by all"
     );
@@ -165,23 +165,23 @@ fn check_scans(world: &World) -> Result<()> {
 
 /// Each plan stops relays that have rows in hand and swallows the broker's answers: a run in which that cost nothing has
 /// shown nothing.
-fn check_harm(world: &World, duplicates: usize) -> Result<()> {
-    let expired = world.logged("a claim's lease ran out");
-    let full = world.logged("disk is full");
+fn check_faults_had_effect(system: &System, duplicates: usize) -> Result<()> {
+    let expired = system.logged("a claim's lease ran out");
+    let full = system.logged("disk is full");
     eprintln!("{expired} claims expired, {full} times the disk was full");
     ensure!(duplicates > 0, "nothing was delivered twice");
     ensure!(expired > 0, "no claim was recovered from a relay that had lost it");
-    ensure!(world.servers.disk.is_none() || full > 0, "no relay has met the full disk");
+    ensure!(system.servers.disk.is_none() || full > 0, "no relay has met the full disk");
     Ok(())
 }
 
 /// Once nothing goes wrong any more all is delivered, and retention deletes it; no claim is left.
-async fn drain(world: &mut World) -> Result<()> {
-    let stage = &mut world.stage;
+async fn drain(system: &mut System) -> Result<()> {
+    let fixture = &mut system.fixture;
     let unsettled = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";
-    stage.until(unsettled, 0, CALM).await?;
-    ensure!(stage.count("PROCESSING").await? == 0, "rows are left PROCESSING");
-    ensure!(stage.count("FAILED").await? == 0, "an innocent row FAILED");
-    stage.until("SELECT count(*) FROM outbox_claims", 0, CALM).await?;
-    stage.until("SELECT count(*) FROM outbox_tasks", 0, CALM).await
+    fixture.until(unsettled, 0, RECOVERY_TIMEOUT).await?;
+    ensure!(fixture.count("PROCESSING").await? == 0, "rows are left PROCESSING");
+    ensure!(fixture.count("FAILED").await? == 0, "an innocent row FAILED");
+    fixture.until("SELECT count(*) FROM outbox_claims", 0, RECOVERY_TIMEOUT).await?;
+    fixture.until("SELECT count(*) FROM outbox_tasks", 0, RECOVERY_TIMEOUT).await
 }

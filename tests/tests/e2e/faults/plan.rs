@@ -38,23 +38,23 @@ pub(crate) enum Fault {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Step {
     /// Nothing happens for that long first.
-    pub(crate) rest: Duration,
+    pub(crate) delay: Duration,
     pub(crate) fault: Fault,
     /// How long it lasts.
-    pub(crate) lasts: Duration,
+    pub(crate) duration: Duration,
 }
 
 /// An endless, seeded sequence of faults.
 pub(crate) struct Plan {
     faults: Vec<Fault>,
     left: Vec<Fault>,
-    draws: StdRng,
+    rng: StdRng,
 }
 
 impl Plan {
     /// The same seed and the same faults give the same plan.
     pub(crate) fn new(seed: u64, faults: Vec<Fault>) -> Self {
-        Self { faults, left: Vec::new(), draws: StdRng::seed_from_u64(seed) }
+        Self { faults, left: Vec::new(), rng: StdRng::seed_from_u64(seed) }
     }
 
     /// How many steps it takes until each fault has come.
@@ -65,16 +65,16 @@ impl Plan {
     pub(crate) fn next_step(&mut self) -> Step {
         if self.left.is_empty() {
             self.left.clone_from(&self.faults);
-            self.left.shuffle(&mut self.draws);
+            self.left.shuffle(&mut self.rng);
         }
         let fault = self.left.pop().expect("a plan has faults");
-        let mut between = |range: std::ops::Range<u64>| Duration::from_millis(self.draws.random_range(range));
-        Step { rest: between(300..1200), fault, lasts: between(300..2000) }
+        let mut between = |range: std::ops::Range<u64>| Duration::from_millis(self.rng.random_range(range));
+        Step { delay: between(300..1200), fault, duration: between(300..2000) }
     }
 }
 
 #[test]
-fn a_seed_gives_one_plan_in_which_every_fault_comes() {
+fn plans_are_deterministic_and_include_every_fault() {
     let faults = vec![Fault::KillRelay, Fault::StopRelay, Fault::KillBroker];
     let steps = |seed| {
         let mut plan = Plan::new(seed, faults.clone());

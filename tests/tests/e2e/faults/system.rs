@@ -12,12 +12,12 @@ use uuid::Uuid;
 
 use super::disk::SmallDisk;
 use super::plan::Fault;
-use crate::fixture::{Engine, Stage};
+use crate::fixture::{Engine, Fixture};
 use crate::sinks::{Received, consume};
 use crate::zombie::{free_address, scrape};
 
 pub(crate) const LEASE: Duration = Duration::from_secs(3);
-pub(crate) const SWEEP: Duration = Duration::from_millis(500);
+pub(crate) const SWEEP_INTERVAL: Duration = Duration::from_millis(500);
 const STREAM: &str = "events";
 const HOUR: i32 = 3600;
 
@@ -31,23 +31,23 @@ pub(crate) struct Store {
 }
 
 /// A relay that is started again under the same name.
-pub(crate) struct Player {
+pub(crate) struct TargetRelay {
     pub(crate) name: String,
     pub(crate) relay: Relay,
 }
 
 /// A relay that nobody harms and that has its own way to the database, so that its safety scans go on through everything.
-struct Witness {
+struct Observer {
     relay: Relay,
     /// Where its metrics are.
     address: String,
 }
 
-pub(crate) struct World {
-    pub(crate) stage: Stage,
-    pub(crate) players: Vec<Player>,
+pub(crate) struct System {
+    pub(crate) fixture: Fixture,
+    pub(crate) targets: Vec<TargetRelay>,
     /// `None`: SQLite has no safety scans.
-    witness: Option<Witness>,
+    observer: Option<Observer>,
     pub(crate) servers: Servers,
 }
 
@@ -62,36 +62,37 @@ pub(crate) struct Servers {
     pub(crate) broker_link: Proxy,
 }
 
-impl World {
+impl System {
     pub(crate) async fn build(engine: Engine) -> Result<Self> {
         let broker = Redis::start(&[])?;
         broker.command(&format!("XGROUP CREATE {STREAM} readers $ MKSTREAM"))?;
         let broker_link = Proxy::to(broker.port()).await?;
-        let play = play(engine, broker_link.port());
-        let (mut store, mut disk, mut witness) = (None, None, None);
-        let stage = match engine {
+        let config = relay_config(engine, broker_link.port());
+        let (mut store, mut disk, mut observer) = (None, None, None);
+        let fixture = match engine {
             Engine::Postgres => {
                 let server = Postgres::start(Options::installed()?)?;
                 let link = Proxy::to(server.port()).await?;
-                let mut stage = Stage::on(engine, server.create_database(None).await?, play).await?;
-                witness = Some(Witness::start(&stage)?);
-                stage.relays_through(server.port(), link.port());
+                let mut fixture =
+                    Fixture::with_url(engine, server.create_database(None).await?, config).await?;
+                observer = Some(Observer::start(&fixture)?);
+                fixture.relays_through(server.port(), link.port());
                 store = Some(Store { server, link });
-                stage
+                fixture
             }
             Engine::Sqlite => {
                 disk = SmallDisk::mount(DISK_MIB)?;
                 match &disk {
-                    Some(disk) => Stage::on(engine, disk.url(), play).await?,
-                    None => Stage::set(engine, play).await?,
+                    Some(disk) => Fixture::with_url(engine, disk.url(), config).await?,
+                    None => Fixture::new(engine, config).await?,
                 }
             }
         };
         let relays = if store.is_some() { 3 } else { 2 };
-        let players =
-            (0..relays).map(|n| Player::start(&stage, format!("relay-{n}"))).collect::<Result<_>>()?;
-        let servers = Servers { url: stage.url.clone(), store, disk, broker, broker_link };
-        Ok(Self { stage, players, witness, servers })
+        let targets =
+            (0..relays).map(|n| TargetRelay::start(&fixture, format!("relay-{n}"))).collect::<Result<_>>()?;
+        let servers = Servers { url: fixture.url.clone(), store, disk, broker, broker_link };
+        Ok(Self { fixture, targets, observer, servers })
     }
 
     /// What can go wrong here: with relays, and with what is around them.
@@ -100,12 +101,12 @@ impl World {
         if self.servers.store.is_some() {
             relays.extend([Fault::WrongClock(HOUR), Fault::WrongClock(-HOUR)]);
         }
-        let weathers =
+        let conditions =
             [Weather::Slow(Duration::from_millis(50)), Weather::Deaf, Weather::Silent, Weather::Reset];
-        let mut servers: Vec<_> = weathers.map(Fault::BrokerLink).to_vec();
+        let mut servers: Vec<_> = conditions.map(Fault::BrokerLink).to_vec();
         servers.extend([Fault::KillBroker, Fault::PlainSql]);
         if self.servers.store.is_some() {
-            servers.extend(weathers.map(Fault::StoreLink));
+            servers.extend(conditions.map(Fault::StoreLink));
             servers.extend([Fault::StopStore, Fault::KillStore]);
         } else {
             servers.push(Fault::LongReader);
@@ -124,18 +125,18 @@ impl World {
     }
 
     fn relays(&self) -> impl Iterator<Item = &Relay> {
-        let witness = self.witness.iter().map(|witness| &witness.relay);
-        self.players.iter().map(|player| &player.relay).chain(witness)
+        let observer = self.observer.iter().map(|observer| &observer.relay);
+        self.targets.iter().map(|target| &target.relay).chain(observer)
     }
 
     /// How often the relays, those that were killed too, have logged this.
-    pub(crate) fn logged(&self, what: &str) -> usize {
-        self.relays().map(|relay| relay.log().matches(what).count()).sum()
+    pub(crate) fn logged(&self, message: &str) -> usize {
+        self.relays().map(|relay| relay.log().matches(message).count()).sum()
     }
 
     /// A counter of the relay that nobody harms, over all queues; `None` where there is none.
-    pub(crate) fn witnessed(&self, counter: &str) -> Result<Option<f64>> {
-        self.witness.as_ref().map(|witness| witness.counter(counter)).transpose()
+    pub(crate) fn observer_counter(&self, counter: &str) -> Result<Option<f64>> {
+        self.observer.as_ref().map(|observer| observer.counter(counter)).transpose()
     }
 
     /// The last lines of each relay.
@@ -152,8 +153,8 @@ impl World {
 
     /// Ends the relays by SIGTERM.
     pub(crate) fn end(mut self) -> Result<()> {
-        let witness = self.witness.iter_mut().map(|witness| &mut witness.relay);
-        for relay in self.players.iter_mut().map(|player| &mut player.relay).chain(witness) {
+        let observer = self.observer.iter_mut().map(|observer| &mut observer.relay);
+        for relay in self.targets.iter_mut().map(|target| &mut target.relay).chain(observer) {
             relay.terminate();
             let ended = relay.wait(Duration::from_secs(20))?;
             ensure!(ended.success(), "SIGTERM: {}", relay.log());
@@ -163,8 +164,8 @@ impl World {
 }
 
 /// The configuration of all relays.
-fn play(engine: Engine, broker: u16) -> String {
-    let (lease, sweep) = (LEASE.as_millis(), SWEEP.as_millis());
+fn relay_config(engine: Engine, broker: u16) -> String {
+    let (lease, sweep) = (LEASE.as_millis(), SWEEP_INTERVAL.as_millis());
     let store = if engine == Engine::Postgres { "[store.postgres]\nsafety_scan = \"1s\"\n" } else { "" };
     format!(
         "{store}[queues.default]\nsink = \"broker\"\ndestination = \"{STREAM}\"\nbatch = 100\nlease = \"{lease}ms\"\n\
@@ -174,10 +175,10 @@ fn play(engine: Engine, broker: u16) -> String {
     )
 }
 
-impl Witness {
-    fn start(stage: &Stage) -> Result<Self> {
+impl Observer {
+    fn start(fixture: &Fixture) -> Result<Self> {
         let address = free_address()?;
-        Ok(Self { relay: stage.relay_listening("witness", &address)?, address })
+        Ok(Self { relay: fixture.relay_listening("witness", &address)?, address })
     }
 
     fn counter(&self, name: &str) -> Result<f64> {
@@ -187,23 +188,23 @@ impl Witness {
     }
 }
 
-impl Player {
-    fn start(stage: &Stage, name: String) -> Result<Self> {
-        let relay = stage.relay(&name)?;
+impl TargetRelay {
+    fn start(fixture: &Fixture, name: String) -> Result<Self> {
+        let relay = fixture.relay(&name)?;
         Ok(Self { name, relay })
     }
 
     /// Kills it and starts it again.
-    pub(crate) fn restart(&mut self, stage: &Stage) -> Result<()> {
+    pub(crate) fn restart(&mut self, fixture: &Fixture) -> Result<()> {
         self.relay.kill();
-        self.relay = stage.relay(&self.name)?;
+        self.relay = fixture.relay(&self.name)?;
         Ok(())
     }
 
     /// The same with a clock that is so many seconds off.
-    pub(crate) fn restart_with_clock(&mut self, stage: &Stage, off: i32) -> Result<()> {
+    pub(crate) fn restart_with_clock(&mut self, fixture: &Fixture, offset_secs: i32) -> Result<()> {
         self.relay.kill();
-        self.relay = stage.relay_with_clock(&self.name, off)?;
+        self.relay = fixture.relay_with_clock(&self.name, offset_secs)?;
         Ok(())
     }
 }

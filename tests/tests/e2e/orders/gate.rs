@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 
 /// A trigger that waits while the gate is closed.
 pub(super) struct Gate {
-    keeper: PgConnection,
+    connection: PgConnection,
 }
 
 const FUNCTION: &str = "CREATE FUNCTION gate() RETURNS trigger LANGUAGE plpgsql AS
@@ -24,46 +24,46 @@ pub(super) const COMMIT: &str = "CREATE CONSTRAINT TRIGGER gate AFTER INSERT OR 
 
 impl Gate {
     /// Puts an open gate at one of the places above.
-    pub(super) async fn install(url: &str, place: &'static str) -> Result<Self> {
-        let mut keeper = PgConnection::connect(url).await?;
-        sqlx::query(FUNCTION).execute(&mut keeper).await?;
-        sqlx::query(place).execute(&mut keeper).await?;
-        Ok(Self { keeper })
+    pub(super) async fn install(url: &str, trigger: &'static str) -> Result<Self> {
+        let mut connection = PgConnection::connect(url).await?;
+        sqlx::query(FUNCTION).execute(&mut connection).await?;
+        sqlx::query(trigger).execute(&mut connection).await?;
+        Ok(Self { connection })
     }
 
     /// Nobody passes any more, and nobody is on the way through.
     pub(super) async fn close(&mut self) -> Result<()> {
-        sqlx::query("SELECT pg_advisory_lock(1)").execute(&mut self.keeper).await?;
+        sqlx::query("SELECT pg_advisory_lock(1)").execute(&mut self.connection).await?;
         Ok(())
     }
 
     /// Who waits goes on, its client alive or not.
     pub(super) async fn open(&mut self) -> Result<()> {
-        sqlx::query("SELECT pg_advisory_unlock(1)").execute(&mut self.keeper).await?;
+        sqlx::query("SELECT pg_advisory_unlock(1)").execute(&mut self.connection).await?;
         Ok(())
     }
 
     /// Waits until somebody waits at the closed gate.
-    pub(super) async fn until_somebody_waits(&mut self, at_most: Duration) -> Result<()> {
-        self.until(true, at_most).await
+    pub(super) async fn until_blocked(&mut self, timeout: Duration) -> Result<()> {
+        self.until(true, timeout).await
     }
 
     /// Rolls back the transactions that wait.
-    pub(super) async fn turn_away(&mut self) -> Result<()> {
+    pub(super) async fn abort_blocked(&mut self) -> Result<()> {
         let waiting = "SELECT count(pg_terminate_backend(pid)) FROM pg_locks
             WHERE locktype = 'advisory' AND NOT granted
                 AND database = (SELECT oid FROM pg_database WHERE datname = current_database())";
-        sqlx::query(waiting).execute(&mut self.keeper).await?;
+        sqlx::query(waiting).execute(&mut self.connection).await?;
         self.until(false, Duration::from_secs(30)).await
     }
 
-    async fn until(&mut self, somebody: bool, at_most: Duration) -> Result<()> {
+    async fn until(&mut self, blocked: bool, timeout: Duration) -> Result<()> {
         let waiting = "SELECT count(*) FROM pg_locks
             WHERE locktype = 'advisory' AND NOT granted
                 AND database = (SELECT oid FROM pg_database WHERE datname = current_database())";
-        let end = Instant::now() + at_most;
-        while (sqlx::query_scalar::<_, i64>(waiting).fetch_one(&mut self.keeper).await? > 0) != somebody {
-            ensure!(Instant::now() < end, "somebody waiting at the gate is not {somebody} after {at_most:?}");
+        let end = Instant::now() + timeout;
+        while (sqlx::query_scalar::<_, i64>(waiting).fetch_one(&mut self.connection).await? > 0) != blocked {
+            ensure!(Instant::now() < end, "somebody waiting at the gate is not {blocked} after {timeout:?}");
             sleep(Duration::from_millis(2)).await;
         }
         Ok(())

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 const CUSTOMERS: usize = 4;
 
 /// What a customer orders at least, so that there is load after the last kill too.
-const ORDERS: i64 = 50;
+const MIN_ORDERS: i64 = 50;
 
 const ACCOUNTS: u32 = 8;
 
@@ -21,20 +21,20 @@ const ACCOUNTS: u32 = 8;
 const PAUSE: Duration = Duration::from_millis(30);
 
 /// What was confirmed: orders and cents by account.
-pub(super) type Ordered = BTreeMap<String, (i64, i64)>;
+pub(super) type OrderTotals = BTreeMap<String, (i64, i64)>;
 
-/// Places orders until `stop`, and not fewer than [`ORDERS`] a customer; all of them order for all accounts.
+/// Places orders until `stop`, and not fewer than [`MIN_ORDERS`] a customer; all of them order for all accounts.
 ///
 /// # Errors
 /// When an order is not confirmed.
-pub(super) async fn place_orders(service: String, stop: CancellationToken) -> Result<Ordered> {
+pub(super) async fn place_orders(service: String, stop: CancellationToken) -> Result<OrderTotals> {
     let mut customers = JoinSet::new();
     for _ in 0..CUSTOMERS {
         customers.spawn(customer(service.clone(), stop.clone()));
     }
-    let mut ordered = Ordered::new();
-    while let Some(theirs) = customers.join_next().await {
-        for (account, (orders, cents)) in theirs?? {
+    let mut ordered = OrderTotals::new();
+    while let Some(totals) = customers.join_next().await {
+        for (account, (orders, cents)) in totals?? {
             let sum = ordered.entry(account).or_default();
             *sum = (sum.0 + orders, sum.1 + cents);
         }
@@ -42,16 +42,16 @@ pub(super) async fn place_orders(service: String, stop: CancellationToken) -> Re
     Ok(ordered)
 }
 
-async fn customer(service: String, stop: CancellationToken) -> Result<Ordered> {
-    let mut ordered = Ordered::new();
+async fn customer(service: String, stop: CancellationToken) -> Result<OrderTotals> {
+    let mut ordered = OrderTotals::new();
     let mut placed = 0;
-    while placed < ORDERS || !stop.is_cancelled() {
+    while placed < MIN_ORDERS || !stop.is_cancelled() {
         let account = format!("a{}", rand::random_range(0..ACCOUNTS));
         let cents = rand::random_range(1..=10_000);
         let body = format!("{{\"amount_cents\": {cents}}}");
-        let (status, answer) =
+        let (status, response) =
             request(&service, "POST", &format!("/accounts/{account}/orders"), &body).await?;
-        ensure!(status == 201 && answer["amount_cents"] == cents, "{status}: {answer}");
+        ensure!(status == 201 && response["amount_cents"] == cents, "{status}: {response}");
         let sum = ordered.entry(account).or_default();
         *sum = (sum.0 + 1, sum.1 + cents);
         placed += 1;
@@ -69,9 +69,9 @@ pub(super) async fn request(service: &str, method: &str, path: &str, body: &str)
         body.len()
     );
     stream.write_all(head.as_bytes()).await?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await?;
-    let status = answer.split(' ').nth(1).context("no answer")?.parse()?;
-    let body = answer.split_once("\r\n\r\n").context("no end of the headers")?.1;
-    Ok((status, serde_json::from_str(body).with_context(|| answer.clone())?))
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await?;
+    let status = response.split(' ').nth(1).context("no answer")?.parse()?;
+    let body = response.split_once("\r\n\r\n").context("no end of the headers")?.1;
+    Ok((status, serde_json::from_str(body).with_context(|| response.clone())?))
 }

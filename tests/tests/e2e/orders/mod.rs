@@ -21,18 +21,18 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use self::gate::Gate;
-use self::load::{Ordered, place_orders, request};
-use crate::fixture::{Database, Engine, Stage};
+use self::load::{OrderTotals, place_orders, request};
+use crate::fixture::{Database, Engine, Fixture};
 use crate::sinks::Broker;
 use crate::sinks::kafka::Cluster;
 
-const WAITS: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Times that a relay, and that a consumer, is killed where it makes a duplicate for certain.
 const KILLS: i64 = 2;
 
 /// From the relay to the consumers.
-struct Way {
+struct Transport {
     /// The lines of `[sinks.broker]`.
     sink: String,
     /// The consumers' `--from`.
@@ -41,13 +41,13 @@ struct Way {
     /// Whether a second consumer gets the same events.
     has_groups: bool,
     /// Whether what a relay sends twice arrives twice.
-    has_repeats: bool,
+    delivers_duplicates: bool,
 }
 
-impl Way {
+impl Transport {
     fn new(sink: String, from: String) -> Self {
         let topic = format!("orders-{}", Uuid::now_v7().simple());
-        Self { sink, from, topic, has_groups: true, has_repeats: true }
+        Self { sink, from, topic, has_groups: true, delivers_duplicates: true }
     }
 }
 
@@ -55,33 +55,34 @@ impl Way {
 async fn exact_on_sqlite_and_a_file() -> Result<()> {
     let directory = TempDir::new()?;
     let path = directory.path().join("events.jsonl");
-    let way = Way::new(
+    let transport = Transport::new(
         format!("type = \"file\"\npath = \"{}\"", path.display()),
         format!("file:{}", path.display()),
     );
     demo(None, None)?;
-    Shop::open(Engine::Sqlite, way, path).await?.storm().await
+    Shop::open(Engine::Sqlite, transport, path).await?.run_with_kills().await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn exact_on_postgres_and_kafka() -> Result<()> {
     let cluster = Cluster::shared().await?;
-    let way = Way::new(cluster.sink(), format!("kafka://{}", cluster.brokers));
-    cluster.create(&way.topic).await?;
-    on_postgres(way).await
+    let transport = Transport::new(cluster.sink(), format!("kafka://{}", cluster.brokers));
+    cluster.create(&transport.topic).await?;
+    on_postgres(transport).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn exact_on_postgres_and_rabbitmq() -> Result<()> {
     let url = rabbitmq::shared().vhost().url();
-    on_postgres(Way::new(format!("type = \"rabbitmq\"\nurl = \"{url}\"\nexchange = \"orders\""), url)).await
+    on_postgres(Transport::new(format!("type = \"rabbitmq\"\nurl = \"{url}\"\nexchange = \"orders\""), url))
+        .await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn exact_on_postgres_and_redis() -> Result<()> {
     let redis = Redis::start(&[])?;
     let url = format!("redis://127.0.0.1:{}", redis.port());
-    on_postgres(Way::new(format!("type = \"redis\"\nurl = \"{url}\""), url)).await
+    on_postgres(Transport::new(format!("type = \"redis\"\nurl = \"{url}\""), url)).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -89,21 +90,24 @@ async fn exact_on_postgres_and_nats() -> Result<()> {
     let nats = Nats::start("")?;
     let url = format!("nats://127.0.0.1:{}", nats.port());
     // JetStream remembers message ids for two minutes, and drops what a relay sends again.
-    on_postgres(Way { has_repeats: false, ..Way::new(format!("type = \"nats\"\nurl = \"{url}\""), url) })
-        .await
+    on_postgres(Transport {
+        delivers_duplicates: false,
+        ..Transport::new(format!("type = \"nats\"\nurl = \"{url}\""), url)
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn exact_on_postgres_and_a_webhook() -> Result<()> {
     let url = format!("http://127.0.0.1:{}", free_port()?);
     let sink = format!("type = \"http\"\nurl = \"{url}/\"\nallow_private_addresses = true");
-    on_postgres(Way { has_groups: false, ..Way::new(sink, url) }).await
+    on_postgres(Transport { has_groups: false, ..Transport::new(sink, url) }).await
 }
 
-async fn on_postgres(way: Way) -> Result<()> {
+async fn on_postgres(transport: Transport) -> Result<()> {
     let url = postgres::shared()[0].create_database(None).await?;
-    demo(Some(&url), Some(&way.from))?;
-    Shop::open(Engine::Postgres, way, PathBuf::new()).await?.storm().await
+    demo(Some(&url), Some(&transport.from))?;
+    Shop::open(Engine::Postgres, transport, PathBuf::new()).await?.run_with_kills().await
 }
 
 /// The one command of the README.
@@ -114,13 +118,13 @@ fn demo(database: Option<&str>, broker: Option<&str>) -> Result<()> {
     arguments.extend(database.into_iter().flat_map(|url| ["--database", url]));
     arguments.extend(broker.into_iter().flat_map(|url| ["--broker", url]));
     let mut demo = Relay::start_program(&orders_bin()?, &arguments, &directory.path().join("log"))?;
-    let status = tokio::task::block_in_place(|| demo.wait(WAITS))?;
+    let status = tokio::task::block_in_place(|| demo.wait(TIMEOUT))?;
     ensure!(status.success() && demo.log().contains("every balance is exact"), "{}", demo.log());
     Ok(())
 }
 
 /// A consumer's process and its database.
-struct Books {
+struct Consumer {
     arguments: Vec<String>,
     log: PathBuf,
     database: Database,
@@ -129,20 +133,35 @@ struct Books {
     process: Relay,
 }
 
-impl Books {
-    async fn open(engine: Engine, way: &Way, name: &str, directory: &Path, more: &[&str]) -> Result<Self> {
+impl Consumer {
+    async fn open(
+        engine: Engine,
+        transport: &Transport,
+        name: &str,
+        directory: &Path,
+        extra: &[&str],
+    ) -> Result<Self> {
         let url = match engine {
             Engine::Postgres => postgres::shared()[0].create_database(None).await?,
             Engine::Sqlite => format!("sqlite://{}", directory.join(format!("{name}.db")).display()),
         };
-        let arguments =
-            ["consume", "--database", &url, "--from", &way.from, "--topic", &way.topic, "--group", name];
+        let arguments = [
+            "consume",
+            "--database",
+            &url,
+            "--from",
+            &transport.from,
+            "--topic",
+            &transport.topic,
+            "--group",
+            name,
+        ];
         let arguments: Vec<String> =
-            arguments.iter().chain(more).map(|&argument| argument.to_owned()).collect();
+            arguments.iter().chain(extra).map(|&argument| argument.to_owned()).collect();
         let log = directory.join(format!("{name}.log"));
         let process = start_orders(&arguments, &log)?;
         // From here on it gets what is published.
-        wait_until("the consumer is ready", WAITS, || process.log().contains("keeping balances"))
+        wait_until("the consumer is ready", TIMEOUT, || process.log().contains("keeping balances"))
             .with_context(|| process.log())?;
         let database = Database::connect(engine, &url).await?;
         let commit = match engine {
@@ -157,7 +176,7 @@ impl Books {
         match &mut self.commit {
             Some(commit) => {
                 commit.close().await?;
-                commit.until_somebody_waits(WAITS).await?;
+                commit.until_blocked(TIMEOUT).await?;
                 // The commit is on its way, its client does not live to see it.
                 self.process.kill();
                 commit.open().await?;
@@ -176,23 +195,23 @@ impl Books {
     async fn kill_before_commit(&mut self) -> Result<()> {
         let Some(commit) = &mut self.commit else { return Ok(()) };
         commit.close().await?;
-        commit.until_somebody_waits(WAITS).await?;
+        commit.until_blocked(TIMEOUT).await?;
         self.process.kill();
-        commit.turn_away().await?;
+        commit.abort_blocked().await?;
         commit.open().await?;
         self.process = start_orders(&self.arguments, &self.log)?;
         Ok(())
     }
 
     /// Waits until a query answers with so much.
-    async fn until_at_least(&mut self, sql: &str, wanted: i64) -> Result<()> {
-        let end = Instant::now() + WAITS;
+    async fn until_at_least(&mut self, sql: &str, expected: i64) -> Result<()> {
+        let end = Instant::now() + TIMEOUT;
         loop {
             let found = self.database.number(sql).await?;
-            if found >= wanted {
+            if found >= expected {
                 return Ok(());
             }
-            ensure!(Instant::now() < end, "{sql} is {found} and not {wanted}:\n{}", self.process.log());
+            ensure!(Instant::now() < end, "{sql} is {found} and not {expected}:\n{}", self.process.log());
             sleep(Duration::from_millis(20)).await;
         }
     }
@@ -207,7 +226,7 @@ const APPLIED: &str = "SELECT CAST(coalesce(sum(applied), 0) AS BIGINT) FROM bal
 const DUPLICATES: &str = "SELECT CAST(coalesce(sum(duplicates), 0) AS BIGINT) FROM balances";
 
 /// Where the relay can be held between a delivery and its settle.
-enum Hold {
+enum SettleBlocker {
     Postgres(Gate),
     /// The file that it appends to.
     Sqlite(PathBuf),
@@ -215,15 +234,15 @@ enum Hold {
 
 /// The service, a relay, a consumer, and one that does not deduplicate.
 struct Shop {
-    stage: Stage,
-    settle: Hold,
+    fixture: Fixture,
+    settle: SettleBlocker,
     service: Relay,
     address: String,
     relay: Relay,
-    books: Books,
-    careless: Option<Books>,
+    consumer: Consumer,
+    control: Option<Consumer>,
     /// Duplicates that the relay makes for certain.
-    repeats: i64,
+    relay_duplicates: i64,
     _directory: TempDir,
 }
 
@@ -233,43 +252,53 @@ const SESSIONS: &str = "SELECT count(*) FROM pg_stat_activity \
 
 impl Shop {
     /// `file` is where relays deliver to on SQLite.
-    async fn open(engine: Engine, way: Way, file: PathBuf) -> Result<Self> {
-        let play = format!(
+    async fn open(engine: Engine, transport: Transport, file: PathBuf) -> Result<Self> {
+        let config = format!(
             "[queues.default]\nsink = \"broker\"\ndestination = \"{}\"\n\
              [sinks.broker]\n{}\n[sweeper]\ninterval = \"200ms\"\n",
-            way.topic, way.sink
+            transport.topic, transport.sink
         );
-        let stage = Stage::set(engine, play).await?;
+        let fixture = Fixture::new(engine, config).await?;
         let directory = TempDir::new()?;
         let address = format!("127.0.0.1:{}", free_port()?);
-        let arguments = ["serve", "--database", &stage.url, "--listen", &address].map(str::to_owned);
+        let arguments = ["serve", "--database", &fixture.url, "--listen", &address].map(str::to_owned);
         let service = start_orders(&arguments, &directory.path().join("service.log"))?;
-        let books = Books::open(engine, &way, "books", directory.path(), &[]).await?;
-        let careless = if way.has_groups {
+        let consumer = Consumer::open(engine, &transport, "books", directory.path(), &[]).await?;
+        let control = if transport.has_groups {
             let without = ["--without-deduplication"];
-            Some(Books::open(engine, &way, "careless", directory.path(), &without).await?)
+            Some(Consumer::open(engine, &transport, "careless", directory.path(), &without).await?)
         } else {
             None
         };
         let settle = match engine {
-            Engine::Postgres => Hold::Postgres(Gate::install(&stage.url, gate::SETTLE).await?),
-            Engine::Sqlite => Hold::Sqlite(file),
+            Engine::Postgres => SettleBlocker::Postgres(Gate::install(&fixture.url, gate::SETTLE).await?),
+            Engine::Sqlite => SettleBlocker::Sqlite(file),
         };
         let port = address.rsplit(':').next().context("a port")?.parse()?;
-        wait_for_port(port, WAITS).with_context(|| service.log())?;
-        let relay = stage.relay("relay")?;
-        let repeats = if way.has_repeats { KILLS } else { 0 };
-        Ok(Self { stage, settle, service, address, relay, books, careless, repeats, _directory: directory })
+        wait_for_port(port, TIMEOUT).with_context(|| service.log())?;
+        let relay = fixture.relay("relay")?;
+        let relay_duplicates = if transport.delivers_duplicates { KILLS } else { 0 };
+        Ok(Self {
+            fixture,
+            settle,
+            service,
+            address,
+            relay,
+            consumer,
+            control,
+            relay_duplicates,
+            _directory: directory,
+        })
     }
 
     /// Kills both kinds of process while customers order, and looks at the books.
-    async fn storm(mut self) -> Result<()> {
+    async fn run_with_kills(mut self) -> Result<()> {
         let stop = CancellationToken::new();
         let customers = tokio::spawn(place_orders(self.address.clone(), stop.clone()));
         let done = self.kill_all().await;
         stop.cancel();
         let ordered = customers.await?.with_context(|| self.service.log())?;
-        done.with_context(|| format!("{}\n{}", self.relay.log(), self.books.process.log()))?;
+        done.with_context(|| format!("{}\n{}", self.relay.log(), self.consumer.process.log()))?;
         self.settle_all().await?;
         self.check(&ordered).await
     }
@@ -277,84 +306,91 @@ impl Shop {
     async fn kill_all(&mut self) -> Result<()> {
         for _ in 0..KILLS {
             self.kill_relay_before_settle().await?;
-            self.books.kill_before_acknowledgement().await?;
+            self.consumer.kill_before_acknowledgement().await?;
             // On SQLite it is left alone: what the relay sends twice is enough to make it wrong.
-            if let Some(careless) = self.careless.as_mut().filter(|careless| careless.commit.is_some()) {
-                careless.kill_before_acknowledgement().await?;
+            if let Some(control) = self.control.as_mut().filter(|control| control.commit.is_some()) {
+                control.kill_before_acknowledgement().await?;
             }
         }
-        self.books.kill_before_commit().await
+        self.consumer.kill_before_commit().await
     }
 
     /// Each time at least one event has been delivered, and is delivered again.
     async fn kill_relay_before_settle(&mut self) -> Result<()> {
         match &mut self.settle {
-            Hold::Postgres(settle) => {
+            SettleBlocker::Postgres(settle) => {
                 settle.close().await?;
-                settle.until_somebody_waits(WAITS).await?;
+                settle.until_blocked(TIMEOUT).await?;
                 self.relay.kill();
-                settle.turn_away().await?;
+                settle.abort_blocked().await?;
                 // What else it had begun is over: the server may still have been at work for it.
-                self.stage.until(SESSIONS, 0, WAITS).await?;
+                self.fixture.until(SESSIONS, 0, TIMEOUT).await?;
                 settle.open().await?;
             }
-            Hold::Sqlite(path) => {
-                let delivered = hold_settle(&mut self.stage, path).await;
+            SettleBlocker::Sqlite(path) => {
+                let delivered = hold_settle(&mut self.fixture, path).await;
                 self.relay.kill();
                 delivered?;
-                self.stage.execute("ROLLBACK").await?;
+                self.fixture.execute("ROLLBACK").await?;
             }
         }
         // As if the time had passed.
         let past = match &self.settle {
-            Hold::Postgres(_) => "'-infinity'",
-            Hold::Sqlite(_) => "0",
+            SettleBlocker::Postgres(_) => "'-infinity'",
+            SettleBlocker::Sqlite(_) => "0",
         };
-        self.stage.execute(&format!("UPDATE outbox_claims SET lease_until = {past}")).await?;
-        self.relay = self.stage.relay("relay")?;
+        self.fixture.execute(&format!("UPDATE outbox_claims SET lease_until = {past}")).await?;
+        self.relay = self.fixture.relay("relay")?;
         // The sweep deletes claims too: next time, it must not be what waits at the gate.
         let swept = format!("SELECT count(*) FROM outbox_claims WHERE lease_until = {past}");
-        self.stage.until(&swept, 0, WAITS).await
+        self.fixture.until(&swept, 0, TIMEOUT).await
     }
 
     /// Waits until the relay has nothing left to do and the consumers have seen what they must.
     async fn settle_all(&mut self) -> Result<()> {
         let unsettled = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";
-        self.stage.until(unsettled, 0, WAITS).await.with_context(|| self.relay.log())?;
-        let orders = self.stage.number("SELECT count(*) FROM orders").await?;
-        self.books.until_at_least(APPLIED, orders).await?;
-        self.books.until_at_least(DUPLICATES, KILLS + self.repeats).await?;
-        if let Some(careless) = &mut self.careless {
-            let redelivered = if careless.commit.is_some() { KILLS } else { 0 };
-            careless.until_at_least(APPLIED, orders + self.repeats + redelivered).await?;
+        self.fixture.until(unsettled, 0, TIMEOUT).await.with_context(|| self.relay.log())?;
+        let orders = self.fixture.number("SELECT count(*) FROM orders").await?;
+        self.consumer.until_at_least(APPLIED, orders).await?;
+        self.consumer.until_at_least(DUPLICATES, KILLS + self.relay_duplicates).await?;
+        if let Some(control) = &mut self.control {
+            let redelivered = if control.commit.is_some() { KILLS } else { 0 };
+            control.until_at_least(APPLIED, orders + self.relay_duplicates + redelivered).await?;
         }
         Ok(())
     }
 
-    async fn check(&mut self, ordered: &Ordered) -> Result<()> {
+    async fn check(&mut self, ordered: &OrderTotals) -> Result<()> {
         let orders: i64 = ordered.values().map(|(orders, _)| orders).sum();
-        let database = &mut self.books.database;
+        let database = &mut self.consumer.database;
         let marks = database.number("SELECT count(*) FROM processed_events").await?;
         let duplicates = database.number(DUPLICATES).await?;
-        let mut careless_wrong = 0;
+        let mut wrong_balances = 0;
         for (account, (_, cents)) in ordered {
-            let (status, answer) = request(&self.address, "GET", &format!("/accounts/{account}"), "").await?;
-            ensure!(status == 200 && answer["total_cents"] == *cents, "the service lost an order: {answer}");
+            let (status, response) =
+                request(&self.address, "GET", &format!("/accounts/{account}"), "").await?;
+            ensure!(
+                status == 200 && response["total_cents"] == *cents,
+                "the service lost an order: {response}"
+            );
             let balance = format!("SELECT cents FROM balances WHERE account_id = '{account}'");
-            let found = self.books.database.number(&balance).await?;
+            let found = self.consumer.database.number(&balance).await?;
             ensure!(found == *cents, "{account} has {found} cents after orders for {cents}");
-            if let Some(careless) = &mut self.careless {
-                careless_wrong += i64::from(careless.database.number(&balance).await? != *cents);
+            if let Some(control) = &mut self.control {
+                wrong_balances += i64::from(control.database.number(&balance).await? != *cents);
             }
         }
         eprintln!(
-            "{orders} orders for {} accounts, {marks} marks, {duplicates} duplicates, {careless_wrong} balances wrong without deduplication",
+            "{orders} orders for {} accounts, {marks} marks, {duplicates} duplicates, {wrong_balances} balances wrong without deduplication",
             ordered.len()
         );
         ensure!(marks == orders, "{marks} events are marked as processed after {orders} orders");
-        ensure!(duplicates >= KILLS + self.repeats, "inconclusive: only {duplicates} duplicates came");
         ensure!(
-            self.careless.is_none() || careless_wrong > 0,
+            duplicates >= KILLS + self.relay_duplicates,
+            "inconclusive: only {duplicates} duplicates came"
+        );
+        ensure!(
+            self.control.is_none() || wrong_balances > 0,
             "inconclusive: without deduplication every balance is right as well"
         );
         Ok(())
@@ -362,23 +398,23 @@ impl Shop {
 }
 
 /// Returns with SQLite's write lock held, so that nothing is settled, and with an event delivered that is not settled.
-async fn hold_settle(stage: &mut Stage, path: &Path) -> Result<()> {
-    let end = Instant::now() + WAITS;
+async fn hold_settle(fixture: &mut Fixture, path: &Path) -> Result<()> {
+    let end = Instant::now() + TIMEOUT;
     let file = File::options().create(true).append(true).open(path)?;
     // No relay can append now: its next claim stays unsettled.
     flock(&file, FlockOperation::LockExclusive)?;
     loop {
-        stage.execute("BEGIN IMMEDIATE").await?;
-        if stage.number("SELECT count(*) FROM outbox_claims").await? > 0 {
+        fixture.execute("BEGIN IMMEDIATE").await?;
+        if fixture.number("SELECT count(*) FROM outbox_claims").await? > 0 {
             break;
         }
-        stage.execute("ROLLBACK").await?;
+        fixture.execute("ROLLBACK").await?;
         ensure!(Instant::now() < end, "the relay has claimed nothing");
         sleep(Duration::from_millis(5)).await;
     }
     flock(&file, FlockOperation::Unlock)?;
-    let claimed = stage.texts("SELECT id FROM outbox_tasks WHERE status = 'PROCESSING'").await?;
-    wait_until("the relay's lines", WAITS, || {
+    let claimed = fixture.texts("SELECT id FROM outbox_tasks WHERE status = 'PROCESSING'").await?;
+    wait_until("the relay's lines", TIMEOUT, || {
         let text = fs::read_to_string(path).unwrap_or_default();
         let whole = text.rsplit_once('\n').map_or("", |(lines, _)| lines);
         claimed.iter().any(|id| whole.contains(id.as_str()))

@@ -9,8 +9,8 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use uuid::Uuid;
 
-use super::{Broker, Received, play};
-use crate::fixture::{Engine, Stage};
+use super::{Broker, Received, relay_config};
+use crate::fixture::{Engine, Fixture};
 
 /// Events and keys of a run.
 pub(crate) const EVENTS: usize = 20_000;
@@ -35,20 +35,20 @@ struct Sent {
 pub(crate) async fn run(broker: &dyn Broker, engine: Engine, limits: Limits) -> Result<()> {
     let destination = format!("fidelity-{}", Uuid::now_v7().simple());
     broker.create(&destination).await?;
-    let mut stage = Stage::set(engine, play(broker, &destination, "")).await?;
+    let mut fixture = Fixture::new(engine, relay_config(broker, &destination, "")).await?;
     let mut sent = Vec::with_capacity(EVENTS);
-    let mut draws = StdRng::seed_from_u64(7);
+    let mut rng = StdRng::seed_from_u64(7);
     for _ in 0..EVENTS / 1000 {
-        let (events, facts): (Vec<_>, Vec<_>) = (0..1000).map(|_| draw(&mut draws)).unzip();
-        stage.enqueue(events).await?;
-        sent.extend(facts);
+        let (events, expected): (Vec<_>, Vec<_>) = (0..1000).map(|_| random_event(&mut rng)).unzip();
+        fixture.enqueue(events).await?;
+        sent.extend(expected);
     }
-    stage.outbox(&["run", "--once"])?;
-    let left = stage.number("SELECT count(*) FROM outbox_tasks WHERE status <> 'PUBLISHED'").await?;
+    fixture.outbox(&["run", "--once"])?;
+    let left = fixture.number("SELECT count(*) FROM outbox_tasks WHERE status <> 'PUBLISHED'").await?;
     ensure!(left == 0, "{left} rows are not PUBLISHED");
     let received = broker.consume(&destination).await?;
     compare(&sent, &received, limits)?;
-    let receipts = stage.receipts().await?;
+    let receipts = fixture.receipts().await?;
     for message in &received {
         let receipt = receipts.get(&message.id()?).context("a receipt for each row")?;
         ensure!(!receipt.is_empty(), "an empty receipt");
@@ -62,9 +62,9 @@ pub(crate) async fn run(broker: &dyn Broker, engine: Engine, limits: Limits) -> 
 }
 
 /// An event of one of the kinds of payload there are, and what must come of it.
-fn draw(draws: &mut StdRng) -> (NewEvent, Sent) {
+fn random_event(rng: &mut StdRng) -> (NewEvent, Sent) {
     let id = Uuid::now_v7();
-    let key = format!("k{}", draws.random_range(0..KEYS));
+    let key = format!("k{}", rng.random_range(0..KEYS));
     let mut event = NewEvent::new("Order", &key).id(id).event_type("OrderChanged");
     let mut headers = BTreeMap::from([
         ("outbox-id".to_owned(), id.to_string()),
@@ -73,9 +73,9 @@ fn draw(draws: &mut StdRng) -> (NewEvent, Sent) {
         ("outbox-aggregate-id".to_owned(), key.clone()),
         ("outbox-event-type".to_owned(), "OrderChanged".to_owned()),
     ]);
-    let length = draws.random_range(1..600);
-    let bytes: Vec<u8> = (0..length).map(|_| draws.random()).collect();
-    let body = match draws.random_range(0..10) {
+    let length = rng.random_range(1..600);
+    let bytes: Vec<u8> = (0..length).map(|_| rng.random()).collect();
+    let body = match rng.random_range(0..10) {
         0 => None,
         1..=4 => {
             event = event.bytes(bytes.clone());
@@ -90,8 +90,8 @@ fn draw(draws: &mut StdRng) -> (NewEvent, Sent) {
             Some(text.into_bytes())
         }
     };
-    if draws.random_bool(0.5) {
-        let trace = format!("00-{:032x}-{:016x}-01", draws.random::<u128>() | 1, draws.random::<u64>() | 1);
+    if rng.random_bool(0.5) {
+        let trace = format!("00-{:032x}-{:016x}-01", rng.random::<u128>() | 1, rng.random::<u64>() | 1);
         event = event
             .header("traceparent", &trace)
             .header("tenant", "acme & sons")

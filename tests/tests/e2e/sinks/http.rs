@@ -19,12 +19,12 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use uuid::Uuid;
 
-use super::{Broker, Received, fidelity, missing, outage, play, python, received, tls};
-use crate::fixture::{Engine, Stage};
+use super::{Broker, Received, fidelity, missing, outage, python, received, relay_config, tls};
+use crate::fixture::{Engine, Fixture};
 
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const PUBLISHED: &str = "SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'";
-const CHARGED: &str = "SELECT count(*) FROM outbox_tasks WHERE retry_count > 0";
+const WITH_FAILED_ATTEMPTS: &str = "SELECT count(*) FROM outbox_tasks WHERE retry_count > 0";
 const QUICK_RETRY: &str = "retry = { initial = \"100ms\", factor = 2.0, max = \"1s\", jitter = 0.2 }";
 
 /// What the receiver does not accept.
@@ -67,7 +67,7 @@ impl Receiver {
         write_rules(directory.path(), &rules)?;
         let port = free_port()?;
         let child = Mutex::new(run(port, directory.path())?);
-        wait_for_port(port, SOON)?;
+        wait_for_port(port, TIMEOUT)?;
         Ok(Self { port, directory, child, rules: Mutex::new(rules), options: options.to_owned() })
     }
 
@@ -132,9 +132,9 @@ impl Broker for Receiver {
     }
 
     async fn consume(&self, destination: &str) -> Result<Vec<Received>> {
-        let there =
+        let matches_destination =
             |one: &Received| one.headers.get("outbox-destination").is_some_and(|name| name == destination);
-        Ok(self.accepted()?.into_iter().filter(there).collect())
+        Ok(self.accepted()?.into_iter().filter(matches_destination).collect())
     }
 
     async fn kill(&self) -> Result<()> {
@@ -143,7 +143,7 @@ impl Broker for Receiver {
 
     async fn start_again(&self) -> Result<()> {
         *self.child.lock().expect("the receiver") = run(self.port, self.directory.path())?;
-        wait_for_port(self.port, SOON)
+        wait_for_port(self.port, TIMEOUT)
     }
 }
 
@@ -157,14 +157,14 @@ async fn what_is_committed_is_what_arrives() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_outage_loses_nothing_and_charges_nobody() -> Result<()> {
+async fn an_outage_loses_no_events_and_counts_no_attempts() -> Result<()> {
     outage::run(&Receiver::start("")?, Engine::Postgres).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn idle_queues_do_not_keep_an_outage_going() -> Result<()> {
-    outage::beside_idle_queues(&Receiver::start("")?, Engine::Sqlite, 1).await?;
-    outage::beside_idle_queues(&Receiver::start("")?, Engine::Postgres, 4).await
+    outage::with_idle_queues(&Receiver::start("")?, Engine::Sqlite, 1).await?;
+    outage::with_idle_queues(&Receiver::start("")?, Engine::Postgres, 4).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -173,17 +173,17 @@ async fn a_destination_that_is_404_waits_until_it_is_there() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn poison_fails_alone_and_says_why() -> Result<()> {
+async fn only_invalid_events_become_dead_letters() -> Result<()> {
     let receiver = Receiver::start("")?;
     for (key, status) in [("k400", 400), ("k413", 413), ("k422", 422)] {
         receiver.fail(key, status, &[])?;
     }
-    let mut stage = Stage::set(Engine::Postgres, play(&receiver, "orders", "")).await?;
+    let mut fixture = Fixture::new(Engine::Postgres, relay_config(&receiver, "orders", "")).await?;
     let good = |key: usize| order(&format!("good{key}"), key);
-    stage.enqueue((0..50).map(good).collect()).await?;
-    stage.enqueue(["k400", "k413", "k422"].map(|key| order(key, 0)).to_vec()).await?;
+    fixture.enqueue((0..50).map(good).collect()).await?;
+    fixture.enqueue(["k400", "k413", "k422"].map(|key| order(key, 0)).to_vec()).await?;
     for (key, headers) in [("crlf", r#"{"tenant": "a\r\nhost: evil"}"#), ("name", r#"{"te nant": "a"}"#)] {
-        stage
+        fixture
             .execute(&format!(
                 "INSERT INTO outbox_tasks (id, aggregate_type, aggregate_id, headers, payload)
                  VALUES ('{}', 'Order', '{key}', '{headers}', '{{}}')",
@@ -191,10 +191,10 @@ async fn poison_fails_alone_and_says_why() -> Result<()> {
             ))
             .await?;
     }
-    stage.enqueue((50..100).map(good).collect()).await?;
-    stage.outbox(&["run", "--once"])?;
-    ensure!(stage.number(PUBLISHED).await? == 100, "the others are not delivered");
-    ensure!(stage.count("FAILED").await? == 5, "not five FAILED rows");
+    fixture.enqueue((50..100).map(good).collect()).await?;
+    fixture.outbox(&["run", "--once"])?;
+    ensure!(fixture.number(PUBLISHED).await? == 100, "the others are not delivered");
+    ensure!(fixture.count("FAILED").await? == 5, "not five FAILED rows");
     for (key, error) in [
         ("k400", "HTTP 400 Bad Request"),
         ("k413", "HTTP 413 Payload Too Large"),
@@ -207,47 +207,47 @@ async fn poison_fails_alone_and_says_why() -> Result<()> {
              AND last_error LIKE '{error}'"
         );
         ensure!(
-            stage.number(&found).await? == 1,
+            fixture.number(&found).await? == 1,
             "{key} does not say {error}: {}",
-            stage.outbox(&["failed", "list"])?
+            fixture.outbox(&["failed", "list"])?
         );
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_error_for_one_event_is_charged_to_it_alone() -> Result<()> {
-    charged_alone(500).await
+async fn a_server_error_for_one_event_fails_only_that_event() -> Result<()> {
+    only_one_event_fails(500).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lost_connection_for_one_event_is_charged_to_it_alone() -> Result<()> {
-    charged_alone(0).await
+async fn a_lost_connection_for_one_event_fails_only_that_event() -> Result<()> {
+    only_one_event_fails(0).await
 }
 
 /// This status for one key while the others are accepted: it alone is charged, and FAILED in the end.
-async fn charged_alone(status: u16) -> Result<()> {
+async fn only_one_event_fails(status: u16) -> Result<()> {
     let receiver = Receiver::start("")?;
     receiver.fail("poison", status, &[])?;
-    let more = format!("max_retries = 2\n{QUICK_RETRY}");
-    let mut stage = Stage::set(Engine::Sqlite, play(&receiver, "orders", &more)).await?;
+    let extra = format!("max_retries = 2\n{QUICK_RETRY}");
+    let mut fixture = Fixture::new(Engine::Sqlite, relay_config(&receiver, "orders", &extra)).await?;
     let poison = Uuid::now_v7();
     let mut events = vec![order("poison", 0).id(poison)];
     events.extend((0..60).map(|n| order(&format!("good{n}"), n)));
-    stage.enqueue(events).await?;
-    let mut relay = stage.relay("relay")?;
+    fixture.enqueue(events).await?;
+    let mut relay = fixture.relay("relay")?;
     let failed = "SELECT count(*) FROM outbox_tasks WHERE status = 'FAILED' AND aggregate_id = 'poison'";
     let mut sent = 60;
-    let end = tokio::time::Instant::now() + SOON;
+    let end = tokio::time::Instant::now() + TIMEOUT;
     // Whether it is to blame shows in what is accepted after it: so there must be something.
-    while stage.number(failed).await? == 0 {
+    while fixture.number(failed).await? == 0 {
         ensure!(tokio::time::Instant::now() < end, "not FAILED: {}", relay.log());
-        stage.enqueue((0..40).map(|n| order(&format!("good{n}"), sent + n)).collect()).await?;
+        fixture.enqueue((0..40).map(|n| order(&format!("good{n}"), sent + n)).collect()).await?;
         sent += 40;
-        stage.until(PUBLISHED, i64::try_from(sent)?, SOON).await?;
+        fixture.until(PUBLISHED, i64::try_from(sent)?, TIMEOUT).await?;
     }
-    let charged = "SELECT count(*) FROM outbox_tasks WHERE retry_count > 0 AND aggregate_id <> 'poison'";
-    ensure!(stage.number(charged).await? == 0, "another row was charged");
+    let retried = "SELECT count(*) FROM outbox_tasks WHERE retry_count > 0 AND aggregate_id <> 'poison'";
+    ensure!(fixture.number(retried).await? == 0, "another row was charged");
     let tries: Vec<Attempt> =
         receiver.attempts()?.into_iter().filter(|attempt| attempt.status == status).collect();
     ensure!(
@@ -255,30 +255,30 @@ async fn charged_alone(status: u16) -> Result<()> {
         "webhook-id must be the event's"
     );
     relay.terminate();
-    ensure!(relay.wait(SOON)?.success(), "SIGTERM: {}", relay.log());
+    ensure!(relay.wait(TIMEOUT)?.success(), "SIGTERM: {}", relay.log());
     Ok(())
 }
 
 /// What every event gets is about the sink: nothing is charged, and all arrive in order once it is mended.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_refusal_of_everything_is_no_event_s_fault() -> Result<()> {
+async fn rejecting_every_event_is_an_outage() -> Result<()> {
     for (engine, status) in [(Engine::Sqlite, 400), (Engine::Postgres, 410), (Engine::Sqlite, 503)] {
         let receiver = Receiver::start("")?;
         receiver.change(|rules| rules.always = Some(status))?;
-        let more = format!("max_retries = 0\n{QUICK_RETRY}");
-        let mut stage = Stage::set(engine, play(&receiver, "orders", &more)).await?;
-        stage.enqueue((0..60).map(|n| order(&format!("k{}", n % 20), n)).collect()).await?;
-        let relay = stage.relay("relay")?;
-        relay.says("sink unavailable", SOON).await?;
-        let (tries, end) = (receiver.attempts()?.len(), tokio::time::Instant::now() + SOON);
+        let extra = format!("max_retries = 0\n{QUICK_RETRY}");
+        let mut fixture = Fixture::new(engine, relay_config(&receiver, "orders", &extra)).await?;
+        fixture.enqueue((0..60).map(|n| order(&format!("k{}", n % 20), n)).collect()).await?;
+        let relay = fixture.relay("relay")?;
+        relay.says("sink unavailable", TIMEOUT).await?;
+        let (tries, end) = (receiver.attempts()?.len(), tokio::time::Instant::now() + TIMEOUT);
         while receiver.attempts()?.len() < tries + 6 {
             ensure!(tokio::time::Instant::now() < end, "{status}: it is not asked again: {}", relay.log());
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
-        ensure!(stage.number(CHARGED).await? == 0, "{status}: a row was charged");
-        ensure!(stage.count("FAILED").await? == 0, "{status}: a row FAILED");
+        ensure!(fixture.number(WITH_FAILED_ATTEMPTS).await? == 0, "{status}: a row was charged");
+        ensure!(fixture.count("FAILED").await? == 0, "{status}: a row FAILED");
         receiver.change(|rules| rules.always = None)?;
-        stage.until(PUBLISHED, 60, SOON).await?;
+        fixture.until(PUBLISHED, 60, TIMEOUT).await?;
         let mut last: BTreeMap<String, Vec<u8>> = BTreeMap::new();
         for event in receiver.accepted()? {
             let (key, body) = (event.headers["outbox-aggregate-id"].clone(), event.body.unwrap_or_default());
@@ -303,36 +303,36 @@ async fn hundreds_of_bad_events_do_not_keep_the_good_ones_waiting() -> Result<()
             rules.failures = (0..600).map(|n| (bad(n), (status, BTreeMap::new()))).collect();
         };
         receiver.change(refuse)?;
-        let more = format!("max_retries = 1\n{QUICK_RETRY}");
-        let mut stage = Stage::set(engine, play(&receiver, "orders", &more)).await?;
-        stage.enqueue((0..600).map(|n| order(&bad(n), n)).collect()).await?;
-        stage.enqueue((0..100).map(|n| order(&format!("good{n}"), n)).collect()).await?;
-        let _relay = stage.relay("relay")?;
-        stage.until(PUBLISHED, 100, SOON).await?;
+        let extra = format!("max_retries = 1\n{QUICK_RETRY}");
+        let mut fixture = Fixture::new(engine, relay_config(&receiver, "orders", &extra)).await?;
+        fixture.enqueue((0..600).map(|n| order(&bad(n), n)).collect()).await?;
+        fixture.enqueue((0..100).map(|n| order(&format!("good{n}"), n)).collect()).await?;
+        let _relay = fixture.relay("relay")?;
+        fixture.until(PUBLISHED, 100, TIMEOUT).await?;
         let failed = "SELECT count(*) FROM outbox_tasks WHERE status = 'FAILED' AND aggregate_id LIKE 'bad%'";
-        stage.until(failed, 600, SOON).await?;
+        fixture.until(failed, 600, TIMEOUT).await?;
     }
     Ok(())
 }
 
 /// Asked to come back in ten minutes, one event does, and the other 1,999 do not wait for it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_pause_that_one_event_is_asked_for_is_its_own() -> Result<()> {
+async fn retry_after_for_one_event_delays_only_that_event() -> Result<()> {
     for (engine, status, position) in
         [(Engine::Sqlite, 429, 0), (Engine::Postgres, 408, 0), (Engine::Postgres, 425, 1999)]
     {
         let receiver = Receiver::start("")?;
         receiver.fail("limited", status, &[("retry-after", "600")])?;
-        let mut stage = Stage::set(engine, play(&receiver, "orders", "")).await?;
+        let mut fixture = Fixture::new(engine, relay_config(&receiver, "orders", "")).await?;
         let key = |n| if n == position { "limited".to_owned() } else { format!("k{n}") };
-        stage.enqueue((0..2000).map(|n| order(&key(n), n)).collect()).await?;
-        let relay = stage.relay("relay")?;
-        stage.until(PUBLISHED, 1999, SOON).await?;
+        fixture.enqueue((0..2000).map(|n| order(&key(n), n)).collect()).await?;
+        let relay = fixture.relay("relay")?;
+        fixture.until(PUBLISHED, 1999, TIMEOUT).await?;
         let waits = format!(
             "SELECT count(*) FROM outbox_tasks WHERE aggregate_id = 'limited' AND status = 'PENDING'
              AND last_error LIKE 'HTTP {status} %'"
         );
-        stage.until(&waits, 1, SOON).await?;
+        fixture.until(&waits, 1, TIMEOUT).await?;
         ensure!(!relay.log().contains("sink unavailable"), "{}", relay.log());
         let tries = receiver.attempts()?.iter().filter(|attempt| attempt.status == status).count();
         ensure!(tries == 1, "{tries} tries within ten minutes");
@@ -341,26 +341,29 @@ async fn a_pause_that_one_event_is_asked_for_is_its_own() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_receiver_that_asks_for_a_pause_gets_it_and_nobody_is_charged() -> Result<()> {
-    const WISH: f64 = 3.0;
-    const ASKED: usize = 10;
+async fn retry_after_for_all_events_pauses_the_sink() -> Result<()> {
+    const RETRY_AFTER_SECS: f64 = 3.0;
+    const THROTTLED_REQUESTS: usize = 10;
     let receiver = Receiver::start("concurrency = 1")?;
     for n in 0..20 {
         receiver.fail(&format!("k{n}"), 429, &[("retry-after", "3")])?;
     }
-    let mut stage = Stage::set(Engine::Postgres, play(&receiver, "orders", QUICK_RETRY)).await?;
-    stage.enqueue((0..20).map(|n| order(&format!("k{n}"), n)).collect()).await?;
-    let mut relay = stage.relay("relay")?;
-    relay.says("sink unavailable", SOON).await?;
+    let mut fixture = Fixture::new(Engine::Postgres, relay_config(&receiver, "orders", QUICK_RETRY)).await?;
+    fixture.enqueue((0..20).map(|n| order(&format!("k{n}"), n)).collect()).await?;
+    let mut relay = fixture.relay("relay")?;
+    relay.says("sink unavailable", TIMEOUT).await?;
     receiver.change(|rules| rules.failures.clear())?;
-    stage.until(PUBLISHED, 20, SOON).await?;
-    ensure!(stage.number(CHARGED).await? == 0, "a row was charged");
+    fixture.until(PUBLISHED, 20, TIMEOUT).await?;
+    ensure!(fixture.number(WITH_FAILED_ATTEMPTS).await? == 0, "a row was charged");
     let attempts = receiver.attempts()?;
-    ensure!(attempts.len() == 20 + ASKED, "{} requests", attempts.len());
-    let pause = attempts[ASKED].seconds - attempts[ASKED - 1].seconds;
-    ensure!(attempts[ASKED - 1].status == 429 && pause >= WISH, "left alone for {pause} s only");
+    ensure!(attempts.len() == 20 + THROTTLED_REQUESTS, "{} requests", attempts.len());
+    let pause = attempts[THROTTLED_REQUESTS].seconds - attempts[THROTTLED_REQUESTS - 1].seconds;
+    ensure!(
+        attempts[THROTTLED_REQUESTS - 1].status == 429 && pause >= RETRY_AFTER_SECS,
+        "left alone for {pause} s only"
+    );
     relay.terminate();
-    ensure!(relay.wait(SOON)?.success(), "SIGTERM: {}", relay.log());
+    ensure!(relay.wait(TIMEOUT)?.success(), "SIGTERM: {}", relay.log());
     Ok(())
 }
 
@@ -374,28 +377,28 @@ async fn signatures_are_those_of_standard_webhooks_and_secrets_stay_secret() -> 
     );
     let receiver = Receiver::start(&options)?;
     // A third one, which the relay does not have.
-    let stranger = "whsec_dGhpcmR0aGlyZHRoaXJkdGhpcmR0aGlyZA==".to_owned();
-    receiver.change(|rules| rules.secrets = vec![stranger])?;
-    let mut stage = Stage::set(Engine::Sqlite, play(&receiver, "orders", "")).await?;
-    stage.enqueue((0..20).map(|n| order(&format!("k{}", n % 4), n)).collect()).await?;
-    let mut relay = stage.relay("relay")?;
-    relay.says("HTTP 401", SOON).await?;
+    let unknown_secret = "whsec_dGhpcmR0aGlyZHRoaXJkdGhpcmR0aGlyZA==".to_owned();
+    receiver.change(|rules| rules.secrets = vec![unknown_secret])?;
+    let mut fixture = Fixture::new(Engine::Sqlite, relay_config(&receiver, "orders", "")).await?;
+    fixture.enqueue((0..20).map(|n| order(&format!("k{}", n % 4), n)).collect()).await?;
+    let mut relay = fixture.relay("relay")?;
+    relay.says("HTTP 401", TIMEOUT).await?;
     ensure!(
-        stage.number(CHARGED).await? == 0 && stage.count("FAILED").await? == 0,
+        fixture.number(WITH_FAILED_ATTEMPTS).await? == 0 && fixture.count("FAILED").await? == 0,
         "a row pays for the secret"
     );
     receiver.change(|rules| rules.secrets = secrets.map(str::to_owned).to_vec())?;
-    stage.until(PUBLISHED, 20, SOON).await?;
+    fixture.until(PUBLISHED, 20, TIMEOUT).await?;
     let accepted = receiver.accepted()?;
     ensure!(accepted.len() == 20, "{} arrived", accepted.len());
     let (authorization, key) = (&accepted[0].headers["authorization"], &accepted[0].headers["x-api-key"]);
     ensure!(authorization == "Bearer hunter2" && key == "hunter2", "{authorization}, {key}");
-    let check = stage.outbox(&["check"])?;
+    let check = fixture.outbox(&["check"])?;
     ensure!(check.contains("answers HEAD with 405") && check.contains("not encrypted"), "{check}");
-    let shown = [stage.outbox(&["config", "show"])?, check, relay.log()].concat();
+    let shown = [fixture.outbox(&["config", "show"])?, check, relay.log()].concat();
     ensure!(!shown.contains("hunter2") && !shown.contains("whsec_"), "a secret is shown: {shown}");
     relay.terminate();
-    ensure!(relay.wait(SOON)?.success(), "SIGTERM: {}", relay.log());
+    ensure!(relay.wait(TIMEOUT)?.success(), "SIGTERM: {}", relay.log());
     Ok(())
 }
 
@@ -409,11 +412,11 @@ async fn a_relay_whose_clock_is_ten_minutes_off_signs_with_the_right_time() -> R
     let secret = format!("whsec_{}", "a".repeat(32));
     let receiver = Receiver::start(&format!("signing_secret = \"{secret}\""))?;
     receiver.change(|rules| rules.secrets = vec![secret])?;
-    for off in [600, -600] {
-        let mut stage = Stage::set(Engine::Postgres, play(&receiver, "orders", "")).await?;
-        stage.enqueue((0..20).map(|n| order(&format!("k{}", n % 4), n)).collect()).await?;
-        let relay = stage.relay_with_clock("relay", off)?;
-        stage.until(PUBLISHED, 20, SOON).await.with_context(|| relay.log())?;
+    for offset_secs in [600, -600] {
+        let mut fixture = Fixture::new(Engine::Postgres, relay_config(&receiver, "orders", "")).await?;
+        fixture.enqueue((0..20).map(|n| order(&format!("k{}", n % 4), n)).collect()).await?;
+        let relay = fixture.relay_with_clock("relay", offset_secs)?;
+        fixture.until(PUBLISHED, 20, TIMEOUT).await.with_context(|| relay.log())?;
     }
     ensure!(receiver.attempts()?.iter().all(|attempt| attempt.status == 200), "a signature was refused");
     Ok(())
@@ -427,14 +430,14 @@ async fn a_rotated_secret_needs_no_restart() -> Result<()> {
     fs::write(&file, secret("a"))?;
     let receiver = Receiver::start(&format!("signing_secret_file = \"{}\"", file.display()))?;
     receiver.change(|rules| rules.secrets = vec![secret("a")])?;
-    let mut stage = Stage::set(Engine::Sqlite, play(&receiver, "orders", QUICK_RETRY)).await?;
-    let relay = stage.relay("relay")?;
-    stage.enqueue(vec![order("k", 1)]).await?;
-    stage.until(PUBLISHED, 1, SOON).await?;
+    let mut fixture = Fixture::new(Engine::Sqlite, relay_config(&receiver, "orders", QUICK_RETRY)).await?;
+    let relay = fixture.relay("relay")?;
+    fixture.enqueue(vec![order("k", 1)]).await?;
+    fixture.until(PUBLISHED, 1, TIMEOUT).await?;
     fs::write(&file, secret("b"))?;
     receiver.change(|rules| rules.secrets = vec![secret("b")])?;
-    stage.enqueue(vec![order("k", 2)]).await?;
-    stage.until(PUBLISHED, 2, SOON).await.with_context(|| relay.log())?;
+    fixture.enqueue(vec![order("k", 2)]).await?;
+    fixture.until(PUBLISHED, 2, TIMEOUT).await.with_context(|| relay.log())?;
     ensure!(
         receiver.attempts()?.iter().all(|attempt| attempt.status < 300),
         "one was signed with the old secret"
@@ -449,9 +452,9 @@ async fn a_cloudevent_is_mapped_as_the_http_binding_says() -> Result<()> {
     {
         let receiver = Receiver::start(&format!("envelope = \"{envelope}\""))?;
         // The receiver judges by raw headers only: it accepts every key.
-        let mut stage = Stage::set(engine, play(&receiver, "orders", "")).await?;
-        stage.enqueue(vec![order("Zürich 7", 1).header("traceparent", "00-1-2-01")]).await?;
-        stage.outbox(&["run", "--once"])?;
+        let mut fixture = Fixture::new(engine, relay_config(&receiver, "orders", "")).await?;
+        fixture.enqueue(vec![order("Zürich 7", 1).header("traceparent", "00-1-2-01")]).await?;
+        fixture.outbox(&["run", "--once"])?;
         let accepted = receiver.accepted()?;
         ensure!(accepted.len() == 1, "{} arrived", accepted.len());
         let (headers, body) = (&accepted[0].headers, accepted[0].body.clone().unwrap_or_default());
@@ -481,13 +484,16 @@ async fn a_name_of_a_private_address_is_refused() -> Result<()> {
         "[queues.default]\nsink = \"hook\"\n[sinks.hook]\ntype = \"http\"\nurl = \"http://{name}:{}/\"\n",
         receiver.port
     );
-    let mut stage = Stage::set(Engine::Sqlite, refused).await?;
-    stage.enqueue(vec![order("a", 0)]).await?;
-    let relay = stage.relay("relay")?;
-    let alarm = relay.says("allow_private_addresses", SOON).await?;
-    ensure!(alarm.contains("WARN") && alarm.contains(&name), "{alarm}");
-    ensure!(stage.number(CHARGED).await? == 0 && stage.count("PENDING").await? <= 1, "a row was charged");
-    ensure!(stage.count("FAILED").await? == 0, "a row FAILED");
+    let mut fixture = Fixture::new(Engine::Sqlite, refused).await?;
+    fixture.enqueue(vec![order("a", 0)]).await?;
+    let relay = fixture.relay("relay")?;
+    let warning = relay.says("allow_private_addresses", TIMEOUT).await?;
+    ensure!(warning.contains("WARN") && warning.contains(&name), "{warning}");
+    ensure!(
+        fixture.number(WITH_FAILED_ATTEMPTS).await? == 0 && fixture.count("PENDING").await? <= 1,
+        "a row was charged"
+    );
+    ensure!(fixture.count("FAILED").await? == 0, "a row FAILED");
     ensure!(receiver.attempts()?.is_empty(), "it was connected to");
     Ok(())
 }
@@ -504,7 +510,7 @@ fn private_name() -> Option<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn tls_with_an_authority_of_ones_own_and_a_client_certificate() -> Result<()> {
+async fn tls_with_a_private_ca_and_a_client_certificate() -> Result<()> {
     let directory = TempDir::new()?;
     if !make_certificates(directory.path())? {
         outbox_tests::skip("openssl is not installed");
@@ -519,7 +525,7 @@ async fn tls_with_an_authority_of_ones_own_and_a_client_certificate() -> Result<
 /// As after a certificate ran out under traffic: one connection is still good, and the receiver refuses new ones only after the
 /// relay's side of their handshake is done.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_event_pays_for_a_certificate_that_new_connections_are_refused_for() -> Result<()> {
+async fn a_rejected_client_certificate_counts_no_attempts() -> Result<()> {
     let directory = TempDir::new()?;
     if !make_certificates(directory.path())? {
         outbox_tests::skip("openssl is not installed");
@@ -533,42 +539,42 @@ async fn no_event_pays_for_a_certificate_that_new_connections_are_refused_for() 
         receiver.port,
         receiver.directory.path().join("ca.crt").display()
     );
-    let play = format!(
+    let config = format!(
         "[queues.default]\nsink = \"s\"\ndestination = \"orders\"\nmax_retries = 0\n[sinks.s]\n{sink}\n"
     );
-    let mut stage = Stage::set(Engine::Sqlite, play).await?;
-    stage.enqueue((0..100).map(|n| order(&format!("k{n}"), n)).collect()).await?;
-    let relay = stage.relay("relay")?;
-    relay.says("`cert_file`", SOON).await?;
+    let mut fixture = Fixture::new(Engine::Sqlite, config).await?;
+    fixture.enqueue((0..100).map(|n| order(&format!("k{n}"), n)).collect()).await?;
+    let relay = fixture.relay("relay")?;
+    relay.says("`cert_file`", TIMEOUT).await?;
     // Some more are refused, and some pass.
     tokio::time::sleep(Duration::from_secs(3)).await;
     fs::remove_file(receiver.directory.path().join("clients.pem"))?;
-    stage.until(PUBLISHED, 100, SOON).await.with_context(|| relay.log())?;
-    ensure!(stage.number(CHARGED).await? == 0, "{}", relay.log());
+    fixture.until(PUBLISHED, 100, TIMEOUT).await.with_context(|| relay.log())?;
+    ensure!(fixture.number(WITH_FAILED_ATTEMPTS).await? == 0, "{}", relay.log());
     Ok(())
 }
 
-/// Tunnels for whoever asks by CONNECT; returns its port. What was asked for goes to `asked`.
-async fn proxy(asked: tokio::sync::mpsc::UnboundedSender<String>) -> Result<u16> {
+/// Tunnels for whoever asks by CONNECT; returns its port. What was asked for goes to `requests`.
+async fn proxy(requests: tokio::sync::mpsc::UnboundedSender<String>) -> Result<u16> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let port = listener.local_addr()?.port();
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             // A tunnel ends with either side.
-            tokio::spawn(tunnel(stream, asked.clone()));
+            tokio::spawn(tunnel(stream, requests.clone()));
         }
     });
     Ok(port)
 }
 
-async fn tunnel(mut client: TcpStream, asked: tokio::sync::mpsc::UnboundedSender<String>) -> Result<()> {
+async fn tunnel(mut client: TcpStream, requests: tokio::sync::mpsc::UnboundedSender<String>) -> Result<()> {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
         ensure!(client.read_buf(&mut head).await? > 0, "the client is gone");
     }
     let head = String::from_utf8(head)?;
     let address = head.split(' ').nth(1).context("CONNECT HOST:PORT")?;
-    asked.send(head.lines().next().unwrap_or_default().to_owned())?;
+    requests.send(head.lines().next().unwrap_or_default().to_owned())?;
     let mut receiver = TcpStream::connect(address).await?;
     client.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await?;
     tokio::io::copy_bidirectional(&mut client, &mut receiver).await?;
@@ -583,8 +589,8 @@ async fn a_proxy_carries_tls_without_looking_into_it() -> Result<()> {
         outbox_tests::skip("openssl is not installed");
         return Ok(());
     }
-    let (ask, mut asked) = tokio::sync::mpsc::unbounded_channel();
-    let proxy = proxy(ask).await?;
+    let (sender, mut requests) = tokio::sync::mpsc::unbounded_channel();
+    let proxy = proxy(sender).await?;
     let files = directory.path().display().to_string();
     let receiver = Receiver::start_in(directory, "")?;
     let sink = format!(
@@ -593,12 +599,13 @@ async fn a_proxy_carries_tls_without_looking_into_it() -> Result<()> {
          cert_file = \"{files}/client.crt\"\nkey_file = \"{files}/client.key\"",
         receiver.port
     );
-    let mut stage =
-        Stage::set(Engine::Sqlite, play(&receiver, "orders", "").replace(&receiver.sink(), &sink)).await?;
-    stage.enqueue((0..20).map(|n| order(&format!("k{}", n % 4), n)).collect()).await?;
-    stage.outbox(&["run", "--once"])?;
+    let mut fixture =
+        Fixture::new(Engine::Sqlite, relay_config(&receiver, "orders", "").replace(&receiver.sink(), &sink))
+            .await?;
+    fixture.enqueue((0..20).map(|n| order(&format!("k{}", n % 4), n)).collect()).await?;
+    fixture.outbox(&["run", "--once"])?;
     ensure!(receiver.accepted()?.len() == 20, "not all arrived");
-    let first = asked.recv().await.context("the proxy was not asked")?;
+    let first = requests.recv().await.context("the proxy was not asked")?;
     ensure!(first == format!("CONNECT localhost:{} HTTP/1.1", receiver.port), "{first}");
     Ok(())
 }

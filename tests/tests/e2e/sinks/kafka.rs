@@ -15,8 +15,8 @@ use tokio::sync::OnceCell;
 use uuid::Uuid;
 
 use super::fidelity::Limits;
-use super::{Broker, Received, consume, fidelity, missing, outage, play};
-use crate::fixture::{Engine, Stage};
+use super::{Broker, Received, consume, fidelity, missing, outage, relay_config};
+use crate::fixture::{Engine, Fixture};
 
 const PARTITIONS: &str = "4";
 
@@ -107,7 +107,7 @@ async fn fidelity_on_sqlite() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_missing_topic_holds_its_keys_and_nobody_else() -> Result<()> {
+async fn a_missing_topic_blocks_only_its_own_keys() -> Result<()> {
     missing::run(&Cluster::shared().await?, Engine::Postgres).await
 }
 
@@ -127,24 +127,25 @@ async fn an_oversize_message_fails_alone_and_says_why() -> Result<()> {
     let cluster = Cluster::shared().await?;
     let topic = topic("poison");
     cluster.create_with(&topic, &["max.message.bytes=100000"]).await?;
-    let mut stage = Stage::set(Engine::Postgres, play(&cluster, &topic, "")).await?;
+    let mut fixture = Fixture::new(Engine::Postgres, relay_config(&cluster, &topic, "")).await?;
     let sizes = |n: u32| match n {
         100 => 2_000_000,
         200 => 300_000,
         _ => 500,
     };
     let event = |n| NewEvent::new("Order", format!("k{}", n % 20)).bytes(vec![b'x'; sizes(n)]);
-    stage.enqueue((0..400).map(event).collect()).await?;
-    stage.outbox(&["run", "--once"])?;
-    ensure!(stage.count("FAILED").await? == 2, "{} rows FAILED", stage.count("FAILED").await?);
-    ensure!(stage.count("PUBLISHED").await? == 398, "{} rows PUBLISHED", stage.count("PUBLISHED").await?);
-    for said in ["%2000%bytes%max_message_bytes%", "%300%bytes%max.message.bytes%"] {
-        let failed =
-            format!("SELECT count(*) FROM outbox_tasks WHERE status = 'FAILED' AND last_error LIKE '{said}'");
+    fixture.enqueue((0..400).map(event).collect()).await?;
+    fixture.outbox(&["run", "--once"])?;
+    ensure!(fixture.count("FAILED").await? == 2, "{} rows FAILED", fixture.count("FAILED").await?);
+    ensure!(fixture.count("PUBLISHED").await? == 398, "{} rows PUBLISHED", fixture.count("PUBLISHED").await?);
+    for fragment in ["%2000%bytes%max_message_bytes%", "%300%bytes%max.message.bytes%"] {
+        let failed = format!(
+            "SELECT count(*) FROM outbox_tasks WHERE status = 'FAILED' AND last_error LIKE '{fragment}'"
+        );
         ensure!(
-            stage.number(&failed).await? == 1,
-            "no row FAILED with {said}: {}",
-            stage.outbox(&["failed", "list"])?
+            fixture.number(&failed).await? == 1,
+            "no row FAILED with {fragment}: {}",
+            fixture.outbox(&["failed", "list"])?
         );
     }
     ensure!(cluster.consume(&topic).await?.len() == 398, "a message came twice or not at all");
@@ -157,13 +158,13 @@ async fn batches_that_a_topic_refuses_are_sent_message_by_message() -> Result<()
     let cluster = Cluster::shared().await?;
     let topic = topic("narrow");
     cluster.create_with(&topic, &["max.message.bytes=5000"]).await?;
-    let mut stage = Stage::set(Engine::Postgres, play(&cluster, &topic, "")).await?;
+    let mut fixture = Fixture::new(Engine::Postgres, relay_config(&cluster, &topic, "")).await?;
     let event =
         |n: u32| NewEvent::new("Order", format!("k{n}")).bytes(vec![b'x'; if n == 50 { 6000 } else { 500 }]);
-    stage.enqueue((0..100).map(event).collect()).await?;
-    stage.outbox(&["run", "--once"])?;
-    ensure!(stage.count("FAILED").await? == 1, "{} rows FAILED", stage.count("FAILED").await?);
-    ensure!(stage.count("PUBLISHED").await? == 99, "{} rows PUBLISHED", stage.count("PUBLISHED").await?);
+    fixture.enqueue((0..100).map(event).collect()).await?;
+    fixture.outbox(&["run", "--once"])?;
+    ensure!(fixture.count("FAILED").await? == 1, "{} rows FAILED", fixture.count("FAILED").await?);
+    ensure!(fixture.count("PUBLISHED").await? == 99, "{} rows PUBLISHED", fixture.count("PUBLISHED").await?);
     ensure!(cluster.consume(&topic).await?.len() == 99, "a message came twice or not at all");
     Ok(())
 }
@@ -176,20 +177,20 @@ async fn a_relay_whose_clock_is_wrong_delivers_all_the_same() -> Result<()> {
     let topic = topic("clock");
     cluster.create(&topic).await?;
     // librdkafka's first connection can hang under a clock that is not the system's, until its batch is given up.
-    let soon_again = "publish_timeout = \"3s\"";
-    let mut stage = Stage::set(Engine::Postgres, play(&cluster, &topic, soon_again)).await?;
-    stage.insert("a", 5).await?;
-    let mut relay = stage.relay_with_clock("relay", 7200)?;
-    let soon = Duration::from_secs(60);
-    stage.until("SELECT count(*) FROM outbox_tasks WHERE settled_at IS NOT NULL", 5, soon).await?;
-    ensure!(stage.count("PUBLISHED").await? == 5, "{}", relay.log());
+    let short_timeout = "publish_timeout = \"3s\"";
+    let mut fixture = Fixture::new(Engine::Postgres, relay_config(&cluster, &topic, short_timeout)).await?;
+    fixture.insert("a", 5).await?;
+    let mut relay = fixture.relay_with_clock("relay", 7200)?;
+    let timeout = Duration::from_secs(60);
+    fixture.until("SELECT count(*) FROM outbox_tasks WHERE settled_at IS NOT NULL", 5, timeout).await?;
+    ensure!(fixture.count("PUBLISHED").await? == 5, "{}", relay.log());
     let now = OffsetDateTime::now_utc().unix_timestamp_nanos() / 1_000_000;
     for message in cluster.consume(&topic).await? {
         let stamp: i128 = message.headers["kafka-timestamp"].parse()?;
         ensure!((now - MINUTE_MS..=now).contains(&stamp), "stamped {stamp}, and it is {now}");
     }
     relay.terminate();
-    ensure!(relay.wait(soon)?.success(), "SIGTERM: {}", relay.log());
+    ensure!(relay.wait(timeout)?.success(), "SIGTERM: {}", relay.log());
     Ok(())
 }
 
@@ -230,7 +231,7 @@ async fn a_record_that_is_refused_takes_no_other_with_it() -> Result<()> {
 
 /// Partitions whose only replica is on a dead node are told apart from the others, which take their messages.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn dead_partitions_are_reported_beside_living_ones() -> Result<()> {
+async fn unavailable_partitions_are_reported_separately() -> Result<()> {
     let cluster = Cluster { replicas: 1, ..Cluster::of(Kafka::start(3)?) };
     let topic = topic("half-dead");
     cluster.create(&topic).await?;
@@ -250,11 +251,11 @@ async fn dead_partitions_are_reported_beside_living_ones() -> Result<()> {
     let batch: Vec<Message<'_>> = events.iter().map(message).collect();
     let progress = Progress::new(tokio::time::Instant::now() + Duration::from_secs(30));
     let reports = sink.deliver(&batch, &progress).await;
-    let places = |is_meant: fn(&SendResult) -> bool| -> HashSet<Scope> {
-        reports.iter().filter(|report| is_meant(&report.seen)).map(|report| report.place).collect()
+    let scopes = |predicate: fn(&SendResult) -> bool| -> HashSet<Scope> {
+        reports.iter().filter(|report| predicate(&report.seen)).map(|report| report.place).collect()
     };
     let (living, dead) =
-        (places(SendResult::is_accepted), places(|seen| matches!(seen, SendResult::Silent { .. })));
+        (scopes(SendResult::is_accepted), scopes(|seen| matches!(seen, SendResult::Silent { .. })));
     ensure!(!living.is_empty() && !dead.is_empty() && living.is_disjoint(&dead), "{reports:?}");
     ensure!(living.len() + dead.len() == PARTITIONS.parse::<usize>()?, "living {living:?}, dead {dead:?}");
     for (message, report) in batch.iter().zip(&reports) {
@@ -274,13 +275,13 @@ async fn cloudevents_as_the_kafka_binding_wants_them() -> Result<()> {
         let cluster = Cluster::shared().await?;
         let topic = topic(envelope);
         cluster.create(&topic).await?;
-        let configuration = play(&cluster, &topic, "")
+        let configuration = relay_config(&cluster, &topic, "")
             .replace("type = \"kafka\"", &format!("type = \"kafka\"\nenvelope = \"{envelope}\""));
-        let mut stage = Stage::set(Engine::Sqlite, configuration).await?;
+        let mut fixture = Fixture::new(Engine::Sqlite, configuration).await?;
         let event = NewEvent::new("Order", "101").event_type("OrderCreated").json_text("{\"n\": 1}");
         let id = Uuid::now_v7();
-        stage.enqueue(vec![event.id(id).header("traceparent", trace)]).await?;
-        stage.outbox(&["run", "--once"])?;
+        fixture.enqueue(vec![event.id(id).header("traceparent", trace)]).await?;
+        fixture.outbox(&["run", "--once"])?;
         let received = cluster.consume(&topic).await?;
         ensure!(received.len() == 1, "{} messages", received.len());
         let Received { key, headers, body, .. } = &received[0];
@@ -306,10 +307,10 @@ async fn topics_are_created_only_when_asked() -> Result<()> {
     let options = "create = true\npartitions = 3\nreplication_factor = 1";
     let cluster = Cluster { options, ..Cluster::shared().await? };
     let topic = topic("created");
-    let mut stage = Stage::set(Engine::Sqlite, play(&cluster, &topic, "")).await?;
-    stage.insert("a", 5).await?;
-    stage.outbox(&["run", "--once"])?;
-    ensure!(stage.count("PUBLISHED").await? == 5, "{} rows PUBLISHED", stage.count("PUBLISHED").await?);
+    let mut fixture = Fixture::new(Engine::Sqlite, relay_config(&cluster, &topic, "")).await?;
+    fixture.insert("a", 5).await?;
+    fixture.outbox(&["run", "--once"])?;
+    ensure!(fixture.count("PUBLISHED").await? == 5, "{} rows PUBLISHED", fixture.count("PUBLISHED").await?);
     ensure!(cluster.consume(&topic).await?.len() == 5, "not five messages");
     Ok(())
 }
@@ -319,11 +320,11 @@ async fn check_says_what_weakens_durability() -> Result<()> {
     let cluster = Cluster::shared().await?;
     let topic = format!("0-{}", topic("weak"));
     cluster.create_with(&topic, &["max.message.bytes=20000"]).await?;
-    let stage = Stage::set(Engine::Sqlite, play(&cluster, &topic, "")).await?;
-    let found = stage.outbox(&["check"])?;
+    let fixture = Fixture::new(Engine::Sqlite, relay_config(&cluster, &topic, "")).await?;
+    let found = fixture.outbox(&["check"])?;
     let order = format!("max.message.bytes is below `batch_size` = 524288: {topic}");
-    for said in ["1 brokers", "replication factor 1: ", &topic, "min.insync.replicas is 1", &order] {
-        ensure!(found.contains(said), "nothing of {said} in {found}");
+    for fragment in ["1 brokers", "replication factor 1: ", &topic, "min.insync.replicas is 1", &order] {
+        ensure!(found.contains(fragment), "nothing of {fragment} in {found}");
     }
     Ok(())
 }
@@ -335,8 +336,8 @@ async fn check_warns_of_a_compacted_topic() -> Result<()> {
     for policy in ["compact", "delete"] {
         let topic = topic(policy);
         cluster.create_with(&topic, &[&format!("cleanup.policy={policy}")]).await?;
-        let stage = Stage::set(Engine::Sqlite, play(&cluster, &topic, "")).await?;
-        let found = stage.outbox(&["check"])?;
+        let fixture = Fixture::new(Engine::Sqlite, relay_config(&cluster, &topic, "")).await?;
+        let found = fixture.outbox(&["check"])?;
         ensure!(found.contains(&format!("topic {topic} is there")), "{found}");
         ensure!(found.contains("it is compacted") == (policy == "compact"), "{policy}: {found}");
     }
@@ -345,14 +346,14 @@ async fn check_warns_of_a_compacted_topic() -> Result<()> {
 
 /// A queue that sends everything to a topic that is not there is found before its first event.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn check_misses_a_queues_topic() -> Result<()> {
+async fn check_reports_a_missing_topic() -> Result<()> {
     let cluster = Cluster::shared().await?;
     let topic = topic("later");
-    let stage = Stage::set(Engine::Sqlite, play(&cluster, &topic, "")).await?;
-    let error = stage.outbox(&["check"]).err().map(|error| error.to_string()).unwrap_or_default();
+    let fixture = Fixture::new(Engine::Sqlite, relay_config(&cluster, &topic, "")).await?;
+    let error = fixture.outbox(&["check"]).err().map(|error| error.to_string()).unwrap_or_default();
     ensure!(error.contains(&format!("the topic {topic} does not exist")), "{error}");
     cluster.create(&topic).await?;
-    let found = stage.outbox(&["check"])?;
+    let found = fixture.outbox(&["check"])?;
     ensure!(found.contains(&format!("topic {topic} is there")), "{found}");
     Ok(())
 }
@@ -361,12 +362,13 @@ async fn check_misses_a_queues_topic() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn check_says_that_no_broker_can_be_reached() -> Result<()> {
     let port = outbox_tests::brokers::free_port()?;
-    let nobody = format!("type = \"kafka\"\nbrokers = \"127.0.0.1:{port}\"");
-    let configuration =
-        format!("[queues.default]\nsink = \"broker\"\ndestination = \"x\"\n[sinks.broker]\n{nobody}\n");
-    let stage = Stage::set(Engine::Sqlite, configuration).await?;
+    let unreachable_sink = format!("type = \"kafka\"\nbrokers = \"127.0.0.1:{port}\"");
+    let configuration = format!(
+        "[queues.default]\nsink = \"broker\"\ndestination = \"x\"\n[sinks.broker]\n{unreachable_sink}\n"
+    );
+    let fixture = Fixture::new(Engine::Sqlite, configuration).await?;
     let began = tokio::time::Instant::now();
-    let error = stage.outbox(&["check"]).err().map(|error| error.to_string()).unwrap_or_default();
+    let error = fixture.outbox(&["check"]).err().map(|error| error.to_string()).unwrap_or_default();
     ensure!(error.contains("no broker can be reached") && error.contains(&port.to_string()), "{error}");
     ensure!(began.elapsed() < Duration::from_secs(30), "it took {:?}", began.elapsed());
     Ok(())

@@ -11,10 +11,10 @@ use outbox_tests::kerberos::Realm;
 
 use super::kafka::{Cluster, topic};
 use super::{Broker, tls};
-use crate::fixture::{Engine, Stage};
+use crate::fixture::{Engine, Fixture};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn tls_with_an_authority_of_ones_own_and_a_client_certificate() -> Result<()> {
+async fn tls_with_a_private_ca_and_a_client_certificate() -> Result<()> {
     let files = tempfile::TempDir::new()?;
     if !outbox_tests::certificates::make_certificates(files.path())? {
         outbox_tests::skip("openssl is not installed");
@@ -25,7 +25,7 @@ async fn tls_with_an_authority_of_ones_own_and_a_client_certificate() -> Result<
         format!("type = \"kafka\"\nbrokers = \"{}\"\ntls = true", kafka.tls_broker().expect("it speaks TLS"));
     // OpenSSL says of both a stranger and another name that the certificate cannot be verified.
     let cluster = Cluster::of(kafka);
-    tls::run_where_another_name(&cluster, &sink, files.path(), "`ca_file`").await?;
+    tls::run_with_hostname_error(&cluster, &sink, files.path(), "`ca_file`").await?;
     log_in_with_a_token(&cluster).await
 }
 
@@ -52,9 +52,9 @@ async fn log_in_with_a_token(cluster: &Cluster) -> Result<()> {
         "sasl.oauthbearer.token.endpoint.url" = "{url}"
         "#
     );
-    let mut stage = Stage::set(Engine::Sqlite, configuration).await?;
-    stage.insert("a", 10).await?;
-    stage.outbox(&["run", "--once"])?;
+    let mut fixture = Fixture::new(Engine::Sqlite, configuration).await?;
+    fixture.insert("a", 10).await?;
+    fixture.outbox(&["run", "--once"])?;
     ensure!(cluster.consume(&topic).await?.len() == 10, "not each event came once");
     Ok(())
 }
@@ -83,7 +83,7 @@ fn issue_token(mut client: TcpStream) -> std::io::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn kerberos_logs_in_and_a_wrong_keytab_is_the_sinks_fault() -> Result<()> {
+async fn kerberos_authenticates_and_a_wrong_keytab_is_an_outage() -> Result<()> {
     let Some(realm) = Realm::start()? else {
         outbox_tests::skip("MIT Kerberos is not installed");
         return Ok(());
@@ -95,7 +95,7 @@ async fn kerberos_logs_in_and_a_wrong_keytab_is_the_sinks_fault() -> Result<()> 
     // Its keys are no longer those of the realm.
     let keytab = realm.keytab("relay", "old.keytab")?;
     let right = realm.keytab("relay", "new.keytab")?;
-    let play = |login: &str| {
+    let relay_config = |login: &str| {
         format!(
             "[queues.default]\nsink = \"broker\"\ndestination = \"{topic}\"\n\
              [sinks.broker]\ntype = \"kafka\"\nbrokers = \"{broker}\"\n\
@@ -108,22 +108,22 @@ async fn kerberos_logs_in_and_a_wrong_keytab_is_the_sinks_fault() -> Result<()> 
     );
     let tickets =
         |cache: String| vec![("KRB5_CONFIG", realm.config().display().to_string()), ("KRB5CCNAME", cache)];
-    let mut stage = Stage::set(Engine::Sqlite, play(&named)).await?;
-    stage.environment = tickets(format!("FILE:{}", realm.config().with_file_name("tickets").display()));
-    stage.insert("a", 10).await?;
-    tls::is_down(&stage, &keytab.display().to_string()).await?;
-    ensure!(stage.number(tls::TOUCHED).await? == 0, "a row pays for it");
+    let mut fixture = Fixture::new(Engine::Sqlite, relay_config(&named)).await?;
+    fixture.environment = tickets(format!("FILE:{}", realm.config().with_file_name("tickets").display()));
+    fixture.insert("a", 10).await?;
+    tls::check_unavailable(&fixture, &keytab.display().to_string()).await?;
+    ensure!(fixture.number(tls::FAILED_OR_RETRIED).await? == 0, "a row pays for it");
 
     std::fs::copy(&right, &keytab)?;
-    delivers(&mut stage, 10).await?;
-    let check = stage.outbox(&["check"])?;
+    delivers(&mut fixture, 10).await?;
+    let check = fixture.outbox(&["check"])?;
     ensure!(!check.contains("WRONG"), "{check}");
 
     // Without `kinit`, and with nothing written: as in a container.
-    stage.insert("a", 10).await?;
-    let mut bare = Stage::on(Engine::Sqlite, stage.url.clone(), play("")).await?;
+    fixture.insert("a", 10).await?;
+    let mut bare = Fixture::with_url(Engine::Sqlite, fixture.url.clone(), relay_config("")).await?;
     bare.environment = tickets("MEMORY:".to_owned());
-    tls::is_down(&bare, "KRB5_CLIENT_KTNAME").await?;
+    tls::check_unavailable(&bare, "KRB5_CLIENT_KTNAME").await?;
     bare.environment.push(("KRB5_CLIENT_KTNAME", right.display().to_string()));
     delivers(&mut bare, 20).await?;
     ensure!(cluster.consume(&topic).await?.len() == 20, "not each event came once");
@@ -131,7 +131,7 @@ async fn kerberos_logs_in_and_a_wrong_keytab_is_the_sinks_fault() -> Result<()> 
 }
 
 /// A relay delivers so many in all.
-async fn delivers(stage: &mut Stage, events: i64) -> Result<()> {
-    let relay = stage.relay("relay")?;
-    stage.until(tls::PUBLISHED, events, tls::SOON).await.with_context(|| relay.log())
+async fn delivers(fixture: &mut Fixture, events: i64) -> Result<()> {
+    let relay = fixture.relay("relay")?;
+    fixture.until(tls::PUBLISHED, events, tls::TIMEOUT).await.with_context(|| relay.log())
 }

@@ -17,9 +17,9 @@ use tempfile::TempDir;
 use uuid::Uuid;
 
 use super::{Received, consume, python, received};
-use crate::fixture::{Engine, Stage};
+use crate::fixture::{Engine, Fixture};
 
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const ENVELOPES: [&str; 3] = ["raw", "cloudevents-binary", "cloudevents-structured"];
 const TRACE: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 
@@ -31,22 +31,22 @@ struct Case<'a> {
 }
 
 impl Case<'_> {
-    async fn deliver(&self) -> Result<(Stage, Vec<NewEvent>)> {
+    async fn deliver(&self) -> Result<(Fixture, Vec<NewEvent>)> {
         let Self { sink, destination, envelope } = self;
-        let play = format!(
+        let config = format!(
             "[queues.default]\nsink = \"broker\"\ndestination = \"{destination}\"\n\
              [sinks.broker]\n{sink}\nenvelope = \"{envelope}\"\n"
         );
-        let mut stage = Stage::set(Engine::Sqlite, play).await?;
+        let mut fixture = Fixture::new(Engine::Sqlite, config).await?;
         let events = events();
-        stage.enqueue(events.clone()).await?;
-        stage.outbox(&["run", "--once"])?;
-        Ok((stage, events))
+        fixture.enqueue(events.clone()).await?;
+        fixture.outbox(&["run", "--once"])?;
+        Ok((fixture, events))
     }
 
     async fn compare(
         &self,
-        (mut stage, events): (Stage, Vec<NewEvent>),
+        (mut fixture, events): (Fixture, Vec<NewEvent>),
         metas: Vec<Result<EventMeta, MetaError>>,
     ) -> Result<()> {
         let metas: Vec<EventMeta> = metas.into_iter().collect::<Result<_, _>>()?;
@@ -60,8 +60,8 @@ impl Case<'_> {
             let id = event.event_id();
             let meta = metas.iter().find(|meta| meta.id == id).context("an event is missing")?;
             let of_row = |column: &str| format!("SELECT {column} FROM outbox_tasks WHERE id = '{id}'");
-            ensure!(meta.seq == stage.number(&of_row("seq")).await?, "{meta:?}");
-            let created_ms = stage.number(&of_row("created_at")).await?;
+            ensure!(meta.seq == fixture.number(&of_row("seq")).await?, "{meta:?}");
+            let created_ms = fixture.number(&of_row("created_at")).await?;
             ensure!(meta.created_at.unix_timestamp_nanos() == i128::from(created_ms) * 1_000_000, "{meta:?}");
             ensure!(meta.queue.as_deref() == (!is_cloudevent).then_some("default"), "{meta:?}");
             ensure!(meta.aggregate_type == "Order Item" && meta.aggregate_id == AGGREGATE_ID, "{meta:?}");
@@ -180,7 +180,7 @@ async fn of_http_requests() -> Result<()> {
         let mut command = bound(python());
         command.arg(script).arg(port.to_string()).arg(directory.path()).stdin(Stdio::null());
         let mut receiver = spawn(command)?;
-        wait_for_port(port, SOON)?;
+        wait_for_port(port, TIMEOUT)?;
         let sink =
             format!("type = \"http\"\nurl = \"http://127.0.0.1:{port}/\"\nallow_private_addresses = true");
         let case = Case { sink: &sink, destination: "orders", envelope };
@@ -200,7 +200,7 @@ async fn of_the_lines_of_a_file() -> Result<()> {
     let path = directory.path().join("events.jsonl");
     let sink = format!("type = \"file\"\npath = \"{}\"", path.display());
     let case = Case { sink: &sink, destination: "orders", envelope: "raw" };
-    let (stage, events) = case.deliver().await?;
+    let (fixture, events) = case.deliver().await?;
     let lines = fs::read(&path)?;
     let mut metas: Vec<_> = lines.split_inclusive(|&byte| byte == b'\n').map(EventMeta::from_line).collect();
     // A line has the payload's own type only where the application set it.
@@ -208,5 +208,5 @@ async fn of_the_lines_of_a_file() -> Result<()> {
         let meta = meta.as_mut().map_err(|error| error.clone())?;
         ensure!(meta.content_type.replace(content_type.to_owned()).is_none(), "{meta:?}");
     }
-    case.compare((stage, events), metas).await
+    case.compare((fixture, events), metas).await
 }

@@ -7,10 +7,10 @@ use anyhow::{Result, ensure};
 use outbox_schema::NewEvent;
 use uuid::Uuid;
 
-use super::{Broker, play};
-use crate::fixture::{Engine, Stage};
+use super::{Broker, relay_config};
+use crate::fixture::{Engine, Fixture};
 
-const EACH: i64 = 40;
+const EVENTS_PER_DESTINATION: i64 = 40;
 
 /// Rows go by turns to a destination that exists and one that does not.
 pub(crate) async fn run(broker: &dyn Broker, engine: Engine) -> Result<()> {
@@ -19,40 +19,60 @@ pub(crate) async fn run(broker: &dyn Broker, engine: Engine) -> Result<()> {
     let bad = broker.destination(&format!("missing-{suffix}"));
     broker.create(&good).await?;
     let retry = "retry = { initial = \"100ms\", factor = 2.0, max = \"1s\", jitter = 0.2 }\nbatch = 20";
-    let mut stage = Stage::set(engine, play(broker, &good, retry)).await?;
-    let events: Vec<NewEvent> = (0..EACH)
+    let mut fixture = Fixture::new(engine, relay_config(broker, &good, retry)).await?;
+    let events: Vec<NewEvent> = (0..EVENTS_PER_DESTINATION)
         .flat_map(|n| {
             let good = NewEvent::new("Order", format!("good{}", n % 4)).json_text(format!("{{\"n\": {n}}}"));
-            let waits = NewEvent::new("Order", format!("bad{}", n % 4)).json_text(format!("{{\"n\": {n}}}"));
-            [good, waits.destination(&bad)]
+            let blocked =
+                NewEvent::new("Order", format!("bad{}", n % 4)).json_text(format!("{{\"n\": {n}}}"));
+            [good, blocked.destination(&bad)]
         })
         .collect();
-    stage.enqueue(events).await?;
-    let mut relay = stage.relay("relay")?;
-    let waits = Duration::from_secs(60);
-    stage.until("SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'", EACH, waits).await?;
-    stage.until("SELECT count(*) FROM outbox_blocked_keys", 4, waits).await?;
-    ensure!(stage.count("PUBLISHED").await? == EACH, "something reached a destination that is not there");
-    ensure!(stage.count("FAILED").await? == 0, "a row FAILED");
+    fixture.enqueue(events).await?;
+    let mut relay = fixture.relay("relay")?;
+    let timeout = Duration::from_secs(60);
+    fixture
+        .until(
+            "SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'",
+            EVENTS_PER_DESTINATION,
+            timeout,
+        )
+        .await?;
+    fixture.until("SELECT count(*) FROM outbox_blocked_keys", 4, timeout).await?;
     ensure!(
-        stage.number("SELECT count(*) FROM outbox_tasks WHERE retry_count > 0").await? == 0,
+        fixture.count("PUBLISHED").await? == EVENTS_PER_DESTINATION,
+        "something reached a destination that is not there"
+    );
+    ensure!(fixture.count("FAILED").await? == 0, "a row FAILED");
+    ensure!(
+        fixture.number("SELECT count(*) FROM outbox_tasks WHERE retry_count > 0").await? == 0,
         "a row was charged"
     );
-    let alarm = relay.says(&bad, waits).await?;
-    ensure!(alarm.contains("WARN"), "{alarm}");
+    let warning = relay.says(&bad, timeout).await?;
+    ensure!(warning.contains("WARN"), "{warning}");
 
     broker.create(&bad).await?;
-    stage.until("SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'", 2 * EACH, waits).await?;
+    fixture
+        .until(
+            "SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'",
+            2 * EVENTS_PER_DESTINATION,
+            timeout,
+        )
+        .await?;
     for (destination, keys) in [(&good, "good"), (&bad, "bad")] {
         let received = broker.consume(destination).await?;
-        ensure!(received.len() == EACH as usize, "{destination} has {} messages", received.len());
+        ensure!(
+            received.len() == EVENTS_PER_DESTINATION as usize,
+            "{destination} has {} messages",
+            received.len()
+        );
         for key in (0..4).map(|n| format!("{keys}{n}")) {
             let of_key =
                 received.iter().filter(|message| message.headers.get("outbox-aggregate-id") == Some(&key));
             let seqs = of_key
                 .map(|message| Ok(message.headers["outbox-seq"].parse()?))
                 .collect::<Result<Vec<i64>>>()?;
-            ensure!(seqs.is_sorted() && seqs.len() == EACH as usize / 4, "{key}: {seqs:?}");
+            ensure!(seqs.is_sorted() && seqs.len() == EVENTS_PER_DESTINATION as usize / 4, "{key}: {seqs:?}");
         }
     }
     relay.terminate();

@@ -111,10 +111,10 @@ fn received(line: &str) -> Result<Received> {
     Ok(Received { position: line.position, key: line.key, headers, body })
 }
 
-/// The configuration of one queue to one sink called `broker`; `more` are further lines of the queue.
-pub(crate) fn play(broker: &dyn Broker, destination: &str, more: &str) -> String {
+/// The configuration of one queue to one sink called `broker`; `extra` are further lines of the queue.
+pub(crate) fn relay_config(broker: &dyn Broker, destination: &str, extra: &str) -> String {
     format!(
-        "[queues.default]\nsink = \"broker\"\ndestination = \"{destination}\"\n{more}\n\
+        "[queues.default]\nsink = \"broker\"\ndestination = \"{destination}\"\n{extra}\n\
          [sinks.broker]\n{}\n[sweeper]\ninterval = \"500ms\"\n",
         broker.sink()
     )

@@ -12,10 +12,10 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use uuid::Uuid;
 
-use super::{Broker, Received, consume, fidelity, missing, outage, play, tls};
-use crate::fixture::{Engine, Stage};
+use super::{Broker, Received, consume, fidelity, missing, outage, relay_config, tls};
+use crate::fixture::{Engine, Fixture};
 
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const PUBLISHED: &str = "SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'";
 
 /// A user's key pair, as `nk -gen user` makes them.
@@ -75,7 +75,7 @@ async fn a_missing_stream_is_waited_for_on_postgres() -> Result<()> {
 
 /// The test's own client and the consumer come without TLS, to the same port.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn tls_with_an_authority_of_ones_own_and_a_client_certificate() -> Result<()> {
+async fn tls_with_a_private_ca_and_a_client_certificate() -> Result<()> {
     let files = TempDir::new()?;
     if !make_certificates(files.path())? {
         outbox_tests::skip("openssl is not installed");
@@ -106,22 +106,22 @@ async fn each_login_is_used_and_a_refused_one_is_named() -> Result<()> {
     fs::write(&seed, format!("{SEED}\n"))?;
     let url = |login: &str| format!("url = \"nats://{login}127.0.0.1:{}\"", server.nats.port());
     let by_nkey = format!("{}\ncredentials_file = \"{}\"", url(""), seed.display());
-    let play = |login: &str| {
+    let relay_config = |login: &str| {
         format!(
             "[queues.default]\nsink = \"broker\"\ndestination = \"orders\"\n[sinks.broker]\ntype = \"nats\"\n{login}\n"
         )
     };
     for login in [url("me:p%40ss@"), by_nkey.clone()] {
-        let mut stage = Stage::set(Engine::Sqlite, play(&login)).await?;
-        stage.insert("a", 1).await?;
-        stage.outbox(&["run", "--once"])?;
-        ensure!(stage.number(PUBLISHED).await? == 1, "{login}");
+        let mut fixture = Fixture::new(Engine::Sqlite, relay_config(&login)).await?;
+        fixture.insert("a", 1).await?;
+        fixture.outbox(&["run", "--once"])?;
+        ensure!(fixture.number(PUBLISHED).await? == 1, "{login}");
     }
-    let stage = Stage::set(Engine::Sqlite, play(&url("me:hunter2@"))).await?;
-    let said = stage.outbox(&["check"]).err().context("the check finds nothing wrong")?.to_string();
+    let fixture = Fixture::new(Engine::Sqlite, relay_config(&url("me:hunter2@"))).await?;
+    let output = fixture.outbox(&["check"]).err().context("the check finds nothing wrong")?.to_string();
     ensure!(
-        said.contains("the login was refused: check the one in `url`") && !said.contains("hunter2"),
-        "{said}"
+        output.contains("the login was refused: check the one in `url`") && !output.contains("hunter2"),
+        "{output}"
     );
     Ok(())
 }
@@ -133,11 +133,11 @@ fn event(key: &str, n: i64) -> NewEvent {
 /// A line break in a header, an order to the server in one, a subject that is none, a message larger than the server
 /// or the stream takes: each alone FAILED, and everything else delivered.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_poisoned_is_alone_in_it() -> Result<()> {
+async fn only_invalid_events_become_dead_letters() -> Result<()> {
     let server = Server::start("max_payload: 65536")?;
     server.create("orders").await?;
     server.nats.create_stream("small", json!({"max_msg_size": 1000}))?;
-    let mut stage = Stage::set(Engine::Sqlite, play(&server, "orders", "")).await?;
+    let mut fixture = Fixture::new(Engine::Sqlite, relay_config(&server, "orders", "")).await?;
     let bytes = |length| NewEvent::new("Order", "bytes").bytes(vec![7; length]);
     let poison = [
         (event("c", 0).header("Nats-Rollup", "all"), "header `Nats-Rollup`"),
@@ -153,29 +153,31 @@ async fn what_is_poisoned_is_alone_in_it() -> Result<()> {
         causes.push((id, cause));
         events.insert(10 * n + 5, poisoned.id(id));
     }
-    stage.enqueue(events).await?;
+    fixture.enqueue(events).await?;
     // The library refuses such a header; plain SQL does not.
     for (key, header, cause) in [("a", "a\\r\\nb", "header `tenant`"), ("b", "a\\nb", "line break")] {
         let id = Uuid::now_v7();
         causes.push((id, cause));
-        stage
+        fixture
             .execute(&format!(
                 "INSERT INTO outbox_tasks (id, aggregate_type, aggregate_id, payload, headers)
                  VALUES ('{id}', 'Order', '{key}', '{{}}', '{{\"tenant\": \"{header}\"}}')"
             ))
             .await?;
     }
-    let relay = stage.relay("relay")?;
-    stage
-        .until("SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL", 0, SOON)
+    let relay = fixture.relay("relay")?;
+    fixture
+        .until("SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL", 0, TIMEOUT)
         .await
         .with_context(|| relay.log())?;
-    ensure!(stage.count("PUBLISHED").await? == 100 && stage.count("FAILED").await? == causes.len() as i64);
+    ensure!(
+        fixture.count("PUBLISHED").await? == 100 && fixture.count("FAILED").await? == causes.len() as i64
+    );
     for (id, cause) in causes {
         let row = format!(
             "SELECT count(*) FROM outbox_tasks WHERE id = '{id}' AND status = 'FAILED' AND last_error LIKE '%{cause}%'"
         );
-        ensure!(stage.number(&row).await? == 1, "{cause}: {}", relay.log());
+        ensure!(fixture.number(&row).await? == 1, "{cause}: {}", relay.log());
     }
     ensure!(server.consume("orders").await?.len() == 100);
     Ok(())
@@ -195,7 +197,7 @@ async fn a_closed_subject_and_a_full_stream_are_waited_for() -> Result<()> {
     }
     server.nats.create_stream("full", json!({"max_msgs": 1, "discard": "new"}))?;
     let retry = "retry = { initial = \"200ms\", factor = 2.0, max = \"1s\", jitter = 0.2 }\npublish_timeout = \"10s\"";
-    let mut stage = Stage::set(Engine::Sqlite, play(&server, "orders", retry)).await?;
+    let mut fixture = Fixture::new(Engine::Sqlite, relay_config(&server, "orders", retry)).await?;
     let events = (0..30).flat_map(|n| {
         let key = format!("{}", n % 3);
         [
@@ -204,18 +206,18 @@ async fn a_closed_subject_and_a_full_stream_are_waited_for() -> Result<()> {
             event("full", n).destination("full"),
         ]
     });
-    stage.enqueue(events.collect()).await?;
-    let relay = stage.relay("relay")?;
-    stage.until(PUBLISHED, 31, SOON).await.with_context(|| relay.log())?;
-    stage.until("SELECT count(*) FROM outbox_blocked_keys", 2, SOON).await?;
+    fixture.enqueue(events.collect()).await?;
+    let relay = fixture.relay("relay")?;
+    fixture.until(PUBLISHED, 31, TIMEOUT).await.with_context(|| relay.log())?;
+    fixture.until("SELECT count(*) FROM outbox_blocked_keys", 2, TIMEOUT).await?;
     for cause in ["may not publish to subject `closed`", "maximum messages exceeded"] {
         let held = format!(
             "SELECT count(*) FROM outbox_tasks WHERE status = 'PENDING' AND last_error LIKE '%{cause}%'"
         );
-        stage.until(&held, 1, SOON).await.with_context(|| relay.log())?;
+        fixture.until(&held, 1, TIMEOUT).await.with_context(|| relay.log())?;
     }
-    let touched = "SELECT count(*) FROM outbox_tasks WHERE status = 'FAILED' OR retry_count > 0";
-    ensure!(stage.number(touched).await? == 0, "{}", relay.log());
+    let failed_or_retried = "SELECT count(*) FROM outbox_tasks WHERE status = 'FAILED' OR retry_count > 0";
+    ensure!(fixture.number(failed_or_retried).await? == 0, "{}", relay.log());
     Ok(())
 }
 
@@ -228,37 +230,37 @@ async fn a_stream_that_acknowledges_nothing_is_named() -> Result<()> {
     // Repetitions are soon forgotten.
     server.nats.create_stream("mute", json!({"no_ack": true, "duplicate_window": 100_000_000}))?;
     let retry = "retry = { initial = \"200ms\", factor = 1.0, max = \"200ms\", jitter = 0.0 }";
-    let mut stage = Stage::set(Engine::Sqlite, play(&server, "orders", retry)).await?;
-    stage.enqueue(vec![event("mute", 0).destination("mute")]).await?;
-    let relay = stage.relay("relay")?;
+    let mut fixture = Fixture::new(Engine::Sqlite, relay_config(&server, "orders", retry)).await?;
+    fixture.enqueue(vec![event("mute", 0).destination("mute")]).await?;
+    let relay = fixture.relay("relay")?;
     let named = "SELECT count(*) FROM outbox_tasks WHERE status = 'PENDING' AND last_error LIKE '%no_ack%'";
-    stage.until(named, 1, SOON).await.with_context(|| relay.log())?;
+    fixture.until(named, 1, TIMEOUT).await.with_context(|| relay.log())?;
     // Each of these makes room for another try of the one that waits.
     for n in 1..=10 {
-        stage.enqueue(vec![event("good", n)]).await?;
-        stage.until(PUBLISHED, n, SOON).await.with_context(|| relay.log())?;
+        fixture.enqueue(vec![event("good", n)]).await?;
+        fixture.until(PUBLISHED, n, TIMEOUT).await.with_context(|| relay.log())?;
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     let stored = server.nats.stream_info("mute")?["state"]["messages"].clone();
     ensure!(stored == json!(1), "it was stored {stored} times");
-    let said = stage.outbox(&["check"]).unwrap_or_else(|error| format!("{error:#}"));
-    ensure!(said.contains("no_ack"), "{said}");
-    ensure!(stage.number("SELECT count(*) FROM outbox_tasks WHERE retry_count > 0").await? == 0);
+    let output = fixture.outbox(&["check"]).unwrap_or_else(|error| format!("{error:#}"));
+    ensure!(output.contains("no_ack"), "{output}");
+    ensure!(fixture.number("SELECT count(*) FROM outbox_tasks WHERE retry_count > 0").await? == 0);
 
     server.nats.edit_stream("mute", json!({"no_ack": false}))?;
-    stage.until(PUBLISHED, 11, SOON).await.with_context(|| relay.log())
+    fixture.until(PUBLISHED, 11, TIMEOUT).await.with_context(|| relay.log())
 }
 
 /// `subjects` whose wildcard is no whole name takes nothing but itself.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_stream_that_takes_something_else_says_so() -> Result<()> {
+async fn a_created_stream_with_mismatched_subjects_is_reported() -> Result<()> {
     let mut server = Server::start("")?;
     server.options = "create = true\nstream = \"ORDERS\"\nsubjects = \"orders-*\"";
-    let mut stage = Stage::set(Engine::Sqlite, play(&server, "orders-created", "")).await?;
-    stage.enqueue(vec![event("a", 0)]).await?;
-    let relay = stage.relay("relay")?;
-    let told = relay.says("whole names between dots", SOON).await?;
-    ensure!(told.contains("orders-created") && told.contains("ORDERS"), "{told}");
+    let mut fixture = Fixture::new(Engine::Sqlite, relay_config(&server, "orders-created", "")).await?;
+    fixture.enqueue(vec![event("a", 0)]).await?;
+    let relay = fixture.relay("relay")?;
+    let line = relay.says("whole names between dots", TIMEOUT).await?;
+    ensure!(line.contains("orders-created") && line.contains("ORDERS"), "{line}");
     Ok(())
 }
 
@@ -267,11 +269,11 @@ async fn a_new_stream_that_takes_something_else_says_so() -> Result<()> {
 async fn a_stream_is_made_when_asked_for() -> Result<()> {
     let mut server = Server::start("")?;
     server.options = "create = true\nstream = \"ORDERS\"\nsubjects = \"orders.>, returns\"\nmax_age = \"1h\"";
-    let mut stage = Stage::set(Engine::Sqlite, play(&server, "orders.created", "")).await?;
+    let mut fixture = Fixture::new(Engine::Sqlite, relay_config(&server, "orders.created", "")).await?;
     // Many at once find it missing; all of them find it made.
-    stage.enqueue((0..300).map(|n| event(&format!("k{n}"), n)).collect()).await?;
-    stage.outbox(&["run", "--once"])?;
-    ensure!(stage.count("PUBLISHED").await? == 300, "{} are PUBLISHED", stage.count("PUBLISHED").await?);
+    fixture.enqueue((0..300).map(|n| event(&format!("k{n}"), n)).collect()).await?;
+    fixture.outbox(&["run", "--once"])?;
+    ensure!(fixture.count("PUBLISHED").await? == 300, "{} are PUBLISHED", fixture.count("PUBLISHED").await?);
     ensure!(server.consume("ORDERS").await?.len() == 300);
     let info = server.nats.stream_info("ORDERS")?;
     ensure!(info["config"]["subjects"] == json!(["orders.>", "returns"]), "{info}");
@@ -286,36 +288,36 @@ async fn nothing_is_sent_after_the_deadline() -> Result<()> {
     let server = Server::start("")?;
     server.create("orders").await?;
     let queue = "lease = \"6s\"\npublish_timeout = \"2s\"\nbatch = 2000";
-    let mut stage = Stage::set(Engine::Sqlite, play(&server, "orders", queue)).await?;
-    let relay = stage.relay("relay")?;
-    stage.insert("first", 1).await?;
-    stage.until(PUBLISHED, 1, SOON).await.with_context(|| relay.log())?;
+    let mut fixture = Fixture::new(Engine::Sqlite, relay_config(&server, "orders", queue)).await?;
+    let relay = fixture.relay("relay")?;
+    fixture.insert("first", 1).await?;
+    fixture.until(PUBLISHED, 1, TIMEOUT).await.with_context(|| relay.log())?;
 
     server.nats.pause()?;
     // More than the sockets hold: most of it is still in the relay at the deadline.
     let body = "x".repeat(20_000);
     let events = (0..600).map(|n| event(&format!("k{n}"), n).json_text(format!("{{\"pad\": \"{body}\"}}")));
-    stage.enqueue(events.collect()).await?;
-    relay.says("sink unavailable", SOON).await?;
-    stage.execute("UPDATE outbox_queues SET paused = 1").await?;
-    stage.until("SELECT count(*) FROM outbox_claims", 0, SOON).await?;
+    fixture.enqueue(events.collect()).await?;
+    relay.says("sink unavailable", TIMEOUT).await?;
+    fixture.execute("UPDATE outbox_queues SET paused = 1").await?;
+    fixture.until("SELECT count(*) FROM outbox_claims", 0, TIMEOUT).await?;
     server.nats.resume()?;
     // What was in the sockets may arrive; what the relay still had may not. The stream has settled when a message that
     // is sent after it is there.
-    let stored = settled(&server.nats).await?;
+    let stored = stable_message_count(&server.nats).await?;
     ensure!(stored < 600, "all {stored} were sent after the deadline");
-    stage.execute("UPDATE outbox_queues SET paused = 0").await?;
-    stage.until(PUBLISHED, 601, SOON).await.with_context(|| relay.log())?;
-    let charged =
+    fixture.execute("UPDATE outbox_queues SET paused = 0").await?;
+    fixture.until(PUBLISHED, 601, TIMEOUT).await.with_context(|| relay.log())?;
+    let retried =
         "SELECT count(*) FROM outbox_tasks WHERE retry_count > 0 OR lost_count > 0 OR status = 'FAILED'";
-    ensure!(stage.number(charged).await? == 0, "a row was charged");
+    ensure!(fixture.number(retried).await? == 0, "a row was charged");
     // The stream tells repetitions by their ids.
     ensure!(server.consume("orders").await?.len() == 601);
     Ok(())
 }
 
 /// How many messages the stream has once that number no longer grows.
-async fn settled(nats: &Nats) -> Result<u64> {
+async fn stable_message_count(nats: &Nats) -> Result<u64> {
     let count = || nats.stream_info("orders").map(|info| info["state"]["messages"].as_u64().unwrap_or(0));
     let (mut last, mut same) = (count()?, 0);
     while same < 10 {
@@ -332,13 +334,13 @@ async fn check_says_what_it_found() -> Result<()> {
     let server = Server::start("authorization { user: relay, password: hunter2 }")?;
     let check = |sink: String| async move {
         let queue = "[queues.default]\nsink = \"broker\"\ndestination = \"orders\"";
-        let stage = Stage::set(Engine::Sqlite, format!("{queue}\n[sinks.broker]\n{sink}\n")).await?;
-        anyhow::Ok(stage.outbox(&["check"]).unwrap_or_else(|error| format!("{error:#}")))
+        let fixture = Fixture::new(Engine::Sqlite, format!("{queue}\n[sinks.broker]\n{sink}\n")).await?;
+        anyhow::Ok(fixture.outbox(&["check"]).unwrap_or_else(|error| format!("{error:#}")))
     };
-    let said = check(server.sink()).await?;
-    ensure!(said.contains("WRONG") && said.contains("authorization violation"), "{said}");
-    let said = check(server.sink() + "username = \"relay\"\npassword = \"hunter2\"").await?;
-    ensure!(said.contains("JetStream with 0 streams") && !said.contains("hunter2"), "{said}");
-    ensure!(said.contains("WRONG") && said.contains("no stream takes subject `orders`"), "{said}");
+    let output = check(server.sink()).await?;
+    ensure!(output.contains("WRONG") && output.contains("authorization violation"), "{output}");
+    let output = check(server.sink() + "username = \"relay\"\npassword = \"hunter2\"").await?;
+    ensure!(output.contains("JetStream with 0 streams") && !output.contains("hunter2"), "{output}");
+    ensure!(output.contains("WRONG") && output.contains("no stream takes subject `orders`"), "{output}");
     Ok(())
 }

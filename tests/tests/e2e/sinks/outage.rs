@@ -7,15 +7,15 @@ use anyhow::{Context, Result, ensure};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use super::{Broker, play};
+use super::{Broker, relay_config};
 use crate::checker;
-use crate::fixture::{Engine, Stage};
+use crate::fixture::{Engine, Fixture};
 use crate::writers::{Load, write_postgres, write_sqlite};
 
 /// How long a broker that became ready is let alone before it is killed.
-const READY: Duration = Duration::from_secs(5);
+const UPTIME: Duration = Duration::from_secs(5);
 /// How long it stays away.
-const AWAY: Duration = Duration::from_millis(500);
+const DOWNTIME: Duration = Duration::from_millis(500);
 
 /// Five kills over at least a minute with `--long`, two otherwise.
 fn plan() -> (u32, Duration) {
@@ -30,22 +30,22 @@ fn plan() -> (u32, Duration) {
 pub(crate) async fn run(broker: &dyn Broker, engine: Engine) -> Result<()> {
     let destination = format!("outage-{}", Uuid::now_v7().simple());
     broker.create(&destination).await?;
-    let more = "lease = \"20s\"\npublish_timeout = \"6s\"";
-    let mut stage = Stage::set(engine, play(broker, &destination, more)).await?;
-    let mut relay = stage.relay("relay")?;
+    let extra = "lease = \"20s\"\npublish_timeout = \"6s\"";
+    let mut fixture = Fixture::new(engine, relay_config(broker, &destination, extra)).await?;
+    let mut relay = fixture.relay("relay")?;
     let load = Load {
         prefix: "k",
         keys: 200,
         writers: if engine == Engine::Postgres { 8 } else { 2 },
         rollbacks: 0.05,
         late: 0.0,
-        late_at_most: Duration::from_millis(1),
+        max_commit_delay: Duration::from_millis(1),
         pause: Duration::from_millis(30),
         seed: 11,
     };
     let stop = CancellationToken::new();
     let writers = {
-        let (url, stop) = (stage.url.clone(), stop.clone());
+        let (url, stop) = (fixture.url.clone(), stop.clone());
         tokio::spawn(async move {
             match engine {
                 Engine::Postgres => write_postgres(&url, load, stop).await,
@@ -56,16 +56,16 @@ pub(crate) async fn run(broker: &dyn Broker, engine: Engine) -> Result<()> {
     let (kills, at_least) = plan();
     let began = tokio::time::Instant::now();
     for _ in 0..kills {
-        tokio::time::sleep(READY).await;
+        tokio::time::sleep(UPTIME).await;
         broker.kill().await?;
-        tokio::time::sleep(AWAY).await;
+        tokio::time::sleep(DOWNTIME).await;
         broker.start_again().await?;
     }
     tokio::time::sleep_until(began + at_least).await;
     stop.cancel();
     let attempts = writers.await?;
     let unsettled = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";
-    let drained = stage.until(unsettled, 0, Duration::from_secs(90)).await;
+    let drained = fixture.until(unsettled, 0, Duration::from_secs(90)).await;
     ensure!(relay.try_status()?.is_none(), "the relay ended: {}", relay.log());
     drained?;
 
@@ -82,37 +82,37 @@ pub(crate) async fn run(broker: &dyn Broker, engine: Engine) -> Result<()> {
     report.assert_clean();
     ensure!(report.committed > 500, "too few events to show anything");
     ensure!(
-        stage.number("SELECT count(*) FROM outbox_tasks WHERE retry_count > 0").await? == 0,
+        fixture.number("SELECT count(*) FROM outbox_tasks WHERE retry_count > 0").await? == 0,
         "a row was charged"
     );
     ensure!(
-        stage.number("SELECT count(*) FROM outbox_tasks WHERE lost_count > 0").await? == 0,
+        fixture.number("SELECT count(*) FROM outbox_tasks WHERE lost_count > 0").await? == 0,
         "a claim was lost"
     );
-    ensure!(stage.count("FAILED").await? == 0, "a row FAILED");
+    ensure!(fixture.count("FAILED").await? == 0, "a row FAILED");
     relay.terminate();
     ensure!(relay.wait(Duration::from_secs(20))?.success(), "SIGTERM: {}", relay.log());
     Ok(())
 }
 
 /// One queue has events, the others on the same sink are idle: after an outage they must not keep the probe from it.
-pub(crate) async fn beside_idle_queues(broker: &dyn Broker, engine: Engine, idle: usize) -> Result<()> {
+pub(crate) async fn with_idle_queues(broker: &dyn Broker, engine: Engine, idle: usize) -> Result<()> {
     let destination = format!("idle-{}", Uuid::now_v7().simple());
     broker.create(&destination).await?;
     let queues: String = (0..idle)
         .map(|n| format!("[queues.idle{n}]\nsink = \"broker\"\ndestination = \"{destination}\"\n"))
         .collect();
-    let mut stage = Stage::set(engine, play(broker, &destination, &queues)).await?;
-    let relay = stage.relay("relay")?;
+    let mut fixture = Fixture::new(engine, relay_config(broker, &destination, &queues)).await?;
+    let relay = fixture.relay("relay")?;
     let published = "SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'";
-    stage.insert("before", 1).await?;
-    stage.until(published, 1, Duration::from_secs(60)).await?;
+    fixture.insert("before", 1).await?;
+    fixture.until(published, 1, Duration::from_secs(60)).await?;
     broker.kill().await?;
-    stage.insert("during", 5).await?;
+    fixture.insert("during", 5).await?;
     relay.says("sink unavailable", Duration::from_secs(60)).await?;
     // Long enough for each queue to have had its turn at probing.
     tokio::time::sleep(Duration::from_secs(3)).await;
     broker.start_again().await?;
-    let delivered = stage.until(published, 6, Duration::from_secs(30)).await;
+    let delivered = fixture.until(published, 6, Duration::from_secs(30)).await;
     delivered.with_context(|| format!("beside {idle} idle queues: {}", relay.log()))
 }

@@ -14,10 +14,10 @@ use outbox_tests::brokers::rabbitmq::{MAX_MESSAGE_BYTES, RabbitMq, Vhost, shared
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::{Broker, Received, consume, fidelity, missing, outage, play, tls};
-use crate::fixture::{Engine, Stage};
+use super::{Broker, Received, consume, fidelity, missing, outage, relay_config, tls};
+use crate::fixture::{Engine, Fixture};
 
-const WAITS: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A virtual host, and what destinations are on it.
 struct Node<'a> {
@@ -26,12 +26,12 @@ struct Node<'a> {
     /// Destinations are exchanges, each with a queue of the same name; otherwise they are queues.
     exchanges: bool,
     /// Further lines of the sink.
-    more: &'static str,
+    extra: &'static str,
 }
 
 impl<'a> Node<'a> {
     fn new(node: &'a RabbitMq) -> Self {
-        Self { node, vhost: node.vhost(), exchanges: false, more: "" }
+        Self { node, vhost: node.vhost(), exchanges: false, extra: "" }
     }
 
     async fn run(&self, arguments: &[&str]) -> Result<Vec<Received>> {
@@ -59,7 +59,7 @@ fn with_options(options: serde_json::Value) -> Result<Arc<dyn Sink>> {
 #[async_trait]
 impl Broker for Node<'_> {
     fn sink(&self) -> String {
-        format!("type = \"rabbitmq\"\nurl = \"{}\"\n{}", self.vhost.url(), self.more)
+        format!("type = \"rabbitmq\"\nurl = \"{}\"\n{}", self.vhost.url(), self.extra)
     }
 
     fn destination(&self, name: &str) -> String {
@@ -101,14 +101,14 @@ async fn what_is_committed_arrives_as_it_was() -> Result<()> {
 async fn what_is_committed_arrives_as_it_was_from_sqlite() -> Result<()> {
     let node = Node { exchanges: true, ..Node::new(shared()) };
     // The exchange exists under another name than its routing key: receipts must tell both.
-    fidelity::run(&Addressed(node), Engine::Sqlite, fidelity::Limits::default()).await
+    fidelity::run(&ViaExchange(node), Engine::Sqlite, fidelity::Limits::default()).await
 }
 
 /// The same with addresses of exchanges in place of names.
-struct Addressed<'a>(Node<'a>);
+struct ViaExchange<'a>(Node<'a>);
 
 #[async_trait]
-impl Broker for Addressed<'_> {
+impl Broker for ViaExchange<'_> {
     fn sink(&self) -> String {
         // A bare destination is a routing key on this exchange.
         format!("{}\nexchange = \"orders\"", self.0.sink())
@@ -138,12 +138,12 @@ async fn nothing_is_lost_while_the_broker_is_killed() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_missing_exchange_holds_its_keys_alone() -> Result<()> {
+async fn a_missing_exchange_blocks_only_its_own_keys() -> Result<()> {
     missing::run(&Node { exchanges: true, ..Node::new(shared()) }, Engine::Postgres).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn tls_with_an_authority_of_ones_own_and_a_client_certificate() -> Result<()> {
+async fn tls_with_a_private_ca_and_a_client_certificate() -> Result<()> {
     let node = Node::new(shared());
     let Some((url, files)) = node.node.tls(&node.vhost) else {
         outbox_tests::skip("openssl is not installed");
@@ -154,21 +154,21 @@ async fn tls_with_an_authority_of_ones_own_and_a_client_certificate() -> Result<
 
     let file = |name: &str| files.join(name).display().to_string();
     let (ca, cert, key) = (file("ca.crt"), file("client.crt"), file("client.key"));
-    let stranger = format!(
+    let wrong_password = format!(
         "[queues.default]\nsink = \"broker\"\ndestination = \"orders\"\n[sinks.broker]\n{sink}\npassword = \"x\"\n\
          ca_file = \"{ca}\"\ncert_file = \"{cert}\"\nkey_file = \"{key}\"\n"
     );
-    let check = Stage::set(Engine::Sqlite, stranger).await?.outbox(&["check"]);
-    let said = check.err().context("the check finds nothing wrong")?.to_string();
-    ensure!(said.contains("end `url` with ?auth_mechanism=external"), "{said}");
+    let check = Fixture::new(Engine::Sqlite, wrong_password).await?.outbox(&["check"]);
+    let output = check.err().context("the check finds nothing wrong")?.to_string();
+    ensure!(output.contains("end `url` with ?auth_mechanism=external"), "{output}");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn poison_is_failed_alone() -> Result<()> {
+async fn only_invalid_events_become_dead_letters() -> Result<()> {
     let node = Node::new(shared());
     node.create("good").await?;
-    let mut stage = Stage::set(Engine::Postgres, play(&node, "good", "")).await?;
+    let mut fixture = Fixture::new(Engine::Postgres, relay_config(&node, "good", "")).await?;
     let poisons = [
         NewEvent::new("Order", "oversize").bytes(vec![b'x'; MAX_MESSAGE_BYTES + 1]),
         NewEvent::new("Order", "long-key").json_text("{}").destination("k".repeat(256)),
@@ -180,45 +180,45 @@ async fn poison_is_failed_alone() -> Result<()> {
     let mut events: Vec<NewEvent> = (0..40).map(|n| good(&format!("innocent{}", n % 10))).collect();
     events.extend(poisons);
     events.extend(keys.iter().map(|key| good(key)));
-    stage.enqueue(events).await?;
-    let mut relay = stage.relay("relay")?;
-    stage.until("SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL", 0, WAITS).await?;
-    for (key, words) in [
+    fixture.enqueue(events).await?;
+    let mut relay = fixture.relay("relay")?;
+    fixture.until("SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL", 0, TIMEOUT).await?;
+    for (key, fragment) in [
         ("oversize", "message size"),
         ("long-key", "routing key has 256 bytes"),
         ("carbon-copy", "CC"),
         ("no-address", "%2F"),
     ] {
         let failed = format!(
-            "SELECT count(*) FROM outbox_tasks WHERE status = 'FAILED' AND aggregate_id = '{key}' AND strpos(last_error, '{words}') > 0"
+            "SELECT count(*) FROM outbox_tasks WHERE status = 'FAILED' AND aggregate_id = '{key}' AND strpos(last_error, '{fragment}') > 0"
         );
-        let found = stage.number(&failed).await?;
-        ensure!(found == 1, "{key} is not FAILED with {words}: {}", relay.log());
+        let found = fixture.number(&failed).await?;
+        ensure!(found == 1, "{key} is not FAILED with {fragment}: {}", relay.log());
     }
-    ensure!(stage.count("FAILED").await? == 4, "more than the poison FAILED");
-    ensure!(stage.count("PUBLISHED").await? == 44, "an innocent event is missing");
+    ensure!(fixture.count("FAILED").await? == 4, "more than the poison FAILED");
+    ensure!(fixture.count("PUBLISHED").await? == 44, "an innocent event is missing");
     ensure!(node.consume("good").await?.len() == 44, "not each innocent event came once");
     relay.terminate();
-    ensure!(relay.wait(WAITS)?.success(), "SIGTERM: {}", relay.log());
+    ensure!(relay.wait(TIMEOUT)?.success(), "SIGTERM: {}", relay.log());
     Ok(())
 }
 
 /// Nothing of the batch is routed: the destination is to blame, and everything waits for it, uncharged.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn unroutable_alone_waits_for_its_queue() -> Result<()> {
+async fn unroutable_events_wait_for_their_queue() -> Result<()> {
     let node = Node::new(shared());
-    let mut stage = Stage::set(Engine::Postgres, play(&node, "late", RETRY)).await?;
-    stage.insert("a", 5).await?;
-    let mut relay = stage.relay("relay")?;
-    stage.until("SELECT count(*) FROM outbox_blocked_keys", 1, WAITS).await?;
-    ensure!(stage.number("SELECT count(*) FROM outbox_tasks WHERE retry_count > 0").await? == 0, "charged");
-    let alarm = relay.says("/queues/late is unroutable", WAITS).await?;
-    ensure!(!alarm.contains("\\\"n\\\""), "a payload is in the log: {alarm}");
+    let mut fixture = Fixture::new(Engine::Postgres, relay_config(&node, "late", RETRY)).await?;
+    fixture.insert("a", 5).await?;
+    let mut relay = fixture.relay("relay")?;
+    fixture.until("SELECT count(*) FROM outbox_blocked_keys", 1, TIMEOUT).await?;
+    ensure!(fixture.number("SELECT count(*) FROM outbox_tasks WHERE retry_count > 0").await? == 0, "charged");
+    let warning = relay.says("/queues/late is unroutable", TIMEOUT).await?;
+    ensure!(!warning.contains("\\\"n\\\""), "a payload is in the log: {warning}");
     node.create("late").await?;
-    stage.until("SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'", 5, WAITS).await?;
+    fixture.until("SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'", 5, TIMEOUT).await?;
     in_order(&node.consume("late").await?, 5)?;
     relay.terminate();
-    ensure!(relay.wait(WAITS)?.success(), "SIGTERM: {}", relay.log());
+    ensure!(relay.wait(TIMEOUT)?.success(), "SIGTERM: {}", relay.log());
     Ok(())
 }
 
@@ -238,22 +238,22 @@ fn in_order(received: &[Received], count: usize) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_not_there_is_made_when_asked() -> Result<()> {
-    let node = Node { more: "create = true\nqueue_type = \"classic\"", ..Node::new(shared()) };
-    let mut stage = Stage::set(Engine::Postgres, play(&node, "made", RETRY)).await?;
+async fn create_declares_missing_queues_and_exchanges() -> Result<()> {
+    let node = Node { extra: "create = true\nqueue_type = \"classic\"", ..Node::new(shared()) };
+    let mut fixture = Fixture::new(Engine::Postgres, relay_config(&node, "made", RETRY)).await?;
     let event = |n: i32| NewEvent::new("Order", format!("k{n}")).json_text("{}");
-    stage.enqueue((0..10).map(event).collect()).await?;
-    stage.outbox(&["run", "--once"])?;
+    fixture.enqueue((0..10).map(event).collect()).await?;
+    fixture.outbox(&["run", "--once"])?;
     in_order(&node.consume("made").await?, 10)?;
     // An exchange that is made has no queue yet: its messages wait until one is bound.
-    stage.enqueue(vec![event(1).destination("/exchanges/made-too/k")]).await?;
-    let mut relay = stage.relay("relay")?;
-    stage.until("SELECT count(*) FROM outbox_blocked_keys", 1, WAITS).await?;
+    fixture.enqueue(vec![event(1).destination("/exchanges/made-too/k")]).await?;
+    let mut relay = fixture.relay("relay")?;
+    fixture.until("SELECT count(*) FROM outbox_blocked_keys", 1, TIMEOUT).await?;
     node.run(&["exchange", "made-too", "bound", "k"]).await?;
-    stage.until("SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'", 11, WAITS).await?;
+    fixture.until("SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'", 11, TIMEOUT).await?;
     in_order(&node.consume("bound").await?, 1)?;
     relay.terminate();
-    ensure!(relay.wait(WAITS)?.success(), "SIGTERM: {}", relay.log());
+    ensure!(relay.wait(TIMEOUT)?.success(), "SIGTERM: {}", relay.log());
     Ok(())
 }
 
@@ -262,22 +262,22 @@ async fn what_is_not_there_is_made_when_asked() -> Result<()> {
 async fn a_full_queue_is_waited_for_and_the_order_is_kept() -> Result<()> {
     let node = Node::new(shared());
     node.run(&["queue", "small", r#"{"x-max-length": 10, "x-overflow": "reject-publish"}"#]).await?;
-    let mut stage = Stage::set(Engine::Postgres, play(&node, "small", RETRY)).await?;
+    let mut fixture = Fixture::new(Engine::Postgres, relay_config(&node, "small", RETRY)).await?;
     let events =
         (0..60).map(|n| NewEvent::new("Order", format!("k{}", n % 6)).json_text("{}").max_retries(0));
-    stage.enqueue(events.collect()).await?;
-    let mut relay = stage.relay("relay")?;
+    fixture.enqueue(events.collect()).await?;
+    let mut relay = fixture.relay("relay")?;
     let nacked = "SELECT count(*) FROM (SELECT FROM outbox_tasks WHERE strpos(last_error, 'nack') > 0 LIMIT 1) AS found";
-    stage.until(nacked, 1, WAITS).await.with_context(|| relay.log())?;
-    let (mut received, end) = (Vec::new(), Instant::now() + WAITS);
+    fixture.until(nacked, 1, TIMEOUT).await.with_context(|| relay.log())?;
+    let (mut received, end) = (Vec::new(), Instant::now() + TIMEOUT);
     while received.len() < 60 {
         ensure!(Instant::now() < end, "{} of 60 came: {}", received.len(), relay.log());
         received.extend(node.consume("small").await?);
     }
     in_order(&received, 60)?;
-    stage.until("SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'", 60, WAITS).await?;
+    fixture.until("SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'", 60, TIMEOUT).await?;
     relay.terminate();
-    ensure!(relay.wait(WAITS)?.success(), "SIGTERM: {}", relay.log());
+    ensure!(relay.wait(TIMEOUT)?.success(), "SIGTERM: {}", relay.log());
     Ok(())
 }
 
@@ -317,7 +317,7 @@ async fn a_returned_message_is_never_taken_for_another() -> Result<()> {
         let lost = |n: usize| n == (round * 37) % 100 || round.is_multiple_of(10) && n.is_multiple_of(3);
         let batch: Vec<Message<'_>> =
             (0..100).map(|n| message(&events[n], if lost(n) { "nowhere" } else { "good" })).collect();
-        let answers = sink.publish(&batch, Instant::now() + WAITS).await;
+        let answers = sink.publish(&batch, Instant::now() + TIMEOUT).await;
         for (n, (event, answer)) in events.iter().zip(&answers).enumerate() {
             let right = match answer {
                 Answer::Acked { receipt } => !lost(n) && receipt.as_deref() == Some("/queues/good"),
@@ -342,7 +342,7 @@ async fn a_returned_message_is_never_taken_for_another() -> Result<()> {
 
 /// Not wanting a message may be about it only where the same exchange routes others.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_nobody_wants_is_charged_only_beside_others() -> Result<()> {
+async fn an_unroutable_message_counts_an_attempt_only_if_others_are_routed() -> Result<()> {
     let node = Node::new(shared());
     node.run(&["exchange", "orders", "orders", "order.wanted"]).await?;
     let sink = node.direct()?;
@@ -352,7 +352,7 @@ async fn what_nobody_wants_is_charged_only_beside_others() -> Result<()> {
         message(&events[1], "/exchanges/orders/order.wanted"),
     ];
     for (count, expected) in [(2, Cause::Unclear), (1, Cause::Destination)] {
-        let answers = sink.publish(&batch[..count], Instant::now() + WAITS).await;
+        let answers = sink.publish(&batch[..count], Instant::now() + TIMEOUT).await;
         let right = matches!(&answers[0], Answer::Refused(refusal) if refusal.cause == expected && refusal.error.contains("bind"));
         ensure!(right && answers[1..].iter().all(Answer::is_acked), "{answers:?}");
     }
@@ -363,7 +363,7 @@ async fn what_nobody_wants_is_charged_only_beside_others() -> Result<()> {
 /// A quorum queue without a majority answers nothing; here it is a queue whose process is stopped. It takes neither the
 /// room of the others nor what they were told.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_queue_that_does_not_answer_is_silent_alone() -> Result<()> {
+async fn an_unresponsive_queue_does_not_affect_other_queues() -> Result<()> {
     let server = RabbitMq::start()?;
     let node = Node::new(&server);
     node.create("good").await?;
@@ -391,7 +391,7 @@ async fn a_queue_that_does_not_answer_is_silent_alone() -> Result<()> {
 
 /// What came back before is not at fault, although the same batch has messages that went through.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_queue_may_be_made_while_a_batch_is_on_its_way() -> Result<()> {
+async fn a_queue_can_be_created_while_a_batch_is_in_flight() -> Result<()> {
     let node = Node::new(shared());
     // One after the other, so that the queue appears between two of them.
     let options = serde_json::json!({ "type": "rabbitmq", "url": node.vhost.url(), "max_in_flight": 1 });
@@ -399,7 +399,7 @@ async fn a_queue_may_be_made_while_a_batch_is_on_its_way() -> Result<()> {
     let events = events(200, 10);
     let batch: Vec<Message<'_>> = events.iter().map(|event| message(event, "late")).collect();
     let publish_until_all_arrive = async {
-        let end = Instant::now() + WAITS;
+        let end = Instant::now() + TIMEOUT;
         loop {
             let answers = sink.publish(&batch, end).await;
             let at_fault = |answer: &&Answer| matches!(answer, Answer::Refused(refusal) if refusal.cause == Cause::Message);
@@ -421,25 +421,25 @@ async fn a_queue_whose_node_is_away_is_waited_for() -> Result<()> {
     let first = RabbitMq::start()?;
     let second = first.start_second()?;
     // One virtual host, seen by both nodes.
-    let (node, beside) = (Node::new(&first), Node::new(&second));
+    let (node, peer) = (Node::new(&first), Node::new(&second));
     node.run(&["queue", "here", "{}"]).await?;
-    beside.run(&["queue", "away", "{}"]).await?;
-    beside.kill().await?;
-    let mut stage = Stage::set(Engine::Postgres, play(&node, "here", RETRY)).await?;
+    peer.run(&["queue", "away", "{}"]).await?;
+    peer.kill().await?;
+    let mut fixture = Fixture::new(Engine::Postgres, relay_config(&node, "here", RETRY)).await?;
     let event = |n: i32| NewEvent::new("Order", format!("k{}", n % 10)).json_text("{}").max_retries(0);
-    stage
+    fixture
         .enqueue((0..100).map(|n| event(n).destination(if n % 2 == 0 { "here" } else { "away" })).collect())
         .await?;
-    let mut relay = stage.relay("relay")?;
+    let mut relay = fixture.relay("relay")?;
     let published = "SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'";
-    stage.until(published, 50, WAITS).await.with_context(|| relay.log())?;
-    relay.says("/queues/away is unroutable", WAITS).await?;
-    beside.start_again().await?;
-    stage.until(published, 100, WAITS).await.with_context(|| relay.log())?;
+    fixture.until(published, 50, TIMEOUT).await.with_context(|| relay.log())?;
+    relay.says("/queues/away is unroutable", TIMEOUT).await?;
+    peer.start_again().await?;
+    fixture.until(published, 100, TIMEOUT).await.with_context(|| relay.log())?;
     in_order(&node.consume("here").await?, 50)?;
     in_order(&node.consume("away").await?, 50)?;
     relay.terminate();
-    ensure!(relay.wait(WAITS)?.success(), "SIGTERM: {}", relay.log());
+    ensure!(relay.wait(TIMEOUT)?.success(), "SIGTERM: {}", relay.log());
     Ok(())
 }
 
@@ -459,7 +459,7 @@ async fn an_error_for_one_message_takes_no_other_with_it() -> Result<()> {
         event.payload = Payload::Binary(vec![b'x'; LIMIT + 1 + n].into());
     }
     let batch: Vec<Message<'_>> = events.iter().map(|event| message(event, "good")).collect();
-    for (n, answer) in sink.publish(&batch, Instant::now() + WAITS).await.iter().enumerate() {
+    for (n, answer) in sink.publish(&batch, Instant::now() + TIMEOUT).await.iter().enumerate() {
         let right = match answer {
             Answer::Acked { .. } => !too_large(n),
             Answer::Refused(refusal) => too_large(n) && refusal.cause == Cause::Message,
@@ -474,7 +474,7 @@ async fn an_error_for_one_message_takes_no_other_with_it() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_may_not_write_there_is_held_and_who_may_not_log_in_is_down() -> Result<()> {
+async fn denied_writes_are_destination_errors_and_failed_logins_are_outages() -> Result<()> {
     let node = Node::new(shared());
     for exchange in ["open", "shut"] {
         node.create(&format!("/exchanges/{exchange}/order.changed")).await?;
@@ -483,7 +483,7 @@ async fn who_may_not_write_there_is_held_and_who_may_not_log_in_is_down() -> Res
     let events = events(4, 10);
     let to = |n: usize| ["/exchanges/open/order.changed", "/exchanges/shut/order.changed"][n % 2];
     let batch: Vec<Message<'_>> = (0..4).map(|n| message(&events[n], to(n))).collect();
-    let answers = sink.publish(&batch, Instant::now() + WAITS).await;
+    let answers = sink.publish(&batch, Instant::now() + TIMEOUT).await;
     for (n, answer) in answers.iter().enumerate() {
         let right = match answer {
             Answer::Acked { .. } => n % 2 == 0,
@@ -497,7 +497,7 @@ async fn who_may_not_write_there_is_held_and_who_may_not_log_in_is_down() -> Res
         ensure!(right, "{n}: {answer:?}");
     }
     let good = node.vhost.url();
-    for (url, words) in [
+    for (url, fragment) in [
         (good.replace("guest:guest", "guest:hunter2"), "ACCESS_REFUSED"),
         (format!("amqp://guest:guest@127.0.0.1:{}/no-such", node.node.port()), "no-such"),
     ] {
@@ -507,10 +507,10 @@ async fn who_may_not_write_there_is_held_and_who_may_not_log_in_is_down() -> Res
             |answer: &Answer| matches!(answer, Answer::Refused(refusal) if refusal.cause == Cause::Sink);
         ensure!(answers.len() == 4 && answers.iter().all(down), "{answers:?}");
         ensure!(began.elapsed() < Duration::from_secs(20), "connecting has its own, shorter, time");
-        let error = sink.check(Instant::now() + WAITS).await.err().context("the check sees it too")?;
-        ensure!(error.contains(words) && !error.contains("hunter2"), "{error}");
+        let error = sink.check(Instant::now() + TIMEOUT).await.err().context("the check sees it too")?;
+        ensure!(error.contains(fragment) && !error.contains("hunter2"), "{error}");
     }
-    let found = node.direct()?.check(Instant::now() + WAITS).await.map_err(anyhow::Error::msg)?;
+    let found = node.direct()?.check(Instant::now() + TIMEOUT).await.map_err(anyhow::Error::msg)?;
     ensure!(found.contains("version 3.") || found.contains("version 4."), "{found}");
     Ok(())
 }
@@ -522,7 +522,7 @@ async fn check_says_what_is_not_durable() -> Result<()> {
     node.create("kept").await?;
     node.create("/exchanges/kept/order.changed").await?;
     node.run(&["transient", "lost"]).await?;
-    for (more, destination, words, durable) in [
+    for (extra, destination, fragment, durable) in [
         ("", "kept", "queue `kept` is there", true),
         ("", "lost", "queue `lost` is there, but not durable", false),
         ("exchange = \"kept\"", "order.changed", "answers; exchange `kept` is there", true),
@@ -530,12 +530,12 @@ async fn check_says_what_is_not_durable() -> Result<()> {
         ("", "missing", "queue `missing` does not exist", true),
         ("", "/exchanges/missing/k", "exchange `missing` does not exist", true),
     ] {
-        node.more = more;
-        let stage = Stage::set(Engine::Sqlite, play(&node, destination, "")).await?;
+        node.extra = extra;
+        let fixture = Fixture::new(Engine::Sqlite, relay_config(&node, destination, "")).await?;
         for _ in 0..2 {
-            let said = stage.outbox(&["check"]).unwrap_or_else(|error| format!("{error:#}"));
-            ensure!(said.contains(words), "nothing of {words} in {said}");
-            ensure!(said.contains("not durable") != durable, "{said}");
+            let output = fixture.outbox(&["check"]).unwrap_or_else(|error| format!("{error:#}"));
+            ensure!(output.contains(fragment), "nothing of {fragment} in {output}");
+            ensure!(output.contains("not durable") != durable, "{output}");
         }
     }
     Ok(())
@@ -550,7 +550,7 @@ async fn nothing_is_left_queued_while_the_server_blocks() -> Result<()> {
     node.create("good").await?;
     let sink = node.direct()?;
     let first = events(1, 10);
-    let answers = sink.publish(&[message(&first[0], "good")], Instant::now() + WAITS).await;
+    let answers = sink.publish(&[message(&first[0], "good")], Instant::now() + TIMEOUT).await;
     ensure!(answers[0].is_acked(), "{answers:?}");
     server.control(&["set_vm_memory_high_watermark", "0.0000001"])?;
     let events = events(SENT, MAX_MESSAGE_BYTES - 1000);
@@ -560,10 +560,10 @@ async fn nothing_is_left_queued_while_the_server_blocks() -> Result<()> {
         |answer: &Answer| matches!(answer, Answer::Refused(refusal) if refusal.cause == Cause::Sink);
     ensure!(answers.iter().all(|answer| blocked(answer) || *answer == Answer::Unsent), "{answers:?}");
     // The same where the relay gives up itself.
-    let given_up = sink.publish(&batch, Instant::now() + WAITS);
-    ensure!(tokio::time::timeout(Duration::from_secs(2), given_up).await.is_err(), "answered while blocked");
+    let cancelled = sink.publish(&batch, Instant::now() + TIMEOUT);
+    ensure!(tokio::time::timeout(Duration::from_secs(2), cancelled).await.is_err(), "answered while blocked");
     server.control(&["set_vm_memory_high_watermark", "0.4"])?;
-    let answers = sink.publish(&[message(&first[0], "good")], Instant::now() + WAITS).await;
+    let answers = sink.publish(&[message(&first[0], "good")], Instant::now() + TIMEOUT).await;
     ensure!(answers[0].is_acked(), "it takes messages again: {answers:?}");
     // The server has what had reached it: its own buffers hold a few of these messages.
     let received = node.consume("good").await?.len();

@@ -13,10 +13,10 @@ use outbox_tests::certificates::make_certificates;
 use tempfile::TempDir;
 use uuid::Uuid;
 
-use super::{Broker, Received, consume, fidelity, missing, outage, play, tls};
-use crate::fixture::{Engine, Stage};
+use super::{Broker, Received, consume, fidelity, missing, outage, relay_config, tls};
+use crate::fixture::{Engine, Fixture};
 
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 struct Server {
     redis: Redis,
@@ -70,7 +70,7 @@ async fn a_missing_stream_is_waited_for_on_sqlite() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn tls_with_an_authority_of_ones_own_and_a_client_certificate() -> Result<()> {
+async fn tls_with_a_private_ca_and_a_client_certificate() -> Result<()> {
     let files = TempDir::new()?;
     if !make_certificates(files.path())? {
         outbox_tests::skip("openssl is not installed");
@@ -101,60 +101,60 @@ async fn a_rotated_password_needs_no_restart() -> Result<()> {
     let file = directory.path().join("password");
     fs::write(&file, "first")?;
     server.options = format!("username = \"relay\"\npassword_file = \"{}\"", file.display());
-    let mut stage = Stage::set(Engine::Sqlite, play(&server, "orders", "")).await?;
+    let mut fixture = Fixture::new(Engine::Sqlite, relay_config(&server, "orders", "")).await?;
     let published = "SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'";
-    let relay = stage.relay("relay")?;
-    stage.insert("a", 1).await?;
-    stage.until(published, 1, SOON).await.with_context(|| relay.log())?;
+    let relay = fixture.relay("relay")?;
+    fixture.insert("a", 1).await?;
+    fixture.until(published, 1, TIMEOUT).await.with_context(|| relay.log())?;
 
     server.redis.command("ACL SETUSER relay resetpass >second")?;
     server.redis.command("CLIENT KILL USER relay")?;
-    stage.insert("a", 1).await?;
-    let refused = stage.outbox(&["check"]).err().context("the check finds nothing wrong")?.to_string();
+    fixture.insert("a", 1).await?;
+    let refused = fixture.outbox(&["check"]).err().context("the check finds nothing wrong")?.to_string();
     ensure!(refused.contains("the login was refused"), "{refused}");
     fs::write(&file, "second\n")?;
-    stage.until(published, 2, SOON).await.with_context(|| relay.log())?;
-    let said = relay.log();
-    ensure!(!said.contains("first") && !said.contains("second"), "a password is shown: {said}");
+    fixture.until(published, 2, TIMEOUT).await.with_context(|| relay.log())?;
+    let output = relay.log();
+    ensure!(!output.contains("first") && !output.contains("second"), "a password is shown: {output}");
     Ok(())
 }
 
 /// A payload longer than the server takes, a header that stands in the payload's way: each alone FAILED. A key that
 /// is no stream: its events wait.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_poisoned_is_alone_in_it() -> Result<()> {
+async fn only_invalid_events_become_dead_letters() -> Result<()> {
     let server = Server::start(&["--proto-max-bulk-len", "1mb"])?;
     server.create("orders").await?;
     server.redis.command("SET taken by-a-string")?;
     let retry = "retry = { initial = \"100ms\", factor = 2.0, max = \"1s\", jitter = 0.2 }";
-    let mut stage = Stage::set(Engine::Sqlite, play(&server, "orders", retry)).await?;
+    let mut fixture = Fixture::new(Engine::Sqlite, relay_config(&server, "orders", retry)).await?;
     let (large, named, taken) = (Uuid::now_v7(), Uuid::now_v7(), Uuid::now_v7());
     let mut events: Vec<NewEvent> = (0..100).map(|n| event(&format!("good{}", n % 7), n)).collect();
     events.insert(50, NewEvent::new("Order", "large").id(large).bytes(vec![7; (1 << 20) + 1]));
     events.insert(30, event("named", 0).id(named).header("payload", "mine"));
     events.insert(10, event("taken", 0).id(taken).destination("taken"));
-    stage.enqueue(events).await?;
-    let relay = stage.relay("relay")?;
+    fixture.enqueue(events).await?;
+    let relay = fixture.relay("relay")?;
     let published = "SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'";
-    stage.until(published, 100, SOON).await.with_context(|| relay.log())?;
-    stage.until("SELECT count(*) FROM outbox_tasks WHERE status = 'FAILED'", 2, SOON).await?;
-    stage.until("SELECT count(*) FROM outbox_blocked_keys", 1, SOON).await?;
-    for (id, status, charged, cause) in [
+    fixture.until(published, 100, TIMEOUT).await.with_context(|| relay.log())?;
+    fixture.until("SELECT count(*) FROM outbox_tasks WHERE status = 'FAILED'", 2, TIMEOUT).await?;
+    fixture.until("SELECT count(*) FROM outbox_blocked_keys", 1, TIMEOUT).await?;
+    for (id, status, retried, cause) in [
         (large, "FAILED", 1, "proto-max-bulk-len"),
         (named, "FAILED", 1, "header `payload`"),
         (taken, "PENDING", 0, "`taken` is no stream: WRONGTYPE"),
     ] {
         let row = format!(
             "SELECT count(*) FROM outbox_tasks WHERE id = '{id}' AND status = '{status}' AND
-             retry_count = {charged} AND last_error LIKE '%{cause}%'"
+             retry_count = {retried} AND last_error LIKE '%{cause}%'"
         );
-        stage.until(&row, 1, SOON).await.with_context(|| format!("{cause}: {}", relay.log()))?;
+        fixture.until(&row, 1, TIMEOUT).await.with_context(|| format!("{cause}: {}", relay.log()))?;
     }
     ensure!(server.consume("orders").await?.len() == 100);
 
     server.redis.command("DEL taken")?;
     server.create("taken").await?;
-    stage.until(published, 101, SOON).await
+    fixture.until(published, 101, TIMEOUT).await
 }
 
 fn event(key: &str, n: i64) -> NewEvent {
@@ -167,15 +167,15 @@ fn event(key: &str, n: i64) -> NewEvent {
 async fn a_full_server_is_an_outage() -> Result<()> {
     let server = Server::start(&["--maxmemory", "6mb", "--maxmemory-policy", "noeviction"])?;
     server.create("orders").await?;
-    let mut stage = Stage::set(Engine::Sqlite, play(&server, "orders", "")).await?;
+    let mut fixture = Fixture::new(Engine::Sqlite, relay_config(&server, "orders", "")).await?;
     let text = |n: i64| format!("{{\"n\": {n}, \"pad\": \"{}\"}}", "x".repeat(5000));
-    stage.enqueue((0..3000).map(|n| event("hot", n).json_text(text(n))).collect()).await?;
-    let relay = stage.relay("relay")?;
-    relay.says("OOM", SOON).await?;
-    ensure!(stage.count("FAILED").await? == 0, "a row FAILED");
+    fixture.enqueue((0..3000).map(|n| event("hot", n).json_text(text(n))).collect()).await?;
+    let relay = fixture.relay("relay")?;
+    relay.says("OOM", TIMEOUT).await?;
+    ensure!(fixture.count("FAILED").await? == 0, "a row FAILED");
     server.redis.command("CONFIG SET maxmemory 0")?;
-    stage.until("SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'", 3000, SOON).await?;
-    ensure!(stage.number("SELECT count(*) FROM outbox_tasks WHERE retry_count > 0").await? == 0);
+    fixture.until("SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'", 3000, TIMEOUT).await?;
+    ensure!(fixture.number("SELECT count(*) FROM outbox_tasks WHERE retry_count > 0").await? == 0);
     let seqs = server
         .consume("orders")
         .await?
@@ -200,19 +200,19 @@ async fn one_server_down_leaves_the_other_alone() -> Result<()> {
             server.sink()
         )
     };
-    let play = [queue("down", &down), queue("up", &up)].concat();
-    let mut stage = Stage::set(Engine::Sqlite, play).await?;
+    let config = [queue("down", &down), queue("up", &up)].concat();
+    let mut fixture = Fixture::new(Engine::Sqlite, config).await?;
     let port = free_port()?;
-    let relay = stage.relay_listening("relay", &format!("127.0.0.1:{port}"))?;
+    let relay = fixture.relay_listening("relay", &format!("127.0.0.1:{port}"))?;
     for round in 0..20 {
         let of = |queue| (0..50).map(move |n| event(&format!("k{}", n % 10), round * 50 + n).queue(queue));
-        stage.enqueue(of("down").chain(of("up")).collect()).await?;
+        fixture.enqueue(of("down").chain(of("up")).collect()).await?;
     }
     let delivered =
         |queue| format!("SELECT count(*) FROM outbox_tasks WHERE queue = '{queue}' AND status = 'PUBLISHED'");
-    stage.until(&delivered("up"), 1000, SOON).await.with_context(|| relay.log())?;
-    ensure!(stage.number(&delivered("down")).await? == 0, "delivered to a dead server");
-    let end = tokio::time::Instant::now() + SOON;
+    fixture.until(&delivered("up"), 1000, TIMEOUT).await.with_context(|| relay.log())?;
+    ensure!(fixture.number(&delivered("down")).await? == 0, "delivered to a dead server");
+    let end = tokio::time::Instant::now() + TIMEOUT;
     loop {
         let ready = http_get(port, "/readyz").await?;
         if ready.starts_with("HTTP/1.1 503") && ready.contains("down") {
@@ -222,8 +222,8 @@ async fn one_server_down_leaves_the_other_alone() -> Result<()> {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     down.start_again().await?;
-    stage.until(&delivered("down"), 1000, SOON).await.with_context(|| relay.log())?;
-    ensure!(stage.number("SELECT count(*) FROM outbox_tasks WHERE retry_count > 0").await? == 0);
+    fixture.until(&delivered("down"), 1000, TIMEOUT).await.with_context(|| relay.log())?;
+    ensure!(fixture.number("SELECT count(*) FROM outbox_tasks WHERE retry_count > 0").await? == 0);
     Ok(())
 }
 
@@ -251,21 +251,21 @@ async fn a_failover_is_followed() -> Result<()> {
     }
     symlink(socket("old"), socket("master"))?;
     let by_port = format!("redis://127.0.0.1:{}", old.redis.port());
-    let play = play(&old, "orders", "").replace(&by_port, &format!("unix://{}", socket("master")));
-    let mut stage = Stage::set(Engine::Sqlite, play).await?;
-    let relay = stage.relay("relay")?;
-    stage.insert("a", 5).await?;
+    let config = relay_config(&old, "orders", "").replace(&by_port, &format!("unix://{}", socket("master")));
+    let mut fixture = Fixture::new(Engine::Sqlite, config).await?;
+    let relay = fixture.relay("relay")?;
+    fixture.insert("a", 5).await?;
     let published = "SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'";
-    stage.until(published, 5, SOON).await.with_context(|| relay.log())?;
+    fixture.until(published, 5, TIMEOUT).await.with_context(|| relay.log())?;
 
     old.redis.command(&format!("REPLICAOF 127.0.0.1 {}", new.redis.port()))?;
     symlink(socket("new"), socket("next"))?;
     std::fs::rename(socket("next"), socket("master"))?;
-    stage.insert("a", 5).await?;
-    stage.until(published, 10, SOON).await.with_context(|| relay.log())?;
+    fixture.insert("a", 5).await?;
+    fixture.until(published, 10, TIMEOUT).await.with_context(|| relay.log())?;
     ensure!(relay.log().contains("READONLY"), "the old master was not asked: {}", relay.log());
     ensure!(new.consume("orders").await?.len() == 5, "not what came after the failover");
-    ensure!(stage.number("SELECT count(*) FROM outbox_tasks WHERE retry_count > 0").await? == 0);
+    ensure!(fixture.number("SELECT count(*) FROM outbox_tasks WHERE retry_count > 0").await? == 0);
     Ok(())
 }
 
@@ -274,25 +274,25 @@ async fn a_failover_is_followed() -> Result<()> {
 async fn check_says_what_it_found() -> Result<()> {
     let server = Server::start(&["--appendfsync", "everysec", "--requirepass", "hunter2"])?;
     let check = |sink: String| async move {
-        let stage = Stage::set(
+        let fixture = Fixture::new(
             Engine::Sqlite,
             format!(
                 "[queues.default]\nsink = \"broker\"\ndestination = \"orders\"\n[sinks.broker]\n{sink}\n"
             ),
         )
         .await?;
-        let said = stage.outbox(&["check"]);
-        anyhow::Ok(said.unwrap_or_else(|error| format!("{error:#}")))
+        let output = fixture.outbox(&["check"]);
+        anyhow::Ok(output.unwrap_or_else(|error| format!("{error:#}")))
     };
-    let said = check(server.sink()).await?;
-    ensure!(said.contains("WRONG") && said.contains("NOAUTH"), "{said}");
-    let said = check(server.sink() + "password = \"wrong\"").await?;
-    ensure!(said.contains("WRONG") && said.contains("login was refused"), "{said}");
-    let said = check(server.sink() + "password = \"hunter2\"").await?;
-    ensure!(said.contains("Redis ") && said.contains("appendfsync everysec"), "{said}");
-    ensure!(said.contains("WRONG") && said.contains("stream `orders` does not exist"), "{said}");
-    let said = check(server.sink() + "password = \"hunter2\"\nwait_replicas = 1").await?;
-    ensure!(said.contains("has 0 replicas") && !said.contains("hunter2"), "{said}");
+    let output = check(server.sink()).await?;
+    ensure!(output.contains("WRONG") && output.contains("NOAUTH"), "{output}");
+    let output = check(server.sink() + "password = \"wrong\"").await?;
+    ensure!(output.contains("WRONG") && output.contains("login was refused"), "{output}");
+    let output = check(server.sink() + "password = \"hunter2\"").await?;
+    ensure!(output.contains("Redis ") && output.contains("appendfsync everysec"), "{output}");
+    ensure!(output.contains("WRONG") && output.contains("stream `orders` does not exist"), "{output}");
+    let output = check(server.sink() + "password = \"hunter2\"\nwait_replicas = 1").await?;
+    ensure!(output.contains("has 0 replicas") && !output.contains("hunter2"), "{output}");
     Ok(())
 }
 
@@ -304,15 +304,15 @@ async fn a_replica_is_waited_for() -> Result<()> {
         options: "wait_replicas = 1\nwait_timeout = \"300ms\"".to_owned(),
     };
     master.create("orders").await?;
-    let mut stage = Stage::set(Engine::Sqlite, play(&master, "orders", "")).await?;
-    let relay = stage.relay("relay")?;
-    stage.insert("a", 5).await?;
-    relay.says("0 of 1 replicas confirmed", SOON).await?;
-    ensure!(stage.count("PUBLISHED").await? == 0, "PUBLISHED without a replica");
+    let mut fixture = Fixture::new(Engine::Sqlite, relay_config(&master, "orders", "")).await?;
+    let relay = fixture.relay("relay")?;
+    fixture.insert("a", 5).await?;
+    relay.says("0 of 1 replicas confirmed", TIMEOUT).await?;
+    ensure!(fixture.count("PUBLISHED").await? == 0, "PUBLISHED without a replica");
     let replica = Redis::start(&["--replicaof", "127.0.0.1", &master.redis.port().to_string()])?;
-    stage.until("SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'", 5, SOON).await?;
+    fixture.until("SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'", 5, TIMEOUT).await?;
     let length: i64 = replica.command("XLEN orders")?.trim_start_matches(':').parse()?;
     ensure!(length >= 5, "the replica has {length}");
-    ensure!(stage.number("SELECT count(*) FROM outbox_tasks WHERE retry_count > 0").await? == 0);
+    ensure!(fixture.number("SELECT count(*) FROM outbox_tasks WHERE retry_count > 0").await? == 0);
     Ok(())
 }
