@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use async_trait::async_trait;
 use outbox_schema::NewEvent;
-use outbox_sinks::{Answer, Cause, Message, Progress, Scope, SendResult, SinkConfig};
+use outbox_sinks::{Answer, Cause, Message, Progress, Scope, SendResult, SinkSpec};
 use outbox_store::{Event, Payload};
 use outbox_tests::brokers::kafka::Kafka;
 use time::OffsetDateTime;
@@ -202,8 +202,8 @@ async fn a_record_that_is_refused_takes_no_other_with_it() -> Result<()> {
     let topic = topic("refused");
     cluster.create(&topic).await?;
     let options = serde_json::json!({ "type": "kafka", "brokers": cluster.brokers });
-    let config: SinkConfig = serde_json::from_value(options)?;
-    let sink = outbox_sinks::build("broker", &config).map_err(anyhow::Error::msg)?;
+    let spec: SinkSpec = serde_json::from_value(options)?;
+    let sink = spec.build("broker").map_err(anyhow::Error::msg)?;
     let payload = || Payload::Binary(vec![b'x'; 10].into());
     let event = |n| Event { payload: payload(), ..Event::bare(n, format!("k{n}")) };
     let events: Vec<Event> = (0..COUNT).map(event).collect();
@@ -237,8 +237,8 @@ async fn unavailable_partitions_are_reported_separately() -> Result<()> {
     cluster.create(&topic).await?;
     cluster.kill().await?;
     let options = serde_json::json!({ "type": "kafka", "brokers": cluster.brokers });
-    let config: SinkConfig = serde_json::from_value(options)?;
-    let sink = outbox_sinks::build("broker", &config).map_err(anyhow::Error::msg)?;
+    let spec: SinkSpec = serde_json::from_value(options)?;
+    let sink = spec.build("broker").map_err(anyhow::Error::msg)?;
     let events: Vec<Event> = (0..100).map(|n| Event::bare(n, format!("k{n}"))).collect();
     let message = |event| Message {
         event,

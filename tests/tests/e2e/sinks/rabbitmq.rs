@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use async_trait::async_trait;
 use outbox_schema::NewEvent;
-use outbox_sinks::{Answer, Cause, Message, Progress, Seen, Sink, SinkConfig};
+use outbox_sinks::{Answer, Cause, Message, Progress, SendResult, Sink, SinkSpec};
 use outbox_store::{Event, Payload, RowRef};
 use outbox_tests::brokers::rabbitmq::{MAX_MESSAGE_BYTES, RabbitMq, Vhost, shared};
 use tokio::time::Instant;
@@ -52,8 +52,8 @@ fn direct(url: &str) -> Result<Arc<dyn Sink>> {
 }
 
 fn with_options(options: serde_json::Value) -> Result<Arc<dyn Sink>> {
-    let config: SinkConfig = serde_json::from_value(options)?;
-    outbox_sinks::build("broker", &config).map_err(anyhow::Error::msg)
+    let spec: SinkSpec = serde_json::from_value(options)?;
+    spec.build("broker").map_err(anyhow::Error::msg)
 }
 
 #[async_trait]
@@ -380,8 +380,9 @@ async fn an_unresponsive_queue_does_not_affect_other_queues() -> Result<()> {
     // As long as a busy disk may take for a hundred messages.
     let progress = Progress::new(Instant::now() + Duration::from_secs(30));
     let reports = sink.deliver(&batch, &progress).await;
-    let silent = reports[..100].iter().filter(|report| matches!(report.seen, Seen::Silent { .. })).count();
-    let unsent = reports[..100].iter().filter(|report| report.seen == Seen::Unsent).count();
+    let silent =
+        reports[..100].iter().filter(|report| matches!(report.seen, SendResult::Silent { .. })).count();
+    let unsent = reports[..100].iter().filter(|report| report.seen == SendResult::Unsent).count();
     ensure!((silent, unsent) == (2, 98), "{silent} silent, {unsent} unsent: {:?}", reports[0]);
     ensure!(reports[100..].iter().all(|report| report.seen.is_accepted()), "{:?}", reports[199]);
     ensure!(node.consume("good").await?.len() == 100, "not each came once");
