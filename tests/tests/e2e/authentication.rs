@@ -76,7 +76,7 @@ async fn an_authentication_failure_at_startup_is_fatal() -> Result<()> {
     for arguments in [&["run"][..], &["check"]] {
         let output = cli.fails(arguments, &["password authentication failed", "store.url"])?;
         ensure!(!output.contains("hunter2") && !output.contains("at line"), "{output}");
-        ensure!(output.matches("postgres://").count() == 1, "the url is said once: {output}");
+        ensure!(output.matches("postgres://").count() == 1, "the URL must appear exactly once: {output}");
     }
     Ok(())
 }
@@ -103,7 +103,9 @@ async fn role_settings_are_reported_or_overridden() -> Result<()> {
         );
         let known = "select string_agg(name, ' ') from pg_settings where name in ('idle_session_timeout', 'transaction_timeout')";
         let known: Option<String> = sqlx::query_scalar(known).fetch_one(&mut db).await?;
-        for setting in known.context("at least one from PostgreSQL 14 on")?.split(' ') {
+        for setting in
+            known.context("PostgreSQL 14 and later should have a session timeout setting")?.split(' ')
+        {
             settings.push_str(&format!("alter database {name} set {setting} = '300ms';"));
         }
         sql(&mut db, &settings).await?;

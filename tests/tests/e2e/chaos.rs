@@ -1,5 +1,5 @@
 //! Relays are killed while they hold claims; nothing is lost, invented or put out of order.
-#![allow(clippy::print_stderr)] // the seed and the figures of a run
+#![allow(clippy::print_stderr)] // Tests print their seed and statistics.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -111,7 +111,7 @@ impl ChaosRun {
         let report = checker::check(&attempts, &deliveries);
         let retried = fixture.number("SELECT count(*) FROM outbox_tasks WHERE retry_count > 0").await?;
         eprintln!(
-            "{:?}: {} committed of {} attempted, {} delivered, {} duplicates, {} retried, {killed_holding} kills of a relay with a claim in hand",
+            "{:?}: {} committed of {} attempted, {} delivered, {} duplicates, {} retried, {killed_holding} kills of a relay that held a claim",
             self.engine,
             report.committed,
             attempts.len(),
@@ -121,16 +121,20 @@ impl ChaosRun {
         );
         report.assert_clean();
         let ids: HashSet<Uuid> = deliveries.into_iter().collect();
-        ensure!(ids.len() == report.delivered, "the checker and the sink count the same");
-        ensure!(fixture.count("FAILED").await? == 0, "an innocent row FAILED");
-        ensure!(report.committed > 1000 && retried > 0, "the storm was too weak to show anything");
+        ensure!(ids.len() == report.delivered, "the checker and the sink disagree on the delivery count");
+        ensure!(fixture.count("FAILED").await? == 0, "a valid event became a dead letter");
+        ensure!(report.committed > 1000 && retried > 0, "inconclusive: too few events or no retries");
         ensure!(
             killed_holding >= self.kills,
-            "only {killed_holding} relays were killed with a claim in hand"
+            "only {killed_holding} relays were killed while holding a claim"
         );
         for relay in &mut relays {
             relay.terminate();
-            ensure!(relay.wait(Duration::from_secs(15))?.success(), "SIGTERM: {}", relay.log());
+            ensure!(
+                relay.wait(Duration::from_secs(15))?.success(),
+                "unclean exit on SIGTERM: {}",
+                relay.log()
+            );
         }
         Ok(())
     }
@@ -177,7 +181,7 @@ async fn holds_a_claim(fixture: &mut Fixture, relay: &str) -> Result<bool> {
 /// After a lease and a sweep no row is PROCESSING any more that is so now, whether its relay lives or was killed.
 async fn check_claims_recovered(fixture: &mut Fixture) -> Result<()> {
     let tokens = fixture.texts("SELECT CAST(token AS TEXT) FROM outbox_claims").await?;
-    ensure!(!tokens.is_empty(), "no claim is left by the relay that was killed last");
+    ensure!(!tokens.is_empty(), "the last killed relay left no claim behind");
     let rows = "SELECT count(*) FROM outbox_tasks WHERE status = 'PROCESSING' AND claim_token IN";
     fixture.until(&format!("{rows} ({})", tokens.join(", ")), 0, LEASE + SWEEP_INTERVAL + MARGIN).await
 }

@@ -103,7 +103,7 @@ fn the_checker_sees_loss_phantoms_duplicates_and_inversions() {
     ];
     let unknown_id = Uuid::now_v7();
     let report = check(&all, &[all[1].id, all[0].id, all[1].id, all[2].id, unknown_id]);
-    assert_eq!(report.lost, [all[3].id], "an unknown fate is no loss");
+    assert_eq!(report.lost, [all[3].id], "an unconfirmed commit must not count as lost");
     assert_eq!(report.unexpected, [all[2].id, unknown_id]);
     assert_eq!((report.duplicates, report.delivered, report.committed), (1, 2, 3));
     assert_eq!(report.inversions, [("a".to_owned(), all[0].id, all[1].id)]);

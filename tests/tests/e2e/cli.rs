@@ -53,7 +53,7 @@ impl Cli {
         ensure!(code == Some(1), "{arguments:?}: {code:?} {output}");
         ensure!(
             fragments.iter().all(|word| output.contains(word)),
-            "{arguments:?}: {fragments:?} in {output}"
+            "{arguments:?}: expected {fragments:?} in {output}"
         );
         Ok(output)
     }

@@ -70,7 +70,7 @@ fn systemd_accepts_the_unit_with_a_low_exposure_score() -> Result<()> {
     ensure!(verify.status.success() && !text(&verify).contains("outbox.service"), "{}", text(&verify));
     let exposure = run("systemd-analyze", &["security", "--offline=true", "--threshold=20", &path]);
     let exposure = exposure.context("systemd-analyze")?;
-    ensure!(exposure.status.success(), "more than 2.0 of 10: {}", text(&exposure));
+    ensure!(exposure.status.success(), "the exposure score is above 2.0: {}", text(&exposure));
     Ok(())
 }
 
@@ -93,11 +93,11 @@ fn the_relay_accepts_the_configuration_that_compose_mounts() -> Result<()> {
 #[test]
 fn the_image_is_built_with_the_toolchain_of_the_workspace() -> Result<()> {
     let toolchain = fs::read_to_string(deploy("../rust-toolchain.toml"))?;
-    let channel = toolchain.split('"').nth(1).context("a channel")?;
+    let channel = toolchain.split('"').nth(1).context("no channel in rust-toolchain.toml")?;
     let dockerfile = fs::read_to_string(deploy("docker/Dockerfile"))?;
     ensure!(
         dockerfile.contains(&format!("ARG RUST={channel}\n")),
-        "the image has another Rust than {channel}"
+        "the Dockerfile does not use Rust {channel}"
     );
     Ok(())
 }
@@ -114,11 +114,11 @@ async fn the_image_healthcheck_detects_a_running_relay() -> Result<()> {
         let mut check = Command::new(deploy("docker/healthcheck"));
         Ok(check.env("OUTBOX_HTTP__LISTEN", format!("[::]:{port}")).output()?.status.success())
     };
-    ensure!(!healthy()?, "healthy, though nothing runs");
+    ensure!(!healthy()?, "the health check passed with no relay running");
     let mut relay = fixture.relay_listening("relay", &format!("127.0.0.1:{port}"))?;
     wait_until("a healthy relay", TIMEOUT, || healthy().unwrap_or(false))?;
     relay.kill();
-    ensure!(!healthy()?, "healthy, though it was killed");
+    ensure!(!healthy()?, "the health check passed after the relay was killed");
     Ok(())
 }
 
@@ -148,18 +148,19 @@ async fn prometheus_accepts_rules_and_metrics() -> Result<()> {
         scrape(&address)
             .is_ok_and(|text| text.contains("outbox_relays 1") && text.contains("process_open_fds"))
     };
-    wait_until("the relay has seen itself", TIMEOUT, is_there).with_context(|| relay.log())?;
+    wait_until("the metrics include the relay's own heartbeat", TIMEOUT, is_there)
+        .with_context(|| relay.log())?;
     let scraped = scrape(&address)?;
-    let (_, metrics) = scraped.split_once("\r\n\r\n").context("a body")?;
+    let (_, metrics) = scraped.split_once("\r\n\r\n").context("the body is missing")?;
     let mut lint = Command::new("promtool").args(["check", "metrics"]).stdin(Stdio::piped()).spawn()?;
-    lint.stdin.take().context("its input")?.write_all(metrics.as_bytes())?;
+    lint.stdin.take().context("promtool has no stdin")?.write_all(metrics.as_bytes())?;
     ensure!(lint.wait()?.success(), "{metrics}");
 
     for file in ["prometheus/rules.yaml", "grafana/outbox.json"] {
         let text = fs::read_to_string(deploy(file))?;
         let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
         for name in words.filter(|word| word.starts_with("outbox_")) {
-            ensure!(metrics.contains(&format!("\n{name}")), "{file}: the relay has no {name}");
+            ensure!(metrics.contains(&format!("\n{name}")), "{file}: the relay does not export {name}");
         }
     }
     Ok(())

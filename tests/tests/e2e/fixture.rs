@@ -257,7 +257,7 @@ impl Fixture {
             }
             ensure!(
                 tokio::time::Instant::now() < end,
-                "{sql} is {found} and not {expected} after {timeout:?}"
+                "{sql} still returned {found} instead of {expected} after {timeout:?}"
             );
             tokio::time::sleep(Duration::from_millis(20)).await;
         }

@@ -13,7 +13,7 @@ const GUIDE: &str = include_str!("../../../docs/operations.md");
 /// The statements that the guide shows for a role `relay`.
 pub(crate) fn documented_grants(role: &str) -> Result<String> {
     let (_, grants) = GUIDE.split_once("```sql\nGRANT USAGE ON SCHEMA").context("no grants in the guide")?;
-    let (grants, _) = grants.split_once("```").context("no end")?;
+    let (grants, _) = grants.split_once("```").context("the SQL block in the guide is not closed")?;
     Ok(format!("GRANT USAGE ON SCHEMA{grants}").replace(" TO relay", &format!(" TO {role}")))
 }
 

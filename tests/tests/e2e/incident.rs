@@ -107,7 +107,8 @@ async fn dead_letters_are_resolved_with_the_cli_on_sqlite() -> Result<()> {
 async fn resolve_with_cli(engine: Engine) -> Result<()> {
     let mut incident = Incident::begin(engine, "").await?;
     let groups = json(&incident.fixture.outbox(&["failed", "groups", "--format", "json"])?)?;
-    let found: Vec<_> = groups.as_array().context("a list")?.iter().map(|group| &group["count"]).collect();
+    let found: Vec<_> =
+        groups.as_array().context("expected a JSON array")?.iter().map(|group| &group["count"]).collect();
     ensure!(found == [100, 100, 100], "{groups}");
     ensure!(incident.fixture.outbox_fails(&["check"])?.contains("300 FAILED events"));
 
@@ -163,7 +164,7 @@ impl Console {
             if headline == sentence {
                 return Ok(());
             }
-            ensure!(tokio::time::Instant::now() < end, "the page says {headline:?} and not {sentence:?}");
+            ensure!(tokio::time::Instant::now() < end, "the heading is {headline:?}, expected {sentence:?}");
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
@@ -197,9 +198,9 @@ impl Console {
             if group.attr("open").await?.is_none() {
                 summary.click().await?;
             }
-            return Ok(format!("#{}", group.attr("id").await?.context("a group has an id")?));
+            return Ok(format!("#{}", group.attr("id").await?.context("the group has no id")?));
         }
-        anyhow::bail!("no group of {event_type}")
+        anyhow::bail!("no failure group for {event_type}")
     }
 
     async fn evaluate(&self, script: &str) -> Result<Value> {
@@ -230,7 +231,7 @@ async fn resolve_in_console(incident: &mut Incident, console: &Console) -> Resul
     ensure!(console.driver.find_all(By::Css(".group")).await?.len() == 3);
     ensure!(
         console.evaluate("return document.querySelectorAll('.what b, .what i').length").await? == 0,
-        "users' text is text"
+        "event data was not HTML-escaped"
     );
 
     incident.fix_receiver();
@@ -274,7 +275,7 @@ async fn fits_a_phone(console: &Console) -> Result<()> {
     for page in ["/", "/failures", "/relays", "/events"] {
         console.visit(page).await?;
         let beyond = console.evaluate("return document.documentElement.scrollWidth - innerWidth").await?;
-        ensure!(beyond.as_i64().is_some_and(|beyond| beyond <= 0), "{page} is {beyond} too wide");
+        ensure!(beyond.as_i64().is_some_and(|beyond| beyond <= 0), "{page} is {beyond} px too wide");
     }
     Ok(())
 }

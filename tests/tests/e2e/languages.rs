@@ -218,7 +218,7 @@ impl Writer {
             self.null_literal.iter().map(|null_literal| format!("again {null_literal}")).collect();
         let printed = self.place_order(&url, &["kept 'ü'"])?;
         ensure!(printed[1..] == again, "{printed:?}");
-        let kept: Uuid = printed[0].strip_prefix("enqueued ").context("an id")?.parse()?;
+        let kept: Uuid = printed[0].strip_prefix("enqueued ").context("the event id is missing")?.parse()?;
         if self.null_literal.is_some() {
             ensure!(kept == idempotent_id("default", "order:kept 'ü':created"), "{printed:?}");
         }
@@ -228,11 +228,11 @@ impl Writer {
         let rows =
             "SELECT count(*) FROM outbox_tasks WHERE aggregate_type = 'Order' AND aggregate_id = 'kept ''ü'''
             AND event_type = 'OrderCreated' AND queue = 'default' AND status = 'PENDING'";
-        ensure!(fixture.number(rows).await? == 1, "the event is there");
-        ensure!(fixture.number("SELECT count(*) FROM outbox_tasks").await? == 1, "and no other");
+        ensure!(fixture.number(rows).await? == 1, "the committed event is missing");
+        ensure!(fixture.number("SELECT count(*) FROM outbox_tasks").await? == 1, "found unexpected rows");
         let orders = "SELECT count(*) FROM orders WHERE id = 'kept ''ü''' AND total_cents = 4200";
-        ensure!(fixture.number(orders).await? == 1, "the order is there");
-        ensure!(fixture.number("SELECT count(*) FROM orders").await? == 1, "and no other");
+        ensure!(fixture.number(orders).await? == 1, "the committed order is missing");
+        ensure!(fixture.number("SELECT count(*) FROM orders").await? == 1, "found unexpected rows");
 
         let relay = fixture.relay("relay")?;
         let published = "SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'";
@@ -240,7 +240,8 @@ impl Writer {
         let deliveries = sink.delivered();
         let ids: Vec<Uuid> = deliveries.iter().map(|delivery| delivery.id).collect();
         ensure!(ids == [kept], "delivered {ids:?}");
-        let body: serde_json::Value = serde_json::from_slice(&deliveries[0].body().context("a payload")?)?;
+        let body: serde_json::Value =
+            serde_json::from_slice(&deliveries[0].body().context("the payload is missing")?)?;
         ensure!(body == serde_json::json!({"total_cents": 4200}), "delivered {body}");
         Ok(())
     }

@@ -1,5 +1,5 @@
 //! What a relay keeps in memory is bounded by its batches, whatever waits in the table.
-#![allow(clippy::print_stderr)] // the figures of a run
+#![allow(clippy::print_stderr)] // Tests print their statistics.
 
 use std::fs;
 use std::time::Duration;
@@ -65,18 +65,18 @@ async fn drain(engine: Engine, destination: &str, sink: &str, backlog: Backlog) 
     let unsettled = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";
     fixture.until(unsettled, 0, DRAIN_TIMEOUT).await.with_context(|| relay.log())?;
     let rows = i64::try_from(backlog.rows)?;
-    ensure!(fixture.count("PUBLISHED").await? == rows, "every row is delivered");
+    ensure!(fixture.count("PUBLISHED").await? == rows, "some events were not delivered");
     let peak = peak_kib(&relay)?;
     eprintln!(
-        "{engine:?}, {} rows of {} bytes, {}: {} MiB at most",
+        "{engine:?}, {} rows of {} bytes, {}: peak memory {} MiB",
         backlog.rows,
         backlog.bytes,
         sink.lines().next().unwrap_or_default(),
         peak / 1024
     );
-    ensure!(peak < MAX_RESIDENT_KIB, "{peak} KiB resident at most");
+    ensure!(peak < MAX_RESIDENT_KIB, "peak resident memory is too high: {peak} KiB");
     relay.terminate();
-    ensure!(relay.wait(Duration::from_secs(20))?.success(), "SIGTERM: {}", relay.log());
+    ensure!(relay.wait(Duration::from_secs(20))?.success(), "unclean exit on SIGTERM: {}", relay.log());
     Ok(())
 }
 

@@ -40,9 +40,9 @@ fn delivered(sink: &Controller, key: &str) -> Vec<u64> {
     of_key
         .filter(|delivery| seen.insert(delivery.id))
         .map(|delivery| {
-            let body = delivery.body().expect("a body");
-            let value: serde_json::Value = serde_json::from_slice(&body).expect("JSON");
-            value["n"].as_u64().expect("n")
+            let body = delivery.body().expect("the body is missing");
+            let value: serde_json::Value = serde_json::from_slice(&body).expect("the body should be JSON");
+            value["n"].as_u64().expect("the payload should have a field `n`")
         })
         .collect()
 }
@@ -63,22 +63,23 @@ async fn blocked_key(engine: Engine) -> Result<()> {
     let failed = "SELECT count(*) FROM outbox_tasks WHERE status = 'FAILED'";
     fixture.until(failed, 2, TIMEOUT).await.with_context(|| relay.log())?;
     fixture.until("SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'", 3, TIMEOUT).await?;
-    ensure!(delivered(&sink, "good") == [0, 1, 2], "the other key goes on");
+    ensure!(delivered(&sink, "good") == [0, 1, 2], "the unaffected key must be delivered");
     ensure!(
         delivered(&sink, "retried").is_empty() && delivered(&sink, "discarded").is_empty(),
-        "followers wait"
+        "events behind a dead letter must wait"
     );
 
     let list = fixture.outbox(&["failed", "list", "--format", "json"])?;
     let rows: Vec<serde_json::Value> = serde_json::from_str(&list).with_context(|| list.clone())?;
     ensure!(rows.len() == 2 && rows.iter().all(|row| row["last_error"] == "too large"), "{list}");
     let id_of = |key: &str| {
-        let row = rows.iter().find(|row| row["aggregate_id"] == key).expect("listed");
-        row["id"].as_str().expect("an id").to_owned()
+        let row =
+            rows.iter().find(|row| row["aggregate_id"] == key).expect("the dead letter should be listed");
+        row["id"].as_str().expect("the event id is missing").to_owned()
     };
     ensure!(
         log_has(&relay.log(), "event moved to dead letters", &id_of("retried")),
-        "the final failure is logged: {}",
+        "the dead letter was not logged: {}",
         relay.log()
     );
 
@@ -88,13 +89,16 @@ async fn blocked_key(engine: Engine) -> Result<()> {
     fixture.until(UNSETTLED, 0, TIMEOUT).await.with_context(|| relay.log())?;
     ensure!(
         delivered(&sink, "retried") == [0, 1, 2],
-        "a retried row keeps its place: {:?}",
+        "a retried event must keep its position: {:?}",
         delivered(&sink, "retried")
     );
-    ensure!(delivered(&sink, "discarded") == [1, 2], "a discarded row is skipped");
+    ensure!(delivered(&sink, "discarded") == [1, 2], "a discarded event must be skipped");
     let discarded = "SELECT count(*) FROM outbox_tasks
         WHERE status = 'FAILED' AND failed_at IS NULL AND receipt = 'discarded'";
-    ensure!(fixture.number(discarded).await? == 1, "a discarded row stays until retention takes it");
+    ensure!(
+        fixture.number(discarded).await? == 1,
+        "a discarded event must remain until retention deletes it"
+    );
     fixture.until("SELECT count(*) FROM outbox_blocked_keys", 0, TIMEOUT).await
 }
 
@@ -122,12 +126,15 @@ async fn paused(engine: Engine) -> Result<()> {
     fixture.insert("a", 2).await?;
     // A drain looks once and says that all that may go has gone.
     fixture.outbox(&["run", "--once"])?;
-    ensure!(sink.arrived() == 0 && fixture.count("PENDING").await? == 2, "a paused queue delivers nothing");
+    ensure!(
+        sink.arrived() == 0 && fixture.count("PENDING").await? == 2,
+        "a paused queue must not deliver events"
+    );
     fixture.outbox(&["resume", "default"])?;
     fixture.outbox(&["run", "--once"])?;
     ensure!(
         delivered(&sink, "a") == [0, 1] && fixture.count("PUBLISHED").await? == 2,
-        "a resumed queue goes on"
+        "a resumed queue must deliver its events"
     );
     Ok(())
 }
@@ -147,7 +154,7 @@ async fn a_database_that_crashes_is_waited_for() -> Result<()> {
     server.kill()?;
     ensure!(
         eventually(|| relay.log().contains("does not answer")).await,
-        "the outage is said: {}",
+        "the outage was not logged: {}",
         relay.log()
     );
     server.launch()?;
@@ -157,7 +164,7 @@ async fn a_database_that_crashes_is_waited_for() -> Result<()> {
     // A settle that the crash undid makes duplicates, and nothing else.
     let order = delivered(&sink, "a");
     ensure!(order == [0, 1, 2, 0, 1, 2], "first deliveries {order:?}");
-    ensure!(relay.log().contains("answers again"), "the end of the outage is said: {}", relay.log());
+    ensure!(relay.log().contains("answers again"), "the recovery was not logged: {}", relay.log());
     Ok(())
 }
 

@@ -63,5 +63,5 @@ async fn a_transaction_pooler_needs_prepared_statement_support() -> Result<()> {
     }
     let output = relay.says("max_prepared_statements", std::time::Duration::from_secs(60)).await?;
     ensure!(output.contains("prepared statement"), "{output}");
-    cli.command(&["check"]).map(drop).context("check ends")
+    cli.command(&["check"]).map(drop).context("`outbox check` did not finish")
 }

@@ -60,7 +60,7 @@ async fn the_insert_trigger_function_rejects_other_tables() -> Result<()> {
     let attach = "create temp table outbox_tasks (like public.outbox_tasks including all); \
                   create trigger copy before insert on outbox_tasks for each row execute function outbox_on_insert()";
     sql(&mut db, attach).await?;
-    let error = sql(&mut db, INSERT).await.err().context("it was accepted")?;
+    let error = sql(&mut db, INSERT).await.err().context("the insert should have been rejected")?;
     ensure!(format!("{error:#}").contains("only for outbox_tasks"), "{error:#}");
     Ok(())
 }
@@ -159,6 +159,6 @@ async fn functions_left_with_a_superuser_are_repaired() -> Result<()> {
     sql(&mut db.admin, DAMAGE).await?;
     let owner = db.as_role(&db.owner)?;
     let output = owner.fails(&["migrate", "up"], &["administrator"])?;
-    sql(&mut db.admin, output.rsplit(": ").next().context("advice")?).await?;
+    sql(&mut db.admin, output.rsplit(": ").next().context("the error suggests no SQL")?).await?;
     owner.succeeds(&["migrate", "up"]).map(drop)
 }

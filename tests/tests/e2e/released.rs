@@ -58,7 +58,7 @@ fn outbox(arguments: &[&str]) -> Result<String> {
 }
 
 fn nothing_broken(broken: &[String]) -> Result<()> {
-    ensure!(broken.is_empty(), "released, and no longer true:\n{}", broken.join("\n"));
+    ensure!(broken.is_empty(), "these released interfaces have changed:\n{}", broken.join("\n"));
     Ok(())
 }
 
@@ -67,7 +67,7 @@ fn commands_keep_their_flags() -> Result<()> {
     let mut helps = HashMap::new();
     let mut broken = Vec::new();
     for line in lines("commands.txt")? {
-        let (command, flag) = line.rsplit_once(' ').context("a command and a flag")?;
+        let (command, flag) = line.rsplit_once(' ').context("expected a command and a flag")?;
         if !helps.contains_key(command) {
             let words: Vec<&str> = command.split(' ').skip(1).chain(["--help"]).collect();
             helps.insert(command.to_owned(), outbox(&words)?);
@@ -335,7 +335,7 @@ async fn json_output_keeps_its_keys() -> Result<()> {
         let id = fixture.texts(DEAD_LETTER).await?.concat();
         let mut outputs = HashMap::new();
         for line in lines("json.txt")? {
-            let (command, path) = line.rsplit_once(' ').context("a command and a key path")?;
+            let (command, path) = line.rsplit_once(' ').context("expected a command and a key path")?;
             if !outputs.contains_key(command) {
                 outputs.insert(command.to_owned(), json_output(&fixture, command, &id)?);
             }
@@ -359,7 +359,7 @@ fn status(address: &str, method: &str, path: &str) -> Result<u16> {
     )?;
     let mut response = String::new();
     stream.read_to_string(&mut response)?;
-    Ok(response.split(' ').nth(1).context("a status line")?.parse()?)
+    Ok(response.split(' ').nth(1).context("the response has no status line")?.parse()?)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -32,9 +32,12 @@ fn restored(restore: Restore) -> Result<()> {
 
     let mut relay = start(directory.path(), &["run"])?;
     let before = insert(&database)?;
-    wait_until("the event before", TIMEOUT, || delivered(&before)).with_context(|| relay.log())?;
+    wait_until("the first event is delivered", TIMEOUT, || delivered(&before))
+        .with_context(|| relay.log())?;
     let settled = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NOT NULL";
-    wait_until("it is settled", TIMEOUT, || shell(&database, settled).is_ok_and(|count| count == "1"))?;
+    wait_until("the first event is settled", TIMEOUT, || {
+        shell(&database, settled).is_ok_and(|count| count == "1")
+    })?;
     shell(&database, &format!(".backup '{}'", backup.display()))?;
     for name in ["app.db-wal", "app.db-shm"] {
         fs::remove_file(file(name)).context(name)?;
@@ -47,10 +50,11 @@ fn restored(restore: Restore) -> Result<()> {
     ensure!(ended.code() == Some(1), "{ended}: {log}");
     let last = log.lines().last().unwrap_or_default();
     ensure!(last.contains("app.db") && last.contains("start the relay again"), "{log}");
-    ensure!(!delivered(&after), "it did not see the new file");
+    ensure!(!delivered(&after), "the old relay must not deliver from the restored file");
 
     let relay = start(directory.path(), &["run"])?;
-    wait_until("the event after", TIMEOUT, || delivered(&after)).with_context(|| relay.log())?;
+    wait_until("the event in the restored file is delivered", TIMEOUT, || delivered(&after))
+        .with_context(|| relay.log())?;
     let integrity = shell(&database, "PRAGMA integrity_check")?;
     ensure!(integrity == "ok", "{integrity}");
     ensure!(shell(&database, "SELECT count(*) FROM outbox_tasks")? == "2");

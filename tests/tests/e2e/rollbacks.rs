@@ -1,5 +1,5 @@
 //! Applications whose transactions are rolled back, beside a relay: what was rolled back is never delivered.
-#![allow(clippy::print_stderr)] // the figures of a run
+#![allow(clippy::print_stderr)] // Tests print their statistics.
 
 use std::time::Duration;
 
@@ -88,7 +88,7 @@ async fn run(engine: Engine) -> Result<()> {
     let unsettled = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";
     fixture.until(unsettled, 0, Duration::from_secs(60)).await.with_context(|| relay.log())?;
     relay.terminate();
-    ensure!(relay.wait(Duration::from_secs(15))?.success(), "SIGTERM: {}", relay.log());
+    ensure!(relay.wait(Duration::from_secs(15))?.success(), "unclean exit on SIGTERM: {}", relay.log());
 
     let deliveries: Vec<Uuid> = sink.delivered().into_iter().map(|delivery| delivery.id).collect();
     let report = checker::check(&attempts, &deliveries);
@@ -101,13 +101,16 @@ async fn run(engine: Engine) -> Result<()> {
         report.lost.len()
     );
     report.assert_clean();
-    ensure!((attempts.len(), rolled_back) == (10_000, 3_000), "the load is not the one that was asked for");
+    ensure!(
+        (attempts.len(), rolled_back) == (10_000, 3_000),
+        "unexpected number of transactions or rollbacks"
+    );
     let committed = report.committed as i64;
-    ensure!(fixture.count("PUBLISHED").await? == committed, "each committed event is there");
-    ensure!(fixture.number("SELECT count(*) FROM outbox_tasks").await? == committed, "and no other");
+    ensure!(fixture.count("PUBLISHED").await? == committed, "some committed events were not published");
+    ensure!(fixture.number("SELECT count(*) FROM outbox_tasks").await? == committed, "found unexpected rows");
     ensure!(
         fixture.number("SELECT count(*) FROM orders").await? == committed,
-        "events and orders are as many"
+        "the order and event counts differ"
     );
     Ok(())
 }
@@ -138,7 +141,10 @@ async fn write_postgres(url: &str, writer: u64) -> Result<Vec<Attempt>> {
             End::Commit => tx.commit().await?,
             End::Rollback => tx.rollback().await?,
             End::Failure => {
-                ensure!(insert_order_postgres(&mut tx, &order).await.is_err(), "the order is there already");
+                ensure!(
+                    insert_order_postgres(&mut tx, &order).await.is_err(),
+                    "a duplicate order must be rejected"
+                );
                 tx.rollback().await?;
             }
         }
@@ -165,7 +171,10 @@ async fn write_sqlite(url: &str, writer: u64) -> Result<Vec<Attempt>> {
             End::Commit => tx.commit().await?,
             End::Rollback => tx.rollback().await?,
             End::Failure => {
-                ensure!(insert_order_sqlite(&mut tx, &order).await.is_err(), "the order is there already");
+                ensure!(
+                    insert_order_sqlite(&mut tx, &order).await.is_err(),
+                    "a duplicate order must be rejected"
+                );
                 tx.rollback().await?;
             }
         }

@@ -18,7 +18,7 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) fn shell(database: &Path, sql: &str) -> Result<String> {
     let mut command = Command::new("sqlite3");
     command.args(["-bail", "-cmd", ".timeout 30000"]).arg(database).arg(sql).stdin(Stdio::null());
-    let output = command.output().context("sqlite3 cannot be run; install it")?;
+    let output = command.output().context("cannot run sqlite3; is it installed?")?;
     ensure!(output.status.success(), "{sql}: {}", String::from_utf8_lossy(&output.stderr));
     Ok(String::from_utf8(output.stdout)?.trim().to_owned())
 }
@@ -70,14 +70,16 @@ fn thirty_shells(orders: bool) -> Result<()> {
         // Each finds the relay in another state: idle, at work, after a checkpoint.
         std::thread::sleep(Duration::from_millis(7 * n as u64 % 50));
     }
-    wait_until("all events", TIMEOUT, || delivered() >= ROWS)
-        .with_context(|| format!("{} are delivered: {}", delivered(), relay.log()))?;
+    wait_until("all events are delivered", TIMEOUT, || delivered() >= ROWS)
+        .with_context(|| format!("{} events were delivered: {}", delivered(), relay.log()))?;
     let settled = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";
-    wait_until("all are settled", TIMEOUT, || shell(&database, settled).is_ok_and(|count| count == "0"))?;
+    wait_until("all events are settled", TIMEOUT, || {
+        shell(&database, settled).is_ok_and(|count| count == "0")
+    })?;
     check(&database, orders)?;
     relay.terminate();
-    ensure!(relay.wait(TIMEOUT)?.success(), "SIGTERM: {}", relay.log());
-    check(&database, orders).context("after the relay's end")
+    ensure!(relay.wait(TIMEOUT)?.success(), "unclean exit on SIGTERM: {}", relay.log());
+    check(&database, orders).context("after the relay exited")
 }
 
 #[test]

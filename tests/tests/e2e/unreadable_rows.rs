@@ -141,7 +141,7 @@ async fn unconvertible_names_can_be_swept_and_selected() -> Result<()> {
 
     insert(&mut fixture, "", "unserved", "queue", bad).await?;
     let reasons: Value = serde_json::from_str(&fixture.outbox(&["why", "--format", "json"])?)?;
-    let queue = reasons[0]["queue"].as_str().context("the unserved queue")?;
+    let queue = reasons[0]["queue"].as_str().context("the unserved queue was not reported")?;
     ensure!(fixture.outbox(&["move", "--queue", queue, "--to", "block"])?.contains("1 moved"));
     fixture.outbox(&["actions", "undo", "1"])?;
     ensure!(fixture.number(&format!("SELECT count(*) FROM outbox_tasks WHERE queue = {bad}")).await? == 1);

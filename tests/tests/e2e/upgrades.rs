@@ -32,7 +32,8 @@ impl BusyDatabase {
         let (mut admin, mut application) = (connect(&url).await?, connect(&url).await?);
         let owner = format!("owner_{}", rand::random::<u32>());
         let script = migrations_sql("public")?;
-        let (first_release, _) = script.split_once("\n-- 0009_").context("migration 9")?;
+        let (first_release, _) =
+            script.split_once("\n-- 0009_").context("migration 9 is missing from the script")?;
         sql(&mut admin, &format!("create role {owner} login; grant all on schema public to {owner}")).await?;
         sql(&mut admin, &format!("set role {owner}; {first_release} commit; reset role")).await?;
         sql(&mut admin, "set lock_timeout = '20s'").await?;
@@ -142,7 +143,7 @@ async fn an_applications_own_outbox_tasks_is_left_alone() -> Result<()> {
             cli.succeeds(&["migrate", "up", "--set", "store.postgres.schema=outbox"])?;
         } else {
             let output = cli.fails(&["migrate", "up"], &[])?;
-            database.execute(output.rsplit(": ").next().context("advice")?).await?;
+            database.execute(output.rsplit(": ").next().context("the error suggests no SQL")?).await?;
             cli.succeeds(&["migrate", "up"])?;
         }
     }

@@ -23,18 +23,21 @@ async fn wait_for_reason(fixture: &Fixture, code: &str) -> Result<Value> {
         if reasons[0]["code"] == code {
             found = fixture.outbox_fails(&["check"])?;
             // More events may have come between the two.
-            if found.contains(reasons[0]["title"].as_str().context("a title")?) {
+            if found.contains(reasons[0]["title"].as_str().context("the reason has no title")?) {
                 return Ok(reasons[0].clone());
             }
         }
-        ensure!(tokio::time::Instant::now() < end, "{code} is not said by both, but {reasons} and {found}");
+        ensure!(
+            tokio::time::Instant::now() < end,
+            "expected `why` and `check` to report {code}, got {reasons} and {found}"
+        );
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
 }
 
 /// Runs the command that a reason gives.
 fn apply_fix(fixture: &Fixture, reason: &Value) -> Result<()> {
-    let command = reason["command"].as_str().context("a command")?;
+    let command = reason["command"].as_str().context("the reason suggests no command")?;
     let arguments: Vec<&str> = command.split(' ').skip(1).collect();
     fixture.outbox(&arguments).map(|_| ())
 }

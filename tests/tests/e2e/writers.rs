@@ -83,7 +83,7 @@ pub(crate) async fn write_postgres(url: &str, load: Load, stop: CancellationToke
     for writer in 0..load.writers {
         let (url, stop) = (url.to_owned(), stop.clone());
         tasks.spawn(async move {
-            let mut connection = PgConnection::connect(&url).await.expect("a writer connects");
+            let mut connection = PgConnection::connect(&url).await.expect("the writer should connect");
             let mut rng = StdRng::seed_from_u64(load.seed ^ writer);
             let mut journal = Journal::default();
             while !stop.is_cancelled() {
@@ -131,9 +131,9 @@ pub(crate) async fn write_sqlite(url: &str, load: Load, stop: CancellationToken)
     for writer in 0..load.writers {
         let (url, stop) = (url.to_owned(), stop.clone());
         tasks.spawn(async move {
-            let options: SqliteConnectOptions = url.parse().expect("a file");
+            let options: SqliteConnectOptions = url.parse().expect("the SQLite URL should be valid");
             let options = options.busy_timeout(Duration::from_secs(60));
-            let mut connection = options.connect().await.expect("a writer connects");
+            let mut connection = options.connect().await.expect("the writer should connect");
             let mut rng = StdRng::seed_from_u64(load.seed ^ writer);
             let mut journal = Journal::default();
             while !stop.is_cancelled() {

@@ -50,7 +50,7 @@ async fn sleeper(engine: Engine) -> Result<()> {
     fixture.until(all_published, ROWS, Duration::from_secs(30)).await.with_context(|| second.log())?;
     ensure!(
         fixture.number("SELECT sum(lost_count) FROM outbox_tasks").await? == ROWS,
-        "every row was lost once"
+        "every event must have exactly one expired claim"
     );
     let changes = match engine {
         Engine::Postgres => "SELECT sum(extract(epoch FROM updated_at) * 1000000)::bigint FROM outbox_tasks",
@@ -67,7 +67,7 @@ async fn sleeper(engine: Engine) -> Result<()> {
         fixture.number(changes).await? == before,
         "the first relay has changed a row that it no longer owns"
     );
-    ensure!(fixture.count("PUBLISHED").await? == ROWS, "every row is PUBLISHED once and for all");
+    ensure!(fixture.count("PUBLISHED").await? == ROWS, "every event must remain PUBLISHED");
     for (relay, message) in [
         (&second, "a claim's lease ran out; its rows are PENDING again"),
         (&sleeper, "the lease ran out before the batch was settled"),

@@ -22,7 +22,7 @@ pub(crate) struct SmallDisk {
 }
 
 impl SmallDisk {
-    /// One of so many MiB; `None` when this user may not mount.
+    /// One of so many MiB; `None` when the current user cannot mount.
     pub(crate) fn mount(size_mib: u32) -> Result<Option<Self>> {
         let directory = TempDir::new()?.keep();
         let mut mount = Command::new("mount");

@@ -14,7 +14,7 @@ const ROWS: u32 = 500;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_disk_is_waited_for_on_sqlite() -> Result<()> {
     let Some(disk) = SmallDisk::mount(8)? else {
-        outbox_tests::skip("this user may not mount a tmpfs");
+        outbox_tests::skip("the current user cannot mount a tmpfs");
         return Ok(());
     };
     let sink = Controller::bind(|_| Reply::Ack).await?;
@@ -29,17 +29,17 @@ async fn a_full_disk_is_waited_for_on_sqlite() -> Result<()> {
     fixture.insert("k", ROWS).await?;
     disk.fill()?;
     let mut relay = fixture.relay("relay")?;
-    wait_until("the relay says that the disk is full", Duration::from_secs(30), || {
+    wait_until("the relay logs that the disk is full", Duration::from_secs(30), || {
         relay.log().contains("disk is full")
     })
     .with_context(|| relay.log())?;
-    ensure!(relay.try_status()?.is_none(), "the relay ended: {}", relay.log());
+    ensure!(relay.try_status()?.is_none(), "the relay exited: {}", relay.log());
 
     disk.make_room()?;
     let unsettled = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";
     fixture.until(unsettled, 0, Duration::from_secs(60)).await.with_context(|| relay.log())?;
-    ensure!(fixture.count("PUBLISHED").await? == i64::from(ROWS), "every row is delivered");
-    ensure!(fixture.number("SELECT count(*) FROM outbox_claims").await? == 0, "no claim is left");
+    ensure!(fixture.count("PUBLISHED").await? == i64::from(ROWS), "some events were not delivered");
+    ensure!(fixture.number("SELECT count(*) FROM outbox_claims").await? == 0, "a claim was left behind");
     let mut seen = std::collections::HashSet::new();
     let first: Vec<i64> = sink
         .delivered()
@@ -47,8 +47,8 @@ async fn a_full_disk_is_waited_for_on_sqlite() -> Result<()> {
         .filter(|delivery| seen.insert(delivery.id))
         .map(|delivery| delivery.seq)
         .collect();
-    ensure!(first.len() == ROWS as usize && first.is_sorted(), "each in its place");
+    ensure!(first.len() == ROWS as usize && first.is_sorted(), "events are missing or out of order");
     relay.terminate();
-    ensure!(relay.wait(Duration::from_secs(15))?.success(), "SIGTERM: {}", relay.log());
+    ensure!(relay.wait(Duration::from_secs(15))?.success(), "unclean exit on SIGTERM: {}", relay.log());
     Ok(())
 }

@@ -45,7 +45,7 @@ async fn inject_relay_faults(
                 sleep(LEASE + SWEEP_INTERVAL * 2).await;
                 target.relay.resume();
             }
-            other => unreachable!("{other:?} is none of a relay"),
+            other => unreachable!("{other:?} is not a relay fault"),
         }
         done += 1;
     }
@@ -98,7 +98,7 @@ async fn inject_server_faults(servers: &Servers, mut plan: Plan, end: Instant) -
             Fault::LongReader => read_for(&servers.url, duration).await?,
             Fault::PlainSql => requeue_in_sql(servers, duration).await?,
             Fault::FullDisk => fill_disk_for(servers, duration).await?,
-            other => unreachable!("{other:?} is a relay's"),
+            other => unreachable!("{other:?} is not a server fault"),
         }
         done += 1;
     }
@@ -106,7 +106,7 @@ async fn inject_server_faults(servers: &Servers, mut plan: Plan, end: Instant) -
 }
 
 fn store(servers: &Servers) -> Result<&Store> {
-    servers.store.as_ref().context("a file has no server")
+    servers.store.as_ref().context("this fault requires PostgreSQL")
 }
 
 async fn disrupt_link(link: &Proxy, condition: Weather, duration: Duration) {
@@ -140,7 +140,7 @@ async fn requeue_in_sql(servers: &Servers, duration: Duration) -> Result<()> {
 
 /// The WAL is emptied first: it would go on in the room that it has. A sweep comes meanwhile, which has rows to delete.
 async fn fill_disk_for(servers: &Servers, duration: Duration) -> Result<()> {
-    let disk = servers.disk.as_ref().context("no disk may be filled")?;
+    let disk = servers.disk.as_ref().context("this fault requires a tmpfs")?;
     let mut database = Database::connect(Engine::Sqlite, &servers.url).await?;
     database.execute("PRAGMA wal_checkpoint(TRUNCATE)").await?;
     disk.fill()?;

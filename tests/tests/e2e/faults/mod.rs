@@ -2,7 +2,7 @@
 //! Nothing is lost, invented or put out of order, and nothing is left behind.
 //!
 //! `OUTBOX_TEST_SEED` repeats a run's plan, `OUTBOX_TEST_SOAK` says how many seconds faults go on for at least.
-#![allow(clippy::print_stderr)] // the seed, the plan and the figures of a run
+#![allow(clippy::print_stderr)] // Tests print their seed, faults and statistics.
 
 mod disk;
 mod full_disk;
@@ -30,7 +30,7 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_loss_and_order_on_postgres_whatever_goes_wrong() -> Result<()> {
     if fake_clock().is_none() {
-        outbox_tests::skip("libfaketime is not installed, and no relay's clock can be wrong");
+        outbox_tests::skip("libfaketime is not installed, so clock skew cannot be simulated");
         return Ok(());
     }
     run(Engine::Postgres).await
@@ -91,7 +91,7 @@ async fn run(engine: Engine) -> Result<()> {
 async fn run_soak(engine: Engine, seed: u64) -> Result<()> {
     let mut system = System::build(engine).await?;
     if engine == Engine::Sqlite && system.servers.disk.is_none() {
-        eprintln!("{engine:?}: this user may not mount a tmpfs, so the disk is never full");
+        eprintln!("{engine:?}: the current user cannot mount a tmpfs, so the disk is never full");
     }
     let stop = CancellationToken::new();
     let writers = loads(engine, seed).map(|load| {
@@ -122,7 +122,7 @@ async fn run_soak(engine: Engine, seed: u64) -> Result<()> {
     let deliveries: Vec<Uuid> = system.delivered().await?;
     let report = checker::check(&attempts, &deliveries);
     eprintln!(
-        "{engine:?}: {done} faults, then {quiet:.1?} to the end; {} committed of {} attempted, {} delivered, {} duplicates; \
+        "{engine:?}: {done} faults, drained in {quiet:.1?}; {} committed of {} attempted, {} delivered, {} duplicates; \
          {} lost, {} unexpected, {} inversions",
         report.committed,
         attempts.len(),
@@ -135,7 +135,7 @@ async fn run_soak(engine: Engine, seed: u64) -> Result<()> {
     // First, for it tells why others may be out of order.
     check_scans(&system)?;
     report.assert_clean();
-    ensure!(report.committed > 500, "too few events to show anything");
+    ensure!(report.committed > 500, "inconclusive: too few events");
     check_faults_had_effect(&system, report.duplicates)?;
     system.end()
 }
@@ -145,7 +145,7 @@ async fn run_soak(engine: Engine, seed: u64) -> Result<()> {
 async fn wait_for_safety_scans(system: &System) -> Result<()> {
     let (enough, end) = (soak_duration().as_secs_f64() / 60.0 + 2.0, Instant::now() + RECOVERY_TIMEOUT);
     while system.observer_counter("outbox_safety_scans_total")?.is_some_and(|scans| scans < enough) {
-        ensure!(Instant::now() < end, "too few safety scans to show anything: {}", system.logs());
+        ensure!(Instant::now() < end, "inconclusive: too few safety scans: {}", system.logs());
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     Ok(())
@@ -156,10 +156,8 @@ fn check_scans(system: &System) -> Result<()> {
     let Some(scans) = system.observer_counter("outbox_safety_scans_total")? else { return Ok(()) };
     let misses = system.observer_counter("outbox_scan_misses_total")?.unwrap_or_default();
     let logged = system.logged("only the safety scan found them");
-    eprintln!(
-        "{scans} safety scans of the relay that nobody harmed, {misses} misses; {logged} logged by all"
-    );
-    ensure!(misses == 0.0 && logged == 0, "rows that only the safety scan found");
+    eprintln!("{scans} safety scans by the observer, {misses} misses; {logged} misses logged by all relays");
+    ensure!(misses == 0.0 && logged == 0, "a safety scan found events that claims had missed");
     Ok(())
 }
 
@@ -168,10 +166,10 @@ fn check_scans(system: &System) -> Result<()> {
 fn check_faults_had_effect(system: &System, duplicates: usize) -> Result<()> {
     let expired = system.logged("a claim's lease ran out");
     let full = system.logged("disk is full");
-    eprintln!("{expired} claims expired, {full} times the disk was full");
-    ensure!(duplicates > 0, "nothing was delivered twice");
-    ensure!(expired > 0, "no claim was recovered from a relay that had lost it");
-    ensure!(system.servers.disk.is_none() || full > 0, "no relay has met the full disk");
+    eprintln!("{expired} claims expired, {full} disk-full errors");
+    ensure!(duplicates > 0, "inconclusive: the faults caused no duplicates");
+    ensure!(expired > 0, "inconclusive: no claim expired");
+    ensure!(system.servers.disk.is_none() || full > 0, "inconclusive: no relay hit the full disk");
     Ok(())
 }
 
@@ -181,7 +179,7 @@ async fn drain(system: &mut System) -> Result<()> {
     let unsettled = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";
     fixture.until(unsettled, 0, RECOVERY_TIMEOUT).await?;
     ensure!(fixture.count("PROCESSING").await? == 0, "rows are left PROCESSING");
-    ensure!(fixture.count("FAILED").await? == 0, "an innocent row FAILED");
+    ensure!(fixture.count("FAILED").await? == 0, "a valid event became a dead letter");
     fixture.until("SELECT count(*) FROM outbox_claims", 0, RECOVERY_TIMEOUT).await?;
     fixture.until("SELECT count(*) FROM outbox_tasks", 0, RECOVERY_TIMEOUT).await
 }

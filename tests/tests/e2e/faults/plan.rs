@@ -67,7 +67,7 @@ impl Plan {
             self.left.clone_from(&self.faults);
             self.left.shuffle(&mut self.rng);
         }
-        let fault = self.left.pop().expect("a plan has faults");
+        let fault = self.left.pop().expect("a plan needs at least one fault");
         let mut between = |range: std::ops::Range<u64>| Duration::from_millis(self.rng.random_range(range));
         Step { delay: between(300..1200), fault, duration: between(300..2000) }
     }

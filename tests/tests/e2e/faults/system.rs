@@ -157,7 +157,7 @@ impl System {
         for relay in self.targets.iter_mut().map(|target| &mut target.relay).chain(observer) {
             relay.terminate();
             let ended = relay.wait(Duration::from_secs(20))?;
-            ensure!(ended.success(), "SIGTERM: {}", relay.log());
+            ensure!(ended.success(), "unclean exit on SIGTERM: {}", relay.log());
         }
         Ok(())
     }

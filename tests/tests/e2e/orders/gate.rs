@@ -63,7 +63,7 @@ impl Gate {
                 AND database = (SELECT oid FROM pg_database WHERE datname = current_database())";
         let end = Instant::now() + timeout;
         while (sqlx::query_scalar::<_, i64>(waiting).fetch_one(&mut self.connection).await? > 0) != blocked {
-            ensure!(Instant::now() < end, "somebody waiting at the gate is not {blocked} after {timeout:?}");
+            ensure!(Instant::now() < end, "the gate did not reach blocked = {blocked} within {timeout:?}");
             sleep(Duration::from_millis(2)).await;
         }
         Ok(())

@@ -71,7 +71,7 @@ pub(super) async fn request(service: &str, method: &str, path: &str, body: &str)
     stream.write_all(head.as_bytes()).await?;
     let mut response = String::new();
     stream.read_to_string(&mut response).await?;
-    let status = response.split(' ').nth(1).context("no answer")?.parse()?;
-    let body = response.split_once("\r\n\r\n").context("no end of the headers")?.1;
+    let status = response.split(' ').nth(1).context("the response has no status line")?.parse()?;
+    let body = response.split_once("\r\n\r\n").context("the response headers are incomplete")?.1;
     Ok((status, serde_json::from_str(body).with_context(|| response.clone())?))
 }

@@ -1,7 +1,7 @@
 //! The example application under load, over each kind of broker. Relays are killed between a delivery and its settle,
 //! consumers between their commit and its acknowledgement: balances stay exact. A second consumer of the same deliveries
 //! that does not deduplicate gets them wrong.
-#![allow(clippy::print_stderr)] // the figures of a run
+#![allow(clippy::print_stderr)] // Tests print their statistics.
 
 mod gate;
 mod load;
@@ -211,7 +211,11 @@ impl Consumer {
             if found >= expected {
                 return Ok(());
             }
-            ensure!(Instant::now() < end, "{sql} is {found} and not {expected}:\n{}", self.process.log());
+            ensure!(
+                Instant::now() < end,
+                "{sql} returned {found}, expected at least {expected}:\n{}",
+                self.process.log()
+            );
             sleep(Duration::from_millis(20)).await;
         }
     }
@@ -274,7 +278,7 @@ impl Shop {
             Engine::Postgres => SettleBlocker::Postgres(Gate::install(&fixture.url, gate::SETTLE).await?),
             Engine::Sqlite => SettleBlocker::Sqlite(file),
         };
-        let port = address.rsplit(':').next().context("a port")?.parse()?;
+        let port = address.rsplit(':').next().context("the address has no port")?.parse()?;
         wait_for_port(port, TIMEOUT).with_context(|| service.log())?;
         let relay = fixture.relay("relay")?;
         let relay_duplicates = if transport.delivers_duplicates { KILLS } else { 0 };
@@ -381,17 +385,17 @@ impl Shop {
             }
         }
         eprintln!(
-            "{orders} orders for {} accounts, {marks} marks, {duplicates} duplicates, {wrong_balances} balances wrong without deduplication",
+            "{orders} orders for {} accounts, {marks} marked as processed, {duplicates} duplicates, {wrong_balances} balances wrong without deduplication",
             ordered.len()
         );
         ensure!(marks == orders, "{marks} events are marked as processed after {orders} orders");
         ensure!(
             duplicates >= KILLS + self.relay_duplicates,
-            "inconclusive: only {duplicates} duplicates came"
+            "inconclusive: only {duplicates} duplicates arrived"
         );
         ensure!(
             self.control.is_none() || wrong_balances > 0,
-            "inconclusive: without deduplication every balance is right as well"
+            "inconclusive: all balances are correct even without deduplication"
         );
         Ok(())
     }
@@ -414,7 +418,7 @@ async fn hold_settle(fixture: &mut Fixture, path: &Path) -> Result<()> {
     }
     flock(&file, FlockOperation::Unlock)?;
     let claimed = fixture.texts("SELECT id FROM outbox_tasks WHERE status = 'PROCESSING'").await?;
-    wait_until("the relay's lines", TIMEOUT, || {
+    wait_until("the relay writes a claimed event to the file", TIMEOUT, || {
         let text = fs::read_to_string(path).unwrap_or_default();
         let whole = text.rsplit_once('\n').map_or("", |(lines, _)| lines);
         claimed.iter().any(|id| whole.contains(id.as_str()))

@@ -50,8 +50,8 @@ pub(crate) async fn run(broker: &dyn Broker, engine: Engine, limits: Limits) -> 
     compare(&sent, &received, limits)?;
     let receipts = fixture.receipts().await?;
     for message in &received {
-        let receipt = receipts.get(&message.id()?).context("a receipt for each row")?;
-        ensure!(!receipt.is_empty(), "an empty receipt");
+        let receipt = receipts.get(&message.id()?).context("an event has no receipt")?;
+        ensure!(!receipt.is_empty(), "a receipt is empty");
         ensure!(
             message.position.is_empty() || *receipt == message.position,
             "receipt {receipt}, but the message is at {}",
@@ -110,13 +110,13 @@ fn compare(sent: &[Sent], received: &[Received], limits: Limits) -> Result<()> {
     let mut last_seq: HashMap<&str, i64> = HashMap::new();
     for message in received {
         let id = message.id()?;
-        let sent = by_id.get(&id).with_context(|| format!("nobody sent {id}"))?;
-        ensure!(seen.insert(id), "{id} came twice");
+        let sent = by_id.get(&id).with_context(|| format!("received {id}, which was never enqueued"))?;
+        ensure!(seen.insert(id), "{id} was delivered twice");
         let body = match &sent.body {
             None if limits.tombstone_is_empty => Some(Vec::new()),
             body => body.clone(),
         };
-        ensure!(message.body == body, "{id}: other bytes than were sent");
+        ensure!(message.body == body, "{id}: the body differs from the payload");
         for (name, value) in &sent.headers {
             ensure!(
                 message.headers.get(name) == Some(value),

@@ -72,7 +72,7 @@ impl Receiver {
     }
 
     fn change(&self, change: impl FnOnce(&mut Rules)) -> Result<()> {
-        let mut rules = self.rules.lock().expect("rules");
+        let mut rules = self.rules.lock().expect("lock poisoned");
         change(&mut rules);
         write_rules(self.directory.path(), &rules)
     }
@@ -86,7 +86,7 @@ impl Receiver {
         let text = fs::read_to_string(self.directory.path().join("attempts"))?;
         let attempt = |line: &str| {
             let mut words = line.split(' ');
-            let mut word = || words.next().context("ID STATUS SECONDS");
+            let mut word = || words.next().context("expected ID STATUS SECONDS");
             Ok(Attempt { id: word()?.parse()?, status: word()?.parse()?, seconds: word()?.parse()? })
         };
         text.lines().map(attempt).collect()
@@ -114,7 +114,7 @@ fn write_rules(directory: &Path, rules: &Rules) -> Result<()> {
 
 impl Drop for Receiver {
     fn drop(&mut self) {
-        let _ = kill(self.child.get_mut().expect("the receiver"));
+        let _ = kill(self.child.get_mut().expect("lock poisoned"));
     }
 }
 
@@ -138,11 +138,11 @@ impl Broker for Receiver {
     }
 
     async fn kill(&self) -> Result<()> {
-        kill(&mut self.child.lock().expect("the receiver"))
+        kill(&mut self.child.lock().expect("lock poisoned"))
     }
 
     async fn start_again(&self) -> Result<()> {
-        *self.child.lock().expect("the receiver") = run(self.port, self.directory.path())?;
+        *self.child.lock().expect("lock poisoned") = run(self.port, self.directory.path())?;
         wait_for_port(self.port, TIMEOUT)
     }
 }
@@ -193,8 +193,8 @@ async fn only_invalid_events_become_dead_letters() -> Result<()> {
     }
     fixture.enqueue((50..100).map(good).collect()).await?;
     fixture.outbox(&["run", "--once"])?;
-    ensure!(fixture.number(PUBLISHED).await? == 100, "the others are not delivered");
-    ensure!(fixture.count("FAILED").await? == 5, "not five FAILED rows");
+    ensure!(fixture.number(PUBLISHED).await? == 100, "some valid events were not delivered");
+    ensure!(fixture.count("FAILED").await? == 5, "expected five dead letters");
     for (key, error) in [
         ("k400", "HTTP 400 Bad Request"),
         ("k413", "HTTP 413 Payload Too Large"),
@@ -208,7 +208,7 @@ async fn only_invalid_events_become_dead_letters() -> Result<()> {
         );
         ensure!(
             fixture.number(&found).await? == 1,
-            "{key} does not say {error}: {}",
+            "{key} did not fail with {error}: {}",
             fixture.outbox(&["failed", "list"])?
         );
     }
@@ -241,21 +241,21 @@ async fn only_one_event_fails(status: u16) -> Result<()> {
     let end = tokio::time::Instant::now() + TIMEOUT;
     // Whether it is to blame shows in what is accepted after it: so there must be something.
     while fixture.number(failed).await? == 0 {
-        ensure!(tokio::time::Instant::now() < end, "not FAILED: {}", relay.log());
+        ensure!(tokio::time::Instant::now() < end, "the event did not become a dead letter: {}", relay.log());
         fixture.enqueue((0..40).map(|n| order(&format!("good{n}"), sent + n)).collect()).await?;
         sent += 40;
         fixture.until(PUBLISHED, i64::try_from(sent)?, TIMEOUT).await?;
     }
     let retried = "SELECT count(*) FROM outbox_tasks WHERE retry_count > 0 AND aggregate_id <> 'poison'";
-    ensure!(fixture.number(retried).await? == 0, "another row was charged");
+    ensure!(fixture.number(retried).await? == 0, "an attempt was counted for a valid event");
     let tries: Vec<Attempt> =
         receiver.attempts()?.into_iter().filter(|attempt| attempt.status == status).collect();
     ensure!(
         tries.len() >= 3 && tries.iter().all(|attempt| attempt.id == poison),
-        "webhook-id must be the event's"
+        "expected at least three attempts, each with the event id as webhook-id"
     );
     relay.terminate();
-    ensure!(relay.wait(TIMEOUT)?.success(), "SIGTERM: {}", relay.log());
+    ensure!(relay.wait(TIMEOUT)?.success(), "unclean exit on SIGTERM: {}", relay.log());
     Ok(())
 }
 
@@ -272,11 +272,15 @@ async fn rejecting_every_event_is_an_outage() -> Result<()> {
         relay.says("sink unavailable", TIMEOUT).await?;
         let (tries, end) = (receiver.attempts()?.len(), tokio::time::Instant::now() + TIMEOUT);
         while receiver.attempts()?.len() < tries + 6 {
-            ensure!(tokio::time::Instant::now() < end, "{status}: it is not asked again: {}", relay.log());
+            ensure!(
+                tokio::time::Instant::now() < end,
+                "{status}: the relay stopped probing: {}",
+                relay.log()
+            );
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
-        ensure!(fixture.number(WITH_FAILED_ATTEMPTS).await? == 0, "{status}: a row was charged");
-        ensure!(fixture.count("FAILED").await? == 0, "{status}: a row FAILED");
+        ensure!(fixture.number(WITH_FAILED_ATTEMPTS).await? == 0, "{status}: an attempt was counted");
+        ensure!(fixture.count("FAILED").await? == 0, "{status}: an event became a dead letter");
         receiver.change(|rules| rules.always = None)?;
         fixture.until(PUBLISHED, 60, TIMEOUT).await?;
         let mut last: BTreeMap<String, Vec<u8>> = BTreeMap::new();
@@ -335,7 +339,7 @@ async fn retry_after_for_one_event_delays_only_that_event() -> Result<()> {
         fixture.until(&waits, 1, TIMEOUT).await?;
         ensure!(!relay.log().contains("sink unavailable"), "{}", relay.log());
         let tries = receiver.attempts()?.iter().filter(|attempt| attempt.status == status).count();
-        ensure!(tries == 1, "{tries} tries within ten minutes");
+        ensure!(tries == 1, "{tries} requests were sent despite Retry-After");
     }
     Ok(())
 }
@@ -354,16 +358,16 @@ async fn retry_after_for_all_events_pauses_the_sink() -> Result<()> {
     relay.says("sink unavailable", TIMEOUT).await?;
     receiver.change(|rules| rules.failures.clear())?;
     fixture.until(PUBLISHED, 20, TIMEOUT).await?;
-    ensure!(fixture.number(WITH_FAILED_ATTEMPTS).await? == 0, "a row was charged");
+    ensure!(fixture.number(WITH_FAILED_ATTEMPTS).await? == 0, "an attempt was counted");
     let attempts = receiver.attempts()?;
     ensure!(attempts.len() == 20 + THROTTLED_REQUESTS, "{} requests", attempts.len());
     let pause = attempts[THROTTLED_REQUESTS].seconds - attempts[THROTTLED_REQUESTS - 1].seconds;
     ensure!(
         attempts[THROTTLED_REQUESTS - 1].status == 429 && pause >= RETRY_AFTER_SECS,
-        "left alone for {pause} s only"
+        "the relay paused for only {pause} s"
     );
     relay.terminate();
-    ensure!(relay.wait(TIMEOUT)?.success(), "SIGTERM: {}", relay.log());
+    ensure!(relay.wait(TIMEOUT)?.success(), "unclean exit on SIGTERM: {}", relay.log());
     Ok(())
 }
 
@@ -385,7 +389,7 @@ async fn signatures_are_those_of_standard_webhooks_and_secrets_stay_secret() -> 
     relay.says("HTTP 401", TIMEOUT).await?;
     ensure!(
         fixture.number(WITH_FAILED_ATTEMPTS).await? == 0 && fixture.count("FAILED").await? == 0,
-        "a row pays for the secret"
+        "a wrong secret must not count as an attempt"
     );
     receiver.change(|rules| rules.secrets = secrets.map(str::to_owned).to_vec())?;
     fixture.until(PUBLISHED, 20, TIMEOUT).await?;
@@ -398,7 +402,7 @@ async fn signatures_are_those_of_standard_webhooks_and_secrets_stay_secret() -> 
     let shown = [fixture.outbox(&["config", "show"])?, check, relay.log()].concat();
     ensure!(!shown.contains("hunter2") && !shown.contains("whsec_"), "a secret is shown: {shown}");
     relay.terminate();
-    ensure!(relay.wait(TIMEOUT)?.success(), "SIGTERM: {}", relay.log());
+    ensure!(relay.wait(TIMEOUT)?.success(), "unclean exit on SIGTERM: {}", relay.log());
     Ok(())
 }
 
@@ -418,7 +422,7 @@ async fn a_relay_whose_clock_is_ten_minutes_off_signs_with_the_right_time() -> R
         let relay = fixture.relay_with_clock("relay", offset_secs)?;
         fixture.until(PUBLISHED, 20, TIMEOUT).await.with_context(|| relay.log())?;
     }
-    ensure!(receiver.attempts()?.iter().all(|attempt| attempt.status == 200), "a signature was refused");
+    ensure!(receiver.attempts()?.iter().all(|attempt| attempt.status == 200), "a signature was rejected");
     Ok(())
 }
 
@@ -440,7 +444,7 @@ async fn a_rotated_secret_needs_no_restart() -> Result<()> {
     fixture.until(PUBLISHED, 2, TIMEOUT).await.with_context(|| relay.log())?;
     ensure!(
         receiver.attempts()?.iter().all(|attempt| attempt.status < 300),
-        "one was signed with the old secret"
+        "a request was signed with the old secret"
     );
     Ok(())
 }
@@ -476,7 +480,7 @@ async fn a_cloudevent_is_mapped_as_the_http_binding_says() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_name_of_a_private_address_is_refused() -> Result<()> {
     let Some(name) = private_name() else {
-        outbox_tests::skip("/etc/hosts has no name but localhost for a private address");
+        outbox_tests::skip("/etc/hosts has no loopback name other than localhost");
         return Ok(());
     };
     let receiver = Receiver::start("")?;
@@ -491,10 +495,10 @@ async fn a_name_of_a_private_address_is_refused() -> Result<()> {
     ensure!(warning.contains("WARN") && warning.contains(&name), "{warning}");
     ensure!(
         fixture.number(WITH_FAILED_ATTEMPTS).await? == 0 && fixture.count("PENDING").await? <= 1,
-        "a row was charged"
+        "an attempt was counted"
     );
-    ensure!(fixture.count("FAILED").await? == 0, "a row FAILED");
-    ensure!(receiver.attempts()?.is_empty(), "it was connected to");
+    ensure!(fixture.count("FAILED").await? == 0, "an event became a dead letter");
+    ensure!(receiver.attempts()?.is_empty(), "the relay connected to a private address");
     Ok(())
 }
 
@@ -570,10 +574,10 @@ async fn proxy(requests: tokio::sync::mpsc::UnboundedSender<String>) -> Result<u
 async fn tunnel(mut client: TcpStream, requests: tokio::sync::mpsc::UnboundedSender<String>) -> Result<()> {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
-        ensure!(client.read_buf(&mut head).await? > 0, "the client is gone");
+        ensure!(client.read_buf(&mut head).await? > 0, "the client disconnected");
     }
     let head = String::from_utf8(head)?;
-    let address = head.split(' ').nth(1).context("CONNECT HOST:PORT")?;
+    let address = head.split(' ').nth(1).context("expected CONNECT HOST:PORT")?;
     requests.send(head.lines().next().unwrap_or_default().to_owned())?;
     let mut receiver = TcpStream::connect(address).await?;
     client.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await?;
@@ -604,8 +608,8 @@ async fn a_proxy_carries_tls_without_looking_into_it() -> Result<()> {
             .await?;
     fixture.enqueue((0..20).map(|n| order(&format!("k{}", n % 4), n)).collect()).await?;
     fixture.outbox(&["run", "--once"])?;
-    ensure!(receiver.accepted()?.len() == 20, "not all arrived");
-    let first = requests.recv().await.context("the proxy was not asked")?;
+    ensure!(receiver.accepted()?.len() == 20, "some events were not delivered");
+    let first = requests.recv().await.context("the proxy received no request")?;
     ensure!(first == format!("CONNECT localhost:{} HTTP/1.1", receiver.port), "{first}");
     Ok(())
 }

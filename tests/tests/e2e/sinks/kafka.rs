@@ -61,7 +61,7 @@ impl Cluster {
     }
 
     pub(super) fn private_kafka(&self) -> &Kafka {
-        self.private.as_ref().expect("only private servers are killed")
+        self.private.as_ref().expect("this test needs a private cluster")
     }
 }
 
@@ -148,7 +148,7 @@ async fn an_oversize_message_fails_alone_and_says_why() -> Result<()> {
             fixture.outbox(&["failed", "list"])?
         );
     }
-    ensure!(cluster.consume(&topic).await?.len() == 398, "a message came twice or not at all");
+    ensure!(cluster.consume(&topic).await?.len() == 398, "a message is missing or duplicated");
     Ok(())
 }
 
@@ -165,7 +165,7 @@ async fn batches_that_a_topic_refuses_are_sent_message_by_message() -> Result<()
     fixture.outbox(&["run", "--once"])?;
     ensure!(fixture.count("FAILED").await? == 1, "{} rows FAILED", fixture.count("FAILED").await?);
     ensure!(fixture.count("PUBLISHED").await? == 99, "{} rows PUBLISHED", fixture.count("PUBLISHED").await?);
-    ensure!(cluster.consume(&topic).await?.len() == 99, "a message came twice or not at all");
+    ensure!(cluster.consume(&topic).await?.len() == 99, "a message is missing or duplicated");
     Ok(())
 }
 
@@ -187,10 +187,13 @@ async fn a_relay_whose_clock_is_wrong_delivers_all_the_same() -> Result<()> {
     let now = OffsetDateTime::now_utc().unix_timestamp_nanos() / 1_000_000;
     for message in cluster.consume(&topic).await? {
         let stamp: i128 = message.headers["kafka-timestamp"].parse()?;
-        ensure!((now - MINUTE_MS..=now).contains(&stamp), "stamped {stamp}, and it is {now}");
+        ensure!(
+            (now - MINUTE_MS..=now).contains(&stamp),
+            "the timestamp is {stamp}, but the current time is {now}"
+        );
     }
     relay.terminate();
-    ensure!(relay.wait(timeout)?.success(), "SIGTERM: {}", relay.log());
+    ensure!(relay.wait(timeout)?.success(), "unclean exit on SIGTERM: {}", relay.log());
     Ok(())
 }
 
@@ -218,13 +221,13 @@ async fn a_record_that_is_refused_takes_no_other_with_it() -> Result<()> {
     };
     let batch: Vec<Message<'_>> = events.iter().map(message).collect();
     let answers = sink.publish(&batch, tokio::time::Instant::now() + Duration::from_secs(60)).await;
-    let (last, others) = answers.split_last().expect("answers");
+    let (last, others) = answers.split_last().expect("the batch is not empty");
     ensure!(others.iter().all(Answer::is_acked), "{answers:?}");
     ensure!(
         matches!(last, Answer::Refused(refusal) if refusal.cause == Cause::Destination && refusal.error.contains("clock")),
         "{last:?}"
     );
-    ensure!(cluster.consume(&topic).await?.len() == others.len(), "a message came twice or not at all");
+    ensure!(cluster.consume(&topic).await?.len() == others.len(), "a message is missing or duplicated");
     sink.close().await;
     Ok(())
 }
@@ -311,7 +314,7 @@ async fn topics_are_created_only_when_asked() -> Result<()> {
     fixture.insert("a", 5).await?;
     fixture.outbox(&["run", "--once"])?;
     ensure!(fixture.count("PUBLISHED").await? == 5, "{} rows PUBLISHED", fixture.count("PUBLISHED").await?);
-    ensure!(cluster.consume(&topic).await?.len() == 5, "not five messages");
+    ensure!(cluster.consume(&topic).await?.len() == 5, "expected five messages");
     Ok(())
 }
 
@@ -324,7 +327,7 @@ async fn check_says_what_weakens_durability() -> Result<()> {
     let found = fixture.outbox(&["check"])?;
     let order = format!("max.message.bytes is below `batch_size` = 524288: {topic}");
     for fragment in ["1 brokers", "replication factor 1: ", &topic, "min.insync.replicas is 1", &order] {
-        ensure!(found.contains(fragment), "nothing of {fragment} in {found}");
+        ensure!(found.contains(fragment), "expected {fragment} in {found}");
     }
     Ok(())
 }
@@ -370,6 +373,6 @@ async fn check_says_that_no_broker_can_be_reached() -> Result<()> {
     let began = tokio::time::Instant::now();
     let error = fixture.outbox(&["check"]).err().map(|error| error.to_string()).unwrap_or_default();
     ensure!(error.contains("no broker can be reached") && error.contains(&port.to_string()), "{error}");
-    ensure!(began.elapsed() < Duration::from_secs(30), "it took {:?}", began.elapsed());
+    ensure!(began.elapsed() < Duration::from_secs(30), "the check took {:?}", began.elapsed());
     Ok(())
 }

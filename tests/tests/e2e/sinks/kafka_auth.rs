@@ -21,8 +21,10 @@ async fn tls_with_a_private_ca_and_a_client_certificate() -> Result<()> {
         return Ok(());
     }
     let kafka = Kafka::start_with_tls(files.path())?;
-    let sink =
-        format!("type = \"kafka\"\nbrokers = \"{}\"\ntls = true", kafka.tls_broker().expect("it speaks TLS"));
+    let sink = format!(
+        "type = \"kafka\"\nbrokers = \"{}\"\ntls = true",
+        kafka.tls_broker().expect("the broker should have a TLS listener")
+    );
     // OpenSSL says of both a stranger and another name that the certificate cannot be verified.
     let cluster = Cluster::of(kafka);
     tls::run_with_hostname_error(&cluster, &sink, files.path(), "`ca_file`").await?;
@@ -34,7 +36,7 @@ async fn log_in_with_a_token(cluster: &Cluster) -> Result<()> {
     let issuer = TcpListener::bind("127.0.0.1:0")?;
     let url = format!("http://{}/token", issuer.local_addr()?);
     std::thread::spawn(move || issuer.incoming().flatten().try_for_each(issue_token));
-    let broker = cluster.private_kafka().token_broker().expect("it asks for tokens");
+    let broker = cluster.private_kafka().token_broker().expect("the broker should have an OAuth listener");
     let topic = topic("token");
     cluster.create(&topic).await?;
     let configuration = format!(
@@ -55,7 +57,7 @@ async fn log_in_with_a_token(cluster: &Cluster) -> Result<()> {
     let mut fixture = Fixture::new(Engine::Sqlite, configuration).await?;
     fixture.insert("a", 10).await?;
     fixture.outbox(&["run", "--once"])?;
-    ensure!(cluster.consume(&topic).await?.len() == 10, "not each event came once");
+    ensure!(cluster.consume(&topic).await?.len() == 10, "an event is missing or duplicated");
     Ok(())
 }
 
@@ -89,7 +91,8 @@ async fn kerberos_authenticates_and_a_wrong_keytab_is_an_outage() -> Result<()> 
         return Ok(());
     };
     let cluster = Cluster::of(Kafka::start_with_kerberos(&realm)?);
-    let broker = cluster.private_kafka().kerberos_broker().expect("it knows the realm");
+    let broker =
+        cluster.private_kafka().kerberos_broker().expect("the broker should have a Kerberos listener");
     let topic = topic("kerberos");
     cluster.create(&topic).await?;
     // Its keys are no longer those of the realm.
@@ -112,7 +115,7 @@ async fn kerberos_authenticates_and_a_wrong_keytab_is_an_outage() -> Result<()> 
     fixture.environment = tickets(format!("FILE:{}", realm.config().with_file_name("tickets").display()));
     fixture.insert("a", 10).await?;
     tls::check_unavailable(&fixture, &keytab.display().to_string()).await?;
-    ensure!(fixture.number(tls::FAILED_OR_RETRIED).await? == 0, "a row pays for it");
+    ensure!(fixture.number(tls::FAILED_OR_RETRIED).await? == 0, "the outage must not count as an attempt");
 
     std::fs::copy(&right, &keytab)?;
     delivers(&mut fixture, 10).await?;
@@ -126,7 +129,7 @@ async fn kerberos_authenticates_and_a_wrong_keytab_is_an_outage() -> Result<()> 
     tls::check_unavailable(&bare, "KRB5_CLIENT_KTNAME").await?;
     bare.environment.push(("KRB5_CLIENT_KTNAME", right.display().to_string()));
     delivers(&mut bare, 20).await?;
-    ensure!(cluster.consume(&topic).await?.len() == 20, "not each event came once");
+    ensure!(cluster.consume(&topic).await?.len() == 20, "an event is missing or duplicated");
     Ok(())
 }
 

@@ -41,12 +41,12 @@ pub(crate) async fn run(broker: &dyn Broker, engine: Engine) -> Result<()> {
     fixture.until("SELECT count(*) FROM outbox_blocked_keys", 4, timeout).await?;
     ensure!(
         fixture.count("PUBLISHED").await? == EVENTS_PER_DESTINATION,
-        "something reached a destination that is not there"
+        "an event was published to a missing destination"
     );
-    ensure!(fixture.count("FAILED").await? == 0, "a row FAILED");
+    ensure!(fixture.count("FAILED").await? == 0, "an event became a dead letter");
     ensure!(
         fixture.number("SELECT count(*) FROM outbox_tasks WHERE retry_count > 0").await? == 0,
-        "a row was charged"
+        "an attempt was counted"
     );
     let warning = relay.says(&bad, timeout).await?;
     ensure!(warning.contains("WARN"), "{warning}");
@@ -76,6 +76,6 @@ pub(crate) async fn run(broker: &dyn Broker, engine: Engine) -> Result<()> {
         }
     }
     relay.terminate();
-    ensure!(relay.wait(Duration::from_secs(20))?.success(), "SIGTERM: {}", relay.log());
+    ensure!(relay.wait(Duration::from_secs(20))?.success(), "unclean exit on SIGTERM: {}", relay.log());
     Ok(())
 }

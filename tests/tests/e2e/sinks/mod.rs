@@ -97,7 +97,7 @@ pub(crate) async fn consume(script: &str, arguments: &[&str]) -> Result<Vec<Rece
     let output = command.output().await.context("cannot start python3")?;
     ensure!(
         output.status.success(),
-        "{script}: {}\nThe clients come with scripts/test, which names their interpreter in OUTBOX_TEST_PYTHON.",
+        "{script}: {}\nRun scripts/test, which installs the Python clients and sets OUTBOX_TEST_PYTHON.",
         String::from_utf8_lossy(&output.stderr)
     );
     let text = String::from_utf8(output.stdout)?;

@@ -118,7 +118,7 @@ async fn each_login_is_used_and_a_refused_one_is_named() -> Result<()> {
         ensure!(fixture.number(PUBLISHED).await? == 1, "{login}");
     }
     let fixture = Fixture::new(Engine::Sqlite, relay_config(&url("me:hunter2@"))).await?;
-    let output = fixture.outbox(&["check"]).err().context("the check finds nothing wrong")?.to_string();
+    let output = fixture.outbox(&["check"]).err().context("`outbox check` should have failed")?.to_string();
     ensure!(
         output.contains("the login was refused: check the one in `url`") && !output.contains("hunter2"),
         "{output}"
@@ -242,7 +242,7 @@ async fn a_stream_that_acknowledges_nothing_is_named() -> Result<()> {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     let stored = server.nats.stream_info("mute")?["state"]["messages"].clone();
-    ensure!(stored == json!(1), "it was stored {stored} times");
+    ensure!(stored == json!(1), "the message was stored {stored} times");
     let output = fixture.outbox(&["check"]).unwrap_or_else(|error| format!("{error:#}"));
     ensure!(output.contains("no_ack"), "{output}");
     ensure!(fixture.number("SELECT count(*) FROM outbox_tasks WHERE retry_count > 0").await? == 0);
@@ -305,12 +305,12 @@ async fn nothing_is_sent_after_the_deadline() -> Result<()> {
     // What was in the sockets may arrive; what the relay still had may not. The stream has settled when a message that
     // is sent after it is there.
     let stored = stable_message_count(&server.nats).await?;
-    ensure!(stored < 600, "all {stored} were sent after the deadline");
+    ensure!(stored < 600, "all {stored} messages were sent after the deadline");
     fixture.execute("UPDATE outbox_queues SET paused = 0").await?;
     fixture.until(PUBLISHED, 601, TIMEOUT).await.with_context(|| relay.log())?;
     let retried =
         "SELECT count(*) FROM outbox_tasks WHERE retry_count > 0 OR lost_count > 0 OR status = 'FAILED'";
-    ensure!(fixture.number(retried).await? == 0, "a row was charged");
+    ensure!(fixture.number(retried).await? == 0, "an attempt was counted");
     // The stream tells repetitions by their ids.
     ensure!(server.consume("orders").await?.len() == 601);
     Ok(())

@@ -1,5 +1,5 @@
 //! The broker is killed again and again under load. Nothing is lost, nothing comes out of order, no row is charged.
-#![allow(clippy::print_stderr)] // the figures of a run
+#![allow(clippy::print_stderr)] // Tests print their statistics.
 
 use std::time::Duration;
 
@@ -66,7 +66,7 @@ pub(crate) async fn run(broker: &dyn Broker, engine: Engine) -> Result<()> {
     let attempts = writers.await?;
     let unsettled = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";
     let drained = fixture.until(unsettled, 0, Duration::from_secs(90)).await;
-    ensure!(relay.try_status()?.is_none(), "the relay ended: {}", relay.log());
+    ensure!(relay.try_status()?.is_none(), "the relay exited: {}", relay.log());
     drained?;
 
     let received = broker.consume(&destination).await?;
@@ -80,18 +80,18 @@ pub(crate) async fn run(broker: &dyn Broker, engine: Engine) -> Result<()> {
         report.duplicates
     );
     report.assert_clean();
-    ensure!(report.committed > 500, "too few events to show anything");
+    ensure!(report.committed > 500, "inconclusive: too few events");
     ensure!(
         fixture.number("SELECT count(*) FROM outbox_tasks WHERE retry_count > 0").await? == 0,
-        "a row was charged"
+        "an attempt was counted"
     );
     ensure!(
         fixture.number("SELECT count(*) FROM outbox_tasks WHERE lost_count > 0").await? == 0,
-        "a claim was lost"
+        "a claim expired"
     );
-    ensure!(fixture.count("FAILED").await? == 0, "a row FAILED");
+    ensure!(fixture.count("FAILED").await? == 0, "an event became a dead letter");
     relay.terminate();
-    ensure!(relay.wait(Duration::from_secs(20))?.success(), "SIGTERM: {}", relay.log());
+    ensure!(relay.wait(Duration::from_secs(20))?.success(), "unclean exit on SIGTERM: {}", relay.log());
     Ok(())
 }
 
@@ -114,5 +114,5 @@ pub(crate) async fn with_idle_queues(broker: &dyn Broker, engine: Engine, idle: 
     tokio::time::sleep(Duration::from_secs(3)).await;
     broker.start_again().await?;
     let delivered = fixture.until(published, 6, Duration::from_secs(30)).await;
-    delivered.with_context(|| format!("beside {idle} idle queues: {}", relay.log()))
+    delivered.with_context(|| format!("with {idle} idle queues: {}", relay.log()))
 }

@@ -1,5 +1,5 @@
 //! The rabbitmq sink against a real server.
-#![allow(clippy::print_stderr)] // the figures of a run
+#![allow(clippy::print_stderr)] // Tests print their statistics.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -159,7 +159,7 @@ async fn tls_with_a_private_ca_and_a_client_certificate() -> Result<()> {
          ca_file = \"{ca}\"\ncert_file = \"{cert}\"\nkey_file = \"{key}\"\n"
     );
     let check = Fixture::new(Engine::Sqlite, wrong_password).await?.outbox(&["check"]);
-    let output = check.err().context("the check finds nothing wrong")?.to_string();
+    let output = check.err().context("`outbox check` should have failed")?.to_string();
     ensure!(output.contains("end `url` with ?auth_mechanism=external"), "{output}");
     Ok(())
 }
@@ -195,11 +195,11 @@ async fn only_invalid_events_become_dead_letters() -> Result<()> {
         let found = fixture.number(&failed).await?;
         ensure!(found == 1, "{key} is not FAILED with {fragment}: {}", relay.log());
     }
-    ensure!(fixture.count("FAILED").await? == 4, "more than the poison FAILED");
-    ensure!(fixture.count("PUBLISHED").await? == 44, "an innocent event is missing");
-    ensure!(node.consume("good").await?.len() == 44, "not each innocent event came once");
+    ensure!(fixture.count("FAILED").await? == 4, "expected only the four invalid events to fail");
+    ensure!(fixture.count("PUBLISHED").await? == 44, "a valid event was not published");
+    ensure!(node.consume("good").await?.len() == 44, "a valid event is missing or duplicated");
     relay.terminate();
-    ensure!(relay.wait(TIMEOUT)?.success(), "SIGTERM: {}", relay.log());
+    ensure!(relay.wait(TIMEOUT)?.success(), "unclean exit on SIGTERM: {}", relay.log());
     Ok(())
 }
 
@@ -211,14 +211,17 @@ async fn unroutable_events_wait_for_their_queue() -> Result<()> {
     fixture.insert("a", 5).await?;
     let mut relay = fixture.relay("relay")?;
     fixture.until("SELECT count(*) FROM outbox_blocked_keys", 1, TIMEOUT).await?;
-    ensure!(fixture.number("SELECT count(*) FROM outbox_tasks WHERE retry_count > 0").await? == 0, "charged");
+    ensure!(
+        fixture.number("SELECT count(*) FROM outbox_tasks WHERE retry_count > 0").await? == 0,
+        "an attempt was counted"
+    );
     let warning = relay.says("/queues/late is unroutable", TIMEOUT).await?;
     ensure!(!warning.contains("\\\"n\\\""), "a payload is in the log: {warning}");
     node.create("late").await?;
     fixture.until("SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'", 5, TIMEOUT).await?;
     in_order(&node.consume("late").await?, 5)?;
     relay.terminate();
-    ensure!(relay.wait(TIMEOUT)?.success(), "SIGTERM: {}", relay.log());
+    ensure!(relay.wait(TIMEOUT)?.success(), "unclean exit on SIGTERM: {}", relay.log());
     Ok(())
 }
 
@@ -229,9 +232,13 @@ const RETRY: &str =
 fn in_order(received: &[Received], count: usize) -> Result<()> {
     let mut last: HashMap<&str, i64> = HashMap::new();
     for message in received {
-        let key = message.key.as_deref().context("a key")?;
-        let seq: i64 = message.headers.get("outbox-seq").context("a seq")?.parse()?;
-        ensure!(last.insert(key, seq).is_none_or(|last| last < seq), "key {key}: {seq} came late");
+        let key = message.key.as_deref().context("the message has no key")?;
+        let seq: i64 =
+            message.headers.get("outbox-seq").context("the message has no outbox-seq header")?.parse()?;
+        ensure!(
+            last.insert(key, seq).is_none_or(|last| last < seq),
+            "key {key}: seq {seq} arrived out of order"
+        );
     }
     ensure!(received.len() == count, "{} messages instead of {count}", received.len());
     Ok(())
@@ -253,7 +260,7 @@ async fn create_declares_missing_queues_and_exchanges() -> Result<()> {
     fixture.until("SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'", 11, TIMEOUT).await?;
     in_order(&node.consume("bound").await?, 1)?;
     relay.terminate();
-    ensure!(relay.wait(TIMEOUT)?.success(), "SIGTERM: {}", relay.log());
+    ensure!(relay.wait(TIMEOUT)?.success(), "unclean exit on SIGTERM: {}", relay.log());
     Ok(())
 }
 
@@ -271,13 +278,13 @@ async fn a_full_queue_is_waited_for_and_the_order_is_kept() -> Result<()> {
     fixture.until(nacked, 1, TIMEOUT).await.with_context(|| relay.log())?;
     let (mut received, end) = (Vec::new(), Instant::now() + TIMEOUT);
     while received.len() < 60 {
-        ensure!(Instant::now() < end, "{} of 60 came: {}", received.len(), relay.log());
+        ensure!(Instant::now() < end, "{} of 60 messages arrived: {}", received.len(), relay.log());
         received.extend(node.consume("small").await?);
     }
     in_order(&received, 60)?;
     fixture.until("SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'", 60, TIMEOUT).await?;
     relay.terminate();
-    ensure!(relay.wait(TIMEOUT)?.success(), "SIGTERM: {}", relay.log());
+    ensure!(relay.wait(TIMEOUT)?.success(), "unclean exit on SIGTERM: {}", relay.log());
     Ok(())
 }
 
@@ -289,7 +296,7 @@ fn events(count: usize, bytes: usize) -> Vec<Event> {
         aggregate_type: "Order".to_owned(),
         payload: Payload::Binary(vec![b'x'; bytes].into()),
         created_at: time::OffsetDateTime::now_utc(),
-        ..Event::bare(i64::try_from(n).expect("few events"), format!("k{n}"))
+        ..Event::bare(i64::try_from(n).expect("the index should fit in an i64"), format!("k{n}"))
     };
     (0..count).map(event).collect()
 }
@@ -334,7 +341,7 @@ async fn a_returned_message_is_never_taken_for_another() -> Result<()> {
     }
     let received = node.consume("good").await?.iter().map(Received::id).collect::<Result<Vec<_>>>()?;
     eprintln!("200 rounds of 100, some unroutable: {mixed_up} mis-attributed");
-    ensure!(mixed_up == 0, "{mixed_up} answers are about another message");
+    ensure!(mixed_up == 0, "{mixed_up} results were attributed to the wrong message");
     ensure!(received.len() == routed.len() && received.into_iter().collect::<HashSet<_>>() == routed);
     sink.close().await;
     Ok(())
@@ -383,9 +390,9 @@ async fn an_unresponsive_queue_does_not_affect_other_queues() -> Result<()> {
     let silent =
         reports[..100].iter().filter(|report| matches!(report.seen, SendResult::Silent { .. })).count();
     let unsent = reports[..100].iter().filter(|report| report.seen == SendResult::Unsent).count();
-    ensure!((silent, unsent) == (2, 98), "{silent} silent, {unsent} unsent: {:?}", reports[0]);
+    ensure!((silent, unsent) == (2, 98), "{silent} timed out, {unsent} unsent: {:?}", reports[0]);
     ensure!(reports[100..].iter().all(|report| report.seen.is_accepted()), "{:?}", reports[199]);
-    ensure!(node.consume("good").await?.len() == 100, "not each came once");
+    ensure!(node.consume("good").await?.len() == 100, "an event is missing or duplicated");
     sink.close().await;
     Ok(())
 }
@@ -408,7 +415,7 @@ async fn a_queue_can_be_created_while_a_batch_is_in_flight() -> Result<()> {
             if answers.iter().all(|answer| matches!(answer, Answer::Acked { .. })) {
                 return Ok(());
             }
-            ensure!(Instant::now() < end, "the queue was never seen");
+            ensure!(Instant::now() < end, "the sink never delivered to the new queue");
         }
     };
     tokio::try_join!(node.create("late"), publish_until_all_arrive)?;
@@ -440,7 +447,7 @@ async fn a_queue_whose_node_is_away_is_waited_for() -> Result<()> {
     in_order(&node.consume("here").await?, 50)?;
     in_order(&node.consume("away").await?, 50)?;
     relay.terminate();
-    ensure!(relay.wait(TIMEOUT)?.success(), "SIGTERM: {}", relay.log());
+    ensure!(relay.wait(TIMEOUT)?.success(), "unclean exit on SIGTERM: {}", relay.log());
     Ok(())
 }
 
@@ -469,7 +476,7 @@ async fn an_error_for_one_message_takes_no_other_with_it() -> Result<()> {
         ensure!(right, "{n}: {answer:?}");
     }
     let received = node.consume("good").await?.len();
-    ensure!(received == 190, "{received} are there: some were repeated");
+    ensure!(received == 190, "expected 190 messages, received {received}");
     sink.close().await;
     Ok(())
 }
@@ -507,8 +514,12 @@ async fn denied_writes_are_destination_errors_and_failed_logins_are_outages() ->
         let down =
             |answer: &Answer| matches!(answer, Answer::Refused(refusal) if refusal.cause == Cause::Sink);
         ensure!(answers.len() == 4 && answers.iter().all(down), "{answers:?}");
-        ensure!(began.elapsed() < Duration::from_secs(20), "connecting has its own, shorter, time");
-        let error = sink.check(Instant::now() + TIMEOUT).await.err().context("the check sees it too")?;
+        ensure!(
+            began.elapsed() < Duration::from_secs(20),
+            "connecting must fail before the publish deadline"
+        );
+        let error =
+            sink.check(Instant::now() + TIMEOUT).await.err().context("the sink check should have failed")?;
         ensure!(error.contains(fragment) && !error.contains("hunter2"), "{error}");
     }
     let found = node.direct()?.check(Instant::now() + TIMEOUT).await.map_err(anyhow::Error::msg)?;
@@ -535,7 +546,7 @@ async fn check_says_what_is_not_durable() -> Result<()> {
         let fixture = Fixture::new(Engine::Sqlite, relay_config(&node, destination, "")).await?;
         for _ in 0..2 {
             let output = fixture.outbox(&["check"]).unwrap_or_else(|error| format!("{error:#}"));
-            ensure!(output.contains(fragment), "nothing of {fragment} in {output}");
+            ensure!(output.contains(fragment), "expected {fragment} in {output}");
             ensure!(output.contains("not durable") != durable, "{output}");
         }
     }
@@ -562,13 +573,16 @@ async fn nothing_is_left_queued_while_the_server_blocks() -> Result<()> {
     ensure!(answers.iter().all(|answer| blocked(answer) || *answer == Answer::Unsent), "{answers:?}");
     // The same where the relay gives up itself.
     let cancelled = sink.publish(&batch, Instant::now() + TIMEOUT);
-    ensure!(tokio::time::timeout(Duration::from_secs(2), cancelled).await.is_err(), "answered while blocked");
+    ensure!(
+        tokio::time::timeout(Duration::from_secs(2), cancelled).await.is_err(),
+        "the publish completed while the server was blocked"
+    );
     server.control(&["set_vm_memory_high_watermark", "0.4"])?;
     let answers = sink.publish(&[message(&first[0], "good")], Instant::now() + TIMEOUT).await;
-    ensure!(answers[0].is_acked(), "it takes messages again: {answers:?}");
+    ensure!(answers[0].is_acked(), "the server should accept messages again: {answers:?}");
     // The server has what had reached it: its own buffers hold a few of these messages.
     let received = node.consume("good").await?.len();
     eprintln!("blocked: {received} of {} arrived", 2 * SENT + 2);
-    ensure!(received < SENT / 2, "{received} messages came after their deadline");
+    ensure!(received < SENT / 2, "{received} messages arrived after their deadline");
     Ok(())
 }

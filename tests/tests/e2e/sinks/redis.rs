@@ -110,7 +110,7 @@ async fn a_rotated_password_needs_no_restart() -> Result<()> {
     server.redis.command("ACL SETUSER relay resetpass >second")?;
     server.redis.command("CLIENT KILL USER relay")?;
     fixture.insert("a", 1).await?;
-    let refused = fixture.outbox(&["check"]).err().context("the check finds nothing wrong")?.to_string();
+    let refused = fixture.outbox(&["check"]).err().context("`outbox check` should have failed")?.to_string();
     ensure!(refused.contains("the login was refused"), "{refused}");
     fs::write(&file, "second\n")?;
     fixture.until(published, 2, TIMEOUT).await.with_context(|| relay.log())?;
@@ -172,7 +172,7 @@ async fn a_full_server_is_an_outage() -> Result<()> {
     fixture.enqueue((0..3000).map(|n| event("hot", n).json_text(text(n))).collect()).await?;
     let relay = fixture.relay("relay")?;
     relay.says("OOM", TIMEOUT).await?;
-    ensure!(fixture.count("FAILED").await? == 0, "a row FAILED");
+    ensure!(fixture.count("FAILED").await? == 0, "an event became a dead letter");
     server.redis.command("CONFIG SET maxmemory 0")?;
     fixture.until("SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'", 3000, TIMEOUT).await?;
     ensure!(fixture.number("SELECT count(*) FROM outbox_tasks WHERE retry_count > 0").await? == 0);
@@ -263,8 +263,8 @@ async fn a_failover_is_followed() -> Result<()> {
     std::fs::rename(socket("next"), socket("master"))?;
     fixture.insert("a", 5).await?;
     fixture.until(published, 10, TIMEOUT).await.with_context(|| relay.log())?;
-    ensure!(relay.log().contains("READONLY"), "the old master was not asked: {}", relay.log());
-    ensure!(new.consume("orders").await?.len() == 5, "not what came after the failover");
+    ensure!(relay.log().contains("READONLY"), "the relay never tried the old primary: {}", relay.log());
+    ensure!(new.consume("orders").await?.len() == 5, "the new primary should have the five later events");
     ensure!(fixture.number("SELECT count(*) FROM outbox_tasks WHERE retry_count > 0").await? == 0);
     Ok(())
 }
@@ -312,7 +312,7 @@ async fn a_replica_is_waited_for() -> Result<()> {
     let replica = Redis::start(&["--replicaof", "127.0.0.1", &master.redis.port().to_string()])?;
     fixture.until("SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'", 5, TIMEOUT).await?;
     let length: i64 = replica.command("XLEN orders")?.trim_start_matches(':').parse()?;
-    ensure!(length >= 5, "the replica has {length}");
+    ensure!(length >= 5, "the replica has only {length} entries");
     ensure!(fixture.number("SELECT count(*) FROM outbox_tasks WHERE retry_count > 0").await? == 0);
     Ok(())
 }

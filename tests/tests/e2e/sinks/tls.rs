@@ -53,8 +53,14 @@ pub(crate) async fn run_with_hostname_error(
             fragment,
         )
         .await?;
-        ensure!(fixture.number(FAILED_OR_RETRIED).await? == 0, "{fragment}: a row pays for it");
-        ensure!(fixture.number(PUBLISHED).await? == 0, "{fragment}: delivered all the same");
+        ensure!(
+            fixture.number(FAILED_OR_RETRIED).await? == 0,
+            "{fragment}: the outage must not count as an attempt"
+        );
+        ensure!(
+            fixture.number(PUBLISHED).await? == 0,
+            "{fragment}: events were delivered despite the TLS error"
+        );
     }
 
     let mut relay = fixture.relay("relay")?;
@@ -62,9 +68,9 @@ pub(crate) async fn run_with_hostname_error(
     // Before, it would also find events that wait for a relay.
     let check = fixture.outbox(&["check"])?;
     ensure!(!check.contains("WRONG"), "{check}");
-    ensure!(broker.consume("orders").await?.len() == 20, "not each event came once");
+    ensure!(broker.consume("orders").await?.len() == 20, "an event is missing or duplicated");
     relay.terminate();
-    ensure!(relay.wait(TIMEOUT)?.success(), "SIGTERM: {}", relay.log());
+    ensure!(relay.wait(TIMEOUT)?.success(), "unclean exit on SIGTERM: {}", relay.log());
     let client = format!("cert_file = \"{}\"\nkey_file = \"{}\"", file("new.crt"), file("new.key"));
     check_rotation(files, configuration(sink, &[&authority("new-ca.crt"), &client])).await
 }
@@ -86,25 +92,29 @@ async fn check_rotation(files: &Path, configuration: String) -> Result<()> {
     relay.says("is not the key of the certificate in `cert_file`", TIMEOUT).await?;
     put("client.key", "new.key")?;
     fixture.until(PUBLISHED, 5, TIMEOUT).await.with_context(|| relay.log())?;
-    ensure!(fixture.number(FAILED_OR_RETRIED).await? == 0, "a row pays for it: {}", relay.log());
+    ensure!(
+        fixture.number(FAILED_OR_RETRIED).await? == 0,
+        "the outage must not count as an attempt: {}",
+        relay.log()
+    );
     Ok(())
 }
 
 /// `outbox check` says so in one line with these words, and so does a relay, for which it is an outage.
 pub(super) async fn check_unavailable(fixture: &Fixture, fragment: &str) -> Result<()> {
-    let output = fixture.outbox(&["check"]).err().context("the check finds nothing wrong")?.to_string();
+    let output = fixture.outbox(&["check"]).err().context("`outbox check` should have failed")?.to_string();
     let named = |line: &str| {
         line.trim_start().starts_with("WRONG") && line.contains("sink broker") && line.contains(fragment)
     };
-    ensure!(output.lines().any(named), "no line says {fragment}: {output}");
+    ensure!(output.lines().any(named), "no failed check contains {fragment}: {output}");
     let mut relay = fixture.relay("stranger")?;
     let end = tokio::time::Instant::now() + TIMEOUT;
     let down = |line: &str| line.contains("sink unavailable") && line.contains(fragment);
     while !relay.log().lines().any(down) {
-        ensure!(tokio::time::Instant::now() < end, "no outage by {fragment}: {}", relay.log());
+        ensure!(tokio::time::Instant::now() < end, "no outage was logged with {fragment}: {}", relay.log());
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     relay.terminate();
-    ensure!(relay.wait(TIMEOUT)?.success(), "SIGTERM: {}", relay.log());
+    ensure!(relay.wait(TIMEOUT)?.success(), "unclean exit on SIGTERM: {}", relay.log());
     Ok(())
 }
