@@ -1,4 +1,4 @@
-//! Logins that are refused, passwords that are rotated, and settings of the role that would keep a relay from its work.
+//! Tests PostgreSQL authentication failures, password rotation, and role settings that could stop a relay.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -15,7 +15,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const DISCONNECT_RELAY: &str =
     "select pg_terminate_backend(pid) from pg_stat_activity where usename = 'relay'";
 
-/// A server that asks the role `relay` for its password, and a migrated database whose owner it is.
+/// Starts a server that requires a password from the role `relay`, and creates a database owned by that role.
 async fn server_with_password() -> Result<(Postgres, PgConnection, String)> {
     let hba = tempfile::Builder::new().prefix("outbox-hba").tempfile()?.keep()?.1;
     fs::write(&hba, "host all postgres 127.0.0.1/32 trust\nhost all all 127.0.0.1/32 scram-sha-256\n")?;
@@ -55,7 +55,8 @@ async fn a_rotated_password_needs_no_restart() -> Result<()> {
     sql(&mut db, &format!("alter role relay password 'second'; {DISCONNECT_RELAY}")).await?;
     delivers(&mut db, &relay).await?;
 
-    // The file comes late: until then it is said, at /readyz too.
+    // Change the password before the file. The log and /readyz must report the failure until the file is
+    // updated.
     sql(&mut db, &format!("alter role relay password 'third'; {DISCONNECT_RELAY}")).await?;
     let output = relay.says("the database does not let the relay in", TIMEOUT).await?;
     ensure!(output.contains("ERROR") && output.contains("password authentication failed"), "{output}");
@@ -68,7 +69,7 @@ async fn a_rotated_password_needs_no_restart() -> Result<()> {
     Ok(())
 }
 
-/// A wrong password does not mend itself: whoever starts the relay is told at once.
+/// Retrying cannot fix a wrong password at startup, so the relay exits with an error immediately.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_authentication_failure_at_startup_is_fatal() -> Result<()> {
     let (_server, _db, url) = server_with_password().await?;
@@ -81,7 +82,7 @@ async fn an_authentication_failure_at_startup_is_fatal() -> Result<()> {
     Ok(())
 }
 
-/// Settings that a role brings along are told or overruled.
+/// The relay reports a read-only role as an error, and overrides session timeouts.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn role_settings_are_reported_or_overridden() -> Result<()> {
     for server in shared() {

@@ -1,4 +1,4 @@
-//! Relays are killed while they hold claims; nothing is lost, invented or put out of order.
+//! Kills relays while they hold claims, and checks that exactly the committed events are delivered, in order.
 #![allow(clippy::print_stderr)] // Tests print their seed and statistics.
 
 use std::collections::HashSet;
@@ -20,10 +20,10 @@ use crate::writers::{Load, write_postgres, write_sqlite};
 const LEASE: Duration = Duration::from_secs(3);
 const SWEEP_INTERVAL: Duration = Duration::from_millis(500);
 
-/// What a busy machine may add to a sweep.
+/// Extra time allowed for a sweep on a busy machine.
 const MARGIN: Duration = Duration::from_secs(3);
 
-/// One run of the storm.
+/// The parameters of one chaos test.
 struct ChaosRun {
     engine: Engine,
     relays: usize,
@@ -36,7 +36,7 @@ pub(crate) fn seed() -> u64 {
     std::env::var("OUTBOX_TEST_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(rand::random)
 }
 
-/// The whole minute with `--long`, a shorter one otherwise.
+/// Returns a run of 75 seconds with `scripts/test --long`, and of 25 seconds otherwise.
 fn chaos_run(engine: Engine, relays: usize, load: Load) -> ChaosRun {
     let long = std::env::var_os("OUTBOX_TEST_LONG").is_some();
     let (duration, kills) = if long { (Duration::from_secs(75), 40) } else { (Duration::from_secs(25), 10) };
@@ -60,7 +60,8 @@ async fn no_loss_and_order_on_postgres_while_relays_are_killed() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_loss_and_order_on_sqlite_while_relays_are_killed() -> Result<()> {
-    // A late commit holds the one write lock that there is: rarer, or nobody else would ever write.
+    // A late commit holds SQLite's only write lock, so late commits must be rare or other writers would
+    // starve.
     let load = Load {
         prefix: "k",
         keys: 500,
@@ -139,13 +140,14 @@ impl ChaosRun {
         Ok(())
     }
 
-    /// Once a second the relay whose turn it is, as soon as it holds a claim, is killed and started again.
+    /// Kills and restarts one relay per second, in rotation, as soon as that relay holds a claim. Returns the
+    /// running relays and the number of kills that left a claim behind.
     async fn kill_relays(&self, fixture: &mut Fixture) -> Result<(Vec<Relay>, usize)> {
         let names: Vec<String> = (0..self.relays).map(|n| format!("relay-{n}")).collect();
         let mut relays = names.iter().map(|name| fixture.relay(name)).collect::<Result<Vec<_>>>()?;
         let (end, mut killed, mut ticks) =
             (Instant::now() + self.duration, 0, tokio::time::interval(Duration::from_secs(1)));
-        // The first tick is immediate: the relays get a second to start.
+        // The first tick completes immediately. Consume it so that the relays have a second to start.
         ticks.tick().await;
         for turn in (0..self.relays).cycle() {
             ticks.tick().await;
@@ -166,7 +168,7 @@ fn claims_of(relay: &str) -> String {
     format!("SELECT count(*) FROM outbox_claims WHERE relay = '{relay}'")
 }
 
-/// Watches for up to a second for the relay to hold a claim.
+/// Waits up to a second for the relay to hold a claim, and returns whether it does.
 async fn holds_a_claim(fixture: &mut Fixture, relay: &str) -> Result<bool> {
     let end = Instant::now() + Duration::from_secs(1);
     while Instant::now() < end {
@@ -178,7 +180,8 @@ async fn holds_a_claim(fixture: &mut Fixture, relay: &str) -> Result<bool> {
     Ok(false)
 }
 
-/// After a lease and a sweep no row is PROCESSING any more that is so now, whether its relay lives or was killed.
+/// Checks that every current claim is settled or recovered within one lease plus one sweep interval, even if
+/// its relay was killed.
 async fn check_claims_recovered(fixture: &mut Fixture) -> Result<()> {
     let tokens = fixture.texts("SELECT CAST(token AS TEXT) FROM outbox_claims").await?;
     ensure!(!tokens.is_empty(), "the last killed relay left no claim behind");
@@ -186,7 +189,7 @@ async fn check_claims_recovered(fixture: &mut Fixture) -> Result<()> {
     fixture.until(&format!("{rows} ({})", tokens.join(", ")), 0, LEASE + SWEEP_INTERVAL + MARGIN).await
 }
 
-/// All is delivered in the end, and no claim is left.
+/// Waits until all events are settled and no claims remain.
 async fn drain(fixture: &mut Fixture) -> Result<()> {
     let timeout = LEASE + SWEEP_INTERVAL + Duration::from_secs(60);
     fixture.until("SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL", 0, timeout).await?;

@@ -1,18 +1,21 @@
-//! The checker, after Jepsen's total-queue: multisets of attempted, committed and delivered events, plus the order of
-//! first deliveries per key.
+//! Detects lost, unexpected, duplicated and reordered events.
+//!
+//! Like Jepsen's `total-queue` checker, it compares the multisets of attempted, committed and delivered
+//! events. It also checks the order of first deliveries within each key.
 
 use std::collections::{HashMap, HashSet};
 
 use uuid::Uuid;
 
-/// What became of an insert, as its writer saw it.
+/// The outcome of a transaction, as observed by its writer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
-    /// The commit was answered.
+    /// The database confirmed the commit.
     Committed,
     /// The transaction was rolled back.
     RolledBack,
-    /// The answer to the commit was lost: either may be true.
+    /// The writer received an error instead of a confirmation, so the transaction may or may not have
+    /// committed.
     Unknown,
 }
 
@@ -21,12 +24,13 @@ pub(crate) enum Outcome {
 pub(crate) struct Attempt {
     pub(crate) id: Uuid,
     pub(crate) key: String,
-    /// Position among the attempts of its key. Writers of a key are serialised, so this is commit order.
+    /// The position among the inserts with the same key. Writes to a key are serialised, so this is commit
+    /// order.
     pub(crate) position: u64,
     pub(crate) outcome: Outcome,
 }
 
-/// What a run did, in figures.
+/// The result of comparing inserts with deliveries.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Report {
     pub(crate) committed: usize,
@@ -34,7 +38,7 @@ pub(crate) struct Report {
     pub(crate) lost: Vec<Uuid>,
     pub(crate) unexpected: Vec<Uuid>,
     pub(crate) duplicates: usize,
-    /// (key, event delivered too late, event delivered before it)
+    /// Out-of-order deliveries: the key, the event that arrived late, and the event that overtook it.
     pub(crate) inversions: Vec<(String, Uuid, Uuid)>,
 }
 
@@ -57,7 +61,7 @@ impl Report {
     }
 }
 
-/// Compares what was attempted with what arrived, in the order of arrival.
+/// Compares the attempted inserts with `deliveries`, which must be in arrival order.
 pub(crate) fn check(attempts: &[Attempt], deliveries: &[Uuid]) -> Report {
     let by_id: HashMap<Uuid, &Attempt> = attempts.iter().map(|attempt| (attempt.id, attempt)).collect();
     let mut report = Report {

@@ -1,4 +1,4 @@
-//! One way to a PostgreSQL database: a relay and its commands that are configured for it.
+//! A fixture that runs relays and commands with custom `[store]` settings, and helpers for PostgreSQL tests.
 
 use std::fs;
 use std::path::PathBuf;
@@ -21,7 +21,7 @@ pub(crate) struct Cli {
 }
 
 impl Cli {
-    /// `store` is what stands under `[store]`.
+    /// Writes a configuration with a null sink. `store` is the contents of the `[store]` table.
     pub(crate) fn new(store: &str) -> Result<Self> {
         let (directory, address) = (TempDir::new()?, free_address()?);
         let config = directory.path().join("outbox.toml");
@@ -32,7 +32,7 @@ impl Cli {
         Ok(Self { directory, address, config })
     }
 
-    /// Runs a command to its end: its exit code, and what it printed.
+    /// Runs a command, and returns its exit code and output.
     pub(crate) fn command(&self, arguments: &[&str]) -> Result<(Option<i32>, String)> {
         let log = self.directory.path().join(format!("{}.log", Uuid::now_v7()));
         let mut command = Relay::start(&self.config, arguments, &log)?;
@@ -40,14 +40,14 @@ impl Cli {
         Ok((status.code(), command.log()))
     }
 
-    /// The same with one that must succeed.
+    /// Runs a command that must succeed, and returns its output.
     pub(crate) fn succeeds(&self, arguments: &[&str]) -> Result<String> {
         let (code, output) = self.command(arguments)?;
         ensure!(code == Some(0), "{arguments:?}: {code:?} {output}");
         Ok(output)
     }
 
-    /// The same with one that must fail and say these words.
+    /// Runs a command that must exit with code 1 and print all of `fragments`. Returns its output.
     pub(crate) fn fails(&self, arguments: &[&str], fragments: &[&str]) -> Result<String> {
         let (code, output) = self.command(arguments)?;
         ensure!(code == Some(1), "{arguments:?}: {code:?} {output}");
@@ -62,12 +62,12 @@ impl Cli {
         Relay::start(&self.config, &["run"], &self.directory.path().join("relay.log"))
     }
 
-    /// What `/readyz` of the relay says, its status line included.
+    /// Returns the relay's `/readyz` response, including the status line.
     pub(crate) fn readyz(&self) -> Result<String> {
         get(&self.address, "/readyz")
     }
 
-    /// Waits until `/readyz` has these words.
+    /// Waits until the `/readyz` response contains all of `fragments`.
     pub(crate) async fn wait_for_readyz(&self, fragments: &[&str]) -> Result<()> {
         let end = tokio::time::Instant::now() + TIMEOUT;
         loop {
@@ -81,7 +81,7 @@ impl Cli {
     }
 }
 
-/// Inserts an event and waits for its delivery; the connection is the test's own.
+/// Inserts an event through `db`, and waits until the relay has delivered it.
 pub(crate) async fn delivers(db: &mut PgConnection, relay: &Relay) -> Result<()> {
     let insert =
         "insert into outbox_tasks (aggregate_type, aggregate_id) values ('Order', '1') returning seq";

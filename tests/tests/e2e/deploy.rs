@@ -1,4 +1,4 @@
-//! What is in `deploy/` is looked at by the tools it is made for, and works with the relay as it is.
+//! Validates the files in `deploy/` with Docker Compose, systemd, promtool and the current relay.
 
 use std::fs;
 use std::io::Write;
@@ -20,7 +20,7 @@ fn deploy(path: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../deploy").join(path)
 }
 
-/// Runs a program; `None` where it is not installed.
+/// Runs a program. Returns `None` if it is not installed.
 fn run(program: &str, arguments: &[&str]) -> Option<Output> {
     Command::new(program).args(arguments).output().ok()
 }
@@ -56,7 +56,7 @@ fn systemd_accepts_the_unit_with_a_low_exposure_score() -> Result<()> {
         outbox_tests::skip("systemd-analyze is not installed");
         return Ok(());
     }
-    // The program is looked for where the unit says.
+    // `systemd-analyze` checks that the executable exists, so point a copy of the unit at the test binary.
     let directory = TempDir::new()?;
     let unit = directory.path().join("outbox.service");
     let here = outbox_bin()?.display().to_string();
@@ -78,7 +78,7 @@ fn systemd_accepts_the_unit_with_a_low_exposure_score() -> Result<()> {
 fn the_relay_accepts_the_configuration_that_compose_mounts() -> Result<()> {
     let directory = TempDir::new()?;
     let config = deploy("compose/outbox.toml");
-    // The second command looks at what the first only prints.
+    // `config show` only prints the configuration. `migrate sql` also validates it.
     for (number, arguments) in [["config", "show"], ["migrate", "sql"]].iter().enumerate() {
         let mut arguments = arguments.to_vec();
         arguments.extend(["--set", "store.url=postgres://outbox:outbox@postgres/outbox"]);
@@ -122,7 +122,7 @@ async fn the_image_healthcheck_detects_a_running_relay() -> Result<()> {
     Ok(())
 }
 
-/// Prometheus' own tool: the rules fire where they should, and the metrics are named as they should be.
+/// Uses promtool to check that the alert rules fire as expected and that metric names follow the conventions.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn prometheus_accepts_rules_and_metrics() -> Result<()> {
     let here =

@@ -1,4 +1,5 @@
-//! A database, a scripted sink outside the relays, and relay processes between them.
+//! The main test fixture: a migrated database, with helpers to query it and to run relays and commands
+//! against it.
 
 use std::collections::HashMap;
 use std::fs;
@@ -13,17 +14,17 @@ use sqlx::{AssertSqlSafe, Connection, PgConnection, SqliteConnection};
 use tempfile::TempDir;
 use uuid::Uuid;
 
-/// How a relay is run.
+/// The command-line arguments for running a relay.
 const RUN_ARGUMENTS: [&str; 3] = ["--log", "json", "run"];
 
-/// Which database a test plays on.
+/// The database engine that a test uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Engine {
     Postgres,
     Sqlite,
 }
 
-/// A connection of the test's own, to look and to edit.
+/// A connection that a test uses to inspect and modify the database.
 pub(crate) enum Database {
     Postgres(PgConnection),
     Sqlite(SqliteConnection),
@@ -51,7 +52,7 @@ impl Database {
         Ok(())
     }
 
-    /// The number that a query answers with.
+    /// Runs a query that returns a single integer.
     pub(crate) async fn number(&mut self, sql: &str) -> Result<i64> {
         let sql = AssertSqlSafe(sql.to_owned());
         Ok(match self {
@@ -61,21 +62,22 @@ impl Database {
     }
 }
 
-/// Where a test plays: a fresh, migrated database and a place for configurations and logs.
+/// A migrated database and a temporary directory for configuration files and logs.
 pub(crate) struct Fixture {
     pub(crate) url: String,
-    /// The same database as relays reach it.
+    /// The database URL that relays use, which may point to a proxy.
     relays_url: String,
     directory: TempDir,
     database: Database,
-    /// Everything of the configuration but `[store]`, `[relay]` and `[http]`; `RELAY` stands for the relay's name.
+    /// The configuration template. See [`Self::new`].
     template: String,
-    /// What relays and commands find in their environment.
+    /// Extra environment variables for relays and commands.
     pub(crate) environment: Vec<(&'static str, String)>,
 }
 
 impl Fixture {
-    /// `template` is the configuration without `[store]`, `[relay]` and `[http]`; `RELAY` in it stands for the relay's name.
+    /// Creates and migrates a database. `template` is the configuration without `[store]`, `[relay]` and
+    /// `[http]`. Any `RELAY` in it is replaced with the relay's name.
     pub(crate) async fn new(engine: Engine, template: String) -> Result<Self> {
         let directory = TempDir::new()?;
         let url = match engine {
@@ -85,7 +87,7 @@ impl Fixture {
         Self::build(engine, directory, url, template).await
     }
 
-    /// The same on an empty database that is already there.
+    /// Works like [`Self::new`], but migrates and uses the database at `url`.
     pub(crate) async fn with_url(engine: Engine, url: String, template: String) -> Result<Self> {
         Self::build(engine, TempDir::new()?, url, template).await
     }
@@ -100,12 +102,13 @@ impl Fixture {
         Ok(Self { relays_url, url, directory, database, template, environment })
     }
 
-    /// Relays that start from now on reach the database server through this port instead of its own.
+    /// Makes relays that start after this call connect to `port` instead of the database's own port,
+    /// `server`.
     pub(crate) fn relays_through(&mut self, server: u16, port: u16) {
         self.relays_url = self.url.replace(&format!(":{server}/"), &format!(":{port}/"));
     }
 
-    /// After the database was away.
+    /// Reopens the test's connection after a database outage.
     pub(crate) async fn reconnect(&mut self) -> Result<()> {
         let engine = match self.database {
             Database::Postgres(_) => Engine::Postgres,
@@ -115,18 +118,19 @@ impl Fixture {
         Ok(())
     }
 
-    /// Starts `outbox run` as a relay of this name; its log goes to `NAME.log` in the directory.
+    /// Starts `outbox run` with this relay name. The log goes to `NAME.log` in the temporary directory.
     pub(crate) fn relay(&self, name: &str) -> Result<Relay> {
         self.relay_listening(name, "off")
     }
 
-    /// The same with probes and metrics at this address.
+    /// Starts a relay that serves health checks and metrics at `listen`.
     pub(crate) fn relay_listening(&self, name: &str, listen: &str) -> Result<Relay> {
         let (config, log) = self.relay_files(name, listen)?;
         Relay::start_in(&config, &RUN_ARGUMENTS, &log, &self.environment)
     }
 
-    /// Stops a relay where it is, but not in a write to a SQLite file: nobody else could write until it goes on.
+    /// Suspends a relay. On SQLite, retries until the relay is suspended outside a write transaction, because
+    /// it would otherwise block all other writers.
     pub(crate) async fn pause(&self, relay: &Relay) -> Result<()> {
         relay.pause();
         if matches!(self.database, Database::Sqlite(_)) {
@@ -141,24 +145,24 @@ impl Fixture {
         Ok(())
     }
 
-    /// A relay whose wall clock is so many seconds off.
+    /// Starts a relay whose wall clock is offset by `offset_secs`.
     pub(crate) fn relay_with_clock(&self, name: &str, offset_secs: i32) -> Result<Relay> {
         let (config, log) = self.relay_files(name, "off")?;
         Relay::start_with_clock(&config, &RUN_ARGUMENTS, &log, offset_secs)
     }
 
-    /// Its configuration and its log.
+    /// Writes a relay's configuration, and returns the paths of its configuration and log files.
     fn relay_files(&self, name: &str, listen: &str) -> Result<(PathBuf, PathBuf)> {
         let config = write_config(&self.directory, &self.relays_url, &self.template, name, listen)?;
         Ok((config, self.directory.path().join(format!("{name}.log"))))
     }
 
-    /// Runs a command to its end and returns what it printed; fails unless it succeeds.
+    /// Runs a command that must succeed, and returns its output.
     pub(crate) fn outbox(&self, arguments: &[&str]) -> Result<String> {
         self.command(arguments, 0)
     }
 
-    /// The same with a command that finds something wrong.
+    /// Runs a command that must exit with code 1, and returns its output.
     pub(crate) fn outbox_fails(&self, arguments: &[&str]) -> Result<String> {
         self.command(arguments, 1)
     }
@@ -172,7 +176,7 @@ impl Fixture {
         Ok(command.log())
     }
 
-    /// Inserts a row per (key, payload number), in order, each in a transaction of its own.
+    /// Inserts `count` events for `key`, each in its own transaction. The payload field `n` counts up from 0.
     pub(crate) async fn insert(&mut self, key: &str, count: u32) -> Result<()> {
         for n in 0..count {
             let id = Uuid::now_v7();
@@ -202,7 +206,7 @@ impl Fixture {
         Ok(())
     }
 
-    /// The receipt of each row that has one.
+    /// Returns the stored receipts by event id.
     pub(crate) async fn receipts(&mut self) -> Result<HashMap<Uuid, String>> {
         let select = "SELECT CAST(id AS TEXT), receipt FROM outbox_tasks WHERE receipt IS NOT NULL";
         let rows: Vec<(String, String)> = match &mut self.database {
@@ -217,12 +221,12 @@ impl Fixture {
         self.database.execute(sql).await
     }
 
-    /// The number that a query answers with.
+    /// Runs a query that returns a single integer.
     pub(crate) async fn number(&mut self, sql: &str) -> Result<i64> {
         self.database.number(sql).await
     }
 
-    /// The texts that a query answers with.
+    /// Runs a query that returns one text column.
     pub(crate) async fn texts(&mut self, sql: &str) -> Result<Vec<String>> {
         let sql = AssertSqlSafe(sql.to_owned());
         Ok(match &mut self.database {
@@ -242,12 +246,12 @@ impl Fixture {
         Ok(())
     }
 
-    /// How many rows have this status.
+    /// Counts the events with this status.
     pub(crate) async fn count(&mut self, status: &str) -> Result<i64> {
         self.number(&format!("SELECT count(*) FROM outbox_tasks WHERE status = '{status}'")).await
     }
 
-    /// Waits until a query answers with this number.
+    /// Waits until a query returns `expected`.
     pub(crate) async fn until(&mut self, sql: &str, expected: i64, timeout: Duration) -> Result<()> {
         let end = tokio::time::Instant::now() + timeout;
         loop {

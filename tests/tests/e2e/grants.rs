@@ -1,4 +1,5 @@
-//! The relay's role: what it must be allowed, and what is said where it is not.
+//! Tests the privileges that the relay's PostgreSQL role needs, and the errors reported when they are
+//! missing.
 
 use std::time::Duration;
 
@@ -10,14 +11,15 @@ use crate::cli::{Cli, connect, delivers, sql};
 
 const GUIDE: &str = include_str!("../../../docs/operations.md");
 
-/// The statements that the guide shows for a role `relay`.
+/// Returns the GRANT statements from the PostgreSQL guide, with `role` as the grantee.
 pub(crate) fn documented_grants(role: &str) -> Result<String> {
     let (_, grants) = GUIDE.split_once("```sql\nGRANT USAGE ON SCHEMA").context("no grants in the guide")?;
     let (grants, _) = grants.split_once("```").context("the SQL block in the guide is not closed")?;
     Ok(format!("GRANT USAGE ON SCHEMA{grants}").replace(" TO relay", &format!(" TO {role}")))
 }
 
-/// A migrated database, a connection of its owner, and a way to it for a role that may do nothing yet.
+/// Creates a migrated database and a role without privileges. Returns the owner's connection, the role's name
+/// and a CLI that connects as that role.
 pub(crate) async fn unprivileged_role() -> Result<(PgConnection, String, Cli)> {
     let url = shared()[0].create_database(None).await?;
     Cli::new(&format!("url = \"{url}\""))?.succeeds(&["migrate", "up"])?;
@@ -36,14 +38,14 @@ async fn a_role_with_the_documented_grants_delivers() -> Result<()> {
     let relay = cli.relay()?;
     delivers(&mut db, &relay).await?;
     cli.wait_for_readyz(&["200 OK"]).await?;
-    // It sleeps, is woken, and takes what a retry left: all functions are used.
+    // Let the relay go idle, so that the next delivery also exercises the sleep and wake-up functions.
     tokio::time::sleep(Duration::from_secs(1)).await;
     delivers(&mut db, &relay).await?;
     ensure!(!relay.log().contains("WARN") && !relay.log().contains("ERROR"), "{}", relay.log());
     Ok(())
 }
 
-/// Who may only look sees all that operators do, and changes nothing.
+/// A read-only role can run the inspection commands, but cannot modify events.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_read_only_role_can_inspect_but_not_modify() -> Result<()> {
     let (mut db, role, cli) = unprivileged_role().await?;
@@ -64,7 +66,7 @@ async fn a_read_only_role_can_inspect_but_not_modify() -> Result<()> {
     Ok(())
 }
 
-/// What `check` prints for a role without rights is what it takes.
+/// The GRANT statements that `outbox check` prints are sufficient to run a relay.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn check_prints_grants_for_missing_privileges() -> Result<()> {
     let (mut db, _, cli) = unprivileged_role().await?;
@@ -83,7 +85,7 @@ async fn check_prints_grants_for_missing_privileges() -> Result<()> {
     delivers(&mut db, &cli.relay()?).await
 }
 
-/// A claim that is refused makes the relay unready, with the reason, until it is allowed again.
+/// While claims are denied, `/readyz` fails with the reason. It recovers when the privileges are restored.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_refused_claim_shows_at_readyz() -> Result<()> {
     let (mut db, role, cli) = unprivileged_role().await?;
@@ -97,7 +99,7 @@ async fn a_refused_claim_shows_at_readyz() -> Result<()> {
     delivers(&mut db, &relay).await
 }
 
-/// Without a policy the tables look empty to the role, which is no error.
+/// Without a policy, PostgreSQL hides all rows and raises no error, so the relay has to detect this itself.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn row_level_security_that_hides_all_rows_is_reported() -> Result<()> {
     let (mut db, role, cli) = unprivileged_role().await?;

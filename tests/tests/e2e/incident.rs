@@ -1,4 +1,7 @@
-//! A night's work, by commands and by the page: of 10,000 events 300 fail in three ways, and each way ends as the operator wants.
+//! Tests recovery from an incident, through both the CLI and the web console.
+//!
+//! Of 10,000 events, 300 become dead letters with three different errors. The operator then retries them,
+//! discards some and undoes the discard.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -20,12 +23,12 @@ const PAGE_TIMEOUT: Duration = Duration::from_secs(60);
 const DELIVERED: &str = "SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'";
 const FAILED: &str = "SELECT count(*) FROM outbox_tasks WHERE failed_at IS NOT NULL";
 
-/// Of a hundred events one of each of these types fails until the receiver is mended.
+/// Each of these three event types makes up 1% of the events, and is rejected until the receiver is fixed.
 const LARGE: &str = "Large";
 const STRANGE: &str = "Strange<b>&\"'";
 const STALE: &str = "Stale";
 
-/// A relay in trouble, and the receiver's switch.
+/// A running relay with 300 dead letters, and a flag that makes the receiver accept all events.
 struct Incident {
     fixture: Fixture,
     sink: Controller,
@@ -76,7 +79,8 @@ impl Incident {
         self.is_fixed.store(true, Ordering::Relaxed);
     }
 
-    /// Each event was delivered once, and of each key and kind in order: what failed came after what did not.
+    /// Checks that each event was delivered once, in order within its key and event type. Order across types
+    /// is not checked, because retried dead letters arrive after the other events.
     fn check_order(&self) -> Result<()> {
         let delivered = self.sink.delivered();
         ensure!(delivered.len() == 10_000, "{} deliveries", delivered.len());
@@ -133,7 +137,7 @@ async fn resolve_with_cli(engine: Engine) -> Result<()> {
     incident.fixture.outbox(&["check"]).map(|_| ())
 }
 
-/// One browser, as wide as this.
+/// Opens a WebDriver session with the browser's command-line arguments.
 async fn open(browser: &Browser) -> Result<WebDriver> {
     let mut capabilities = DesiredCapabilities::chrome();
     for argument in &browser.arguments {
@@ -142,7 +146,7 @@ async fn open(browser: &Browser) -> Result<WebDriver> {
     Ok(WebDriver::new(&browser.driver, capabilities).await?)
 }
 
-/// A page as its reader sees it.
+/// Drives the web console through a browser.
 struct Console {
     driver: WebDriver,
     address: String,
@@ -153,7 +157,7 @@ impl Console {
         Ok(self.driver.goto(format!("http://{}{page}", self.address)).await?)
     }
 
-    /// Waits for a page that begins with this sentence.
+    /// Waits until the page's main heading equals `sentence`.
     async fn wait_for_heading(&self, sentence: &str) -> Result<()> {
         let end = tokio::time::Instant::now() + PAGE_TIMEOUT;
         loop {
@@ -169,12 +173,13 @@ impl Console {
         }
     }
 
-    /// Presses the button with this label, or follows the link.
+    /// Clicks the button or link with this label.
     async fn click(&self, label: &str) -> Result<()> {
         self.click_in("main", label).await
     }
 
-    /// The same in a part of the page. A page that refreshes under the finger is looked at again.
+    /// Clicks the button or link with this label inside the CSS selector `part`. Retries, because the page
+    /// may refresh between finding the element and clicking it.
     async fn click_in(&self, part: &str, label: &str) -> Result<()> {
         let path = format!(".//*[self::button or self::a or self::summary][normalize-space()='{label}']");
         for _ in 0..5 {
@@ -188,7 +193,7 @@ impl Console {
         anyhow::bail!("no button {label:?} in:\n{}", self.driver.find(By::Css("main")).await?.text().await?)
     }
 
-    /// Opens the group of a type, and says where it is.
+    /// Expands the failure group for an event type, and returns the group's CSS selector.
     async fn open_group(&self, event_type: &str) -> Result<String> {
         for group in self.driver.find_all(By::Css(".group")).await? {
             let summary = group.find(By::Css("summary")).await?;
@@ -249,7 +254,8 @@ async fn resolve_in_console(incident: &mut Incident, console: &Console) -> Resul
     console.click("Take it back").await?;
     incident.until(FAILED, 200).await?;
 
-    // The rest by the search, whose question says how many are meant; and by keyboard alone.
+    // Retry the remaining events through the search, using its keyboard shortcut. The confirmation page shows
+    // how many events match.
     console.visit("/").await?;
     console.type_text("/").await?;
     console.type_text(&format!("{STALE}\u{e007}")).await?;
@@ -263,13 +269,13 @@ async fn resolve_in_console(incident: &mut Incident, console: &Console) -> Resul
     incident.until(DELIVERED, 10_000).await?;
     incident.check_order()?;
 
-    // It refreshes by itself.
+    // The overview refreshes automatically.
     console.visit("/").await?;
     console.wait_for_heading("Everything is delivered.").await?;
     fits_a_phone(console).await
 }
 
-/// Nothing is wider than a phone.
+/// Checks that the main pages fit a phone screen without horizontal scrolling.
 async fn fits_a_phone(console: &Console) -> Result<()> {
     console.driver.set_window_rect(0, 0, 500, 900).await?;
     for page in ["/", "/failures", "/relays", "/events"] {

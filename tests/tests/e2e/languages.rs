@@ -1,5 +1,8 @@
-//! The programs in `examples/writers`: what other languages and ORMs write is delivered, what they roll back is not, and a
-//! key that comes again enqueues nothing. On PostgreSQL as a role that may insert and, but for some ORMs, nothing else.
+//! Runs the programs in `examples/writers`, which enqueue events from other languages and ORMs.
+//!
+//! Committed events must be delivered, rolled-back events must not, and a repeated idempotency key must
+//! enqueue nothing. On PostgreSQL, the programs have only the INSERT privilege, except for ORMs that also
+//! need SELECT.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -13,22 +16,24 @@ use uuid::Uuid;
 use crate::fixture::{Engine, Fixture};
 use crate::rollbacks::ORDERS;
 
-/// What most programs may do with the tables on PostgreSQL.
+/// The only table privilege that most programs need on PostgreSQL.
 const INSERT: &str = "INSERT";
-/// For an ORM that reads back what it inserted.
+/// The privileges for an ORM that reads back the rows it inserts.
 const INSERT_AND_READ: &str = "INSERT, SELECT";
 
-/// A program, and how it wants its database named.
+/// An example program, with the URL format and privileges that it needs.
 struct Writer {
     engine: Engine,
     command: Vec<PathBuf>,
-    /// How it names nothing, which it gets for a key that comes again. Without it the program uses no keys.
+    /// The null value that the program prints for a repeated idempotency key, or `None` if the program does
+    /// not use idempotency keys.
     null_literal: Option<&'static str>,
     url: fn(&str) -> String,
     privileges: &'static str,
 }
 
-/// Where the programs were made ready, by `scripts/test`.
+/// Returns the directory in which `scripts/test` built a language's programs. Records a skip if it is
+/// missing.
 fn build_dir(language: &str) -> Option<PathBuf> {
     let build_dir = std::env::var_os("OUTBOX_TEST_WRITERS").map(|writers| Path::new(&writers).join(language));
     let build_dir = build_dir.filter(|build_dir| build_dir.exists());
@@ -52,7 +57,7 @@ fn file_of(url: &str) -> String {
     url.trim_start_matches("sqlite://").to_owned()
 }
 
-/// `postgres://role@host/database`, as JDBC writes it.
+/// Converts `postgres://role@host/database` to a JDBC URL.
 fn jdbc(url: &str) -> String {
     let (role, address) = url.trim_start_matches("postgres://").split_once('@').unwrap_or(("", url));
     format!("jdbc:postgresql://{address}?user={role}")
@@ -134,7 +139,7 @@ async fn java_jdbc() -> Result<()> {
         .await
 }
 
-/// A test for each line: an ORM, with what runs its program.
+/// Generates one test per ORM entry, from its engine, command, URL conversion and privileges.
 macro_rules! orms {
     ($($test:ident: $engine:ident, $program:expr, $url:expr, $privileges:expr;)*) => {
         $(#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -180,7 +185,7 @@ fn node_orm_on_sqlite(program: &str) -> Option<Vec<PathBuf>> {
     compiled_better_sqlite3(&build_dir("orm/node")?).then(|| node_orm(program))?
 }
 
-/// Whether the driver is there, which the programs cannot do without.
+/// Returns whether the native better-sqlite3 driver was compiled. Records a skip if it was not.
 fn compiled_better_sqlite3(build_dir: &Path) -> bool {
     let compiled = build_dir.join("node_modules/better-sqlite3/build").exists();
     if !compiled {
@@ -189,7 +194,7 @@ fn compiled_better_sqlite3(build_dir: &Path) -> bool {
     compiled
 }
 
-/// With the settings of a program that soon ends, which take half the time.
+/// Returns the Hibernate command. Its JVM flags suit a short-lived program, and halve the run time.
 fn hibernate() -> Option<Vec<PathBuf>> {
     let path = format!("{0}/classes:{0}/libs/*", build_dir("orm/java")?.display());
     let command = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", &path, "HibernateWriter"];
@@ -201,7 +206,7 @@ fn gorm() -> Option<Vec<PathBuf>> {
 }
 
 impl Writer {
-    /// One order that is placed, one that is rolled back, and a relay.
+    /// Commits one order and rolls back another, then checks that a relay delivers only the first.
     async fn run(self) -> Result<()> {
         let sink = Controller::bind(|_| Reply::Ack).await?;
         let config = format!(
@@ -262,7 +267,7 @@ impl Writer {
     }
 }
 
-/// The database's URL as a role that has these rights on both tables and no others.
+/// Creates a role with only these privileges on `outbox_tasks` and `orders`, and returns its database URL.
 async fn producer(fixture: &mut Fixture, privileges: &str) -> Result<String> {
     let role = format!("writer_of_{}", fixture.url.rsplit('/').next().unwrap_or_default());
     fixture.execute(&format!("CREATE ROLE {role} LOGIN")).await?;

@@ -1,4 +1,4 @@
-//! Whole relays, as processes, between a real database and a sink that the test steers.
+//! End-to-end tests that run relay processes against real databases, and real brokers or a scripted sink.
 
 mod authentication;
 mod chaos;

@@ -1,4 +1,4 @@
-//! What a relay keeps in memory is bounded by its batches, whatever waits in the table.
+//! Tests that a relay's memory use is bounded by its batch limits, regardless of the size of the backlog.
 #![allow(clippy::print_stderr)] // Tests print their statistics.
 
 use std::fs;
@@ -15,7 +15,7 @@ use crate::sinks::kafka::Cluster;
 const MAX_RESIDENT_KIB: u64 = 150 * 1024;
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1800);
 
-/// So many rows of so many bytes.
+/// The number of pending events and the payload size of each.
 #[derive(Clone, Copy)]
 struct Backlog {
     rows: u64,
@@ -48,7 +48,8 @@ async fn run(engine: Engine) -> Result<()> {
     Ok(())
 }
 
-/// A sink whose client has buffers of its own.
+/// Creates a topic and returns the settings of a Kafka sink. Kafka is included because its client has
+/// internal buffers.
 async fn kafka(topic: &str) -> Result<String> {
     let cluster = Cluster::shared().await?;
     cluster.create_with(topic, &["max.message.bytes=6000000"]).await?;
@@ -96,7 +97,7 @@ fn insert(engine: Engine, Backlog { rows, bytes }: Backlog) -> String {
     }
 }
 
-/// The most memory that the relay has had resident, from the kernel.
+/// Returns the relay's peak resident memory, as reported by the kernel.
 fn peak_kib(relay: &Relay) -> Result<u64> {
     let status = fs::read_to_string(format!("/proc/{}/status", relay.pid()))?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).context("no VmHWM")?;

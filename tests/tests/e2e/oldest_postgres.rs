@@ -1,4 +1,4 @@
-//! The commands on the oldest supported PostgreSQL.
+//! Runs the CLI commands against the oldest supported PostgreSQL version.
 
 use anyhow::{Result, ensure};
 use outbox_tests::postgres::{oldest, until_true};

@@ -1,4 +1,4 @@
-//! What an operator does at night, by the commands: a key blocked by a FAILED row, a queue paused, a database away.
+//! Tests operational scenarios: blocked keys, paused queues, database outages, `outbox check` and metrics.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -33,7 +33,7 @@ fn config(sink: &Controller, queue: &str) -> String {
     )
 }
 
-/// The order in which the events of a key were first delivered, as the payload's `n`.
+/// Returns the payload field `n` of a key's events, in order of first delivery.
 fn delivered(sink: &Controller, key: &str) -> Vec<u64> {
     let mut seen = HashSet::new();
     let of_key = sink.delivered().into_iter().filter(|delivery| delivery.aggregate_id == key);
@@ -47,7 +47,8 @@ fn delivered(sink: &Controller, key: &str) -> Vec<u64> {
         .collect()
 }
 
-/// Two heads are rejected for good; one is discarded and one is retried, and each key goes on in its order.
+/// Blocks two keys with dead letters, then retries one and discards the other. Both keys must resume in
+/// order.
 async fn blocked_key(engine: Engine) -> Result<()> {
     let rejects = |delivery: &outbox_sinks::scripted::Delivery| {
         let first = delivery.body().is_some_and(|body| body == br#"{"n": 0}"#);
@@ -124,7 +125,7 @@ async fn paused(engine: Engine) -> Result<()> {
     let mut fixture = Fixture::new(engine, config(&sink, "")).await?;
     fixture.outbox(&["pause", "default"])?;
     fixture.insert("a", 2).await?;
-    // A drain looks once and says that all that may go has gone.
+    // `run --once` succeeds without waiting for a paused queue.
     fixture.outbox(&["run", "--once"])?;
     ensure!(
         sink.arrived() == 0 && fixture.count("PENDING").await? == 2,
@@ -139,7 +140,7 @@ async fn paused(engine: Engine) -> Result<()> {
     Ok(())
 }
 
-/// The database dies and comes back; the relay says so and goes on without a restart.
+/// The relay logs a database crash, and resumes delivery without a restart once the database is back.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_database_that_crashes_is_waited_for() -> Result<()> {
     let server = Postgres::start(Options::installed()?)?;
@@ -161,7 +162,7 @@ async fn a_database_that_crashes_is_waited_for() -> Result<()> {
     fixture.reconnect().await?;
     fixture.insert("a", 3).await?;
     fixture.until(UNSETTLED, 0, TIMEOUT).await.with_context(|| relay.log())?;
-    // A settle that the crash undid makes duplicates, and nothing else.
+    // If the crash rolled back a settle, the only effect is duplicates, which `delivered` filters out.
     let order = delivered(&sink, "a");
     ensure!(order == [0, 1, 2, 0, 1, 2], "first deliveries {order:?}");
     ensure!(relay.log().contains("answers again"), "the recovery was not logged: {}", relay.log());
@@ -187,8 +188,8 @@ async fn check_reports_snoozed_events_on_sqlite() -> Result<()> {
     missing_destination(Engine::Sqlite).await
 }
 
-/// Held events are found whatever was charged to them before, with and without order; one that an operator has put back after
-/// its failure is not taken for one.
+/// Verifies that `outbox check` reports snoozed events in ordered and unordered queues, even if they have
+/// earlier failed attempts. A dead letter that an operator has retried must not be counted as snoozed.
 async fn missing_destination(engine: Engine) -> Result<()> {
     let script = |delivery: &outbox_sinks::scripted::Delivery| match delivery.aggregate_id.as_str() {
         "nacked-before" if delivery.retry_count == 0 => Reply::Nack("busy".to_owned()),
@@ -208,7 +209,8 @@ async fn missing_destination(engine: Engine) -> Result<()> {
         )
         .await?;
     let mut relay = fixture.relay("relay")?;
-    // The first is snoozed at once where the others' refusals are known before its turn comes, and refused for itself later.
+    // If the other events find the destination missing first, `nacked-before` is snoozed without being sent,
+    // and only gets its nack later. So also wait for that attempt to be counted.
     let held = "held_since IS NOT NULL AND (aggregate_id <> 'nacked-before' OR retry_count = 1)";
     for (rows, expected) in [("status = 'FAILED'", 1), (held, 3)] {
         let count = format!("SELECT count(*) FROM outbox_tasks WHERE {rows}");
@@ -234,7 +236,7 @@ async fn every_metric_is_there_on_postgres() -> Result<()> {
     every_metric(Engine::Postgres).await
 }
 
-/// As tests that empty tables do, and restores by hand.
+/// Manual restores, and application tests that empty all tables, can reset the counter.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn check_finds_a_counter_that_was_set_back_on_sqlite() -> Result<()> {
     let sink = Controller::bind(|_| Reply::Ack).await?;
@@ -259,8 +261,9 @@ async fn every_metric_is_there_on_sqlite() -> Result<()> {
     every_metric(Engine::Sqlite).await
 }
 
-/// Every released metric is there, with its type and labels, as soon as a relay has delivered an event, and what alerts look at
-/// begins at 0: the first count of a counter that was not there before is no increase.
+/// Checks that every released metric is exported, with its type and labels, once the relay has delivered an
+/// event. Counters used by alerts must start at 0, because Prometheus does not count the first sample of a
+/// new series as an increase.
 async fn every_metric(engine: Engine) -> Result<()> {
     let has_wal = engine == Engine::Sqlite;
     let metrics =

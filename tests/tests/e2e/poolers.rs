@@ -1,4 +1,4 @@
-//! pgbouncer between the relay and its database.
+//! Tests the relay with PgBouncer in front of PostgreSQL.
 
 use anyhow::{Context, Result, ensure};
 use outbox_tests::pgbouncer::Pgbouncer;
@@ -8,7 +8,7 @@ use crate::cli::{Cli, connect, delivers};
 
 const POOLER_SETTING: &str = "postgres.pooler = \"transaction\"";
 
-/// A pooler that lends a connection for a session, and refuses start-up parameters as it does by default.
+/// Uses session pooling. By default, PgBouncer rejects unknown startup parameters.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_relay_and_commands_work_through_a_configured_pooler() -> Result<()> {
     let server = &shared()[0];
@@ -22,7 +22,8 @@ async fn the_relay_and_commands_work_through_a_configured_pooler() -> Result<()>
     delivers(&mut connect(&direct).await?, &relay).await
 }
 
-/// One that nobody has told of is no server that is away: no command waits, and each names the setting.
+/// If `store.postgres.pooler` is not set, commands must fail immediately and name that setting, rather than
+/// treat the rejection as an outage.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejected_startup_parameters_suggest_the_pooler_setting() -> Result<()> {
     let server = &shared()[0];
@@ -37,8 +38,8 @@ async fn rejected_startup_parameters_suggest_the_pooler_setting() -> Result<()> 
     Ok(())
 }
 
-/// Server connections that take turns, as in a busy pool: delivered, where the pooler carries prepared statements over, and
-/// else the relay says what it lacks.
+/// Rotates server connections, as a busy pool does. If this PgBouncer version supports prepared statements,
+/// events must be delivered. Otherwise the relay must name the missing PgBouncer setting.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_transaction_pooler_needs_prepared_statement_support() -> Result<()> {
     let server = &shared()[0];

@@ -1,4 +1,5 @@
-//! SECURITY DEFINER functions give no role more than is documented, and upgrades preserve ownership and grants.
+//! Tests that SECURITY DEFINER functions allow only the documented access, and that upgrades preserve
+//! ownership and grants.
 
 use anyhow::{Context, Result, ensure};
 use sqlx::PgConnection;
@@ -15,7 +16,8 @@ async fn texts(db: &mut PgConnection, query: &'static str) -> Result<Vec<String>
     Ok(sqlx::query_scalar(query).fetch_all(db).await?)
 }
 
-/// Calls every SECURITY DEFINER function as a role, and returns the names of those that did not deny permission.
+/// Calls every SECURITY DEFINER function as a role, and returns the names of those that did not deny
+/// permission.
 async fn permitted(db: &mut PgConnection, become_role: &str) -> Result<Vec<String>> {
     let calls = "select format('%s(%s)', proname, array_to_string(array_fill('null'::text, array[pronargs::int]), ',')) \
                  from pg_proc where prosecdef and proname like 'outbox%' and prorettype <> 'trigger'::regtype order by proname";
@@ -37,7 +39,7 @@ async fn execute_alone_permits_nothing_and_select_only_reading() -> Result<()> {
         let become_role = format!("{switch} {role}");
         sql(&mut db, &format!("grant execute on all functions in schema public to {role}")).await?;
         sql(&mut db, &format!("grant insert, select (id) on outbox_tasks to {role}")).await?;
-        // Every claim calls this one, so it has no check. It returns only a boolean.
+        // Every claim calls this function, so it skips the privilege check. It returns only a boolean.
         assert_eq!(permitted(&mut db, &become_role).await?, ["outbox_has_changed_keys_v1"]);
         sql(&mut db, &format!("grant select on outbox_tasks to {role}")).await?;
         assert_eq!(
@@ -154,7 +156,8 @@ async fn functions_left_with_a_superuser_are_repaired() -> Result<()> {
         assert_eq!(db.superuser_functions().await?, [""; 0]);
     }
 
-    // The owner cannot take them back, and is told what an administrator has to run.
+    // The table owner cannot take ownership of the functions, so the error gives the SQL for an administrator
+    // to run.
     let mut db = Installation::of("43ef3df").await?;
     sql(&mut db.admin, DAMAGE).await?;
     let owner = db.as_role(&db.owner)?;

@@ -1,5 +1,7 @@
-//! What a release has promised stays: each line of `tests/released/` is still true, the application there runs, and the databases are
-//! delivered. A release may add lines, and takes none away.
+//! Tests backward compatibility with the releases in `tests/released/`.
+//!
+//! Every listed interface must still exist, the sample application must run, and the events in the saved
+//! databases must be delivered. A new release may add interfaces, but must not remove any.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ffi::OsStr;
@@ -27,7 +29,8 @@ fn released(release: &str, file: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("released").join(release).join(file)
 }
 
-/// The distinct lines of a list, from the first release that has it and from every later one.
+/// Returns the distinct lines of `file` across releases. Once a release has the file, all later ones must
+/// too.
 pub(crate) fn lines(file: &str) -> Result<Vec<String>> {
     let mut lines = BTreeSet::new();
     for path in RELEASES.iter().map(|release| released(release, file)).skip_while(|path| !path.exists()) {
@@ -39,7 +42,7 @@ pub(crate) fn lines(file: &str) -> Result<Vec<String>> {
     Ok(lines.into_iter().collect())
 }
 
-/// Without the settings of whoever runs the tests.
+/// Creates a command that does not inherit any `OUTBOX_*` environment variables.
 fn command(program: PathBuf) -> Command {
     let mut command = Command::new(program);
     for (variable, _) in std::env::vars_os() {
@@ -50,7 +53,7 @@ fn command(program: PathBuf) -> Command {
     command
 }
 
-/// What a command prints without any configuration but these flags.
+/// Runs `outbox` with an empty configuration file, and returns its output.
 fn outbox(arguments: &[&str]) -> Result<String> {
     let mut command = command(outbox_bin()?);
     let output = command.args(["--config", "/dev/null"]).args(arguments).output()?;
@@ -72,7 +75,7 @@ fn commands_keep_their_flags() -> Result<()> {
             let words: Vec<&str> = command.split(' ').skip(1).chain(["--help"]).collect();
             helps.insert(command.to_owned(), outbox(&words)?);
         }
-        // A flag's line begins with it, or with its short form: `-h, --help`.
+        // In the help text, a flag is either first on its line or follows its short form, as in `-h, --help`.
         let defines_flag = |line: &str| line.split_whitespace().take(2).any(|word| word == flag);
         if !helps[command].lines().any(defines_flag) {
             broken.push(line);
@@ -103,9 +106,10 @@ fn settings_keep_their_names_defaults_and_values() -> Result<()> {
     nothing_broken(&broken)
 }
 
-/// What `outbox config show` says of a key, by default or once it is set.
+/// Returns the value that `outbox config show` prints for `key`, after setting it to `value` if one is given.
 fn shown_value(key: &str, value: Option<&str>) -> Result<Option<String>> {
-    // A table of an engine is shown when a key of it is set: another than the one that is asked for.
+    // An engine's table is only shown if one of its keys is set, so set a key other than the one being
+    // tested.
     let other_setting = match key.rsplit_once('.') {
         Some(("store.postgres", "schema")) => "store.postgres.pooler=none",
         Some(("store.postgres", _)) => "store.postgres.schema=public",
@@ -124,8 +128,10 @@ fn shown_value(key: &str, value: Option<&str>) -> Result<Option<String>> {
     Ok(entry.and_then(|entry| entry["value"].as_str()).map(str::to_owned))
 }
 
-/// Whether a sink has an option, and takes the value if there is one: the error for an option that no sink has names all that
-/// there are, and comes after those for values.
+/// Returns whether a sink type has an option, and accepts its value if one is given.
+///
+/// This also sets the unknown option `~`. The resulting error lists all valid options, and is only reported
+/// if the other values are valid.
 fn is_option(kind: &str, option: &[&str]) -> Result<bool> {
     let mut sets = vec![format!("sinks.s.type={kind}"), "sinks.s.~=1".to_owned()];
     if let [name, value] = option {
@@ -178,7 +184,8 @@ async fn an_application_using_the_released_api_still_works() -> Result<()> {
     Ok(())
 }
 
-/// Copies a release's database, without upgrading it, and returns its URL. A SQLite file is placed in `directory`.
+/// Copies a release's database, without upgrading it, and returns its URL. A SQLite file is placed in
+/// `directory`.
 pub(crate) async fn restore(release: &str, engine: Engine, directory: &Path) -> Result<String> {
     if engine == Engine::Sqlite {
         let file = directory.join("released.db");
@@ -193,7 +200,8 @@ pub(crate) async fn restore(release: &str, engine: Engine, directory: &Path) -> 
     Ok(url)
 }
 
-/// The stored data that an upgrade must preserve, as `SELECT` lists. The first release has only the first three tables.
+/// The stored data that an upgrade must preserve, as `SELECT` lists. The first release has only the first
+/// three tables.
 const PRESERVED: [&str; 7] = [
     "seq, id, queue, aggregate_type, aggregate_id, event_type, CAST(payload AS TEXT) AS payload, payload_bytes, content_type, \
      CAST(headers AS TEXT) AS headers, destination, CAST(status AS TEXT) AS status, retry_count, max_retries, lost_count, \
@@ -210,7 +218,7 @@ const PRESERVED: [&str; 7] = [
 async fn upgraded(release: &str, engine: Engine, directory: &TempDir) -> Result<Fixture> {
     let url = restore(release, engine, directory.path()).await?;
     let preserved = if release == RELEASES[0] { &PRESERVED[..3] } else { &PRESERVED[..] };
-    // SQLite has one payload column, whose type tells text from bytes.
+    // SQLite has a single payload column, and the value's type distinguishes text from bytes.
     let binary = if engine == Engine::Sqlite { "typeof(payload)" } else { "payload_bytes" };
     let preserved: Vec<String> = preserved.iter().map(|rows| rows.replace("payload_bytes", binary)).collect();
     let mut database = Database::connect(engine, &url).await?;
@@ -283,18 +291,18 @@ async fn recorded_actions_can_be_undone() -> Result<()> {
                 fixture.number(&format!("SELECT count(*) FROM outbox_tasks WHERE {restored}")).await?;
             ensure!(found == count, "{engine:?}: undoing action {action} restored {found} of {count} events");
         }
-        // This one was undone before the upgrade.
+        // Action 8 was already undone before the upgrade.
         fixture.outbox_fails(&["actions", "undo", "8"])?;
         deliver(&mut fixture, &directory, 1).await?;
     }
     Ok(())
 }
 
-/// A dead letter with recorded attempts in the databases of 43ef3df.
+/// Selects a dead letter with recorded attempts from the databases of release 43ef3df.
 const DEAD_LETTER: &str =
     "SELECT CAST(id AS TEXT) FROM outbox_tasks WHERE event_type = 'failed-after-retries'";
 
-/// Whether `value` has a key path of `json.txt`, given as its steps.
+/// Returns whether `value` contains a key path from `json.txt`, given as a list of segments.
 fn has_path(value: &Value, path: &[&str]) -> bool {
     match (path, value) {
         ([], _) => true,
@@ -304,7 +312,8 @@ fn has_path(value: &Value, path: &[&str]) -> bool {
     }
 }
 
-/// Runs a command of `json.txt`. Commands that change events select none, so that their order does not matter.
+/// Runs a command from `json.txt`. Commands that modify events get a filter that matches nothing, so the
+/// commands can run in any order.
 fn json_output(fixture: &Fixture, command: &str, id: &str) -> Result<Value> {
     let command = command.trim_start_matches("outbox ").replace("ID", id);
     let mut arguments: Vec<&str> = command.split(' ').collect();
@@ -330,7 +339,7 @@ async fn json_output_keeps_its_keys() -> Result<()> {
     for (engine, now) in [(Engine::Sqlite, "unixepoch() * 1000"), (Engine::Postgres, "now()")] {
         let directory = TempDir::new()?;
         let mut fixture = upgraded("43ef3df", engine, &directory).await?;
-        // Only recent relays are listed.
+        // Only relays with a recent heartbeat are listed.
         fixture.execute(&format!("UPDATE outbox_relays SET seen_at = {now}")).await?;
         let id = fixture.texts(DEAD_LETTER).await?.concat();
         let mut outputs = HashMap::new();
@@ -348,7 +357,7 @@ async fn json_output_keeps_its_keys() -> Result<()> {
     nothing_broken(&broken)
 }
 
-/// The status of the response to a request with an empty form.
+/// Sends a request with an empty form body, and returns the response status.
 fn status(address: &str, method: &str, path: &str) -> Result<u16> {
     let mut stream = TcpStream::connect(address)?;
     stream.set_read_timeout(Some(TIMEOUT))?;

@@ -1,5 +1,6 @@
-//! Random operator commands and plain SQL updates, while the sink fails at random and relays are killed. Every change that
-//! withholds events is reverted before the queue resumes, so the sink must receive all events, in order.
+//! Runs operator commands and plain SQL updates in random order, while the sink fails at random and relays
+//! are killed. Every change that withholds events is reverted before the queue resumes, so the sink must
+//! receive all events, in order.
 
 use std::time::Duration;
 
@@ -16,12 +17,13 @@ use crate::checker::{self, Attempt, Outcome};
 use crate::fixture::{Engine, Fixture};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
-/// With this batch size, a claim looks at up to 256 rows.
+/// With this batch size, a claim scans up to 256 rows.
 const BATCH: u32 = 4;
 const KEYS: u32 = 300;
 const EVENTS_PER_ROUND: u32 = 300;
 
-/// A step is a command, the SET and WHERE clauses of an update, or `undo` for the latest action that is not undone.
+/// The repair scenarios. Each step is a CLI command, the SET and WHERE clauses of an update, or `undo`, which
+/// undoes the latest action that is still in effect.
 const REPAIRS: [&[&str]; 9] = [
     &["cancel --type a", "cancel --type b", "undo", "undo"],
     &["cancel --all", "failed restore --type b", "failed restore --all"],

@@ -1,4 +1,5 @@
-//! A backup is put in place of the SQLite file under a running relay: that one ends and says why, and the next one delivers.
+//! Replaces the SQLite file with a backup while a relay is running. The relay must exit with an explanation,
+//! and deliver from the restored file after a restart.
 
 use std::fs;
 use std::path::Path;
@@ -10,7 +11,7 @@ use uuid::Uuid;
 
 use crate::shells::{TIMEOUT, shell, start};
 
-/// How a backup comes to its place.
+/// Replaces the database (second path) with the backup (first path).
 type Restore = fn(&Path, &Path) -> std::io::Result<()>;
 
 fn insert(database: &Path) -> Result<String> {

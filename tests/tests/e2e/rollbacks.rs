@@ -1,4 +1,4 @@
-//! Applications whose transactions are rolled back, beside a relay: what was rolled back is never delivered.
+//! Tests that a running relay never delivers events from rolled-back transactions.
 #![allow(clippy::print_stderr)] // Tests print their statistics.
 
 use std::time::Duration;
@@ -32,9 +32,9 @@ async fn ten_thousand_transactions_and_no_rolled_back_event_on_sqlite() -> Resul
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum End {
     Commit,
-    /// The application changes its mind after it has enqueued.
+    /// The application rolls back explicitly after enqueueing.
     Rollback,
-    /// A statement after the enqueueing fails.
+    /// A statement fails after the event was enqueued.
     Failure,
 }
 
@@ -47,14 +47,14 @@ struct Order {
     end: End,
 }
 
-/// The orders of one writer, 30 of 100 rolled back. Its keys are its own.
+/// Returns one writer's orders, 30% of which are rolled back. Writers do not share keys.
 fn orders(writer: u64) -> impl Iterator<Item = Order> {
     (0..TRANSACTIONS / WRITERS).map(move |n| Order {
         id: format!("{writer}-{n}"),
         event_id: Uuid::now_v7(),
         key: format!("{writer}/{}", n % KEYS_OF_A_WRITER),
         position: n,
-        // Not the same keys each time.
+        // Vary which keys are rolled back.
         end: match (n * 7 + n / 20) % 20 {
             0..3 => End::Rollback,
             3..6 => End::Failure,
@@ -124,7 +124,8 @@ fn event(order: &Order) -> NewEvent {
     NewEvent::new("Order", &order.key).id(order.event_id).json_text(r#"{"total_cents": 4200}"#)
 }
 
-/// Half of the writers call the SQL function, half the crate.
+/// Writes one writer's orders. Even-numbered writers call the SQL function, and the others use the Rust
+/// crate.
 async fn write_postgres(url: &str, writer: u64) -> Result<Vec<Attempt>> {
     let mut connection = PgConnection::connect(url).await?;
     let mut attempts = Vec::new();

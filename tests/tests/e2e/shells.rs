@@ -1,5 +1,8 @@
-//! Applications that open the SQLite file anew for each event, as a shell does. Whoever closes it looks whether others have it
-//! open, by their locks: if not, the WAL goes. (SQLite 3.51 and newer look more closely, so an older `sqlite3` shows more.)
+//! Tests applications that reopen the SQLite file for every event, as a script that calls `sqlite3` does.
+//!
+//! When a connection closes, SQLite deletes the WAL unless file locks show that another process has the
+//! database open. The relay must therefore keep its locks. SQLite 3.51 and later check more carefully, so
+//! these tests are more sensitive with an older `sqlite3`.
 
 use std::fs;
 use std::path::Path;
@@ -14,7 +17,7 @@ use uuid::Uuid;
 const ROWS: usize = 30;
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What a new `sqlite3` process answers.
+/// Runs SQL in a new `sqlite3` process, and returns its output.
 pub(crate) fn shell(database: &Path, sql: &str) -> Result<String> {
     let mut command = Command::new("sqlite3");
     command.args(["-bail", "-cmd", ".timeout 30000"]).arg(database).arg(sql).stdin(Stdio::null());
@@ -36,7 +39,7 @@ pub(crate) fn start(directory: &Path, arguments: &[&str]) -> Result<Relay> {
     Relay::start(&config, arguments, &directory.join("relay.log"))
 }
 
-/// What the application has written is there, whole, and delivered.
+/// Checks that all rows exist, all events are delivered and the database is not corrupt.
 fn check(database: &Path, orders: bool) -> Result<()> {
     let published = "SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'";
     ensure!(shell(database, published)? == ROWS.to_string(), "rows are missing");
@@ -67,7 +70,7 @@ fn thirty_shells(orders: bool) -> Result<()> {
             Uuid::now_v7()
         );
         shell(&database, &insert)?;
-        // Each finds the relay in another state: idle, at work, after a checkpoint.
+        // Vary the pause so that inserts occur while the relay is idle, busy or just past a checkpoint.
         std::thread::sleep(Duration::from_millis(7 * n as u64 % 50));
     }
     wait_until("all events are delivered", TIMEOUT, || delivered() >= ROWS)

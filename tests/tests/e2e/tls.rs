@@ -1,4 +1,4 @@
-//! A PostgreSQL server with TLS, and what is said where a certificate is missing.
+//! Tests TLS connections to PostgreSQL, and the errors for missing certificates.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -10,14 +10,14 @@ use tempfile::TempDir;
 
 use crate::cli::Cli;
 
-/// A server that shows `server.crt` and wants the role `guest` to show a certificate.
+/// Starts a server that presents `server.crt` and requires a client certificate from the role `guest`.
 fn server(certificates: &TempDir) -> Result<Postgres> {
     let file = |name: &str| certificates.path().join(name).display().to_string();
     fs::write(
         file("hba"),
         "hostnossl all all 127.0.0.1/32 trust\nhostssl all guest 127.0.0.1/32 cert\nhostssl all all 127.0.0.1/32 trust\n",
     )?;
-    // A key must belong to the server's user or to root, and be closed to all others.
+    // PostgreSQL requires the key file to be owned by its user or root, and unreadable by other users.
     let settings = [
         "ssl=on".to_owned(),
         format!("ssl_cert_file={}", file("server.crt")),
@@ -56,7 +56,7 @@ async fn certificates_are_used_and_missing_ones_are_named() -> Result<()> {
         ))
     };
     guest("")?.fails(&["run"], &["certificate", "sslcert=FILE&sslkey=FILE"])?;
-    // The certificate is for the name "client": taken, and then refused as a login.
+    // The certificate is issued to "client", so the handshake succeeds but authentication as `guest` fails.
     guest(&format!("&sslcert={crt}&sslkey={key}"))?
         .fails(&["run"], &["certificate authentication failed"])?;
 

@@ -1,4 +1,5 @@
-//! An application's own trigger on the outbox's table refuses what the relay writes.
+//! Tests an application trigger on `outbox_tasks` that rejects the relay's update of one event. The other
+//! events in the batch must not be sent twice.
 
 use std::time::Duration;
 

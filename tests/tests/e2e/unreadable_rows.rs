@@ -1,4 +1,5 @@
-//! No value in a row stops its queue or an operator's command: neither unconvertible text nor an extreme time or count.
+//! Tests that unconvertible text, extreme timestamps and extreme counts do not stop a queue or break a
+//! command.
 
 use std::time::Duration;
 
@@ -63,7 +64,8 @@ async fn commands_work(fixture: &mut Fixture) -> Result<()> {
     Ok(())
 }
 
-/// `bad` is an SQL expression for an unconvertible JSON string.
+/// Checks that events with text that cannot be converted to UTF-8 become dead letters. `bad` is an SQL
+/// expression for such a JSON string.
 async fn becomes_a_dead_letter(mut fixture: Fixture, bad: &str) -> Result<()> {
     let json = format!("{bad}::json");
     let mut columns = ["aggregate_type", "aggregate_id", "event_type", "content_type", "destination"]
@@ -130,7 +132,7 @@ async fn unconvertible_names_can_be_swept_and_selected() -> Result<()> {
     insert(&mut fixture, "skip", "lost", "event_type", bad).await?;
     fixture.execute("INSERT INTO outbox_queues (queue) VALUES ('skip')").await?;
     fixture.execute("SELECT count(*) FROM outbox_claim_v1('skip', 1, 'r', 0, 1, 100, false, 0, '-infinity', '{}', '{}', '{}', 0, false, 1)").await?;
-    // More delayed events than the sweep reads at once, so that it continues from this key.
+    // Insert more delayed events than the sweep reads at once, so that it uses this key as its cursor.
     fixture
         .execute(&format!(
             "INSERT INTO outbox_tasks (queue, aggregate_type, aggregate_id, available_at)

@@ -1,4 +1,4 @@
-//! `migrate up` and `migrate sql` on a database that an application is using.
+//! Tests `migrate up` and `migrate sql` on a database that an application is using.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Each fault that keeps events from going out is named with its remedy, by `outbox why` and by `outbox check`.
+//! Tests that `outbox why` and `outbox check` diagnose each cause of stuck events, and that the suggested
+//! fixes work.
 
 use std::time::Duration;
 
@@ -13,7 +14,8 @@ use crate::zombie::{free_address, get};
 const TIMEOUT: Duration = Duration::from_secs(90);
 const UNSETTLED: &str = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";
 
-/// Waits until the worst reason has this code, and sees that `check` fails by it too.
+/// Waits until the most severe reason from `outbox why` has this code, and `outbox check` fails with the same
+/// title. Returns that reason.
 async fn wait_for_reason(fixture: &Fixture, code: &str) -> Result<Value> {
     let end = tokio::time::Instant::now() + TIMEOUT;
     loop {
@@ -22,7 +24,8 @@ async fn wait_for_reason(fixture: &Fixture, code: &str) -> Result<Value> {
         let mut found = String::new();
         if reasons[0]["code"] == code {
             found = fixture.outbox_fails(&["check"])?;
-            // More events may have come between the two.
+            // The title can change between the two commands if more events are affected, so retry on a
+            // mismatch.
             if found.contains(reasons[0]["title"].as_str().context("the reason has no title")?) {
                 return Ok(reasons[0].clone());
             }
@@ -35,7 +38,7 @@ async fn wait_for_reason(fixture: &Fixture, code: &str) -> Result<Value> {
     }
 }
 
-/// Runs the command that a reason gives.
+/// Runs the command that a reason suggests.
 fn apply_fix(fixture: &Fixture, reason: &Value) -> Result<()> {
     let command = reason["command"].as_str().context("the reason suggests no command")?;
     let arguments: Vec<&str> = command.split(' ').skip(1).collect();
@@ -123,7 +126,7 @@ async fn faults(engine: Engine) -> Result<()> {
     Ok(())
 }
 
-/// Other people's locks: of a row, and of the whole table.
+/// Checks the diagnosis of a row lock and a table lock that another session holds.
 async fn locks(fixture: &mut Fixture, console: &str) -> Result<()> {
     fixture.outbox(&["pause", "default"])?;
     fixture.insert("locked", 1).await?;

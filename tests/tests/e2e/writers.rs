@@ -1,5 +1,7 @@
-//! Applications: writers that insert outbox rows in transactions, some rolled back, some committed long after they
-//! drew their seq. Writers of a key are serialised: each key belongs to one writer.
+//! Simulates applications that insert events in transactions.
+//!
+//! Some transactions roll back, and some commit long after their `seq` was assigned. Each key belongs to one
+//! writer, so writes to a key are serialised.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -14,24 +16,24 @@ use uuid::Uuid;
 
 use crate::checker::{Attempt, Outcome};
 
-/// How the writers write.
+/// The parameters of a write workload.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Load {
-    /// What its keys begin with: two loads beside each other must not share a key.
+    /// The prefix of every key. Concurrent workloads need different prefixes, so that they share no keys.
     pub(crate) prefix: &'static str,
     pub(crate) keys: u64,
     pub(crate) writers: u64,
-    /// Share of transactions that are rolled back.
+    /// The fraction of transactions that are rolled back.
     pub(crate) rollbacks: f64,
-    /// Share of transactions that commit late, and how late at most.
+    /// The fraction of transactions that wait up to `max_commit_delay` before they end.
     pub(crate) late: f64,
     pub(crate) max_commit_delay: Duration,
-    /// Pause between two transactions of a writer: the offered load.
+    /// The pause between a writer's transactions, which sets the write rate.
     pub(crate) pause: Duration,
     pub(crate) seed: u64,
 }
 
-/// One transaction, decided before it is run.
+/// The plan for one transaction.
 struct Transaction {
     events: Vec<(Uuid, String)>,
     outcome: Outcome,
@@ -53,7 +55,7 @@ fn random_transaction(rng: &mut StdRng, load: &Load, writer: u64) -> Transaction
     Transaction { events, outcome, late }
 }
 
-/// Remembers attempts and numbers them per key.
+/// Records attempted inserts and numbers them within each key.
 #[derive(Default)]
 struct Journal {
     attempts: Vec<Attempt>,
@@ -77,7 +79,7 @@ fn observed_outcome(planned: Outcome, end: Result<(), sqlx::Error>) -> Outcome {
     }
 }
 
-/// Runs the load until `stop`; returns every attempt.
+/// Writes to PostgreSQL until `stop` is cancelled, and returns every attempted insert.
 pub(crate) async fn write_postgres(url: &str, load: Load, stop: CancellationToken) -> Vec<Attempt> {
     let mut tasks = JoinSet::new();
     for writer in 0..load.writers {
@@ -93,7 +95,7 @@ pub(crate) async fn write_postgres(url: &str, load: Load, stop: CancellationToke
                 let outcome = observed_outcome(plan.outcome, end);
                 journal.record(plan, outcome);
                 tokio::time::sleep(load.pause).await;
-                // The server was away: this writer goes on when it is back.
+                // The server may have restarted. If it is still down, the next iteration tries again.
                 if broken && let Ok(fresh) = PgConnection::connect(&url).await {
                     connection = fresh;
                 }
@@ -125,7 +127,7 @@ async fn run_postgres(connection: &mut PgConnection, plan: &Transaction) -> Resu
     }
 }
 
-/// Runs the load until `stop`; returns every attempt.
+/// Writes to SQLite until `stop` is cancelled, and returns every attempted insert.
 pub(crate) async fn write_sqlite(url: &str, load: Load, stop: CancellationToken) -> Vec<Attempt> {
     let mut tasks = JoinSet::new();
     for writer in 0..load.writers {
@@ -143,7 +145,8 @@ pub(crate) async fn write_sqlite(url: &str, load: Load, stop: CancellationToken)
                 let outcome = observed_outcome(plan.outcome, end);
                 journal.record(plan, outcome);
                 tokio::time::sleep(load.pause).await;
-                // SQLite has rolled back what did not fit on the disk, which sqlx does not know.
+                // When the disk is full, SQLite rolls back without sqlx noticing. Reconnect to reset the
+                // transaction state.
                 if broken && let Ok(fresh) = options.connect().await {
                     connection = fresh;
                 }

@@ -1,4 +1,4 @@
-//! A relay that sleeps past its lease settles nothing when it wakes.
+//! Tests that a relay that is suspended until its lease expires cannot settle its batch when it resumes.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -24,7 +24,7 @@ async fn a_relay_stopped_past_its_lease_settles_nothing_on_sqlite() -> Result<()
 }
 
 async fn sleeper(engine: Engine) -> Result<()> {
-    // The first relay gets no answer until the test lets go; the second gets one at once.
+    // The sink holds back its responses to the first relay, and acknowledges the second relay immediately.
     let sink =
         Controller::bind(|delivery| if delivery.relay == "sleeper" { Reply::Hold } else { Reply::Ack })
             .await?;
@@ -42,7 +42,7 @@ async fn sleeper(engine: Engine) -> Result<()> {
     wait_until("the first relay holds all rows", Duration::from_secs(20), || sink.held() == ROWS as usize)
         .with_context(|| sleeper.log())?;
     fixture.pause(&sleeper).await?;
-    // The answers wait in its socket until it wakes.
+    // The responses stay in the socket buffer until the relay resumes.
     sink.answer_held(|_| Some(Reply::Ack));
 
     let second = fixture.relay("second")?;
@@ -91,7 +91,7 @@ pub(crate) fn scrape(address: &str) -> Result<String> {
     get(address, "/metrics")
 }
 
-/// What a relay answers there, status line and headers included.
+/// Sends a GET request, and returns the whole response, including the status line and headers.
 pub(crate) fn get(address: &str, path: &str) -> Result<String> {
     let mut stream = TcpStream::connect(address)?;
     stream.set_read_timeout(Some(Duration::from_secs(20)))?;

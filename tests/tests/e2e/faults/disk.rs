@@ -1,4 +1,4 @@
-//! A small file system in memory, and how it is filled.
+//! A small in-memory file system that tests can fill to simulate a full disk.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -8,7 +8,8 @@ use std::process::{Child, Command, Stdio};
 use anyhow::Result;
 use tempfile::TempDir;
 
-/// Unmounts and removes the directory $1 when the pipe closes, which it does however this process ends.
+/// Unmounts and removes the directory `$1` when stdin closes, which happens even if the test process is
+/// killed.
 const CLEANUP_SCRIPT: &str = r#"
 cat >/dev/null
 umount -l "$1"
@@ -22,7 +23,7 @@ pub(crate) struct SmallDisk {
 }
 
 impl SmallDisk {
-    /// One of so many MiB; `None` when the current user cannot mount.
+    /// Mounts a tmpfs of `size_mib` MiB. Returns `None` if the current user is not allowed to mount.
     pub(crate) fn mount(size_mib: u32) -> Result<Option<Self>> {
         let directory = TempDir::new()?.keep();
         let mut mount = Command::new("mount");
@@ -37,7 +38,7 @@ impl SmallDisk {
         Ok(Some(Self { directory, cleanup }))
     }
 
-    /// A database file on it.
+    /// Returns the URL of a SQLite database on this disk.
     pub(crate) fn url(&self) -> String {
         format!("sqlite://{}", self.directory.join("outbox.db").display())
     }
@@ -46,7 +47,7 @@ impl SmallDisk {
         self.directory.join("ballast")
     }
 
-    /// Takes all the room that there is.
+    /// Uses up all free space.
     pub(crate) fn fill(&self) -> Result<()> {
         let mut file = File::options().create(true).append(true).open(self.ballast())?;
         for size in [64 * 1024, 1024, 1] {
@@ -55,7 +56,7 @@ impl SmallDisk {
         Ok(())
     }
 
-    /// Gives it back.
+    /// Frees the space that `fill` used.
     pub(crate) fn make_room(&self) -> Result<()> {
         Ok(fs::remove_file(self.ballast())?)
     }
@@ -64,7 +65,7 @@ impl SmallDisk {
 impl Drop for SmallDisk {
     fn drop(&mut self) {
         drop(self.cleanup.stdin.take());
-        // Nothing can be done about what it cannot unmount.
+        // Cleanup is best effort, so a failure to unmount is ignored.
         let _ = self.cleanup.wait();
     }
 }

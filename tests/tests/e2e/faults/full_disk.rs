@@ -1,4 +1,4 @@
-//! The disk of a SQLite file is full for a while.
+//! Tests that a relay survives a temporarily full disk on SQLite.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ async fn a_full_disk_is_waited_for_on_sqlite() -> Result<()> {
         sink.address()
     );
     let mut fixture = Fixture::with_url(Engine::Sqlite, disk.url(), config).await?;
-    // The queue is registered, so that the first write that fails is a claim.
+    // Register the queue first, so that the first write to fail is a claim.
     fixture.outbox(&["run", "--once"])?;
     fixture.insert("k", ROWS).await?;
     disk.fill()?;

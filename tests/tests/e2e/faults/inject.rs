@@ -1,4 +1,4 @@
-//! Carries out two plans at a time: one for the relays, one for what is around them.
+//! Injects faults from two concurrent plans: one for the relays, and one for the servers and the network.
 
 use std::time::Duration;
 
@@ -10,10 +10,10 @@ use super::plan::{Fault, Plan, Step};
 use super::system::{LEASE, SWEEP_INTERVAL, Servers, Store, System, TargetRelay};
 use crate::fixture::{Database, Engine, Fixture};
 
-/// How long a relay may take to get a claim before it is harmed without one.
+/// How long to wait for a relay to hold a claim before injecting the fault anyway.
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Goes on until the time is over and each fault has come; says how many there were.
+/// Injects faults until `duration` has elapsed and every fault has occurred. Returns the number injected.
 pub(crate) async fn run_plans(system: &mut System, plans: [Plan; 2], duration: Duration) -> Result<usize> {
     let System { fixture, targets, servers, .. } = system;
     let end = Instant::now() + duration;
@@ -52,7 +52,7 @@ async fn inject_relay_faults(
     Ok(done)
 }
 
-/// Stops a relay at a moment when it has rows in hand: one that has none loses nothing.
+/// Suspends a relay while it holds a claim, because a fault in an idle relay would not test recovery.
 async fn stop_with_a_claim(fixture: &mut Fixture, target: &TargetRelay) {
     let claims = format!("SELECT count(*) FROM outbox_claims WHERE relay = '{}'", target.name);
     let end = Instant::now() + CLAIM_TIMEOUT;
@@ -65,7 +65,8 @@ async fn stop_with_a_claim(fixture: &mut Fixture, target: &TargetRelay) {
         target.relay.resume();
         sleep(Duration::from_millis(5)).await;
         if claims.is_err() {
-            // The database is away too. Next time it may be back.
+            // The other plan may have stopped the database. If reconnecting fails, the next iteration
+            // retries.
             let _ = fixture.reconnect().await;
         }
     }
@@ -115,7 +116,7 @@ async fn disrupt_link(link: &Proxy, condition: Weather, duration: Duration) {
     link.turn(Weather::Clear);
 }
 
-/// A read transaction of the SQLite file that is open for three times as long.
+/// Holds a SQLite read transaction open for three times `duration`.
 async fn read_for(url: &str, duration: Duration) -> Result<()> {
     let mut reader = Database::connect(Engine::Sqlite, url).await?;
     reader.execute("BEGIN").await?;
@@ -138,7 +139,8 @@ async fn requeue_in_sql(servers: &Servers, duration: Duration) -> Result<()> {
     shell.execute("COMMIT").await
 }
 
-/// The WAL is emptied first: it would go on in the room that it has. A sweep comes meanwhile, which has rows to delete.
+/// Fills the disk for long enough that a sweep tries to delete rows. Truncates the WAL first, because SQLite
+/// could otherwise keep writing to the space that the WAL has already allocated.
 async fn fill_disk_for(servers: &Servers, duration: Duration) -> Result<()> {
     let disk = servers.disk.as_ref().context("this fault requires a tmpfs")?;
     let mut database = Database::connect(Engine::Sqlite, &servers.url).await?;

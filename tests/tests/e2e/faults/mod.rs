@@ -1,7 +1,8 @@
-//! Everything goes wrong, several things at a time: relays, the broker, the database and the links between them.
-//! Nothing is lost, invented or put out of order, and nothing is left behind.
+//! Soak tests that inject overlapping faults into the relays, the broker, the database and the network.
+//! Exactly the committed events must be delivered, in order, and no events or claims may remain afterwards.
 //!
-//! `OUTBOX_TEST_SEED` repeats a run's plan, `OUTBOX_TEST_SOAK` says how many seconds faults go on for at least.
+//! Set `OUTBOX_TEST_SEED` to repeat a sequence of faults, and `OUTBOX_TEST_SOAK` to the minimum number of
+//! seconds to inject faults for.
 #![allow(clippy::print_stderr)] // Tests print their seed, faults and statistics.
 
 mod disk;
@@ -23,8 +24,9 @@ use crate::writers::{Load, write_postgres, write_sqlite};
 use plan::Plan;
 use system::System;
 
-/// Longest time until all is delivered and deleted once nothing goes wrong any more. Seconds as a rule; but long work,
-/// such as a sweep, that was under way on a link that went silent is given up only after 105 s.
+/// The time allowed for all events to be delivered and deleted after the last fault. This usually takes
+/// seconds. However, a long operation such as a sweep needs 105 s to time out if its connection stopped
+/// responding.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -45,18 +47,18 @@ fn number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok()?.parse().ok()
 }
 
-/// How long faults go on for, at least: until each has come once.
+/// Returns the minimum duration of fault injection. A run also continues until every fault has occurred once.
 fn soak_duration() -> Duration {
     let usual = if std::env::var_os("OUTBOX_TEST_LONG").is_some() { 75 } else { 25 };
     Duration::from_secs(number("OUTBOX_TEST_SOAK").unwrap_or(usual))
 }
 
-/// The first load commits at once. The second draws its seqs early and commits many of them late, and goes on with the
-/// same keys right afterwards.
+/// Returns two workloads. The first commits immediately. The second delays some commits long after `seq` was
+/// assigned, and then immediately writes to the same keys again.
 fn loads(engine: Engine, seed: u64) -> [Load; 2] {
     let (writers, late) = match engine {
         Engine::Postgres => (8, 0.5),
-        // A late commit holds the one write lock that there is.
+        // A late commit holds SQLite's only write lock, so late commits must be rare.
         Engine::Sqlite => (2, 0.01),
     };
     let usual = Load {
@@ -132,7 +134,7 @@ async fn run_soak(engine: Engine, seed: u64) -> Result<()> {
         report.unexpected.len(),
         report.inversions.len(),
     );
-    // First, for it tells why others may be out of order.
+    // Check this first, because events that claims missed would explain an ordering failure below.
     check_scans(&system)?;
     report.assert_clean();
     ensure!(report.committed > 500, "inconclusive: too few events");
@@ -140,8 +142,8 @@ async fn run_soak(engine: Engine, seed: u64) -> Result<()> {
     system.end()
 }
 
-/// Until the relay that nobody harms has made its safety scans, one a minute and two more: on a busy machine they are rarer
-/// than they should be, because they may take only so much of its time.
+/// Waits until the observer relay has run two safety scans, plus one per minute of the soak. Scans are
+/// limited to a share of the relay's time, so a busy machine runs them less often than configured.
 async fn wait_for_safety_scans(system: &System) -> Result<()> {
     let (enough, end) = (soak_duration().as_secs_f64() / 60.0 + 2.0, Instant::now() + RECOVERY_TIMEOUT);
     while system.observer_counter("outbox_safety_scans_total")?.is_some_and(|scans| scans < enough) {
@@ -151,7 +153,8 @@ async fn wait_for_safety_scans(system: &System) -> Result<()> {
     Ok(())
 }
 
-/// The claims remember right where rows may still come: scans from the first row on find nothing more.
+/// Checks that the safety scans, which start at the first row, found no events that regular claims had
+/// missed.
 fn check_scans(system: &System) -> Result<()> {
     let Some(scans) = system.observer_counter("outbox_safety_scans_total")? else { return Ok(()) };
     let misses = system.observer_counter("outbox_scan_misses_total")?.unwrap_or_default();
@@ -161,8 +164,8 @@ fn check_scans(system: &System) -> Result<()> {
     Ok(())
 }
 
-/// Each plan stops relays that have rows in hand and swallows the broker's answers: a run in which that cost nothing has
-/// shown nothing.
+/// Checks that the faults had an effect. Every plan suspends relays with events in flight and drops broker
+/// responses, so a run without duplicates or expired claims is inconclusive.
 fn check_faults_had_effect(system: &System, duplicates: usize) -> Result<()> {
     let expired = system.logged("a claim's lease ran out");
     let full = system.logged("disk is full");
@@ -173,7 +176,7 @@ fn check_faults_had_effect(system: &System, duplicates: usize) -> Result<()> {
     Ok(())
 }
 
-/// Once nothing goes wrong any more all is delivered, and retention deletes it; no claim is left.
+/// Waits until all events are delivered, no claims remain and retention has emptied the table.
 async fn drain(system: &mut System) -> Result<()> {
     let fixture = &mut system.fixture;
     let unsettled = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";

@@ -1,4 +1,4 @@
-//! Which fault comes next: drawn from the seed, every kind once before any comes again.
+//! Generates a seeded sequence of faults. Each round contains every configured fault, in random order.
 
 use std::time::Duration;
 
@@ -7,40 +7,40 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
 
-/// What goes wrong.
+/// A fault that the soak test can inject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// A relay is killed and started again.
+    /// A relay is killed and restarted.
     KillRelay,
-    /// A relay is stopped until its leases are over and swept.
+    /// A relay is suspended until its claims have expired and been swept.
     StopRelay,
-    /// A relay is killed and started with a clock that is so many seconds off.
+    /// A relay is killed and restarted with its clock offset by this many seconds.
     WrongClock(i32),
-    /// The broker is killed and started again.
+    /// The broker is killed and restarted.
     KillBroker,
-    /// Between relays and broker.
+    /// A network fault between the relays and the broker.
     BrokerLink(Weather),
-    /// Between relays and database.
+    /// A network fault between the relays and the database.
     StoreLink(Weather),
-    /// The database server shuts down at once, as `pg_ctl stop -m immediate` does it, and recovers.
+    /// The database server is stopped as by `pg_ctl stop -m immediate`, and then restarted.
     StopStore,
-    /// All processes of the database server are killed; it recovers.
+    /// All processes of the database server are killed, and the server is restarted.
     KillStore,
-    /// Somebody reads for long: a checkpoint cannot pass.
+    /// A long read transaction prevents SQLite checkpoints from completing.
     LongReader,
-    /// The disk of the database's file is full.
+    /// The disk that holds the SQLite file is full.
     FullDisk,
-    /// One long transaction takes all waiting events out of their queue with plain SQL, and puts them back.
+    /// One long transaction moves all pending events out of their queue and back again, using plain SQL.
     PlainSql,
 }
 
-/// One fault of a run.
+/// A fault and its timing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Step {
-    /// Nothing happens for that long first.
+    /// The time to wait before injecting the fault.
     pub(crate) delay: Duration,
     pub(crate) fault: Fault,
-    /// How long it lasts.
+    /// How long the fault lasts.
     pub(crate) duration: Duration,
 }
 
@@ -52,12 +52,12 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// The same seed and the same faults give the same plan.
+    /// Creates a plan. The same seed and faults always produce the same sequence.
     pub(crate) fn new(seed: u64, faults: Vec<Fault>) -> Self {
         Self { faults, left: Vec::new(), rng: StdRng::seed_from_u64(seed) }
     }
 
-    /// How many steps it takes until each fault has come.
+    /// Returns the number of steps needed for every fault to occur.
     pub(crate) fn round(&self) -> usize {
         self.faults.len()
     }

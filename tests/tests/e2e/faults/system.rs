@@ -1,4 +1,4 @@
-//! What a run plays in: a database server, a broker, relays, and proxies between them.
+//! The system that a soak test runs against: a database, a broker, relays, and the proxies between them.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -21,42 +21,43 @@ pub(crate) const SWEEP_INTERVAL: Duration = Duration::from_millis(500);
 const STREAM: &str = "events";
 const HOUR: i32 = 3600;
 
-/// Room for all that a long reader keeps in the WAL.
+/// Large enough for the WAL growth that a long read transaction causes.
 const DISK_MIB: u32 = 64;
 
-/// A database server and the way to it.
+/// A PostgreSQL server and the proxy in front of it.
 pub(crate) struct Store {
     pub(crate) server: Postgres,
     pub(crate) link: Proxy,
 }
 
-/// A relay that is started again under the same name.
+/// A relay that faults are injected into. It keeps its name across restarts.
 pub(crate) struct TargetRelay {
     pub(crate) name: String,
     pub(crate) relay: Relay,
 }
 
-/// A relay that nobody harms and that has its own way to the database, so that its safety scans go on through everything.
+/// A relay that is never killed or suspended. It connects directly to the database, so network faults do not
+/// interrupt its safety scans.
 struct Observer {
     relay: Relay,
-    /// Where its metrics are.
+    /// The address of its metrics endpoint.
     address: String,
 }
 
 pub(crate) struct System {
     pub(crate) fixture: Fixture,
     pub(crate) targets: Vec<TargetRelay>,
-    /// `None`: SQLite has no safety scans.
+    /// `None` on SQLite, which has no safety scans.
     observer: Option<Observer>,
     pub(crate) servers: Servers,
 }
 
-/// What is no relay.
+/// The database, the broker and their proxies.
 pub(crate) struct Servers {
     pub(crate) url: String,
-    /// `None`: a file.
+    /// `None` on SQLite.
     pub(crate) store: Option<Store>,
-    /// Where the file lies, if this user may fill a disk.
+    /// The tmpfs that holds the SQLite file, if the current user is allowed to mount one.
     pub(crate) disk: Option<SmallDisk>,
     pub(crate) broker: Redis,
     pub(crate) broker_link: Proxy,
@@ -95,7 +96,7 @@ impl System {
         Ok(Self { fixture, targets, observer, servers })
     }
 
-    /// What can go wrong here: with relays, and with what is around them.
+    /// Returns the relay faults and the server faults that apply to this setup.
     pub(crate) fn faults(&self) -> (Vec<Fault>, Vec<Fault>) {
         let mut relays = vec![Fault::KillRelay, Fault::KillRelay, Fault::StopRelay];
         if self.servers.store.is_some() {
@@ -117,7 +118,7 @@ impl System {
         (relays, servers)
     }
 
-    /// What the broker has got, in its order.
+    /// Returns the ids of the events that the broker received, in arrival order.
     pub(crate) async fn delivered(&self) -> Result<Vec<Uuid>> {
         let port = self.servers.broker.port().to_string();
         let received = consume("redis_streams.py", &[&port, STREAM]).await?;
@@ -129,17 +130,17 @@ impl System {
         self.targets.iter().map(|target| &target.relay).chain(observer)
     }
 
-    /// How often the relays, those that were killed too, have logged this.
+    /// Counts the occurrences of a message in all relay logs, including the logs of killed processes.
     pub(crate) fn logged(&self, message: &str) -> usize {
         self.relays().map(|relay| relay.log().matches(message).count()).sum()
     }
 
-    /// A counter of the relay that nobody harms, over all queues; `None` where there is none.
+    /// Returns a counter of the observer relay, summed over all queues, or `None` if there is no observer.
     pub(crate) fn observer_counter(&self, counter: &str) -> Result<Option<f64>> {
         self.observer.as_ref().map(|observer| observer.counter(counter)).transpose()
     }
 
-    /// The last lines of each relay.
+    /// Returns the last lines of each relay's log.
     pub(crate) fn logs(&self) -> String {
         let mut text = String::new();
         for relay in self.relays() {
@@ -151,7 +152,7 @@ impl System {
         text
     }
 
-    /// Ends the relays by SIGTERM.
+    /// Stops the relays with SIGTERM, and checks that they exit successfully.
     pub(crate) fn end(mut self) -> Result<()> {
         let observer = self.observer.iter_mut().map(|observer| &mut observer.relay);
         for relay in self.targets.iter_mut().map(|target| &mut target.relay).chain(observer) {
@@ -163,7 +164,7 @@ impl System {
     }
 }
 
-/// The configuration of all relays.
+/// Returns the configuration that all relays share.
 fn relay_config(engine: Engine, broker: u16) -> String {
     let (lease, sweep) = (LEASE.as_millis(), SWEEP_INTERVAL.as_millis());
     let store = if engine == Engine::Postgres { "[store.postgres]\nsafety_scan = \"1s\"\n" } else { "" };
@@ -194,14 +195,14 @@ impl TargetRelay {
         Ok(Self { name, relay })
     }
 
-    /// Kills it and starts it again.
+    /// Kills and restarts the relay.
     pub(crate) fn restart(&mut self, fixture: &Fixture) -> Result<()> {
         self.relay.kill();
         self.relay = fixture.relay(&self.name)?;
         Ok(())
     }
 
-    /// The same with a clock that is so many seconds off.
+    /// Kills the relay and restarts it with its clock offset by `offset_secs`.
     pub(crate) fn restart_with_clock(&mut self, fixture: &Fixture, offset_secs: i32) -> Result<()> {
         self.relay.kill();
         self.relay = fixture.relay_with_clock(&self.name, offset_secs)?;

@@ -1,4 +1,5 @@
-//! Holds transactions of a PostgreSQL database at a chosen statement, so that a process can be killed there for certain.
+//! Blocks PostgreSQL transactions at a chosen statement, so that a test can kill a process at exactly that
+//! point.
 
 use std::time::Duration;
 
@@ -14,16 +15,16 @@ pub(super) struct Gate {
 const FUNCTION: &str = "CREATE FUNCTION gate() RETURNS trigger LANGUAGE plpgsql AS
     $$ BEGIN PERFORM pg_advisory_xact_lock_shared(1); RETURN coalesce(new, old); END $$";
 
-/// A settle, after the sink's answers and before it has changed anything.
+/// Blocks a settle, after the sink has responded but before any row has changed.
 pub(super) const SETTLE: &str =
     "CREATE TRIGGER gate BEFORE DELETE ON outbox_claims FOR EACH ROW EXECUTE FUNCTION gate()";
 
-/// The commit of a consumer's transaction, asked for and not yet done.
+/// Blocks a consumer's transaction after the client has sent COMMIT, but before the commit completes.
 pub(super) const COMMIT: &str = "CREATE CONSTRAINT TRIGGER gate AFTER INSERT OR UPDATE ON balances
     DEFERRABLE INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION gate()";
 
 impl Gate {
-    /// Puts an open gate at one of the places above.
+    /// Installs an open gate. `trigger` is [`SETTLE`] or [`COMMIT`].
     pub(super) async fn install(url: &str, trigger: &'static str) -> Result<Self> {
         let mut connection = PgConnection::connect(url).await?;
         sqlx::query(FUNCTION).execute(&mut connection).await?;
@@ -31,24 +32,24 @@ impl Gate {
         Ok(Self { connection })
     }
 
-    /// Nobody passes any more, and nobody is on the way through.
+    /// Closes the gate, after waiting for transactions that have already passed it to finish.
     pub(super) async fn close(&mut self) -> Result<()> {
         sqlx::query("SELECT pg_advisory_lock(1)").execute(&mut self.connection).await?;
         Ok(())
     }
 
-    /// Who waits goes on, its client alive or not.
+    /// Opens the gate. Blocked transactions continue, even if their client has died.
     pub(super) async fn open(&mut self) -> Result<()> {
         sqlx::query("SELECT pg_advisory_unlock(1)").execute(&mut self.connection).await?;
         Ok(())
     }
 
-    /// Waits until somebody waits at the closed gate.
+    /// Waits until a transaction is blocked at the closed gate.
     pub(super) async fn until_blocked(&mut self, timeout: Duration) -> Result<()> {
         self.until(true, timeout).await
     }
 
-    /// Rolls back the transactions that wait.
+    /// Rolls back the blocked transactions by terminating their sessions.
     pub(super) async fn abort_blocked(&mut self) -> Result<()> {
         let waiting = "SELECT count(pg_terminate_backend(pid)) FROM pg_locks
             WHERE locktype = 'advisory' AND NOT granted

@@ -1,4 +1,4 @@
-//! Customers: they place orders over HTTP and remember what was confirmed.
+//! Simulates customers that place orders over HTTP, and records the orders that the service confirmed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,21 +12,21 @@ use tokio_util::sync::CancellationToken;
 
 const CUSTOMERS: usize = 4;
 
-/// What a customer orders at least, so that there is load after the last kill too.
+/// The minimum number of orders per customer, so that the load continues after the last kill.
 const MIN_ORDERS: i64 = 50;
 
 const ACCOUNTS: u32 = 8;
 
-/// Between two orders of a customer: what is offered, a debug build on two cores can take.
+/// The pause between a customer's orders. It keeps the load low enough for a debug build on two cores.
 const PAUSE: Duration = Duration::from_millis(30);
 
-/// What was confirmed: orders and cents by account.
+/// The number of confirmed orders and their total in cents, by account.
 pub(super) type OrderTotals = BTreeMap<String, (i64, i64)>;
 
-/// Places orders until `stop`, and not fewer than [`MIN_ORDERS`] a customer; all of them order for all accounts.
+/// Places orders for random accounts until `stop` is cancelled and each customer has placed [`MIN_ORDERS`].
 ///
 /// # Errors
-/// When an order is not confirmed.
+/// Returns an error if the service does not confirm an order.
 pub(super) async fn place_orders(service: String, stop: CancellationToken) -> Result<OrderTotals> {
     let mut customers = JoinSet::new();
     for _ in 0..CUSTOMERS {
@@ -60,7 +60,7 @@ async fn customer(service: String, stop: CancellationToken) -> Result<OrderTotal
     Ok(ordered)
 }
 
-/// One request and its answer: status and JSON.
+/// Sends an HTTP request, and returns the response's status and JSON body.
 pub(super) async fn request(service: &str, method: &str, path: &str, body: &str) -> Result<(u16, Value)> {
     let mut stream = TcpStream::connect(service).await?;
     let head = format!(

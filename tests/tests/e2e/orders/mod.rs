@@ -1,6 +1,8 @@
-//! The example application under load, over each kind of broker. Relays are killed between a delivery and its settle,
-//! consumers between their commit and its acknowledgement: balances stay exact. A second consumer of the same deliveries
-//! that does not deduplicate gets them wrong.
+//! Runs the orders example under load with each kind of broker.
+//!
+//! Relays are killed between delivering and settling, and consumers between committing and acknowledging.
+//! Account balances must stay exact. As a control, a second consumer without deduplication must end up with
+//! wrong balances.
 #![allow(clippy::print_stderr)] // Tests print their statistics.
 
 mod gate;
@@ -28,19 +30,19 @@ use crate::sinks::kafka::Cluster;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Times that a relay, and that a consumer, is killed where it makes a duplicate for certain.
+/// How many times the relay and the consumer are each killed at a point that guarantees a duplicate.
 const KILLS: i64 = 2;
 
-/// From the relay to the consumers.
+/// The broker settings that connect the relay to the consumers.
 struct Transport {
-    /// The lines of `[sinks.broker]`.
+    /// The contents of the `[sinks.broker]` table.
     sink: String,
-    /// The consumers' `--from`.
+    /// The value of the consumers' `--from` flag.
     from: String,
     topic: String,
     /// Whether a second consumer gets the same events.
     has_groups: bool,
-    /// Whether what a relay sends twice arrives twice.
+    /// Whether an event that the relay sends twice also reaches the consumer twice.
     delivers_duplicates: bool,
 }
 
@@ -89,7 +91,7 @@ async fn exact_on_postgres_and_redis() -> Result<()> {
 async fn exact_on_postgres_and_nats() -> Result<()> {
     let nats = Nats::start("")?;
     let url = format!("nats://127.0.0.1:{}", nats.port());
-    // JetStream remembers message ids for two minutes, and drops what a relay sends again.
+    // JetStream deduplicates by message id for two minutes, so it drops the relay's duplicates.
     on_postgres(Transport {
         delivers_duplicates: false,
         ..Transport::new(format!("type = \"nats\"\nurl = \"{url}\""), url)
@@ -110,7 +112,7 @@ async fn on_postgres(transport: Transport) -> Result<()> {
     Shop::open(Engine::Postgres, transport, PathBuf::new()).await?.run_with_kills().await
 }
 
-/// The one command of the README.
+/// Runs the `demo` command that the example's README shows.
 fn demo(database: Option<&str>, broker: Option<&str>) -> Result<()> {
     let directory = TempDir::new()?;
     let outbox = outbox_bin()?.display().to_string();
@@ -128,7 +130,7 @@ struct Consumer {
     arguments: Vec<String>,
     log: PathBuf,
     database: Database,
-    /// Where it can be held, on PostgreSQL.
+    /// The gate that blocks this consumer's commits. `None` on SQLite.
     commit: Option<Gate>,
     process: Relay,
 }
@@ -160,7 +162,7 @@ impl Consumer {
             arguments.iter().chain(extra).map(|&argument| argument.to_owned()).collect();
         let log = directory.join(format!("{name}.log"));
         let process = start_orders(&arguments, &log)?;
-        // From here on it gets what is published.
+        // Once it logs this line, the consumer is subscribed and receives every published event.
         wait_until("the consumer is ready", TIMEOUT, || process.log().contains("keeping balances"))
             .with_context(|| process.log())?;
         let database = Database::connect(engine, &url).await?;
@@ -171,18 +173,19 @@ impl Consumer {
         Ok(Self { arguments, log, database, commit, process })
     }
 
-    /// Each time at least one event has had its effect, and is delivered again.
+    /// Kills and restarts the consumer so that at least one event that it has already applied is redelivered.
     async fn kill_before_acknowledgement(&mut self) -> Result<()> {
         match &mut self.commit {
             Some(commit) => {
                 commit.close().await?;
                 commit.until_blocked(TIMEOUT).await?;
-                // The commit is on its way, its client does not live to see it.
+                // The server has received COMMIT, and completes it after the client has died.
                 self.process.kill();
                 commit.open().await?;
             }
             None => {
-                // A file knows no acknowledgements.
+                // The file source has no acknowledgements, so the consumer can be killed after any applied
+                // event.
                 self.until_at_least(APPLIED, 1).await?;
                 self.process.kill();
             }
@@ -191,7 +194,8 @@ impl Consumer {
         Ok(())
     }
 
-    /// Once, effect and mark are rolled back together: had the mark stayed, the event would have no effect any more.
+    /// Kills the consumer and rolls back its transaction. The `processed_events` row must roll back together
+    /// with the balance update, or the redelivered event would be skipped as a duplicate.
     async fn kill_before_commit(&mut self) -> Result<()> {
         let Some(commit) = &mut self.commit else { return Ok(()) };
         commit.close().await?;
@@ -203,7 +207,7 @@ impl Consumer {
         Ok(())
     }
 
-    /// Waits until a query answers with so much.
+    /// Waits until a query returns at least `expected`.
     async fn until_at_least(&mut self, sql: &str, expected: i64) -> Result<()> {
         let end = Instant::now() + TIMEOUT;
         loop {
@@ -229,14 +233,14 @@ fn start_orders(arguments: &[String], log: &Path) -> Result<Relay> {
 const APPLIED: &str = "SELECT CAST(coalesce(sum(applied), 0) AS BIGINT) FROM balances";
 const DUPLICATES: &str = "SELECT CAST(coalesce(sum(duplicates), 0) AS BIGINT) FROM balances";
 
-/// Where the relay can be held between a delivery and its settle.
+/// The mechanism that blocks the relay between delivering and settling.
 enum SettleBlocker {
     Postgres(Gate),
-    /// The file that it appends to.
+    /// The path of the file sink's output.
     Sqlite(PathBuf),
 }
 
-/// The service, a relay, a consumer, and one that does not deduplicate.
+/// The order service, a relay, a consumer, and a control consumer that does not deduplicate.
 struct Shop {
     fixture: Fixture,
     settle: SettleBlocker,
@@ -245,17 +249,17 @@ struct Shop {
     relay: Relay,
     consumer: Consumer,
     control: Option<Consumer>,
-    /// Duplicates that the relay makes for certain.
+    /// The minimum number of duplicates that killing the relay causes.
     relay_duplicates: i64,
     _directory: TempDir,
 }
 
-/// Sessions of relays.
+/// Counts the relays' database sessions.
 const SESSIONS: &str = "SELECT count(*) FROM pg_stat_activity \
     WHERE application_name = 'outbox' AND datname = current_database()";
 
 impl Shop {
-    /// `file` is where relays deliver to on SQLite.
+    /// Starts all processes. `file` is the file sink's output, which is only used on SQLite.
     async fn open(engine: Engine, transport: Transport, file: PathBuf) -> Result<Self> {
         let config = format!(
             "[queues.default]\nsink = \"broker\"\ndestination = \"{}\"\n\
@@ -295,7 +299,7 @@ impl Shop {
         })
     }
 
-    /// Kills both kinds of process while customers order, and looks at the books.
+    /// Kills relays and consumers while customers place orders, and then checks the balances.
     async fn run_with_kills(mut self) -> Result<()> {
         let stop = CancellationToken::new();
         let customers = tokio::spawn(place_orders(self.address.clone(), stop.clone()));
@@ -311,7 +315,8 @@ impl Shop {
         for _ in 0..KILLS {
             self.kill_relay_before_settle().await?;
             self.consumer.kill_before_acknowledgement().await?;
-            // On SQLite it is left alone: what the relay sends twice is enough to make it wrong.
+            // On SQLite the control consumer is not killed. The relay's duplicates are enough to corrupt its
+            // balances.
             if let Some(control) = self.control.as_mut().filter(|control| control.commit.is_some()) {
                 control.kill_before_acknowledgement().await?;
             }
@@ -319,7 +324,7 @@ impl Shop {
         self.consumer.kill_before_commit().await
     }
 
-    /// Each time at least one event has been delivered, and is delivered again.
+    /// Kills and restarts the relay so that at least one delivered event is delivered again.
     async fn kill_relay_before_settle(&mut self) -> Result<()> {
         match &mut self.settle {
             SettleBlocker::Postgres(settle) => {
@@ -327,7 +332,8 @@ impl Shop {
                 settle.until_blocked(TIMEOUT).await?;
                 self.relay.kill();
                 settle.abort_blocked().await?;
-                // What else it had begun is over: the server may still have been at work for it.
+                // The server may still be running other statements from the killed relay. Wait for them to
+                // end.
                 self.fixture.until(SESSIONS, 0, TIMEOUT).await?;
                 settle.open().await?;
             }
@@ -338,19 +344,21 @@ impl Shop {
                 self.fixture.execute("ROLLBACK").await?;
             }
         }
-        // As if the time had passed.
+        // Expire the leases now instead of waiting for them.
         let past = match &self.settle {
             SettleBlocker::Postgres(_) => "'-infinity'",
             SettleBlocker::Sqlite(_) => "0",
         };
         self.fixture.execute(&format!("UPDATE outbox_claims SET lease_until = {past}")).await?;
         self.relay = self.fixture.relay("relay")?;
-        // The sweep deletes claims too: next time, it must not be what waits at the gate.
+        // The sweep also deletes claims. Wait for it, so that the gate next blocks a settle rather than the
+        // sweep.
         let swept = format!("SELECT count(*) FROM outbox_claims WHERE lease_until = {past}");
         self.fixture.until(&swept, 0, TIMEOUT).await
     }
 
-    /// Waits until the relay has nothing left to do and the consumers have seen what they must.
+    /// Waits until all events are settled and the consumers have processed all events and expected
+    /// duplicates.
     async fn settle_all(&mut self) -> Result<()> {
         let unsettled = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";
         self.fixture.until(unsettled, 0, TIMEOUT).await.with_context(|| self.relay.log())?;
@@ -401,11 +409,12 @@ impl Shop {
     }
 }
 
-/// Returns with SQLite's write lock held, so that nothing is settled, and with an event delivered that is not settled.
+/// Waits until an event is delivered but not settled. Returns with SQLite's write lock held, which prevents
+/// the relay from settling it.
 async fn hold_settle(fixture: &mut Fixture, path: &Path) -> Result<()> {
     let end = Instant::now() + TIMEOUT;
     let file = File::options().create(true).append(true).open(path)?;
-    // No relay can append now: its next claim stays unsettled.
+    // The file lock stops the relay from appending, so its next claim stays unsettled.
     flock(&file, FlockOperation::LockExclusive)?;
     loop {
         fixture.execute("BEGIN IMMEDIATE").await?;

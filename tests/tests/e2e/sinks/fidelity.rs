@@ -1,5 +1,5 @@
-//! What was committed is what arrives: every event once, its bytes, its headers, its key's order; and the receipt that
-//! its row keeps says where it is.
+//! Checks that a broker receives each committed event once, in order within its key, with its payload and
+//! headers unchanged. The stored receipt must match the message's position in the broker.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -12,18 +12,18 @@ use uuid::Uuid;
 use super::{Broker, Received, relay_config};
 use crate::fixture::{Engine, Fixture};
 
-/// Events and keys of a run.
+/// The number of events per run.
 pub(crate) const EVENTS: usize = 20_000;
 const KEYS: usize = 200;
 
-/// What a broker cannot carry.
+/// Broker limitations that the comparison allows for.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Limits {
     /// A tombstone arrives as an empty body.
     pub(crate) tombstone_is_empty: bool,
 }
 
-/// What was put in.
+/// The message that an enqueued event is expected to produce.
 struct Sent {
     id: Uuid,
     key: String,
@@ -31,7 +31,7 @@ struct Sent {
     body: Option<Vec<u8>>,
 }
 
-/// Delivers 20,000 events over 200 keys and compares.
+/// Delivers 20,000 events across 200 keys, and compares them with the messages that the broker received.
 pub(crate) async fn run(broker: &dyn Broker, engine: Engine, limits: Limits) -> Result<()> {
     let destination = format!("fidelity-{}", Uuid::now_v7().simple());
     broker.create(&destination).await?;
@@ -61,7 +61,7 @@ pub(crate) async fn run(broker: &dyn Broker, engine: Engine, limits: Limits) -> 
     Ok(())
 }
 
-/// An event of one of the kinds of payload there are, and what must come of it.
+/// Generates a random tombstone, binary event or JSON event, together with its expected message.
 fn random_event(rng: &mut StdRng) -> (NewEvent, Sent) {
     let id = Uuid::now_v7();
     let key = format!("k{}", rng.random_range(0..KEYS));
@@ -83,7 +83,7 @@ fn random_event(rng: &mut StdRng) -> (NewEvent, Sent) {
             Some(bytes)
         }
         _ => {
-            // White space and the order of keys are the writer's own.
+            // Whitespace and the order of JSON keys must be preserved.
             let text = format!("{{ \"z\": {length},\t\"a\": \"{}\" }}", "ä€".repeat(length / 8));
             event = event.json_text(text.clone());
             headers.insert("content-type".to_owned(), "application/json".to_owned());
@@ -98,7 +98,7 @@ fn random_event(rng: &mut StdRng) -> (NewEvent, Sent) {
             .header("ce-specversion", "its own");
         headers.insert("traceparent".to_owned(), trace);
         headers.insert("tenant".to_owned(), "acme & sons".to_owned());
-        // No CloudEvent, and no business of the sink's.
+        // The envelope is not CloudEvents, so the sink must pass this header through unchanged.
         headers.insert("ce-specversion".to_owned(), "its own".to_owned());
     }
     (event, Sent { id, key, headers, body })

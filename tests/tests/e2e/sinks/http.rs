@@ -1,4 +1,4 @@
-//! The http sink against a receiver of another language's standard library, in a process of its own.
+//! Tests the HTTP sink against a separate receiver process that uses Python's standard library.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -27,20 +27,20 @@ const PUBLISHED: &str = "SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLI
 const WITH_FAILED_ATTEMPTS: &str = "SELECT count(*) FROM outbox_tasks WHERE retry_count > 0";
 const QUICK_RETRY: &str = "retry = { initial = \"100ms\", factor = 2.0, max = \"1s\", jitter = 0.2 }";
 
-/// What the receiver does not accept.
+/// Controls how the receiver responds to requests.
 #[derive(Clone, Debug, Default, Serialize)]
 struct Rules {
     destinations: Vec<String>,
     secrets: Vec<String>,
-    /// Status and headers of the answer, by aggregate id.
+    /// The response status and headers for requests that should fail, by aggregate id.
     failures: BTreeMap<String, (u16, BTreeMap<String, String>)>,
-    /// The status of every answer, whatever else stands here.
+    /// If set, the status of every response. It overrides the other rules.
     always: Option<u16>,
-    /// Seconds before each answer.
+    /// The delay before each response, in seconds.
     delay: f64,
 }
 
-/// One request, as the receiver saw it.
+/// One request, as logged by the receiver.
 struct Attempt {
     id: Uuid,
     status: u16,
@@ -52,12 +52,12 @@ struct Receiver {
     directory: TempDir,
     child: Mutex<Child>,
     rules: Mutex<Rules>,
-    /// Further lines of `[sinks.broker]`.
+    /// Extra settings for `[sinks.broker]`.
     options: String,
 }
 
 impl Receiver {
-    /// Starts one that accepts what goes to the destination `orders`.
+    /// Starts a receiver that accepts events for the destination `orders`.
     fn start(options: &str) -> Result<Self> {
         Self::start_in(TempDir::new()?, options)
     }
@@ -92,7 +92,7 @@ impl Receiver {
         text.lines().map(attempt).collect()
     }
 
-    /// Everything it accepted, in the order of arrival.
+    /// Returns all accepted requests, in arrival order.
     fn accepted(&self) -> Result<Vec<Received>> {
         fs::read_to_string(self.directory.path().join("log"))?.lines().map(received).collect()
     }
@@ -105,7 +105,7 @@ fn run(port: u16, directory: &Path) -> Result<Child> {
     spawn(command).context("cannot start the receiver")
 }
 
-/// Replaced as a whole, so that the receiver never reads half of them.
+/// Replaces the rules file atomically, so that the receiver never reads a partial file.
 fn write_rules(directory: &Path, rules: &Rules) -> Result<()> {
     let new = directory.join("rules.new");
     fs::write(&new, serde_json::to_vec(rules)?)?;
@@ -225,7 +225,8 @@ async fn a_lost_connection_for_one_event_fails_only_that_event() -> Result<()> {
     only_one_event_fails(0).await
 }
 
-/// This status for one key while the others are accepted: it alone is charged, and FAILED in the end.
+/// Responds to one event with `status` and accepts all others. Only that event may use up attempts and become
+/// a dead letter.
 async fn only_one_event_fails(status: u16) -> Result<()> {
     let receiver = Receiver::start("")?;
     receiver.fail("poison", status, &[])?;
@@ -239,7 +240,7 @@ async fn only_one_event_fails(status: u16) -> Result<()> {
     let failed = "SELECT count(*) FROM outbox_tasks WHERE status = 'FAILED' AND aggregate_id = 'poison'";
     let mut sent = 60;
     let end = tokio::time::Instant::now() + TIMEOUT;
-    // Whether it is to blame shows in what is accepted after it: so there must be something.
+    // A failure is only attributed to the event if other events are accepted after it, so keep enqueueing.
     while fixture.number(failed).await? == 0 {
         ensure!(tokio::time::Instant::now() < end, "the event did not become a dead letter: {}", relay.log());
         fixture.enqueue((0..40).map(|n| order(&format!("good{n}"), sent + n)).collect()).await?;
@@ -259,7 +260,8 @@ async fn only_one_event_fails(status: u16) -> Result<()> {
     Ok(())
 }
 
-/// What every event gets is about the sink: nothing is charged, and all arrive in order once it is mended.
+/// An error that affects every event is a sink outage. No attempts are counted, and all events arrive in
+/// order once the receiver recovers.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejecting_every_event_is_an_outage() -> Result<()> {
     for (engine, status) in [(Engine::Sqlite, 400), (Engine::Postgres, 410), (Engine::Sqlite, 503)] {
@@ -297,7 +299,7 @@ async fn rejecting_every_event_is_an_outage() -> Result<()> {
     Ok(())
 }
 
-/// Hundreds of events that the receiver never takes stand in front of the good ones, and are FAILED in the end.
+/// Hundreds of invalid events at the front of the queue become dead letters without blocking the valid ones.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn hundreds_of_bad_events_do_not_keep_the_good_ones_waiting() -> Result<()> {
     for (engine, status) in [(Engine::Postgres, 422), (Engine::Sqlite, 403)] {
@@ -319,7 +321,7 @@ async fn hundreds_of_bad_events_do_not_keep_the_good_ones_waiting() -> Result<()
     Ok(())
 }
 
-/// Asked to come back in ten minutes, one event does, and the other 1,999 do not wait for it.
+/// A ten-minute `Retry-After` for one event delays only that event, and not the other 1,999.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn retry_after_for_one_event_delays_only_that_event() -> Result<()> {
     for (engine, status, position) in
@@ -380,7 +382,7 @@ async fn signatures_are_those_of_standard_webhooks_and_secrets_stay_secret() -> 
         secrets.join(" ")
     );
     let receiver = Receiver::start(&options)?;
-    // A third one, which the relay does not have.
+    // At first, the receiver only accepts a third secret, which the relay does not have.
     let unknown_secret = "whsec_dGhpcmR0aGlyZHRoaXJkdGhpcmR0aGlyZA==".to_owned();
     receiver.change(|rules| rules.secrets = vec![unknown_secret])?;
     let mut fixture = Fixture::new(Engine::Sqlite, relay_config(&receiver, "orders", "")).await?;
@@ -406,7 +408,7 @@ async fn signatures_are_those_of_standard_webhooks_and_secrets_stay_secret() -> 
     Ok(())
 }
 
-/// Receivers refuse a signature whose time is not theirs. The database's is right.
+/// Receivers reject signatures with a skewed timestamp, so the relay signs with the database's time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_relay_whose_clock_is_ten_minutes_off_signs_with_the_right_time() -> Result<()> {
     if fake_clock().is_none() {
@@ -455,7 +457,7 @@ async fn a_cloudevent_is_mapped_as_the_http_binding_says() -> Result<()> {
         [("cloudevents-binary", Engine::Postgres), ("cloudevents-structured", Engine::Sqlite)]
     {
         let receiver = Receiver::start(&format!("envelope = \"{envelope}\""))?;
-        // The receiver judges by raw headers only: it accepts every key.
+        // The receiver's rules only apply to raw envelope headers, so it accepts every CloudEvent.
         let mut fixture = Fixture::new(engine, relay_config(&receiver, "orders", "")).await?;
         fixture.enqueue(vec![order("Zürich 7", 1).header("traceparent", "00-1-2-01")]).await?;
         fixture.outbox(&["run", "--once"])?;
@@ -476,7 +478,7 @@ async fn a_cloudevent_is_mapped_as_the_http_binding_says() -> Result<()> {
     Ok(())
 }
 
-/// A name that leads to an address which is not public: refused when it is connected to, with an alarm.
+/// If a host name resolves to a private address, the relay logs a warning and does not connect.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_name_of_a_private_address_is_refused() -> Result<()> {
     let Some(name) = private_name() else {
@@ -502,7 +504,7 @@ async fn a_name_of_a_private_address_is_refused() -> Result<()> {
     Ok(())
 }
 
-/// A name, other than localhost, that this machine knows for a loopback address.
+/// Returns a name from `/etc/hosts`, other than localhost, that resolves to a loopback address.
 fn private_name() -> Option<String> {
     let hosts = fs::read_to_string("/etc/hosts").ok()?;
     let entries = hosts.lines().map(|line| line.split('#').next().unwrap_or_default().split_whitespace());
@@ -526,8 +528,8 @@ async fn tls_with_a_private_ca_and_a_client_certificate() -> Result<()> {
     tls::run(&receiver, &sink, receiver.directory.path()).await
 }
 
-/// As after a certificate ran out under traffic: one connection is still good, and the receiver refuses new ones only after the
-/// relay's side of their handshake is done.
+/// Simulates a client certificate that expires under load. One existing connection still works, while the
+/// receiver rejects new connections after the relay has finished its side of the TLS handshake.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rejected_client_certificate_counts_no_attempts() -> Result<()> {
     let directory = TempDir::new()?;
@@ -550,7 +552,7 @@ async fn a_rejected_client_certificate_counts_no_attempts() -> Result<()> {
     fixture.enqueue((0..100).map(|n| order(&format!("k{n}"), n)).collect()).await?;
     let relay = fixture.relay("relay")?;
     relay.says("`cert_file`", TIMEOUT).await?;
-    // Some more are refused, and some pass.
+    // Allow time for a mix of rejected connections and successful requests.
     tokio::time::sleep(Duration::from_secs(3)).await;
     fs::remove_file(receiver.directory.path().join("clients.pem"))?;
     fixture.until(PUBLISHED, 100, TIMEOUT).await.with_context(|| relay.log())?;
@@ -558,13 +560,13 @@ async fn a_rejected_client_certificate_counts_no_attempts() -> Result<()> {
     Ok(())
 }
 
-/// Tunnels for whoever asks by CONNECT; returns its port. What was asked for goes to `requests`.
+/// Starts an HTTP CONNECT proxy and returns its port. The proxy sends each request line to `requests`.
 async fn proxy(requests: tokio::sync::mpsc::UnboundedSender<String>) -> Result<u16> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let port = listener.local_addr()?.port();
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            // A tunnel ends with either side.
+            // The task ends when the tunnel is closed.
             tokio::spawn(tunnel(stream, requests.clone()));
         }
     });
@@ -585,7 +587,7 @@ async fn tunnel(mut client: TcpStream, requests: tokio::sync::mpsc::UnboundedSen
     Ok(())
 }
 
-/// TLS is with the receiver, and the proxy only carries it.
+/// The TLS session is between the relay and the receiver. The proxy only forwards bytes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_proxy_carries_tls_without_looking_into_it() -> Result<()> {
     let directory = TempDir::new()?;

@@ -1,4 +1,4 @@
-//! The kafka sink against real servers.
+//! Tests the Kafka sink against real brokers.
 
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -20,14 +20,14 @@ use crate::fixture::{Engine, Fixture};
 
 const PARTITIONS: &str = "4";
 
-/// Servers, private or of one's own.
+/// A Kafka cluster, which is either private to one test or shared.
 pub(crate) struct Cluster {
     pub(crate) brokers: String,
     replicas: usize,
-    /// Further lines of the sink.
+    /// Extra settings for `[sinks.broker]`.
     options: &'static str,
     private: Option<Kafka>,
-    /// Which node is killed next.
+    /// The node to kill next.
     victim: AtomicUsize,
 }
 
@@ -42,7 +42,8 @@ impl Cluster {
         }
     }
 
-    /// One node for all tests that kill none; `OUTBOX_TEST_KAFKA=host:port` names one of your own.
+    /// Returns the single-node cluster shared by tests that do not kill brokers. Set
+    /// `OUTBOX_TEST_KAFKA=host:port` to use an existing broker instead.
     pub(crate) async fn shared() -> Result<Self> {
         static ONE: OnceCell<Kafka> = OnceCell::const_new();
         let brokers = match std::env::var("OUTBOX_TEST_KAFKA") {
@@ -121,7 +122,8 @@ async fn outage_of_one_node_of_three() -> Result<()> {
     outage::run(&Cluster::of(Kafka::start(3)?), Engine::Postgres).await
 }
 
-/// A message that the client refuses and one that the broker refuses, each among good ones of its own and other keys.
+/// One message exceeds the client's size limit, and another exceeds the broker's. All other messages must be
+/// delivered, including those with the same key.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_oversize_message_fails_alone_and_says_why() -> Result<()> {
     let cluster = Cluster::shared().await?;
@@ -152,7 +154,8 @@ async fn an_oversize_message_fails_alone_and_says_why() -> Result<()> {
     Ok(())
 }
 
-/// Limits below `batch_size`: whole batches are refused, and only the one to blame may fail.
+/// If a topic's size limit is below `batch_size`, the broker rejects whole batches. Only the oversized
+/// message may become a dead letter.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn batches_that_a_topic_refuses_are_sent_message_by_message() -> Result<()> {
     let cluster = Cluster::shared().await?;
@@ -169,14 +172,16 @@ async fn batches_that_a_topic_refuses_are_sent_message_by_message() -> Result<()
     Ok(())
 }
 
-/// A broker refuses records from the future. The relay's clock is two hours ahead, and the records bear the database's.
+/// Brokers reject records with future timestamps. The relay's clock is two hours ahead here, so records must
+/// use the database's time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_relay_whose_clock_is_wrong_delivers_all_the_same() -> Result<()> {
     const MINUTE_MS: i128 = 60_000;
     let cluster = Cluster::shared().await?;
     let topic = topic("clock");
     cluster.create(&topic).await?;
-    // librdkafka's first connection can hang under a clock that is not the system's, until its batch is given up.
+    // With a fake clock, librdkafka's first connection can hang until the batch times out. Keep that timeout
+    // short.
     let short_timeout = "publish_timeout = \"3s\"";
     let mut fixture = Fixture::new(Engine::Postgres, relay_config(&cluster, &topic, short_timeout)).await?;
     fixture.insert("a", 5).await?;
@@ -197,7 +202,8 @@ async fn a_relay_whose_clock_is_wrong_delivers_all_the_same() -> Result<()> {
     Ok(())
 }
 
-/// One record of a batch has a time that the broker refuses: the others are delivered, and nobody is charged.
+/// The broker rejects the timestamp of one record in a batch. The other records are delivered, and the
+/// rejection is classified as a destination error, which does not count as an attempt.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_record_that_is_refused_takes_no_other_with_it() -> Result<()> {
     const COUNT: i64 = 40;
@@ -232,7 +238,8 @@ async fn a_record_that_is_refused_takes_no_other_with_it() -> Result<()> {
     Ok(())
 }
 
-/// Partitions whose only replica is on a dead node are told apart from the others, which take their messages.
+/// Partitions whose only replica is on a dead node time out, and are reported separately from the healthy
+/// partitions, which still accept messages.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unavailable_partitions_are_reported_separately() -> Result<()> {
     let cluster = Cluster { replicas: 1, ..Cluster::of(Kafka::start(3)?) };
@@ -332,7 +339,7 @@ async fn check_says_what_weakens_durability() -> Result<()> {
     Ok(())
 }
 
-/// Types that share a compacted topic delete each other's records.
+/// Aggregate types that share a compacted topic can overwrite each other's records.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn check_warns_of_a_compacted_topic() -> Result<()> {
     let cluster = Cluster::shared().await?;
@@ -347,7 +354,7 @@ async fn check_warns_of_a_compacted_topic() -> Result<()> {
     Ok(())
 }
 
-/// A queue that sends everything to a topic that is not there is found before its first event.
+/// `outbox check` reports that a queue's topic is missing, even before the queue has any events.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn check_reports_a_missing_topic() -> Result<()> {
     let cluster = Cluster::shared().await?;
@@ -361,7 +368,7 @@ async fn check_reports_a_missing_topic() -> Result<()> {
     Ok(())
 }
 
-/// With nobody there, a check says so and why, in good time.
+/// `outbox check` promptly reports an unreachable broker, including its address.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn check_says_that_no_broker_can_be_reached() -> Result<()> {
     let port = outbox_tests::brokers::free_port()?;

@@ -1,4 +1,4 @@
-//! TLS and logins of the kafka sink.
+//! Tests TLS, OAuth and Kerberos authentication in the Kafka sink.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
@@ -25,13 +25,13 @@ async fn tls_with_a_private_ca_and_a_client_certificate() -> Result<()> {
         "type = \"kafka\"\nbrokers = \"{}\"\ntls = true",
         kafka.tls_broker().expect("the broker should have a TLS listener")
     );
-    // OpenSSL says of both a stranger and another name that the certificate cannot be verified.
+    // OpenSSL reports the same verification error for an unknown CA and for a host name mismatch.
     let cluster = Cluster::of(kafka);
     tls::run_with_hostname_error(&cluster, &sink, files.path(), "`ca_file`").await?;
     log_in_with_a_token(&cluster).await
 }
 
-/// The token comes from an issuer, as with most providers of Kafka.
+/// Authenticates with a token from an OAuth endpoint, as most hosted Kafka providers require.
 async fn log_in_with_a_token(cluster: &Cluster) -> Result<()> {
     let issuer = TcpListener::bind("127.0.0.1:0")?;
     let url = format!("http://{}/token", issuer.local_addr()?);
@@ -61,7 +61,7 @@ async fn log_in_with_a_token(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Answers one request for a token, if it comes with the right id and secret.
+/// Handles one token request. Responds with 401 unless the client id and secret are correct.
 fn issue_token(mut client: TcpStream) -> std::io::Result<()> {
     let login = BASE64_STANDARD.encode("relay:secret");
     let mut lines = BufReader::new(client.try_clone()?).lines();
@@ -95,7 +95,7 @@ async fn kerberos_authenticates_and_a_wrong_keytab_is_an_outage() -> Result<()> 
         cluster.private_kafka().kerberos_broker().expect("the broker should have a Kerberos listener");
     let topic = topic("kerberos");
     cluster.create(&topic).await?;
-    // Its keys are no longer those of the realm.
+    // Exporting the second keytab changes the principal's keys, which invalidates the first keytab.
     let keytab = realm.keytab("relay", "old.keytab")?;
     let right = realm.keytab("relay", "new.keytab")?;
     let relay_config = |login: &str| {
@@ -122,7 +122,7 @@ async fn kerberos_authenticates_and_a_wrong_keytab_is_an_outage() -> Result<()> 
     let check = fixture.outbox(&["check"])?;
     ensure!(!check.contains("WRONG"), "{check}");
 
-    // Without `kinit`, and with nothing written: as in a container.
+    // Authenticate as a container would, without `kinit` and without writing a ticket cache.
     fixture.insert("a", 10).await?;
     let mut bare = Fixture::with_url(Engine::Sqlite, fixture.url.clone(), relay_config("")).await?;
     bare.environment = tickets("MEMORY:".to_owned());
@@ -133,7 +133,7 @@ async fn kerberos_authenticates_and_a_wrong_keytab_is_an_outage() -> Result<()> 
     Ok(())
 }
 
-/// A relay delivers so many in all.
+/// Runs a relay until the total number of published events is `events`.
 async fn delivers(fixture: &mut Fixture, events: i64) -> Result<()> {
     let relay = fixture.relay("relay")?;
     fixture.until(tls::PUBLISHED, events, tls::TIMEOUT).await.with_context(|| relay.log())

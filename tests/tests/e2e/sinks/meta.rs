@@ -1,4 +1,4 @@
-//! What consumers read of an event's metadata is what its row says, whatever the broker and the envelope.
+//! Tests that the metadata that consumers parse matches the event's row, for every broker and envelope.
 
 use std::fs;
 use std::path::Path;
@@ -23,7 +23,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const ENVELOPES: [&str; 3] = ["raw", "cloudevents-binary", "cloudevents-structured"];
 const TRACE: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 
-/// Delivers events to the destination, and compares what `read` makes of each message with the rows.
+/// A combination of sink, destination and envelope to deliver events through.
 struct Case<'a> {
     sink: &'a str,
     destination: &'a str,
@@ -75,7 +75,7 @@ impl Case<'_> {
     }
 }
 
-/// Needs percent-encoding where there is such a thing.
+/// Contains characters that some envelopes must percent-encode.
 const AGGREGATE_ID: &str = "7 \"a\" 100%";
 
 fn events() -> Vec<NewEvent> {
@@ -131,7 +131,7 @@ async fn of_rabbitmq_messages() -> Result<()> {
         let delivered = case.deliver().await?;
         let received = consume("rabbitmq.py", &[&url, "consume", envelope]).await?;
         let metas = metas(envelope, &received, |message| {
-            // The script shows this property among the headers.
+            // The consumer script reports the AMQP content type property as a header.
             let content_type = message.headers.get("content-type").map(String::as_str);
             let headers = message.headers.iter().filter(|(name, _)| *name != "content-type");
             EventMeta::from_amqp(content_type, headers)
@@ -203,7 +203,7 @@ async fn of_the_lines_of_a_file() -> Result<()> {
     let (fixture, events) = case.deliver().await?;
     let lines = fs::read(&path)?;
     let mut metas: Vec<_> = lines.split_inclusive(|&byte| byte == b'\n').map(EventMeta::from_line).collect();
-    // A line has the payload's own type only where the application set it.
+    // The file sink only writes a content type if the application set it as a header.
     for (meta, content_type) in metas.iter_mut().zip(["application/json", "application/octet-stream"]) {
         let meta = meta.as_mut().map_err(|error| error.clone())?;
         ensure!(meta.content_type.replace(content_type.to_owned()).is_none(), "{meta:?}");

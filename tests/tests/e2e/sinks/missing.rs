@@ -1,5 +1,7 @@
-//! A destination that does not exist, beside a good one in the same queue: its keys wait, with an alarm and uncharged;
-//! the others are delivered; once it is there, everything arrives in order.
+//! Tests a queue with one existing and one missing destination.
+//!
+//! Events for the missing destination cause a warning and wait without using up attempts, while the other
+//! events are delivered. Once the destination is created, its events arrive in order.
 
 use std::time::Duration;
 
@@ -12,7 +14,7 @@ use crate::fixture::{Engine, Fixture};
 
 const EVENTS_PER_DESTINATION: i64 = 40;
 
-/// Rows go by turns to a destination that exists and one that does not.
+/// Runs the scenario with events that alternate between the two destinations.
 pub(crate) async fn run(broker: &dyn Broker, engine: Engine) -> Result<()> {
     let suffix = Uuid::now_v7().simple().to_string();
     let good = broker.destination(&format!("good-{suffix}"));

@@ -1,7 +1,7 @@
-//! Every broker sink, between a real database and a real server, read back by a client of another library.
+//! Tests each sink with a real database and broker, and reads the messages back with an independent client.
 //!
-//! A broker's own file says how it is started, killed, filled with destinations and read; what must hold for all of
-//! them is in `fidelity`, `outage` and `missing`.
+//! Each broker's module implements [`Broker`]. The scenarios that all sinks must pass are in `fidelity`,
+//! `outage`, `missing` and `tls`.
 
 mod fidelity;
 mod http;
@@ -29,42 +29,42 @@ use uuid::Uuid;
 /// A server that a sink delivers to.
 #[async_trait]
 pub(crate) trait Broker: Send + Sync {
-    /// The lines of `[sinks.broker]`.
+    /// Returns the contents of the `[sinks.broker]` table.
     fn sink(&self) -> String;
 
-    /// What to write for a destination of this name, where that is more than the name.
+    /// Converts a plain name to this broker's destination syntax.
     fn destination(&self, name: &str) -> String {
         name.to_owned()
     }
 
-    /// Makes a topic, queue, stream that messages to `destination` end in, as durable as a sink wants it.
+    /// Creates the durable topic, queue or stream that receives messages for `destination`.
     async fn create(&self, destination: &str) -> Result<()>;
 
-    /// Every message that `destination` has got, in the order of its log; several partitions one after the other.
+    /// Returns all messages in `destination`, in stored order. Partitions are concatenated.
     async fn consume(&self, destination: &str) -> Result<Vec<Received>>;
 
-    /// Ends the server as a crash would.
+    /// Kills the server to simulate a crash.
     async fn kill(&self) -> Result<()>;
 
-    /// Starts it again on the same data and address; it is ready afterwards.
+    /// Restarts the server with the same data and address, and waits until it is ready.
     async fn start_again(&self) -> Result<()>;
 }
 
-/// A message as an independent client sees it.
+/// A message as read by an independent client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Received {
-    /// What its receipt should say, as far as a consumer can know; empty where it cannot.
+    /// The expected receipt, or an empty string if a consumer cannot determine it.
     pub(crate) position: String,
-    /// The ordering key, where the broker has such a thing.
+    /// The ordering key, if the broker supports one.
     pub(crate) key: Option<String>,
-    /// Names in lower case.
+    /// The headers, with lowercase names.
     pub(crate) headers: BTreeMap<String, String>,
-    /// `None`: a tombstone.
+    /// `None` for a tombstone.
     pub(crate) body: Option<Vec<u8>>,
 }
 
 impl Received {
-    /// The event's id, of a raw envelope.
+    /// Returns the event id. The message must use the raw envelope.
     pub(crate) fn id(&self) -> Result<Uuid> {
         let id =
             self.headers.get("outbox-id").with_context(|| format!("no outbox-id: {:?}", self.headers))?;
@@ -72,18 +72,19 @@ impl Received {
     }
 }
 
-/// One line of a consumer script.
+/// One line of a consumer script's output.
 #[derive(Deserialize)]
 struct Line {
     #[serde(default)]
     position: String,
     key: Option<String>,
     headers: BTreeMap<String, String>,
-    /// Base64.
+    /// The body, encoded as Base64.
     body: Option<String>,
 }
 
-/// The interpreter with the brokers' client libraries: `OUTBOX_TEST_PYTHON`, which `scripts/test` sets.
+/// Returns the Python interpreter that has the broker clients. `scripts/test` sets it in
+/// `OUTBOX_TEST_PYTHON`.
 fn python() -> PathBuf {
     std::env::var_os("OUTBOX_TEST_PYTHON").map_or_else(|| "python3".into(), PathBuf::from)
 }
@@ -111,7 +112,8 @@ fn received(line: &str) -> Result<Received> {
     Ok(Received { position: line.position, key: line.key, headers, body })
 }
 
-/// The configuration of one queue to one sink called `broker`; `extra` are further lines of the queue.
+/// Returns a configuration with one queue and a sink named `broker`. `extra` is appended to the queue's
+/// settings.
 pub(crate) fn relay_config(broker: &dyn Broker, destination: &str, extra: &str) -> String {
     format!(
         "[queues.default]\nsink = \"broker\"\ndestination = \"{destination}\"\n{extra}\n\

@@ -1,4 +1,4 @@
-//! The nats sink against a real server.
+//! Tests the NATS sink against a real server.
 
 use std::fs;
 use std::time::Duration;
@@ -18,13 +18,13 @@ use crate::fixture::{Engine, Fixture};
 const TIMEOUT: Duration = Duration::from_secs(60);
 const PUBLISHED: &str = "SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'";
 
-/// A user's key pair, as `nk -gen user` makes them.
+/// `SEED` and `NKEY` are a user key pair in the format of `nk -gen user`.
 const SEED: &str = "SUANQDPB2RUOE4ETUA26CNX7FUKE5ZZKFCQIIW63OX225F2CO7UEXTM7ZY";
 const NKEY: &str = "UAMMBNV2EYR65NYZZ7IAK5SIR5ODNTTERJOBOF4KJLMWI45YOXOSWULM";
 
 struct Server {
     nats: Nats,
-    /// Further lines of the sink.
+    /// Extra settings for `[sinks.broker]`.
     options: &'static str,
 }
 
@@ -73,7 +73,7 @@ async fn a_missing_stream_is_waited_for_on_postgres() -> Result<()> {
     missing::run(&Server::start("")?, Engine::Postgres).await
 }
 
-/// The test's own client and the consumer come without TLS, to the same port.
+/// The server also allows plaintext on the same port, for the test's admin client and the consumer.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tls_with_a_private_ca_and_a_client_certificate() -> Result<()> {
     let files = TempDir::new()?;
@@ -90,7 +90,7 @@ async fn tls_with_a_private_ca_and_a_client_certificate() -> Result<()> {
     tls::run(&server, &sink, files.path()).await
 }
 
-/// Whoever comes without a login may not publish what the relay does.
+/// Anonymous clients cannot publish to `orders`, so a delivery proves that the relay used its credentials.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_login_is_used_and_a_refused_one_is_named() -> Result<()> {
     let server = Server::start(&format!(
@@ -130,8 +130,8 @@ fn event(key: &str, n: i64) -> NewEvent {
     NewEvent::new("Order", key).json_text(format!("{{\"n\": {n}}}"))
 }
 
-/// A line break in a header, an order to the server in one, a subject that is none, a message larger than the server
-/// or the stream takes: each alone FAILED, and everything else delivered.
+/// Only invalid events become dead letters. The cases are a line break in a header, a server control header,
+/// an invalid subject, and a message that exceeds the server's or the stream's size limit.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_invalid_events_become_dead_letters() -> Result<()> {
     let server = Server::start("max_payload: 65536")?;
@@ -154,7 +154,7 @@ async fn only_invalid_events_become_dead_letters() -> Result<()> {
         events.insert(10 * n + 5, poisoned.id(id));
     }
     fixture.enqueue(events).await?;
-    // The library refuses such a header; plain SQL does not.
+    // `NewEvent` validation rejects these headers, so insert them with plain SQL.
     for (key, header, cause) in [("a", "a\\r\\nb", "header `tenant`"), ("b", "a\\nb", "line break")] {
         let id = Uuid::now_v7();
         causes.push((id, cause));
@@ -183,7 +183,7 @@ async fn only_invalid_events_become_dead_letters() -> Result<()> {
     Ok(())
 }
 
-/// A user that may publish to some subjects only, a stream that is full: their events wait, the others go on.
+/// Events for a forbidden subject or a full stream wait, while other events are delivered.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_closed_subject_and_a_full_stream_are_waited_for() -> Result<()> {
     let users = "authorization { users: [
@@ -221,13 +221,14 @@ async fn a_closed_subject_and_a_full_stream_are_waited_for() -> Result<()> {
     Ok(())
 }
 
-/// Such a stream stores what it gets and says nothing. Its events wait, are not stored with each try, and hold up nobody.
+/// A `no_ack` stream stores messages without acknowledging them. Its events must wait without blocking other
+/// events, and retries must not store more copies.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stream_that_acknowledges_nothing_is_named() -> Result<()> {
     let mut server = Server::start("")?;
     server.options = "ack_timeout = \"200ms\"";
     server.create("orders").await?;
-    // Repetitions are soon forgotten.
+    // Use a short duplicate window (100 ms), so that deduplication cannot hide repeated sends.
     server.nats.create_stream("mute", json!({"no_ack": true, "duplicate_window": 100_000_000}))?;
     let retry = "retry = { initial = \"200ms\", factor = 1.0, max = \"200ms\", jitter = 0.0 }";
     let mut fixture = Fixture::new(Engine::Sqlite, relay_config(&server, "orders", retry)).await?;
@@ -235,7 +236,7 @@ async fn a_stream_that_acknowledges_nothing_is_named() -> Result<()> {
     let relay = fixture.relay("relay")?;
     let named = "SELECT count(*) FROM outbox_tasks WHERE status = 'PENDING' AND last_error LIKE '%no_ack%'";
     fixture.until(named, 1, TIMEOUT).await.with_context(|| relay.log())?;
-    // Each of these makes room for another try of the one that waits.
+    // Each iteration gives the relay another opportunity to retry the waiting event.
     for n in 1..=10 {
         fixture.enqueue(vec![event("good", n)]).await?;
         fixture.until(PUBLISHED, n, TIMEOUT).await.with_context(|| relay.log())?;
@@ -251,7 +252,7 @@ async fn a_stream_that_acknowledges_nothing_is_named() -> Result<()> {
     fixture.until(PUBLISHED, 11, TIMEOUT).await.with_context(|| relay.log())
 }
 
-/// `subjects` whose wildcard is no whole name takes nothing but itself.
+/// In `orders-*`, the `*` is not a whole token, so NATS matches it literally.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_created_stream_with_mismatched_subjects_is_reported() -> Result<()> {
     let mut server = Server::start("")?;
@@ -264,13 +265,13 @@ async fn a_created_stream_with_mismatched_subjects_is_reported() -> Result<()> {
     Ok(())
 }
 
-/// `create = true` makes the stream, with the subjects that were named.
+/// `create = true` creates the stream with the configured subjects.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stream_is_made_when_asked_for() -> Result<()> {
     let mut server = Server::start("")?;
     server.options = "create = true\nstream = \"ORDERS\"\nsubjects = \"orders.>, returns\"\nmax_age = \"1h\"";
     let mut fixture = Fixture::new(Engine::Sqlite, relay_config(&server, "orders.created", "")).await?;
-    // Many at once find it missing; all of them find it made.
+    // Many concurrent sends find the stream missing. All of them must succeed once it is created.
     fixture.enqueue((0..300).map(|n| event(&format!("k{n}"), n)).collect()).await?;
     fixture.outbox(&["run", "--once"])?;
     ensure!(fixture.count("PUBLISHED").await? == 300, "{} are PUBLISHED", fixture.count("PUBLISHED").await?);
@@ -281,8 +282,8 @@ async fn a_stream_is_made_when_asked_for() -> Result<()> {
     Ok(())
 }
 
-/// A server that keeps its connections and stops answering: at the deadline the batch is given up, nothing of it is
-/// written later, and no row is charged.
+/// The server stops responding but keeps its connections open. At the deadline, the relay must abandon the
+/// batch, send no more of it, and count no attempts.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_is_sent_after_the_deadline() -> Result<()> {
     let server = Server::start("")?;
@@ -294,7 +295,7 @@ async fn nothing_is_sent_after_the_deadline() -> Result<()> {
     fixture.until(PUBLISHED, 1, TIMEOUT).await.with_context(|| relay.log())?;
 
     server.nats.pause()?;
-    // More than the sockets hold: most of it is still in the relay at the deadline.
+    // Exceed the socket buffers, so that most of the batch is still in the relay at the deadline.
     let body = "x".repeat(20_000);
     let events = (0..600).map(|n| event(&format!("k{n}"), n).json_text(format!("{{\"pad\": \"{body}\"}}")));
     fixture.enqueue(events.collect()).await?;
@@ -302,8 +303,8 @@ async fn nothing_is_sent_after_the_deadline() -> Result<()> {
     fixture.execute("UPDATE outbox_queues SET paused = 1").await?;
     fixture.until("SELECT count(*) FROM outbox_claims", 0, TIMEOUT).await?;
     server.nats.resume()?;
-    // What was in the sockets may arrive; what the relay still had may not. The stream has settled when a message that
-    // is sent after it is there.
+    // Messages that were already in the socket buffers may arrive. Messages that were still in the relay must
+    // not.
     let stored = stable_message_count(&server.nats).await?;
     ensure!(stored < 600, "all {stored} messages were sent after the deadline");
     fixture.execute("UPDATE outbox_queues SET paused = 0").await?;
@@ -311,12 +312,12 @@ async fn nothing_is_sent_after_the_deadline() -> Result<()> {
     let retried =
         "SELECT count(*) FROM outbox_tasks WHERE retry_count > 0 OR lost_count > 0 OR status = 'FAILED'";
     ensure!(fixture.number(retried).await? == 0, "an attempt was counted");
-    // The stream tells repetitions by their ids.
+    // The stream deduplicates by message id.
     ensure!(server.consume("orders").await?.len() == 601);
     Ok(())
 }
 
-/// How many messages the stream has once that number no longer grows.
+/// Waits until the stream's message count stops changing, and returns it.
 async fn stable_message_count(nats: &Nats) -> Result<u64> {
     let count = || nats.stream_info("orders").map(|info| info["state"]["messages"].as_u64().unwrap_or(0));
     let (mut last, mut same) = (count()?, 0);

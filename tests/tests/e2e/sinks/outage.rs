@@ -1,4 +1,4 @@
-//! The broker is killed again and again under load. Nothing is lost, nothing comes out of order, no row is charged.
+//! Kills a broker repeatedly under load. No event may be lost or reordered, or have an attempt counted.
 #![allow(clippy::print_stderr)] // Tests print their statistics.
 
 use std::time::Duration;
@@ -12,12 +12,12 @@ use crate::checker;
 use crate::fixture::{Engine, Fixture};
 use crate::writers::{Load, write_postgres, write_sqlite};
 
-/// How long a broker that became ready is let alone before it is killed.
+/// How long the broker runs between becoming ready and being killed.
 const UPTIME: Duration = Duration::from_secs(5);
-/// How long it stays away.
+/// How long the broker stays down.
 const DOWNTIME: Duration = Duration::from_millis(500);
 
-/// Five kills over at least a minute with `--long`, two otherwise.
+/// Returns the number of kills and the minimum test duration. Both are higher with `scripts/test --long`.
 fn plan() -> (u32, Duration) {
     if std::env::var_os("OUTBOX_TEST_LONG").is_some() {
         (5, Duration::from_secs(60))
@@ -26,7 +26,7 @@ fn plan() -> (u32, Duration) {
     }
 }
 
-/// Kills the broker 5 s after it became ready and starts it again, while writers write and one relay delivers.
+/// Repeatedly kills and restarts the broker while writers enqueue events and one relay delivers them.
 pub(crate) async fn run(broker: &dyn Broker, engine: Engine) -> Result<()> {
     let destination = format!("outage-{}", Uuid::now_v7().simple());
     broker.create(&destination).await?;
@@ -95,7 +95,8 @@ pub(crate) async fn run(broker: &dyn Broker, engine: Engine) -> Result<()> {
     Ok(())
 }
 
-/// One queue has events, the others on the same sink are idle: after an outage they must not keep the probe from it.
+/// Checks that a queue resumes after an outage when it shares its sink with idle queues. The idle queues must
+/// not prevent it from sending the circuit breaker's probe.
 pub(crate) async fn with_idle_queues(broker: &dyn Broker, engine: Engine, idle: usize) -> Result<()> {
     let destination = format!("idle-{}", Uuid::now_v7().simple());
     broker.create(&destination).await?;
@@ -110,7 +111,7 @@ pub(crate) async fn with_idle_queues(broker: &dyn Broker, engine: Engine, idle: 
     broker.kill().await?;
     fixture.insert("during", 5).await?;
     relay.says("sink unavailable", Duration::from_secs(60)).await?;
-    // Long enough for each queue to have had its turn at probing.
+    // Wait long enough for every queue to get a chance to probe.
     tokio::time::sleep(Duration::from_secs(3)).await;
     broker.start_again().await?;
     let delivered = fixture.until(published, 6, Duration::from_secs(30)).await;

@@ -1,4 +1,4 @@
-//! The rabbitmq sink against a real server.
+//! Tests the RabbitMQ sink against real servers.
 #![allow(clippy::print_stderr)] // Tests print their statistics.
 
 use std::collections::{HashMap, HashSet};
@@ -19,13 +19,14 @@ use crate::fixture::{Engine, Fixture};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A virtual host, and what destinations are on it.
+/// A virtual host on a RabbitMQ node, and the sink settings for it.
 struct Node<'a> {
     node: &'a RabbitMq,
     vhost: Vhost,
-    /// Destinations are exchanges, each with a queue of the same name; otherwise they are queues.
+    /// If true, destinations are exchanges, each bound to a queue of the same name. Otherwise they are
+    /// queues.
     exchanges: bool,
-    /// Further lines of the sink.
+    /// Extra settings for `[sinks.broker]`.
     extra: &'static str,
 }
 
@@ -41,7 +42,7 @@ impl<'a> Node<'a> {
         consume("rabbitmq.py", &all).await
     }
 
-    /// Builds the sink itself, without a relay.
+    /// Builds a sink that the test calls directly, without a relay.
     fn direct(&self) -> Result<Arc<dyn Sink>> {
         direct(&self.vhost.url())
     }
@@ -100,11 +101,11 @@ async fn what_is_committed_arrives_as_it_was() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_committed_arrives_as_it_was_from_sqlite() -> Result<()> {
     let node = Node { exchanges: true, ..Node::new(shared()) };
-    // The exchange exists under another name than its routing key: receipts must tell both.
+    // The exchange name differs from the routing key, and receipts must contain both.
     fidelity::run(&ViaExchange(node), Engine::Sqlite, fidelity::Limits::default()).await
 }
 
-/// The same with addresses of exchanges in place of names.
+/// A [`Node`] whose destinations are routing keys on the exchange `orders`.
 struct ViaExchange<'a>(Node<'a>);
 
 #[async_trait]
@@ -203,7 +204,8 @@ async fn only_invalid_events_become_dead_letters() -> Result<()> {
     Ok(())
 }
 
-/// Nothing of the batch is routed: the destination is to blame, and everything waits for it, uncharged.
+/// If no message in a batch can be routed, that is a destination error. The events wait without using up
+/// attempts.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unroutable_events_wait_for_their_queue() -> Result<()> {
     let node = Node::new(shared());
@@ -228,7 +230,7 @@ async fn unroutable_events_wait_for_their_queue() -> Result<()> {
 const RETRY: &str =
     "retry = { initial = \"100ms\", factor = 1.5, max = \"500ms\", jitter = 0.2 }\nbatch = 20";
 
-/// Every key's messages come in the order of their seqs.
+/// Checks that there are `count` messages, and that each key's messages are in `seq` order.
 fn in_order(received: &[Received], count: usize) -> Result<()> {
     let mut last: HashMap<&str, i64> = HashMap::new();
     for message in received {
@@ -252,7 +254,7 @@ async fn create_declares_missing_queues_and_exchanges() -> Result<()> {
     fixture.enqueue((0..10).map(event).collect()).await?;
     fixture.outbox(&["run", "--once"])?;
     in_order(&node.consume("made").await?, 10)?;
-    // An exchange that is made has no queue yet: its messages wait until one is bound.
+    // A newly created exchange has no queue, so its events wait until one is bound.
     fixture.enqueue(vec![event(1).destination("/exchanges/made-too/k")]).await?;
     let mut relay = fixture.relay("relay")?;
     fixture.until("SELECT count(*) FROM outbox_blocked_keys", 1, TIMEOUT).await?;
@@ -264,7 +266,8 @@ async fn create_declares_missing_queues_and_exchanges() -> Result<()> {
     Ok(())
 }
 
-/// A full queue nacks. No nack is charged, and no message of its key passes the one that was refused.
+/// A full queue nacks messages. A nack does not count as an attempt, and later events with the same key must
+/// not overtake the nacked event.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_queue_is_waited_for_and_the_order_is_kept() -> Result<()> {
     let node = Node::new(shared());
@@ -288,7 +291,7 @@ async fn a_full_queue_is_waited_for_and_the_order_is_kept() -> Result<()> {
     Ok(())
 }
 
-/// Events for the sink itself, each of a key of its own.
+/// Returns events with distinct keys, for tests that call the sink directly.
 fn events(count: usize, bytes: usize) -> Vec<Event> {
     let event = |n: usize| Event {
         id: Uuid::now_v7(),
@@ -320,7 +323,7 @@ async fn a_returned_message_is_never_taken_for_another() -> Result<()> {
     let (mut routed, mut mixed_up) = (HashSet::new(), 0);
     for round in 0..200 {
         let events = events(100, 10);
-        // One, and every tenth time a third of them.
+        // One message per round is unroutable. In every tenth round, a third of the messages are.
         let lost = |n: usize| n == (round * 37) % 100 || round.is_multiple_of(10) && n.is_multiple_of(3);
         let batch: Vec<Message<'_>> =
             (0..100).map(|n| message(&events[n], if lost(n) { "nowhere" } else { "good" })).collect();
@@ -347,7 +350,7 @@ async fn a_returned_message_is_never_taken_for_another() -> Result<()> {
     Ok(())
 }
 
-/// Not wanting a message may be about it only where the same exchange routes others.
+/// An unroutable message can only count as a failed attempt if the same exchange routes other messages.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unroutable_message_counts_an_attempt_only_if_others_are_routed() -> Result<()> {
     let node = Node::new(shared());
@@ -367,8 +370,8 @@ async fn an_unroutable_message_counts_an_attempt_only_if_others_are_routed() -> 
     Ok(())
 }
 
-/// A quorum queue without a majority answers nothing; here it is a queue whose process is stopped. It takes neither the
-/// room of the others nor what they were told.
+/// Suspends a queue's process to simulate a quorum queue that has lost its majority and never responds. That
+/// queue must not use up the in-flight slots of other queues, or affect their results.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unresponsive_queue_does_not_affect_other_queues() -> Result<()> {
     let server = RabbitMq::start()?;
@@ -384,7 +387,7 @@ async fn an_unresponsive_queue_does_not_affect_other_queues() -> Result<()> {
     let events = events(200, 10);
     let batch: Vec<Message<'_>> =
         (0..200).map(|n| message(&events[n], if n < 100 { "dead" } else { "good" })).collect();
-    // As long as a busy disk may take for a hundred messages.
+    // Allow enough time for a busy disk to store a hundred messages.
     let progress = Progress::new(Instant::now() + Duration::from_secs(30));
     let reports = sink.deliver(&batch, &progress).await;
     let silent =
@@ -397,11 +400,12 @@ async fn an_unresponsive_queue_does_not_affect_other_queues() -> Result<()> {
     Ok(())
 }
 
-/// What came back before is not at fault, although the same batch has messages that went through.
+/// Messages that were returned before the queue existed must not fail permanently, even though later messages
+/// in the same batch were routed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_queue_can_be_created_while_a_batch_is_in_flight() -> Result<()> {
     let node = Node::new(shared());
-    // One after the other, so that the queue appears between two of them.
+    // Send one message at a time, so that the queue is created between two of them.
     let options = serde_json::json!({ "type": "rabbitmq", "url": node.vhost.url(), "max_in_flight": 1 });
     let sink = with_options(options)?;
     let events = events(200, 10);
@@ -423,12 +427,13 @@ async fn a_queue_can_be_created_while_a_batch_is_in_flight() -> Result<()> {
     Ok(())
 }
 
-/// The others of its cluster take an unreplicated queue for missing while its node is away: no event is at fault for that.
+/// While the node of an unreplicated queue is down, the other nodes treat the queue as missing. Its events
+/// must wait rather than fail.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_queue_whose_node_is_away_is_waited_for() -> Result<()> {
     let first = RabbitMq::start()?;
     let second = first.start_second()?;
-    // One virtual host, seen by both nodes.
+    // Both nodes share the same virtual host.
     let (node, peer) = (Node::new(&first), Node::new(&second));
     node.run(&["queue", "here", "{}"]).await?;
     peer.run(&["queue", "away", "{}"]).await?;
@@ -451,12 +456,13 @@ async fn a_queue_whose_node_is_away_is_waited_for() -> Result<()> {
     Ok(())
 }
 
-/// An error closes the channel for all that share it. So what is larger than all before it has one to itself.
+/// An error closes the channel for every message on it. The sink therefore uses a separate channel for any
+/// message that is larger than all earlier ones.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_error_for_one_message_takes_no_other_with_it() -> Result<()> {
     const LIMIT: usize = 50_000;
     let server = RabbitMq::start()?;
-    // Less than a frame, so that nothing tells beforehand which message may be too large.
+    // Set the limit below the frame size, so that the sink cannot predict which messages are too large.
     server.control(&["eval", &format!("application:set_env(rabbit, max_message_size, {LIMIT}).")])?;
     let node = Node::new(&server);
     node.create("good").await?;
@@ -527,7 +533,8 @@ async fn denied_writes_are_destination_errors_and_failed_logins_are_outages() ->
     Ok(())
 }
 
-/// What a restart of the server would lose is named, and asking makes nothing.
+/// `outbox check` reports queues and exchanges that would not survive a restart, and does not create missing
+/// ones.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn check_says_what_is_not_durable() -> Result<()> {
     let mut node = Node::new(shared());
@@ -553,7 +560,8 @@ async fn check_says_what_is_not_durable() -> Result<()> {
     Ok(())
 }
 
-/// A server out of memory reads nothing more. What was not sent by the deadline is not sent later either.
+/// During a memory alarm, the server stops reading. Messages that were unsent at the deadline must not be
+/// sent later.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_is_left_queued_while_the_server_blocks() -> Result<()> {
     const SENT: usize = 100;
@@ -571,7 +579,7 @@ async fn nothing_is_left_queued_while_the_server_blocks() -> Result<()> {
     let blocked =
         |answer: &Answer| matches!(answer, Answer::Refused(refusal) if refusal.cause == Cause::Sink);
     ensure!(answers.iter().all(|answer| blocked(answer) || *answer == Answer::Unsent), "{answers:?}");
-    // The same where the relay gives up itself.
+    // The same must hold when the caller cancels the publish by dropping its future.
     let cancelled = sink.publish(&batch, Instant::now() + TIMEOUT);
     ensure!(
         tokio::time::timeout(Duration::from_secs(2), cancelled).await.is_err(),
@@ -580,7 +588,7 @@ async fn nothing_is_left_queued_while_the_server_blocks() -> Result<()> {
     server.control(&["set_vm_memory_high_watermark", "0.4"])?;
     let answers = sink.publish(&[message(&first[0], "good")], Instant::now() + TIMEOUT).await;
     ensure!(answers[0].is_acked(), "the server should accept messages again: {answers:?}");
-    // The server has what had reached it: its own buffers hold a few of these messages.
+    // A few messages had already reached the server's buffers, so they still arrive.
     let received = node.consume("good").await?.len();
     eprintln!("blocked: {received} of {} arrived", 2 * SENT + 2);
     ensure!(received < SENT / 2, "{received} messages arrived after their deadline");

@@ -1,4 +1,4 @@
-//! The redis sink against a real server.
+//! Tests the Redis sink against real servers.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -20,7 +20,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 struct Server {
     redis: Redis,
-    /// Further lines of the sink.
+    /// Extra settings for `[sinks.broker]`.
     options: String,
 }
 
@@ -91,7 +91,7 @@ async fn tls_with_a_private_ca_and_a_client_certificate() -> Result<()> {
     tls::run(&server, &sink, files.path()).await
 }
 
-/// Connections that are there go on; the next one logs in with what the file holds then.
+/// A new connection authenticates with the current contents of the password file.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rotated_password_needs_no_restart() -> Result<()> {
     let mut server = Server::start(&[])?;
@@ -119,8 +119,8 @@ async fn a_rotated_password_needs_no_restart() -> Result<()> {
     Ok(())
 }
 
-/// A payload longer than the server takes, a header that stands in the payload's way: each alone FAILED. A key that
-/// is no stream: its events wait.
+/// An oversized payload and a header named `payload` each fail only their own event. Events for a Redis key
+/// that is not a stream wait.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_invalid_events_become_dead_letters() -> Result<()> {
     let server = Server::start(&["--proto-max-bulk-len", "1mb"])?;
@@ -161,8 +161,8 @@ fn event(key: &str, n: i64) -> NewEvent {
     NewEvent::new("Order", key).json_text(format!("{{\"n\": {n}}}"))
 }
 
-/// A run of one key is longer than one transaction; memory that runs out in the middle of it costs neither order nor
-/// attempts.
+/// The events of one key span several Redis transactions. If Redis runs out of memory partway through, order
+/// is preserved and no attempts are counted.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_server_is_an_outage() -> Result<()> {
     let server = Server::start(&["--maxmemory", "6mb", "--maxmemory-policy", "noeviction"])?;
@@ -186,7 +186,7 @@ async fn a_full_server_is_an_outage() -> Result<()> {
     Ok(())
 }
 
-/// One server is away and another is there, each with its own queue in one relay.
+/// One relay serves two queues, each with its own Redis server. An outage of one must not affect the other.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_server_down_leaves_the_other_alone() -> Result<()> {
     let (down, up) = (Server::start(&[])?, Server::start(&[])?);
@@ -237,7 +237,7 @@ async fn http_get(port: u16, path: &str) -> Result<String> {
     Ok(answer)
 }
 
-/// The name that the relay knows leads to another server, and the one before stays there as its replica.
+/// The configured address moves to a new primary, while the old primary stays reachable as a replica.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_failover_is_followed() -> Result<()> {
     let names = TempDir::new()?;
@@ -269,7 +269,7 @@ async fn a_failover_is_followed() -> Result<()> {
     Ok(())
 }
 
-/// What needs a password, a replica or a newer server, as `outbox check` and a batch see it.
+/// `outbox check` reports authentication failures, durability settings, missing streams and missing replicas.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn check_says_what_it_found() -> Result<()> {
     let server = Server::start(&["--appendfsync", "everysec", "--requirepass", "hunter2"])?;
@@ -296,7 +296,7 @@ async fn check_says_what_it_found() -> Result<()> {
     Ok(())
 }
 
-/// A batch counts only once the replica has it.
+/// With `wait_replicas`, events are only marked as published after the replica confirms them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_is_waited_for() -> Result<()> {
     let master = Server {

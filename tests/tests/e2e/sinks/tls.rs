@@ -1,4 +1,4 @@
-//! TLS with an authority of one's own, to a server that wants to see a certificate of the client too.
+//! Tests a sink with a private certificate authority (CA) and a server that requires client certificates.
 
 use std::fs;
 use std::path::Path;
@@ -14,13 +14,13 @@ pub(super) const PUBLISHED: &str = "SELECT count(*) FROM outbox_tasks WHERE stat
 pub(super) const FAILED_OR_RETRIED: &str =
     "SELECT count(*) FROM outbox_tasks WHERE status = 'FAILED' OR retry_count > 0";
 
-/// `sink` are the lines of `[sinks.broker]` that lead to `broker` by TLS, at the name localhost; `files` is where
-/// `make_certificates` has put the server's and the client's.
+/// Runs the TLS scenarios. `sink` holds the `[sinks.broker]` settings for a TLS connection to `broker` at
+/// `localhost`. `files` is the directory that `make_certificates` wrote to.
 pub(crate) async fn run(broker: &dyn Broker, sink: &str, files: &Path) -> Result<()> {
     run_with_hostname_error(broker, sink, files, "not valid for name").await
 }
 
-/// The same for a sink that has these words for a certificate of another name.
+/// Runs the TLS scenarios for a sink whose error for a host name mismatch contains `fragment`.
 pub(crate) async fn run_with_hostname_error(
     broker: &dyn Broker,
     sink: &str,
@@ -65,7 +65,7 @@ pub(crate) async fn run_with_hostname_error(
 
     let mut relay = fixture.relay("relay")?;
     fixture.until(PUBLISHED, 20, TIMEOUT).await.with_context(|| relay.log())?;
-    // Before, it would also find events that wait for a relay.
+    // Run `check` only after delivery. Any earlier, it would also report that events are waiting for a relay.
     let check = fixture.outbox(&["check"])?;
     ensure!(!check.contains("WRONG"), "{check}");
     ensure!(broker.consume("orders").await?.len() == 20, "an event is missing or duplicated");
@@ -75,7 +75,8 @@ pub(crate) async fn run_with_hostname_error(
     check_rotation(files, configuration(sink, &[&authority("new-ca.crt"), &client])).await
 }
 
-/// Files that are put right are used without a restart. The old ones stay in use while a key and its certificate do not fit.
+/// Checks that replaced certificate files take effect without a restart. The old files stay in use while the
+/// new key and certificate do not match.
 async fn check_rotation(files: &Path, configuration: String) -> Result<()> {
     let put = |name: &str, to: &str| fs::copy(files.join(name), files.join(to));
     for (name, to) in
@@ -100,7 +101,8 @@ async fn check_rotation(files: &Path, configuration: String) -> Result<()> {
     Ok(())
 }
 
-/// `outbox check` says so in one line with these words, and so does a relay, for which it is an outage.
+/// Checks that `outbox check` fails and that a relay logs a sink outage, each in a line that contains
+/// `fragment`.
 pub(super) async fn check_unavailable(fixture: &Fixture, fragment: &str) -> Result<()> {
     let output = fixture.outbox(&["check"]).err().context("`outbox check` should have failed")?.to_string();
     let named = |line: &str| {
