@@ -9,7 +9,7 @@ use sqlx::PgConnection;
 
 use crate::cli::{Cli, connect, delivers, sql};
 
-const GUIDE: &str = include_str!("../../../docs/operations.md");
+const GUIDE: &str = include_str!("../../../docs/databases/postgres.md");
 
 /// Returns the GRANT statements from the PostgreSQL guide, with `role` as the grantee.
 pub(crate) fn documented_grants(role: &str) -> Result<String> {
@@ -75,7 +75,7 @@ async fn check_prints_grants_for_missing_privileges() -> Result<()> {
     let mut granted = 0;
     for finding in &findings {
         let detail = finding["detail"].as_str().unwrap_or_default();
-        if let Some((_, grant)) = detail.split_once("lacks rights: ") {
+        if let Some((_, grant)) = detail.split_once("is missing privileges: ") {
             sql(&mut db, grant).await?;
             granted += 1;
         }
@@ -93,7 +93,7 @@ async fn a_refused_claim_shows_at_readyz() -> Result<()> {
     let relay = cli.relay()?;
     delivers(&mut db, &relay).await?;
     sql(&mut db, &format!("revoke execute on all functions in schema public from {role}")).await?;
-    cli.wait_for_readyz(&["503", "permission denied for function", "Rights"]).await?;
+    cli.wait_for_readyz(&["503", "permission denied for function", "Privileges"]).await?;
     sql(&mut db, &documented_grants(&role)?).await?;
     cli.wait_for_readyz(&["200 OK"]).await?;
     delivers(&mut db, &relay).await

@@ -50,7 +50,7 @@ fn restored(restore: Restore) -> Result<()> {
     let log = relay.log();
     ensure!(ended.code() == Some(1), "{ended}: {log}");
     let last = log.lines().last().unwrap_or_default();
-    ensure!(last.contains("app.db") && last.contains("start the relay again"), "{log}");
+    ensure!(last.contains("app.db") && last.contains("restart the relay"), "{log}");
     ensure!(!delivered(&after), "the old relay must not deliver from the restored file");
 
     let relay = start(directory.path(), &["run"])?;

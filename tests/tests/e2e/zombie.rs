@@ -69,7 +69,7 @@ async fn sleeper(engine: Engine) -> Result<()> {
     );
     ensure!(fixture.count("PUBLISHED").await? == ROWS, "every event must remain PUBLISHED");
     for (relay, message) in [
-        (&second, "a claim's lease ran out; its rows are PENDING again"),
+        (&second, "claim expired; its events were requeued"),
         (&sleeper, "the lease ran out before the batch was settled"),
     ] {
         let fragments = [message, r#""queue":"default""#, r#""event_types":"Changed""#, r#""attempts":1"#];

@@ -158,7 +158,7 @@ async fn wait_for_safety_scans(system: &System) -> Result<()> {
 fn check_scans(system: &System) -> Result<()> {
     let Some(scans) = system.observer_counter("outbox_safety_scans_total")? else { return Ok(()) };
     let misses = system.observer_counter("outbox_scan_misses_total")?.unwrap_or_default();
-    let logged = system.logged("only the safety scan found them");
+    let logged = system.logged("regular claims had missed");
     eprintln!("{scans} safety scans by the observer, {misses} misses; {logged} misses logged by all relays");
     ensure!(misses == 0.0 && logged == 0, "a safety scan found events that claims had missed");
     Ok(())
@@ -167,7 +167,7 @@ fn check_scans(system: &System) -> Result<()> {
 /// Checks that the faults had an effect. Every plan suspends relays with events in flight and drops broker
 /// responses, so a run without duplicates or expired claims is inconclusive.
 fn check_faults_had_effect(system: &System, duplicates: usize) -> Result<()> {
-    let expired = system.logged("a claim's lease ran out");
+    let expired = system.logged("claim expired; its events were requeued");
     let full = system.logged("disk is full");
     eprintln!("{expired} claims expired, {full} disk-full errors");
     ensure!(duplicates > 0, "inconclusive: the faults caused no duplicates");

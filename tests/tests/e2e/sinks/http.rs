@@ -400,7 +400,7 @@ async fn signatures_are_those_of_standard_webhooks_and_secrets_stay_secret() -> 
     let (authorization, key) = (&accepted[0].headers["authorization"], &accepted[0].headers["x-api-key"]);
     ensure!(authorization == "Bearer hunter2" && key == "hunter2", "{authorization}, {key}");
     let check = fixture.outbox(&["check"])?;
-    ensure!(check.contains("answers HEAD with 405") && check.contains("not encrypted"), "{check}");
+    ensure!(check.contains("responded to HEAD with 405") && check.contains("not encrypted"), "{check}");
     let shown = [fixture.outbox(&["config", "show"])?, check, relay.log()].concat();
     ensure!(!shown.contains("hunter2") && !shown.contains("whsec_"), "a secret is shown: {shown}");
     relay.terminate();

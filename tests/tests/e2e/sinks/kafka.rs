@@ -348,7 +348,7 @@ async fn check_warns_of_a_compacted_topic() -> Result<()> {
         cluster.create_with(&topic, &[&format!("cleanup.policy={policy}")]).await?;
         let fixture = Fixture::new(Engine::Sqlite, relay_config(&cluster, &topic, "")).await?;
         let found = fixture.outbox(&["check"])?;
-        ensure!(found.contains(&format!("topic {topic} is there")), "{found}");
+        ensure!(found.contains(&format!("topic {topic} exists")), "{found}");
         ensure!(found.contains("it is compacted") == (policy == "compact"), "{policy}: {found}");
     }
     Ok(())
@@ -361,10 +361,10 @@ async fn check_reports_a_missing_topic() -> Result<()> {
     let topic = topic("later");
     let fixture = Fixture::new(Engine::Sqlite, relay_config(&cluster, &topic, "")).await?;
     let error = fixture.outbox(&["check"]).err().map(|error| error.to_string()).unwrap_or_default();
-    ensure!(error.contains(&format!("the topic {topic} does not exist")), "{error}");
+    ensure!(error.contains(&format!("topic {topic} does not exist")), "{error}");
     cluster.create(&topic).await?;
     let found = fixture.outbox(&["check"])?;
-    ensure!(found.contains(&format!("topic {topic} is there")), "{found}");
+    ensure!(found.contains(&format!("topic {topic} exists")), "{found}");
     Ok(())
 }
 

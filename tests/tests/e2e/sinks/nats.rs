@@ -120,7 +120,8 @@ async fn each_login_is_used_and_a_refused_one_is_named() -> Result<()> {
     let fixture = Fixture::new(Engine::Sqlite, relay_config(&url("me:hunter2@"))).await?;
     let output = fixture.outbox(&["check"]).err().context("`outbox check` should have failed")?.to_string();
     ensure!(
-        output.contains("the login was refused: check the one in `url`") && !output.contains("hunter2"),
+        output.contains("the login was refused: check the credentials in `url`")
+            && !output.contains("hunter2"),
         "{output}"
     );
     Ok(())
@@ -260,7 +261,7 @@ async fn a_created_stream_with_mismatched_subjects_is_reported() -> Result<()> {
     let mut fixture = Fixture::new(Engine::Sqlite, relay_config(&server, "orders-created", "")).await?;
     fixture.enqueue(vec![event("a", 0)]).await?;
     let relay = fixture.relay("relay")?;
-    let line = relay.says("whole names between dots", TIMEOUT).await?;
+    let line = relay.says("a wildcard must be a whole token", TIMEOUT).await?;
     ensure!(line.contains("orders-created") && line.contains("ORDERS"), "{line}");
     Ok(())
 }
@@ -342,6 +343,6 @@ async fn check_says_what_it_found() -> Result<()> {
     ensure!(output.contains("WRONG") && output.contains("authorization violation"), "{output}");
     let output = check(server.sink() + "username = \"relay\"\npassword = \"hunter2\"").await?;
     ensure!(output.contains("JetStream with 0 streams") && !output.contains("hunter2"), "{output}");
-    ensure!(output.contains("WRONG") && output.contains("no stream takes subject `orders`"), "{output}");
+    ensure!(output.contains("WRONG") && output.contains("no stream captures subject `orders`"), "{output}");
     Ok(())
 }

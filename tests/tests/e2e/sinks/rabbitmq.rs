@@ -161,7 +161,7 @@ async fn tls_with_a_private_ca_and_a_client_certificate() -> Result<()> {
     );
     let check = Fixture::new(Engine::Sqlite, wrong_password).await?.outbox(&["check"]);
     let output = check.err().context("`outbox check` should have failed")?.to_string();
-    ensure!(output.contains("end `url` with ?auth_mechanism=external"), "{output}");
+    ensure!(output.contains("add ?auth_mechanism=external to `url`"), "{output}");
     Ok(())
 }
 
@@ -542,10 +542,15 @@ async fn check_says_what_is_not_durable() -> Result<()> {
     node.create("/exchanges/kept/order.changed").await?;
     node.run(&["transient", "lost"]).await?;
     for (extra, destination, fragment, durable) in [
-        ("", "kept", "queue `kept` is there", true),
-        ("", "lost", "queue `lost` is there, but not durable", false),
-        ("exchange = \"kept\"", "order.changed", "answers; exchange `kept` is there", true),
-        ("exchange = \"lost\"", "order.changed", "answers; exchange `lost` is there, but not durable", false),
+        ("", "kept", "queue `kept` exists", true),
+        ("", "lost", "queue `lost` exists, but is not durable", false),
+        ("exchange = \"kept\"", "order.changed", "connected; exchange `kept` exists", true),
+        (
+            "exchange = \"lost\"",
+            "order.changed",
+            "connected; exchange `lost` exists, but is not durable",
+            false,
+        ),
         ("", "missing", "queue `missing` does not exist", true),
         ("", "/exchanges/missing/k", "exchange `missing` does not exist", true),
     ] {

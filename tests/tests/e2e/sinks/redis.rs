@@ -142,7 +142,7 @@ async fn only_invalid_events_become_dead_letters() -> Result<()> {
     for (id, status, retried, cause) in [
         (large, "FAILED", 1, "proto-max-bulk-len"),
         (named, "FAILED", 1, "header `payload`"),
-        (taken, "PENDING", 0, "`taken` is no stream: WRONGTYPE"),
+        (taken, "PENDING", 0, "`taken` is not a stream: WRONGTYPE"),
     ] {
         let row = format!(
             "SELECT count(*) FROM outbox_tasks WHERE id = '{id}' AND status = '{status}' AND
