@@ -114,14 +114,14 @@ async fn resolve_with_cli(engine: Engine) -> Result<()> {
     let found: Vec<_> =
         groups.as_array().context("expected a JSON array")?.iter().map(|group| &group["count"]).collect();
     ensure!(found == [100, 100, 100], "{groups}");
-    ensure!(incident.fixture.outbox_fails(&["check"])?.contains("300 FAILED events"));
+    ensure!(incident.fixture.outbox_fails(&["check"])?.contains("300 failed events"));
 
     incident.fix_receiver();
     let large = ["failed", "retry", "--type", LARGE, "--error", "is too large"];
     ensure!(
-        incident.fixture.outbox(&[&large[..], &["--dry-run"]].concat())?.contains("100 would be put back")
+        incident.fixture.outbox(&[&large[..], &["--dry-run"]].concat())?.contains("Would retry 100 events")
     );
-    ensure!(incident.fixture.outbox(&large)?.contains("100 put back"));
+    ensure!(incident.fixture.outbox(&large)?.contains("Queued 100 events for retry"));
     incident.until(DELIVERED, 9800).await?;
 
     incident.fixture.outbox(&["failed", "discard", "--type", STRANGE])?;
@@ -231,7 +231,7 @@ async fn dead_letters_are_resolved_in_the_web_console() -> Result<()> {
 
 async fn resolve_in_console(incident: &mut Incident, console: &Console) -> Result<()> {
     console.visit("/").await?;
-    console.wait_for_heading("300 events failed. All others are delivered.").await?;
+    console.wait_for_heading("300 events failed. No other problems found.").await?;
     console.click_in("nav", "Failed 300").await?;
     ensure!(console.driver.find_all(By::Css(".group")).await?.len() == 3);
     ensure!(
@@ -243,7 +243,7 @@ async fn resolve_in_console(incident: &mut Incident, console: &Console) -> Resul
     let group = console.open_group(LARGE).await?;
     console.click_in(&group, "Retry these 100").await?;
     console.click_in(&group, "Retry 100 events").await?;
-    console.wait_for_heading("Done: retry, 100 events.").await?;
+    console.wait_for_heading("Queued 100 events for retry.").await?;
     incident.until(DELIVERED, 9800).await?;
 
     console.visit("/failures").await?;
@@ -251,7 +251,7 @@ async fn resolve_in_console(incident: &mut Incident, console: &Console) -> Resul
     console.click_in(&group, "Discard these 100").await?;
     console.click_in(&group, "Discard 100 events").await?;
     incident.until(FAILED, 100).await?;
-    console.click("Take it back").await?;
+    console.click("Undo").await?;
     incident.until(FAILED, 200).await?;
 
     // Retry the remaining events through the search, using its keyboard shortcut. The confirmation page shows
@@ -260,18 +260,18 @@ async fn resolve_in_console(incident: &mut Incident, console: &Console) -> Resul
     console.type_text("/").await?;
     console.type_text(&format!("{STALE}\u{e007}")).await?;
     console.wait_for_heading("100 events found.").await?;
-    console.click("Retry the failed ones").await?;
-    console.wait_for_heading("Retry: 100 events?").await?;
-    console.click("Retry: 100 events").await?;
+    console.click("Retry failed events").await?;
+    console.wait_for_heading("Retry 100 events?").await?;
+    console.click("Retry 100 events").await?;
     incident.until(DELIVERED, 9900).await?;
     console.visit("/ask?what=retry&queue=default").await?;
-    console.click("Retry: 100 events").await?;
+    console.click("Retry 100 events").await?;
     incident.until(DELIVERED, 10_000).await?;
     incident.check_order()?;
 
     // The overview refreshes automatically.
     console.visit("/").await?;
-    console.wait_for_heading("Everything is delivered.").await?;
+    console.wait_for_heading("No delivery problems found.").await?;
     fits_a_phone(console).await
 }
 

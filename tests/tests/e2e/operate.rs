@@ -154,7 +154,7 @@ async fn a_database_that_crashes_is_waited_for() -> Result<()> {
 
     server.kill()?;
     ensure!(
-        eventually(|| relay.log().contains("does not answer")).await,
+        eventually(|| relay.log().contains("database is unavailable")).await,
         "the outage was not logged: {}",
         relay.log()
     );
@@ -165,7 +165,7 @@ async fn a_database_that_crashes_is_waited_for() -> Result<()> {
     // If the crash rolled back a settle, the only effect is duplicates, which `delivered` filters out.
     let order = delivered(&sink, "a");
     ensure!(order == [0, 1, 2, 0, 1, 2], "first deliveries {order:?}");
-    ensure!(relay.log().contains("answers again"), "the recovery was not logged: {}", relay.log());
+    ensure!(relay.log().contains("database available again"), "the recovery was not logged: {}", relay.log());
     Ok(())
 }
 
@@ -221,7 +221,7 @@ async fn missing_destination(engine: Engine) -> Result<()> {
     fixture.outbox(&["failed", "retry", "--all"])?;
     let found = fixture.outbox_fails(&["check"])?;
     for (queue, events) in [("default", "2 events are"), ("loose", "1 event is")] {
-        let held = format!("{events} snoozed, to be tried again: no such topic");
+        let held = format!("{events} snoozed. Last error: no such topic");
         ensure!(found.lines().any(|line| line.contains(queue) && line.contains(&held)), "{queue}: {found}");
     }
 

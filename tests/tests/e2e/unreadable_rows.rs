@@ -48,7 +48,11 @@ async fn run_until_left(fixture: &mut Fixture, left: i64) -> Result<()> {
     let mut relay = fixture.relay("relay")?;
     fixture.until(UNSETTLED, left, TIMEOUT).await.with_context(|| relay.log())?;
     relay.terminate();
-    ensure!(relay.wait(TIMEOUT)?.success() && !relay.log().contains("database refuses"), "{}", relay.log());
+    ensure!(
+        relay.wait(TIMEOUT)?.success() && !relay.log().contains("database rejected the operation"),
+        "{}",
+        relay.log()
+    );
     Ok(())
 }
 
@@ -144,7 +148,7 @@ async fn unconvertible_names_can_be_swept_and_selected() -> Result<()> {
     insert(&mut fixture, "", "unserved", "queue", bad).await?;
     let reasons: Value = serde_json::from_str(&fixture.outbox(&["why", "--format", "json"])?)?;
     let queue = reasons[0]["queue"].as_str().context("the unserved queue was not reported")?;
-    ensure!(fixture.outbox(&["move", "--queue", queue, "--to", "block"])?.contains("1 moved"));
+    ensure!(fixture.outbox(&["move", "--queue", queue, "--to", "block"])?.contains("Moved 1 event"));
     fixture.outbox(&["actions", "undo", "1"])?;
     ensure!(fixture.number(&format!("SELECT count(*) FROM outbox_tasks WHERE queue = {bad}")).await? == 1);
     fixture.outbox(&["pause", queue])?;

@@ -67,10 +67,7 @@ async fn faults(engine: Engine) -> Result<()> {
     let mut relay = fixture.relay("relay")?;
     fixture.insert("a", 2).await?;
     let login = wait_for_reason(&fixture, "sink-down").await?;
-    ensure!(
-        login["title"].as_str().is_some_and(|title| title.contains("refuses the relay's login")),
-        "{login}"
-    );
+    ensure!(login["title"].as_str().is_some_and(|title| title.contains("authentication to sink")), "{login}");
     sink.set_script(|_| Reply::Ack);
     fixture.until(UNSETTLED, 0, TIMEOUT).await.with_context(|| relay.log())?;
 
@@ -122,7 +119,7 @@ async fn faults(engine: Engine) -> Result<()> {
         .await?;
     fixture.execute(&format!("UPDATE outbox_relays SET seen_at = {seen}")).await?;
     let gone = wait_for_reason(&fixture, "no-relay").await?;
-    ensure!(gone["text"].as_str().is_some_and(|text| text.contains("silent for 10 min")), "{gone}");
+    ensure!(gone["text"].as_str().is_some_and(|text| text.contains("no heartbeat for 10 min")), "{gone}");
     Ok(())
 }
 
@@ -154,7 +151,7 @@ async fn locks(fixture: &mut Fixture, console: &str) -> Result<()> {
     let status = fixture.outbox_fails(&["status"])?;
     ensure!(status.contains("LOCK TABLE"), "{status}");
     let first = get(console, "/")?;
-    ensure!(first.contains("a table of the outbox is locked"), "{first}");
+    ensure!(first.contains("an outbox table is locked"), "{first}");
     for other in ["/events", "/failures", &format!("/event/{id}"), "/ask?what=retry&queue=default"] {
         let response = get(console, other)?;
         ensure!(

@@ -70,7 +70,7 @@ async fn sleeper(engine: Engine) -> Result<()> {
     ensure!(fixture.count("PUBLISHED").await? == ROWS, "every event must remain PUBLISHED");
     for (relay, message) in [
         (&second, "claim expired; its events were requeued"),
-        (&sleeper, "the lease ran out before the batch was settled"),
+        (&sleeper, "lease expired before the batch was settled"),
     ] {
         let fragments = [message, r#""queue":"default""#, r#""event_types":"Changed""#, r#""attempts":1"#];
         let log = || relay.log().lines().any(|line| fragments.iter().all(|part| line.contains(part)));

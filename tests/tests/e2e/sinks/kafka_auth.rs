@@ -120,7 +120,7 @@ async fn kerberos_authenticates_and_a_wrong_keytab_is_an_outage() -> Result<()> 
     std::fs::copy(&right, &keytab)?;
     delivers(&mut fixture, 10).await?;
     let check = fixture.outbox(&["check"])?;
-    ensure!(!check.contains("WRONG"), "{check}");
+    ensure!(!check.contains("FAIL"), "{check}");
 
     // Authenticate as a container would, without `kinit` and without writing a ticket cache.
     fixture.insert("a", 10).await?;

@@ -340,9 +340,9 @@ async fn check_says_what_it_found() -> Result<()> {
         anyhow::Ok(fixture.outbox(&["check"]).unwrap_or_else(|error| format!("{error:#}")))
     };
     let output = check(server.sink()).await?;
-    ensure!(output.contains("WRONG") && output.contains("authorization violation"), "{output}");
+    ensure!(output.contains("FAIL") && output.contains("authorization violation"), "{output}");
     let output = check(server.sink() + "username = \"relay\"\npassword = \"hunter2\"").await?;
     ensure!(output.contains("JetStream with 0 streams") && !output.contains("hunter2"), "{output}");
-    ensure!(output.contains("WRONG") && output.contains("no stream captures subject `orders`"), "{output}");
+    ensure!(output.contains("FAIL") && output.contains("no stream captures subject `orders`"), "{output}");
     Ok(())
 }

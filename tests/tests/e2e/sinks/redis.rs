@@ -285,12 +285,12 @@ async fn check_says_what_it_found() -> Result<()> {
         anyhow::Ok(output.unwrap_or_else(|error| format!("{error:#}")))
     };
     let output = check(server.sink()).await?;
-    ensure!(output.contains("WRONG") && output.contains("NOAUTH"), "{output}");
+    ensure!(output.contains("FAIL") && output.contains("NOAUTH"), "{output}");
     let output = check(server.sink() + "password = \"wrong\"").await?;
-    ensure!(output.contains("WRONG") && output.contains("login was refused"), "{output}");
+    ensure!(output.contains("FAIL") && output.contains("login was refused"), "{output}");
     let output = check(server.sink() + "password = \"hunter2\"").await?;
     ensure!(output.contains("Redis ") && output.contains("appendfsync everysec"), "{output}");
-    ensure!(output.contains("WRONG") && output.contains("stream `orders` does not exist"), "{output}");
+    ensure!(output.contains("FAIL") && output.contains("stream `orders` does not exist"), "{output}");
     let output = check(server.sink() + "password = \"hunter2\"\nwait_replicas = 1").await?;
     ensure!(output.contains("has 0 replicas") && !output.contains("hunter2"), "{output}");
     Ok(())

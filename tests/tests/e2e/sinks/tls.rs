@@ -67,7 +67,7 @@ pub(crate) async fn run_with_hostname_error(
     fixture.until(PUBLISHED, 20, TIMEOUT).await.with_context(|| relay.log())?;
     // Run `check` only after delivery. Any earlier, it would also report that events are waiting for a relay.
     let check = fixture.outbox(&["check"])?;
-    ensure!(!check.contains("WRONG"), "{check}");
+    ensure!(!check.contains("FAIL"), "{check}");
     ensure!(broker.consume("orders").await?.len() == 20, "an event is missing or duplicated");
     relay.terminate();
     ensure!(relay.wait(TIMEOUT)?.success(), "unclean exit on SIGTERM: {}", relay.log());
@@ -106,7 +106,7 @@ async fn check_rotation(files: &Path, configuration: String) -> Result<()> {
 pub(super) async fn check_unavailable(fixture: &Fixture, fragment: &str) -> Result<()> {
     let output = fixture.outbox(&["check"]).err().context("`outbox check` should have failed")?.to_string();
     let named = |line: &str| {
-        line.trim_start().starts_with("WRONG") && line.contains("sink broker") && line.contains(fragment)
+        line.trim_start().starts_with("FAIL") && line.contains("sink broker") && line.contains(fragment)
     };
     ensure!(output.lines().any(named), "no failed check contains {fragment}: {output}");
     let mut relay = fixture.relay("stranger")?;
