@@ -120,7 +120,7 @@ impl Connector for Servers {
         let connected = connecting.await.map_err(|error| error.to_string())?;
         let client = connected.map_err(|error| match error.kind() {
             ConnectErrorKind::AuthorizationViolation | ConnectErrorKind::Authentication => {
-                format!("the login was refused: {} (authorization violation)", settings.auth_hint)
+                format!("authentication failed: {} (authorization violation)", settings.auth_hint)
             }
             _ => describe(&error.to_string()),
         })?;

@@ -134,8 +134,8 @@ pub(super) fn describe(error: &RedisError) -> String {
     match ::redis::ServerError::try_from(error.clone()) {
         Ok(error) => errors::text(&error),
         Err(error) if error.kind() == ErrorKind::AuthenticationFailed => match error.detail() {
-            Some(detail) => format!("the login was refused: {detail}"),
-            None => "the login was refused: wrong username or password".to_owned(),
+            Some(detail) => format!("authentication failed: {detail}"),
+            None => "authentication failed: wrong username or password".to_owned(),
         },
         Err(error) => error.detail().map_or_else(|| error.to_string(), str::to_owned),
     }

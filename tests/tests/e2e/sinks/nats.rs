@@ -120,7 +120,7 @@ async fn each_login_is_used_and_a_refused_one_is_named() -> Result<()> {
     let fixture = Fixture::new(Engine::Sqlite, relay_config(&url("me:hunter2@"))).await?;
     let output = fixture.outbox(&["check"]).err().context("`outbox check` should have failed")?.to_string();
     ensure!(
-        output.contains("the login was refused: check the credentials in `url`")
+        output.contains("authentication failed: check the credentials in `url`")
             && !output.contains("hunter2"),
         "{output}"
     );

@@ -111,7 +111,7 @@ async fn a_rotated_password_needs_no_restart() -> Result<()> {
     server.redis.command("CLIENT KILL USER relay")?;
     fixture.insert("a", 1).await?;
     let refused = fixture.outbox(&["check"]).err().context("`outbox check` should have failed")?.to_string();
-    ensure!(refused.contains("the login was refused"), "{refused}");
+    ensure!(refused.contains("authentication failed"), "{refused}");
     fs::write(&file, "second\n")?;
     fixture.until(published, 2, TIMEOUT).await.with_context(|| relay.log())?;
     let output = relay.log();
@@ -287,7 +287,7 @@ async fn check_says_what_it_found() -> Result<()> {
     let output = check(server.sink()).await?;
     ensure!(output.contains("FAIL") && output.contains("NOAUTH"), "{output}");
     let output = check(server.sink() + "password = \"wrong\"").await?;
-    ensure!(output.contains("FAIL") && output.contains("login was refused"), "{output}");
+    ensure!(output.contains("FAIL") && output.contains("authentication failed"), "{output}");
     let output = check(server.sink() + "password = \"hunter2\"").await?;
     ensure!(output.contains("Redis ") && output.contains("appendfsync everysec"), "{output}");
     ensure!(output.contains("FAIL") && output.contains("stream `orders` does not exist"), "{output}");
