@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use tempfile::TempDir;
 
 use crate::brokers::free_port;
-use crate::process::{START, bound, spawn, wait_until};
+use crate::process::{STARTUP_TIMEOUT, child_command, spawn, wait_until};
 
 /// A `chromedriver` process and a temporary browser profile. Both are cleaned up on drop.
 pub struct Browser {
@@ -29,11 +29,11 @@ impl Browser {
         outbox_sinks::install_crypto_provider();
         let profile = TempDir::new()?;
         let port = free_port()?;
-        let mut command = bound("chromedriver");
+        let mut command = child_command("chromedriver");
         command.arg(format!("--port={port}")).stdout(Stdio::null()).stderr(Stdio::null());
         let child = spawn(command).context("chromedriver: is the package chromium-driver installed?")?;
         let listens = || std::net::TcpStream::connect(("127.0.0.1", port)).is_ok();
-        wait_until("chromedriver to listen", START, listens)?;
+        wait_until("chromedriver to listen", STARTUP_TIMEOUT, listens)?;
         let flags = [
             "headless=new",
             "no-sandbox",

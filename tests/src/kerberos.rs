@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use anyhow::{Context, Result, ensure};
 
 use crate::brokers::{Directory, free_port, kill, wait_for_port};
-use crate::process::{START, bound, spawn};
+use crate::process::{STARTUP_TIMEOUT, child_command, spawn};
 
 const REALM: &str = "OUTBOX.TEST";
 
@@ -56,7 +56,7 @@ impl Realm {
         server.arg("-n").stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         let server = spawn(server).context("cannot start krb5kdc")?;
         let realm = Self { server, directory };
-        wait_for_port(port, START)?;
+        wait_for_port(port, STARTUP_TIMEOUT)?;
         Ok(Some(realm))
     }
 
@@ -96,7 +96,7 @@ impl Drop for Realm {
 /// Returns a command for a Kerberos server tool. Adds the `sbin` directories, which are usually only on
 /// root's `PATH`.
 fn program(name: &str) -> Command {
-    let mut command = bound(name);
+    let mut command = child_command(name);
     let path = std::env::var("PATH").unwrap_or_default();
     command.env("PATH", format!("{path}:/usr/sbin:/sbin"));
     command

@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 use crate::brokers::free_port;
 use crate::postgres::{Postgres, as_user, server_user};
-use crate::process::{START, spawn, wait_until};
+use crate::process::{STARTUP_TIMEOUT, spawn, wait_until};
 
 /// A running pgbouncer on 127.0.0.1.
 #[derive(Debug)]
@@ -51,7 +51,7 @@ impl Pgbouncer {
         let child = spawn(command).context("cannot start pgbouncer")?;
         let mut pooler = Self { child, port, directory };
         let listens = || TcpStream::connect(("127.0.0.1", port)).is_ok();
-        wait_until("pgbouncer to listen", START, || {
+        wait_until("pgbouncer to listen", STARTUP_TIMEOUT, || {
             listens() || !matches!(pooler.child.try_wait(), Ok(None))
         })
         .with_context(|| pooler.log())?;

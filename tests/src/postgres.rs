@@ -16,7 +16,7 @@ use sqlx::{AssertSqlSafe, Connection, PgConnection};
 use tokio::sync::OnceCell;
 
 use crate::brokers::free_port;
-use crate::process::{START, cpu_time, spawn, wait_until};
+use crate::process::{STARTUP_TIMEOUT, cpu_time, spawn, wait_until};
 
 /// Options for a temporary server.
 #[derive(Clone, Debug)]
@@ -177,7 +177,7 @@ impl Postgres {
             let pid_file = fs::read_to_string(self.dir.join("data/postmaster.pid")).unwrap_or_default();
             pid_file.lines().nth(7).is_some_and(|status| status.trim() == "ready")
         };
-        wait_until("PostgreSQL to start", START, ready)
+        wait_until("PostgreSQL to start", STARTUP_TIMEOUT, ready)
             .with_context(|| fs::read_to_string(self.dir.join("log")).unwrap_or_default())
     }
 
@@ -340,7 +340,7 @@ pub(crate) fn server_user() -> anyhow::Result<Option<(u32, u32)>> {
 ///
 /// # Errors
 /// Returns an error if the owner cannot be changed.
-pub fn give_to_server(file: &Path) -> anyhow::Result<()> {
+pub fn chown_to_server(file: &Path) -> anyhow::Result<()> {
     if let Some((uid, gid)) = server_user()? {
         chown(file, Some(uid), Some(gid))?;
     }

@@ -15,7 +15,7 @@ type SpawnRequest = (Command, mpsc::Sender<io::Result<Child>>);
 
 /// Spawns `command` from a thread that lives as long as this process.
 ///
-/// The kernel sends the parent-death signal (see [`bound`]) when the spawning *thread* exits. Spawning from a
+/// The kernel sends the parent-death signal (see [`child_command`]) when the spawning *thread* exits. Spawning from a
 /// test's own thread would kill shared servers as soon as that test finishes.
 ///
 /// # Errors
@@ -40,14 +40,14 @@ pub fn spawn(command: Command) -> io::Result<Child> {
 /// Returns a command that runs `program` under `setpriv` (util-linux), so that it is killed when its parent
 /// exits.
 #[must_use]
-pub fn bound(program: impl AsRef<OsStr>) -> Command {
+pub fn child_command(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new("setpriv");
     command.args(["--pdeathsig", "KILL", "--"]).arg(program);
     command
 }
 
 /// The startup timeout for servers. On a busy machine, some take more than a minute to start.
-pub const START: Duration = Duration::from_secs(300);
+pub const STARTUP_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Polls `ready` until it returns `true`.
 ///
@@ -138,20 +138,20 @@ impl Relay {
     /// # Errors
     /// Returns an error if the binary is missing or cannot be started.
     pub fn start(config: &Path, args: &[&str], log: &Path) -> anyhow::Result<Self> {
-        Self::start_in(config, args, log, &[])
+        Self::start_with_env(config, args, log, &[])
     }
 
     /// Starts the relay like [`Relay::start`], with extra environment variables.
     ///
     /// # Errors
     /// Returns an error if the binary is missing or cannot be started.
-    pub fn start_in(
+    pub fn start_with_env(
         config: &Path,
         args: &[&str],
         log: &Path,
         environment: &[(&str, String)],
     ) -> anyhow::Result<Self> {
-        let mut command = bound(outbox_bin()?);
+        let mut command = child_command(outbox_bin()?);
         command.arg("--config").arg(config).args(args).envs(environment.iter().cloned());
         Self::run(command, log)
     }
@@ -169,7 +169,7 @@ impl Relay {
     ) -> anyhow::Result<Self> {
         let library =
             fake_clock().context("libfaketime is not installed (Debian: apt-get install faketime)")?;
-        let mut command = bound(outbox_bin()?);
+        let mut command = child_command(outbox_bin()?);
         command.env("LD_PRELOAD", library).env("FAKETIME", format!("{offset_secs:+}"));
         command.env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
         command.arg("--config").arg(config).args(args);
@@ -181,7 +181,7 @@ impl Relay {
     /// # Errors
     /// Returns an error if the program cannot be started.
     pub fn start_program(program: &Path, args: &[&str], log: &Path) -> anyhow::Result<Self> {
-        let mut command = bound(program);
+        let mut command = child_command(program);
         command.args(args);
         Self::run(command, log)
     }
@@ -215,7 +215,7 @@ impl Relay {
     ///
     /// # Errors
     /// Returns an error if the timeout expires. The error includes the log.
-    pub async fn says(&self, text: &str, timeout: Duration) -> anyhow::Result<String> {
+    pub async fn wait_for_log(&self, text: &str, timeout: Duration) -> anyhow::Result<String> {
         let deadline = Instant::now() + timeout;
         loop {
             let log = self.log();

@@ -11,28 +11,28 @@ use tokio::task::{JoinHandle, JoinSet};
 
 /// The network condition that the proxy simulates.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Weather {
+pub enum Condition {
     /// Forwards all traffic normally.
     #[default]
-    Clear,
+    Healthy,
     /// Delays each chunk of up to 4 KiB by the given duration.
     Slow(Duration),
     /// Forwards requests but drops responses. Affected connections never recover.
-    Deaf,
+    DropResponses,
     /// Drops all traffic but keeps connections open, which leaves them half-open. They never recover.
-    Silent,
+    Blackhole,
     /// Resets existing connections, and resets new connections as soon as they are accepted.
     Reset,
     /// Simulates an exhausted connection pooler. Existing connections keep working, but new connections wait
     /// until the condition changes.
-    Full,
+    StallNew,
 }
 
 /// A proxy on a free port of 127.0.0.1. Dropping it closes the listener and all connections.
 #[derive(Debug)]
 pub struct Proxy {
     address: SocketAddr,
-    condition: watch::Sender<Weather>,
+    condition: watch::Sender<Condition>,
     listener: JoinHandle<()>,
 }
 
@@ -44,7 +44,7 @@ impl Proxy {
     pub async fn to(port: u16) -> std::io::Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let address = listener.local_addr()?;
-        let (condition, conditions) = watch::channel(Weather::Clear);
+        let (condition, conditions) = watch::channel(Condition::Healthy);
         let listener = tokio::spawn(accept(listener, port, conditions));
         Ok(Self { address, condition, listener })
     }
@@ -56,7 +56,7 @@ impl Proxy {
     }
 
     /// Sets the network condition for both existing and new connections.
-    pub fn turn(&self, condition: Weather) {
+    pub fn set_condition(&self, condition: Condition) {
         self.condition.send_replace(condition);
     }
 }
@@ -67,7 +67,7 @@ impl Drop for Proxy {
     }
 }
 
-async fn accept(listener: TcpListener, port: u16, conditions: watch::Receiver<Weather>) {
+async fn accept(listener: TcpListener, port: u16, conditions: watch::Receiver<Condition>) {
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
@@ -80,8 +80,8 @@ async fn accept(listener: TcpListener, port: u16, conditions: watch::Receiver<We
 }
 
 /// Proxies one connection. When either side closes, both are reset so that the other side does not hang.
-async fn serve(client: TcpStream, port: u16, mut conditions: watch::Receiver<Weather>) {
-    if conditions.wait_for(|condition| *condition != Weather::Full).await.is_err() {
+async fn serve(client: TcpStream, port: u16, mut conditions: watch::Receiver<Condition>) {
+    if conditions.wait_for(|condition| *condition != Condition::StallNew).await.is_err() {
         return;
     }
     // If the server is down, close the client connection too.
@@ -98,16 +98,16 @@ async fn serve(client: TcpStream, port: u16, mut conditions: watch::Receiver<Wea
     }
 }
 
-async fn reset(mut conditions: watch::Receiver<Weather>) {
+async fn reset(mut conditions: watch::Receiver<Condition>) {
     // An error means that the proxy was dropped, which also closes the connection.
-    let _ = conditions.wait_for(|condition| *condition == Weather::Reset).await;
+    let _ = conditions.wait_for(|condition| *condition == Condition::Reset).await;
 }
 
 /// Forwards data in one direction until the source closes.
 async fn forward(
     mut from: OwnedReadHalf,
     mut to: OwnedWriteHalf,
-    mut conditions: watch::Receiver<Weather>,
+    mut conditions: watch::Receiver<Condition>,
     is_response: bool,
 ) {
     let (mut chunk, mut dead) = (vec![0; 4096], false);
@@ -121,8 +121,8 @@ async fn forward(
             Ok(()) = conditions.changed() => 0,
         };
         let condition = *conditions.borrow_and_update();
-        dead |= condition == Weather::Silent || (is_response && condition == Weather::Deaf);
-        if let Weather::Slow(delay) = condition {
+        dead |= condition == Condition::Blackhole || (is_response && condition == Condition::DropResponses);
+        if let Condition::Slow(delay) = condition {
             tokio::time::sleep(delay).await;
         }
         if !dead && to.write_all(&chunk[..length]).await.is_err() {
@@ -160,28 +160,28 @@ mod tests {
         let connect = || TcpStream::connect(("127.0.0.1", proxy.port()));
         let mut connection = connect().await.expect("connect");
         assert_eq!(round_trip(&mut connection).await.expect("echo"), 7);
-        proxy.turn(Weather::Slow(Duration::from_millis(20)));
+        proxy.set_condition(Condition::Slow(Duration::from_millis(20)));
         let started = tokio::time::Instant::now();
         assert_eq!(round_trip(&mut connection).await.expect("echo"), 7);
         assert!(started.elapsed() >= Duration::from_millis(40), "both directions should be delayed");
-        proxy.turn(Weather::Full);
+        proxy.set_condition(Condition::StallNew);
         assert_eq!(round_trip(&mut connection).await.expect("echo"), 7);
         let mut waiting = connect().await.expect("connect");
         let response = tokio::time::timeout(Duration::from_millis(100), round_trip(&mut waiting)).await;
         assert!(response.is_err(), "a new connection should have to wait");
-        proxy.turn(Weather::Reset);
+        proxy.set_condition(Condition::Reset);
         assert!(round_trip(&mut connection).await.is_err(), "the connection should be reset");
-        for condition in [Weather::Silent, Weather::Deaf] {
-            proxy.turn(Weather::Clear);
+        for condition in [Condition::Blackhole, Condition::DropResponses] {
+            proxy.set_condition(Condition::Healthy);
             let mut connection = connect().await.expect("connect");
             assert_eq!(round_trip(&mut connection).await.expect("echo"), 7);
-            proxy.turn(condition);
+            proxy.set_condition(condition);
             let timeout = Duration::from_millis(100);
             assert!(
                 tokio::time::timeout(timeout, round_trip(&mut connection)).await.is_err(),
                 "expected no response"
             );
-            proxy.turn(Weather::Clear);
+            proxy.set_condition(Condition::Healthy);
             assert!(
                 tokio::time::timeout(timeout, round_trip(&mut connection)).await.is_err(),
                 "the connection should stay broken"

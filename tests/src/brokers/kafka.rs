@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::{Directory, free_port, kill, wait_for_port};
 use crate::kerberos::Realm;
-use crate::process::{START, bound, spawn, wait_until};
+use crate::process::{STARTUP_TIMEOUT, child_command, spawn, wait_until};
 
 /// An arbitrary 16-byte ID, encoded as base64 as Kafka requires.
 const CLUSTER_ID: &str = "b3V0Ym94LXRlc3RzLTAwMQ";
@@ -59,7 +59,7 @@ fn libs() -> Result<PathBuf> {
 }
 
 fn java(heap_mib: u32) -> Result<Command> {
-    let mut command = bound("java");
+    let mut command = child_command("java");
     command.arg(format!("-Xmx{heap_mib}m")).args(["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]);
     // Skipping bytecode verification shortens each start.
     command.args(["-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote"]);
@@ -208,7 +208,7 @@ impl Kafka {
     ///
     /// # Errors
     /// Returns an error if the node does not start.
-    pub fn start_again(&self, node: usize) -> Result<()> {
+    pub fn restart(&self, node: usize) -> Result<()> {
         self.nodes[node].spawn()?;
         self.nodes[node].wait_until_ready()
     }
@@ -259,9 +259,9 @@ impl Node {
 
     fn wait_until_ready(&self) -> Result<()> {
         let is_ready = || fs::read_to_string(self.log()).is_ok_and(|log| log.contains(READY_MESSAGE));
-        let started = wait_until(&format!("Kafka node {}", self.id), START, is_ready);
+        let started = wait_until(&format!("Kafka node {}", self.id), STARTUP_TIMEOUT, is_ready);
         started.with_context(|| fs::read_to_string(self.log()).unwrap_or_default())?;
-        wait_for_port(self.port, START)
+        wait_for_port(self.port, STARTUP_TIMEOUT)
     }
 }
 

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::{free_port, kill};
-use crate::process::{START, bound, spawn, wait_until};
+use crate::process::{STARTUP_TIMEOUT, child_command, spawn, wait_until};
 
 /// A `nats-server` with JetStream on 127.0.0.1.
 #[derive(Debug)]
@@ -82,7 +82,7 @@ impl Nats {
     ///
     /// # Errors
     /// Returns an error if the server does not start.
-    pub fn start_again(&self) -> Result<()> {
+    pub fn restart(&self) -> Result<()> {
         let child = launch(&self.directory, self.port)?;
         *self.child.lock().unwrap_or_else(PoisonError::into_inner) = child;
         Ok(())
@@ -137,12 +137,12 @@ impl Drop for Nats {
 fn launch(directory: &TempDir, port: u16) -> Result<Child> {
     let log = File::options().create(true).append(true).open(directory.path().join("log"))?;
     let program = std::env::var_os("OUTBOX_TEST_NATS_SERVER").map_or_else(program, PathBuf::from);
-    let mut command = bound(program);
+    let mut command = child_command(program);
     command.arg("-c").arg(directory.path().join("nats.conf"));
     command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
     let mut child =
         spawn(command).context("cannot start nats-server (Debian: apt-get install nats-server)")?;
-    let ready = wait_until("nats-server", START, || connect(port).is_ok());
+    let ready = wait_until("nats-server", STARTUP_TIMEOUT, || connect(port).is_ok());
     if let Err(error) = ready {
         kill(&mut child)?;
         return Err(error.context(fs::read_to_string(directory.path().join("log"))?));
@@ -159,7 +159,7 @@ fn program() -> PathBuf {
 /// Connects and returns the server's greeting.
 fn connect(port: u16) -> Result<(BufReader<TcpStream>, String)> {
     let stream = TcpStream::connect(("127.0.0.1", port))?;
-    stream.set_read_timeout(Some(START))?;
+    stream.set_read_timeout(Some(STARTUP_TIMEOUT))?;
     let mut reader = BufReader::new(stream);
     let mut info = String::new();
     reader.read_line(&mut info)?;

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::{Directory, free_port, kill, wait_for_port};
 use crate::certificates::make_certificates;
-use crate::process::{START, bound, spawn};
+use crate::process::{STARTUP_TIMEOUT, child_command, spawn};
 
 /// The server's start script. The wrapper on `PATH` is unsuitable because it switches to another user.
 const SERVER: &str = "/usr/lib/rabbitmq/bin/rabbitmq-server";
@@ -72,11 +72,11 @@ impl RabbitMq {
         let mapper_port = free_port()?;
         // Start epmd explicitly. If the node started it, epmd would outlive the tests and be shared with
         // unrelated Erlang nodes.
-        let mut mapper = bound("epmd");
+        let mut mapper = child_command("epmd");
         mapper.args(["-port", &mapper_port.to_string()]).env("ERL_EPMD_ADDRESS", "127.0.0.1");
         let mapper =
             spawn(redirect_output(mapper, &directory.path().join("out"))?).context("cannot start epmd")?;
-        wait_for_port(mapper_port, START)?;
+        wait_for_port(mapper_port, STARTUP_TIMEOUT)?;
         Self::start_in(directory, mapper_port, Some(mapper), vhosts)
     }
 
@@ -124,7 +124,7 @@ impl RabbitMq {
 
     fn wait_until_ready(&self) -> Result<()> {
         let log = || fs::read_to_string(self.directory.path().join("out")).unwrap_or_default();
-        wait_for_port(self.port, START).with_context(log)
+        wait_for_port(self.port, STARTUP_TIMEOUT).with_context(log)
     }
 
     /// Sends SIGKILL and waits for the node to exit.
@@ -139,7 +139,7 @@ impl RabbitMq {
     ///
     /// # Errors
     /// Returns an error if the node does not start. The error includes its log.
-    pub fn start_again(&self) -> Result<()> {
+    pub fn restart(&self) -> Result<()> {
         let command = server(self.directory.path(), self.port, self.dist_port, self.mapper_port)?;
         *self.server.lock().unwrap_or_else(PoisonError::into_inner) = spawn(command)?;
         self.wait_until_ready()
@@ -178,7 +178,7 @@ impl RabbitMq {
     /// # Errors
     /// Returns an error if the command fails. The error includes its output.
     pub fn control(&self, arguments: &[&str]) -> Result<()> {
-        let mut command = bound(RABBITMQCTL);
+        let mut command = child_command(RABBITMQCTL);
         environment(&mut command, self.directory.path(), self.port, self.dist_port, self.mapper_port);
         let out = self.directory.path().join("control");
         command.args(arguments);
@@ -264,7 +264,7 @@ fn tls_settings(directory: &Path, port: u16) -> String {
 }
 
 fn server(directory: &Path, port: u16, dist_port: u16, mapper_port: u16) -> Result<Command> {
-    let mut command = bound(SERVER);
+    let mut command = child_command(SERVER);
     environment(&mut command, directory, port, dist_port, mapper_port);
     // This makes the script `exec` the server instead of forking it, so signals reach the server itself.
     command.env("RUNNING_UNDER_SYSTEMD", "true");

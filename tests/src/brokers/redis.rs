@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use tempfile::TempDir;
 
 use super::{free_port, kill};
-use crate::process::{START, bound, spawn, wait_until};
+use crate::process::{STARTUP_TIMEOUT, child_command, spawn, wait_until};
 
 /// A `redis-server` on 127.0.0.1 whose append-only file is flushed with every write.
 #[derive(Debug)]
@@ -52,7 +52,7 @@ impl Redis {
     ///
     /// # Errors
     /// Returns an error if the server does not start.
-    pub fn start_again(&self) -> Result<()> {
+    pub fn restart(&self) -> Result<()> {
         let child = launch(&self.directory, self.port, &self.settings)?;
         *self.child.lock().unwrap_or_else(PoisonError::into_inner) = child;
         Ok(())
@@ -78,14 +78,14 @@ impl Drop for Redis {
 
 fn launch(directory: &TempDir, port: u16, settings: &[String]) -> Result<Child> {
     let log = File::options().create(true).append(true).open(directory.path().join("log"))?;
-    let mut command = bound("redis-server");
+    let mut command = child_command("redis-server");
     command.args(["--bind", "127.0.0.1", "--save", "", "--appendonly", "yes", "--appendfsync", "always"]);
     command.args(["--port", &port.to_string(), "--dir"]).arg(directory.path()).args(settings);
     command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
     let mut child =
         spawn(command).context("cannot start redis-server (Debian: apt-get install redis-server)")?;
     // Redis replies with an error until it has loaded its append-only file.
-    let ready = wait_until("redis-server", START, || {
+    let ready = wait_until("redis-server", STARTUP_TIMEOUT, || {
         send_command(port, "PING").is_ok_and(|reply| reply == "+PONG" || reply.starts_with("-NOAUTH"))
     });
     if let Err(error) = ready {
@@ -97,7 +97,7 @@ fn launch(directory: &TempDir, port: u16, settings: &[String]) -> Result<Child> 
 
 fn send_command(port: u16, command: &str) -> Result<String> {
     let mut stream = TcpStream::connect(("127.0.0.1", port))?;
-    stream.set_read_timeout(Some(START))?;
+    stream.set_read_timeout(Some(STARTUP_TIMEOUT))?;
     stream.write_all(format!("{command}\r\n").as_bytes())?;
     let mut line = String::new();
     BufReader::new(stream).read_line(&mut line)?;

@@ -58,7 +58,7 @@ async fn a_rotated_password_needs_no_restart() -> Result<()> {
     // Change the password before the file. The log and /readyz must report the failure until the file is
     // updated.
     sql(&mut db, &format!("alter role relay password 'third'; {DISCONNECT_RELAY}")).await?;
-    let output = relay.says("database rejected the connection; retrying", TIMEOUT).await?;
+    let output = relay.wait_for_log("database rejected the connection; retrying", TIMEOUT).await?;
     ensure!(output.contains("ERROR") && output.contains("password authentication failed"), "{output}");
     cli.wait_for_readyz(&["503", "password authentication failed"]).await?;
     fs::write(&file, with_password(&url, "third"))?;

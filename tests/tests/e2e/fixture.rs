@@ -126,7 +126,7 @@ impl Fixture {
     /// Starts a relay that serves health checks and metrics at `listen`.
     pub(crate) fn relay_listening(&self, name: &str, listen: &str) -> Result<Relay> {
         let (config, log) = self.relay_files(name, listen)?;
-        Relay::start_in(&config, &RUN_ARGUMENTS, &log, &self.environment)
+        Relay::start_with_env(&config, &RUN_ARGUMENTS, &log, &self.environment)
     }
 
     /// Suspends a relay. On SQLite, retries until the relay is suspended outside a write transaction, because
@@ -170,7 +170,7 @@ impl Fixture {
     fn command(&self, arguments: &[&str], code: i32) -> Result<String> {
         let config = write_config(&self.directory, &self.url, &self.template, "command", "off")?;
         let log = self.directory.path().join(format!("{}.log", Uuid::now_v7()));
-        let mut command = Relay::start_in(&config, arguments, &log, &self.environment)?;
+        let mut command = Relay::start_with_env(&config, arguments, &log, &self.environment)?;
         let exit_code = command.wait(Duration::from_secs(60))?.code();
         ensure!(exit_code == Some(code), "{arguments:?}: {exit_code:?} {}", command.log());
         Ok(command.log())

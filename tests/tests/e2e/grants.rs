@@ -108,7 +108,7 @@ async fn row_level_security_that_hides_all_rows_is_reported() -> Result<()> {
     cli.fails(&["check"], &["row-level security", "outbox_tasks", "BYPASSRLS"])?;
     let relay = cli.relay()?;
     cli.wait_for_readyz(&["503", "row-level security"]).await?;
-    relay.says("row-level security", Duration::from_secs(10)).await?;
+    relay.wait_for_log("row-level security", Duration::from_secs(10)).await?;
     sql(&mut db, &format!("create policy relay on outbox_tasks to {role} using (true) with check (true)"))
         .await?;
     cli.succeeds(&["check"])?;

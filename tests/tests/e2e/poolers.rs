@@ -62,7 +62,7 @@ async fn a_transaction_pooler_needs_prepared_statement_support() -> Result<()> {
         cli.succeeds(&["check"])?;
         return Ok(());
     }
-    let output = relay.says("max_prepared_statements", std::time::Duration::from_secs(60)).await?;
+    let output = relay.wait_for_log("max_prepared_statements", std::time::Duration::from_secs(60)).await?;
     ensure!(output.contains("prepared statement"), "{output}");
     cli.command(&["check"]).map(drop).context("`outbox check` did not finish")
 }

@@ -69,7 +69,7 @@ async fn migrate_up_waits_without_blocking_or_aborting_the_application() -> Resu
             let mut database = BusyDatabase::new(server, statement).await?;
             let mut migration = database.start_migration()?;
             let blocker = format!("pid {} (role postgres, application 'shop'", database.application_pid);
-            migration.says(&blocker, TIMEOUT).await?;
+            migration.wait_for_log(&blocker, TIMEOUT).await?;
             database.keep_writing().await?;
             ensure!(migration.wait(TIMEOUT)?.success(), "{}", migration.log());
             delivers(&mut database.admin, &database.cli.relay()?).await?;

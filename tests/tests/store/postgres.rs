@@ -13,7 +13,7 @@ use outbox_store::{
 };
 use outbox_tests::harness::PostgresHarness;
 use outbox_tests::postgres::shared;
-use outbox_tests::proxy::{Proxy, Weather};
+use outbox_tests::proxy::{Condition, Proxy};
 use sqlx::{AssertSqlSafe, Connection, PgConnection, raw_sql};
 use uuid::Uuid;
 
@@ -328,12 +328,12 @@ async fn slow_operations_detect_half_open_connections() {
     options.statement_timeout = Duration::from_secs(1);
     let store = PostgresStore::connect(options).await.expect("connect");
     store.stats().await.expect("stats");
-    proxy.turn(Weather::Silent);
+    proxy.set_condition(Condition::Blackhole);
     assert!(
         tokio::time::timeout(Duration::from_millis(100), store.ping()).await.is_err(),
         "the proxy should drop the ping"
     );
-    proxy.turn(Weather::Clear);
+    proxy.set_condition(Condition::Healthy);
     store.stats().await.expect("stats should succeed on a new connection");
 }
 

@@ -9,7 +9,7 @@ use outbox_store::contract::{Harness, insert, row};
 use outbox_store::{Claimed, Claimer, QueuePolicy, Store};
 use outbox_tests::harness::PostgresHarness;
 use outbox_tests::postgres::shared;
-use outbox_tests::proxy::{Proxy, Weather};
+use outbox_tests::proxy::{Condition, Proxy};
 use sqlx::postgres::PgListener;
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
 use tokio::time::timeout;
@@ -225,7 +225,7 @@ async fn a_stalled_listen_connection_does_not_block_claims() {
         store.register_queues(&["default"]).await.expect("register");
         let mut claimer = claimer(&store);
         expect_empty(&mut claimer).await;
-        proxy.turn(Weather::Full);
+        proxy.set_condition(Condition::StallNew);
         let waits = async {
             for _ in 0..20 {
                 claimer.wait(Duration::from_millis(10)).await;

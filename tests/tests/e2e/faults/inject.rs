@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use outbox_tests::proxy::{Proxy, Weather};
+use outbox_tests::proxy::{Condition, Proxy};
 use tokio::time::{Instant, sleep};
 
 use super::plan::{Fault, Plan, Step};
@@ -82,7 +82,7 @@ async fn inject_server_faults(servers: &Servers, mut plan: Plan, end: Instant) -
             Fault::KillBroker => {
                 servers.broker.kill()?;
                 sleep(duration).await;
-                servers.broker.start_again()?;
+                servers.broker.restart()?;
             }
             Fault::BrokerLink(condition) => disrupt_link(&servers.broker_link, condition, duration).await,
             Fault::StoreLink(condition) => disrupt_link(&store(servers)?.link, condition, duration).await,
@@ -110,10 +110,10 @@ fn store(servers: &Servers) -> Result<&Store> {
     servers.store.as_ref().context("this fault requires PostgreSQL")
 }
 
-async fn disrupt_link(link: &Proxy, condition: Weather, duration: Duration) {
-    link.turn(condition);
+async fn disrupt_link(link: &Proxy, condition: Condition, duration: Duration) {
+    link.set_condition(condition);
     sleep(duration).await;
-    link.turn(Weather::Clear);
+    link.set_condition(Condition::Healthy);
 }
 
 /// Holds a SQLite read transaction open for three times `duration`.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use outbox_tests::proxy::Weather;
+use outbox_tests::proxy::Condition;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
@@ -19,9 +19,9 @@ pub(crate) enum Fault {
     /// The broker is killed and restarted.
     KillBroker,
     /// A network fault between the relays and the broker.
-    BrokerLink(Weather),
+    BrokerLink(Condition),
     /// A network fault between the relays and the database.
-    StoreLink(Weather),
+    StoreLink(Condition),
     /// The database server is stopped as by `pg_ctl stop -m immediate`, and then restarted.
     StopStore,
     /// All processes of the database server are killed, and the server is restarted.

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use outbox_tests::brokers::redis::Redis;
 use outbox_tests::postgres::{Options, Postgres};
 use outbox_tests::process::Relay;
-use outbox_tests::proxy::{Proxy, Weather};
+use outbox_tests::proxy::{Condition, Proxy};
 use uuid::Uuid;
 
 use super::disk::SmallDisk;
@@ -102,8 +102,12 @@ impl System {
         if self.servers.store.is_some() {
             relays.extend([Fault::WrongClock(HOUR), Fault::WrongClock(-HOUR)]);
         }
-        let conditions =
-            [Weather::Slow(Duration::from_millis(50)), Weather::Deaf, Weather::Silent, Weather::Reset];
+        let conditions = [
+            Condition::Slow(Duration::from_millis(50)),
+            Condition::DropResponses,
+            Condition::Blackhole,
+            Condition::Reset,
+        ];
         let mut servers: Vec<_> = conditions.map(Fault::BrokerLink).to_vec();
         servers.extend([Fault::KillBroker, Fault::PlainSql]);
         if self.servers.store.is_some() {

@@ -12,7 +12,7 @@ use async_trait::async_trait;
 use outbox_schema::NewEvent;
 use outbox_tests::brokers::{free_port, kill, wait_for_port};
 use outbox_tests::certificates::make_certificates;
-use outbox_tests::process::{bound, fake_clock, spawn};
+use outbox_tests::process::{child_command, fake_clock, spawn};
 use serde::Serialize;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -100,7 +100,7 @@ impl Receiver {
 
 fn run(port: u16, directory: &Path) -> Result<Child> {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("consume/http_receiver.py");
-    let mut command: Command = bound(python());
+    let mut command: Command = child_command(python());
     command.arg(script).arg(port.to_string()).arg(directory).stdin(Stdio::null());
     spawn(command).context("cannot start the receiver")
 }
@@ -141,7 +141,7 @@ impl Broker for Receiver {
         kill(&mut self.child.lock().expect("lock poisoned"))
     }
 
-    async fn start_again(&self) -> Result<()> {
+    async fn restart(&self) -> Result<()> {
         *self.child.lock().expect("lock poisoned") = run(self.port, self.directory.path())?;
         wait_for_port(self.port, TIMEOUT)
     }
@@ -271,7 +271,7 @@ async fn rejecting_every_event_is_an_outage() -> Result<()> {
         let mut fixture = Fixture::new(engine, relay_config(&receiver, "orders", &extra)).await?;
         fixture.enqueue((0..60).map(|n| order(&format!("k{}", n % 20), n)).collect()).await?;
         let relay = fixture.relay("relay")?;
-        relay.says("sink unavailable", TIMEOUT).await?;
+        relay.wait_for_log("sink unavailable", TIMEOUT).await?;
         let (tries, end) = (receiver.attempts()?.len(), tokio::time::Instant::now() + TIMEOUT);
         while receiver.attempts()?.len() < tries + 6 {
             ensure!(
@@ -357,7 +357,7 @@ async fn retry_after_for_all_events_pauses_the_sink() -> Result<()> {
     let mut fixture = Fixture::new(Engine::Postgres, relay_config(&receiver, "orders", QUICK_RETRY)).await?;
     fixture.enqueue((0..20).map(|n| order(&format!("k{n}"), n)).collect()).await?;
     let mut relay = fixture.relay("relay")?;
-    relay.says("sink unavailable", TIMEOUT).await?;
+    relay.wait_for_log("sink unavailable", TIMEOUT).await?;
     receiver.change(|rules| rules.failures.clear())?;
     fixture.until(PUBLISHED, 20, TIMEOUT).await?;
     ensure!(fixture.number(WITH_FAILED_ATTEMPTS).await? == 0, "an attempt was counted");
@@ -388,7 +388,7 @@ async fn signatures_are_those_of_standard_webhooks_and_secrets_stay_secret() -> 
     let mut fixture = Fixture::new(Engine::Sqlite, relay_config(&receiver, "orders", "")).await?;
     fixture.enqueue((0..20).map(|n| order(&format!("k{}", n % 4), n)).collect()).await?;
     let mut relay = fixture.relay("relay")?;
-    relay.says("HTTP 401", TIMEOUT).await?;
+    relay.wait_for_log("HTTP 401", TIMEOUT).await?;
     ensure!(
         fixture.number(WITH_FAILED_ATTEMPTS).await? == 0 && fixture.count("FAILED").await? == 0,
         "a wrong secret must not count as an attempt"
@@ -493,7 +493,7 @@ async fn a_name_of_a_private_address_is_refused() -> Result<()> {
     let mut fixture = Fixture::new(Engine::Sqlite, refused).await?;
     fixture.enqueue(vec![order("a", 0)]).await?;
     let relay = fixture.relay("relay")?;
-    let warning = relay.says("allow_private_addresses", TIMEOUT).await?;
+    let warning = relay.wait_for_log("allow_private_addresses", TIMEOUT).await?;
     ensure!(warning.contains("WARN") && warning.contains(&name), "{warning}");
     ensure!(
         fixture.number(WITH_FAILED_ATTEMPTS).await? == 0 && fixture.count("PENDING").await? <= 1,
@@ -551,7 +551,7 @@ async fn a_rejected_client_certificate_counts_no_attempts() -> Result<()> {
     let mut fixture = Fixture::new(Engine::Sqlite, config).await?;
     fixture.enqueue((0..100).map(|n| order(&format!("k{n}"), n)).collect()).await?;
     let relay = fixture.relay("relay")?;
-    relay.says("`cert_file`", TIMEOUT).await?;
+    relay.wait_for_log("`cert_file`", TIMEOUT).await?;
     // Allow time for a mix of rejected connections and successful requests.
     tokio::time::sleep(Duration::from_secs(3)).await;
     fs::remove_file(receiver.directory.path().join("clients.pem"))?;

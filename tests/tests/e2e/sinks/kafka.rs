@@ -85,10 +85,10 @@ impl Broker for Cluster {
         kafka.kill(self.victim.load(Ordering::Relaxed) % kafka.nodes())
     }
 
-    async fn start_again(&self) -> Result<()> {
+    async fn restart(&self) -> Result<()> {
         let kafka = self.private_kafka();
         let node = self.victim.fetch_add(1, Ordering::Relaxed) % kafka.nodes();
-        kafka.start_again(node)
+        kafka.restart(node)
     }
 }
 

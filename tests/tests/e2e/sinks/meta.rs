@@ -11,7 +11,7 @@ use outbox_tests::brokers::kafka::Kafka;
 use outbox_tests::brokers::nats::Nats;
 use outbox_tests::brokers::redis::Redis;
 use outbox_tests::brokers::{free_port, kill, rabbitmq, wait_for_port};
-use outbox_tests::process::{bound, spawn};
+use outbox_tests::process::{child_command, spawn};
 use processed_events::{EventMeta, MetaError};
 use tempfile::TempDir;
 use uuid::Uuid;
@@ -177,7 +177,7 @@ async fn of_http_requests() -> Result<()> {
         fs::write(directory.path().join("rules.json"), r#"{"destinations": ["orders"]}"#)?;
         let port = free_port()?;
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("consume/http_receiver.py");
-        let mut command = bound(python());
+        let mut command = child_command(python());
         command.arg(script).arg(port.to_string()).arg(directory.path()).stdin(Stdio::null());
         let mut receiver = spawn(command)?;
         wait_for_port(port, TIMEOUT)?;

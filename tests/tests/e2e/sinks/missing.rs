@@ -50,7 +50,7 @@ pub(crate) async fn run(broker: &dyn Broker, engine: Engine) -> Result<()> {
         fixture.number("SELECT count(*) FROM outbox_tasks WHERE retry_count > 0").await? == 0,
         "an attempt was counted"
     );
-    let warning = relay.says(&bad, timeout).await?;
+    let warning = relay.wait_for_log(&bad, timeout).await?;
     ensure!(warning.contains("WARN"), "{warning}");
 
     broker.create(&bad).await?;

@@ -47,7 +47,7 @@ pub(crate) trait Broker: Send + Sync {
     async fn kill(&self) -> Result<()>;
 
     /// Restarts the server with the same data and address, and waits until it is ready.
-    async fn start_again(&self) -> Result<()>;
+    async fn restart(&self) -> Result<()>;
 }
 
 /// A message as read by an independent client.

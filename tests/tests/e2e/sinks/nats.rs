@@ -52,8 +52,8 @@ impl Broker for Server {
         self.nats.kill()
     }
 
-    async fn start_again(&self) -> Result<()> {
-        self.nats.start_again()
+    async fn restart(&self) -> Result<()> {
+        self.nats.restart()
     }
 }
 
@@ -261,7 +261,7 @@ async fn a_created_stream_with_mismatched_subjects_is_reported() -> Result<()> {
     let mut fixture = Fixture::new(Engine::Sqlite, relay_config(&server, "orders-created", "")).await?;
     fixture.enqueue(vec![event("a", 0)]).await?;
     let relay = fixture.relay("relay")?;
-    let line = relay.says("a wildcard must be a whole token", TIMEOUT).await?;
+    let line = relay.wait_for_log("a wildcard must be a whole token", TIMEOUT).await?;
     ensure!(line.contains("orders-created") && line.contains("ORDERS"), "{line}");
     Ok(())
 }
@@ -300,7 +300,7 @@ async fn nothing_is_sent_after_the_deadline() -> Result<()> {
     let body = "x".repeat(20_000);
     let events = (0..600).map(|n| event(&format!("k{n}"), n).json_text(format!("{{\"pad\": \"{body}\"}}")));
     fixture.enqueue(events.collect()).await?;
-    relay.says("sink unavailable", TIMEOUT).await?;
+    relay.wait_for_log("sink unavailable", TIMEOUT).await?;
     fixture.execute("UPDATE outbox_queues SET paused = 1").await?;
     fixture.until("SELECT count(*) FROM outbox_claims", 0, TIMEOUT).await?;
     server.nats.resume()?;

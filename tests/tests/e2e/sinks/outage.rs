@@ -59,7 +59,7 @@ pub(crate) async fn run(broker: &dyn Broker, engine: Engine) -> Result<()> {
         tokio::time::sleep(UPTIME).await;
         broker.kill().await?;
         tokio::time::sleep(DOWNTIME).await;
-        broker.start_again().await?;
+        broker.restart().await?;
     }
     tokio::time::sleep_until(began + at_least).await;
     stop.cancel();
@@ -110,10 +110,10 @@ pub(crate) async fn with_idle_queues(broker: &dyn Broker, engine: Engine, idle: 
     fixture.until(published, 1, Duration::from_secs(60)).await?;
     broker.kill().await?;
     fixture.insert("during", 5).await?;
-    relay.says("sink unavailable", Duration::from_secs(60)).await?;
+    relay.wait_for_log("sink unavailable", Duration::from_secs(60)).await?;
     // Wait long enough for every queue to get a chance to probe.
     tokio::time::sleep(Duration::from_secs(3)).await;
-    broker.start_again().await?;
+    broker.restart().await?;
     let delivered = fixture.until(published, 6, Duration::from_secs(30)).await;
     delivered.with_context(|| format!("with {idle} idle queues: {}", relay.log()))
 }

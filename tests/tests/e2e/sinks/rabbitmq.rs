@@ -84,8 +84,8 @@ impl Broker for Node<'_> {
         self.node.kill()
     }
 
-    async fn start_again(&self) -> Result<()> {
-        tokio::task::block_in_place(|| self.node.start_again())
+    async fn restart(&self) -> Result<()> {
+        tokio::task::block_in_place(|| self.node.restart())
     }
 }
 
@@ -127,8 +127,8 @@ impl Broker for ViaExchange<'_> {
         self.0.kill().await
     }
 
-    async fn start_again(&self) -> Result<()> {
-        self.0.start_again().await
+    async fn restart(&self) -> Result<()> {
+        self.0.restart().await
     }
 }
 
@@ -217,7 +217,7 @@ async fn unroutable_events_wait_for_their_queue() -> Result<()> {
         fixture.number("SELECT count(*) FROM outbox_tasks WHERE retry_count > 0").await? == 0,
         "an attempt was counted"
     );
-    let warning = relay.says("/queues/late is unroutable", TIMEOUT).await?;
+    let warning = relay.wait_for_log("/queues/late is unroutable", TIMEOUT).await?;
     ensure!(!warning.contains("\\\"n\\\""), "a payload is in the log: {warning}");
     node.create("late").await?;
     fixture.until("SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'", 5, TIMEOUT).await?;
@@ -446,8 +446,8 @@ async fn a_queue_whose_node_is_away_is_waited_for() -> Result<()> {
     let mut relay = fixture.relay("relay")?;
     let published = "SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'";
     fixture.until(published, 50, TIMEOUT).await.with_context(|| relay.log())?;
-    relay.says("/queues/away is unroutable", TIMEOUT).await?;
-    peer.start_again().await?;
+    relay.wait_for_log("/queues/away is unroutable", TIMEOUT).await?;
+    peer.restart().await?;
     fixture.until(published, 100, TIMEOUT).await.with_context(|| relay.log())?;
     in_order(&node.consume("here").await?, 50)?;
     in_order(&node.consume("away").await?, 50)?;

@@ -49,8 +49,8 @@ impl Broker for Server {
         self.redis.kill()
     }
 
-    async fn start_again(&self) -> Result<()> {
-        self.redis.start_again()
+    async fn restart(&self) -> Result<()> {
+        self.redis.restart()
     }
 }
 
@@ -171,7 +171,7 @@ async fn a_full_server_is_an_outage() -> Result<()> {
     let text = |n: i64| format!("{{\"n\": {n}, \"pad\": \"{}\"}}", "x".repeat(5000));
     fixture.enqueue((0..3000).map(|n| event("hot", n).json_text(text(n))).collect()).await?;
     let relay = fixture.relay("relay")?;
-    relay.says("OOM", TIMEOUT).await?;
+    relay.wait_for_log("OOM", TIMEOUT).await?;
     ensure!(fixture.count("FAILED").await? == 0, "an event became a dead letter");
     server.redis.command("CONFIG SET maxmemory 0")?;
     fixture.until("SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'", 3000, TIMEOUT).await?;
@@ -221,7 +221,7 @@ async fn one_server_down_leaves_the_other_alone() -> Result<()> {
         ensure!(tokio::time::Instant::now() < end, "readiness does not name the sink: {ready}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    down.start_again().await?;
+    down.restart().await?;
     fixture.until(&delivered("down"), 1000, TIMEOUT).await.with_context(|| relay.log())?;
     ensure!(fixture.number("SELECT count(*) FROM outbox_tasks WHERE retry_count > 0").await? == 0);
     Ok(())
@@ -307,7 +307,7 @@ async fn a_replica_is_waited_for() -> Result<()> {
     let mut fixture = Fixture::new(Engine::Sqlite, relay_config(&master, "orders", "")).await?;
     let relay = fixture.relay("relay")?;
     fixture.insert("a", 5).await?;
-    relay.says("0 of 1 replicas confirmed", TIMEOUT).await?;
+    relay.wait_for_log("0 of 1 replicas confirmed", TIMEOUT).await?;
     ensure!(fixture.count("PUBLISHED").await? == 0, "PUBLISHED without a replica");
     let replica = Redis::start(&["--replicaof", "127.0.0.1", &master.redis.port().to_string()])?;
     fixture.until("SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'", 5, TIMEOUT).await?;

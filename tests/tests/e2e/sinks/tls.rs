@@ -87,10 +87,10 @@ async fn check_rotation(files: &Path, configuration: String) -> Result<()> {
     let mut fixture = Fixture::new(Engine::Sqlite, configuration).await?;
     fixture.insert("a", 5).await?;
     let relay = fixture.relay("renewed")?;
-    relay.says("`ca_file`", TIMEOUT).await?;
+    relay.wait_for_log("`ca_file`", TIMEOUT).await?;
     put("ca.crt", "new-ca.crt")?;
     put("client.crt", "new.crt")?;
-    relay.says("is not the key of the certificate in `cert_file`", TIMEOUT).await?;
+    relay.wait_for_log("is not the key of the certificate in `cert_file`", TIMEOUT).await?;
     put("client.key", "new.key")?;
     fixture.until(PUBLISHED, 5, TIMEOUT).await.with_context(|| relay.log())?;
     ensure!(

@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader, Lines, Write};
 use std::process::{Child, ChildStdout, Stdio};
 
-use outbox_tests::process::{bound, spawn};
+use outbox_tests::process::{child_command, spawn};
 use tokio::task::JoinSet;
 
 use super::client::{Database, Library};
@@ -20,7 +20,7 @@ struct Consumer {
 
 impl Consumer {
     fn start(db: &Database) -> Self {
-        let mut command = bound(env!("CARGO_BIN_EXE_once-consumer"));
+        let mut command = child_command(env!("CARGO_BIN_EXE_once-consumer"));
         command.arg(db.url()).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = spawn(command).unwrap();
         let stdout = BufReader::new(child.stdout.take().unwrap()).lines();
