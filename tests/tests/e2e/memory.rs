@@ -39,6 +39,7 @@ async fn a_big_backlog_does_not_make_a_big_relay_on_sqlite() -> Result<()> {
 }
 
 async fn run(engine: Engine) -> Result<()> {
+    let _permit = outbox_tests::heavy_test_permit().await;
     let topic = format!("memory-{}", Uuid::now_v7().simple());
     for sink in ["type = \"null\"".to_owned(), kafka(&topic).await?] {
         for backlog in backlogs() {

@@ -84,6 +84,7 @@ fn loads(engine: Engine, seed: u64) -> [Load; 2] {
 }
 
 async fn run(engine: Engine) -> Result<()> {
+    let _permit = outbox_tests::heavy_test_permit().await;
     let seed = number("OUTBOX_TEST_SEED").unwrap_or_else(rand::random);
     let reproduce_with = format!("OUTBOX_TEST_SEED={seed} OUTBOX_TEST_SOAK={}", soak_duration().as_secs());
     eprintln!("{engine:?}: {reproduce_with}");

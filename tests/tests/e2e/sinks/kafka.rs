@@ -114,11 +114,13 @@ async fn a_missing_topic_blocks_only_its_own_keys() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn outage_of_the_only_node() -> Result<()> {
+    let _permit = outbox_tests::heavy_test_permit().await;
     outage::run(&Cluster::of(Kafka::start(1)?), Engine::Postgres).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn outage_of_one_node_of_three() -> Result<()> {
+    let _permit = outbox_tests::heavy_test_permit().await;
     outage::run(&Cluster::of(Kafka::start(3)?), Engine::Postgres).await
 }
 
@@ -242,6 +244,7 @@ async fn a_record_that_is_refused_takes_no_other_with_it() -> Result<()> {
 /// partitions, which still accept messages.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unavailable_partitions_are_reported_separately() -> Result<()> {
+    let _permit = outbox_tests::heavy_test_permit().await;
     let cluster = Cluster { replicas: 1, ..Cluster::of(Kafka::start(3)?) };
     let topic = topic("half-dead");
     cluster.create(&topic).await?;

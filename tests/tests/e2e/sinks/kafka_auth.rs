@@ -20,6 +20,7 @@ async fn tls_with_a_private_ca_and_a_client_certificate() -> Result<()> {
         outbox_tests::skip("openssl is not installed");
         return Ok(());
     }
+    let _permit = outbox_tests::heavy_test_permit().await;
     let kafka = Kafka::start_with_tls(files.path())?;
     let sink = format!(
         "type = \"kafka\"\nbrokers = \"{}\"\ntls = true",
@@ -90,6 +91,7 @@ async fn kerberos_authenticates_and_a_wrong_keytab_is_an_outage() -> Result<()> 
         outbox_tests::skip("MIT Kerberos is not installed");
         return Ok(());
     };
+    let _permit = outbox_tests::heavy_test_permit().await;
     let cluster = Cluster::of(Kafka::start_with_kerberos(&realm)?);
     let broker =
         cluster.private_kafka().kerberos_broker().expect("the broker should have a Kerberos listener");

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use outbox_schema::NewEvent;
-use outbox_tests::brokers::kafka::Kafka;
 use outbox_tests::brokers::nats::Nats;
 use outbox_tests::brokers::redis::Redis;
 use outbox_tests::brokers::{free_port, kill, rabbitmq, wait_for_port};
@@ -16,6 +15,7 @@ use processed_events::{EventMeta, MetaError};
 use tempfile::TempDir;
 use uuid::Uuid;
 
+use super::kafka::Cluster;
 use super::{Received, consume, python, received};
 use crate::fixture::{Engine, Fixture};
 
@@ -100,14 +100,7 @@ fn metas(envelope: &str, received: &[Received], binary: Constructor) -> Vec<Resu
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn of_kafka_records() -> Result<()> {
-    let (_private, brokers) = match std::env::var("OUTBOX_TEST_KAFKA") {
-        Ok(brokers) => (None, brokers),
-        Err(_) => {
-            let kafka = Kafka::start(1)?;
-            let brokers = kafka.brokers();
-            (Some(kafka), brokers)
-        }
-    };
+    let brokers = Cluster::shared().await?.brokers;
     let sink = format!("type = \"kafka\"\nbrokers = \"{brokers}\"");
     for envelope in ENVELOPES {
         let topic = format!("meta-{}", Uuid::now_v7().simple());

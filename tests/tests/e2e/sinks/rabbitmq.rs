@@ -134,6 +134,7 @@ impl Broker for ViaExchange<'_> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_is_lost_while_the_broker_is_killed() -> Result<()> {
+    let _permit = outbox_tests::heavy_test_permit().await;
     let node = RabbitMq::start()?;
     outage::run(&Node::new(&node), Engine::Postgres).await
 }
@@ -374,6 +375,7 @@ async fn an_unroutable_message_counts_an_attempt_only_if_others_are_routed() -> 
 /// queue must not use up the in-flight slots of other queues, or affect their results.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unresponsive_queue_does_not_affect_other_queues() -> Result<()> {
+    let _permit = outbox_tests::heavy_test_permit().await;
     let server = RabbitMq::start()?;
     let node = Node::new(&server);
     node.create("good").await?;
@@ -431,6 +433,7 @@ async fn a_queue_can_be_created_while_a_batch_is_in_flight() -> Result<()> {
 /// must wait rather than fail.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_queue_whose_node_is_away_is_waited_for() -> Result<()> {
+    let _permit = outbox_tests::heavy_test_permit().await;
     let first = RabbitMq::start()?;
     let second = first.start_second()?;
     // Both nodes share the same virtual host.
@@ -461,6 +464,7 @@ async fn a_queue_whose_node_is_away_is_waited_for() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_error_for_one_message_takes_no_other_with_it() -> Result<()> {
     const LIMIT: usize = 50_000;
+    let _permit = outbox_tests::heavy_test_permit().await;
     let server = RabbitMq::start()?;
     // Set the limit below the frame size, so that the sink cannot predict which messages are too large.
     server.control(&["eval", &format!("application:set_env(rabbit, max_message_size, {LIMIT}).")])?;
@@ -570,6 +574,7 @@ async fn check_says_what_is_not_durable() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_is_left_queued_while_the_server_blocks() -> Result<()> {
     const SENT: usize = 100;
+    let _permit = outbox_tests::heavy_test_permit().await;
     let server = RabbitMq::start()?;
     let node = Node::new(&server);
     node.create("good").await?;
