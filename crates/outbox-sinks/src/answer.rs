@@ -10,10 +10,11 @@ pub enum Cause {
     Message,
     /// The cause is unknown. The event is retried with backoff, and the failure counts as an attempt.
     Unclear,
-    /// The destination is missing or denies access. The event is snoozed without counting an attempt.
+    /// The destination is missing or denies access. The event is retried later, and the failure does not
+    /// count toward `max_retries`.
     Destination,
-    /// The sink is unavailable. The circuit breaker opens, and the event is snoozed until after the next
-    /// probe.
+    /// The sink is unavailable. The circuit breaker opens, and the event is postponed until the relay has
+    /// tested the sink again.
     Sink,
 }
 
@@ -45,7 +46,7 @@ pub struct Refusal {
 }
 
 impl Refusal {
-    /// Creates the failure for a send that timed out.
+    /// Creates the failure details for a send that timed out.
     pub(crate) fn silence(cause: Cause) -> Self {
         let error = "no response before the deadline".to_owned();
         Self { cause, error, retry_after: None, silent: true }
@@ -68,7 +69,7 @@ pub enum Answer {
 }
 
 impl Answer {
-    /// Creates a rejection without a requested retry delay.
+    /// Creates the result for a rejected message, with no `retry_after` delay.
     #[must_use]
     pub fn refused(cause: Cause, error: impl Into<String>) -> Self {
         Self::Refused(Refusal { cause, error: error.into(), retry_after: None, silent: false })

@@ -14,11 +14,11 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::{Answer, Cause, Message, Progress, Refusal, Report, SendResult};
 
-/// Sends a batch with at most one message per key and `concurrency` messages in total in flight.
+/// Sends a batch with up to `concurrency` messages in flight, but only one at a time for each key.
 ///
 /// The deadline is checked before each send. Sends that are still pending at the deadline are dropped and
-/// reported as timeouts, so `send` must leave nothing queued when its future is dropped. If a message is not
-/// acknowledged, later messages with the same key are [`Answer::Unsent`].
+/// reported as timeouts. Dropping the future returned by `send` must therefore cancel any queued write. If a
+/// message is not acknowledged, later messages with the same key are [`Answer::Unsent`].
 pub async fn publish_keyed<'m, F, Fut>(
     batch: &'m [Message<'m>],
     deadline: Instant,
@@ -34,8 +34,9 @@ where
 
 /// Sends a batch like [`publish_keyed`], but groups messages by `target` instead of by destination.
 ///
-/// A [`Refusal`] that is `silent` and has [`Cause::Unclear`] keeps its text but is classified like a timeout.
-/// Its cause becomes [`Cause::Sink`] unless a later send to the same target was acknowledged.
+/// If `send` returns a [`Refusal`] with `silent` set and [`Cause::Unclear`], it is classified like a timeout:
+/// the cause becomes [`Cause::Sink`] unless a later send to the same target was acknowledged. The error text
+/// is kept.
 pub async fn publish_keyed_to<'m, P, F, Fut>(
     batch: &'m [Message<'m>],
     deadline: Instant,
@@ -56,18 +57,18 @@ where
 pub(crate) struct Published {
     pub(crate) answers: Vec<Answer>,
     sent: Vec<Instant>,
-    /// For each message, whether its target was still processing earlier messages at the deadline.
+    /// For each message, whether it timed out only because its destination was busy with earlier messages.
     cut_off: Vec<bool>,
 }
 
 impl Published {
-    /// Creates the results of a batch that was sent all at once, or not at all.
+    /// Wraps the results of a batch, using `sent` as the send time of every message.
     pub(crate) fn at_once(sent: Instant, answers: Vec<Answer>) -> Self {
         let count = answers.len();
         Self { answers, sent: vec![sent; count], cut_off: vec![false; count] }
     }
 
-    /// Converts the results to reports, so that the classifier can also take earlier batches into account.
+    /// Converts the results to [`Report`]s for the classifier, which compares them with earlier batches.
     pub(crate) fn reports(self) -> Vec<Report> {
         let report = |((answer, sent), cut_off)| match answer {
             Answer::Refused(Refusal { silent: true, .. }) if cut_off => Report::new(SendResult::Unsent, sent),
@@ -112,11 +113,13 @@ where
 
 /// Returns, for each message, whether it timed out only because its target was busy with earlier messages.
 ///
-/// A target counts as busy if it acknowledged a message in the last quarter of the batch's time.
+/// A target counts as busy if it acknowledged a message in the last quarter of the time between the first
+/// send and the deadline.
 fn cut_off<P: Eq + Hash>(targets: &[P], sends: &[Option<Sent<Answer>>], deadline: Instant) -> Vec<bool> {
     let began = sends.iter().flatten().map(|sent| sent.at).min().unwrap_or(deadline);
     let late = deadline - deadline.saturating_duration_since(began) / 4;
-    // Per target: the highest acknowledged send number, and whether the target counts as busy.
+    // For each target, record the highest `order` among its acknowledged sends, and whether the target was
+    // still acknowledging messages close to the deadline.
     let mut acked: HashMap<&P, (u64, bool)> = HashMap::new();
     for (target, sent) in targets.iter().zip(sends) {
         if let Some(Sent { order, ended, result: Some(Answer::Acked { .. }), .. }) = sent {
@@ -158,9 +161,10 @@ where
     sent.into_iter().map(report).collect()
 }
 
-/// Returns the cause of a timeout: unclear if the same target acknowledged a later send, otherwise the sink.
+/// Classifies a send that timed out. Returns [`Cause::Unclear`] if the same target acknowledged a later send,
+/// and [`Cause::Sink`] otherwise.
 ///
-/// Both arguments are positions in the order of sending.
+/// Both arguments are sequence numbers that increase with each send.
 #[must_use]
 pub fn silence_cause(sent: u64, last_acked_at_same_target: Option<u64>) -> Cause {
     match last_acked_at_same_target {
@@ -169,7 +173,7 @@ pub fn silence_cause(sent: u64, last_acked_at_same_target: Option<u64>) -> Cause
     }
 }
 
-/// The initial number of concurrent runs per target, when a batch has more than one target.
+/// How many keys may initially be in flight to each target. Applies only to batches with several targets.
 const INITIAL_RUNS_PER_TARGET: usize = 2;
 
 /// A message that was sent.
@@ -177,13 +181,13 @@ struct Sent<T> {
     at: Instant,
     /// The position of this message in the order of sending.
     order: u64,
-    /// When the response arrived. Equal to `at` until then.
+    /// When the response arrived. Holds the send time while the response is pending.
     ended: Instant,
     /// The result of the send, or `None` if it has not completed.
     result: Option<T>,
 }
 
-/// The state shared by all runs of a batch.
+/// The state shared by the concurrent sends of a batch.
 struct BatchState<'p, P, T> {
     scheduler: Scheduler<'p, P>,
     /// Whether the concurrency limit has been reached.
@@ -198,7 +202,8 @@ fn destination<'m>(message: &'m Message<'m>) -> Option<&'m str> {
     message.destination.as_deref()
 }
 
-/// Sends all runs of a batch. A single timer cancels all pending sends at the deadline.
+/// Sends a batch concurrently, one message per key at a time. A single timer cancels all pending sends at the
+/// deadline.
 async fn send_keyed<'m, T, P, F, Fut>(
     batch: &'m [Message<'m>],
     targets: &[P],
@@ -255,10 +260,11 @@ fn runs_by_key(batch: &[Message<'_>]) -> Vec<Vec<usize>> {
     runs
 }
 
-/// Chooses the next run to start when a concurrency slot becomes free.
+/// Chooses which key's messages to send next when a concurrency slot becomes free.
 ///
-/// An unresponsive target must not end up holding every slot. A freed slot is therefore offered to the same
-/// target first. If there are several targets, each starts with a low limit that grows with every response.
+/// An unresponsive target must not end up holding every slot. When a send finishes, its slot is therefore
+/// offered first to other messages for the same target. If there are several targets, each starts with a low
+/// concurrency limit that grows with every response.
 struct Scheduler<'p, P> {
     lanes: HashMap<&'p P, Lane>,
     /// The round-robin order in which targets are offered free slots.
@@ -267,7 +273,7 @@ struct Scheduler<'p, P> {
     initial_limit: usize,
 }
 
-/// The waiting runs and the concurrency limit of one target.
+/// One target's concurrency limit and its unsent messages, grouped by key.
 struct Lane {
     runs: VecDeque<Vec<usize>>,
     running: usize,
@@ -304,8 +310,8 @@ impl<'p, P: Eq + Hash> Scheduler<'p, P> {
         lane.runs.push_back(run);
     }
 
-    /// Records the end of a run. Raises the target's limit by one per response, or lowers it if there were
-    /// none.
+    /// Frees a slot of `target` and adjusts the target's concurrency limit. The limit rises by `answers`, the
+    /// number of responses received. If there was no response, the limit drops by one.
     fn ended(&mut self, target: &P, answers: usize) {
         if let Some(lane) = self.lanes.get_mut(target) {
             lane.running -= 1;
@@ -313,7 +319,7 @@ impl<'p, P: Eq + Hash> Scheduler<'p, P> {
         }
     }
 
-    /// Returns the next run to start, preferring one for `target`.
+    /// Returns the indices of the next group of messages to send, preferring a group that goes to `target`.
     fn next(&mut self, target: Option<&P>) -> Option<Vec<usize>> {
         if let Some(run) = target.and_then(|target| self.lanes.get_mut(target)?.next()) {
             return Some(run);
@@ -333,10 +339,11 @@ impl<'p, P: Eq + Hash> Scheduler<'p, P> {
     }
 }
 
-/// Sends the messages of a run in order. If the target changes, the remainder is scheduled as a new run.
+/// Sends the messages in `run`, which share a key, in order. If one of them has a different target, that
+/// message and those after it go back to the scheduler.
 ///
-/// While all slots are in use, this continues with the next waiting run. Otherwise it returns the last
-/// target, so that the caller can start several runs.
+/// If no other slot is free afterwards, this function reuses its slot for the next group of messages.
+/// Otherwise it returns the last target that it sent to, so that the caller can fill all free slots.
 async fn send_runs<'m, 'p, T, P, F, Fut>(
     batch: &'m [Message<'m>],
     targets: &'p [P],
@@ -420,7 +427,8 @@ mod tests {
     use super::*;
     use crate::Progress;
 
-    /// Sends three messages, each acknowledged after the given milliseconds or never.
+    /// Sends three messages. `answered_after` gives the delay of each acknowledgement in milliseconds, or
+    /// `None` for no response.
     ///
     /// Returns one character per message: `+` accepted, `.` timed out, `-` unsent.
     async fn send_three(answered_after: [Option<u64>; 3]) -> Vec<char> {

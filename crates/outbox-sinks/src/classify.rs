@@ -26,13 +26,13 @@
 //!    or a deployment. The class is then `Nobody` until the same message fails again.
 //! 2. One or two such failures are `Attempt` if the sink has accepted messages before.
 //! 3. Fewer than ten such failures are `Nobody` if the sink has accepted messages before or requests a delay.
-//! 4. Only messages sent after this one count, because the sink may have only just become unavailable.
-//! 5. Only for fewer than ten consecutive failures, or for `Load` while other messages are being accepted.
-//!    Otherwise the message may simply have been caught in two separate outages.
+//! 4. Only successes after the failed send count, because the sink may have just become unavailable.
+//! 5. Only for fewer than ten consecutive failures. With ten or more, the message may simply have been caught
+//!    in two separate outages. This limit does not apply to `Load` if other messages are being accepted.
 //!
 //! A backlog of invalid events must not look like an outage. Once ten `Content` or `Access` errors have been
-//! attributed to individual messages, further ones are `Attempt` instead of `Sink`. This ends one minute
-//! after the last such attribution, or when a batch succeeds.
+//! attributed to individual messages, further errors of those kinds are `Attempt` instead of `Sink`. The
+//! table applies again once a batch succeeds, or one minute after an error was last attributed to a message.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -45,10 +45,11 @@ use crate::{Answer, Cause, ErrorKind, Message, Refusal, Report, Scope, SendError
 /// The number of consecutive failures that suggests an outage rather than problems with individual messages.
 pub(crate) const OUTAGE_THRESHOLD: usize = 10;
 
-/// A successful send at most this long before a failed one counts as simultaneous.
+/// How long a successful send counts as evidence that its target is working.
 const SIMULTANEOUS_WINDOW: Duration = Duration::from_secs(1);
 
-/// How long after a series of invalid messages further rejections are also attributed to the message.
+/// After a series of invalid messages, the classifier assumes for this long that further rejections are also
+/// caused by invalid messages and not by an outage.
 const INVALID_SERIES_WINDOW: Duration = Duration::from_secs(60);
 
 /// The maximum number of events whose failure history is kept.
@@ -63,13 +64,13 @@ const MAX_TRACKED_TARGETS: usize = 1_000;
 pub enum FailureClass {
     /// The message can never be delivered.
     Message,
-    /// The message probably caused the failure, which counts as an attempt.
+    /// The message probably caused the failure, so the failure counts toward `max_retries`.
     Attempt,
     /// The destination or partition is unavailable. All of its events wait, and no attempt is counted.
     Place,
     /// The sink is unavailable. All events wait, and no attempt is counted.
     Sink,
-    /// The cause is not known yet. Only this event is snoozed, and no attempt is counted.
+    /// The cause is not known yet. Only this event is postponed, and no attempt is counted.
     Nobody,
 }
 
@@ -98,7 +99,7 @@ pub struct Failure {
     pub error: String,
     /// The retry delay that the sink requested, if any.
     pub retry_after: Option<Duration>,
-    /// Whether the send got no definite response, so that the message may have been delivered.
+    /// Whether the send got no definite response. If so, the message may have been delivered.
     pub silent: bool,
     /// How many failures the classifier has seen for this event, including this one. Zero for
     /// [`FailureClass::Message`].
@@ -124,14 +125,14 @@ pub struct Classifier {
     failures: HashMap<Uuid, FailureHistory>,
     /// Whether the sink was classified as unavailable and has accepted nothing since.
     in_outage: bool,
-    /// The number of content and access errors attributed to individual messages since the last successful
-    /// batch.
+    /// How many messages were found to be invalid since the last successful batch. Counts only `Content` and
+    /// `Access` errors.
     invalid_count: usize,
     /// The send time of the last message counted in `invalid_count`.
     last_invalid_at: Option<Instant>,
 }
 
-/// The number of consecutive content errors at which a previously working sink is considered misconfigured.
+/// After this many consecutive content errors, a sink that used to work is considered misconfigured.
 const MISCONFIGURATION_THRESHOLD: usize = 3;
 
 #[derive(Clone, Copy, Debug)]
@@ -141,14 +142,15 @@ struct FailureHistory {
     times: u32,
 }
 
-/// What the other sends from around the same time reveal about one failed send.
+/// The facts used to classify one failed send, gathered from other sends at around the same time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Evidence {
     /// The same target accepted other messages around the same time.
     target_accepts: bool,
     /// The number of consecutive failures, including this one.
     streak: usize,
-    /// There were few consecutive failures, and they are not the start or end of an outage.
+    /// Only a few sends failed in a row, and nearby successes show that the failures are not part of an
+    /// outage.
     isolated: bool,
     /// The sink has accepted a message before, or has requested a retry delay for this one.
     sink_has_worked: bool,
@@ -217,11 +219,13 @@ impl Classifier {
         let is_simultaneous = |at: Option<Instant>| at.is_some_and(|at| at + SIMULTANEOUS_WINDOW >= sent);
         let after = after.is_some() || remembered.is_some_and(|at| at > sent);
         let is_short_streak = streak < OUTAGE_THRESHOLD;
-        // The batch was succeeding, but this message was sent late and probably just ran out of time.
+        // Detect a message that probably just ran out of time: it was sent late in the batch, after other
+        // messages had been accepted.
         let cut_off =
             matches!(report.seen, SendResult::Silent { .. }) && in_batch.is_some() && timelines.is_late(sent);
-        // A later success may only mark the end of an outage, and an outage may have begun since the previous
-        // batch. Require a success that neither case explains.
+        // Look for a success that rules out an outage. A later success counts only if no outage was in
+        // progress, because the sink may simply have recovered. An earlier success counts only if it is in
+        // this batch, because an outage may have begun since the previous batch.
         let is_stable = (!self.in_outage && after) || is_simultaneous(in_batch);
         Evidence {
             target_accepts: after || (is_short_streak && is_simultaneous(last_before)) || cut_off,
@@ -293,7 +297,7 @@ impl Classifier {
             SendResult::Silent { error } => (None, true, SendError::new(ErrorKind::Unclear, error)),
             SendResult::Refused(send_error) => (Some(send_error.about), false, send_error),
         };
-        // A requested retry delay shows that the sink is running, and may apply to this message only.
+        // A sink that requests a retry delay is running, and may be throttling only this message.
         let sink_has_worked = evidence.sink_has_worked || send_error.retry_after.is_some();
         let evidence = Evidence { sink_has_worked, ..evidence };
         let others_accepted = evidence.target_accepts || evidence.accepted_since;
@@ -318,14 +322,15 @@ impl Classifier {
             && self.last_invalid_at.is_some_and(|at| at + INVALID_SERIES_WINDOW >= now)
     }
 
-    /// Records a failure and returns the event's failure count. A permanent failure clears its history.
+    /// Records a failure and returns the event's failure count. A permanent failure clears the event's
+    /// history.
     fn record_failure(&mut self, id: Uuid, sent: Instant, fault: FailureClass) -> u32 {
         if fault == FailureClass::Message {
             self.failures.remove(&id);
             return 0;
         }
         if self.failures.len() >= MAX_TRACKED_EVENTS {
-            // This is safe: the next failure of each event is merely treated as its first.
+            // Clearing the history is safe. It only makes each event's next failure count as a first failure.
             self.failures.clear();
         }
         let history = self.failures.entry(id).or_insert(FailureHistory { last: sent, times: 0 });
@@ -381,18 +386,20 @@ fn failure_class(about: Option<ErrorKind>, evidence: Evidence) -> FailureClass {
         Some(ErrorKind::Sink) if accepted_later => FailureClass::Nobody,
         Some(ErrorKind::Sink) if accepted_later_elsewhere => FailureClass::Place,
         Some(ErrorKind::Sink) => FailureClass::Sink,
-        // Many consecutive failures may be a second outage, so do not create dead letters yet.
+        // The message has failed again, but so have many others in a row. The cause may be a new outage, so
+        // do not make the event a dead letter yet.
         Some(ErrorKind::Content) if accepted_since && !target_accepts && streak >= OUTAGE_THRESHOLD => {
             FailureClass::Attempt
         }
         Some(ErrorKind::Content) if accepted_since || (target_accepts && isolated) => FailureClass::Message,
         Some(ErrorKind::Access) if accepted_since || (target_accepts && isolated) => FailureClass::Attempt,
-        // Successes since the last failure are not enough, because they also occur between two outages.
+        // `accepted_since` alone does not show that the message is the cause. The message may have been sent
+        // during two separate outages, with a recovery in between.
         Some(ErrorKind::Load) if accepted_since && (target_accepts || streak < OUTAGE_THRESHOLD) => {
             FailureClass::Attempt
         }
-        // Many timeouts at once suggest a slow connection that did not finish its batch, even if messages
-        // succeeded on another connection.
+        // Count a repeated timeout as an attempt only if few sends failed in a row. Many timeouts suggest a
+        // slow connection, even if messages succeeded on another connection.
         None if accepted_since && streak < OUTAGE_THRESHOLD => FailureClass::Attempt,
         _ if target_accepts => FailureClass::Nobody,
         _ if elsewhere => FailureClass::Place,
@@ -404,14 +411,14 @@ fn failure_class(about: Option<ErrorKind>, evidence: Evidence) -> FailureClass {
     }
 }
 
-/// The timelines of a batch, per target and for the whole sink.
+/// The sends of a batch in chronological order, per target and for the whole sink.
 #[derive(Default)]
 struct Timelines<'a> {
     by_target: HashMap<(Scope, &'a str), Timeline>,
     all: Timeline,
     /// The two targets with the most recent successes, and the send times of those successes.
     last: [Option<(Instant, (Scope, &'a str))>; 2],
-    /// The midpoint between the batch's first send and its classification.
+    /// The time halfway between the batch's first send and the start of classification.
     midpoint: Option<Instant>,
     /// The number of events outside this batch that have failed since the last successful send.
     earlier_failures: usize,
@@ -480,7 +487,7 @@ impl<'a> Timelines<'a> {
     }
 }
 
-/// Returns the destination that identifies a target together with its scope. Empty for [`Scope::Sink`].
+/// Returns the message's destination, or an empty string if `scope` is the whole sink.
 fn destination<'m>(message: &'m Message<'_>, scope: Scope) -> &'m str {
     match scope {
         Scope::Sink => "",

@@ -16,7 +16,8 @@ const EVENTS: usize = 600;
 const BATCH: usize = 50;
 const MAX_RETRIES: u32 = 5;
 
-/// A simulated event. `bad` holds the error that it always gets, where `Some(None)` is a timeout.
+/// A simulated event. If `bad` is set, every send of the event fails with that error. `Some(None)` stands for
+/// a timeout.
 struct Row {
     event: Event,
     bad: Option<Option<ErrorKind>>,
@@ -176,7 +177,8 @@ fn message(event: &Event) -> Message<'_> {
 
 #[test]
 fn valid_events_rarely_use_up_attempts_or_wait_long() {
-    // Index 0 counts simulations with few invalid events. Index 1 counts those where half are invalid.
+    // In `good` and `penalized`, index 0 is for simulations with few invalid events. Index 1 is for
+    // simulations where half of the events are invalid.
     let (mut good, mut penalized, mut waits) = ([0; 2], [0; 2], BTreeMap::<u64, usize>::new());
     for seed in 0..50 {
         let simulation = Simulation::new(seed).run();
@@ -195,8 +197,9 @@ fn valid_events_rarely_use_up_attempts_or_wait_long() {
             good[kind] += 1;
             penalized[kind] += usize::from(row.attempts > 0);
         }
-        // Every invalid event must use up an attempt or become a dead letter. The last ten are exempt,
-        // because no success may follow them. So are timeouts and load errors, which can look like an outage.
+        // Every invalid event must use up an attempt or become a dead letter. Skip the last ten events,
+        // because the classifier may have no later success to compare them with. Also skip timeouts and load
+        // errors, which can look like an outage.
         let is_detectable = |row: &Row| matches!(row.bad, Some(Some(about)) if about != ErrorKind::Load);
         let undetected = |row: &&Row| is_detectable(row) && row.attempts == 0 && !row.failed;
         let undetected: Vec<_> = simulation.rows[..EVENTS - 10]

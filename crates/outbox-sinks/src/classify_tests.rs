@@ -5,7 +5,7 @@ use time::OffsetDateTime;
 
 use super::*;
 
-/// Feeds batches to a classifier, written in a compact notation.
+/// A test harness that classifies batches written in a compact notation.
 ///
 /// Each message is one character, optionally followed by an event id. `+` is accepted, `-` is unsent and `.`
 /// is a timeout. The errors are `c` (content), `u` (access), `l` (load), `p` (destination), `s` (sink), `m`
@@ -25,8 +25,8 @@ impl Scenario {
         }
     }
 
-    /// Classifies a batch written as `destination: messages, destination: messages`, with optional
-    /// destinations.
+    /// Classifies a batch written as `destination: messages, destination: messages`. The `destination:`
+    /// prefix is optional.
     ///
     /// Messages are sent one millisecond apart, alternating between the destinations.
     fn batch(&mut self, text: &str) -> String {

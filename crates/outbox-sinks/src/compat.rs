@@ -1,4 +1,4 @@
-//! Released names and types that the crate no longer uses itself.
+//! Names and types from earlier releases, kept for backward compatibility.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use crate::Sink;
 use crate::registry::{Kind, SinkSpec};
 pub use crate::report::{ErrorKind as About, Scope as Place, SendError as Complaint, SendResult as Seen};
 
-/// The released name of [`classify`](crate::classify).
+/// The former name of the [`classify`](crate::classify) module, kept for backward compatibility.
 pub mod blame {
     pub use crate::classify::{Classifier as Judge, Failure as Blame, FailureClass as Fault, Finding};
 }
@@ -34,7 +34,7 @@ macro_rules! released_sinks {
         }
 
         impl SinkConfig {
-            /// The types of this enum that are compiled into this build.
+            /// The sink types in this enum that are compiled into this build.
             pub const TYPES: &[&str] = &[$(#[cfg(feature = $feature)] $feature,)*];
 
             /// Returns the value of the `type` key, such as `"kafka"`.
@@ -46,7 +46,8 @@ macro_rules! released_sinks {
             }
         }
 
-        // Both conversions also convert the options, so a sink can replace its released `Config` in the registry.
+        // The two conversions below also convert the sink's options. This lets a sink switch to a new options
+        // type in `registry.rs` without changing its public `Config` struct.
         impl From<SinkConfig> for SinkSpec {
             fn from(config: SinkConfig) -> Self {
                 Self(match config {

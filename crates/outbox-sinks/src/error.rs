@@ -1,4 +1,4 @@
-//! Error types shared by the sinks. Each wraps a one-line message, and its type determines how it is handled.
+//! Error types shared by the sinks. Each type wraps a one-line message and represents one kind of failure.
 
 use std::fmt;
 use std::ops::Deref;

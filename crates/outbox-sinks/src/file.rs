@@ -1,8 +1,8 @@
 //! The `file` sink, which appends one line of JSON per event to a file. Several relays can share the file.
 //!
 //! Each batch is written at once under an exclusive lock, and synced to disk before it is acknowledged. The
-//! file is never truncated. If a crash or a full disk leaves an incomplete line, the next writer terminates
-//! it with a newline, and the event is written again.
+//! file is never truncated. If a crash or a full disk leaves an incomplete line, the next writer ends that
+//! line with a newline, and the event is written again.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, ErrorKind, Write};
@@ -56,7 +56,8 @@ pub struct AppendFile {
     file: Arc<Mutex<Option<File>>>,
 }
 
-// Like a crash, a panic can at worst leave an incomplete line, which the next batch detects.
+// The sink stays usable after a panic. At worst, the last line is incomplete, and the next batch detects
+// that.
 impl UnwindSafe for AppendFile {}
 impl RefUnwindSafe for AppendFile {}
 
@@ -135,8 +136,8 @@ fn lock_before_deadline<'m, T>(shared: &'m Mutex<T>, progress: &Progress) -> Opt
     }
 }
 
-/// Writes and syncs the batch. Returns its file offset, or `None` if it expired or was stopped before
-/// writing.
+/// Writes and syncs the batch. Returns the file offset where the batch starts. Returns `None` without writing
+/// if the deadline has passed or the batch was cancelled.
 fn append(
     path: &Path,
     slot: &mut Option<File>,

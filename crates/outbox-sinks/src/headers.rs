@@ -12,10 +12,10 @@ use crate::Message;
 /// The prefix of attribute headers in CloudEvents binary mode.
 const ATTRIBUTE_PREFIX: &str = "ce-";
 
-/// The header that identifies CloudEvents binary mode. The relay writes the envelope's headers first, and
-/// rejects application headers that conflict with them.
+/// The header that identifies CloudEvents binary mode. An application header with this name cannot cause
+/// confusion, because the relay writes its own headers first and rejects conflicting ones.
 const CLOUDEVENT_MARKER: &str = "ce-specversion";
-/// The header that identifies the raw envelope.
+/// The header that identifies the `raw` envelope, the message format that does not use CloudEvents.
 const RAW_ENVELOPE_MARKER: &str = "outbox-id";
 
 pub(crate) const CONTENT_TYPE: &str = "content-type";
@@ -38,7 +38,8 @@ pub enum Header<'a> {
 impl Message<'_> {
     /// Returns whether the message is a CloudEvent in binary mode.
     ///
-    /// A message in the raw envelope is not, even if the application has set a `ce-specversion` header.
+    /// Returns `false` for a message in the `raw` envelope format, even if the application has set a
+    /// `ce-specversion` header.
     #[must_use]
     pub fn is_cloudevent(&self) -> bool {
         let mut names = self.headers.iter().map(|(name, _)| &**name);

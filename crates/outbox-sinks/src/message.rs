@@ -16,10 +16,11 @@ pub struct Message<'a> {
     pub queue: &'a str,
     /// The topic, routing key, stream or subject. `None` if neither the event nor its queue sets one.
     pub destination: Option<Cow<'a, str>>,
-    /// The envelope's metadata and the application's headers, in the order to send them.
+    /// The relay's metadata headers and the application's headers, in sending order.
     pub headers: Vec<(Cow<'a, str>, Cow<'a, str>)>,
     /// The body; `None` for a tombstone.
     pub body: Option<Bytes>,
-    /// The time of the claim according to the database, because the relay's own clock may be wrong.
+    /// When the event was claimed. This comes from the database clock, because the relay's clock may be
+    /// wrong.
     pub claimed_at: OffsetDateTime,
 }

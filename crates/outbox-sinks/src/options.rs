@@ -121,10 +121,10 @@ impl<'a> TlsFiles<'a> {
         !self.paths().is_empty()
     }
 
-    /// Checks that TLS files are configured only if TLS is enabled, because they would otherwise be ignored.
+    /// Rejects certificate and key files when TLS is disabled, because the files would be silently ignored.
     ///
     /// # Errors
-    /// Returns an error that suggests the URL scheme `scheme` if a file is set and `tls` is false.
+    /// Returns an error if a file is set and `tls` is false. The error suggests using `scheme` in the URL.
     pub(crate) fn require_tls(&self, sink: &str, tls: bool, scheme: &str) -> Result<(), OptionError> {
         if tls || !self.any() {
             return Ok(());
@@ -206,7 +206,7 @@ const TLS_HINTS: &[(&[&str], &str)] = &[
         &["UnknownIssuer", "certificate verify failed"],
         "; set `ca_file` to the certificate authority (CA) that signed the server certificate",
     ),
-    // An alert comes from the server, so it refers to the client certificate. A problem with the server
+    // TLS alerts are sent by the server, so they refer to the client certificate. A problem with the server
     // certificate appears as "invalid peer certificate" instead.
     (
         &["alert: CertificateExpired", "alert certificate expired"],
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_and_switches_may_come_as_text() {
+    fn numbers_and_booleans_are_parsed_from_strings() {
         for json in [r#"{"on":true,"count":7}"#, r#"{"on":"true","count":"7"}"#] {
             assert_eq!(serde_json::from_str::<Options>(json).unwrap(), Options { on: true, count: Some(7) });
         }
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_comes_with_its_key() {
+    fn a_client_certificate_requires_a_key_file() {
         let path = PathBuf::from("/nowhere/at/all.pem");
         let files = TlsFiles { ca_file: None, cert_file: Some(&path), key_file: None };
         assert!(files.any());
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pem_file_that_cannot_be_used_is_named_with_its_cause_and_remedy() {
+    fn pem_errors_give_the_file_cause_and_fix() {
         let directory = tempfile::TempDir::new().unwrap();
         let file = |name: &str, bytes: &[u8]| {
             let path = directory.path().join(name);
@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_of_tls_have_their_remedy() {
+    fn tls_errors_include_a_hint() {
         for (error, words) in [
             ("invalid peer certificate: UnknownIssuer", "`ca_file`"),
             ("invalid peer certificate: certificate expired", ""),

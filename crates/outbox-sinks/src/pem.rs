@@ -1,7 +1,7 @@
 //! Validates PEM files when they are loaded.
 //!
 //! Client libraries report invalid files inconsistently, and most do so only when they connect. The error
-//! messages here are phrased to follow the file's name.
+//! messages here, such as "is empty", have no subject because the caller prepends the file name.
 
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -46,9 +46,9 @@ pub(crate) fn private_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, OptionEr
     )?)
 }
 
-/// Returns whether the key belongs to a different certificate.
+/// Returns `true` if the private key does not match the certificate.
 ///
-/// Returns `false` for a key that rustls cannot load, which leaves the check to the client library.
+/// Returns `false` if rustls cannot load the key. The sink's client library then has to check the key.
 pub(crate) fn is_key_mismatch(
     key: PrivateKeyDer<'static>,
     certificates: Vec<CertificateDer<'static>>,

@@ -30,7 +30,7 @@ const EXTRA_CONNECTION_TIMEOUT: Duration = Duration::from_millis(200);
 /// The start of the error message for a connection attempt that timed out.
 const CONNECT_TIMEOUT_PREFIX: &str = "no connection within";
 
-/// The URL scheme to suggest when an error indicates that only one side uses TLS.
+/// The URL scheme to suggest when the client and the server appear to disagree about using TLS.
 pub(crate) enum OtherScheme {
     /// The TLS scheme, for a sink that is configured without TLS.
     Tls(&'static str),
@@ -107,7 +107,8 @@ impl<C: Connector> Pool<C> {
         idle.into_iter().map(|(connection, _)| connection).collect()
     }
 
-    /// Returns a working idle connection or opens a new one. Waits for the backoff after a failed attempt.
+    /// Returns a working idle connection or opens a new one. If the previous connection attempt failed, waits
+    /// for the backoff delay before connecting.
     ///
     /// # Errors
     /// Returns an error if connecting fails or the deadline passes.
@@ -194,8 +195,9 @@ impl<C: Connector> Pooled<'_, C> {
     /// Releases the connection at the end of a batch.
     ///
     /// The connection is reused if no responses are pending and no send failed with [`Cause::Sink`].
-    /// Otherwise it is closed, along with all idle connections. A server that was demoted or isolated from
-    /// its cluster still responds, but its host name may now resolve to a healthy server.
+    /// Otherwise it is closed, along with all idle connections. Reconnecting resolves the host name again,
+    /// which may lead to a healthy server. The old connections could stay attached to a server that still
+    /// responds but was demoted or isolated from its cluster.
     pub(crate) fn end(self, answers: &[Answer], no_pending_responses: bool) {
         let is_sink_failure =
             |answer: &Answer| matches!(answer, Answer::Refused(Refusal { cause: Cause::Sink, .. }));
@@ -206,7 +208,7 @@ impl<C: Connector> Pooled<'_, C> {
         }
     }
 
-    /// Returns the connection to the pool. It must have no pending responses.
+    /// Returns the connection to the pool. The connection must have no pending responses.
     pub(crate) fn release(self) {
         self.pool.state(|state| {
             if state.idle.len() < MAX_IDLE_CONNECTIONS {
@@ -273,13 +275,13 @@ mod tests {
             assert_eq!((*zero, *one), (0, 1));
             one.release();
         }
-        assert_eq!(*pooled(&pool).await, 1, "1 was just returned, and 0 was dropped");
+        assert_eq!(*pooled(&pool).await, 1, "connection 1 was returned, and connection 0 was dropped");
         pooled(&pool).await.release();
         tokio::time::advance(Duration::from_secs(1)).await;
-        assert_eq!(*pooled(&pool).await, 2, "2 passes the liveness check");
+        assert_eq!(*pooled(&pool).await, 2, "connection 2 passes the liveness check");
         pooled(&pool).await.release();
         tokio::time::advance(Duration::from_secs(1)).await;
-        assert_eq!(*pooled(&pool).await, 4, "3 is dead");
+        assert_eq!(*pooled(&pool).await, 4, "connection 3 fails the liveness check");
     }
 
     #[tokio::test(start_paused = true)]
@@ -298,7 +300,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn after_a_refusal_the_next_attempt_waits() {
+    async fn reconnecting_waits_for_the_backoff() {
         let pool = Pool::new(FakeConnector { refusals: 1, ..FakeConnector::default() });
         assert_eq!(&*pool.get(soon()).await.err().unwrap(), "h:1: refused");
         let began = Instant::now();

@@ -51,12 +51,12 @@ impl Progress {
 
     /// Records that the message at `index` was accepted. This cannot be undone.
     ///
-    /// The relay can then settle the message without waiting for slower messages in the same batch.
+    /// The relay can then mark the event as delivered without waiting for slower messages in the same batch.
     pub fn accepted(&self, index: usize, report: Report) {
         self.reports().push((index, report));
     }
 
-    /// Returns the accepted messages that are safe to settle, with their indices in `batch`.
+    /// Returns the accepted messages that are safe to mark as delivered, with their indices in `batch`.
     ///
     /// A message is included only if all earlier messages with its key were accepted too. Otherwise it may
     /// have to be sent again.
@@ -89,7 +89,7 @@ impl Progress {
     }
 }
 
-/// Stops the batch when dropped, so that a blocking writer thread exits when its future is cancelled.
+/// A guard that stops the batch on drop, so that the writer thread exits if the `publish` call is cancelled.
 #[cfg(any(feature = "stdout", feature = "file"))]
 pub(crate) struct StopWhenDropped(pub(crate) Progress);
 

@@ -57,7 +57,8 @@ macro_rules! registry {
                 }
             }
 
-            /// Builds the sink called `name`. It connects later, so an unavailable sink cannot prevent startup.
+            /// Builds the sink called `name`. This does not open a connection, so an unavailable sink cannot
+            /// prevent startup.
             ///
             /// # Errors
             /// Returns a one-line message if an option is invalid or the type is not compiled into this build.
@@ -91,8 +92,8 @@ registry! {
 fn not_in_this_build(name: &str, kind: &str) -> String {
     let has = SinkSpec::TYPES.join(", ");
     format!(
-        "sinks.{name}: type \"{kind}\" is not part of this build, which has: {has}; \
-         build it with the cargo feature `{kind}`"
+        "sinks.{name}: this binary was built without the \"{kind}\" sink (available sinks: {has}); \
+         rebuild with the cargo feature `{kind}`"
     )
 }
 
@@ -114,7 +115,7 @@ mod tests {
 
     #[test]
     #[cfg(feature = "file")]
-    fn an_unknown_option_names_the_known_ones() {
+    fn the_error_for_an_unknown_option_lists_the_valid_options() {
         let error = parse(r#"{"type":"file","pth":"/tmp/x"}"#).unwrap_err();
         assert!(error.contains("`pth`") && error.contains("`path`"), "{error}");
     }

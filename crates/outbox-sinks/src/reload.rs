@@ -52,7 +52,8 @@ impl<T: 'static> Reloading<T> {
         let mut config = config.clone();
         let mut files: Vec<PathBuf> = config.files().into_iter().map(Path::to_owned).collect();
         files.extend(config.secrets().into_iter().filter_map(|secret| secret.file().map(Path::to_owned)));
-        // Disable reloading if any file is a pipe. It has already been drained, and reopening it would block.
+        // Disable reloading if any file is a pipe. The pipe was already read to its end at startup, and
+        // reopening it would block.
         if files.iter().any(|file| fs::metadata(file).is_ok_and(|metadata| !metadata.is_file())) {
             files.clear();
         }
@@ -72,10 +73,12 @@ impl<T: 'static> Reloading<T> {
         Ok(Self { sink: sink.to_owned(), files, build: Box::new(build), state: Mutex::new(state) })
     }
 
-    /// Returns the value, rebuilding it first if a file has changed. Keeps the previous value if that fails.
+    /// Returns the value, rebuilding it first if a file has changed. Keeps the previous value if rebuilding
+    /// fails.
     pub(crate) fn get(&self) -> Arc<T> {
         let mut state = self.state.lock();
-        // Take the versions before reading, so that the next call detects a change made during the read.
+        // Record the file metadata before reading the files, so that the next call detects a change made
+        // during the read.
         let versions = versions(&self.files);
         if versions != state.files {
             match (self.build)() {

@@ -17,7 +17,7 @@ pub struct Report {
     pub seen: SendResult,
     /// The part of the sink that the result applies to.
     pub place: Scope,
-    /// When the message was sent. The classifier gives later sends more weight than earlier ones.
+    /// When the message was sent. The classifier uses this to compare a failure with earlier and later sends.
     pub sent: Instant,
 }
 
@@ -107,8 +107,8 @@ impl Report {
         let seen = match answer {
             Answer::Acked { receipt } => SendResult::Accepted { receipt },
             Answer::Unsent => SendResult::Unsent,
-            // Discard the cause of a timeout. It is based on one batch only, and would count an attempt for a
-            // response that is merely late.
+            // Ignore the cause that the sink chose for a timeout, because the sink saw only one batch.
+            // Keeping that cause could make a response that is merely late count toward `max_retries`.
             Answer::Refused(Refusal { cause: Cause::Sink | Cause::Unclear, error, silent: true, .. }) => {
                 SendResult::Silent { error }
             }
@@ -125,7 +125,7 @@ impl Report {
         Self::new(seen, sent)
     }
 
-    /// Converts the results of a batch whose messages were all sent at `sent`.
+    /// Converts the results of a batch to reports, using `sent` as the send time of every message.
     #[must_use]
     pub fn translated_all(answers: Vec<Answer>, sent: Instant) -> Vec<Self> {
         answers.into_iter().map(|answer| Self::translated(answer, sent)).collect()
@@ -133,7 +133,7 @@ impl Report {
 }
 
 impl SendResult {
-    /// Creates a rejection without a requested retry delay.
+    /// Creates the result for a rejected message, with no `retry_after` delay.
     #[must_use]
     pub fn refused(about: ErrorKind, error: impl Into<String>) -> Self {
         Self::Refused(SendError::new(about, error))
@@ -153,7 +153,7 @@ impl SendResult {
 }
 
 impl SendError {
-    /// Creates an error without a requested retry delay.
+    /// Creates an error with no `retry_after` delay.
     #[must_use]
     pub fn new(about: ErrorKind, error: impl Into<String>) -> Self {
         Self { about, error: error.into(), retry_after: None }

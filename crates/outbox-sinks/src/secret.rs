@@ -60,7 +60,7 @@ impl Secret {
     ///
     /// # Errors
     /// Returns an error and keeps the old value if the file is unreadable or has become empty. An empty file
-    /// may still be being written.
+    /// is rejected because another process may be in the middle of rewriting it.
     pub fn read_again(&mut self) -> io::Result<()> {
         let Some(file) = &self.file else { return Ok(()) };
         let text = read(file)?;
@@ -198,17 +198,19 @@ pub fn redact(key: &str, value: &str) -> String {
     if is_secret_key(key) { HIDDEN.to_owned() } else { redact_url(value) }
 }
 
-/// Redacts the passwords and tokens in a URL. Other text is hidden only if it appears to contain credentials.
+/// Redacts the passwords and tokens in a URL. Text that is not a URL is replaced with `***` if it appears to
+/// contain credentials.
 ///
 /// The credentials are assumed to end at the last `@`. This covers passwords with an unescaped `/`, `?` or
-/// `@`, which make the URL invalid and therefore likely to appear in an error message.
+/// `@`. Such a URL is invalid, so it is likely to appear in an error message.
 #[must_use]
 pub fn redact_url(text: &str) -> String {
     let Some((scheme, rest)) = text.split_once("://") else {
         return if contains_credentials(text) { HIDDEN.to_owned() } else { text.to_owned() };
     };
     let rest = match rest.rsplit_once('@') {
-        // NATS allows a token in place of the user name, and a server list can contain several credentials.
+        // Hide everything before the last `@`. NATS allows a token in place of the user name, and a server
+        // list can contain several credentials.
         Some((user, host))
             if TOKEN_SCHEMES.contains(&scheme) && (!user.contains(':') || user.contains('@')) =>
         {
@@ -276,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_url_is_never_debugged_whole() {
+    fn formatting_and_serializing_redact_secrets() {
         let url = SecretUrl::new("postgres://u:hunter2@h/db");
         assert!(!format!("{url:?} {url} {}", serde_json::to_string(&url).unwrap()).contains("hunter2"));
         let secret = Secret::new("hunter2");
@@ -284,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_is_read_again_where_it_has_a_file() {
+    fn a_secret_is_reloaded_from_its_file() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let json = format!(r#"{{"text":"first","file":{:?}}}"#, file.path());
         let mut secret: Secret = serde_json::from_str(&json).unwrap();
@@ -303,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn secret_keys_are_hidden_and_their_files_are_not() {
+    fn secret_values_are_redacted_but_file_paths_are_not() {
         assert_eq!(redact("sasl_password", "hunter2"), HIDDEN);
         assert_eq!(redact("password_file", "/run/secrets/p"), "/run/secrets/p");
     }

@@ -57,11 +57,11 @@ pub trait Sink: Send + Sync {
 
     /// Checks connectivity without sending an event.
     ///
-    /// While the sink is unavailable, the relay calls this before it claims events for a probe.
+    /// During a sink outage, the relay calls this method before it claims events for a trial delivery.
     ///
     /// # Errors
-    /// Returns an error only if no event could be delivered, for example because connecting or authenticating
-    /// fails.
+    /// Returns an error only for a problem that would affect every event, such as a connection or
+    /// authentication failure.
     async fn reach(&self, _deadline: Instant) -> Result<(), String> {
         Ok(())
     }

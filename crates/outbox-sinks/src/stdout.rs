@@ -42,13 +42,13 @@ impl Config {
     }
 }
 
-/// Writes JSON lines to a descriptor that may block, without ever blocking past a deadline.
+/// Writes JSON lines to a file descriptor. Stops waiting at the deadline if the descriptor is not writable.
 #[derive(Debug)]
 pub struct Stdout {
     output: Arc<Mutex<Output>>,
 }
 
-// A panic can at worst leave an incomplete line, just as killing the process can.
+// The sink stays usable after a panic. At worst, the last line is incomplete, as when the process is killed.
 impl UnwindSafe for Stdout {}
 impl RefUnwindSafe for Stdout {}
 

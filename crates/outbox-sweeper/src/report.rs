@@ -8,13 +8,13 @@ use serde::Serialize;
 pub struct SweepReport {
     /// The number of expired claims that were recovered.
     pub expired_claims: u64,
-    /// The number of events in expired claims that returned to PENDING.
+    /// The number of events that were reset to PENDING because their claim expired.
     pub recovered: u64,
     /// The number of events that became dead letters because their claims expired too often.
     pub failed: u64,
-    /// The number of PROCESSING rows without a claim that returned to PENDING.
+    /// The number of PROCESSING rows that were reset to PENDING because they had no claim.
     pub orphans: u64,
-    /// The number of rows that retention deleted.
+    /// The number of rows deleted because their retention period had ended.
     pub purged: u64,
     /// One message for each error that occurred.
     pub errors: Vec<String>,

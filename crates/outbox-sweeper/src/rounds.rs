@@ -16,19 +16,19 @@ use crate::report::SweepReport;
 /// The interval is long because a scan reads every unsettled row.
 const ORPHAN_SCAN_INTERVAL: Duration = Duration::from_secs(60 * 60);
 
-/// The interval between scans for keys whose blocking event was deleted manually. This scan reads only the
-/// blocked keys.
+/// How often to scan for ordering keys that are still waiting for an event that was deleted manually. The
+/// scan is cheap, because it reads only blocked keys.
 const BLOCKED_KEY_SCAN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The maximum number of rows deleted per transaction. It is small so that locks are held only briefly.
 const PURGE_BATCH_SIZE: u32 = 1000;
 
-/// Limits the purge batches per queue and round, so that retention does not delay the recovery of expired
-/// claims.
+/// The maximum number of delete batches for one queue in one round. The limit keeps the deletion of old
+/// events from delaying the recovery of expired claims.
 const MAX_PURGE_BATCHES_PER_ROUND: u32 = 20;
 
-/// Limits the orphan scan of a queue to a few seconds per round, so that it does not delay the recovery of
-/// expired claims.
+/// Limits the scan for PROCESSING rows without a claim to a few seconds per queue in each round. A longer
+/// scan would delay the recovery of expired claims.
 const MAX_ORPHAN_BATCHES_PER_ROUND: u32 = 20;
 
 /// The maximum number of attempts for a store call that conflicts with concurrent changes.
@@ -38,8 +38,8 @@ const MAX_CONFLICT_ATTEMPTS: u32 = 3;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(clippy::exhaustive_structs, reason = "released")]
 pub struct SweeperSettings {
-    /// The interval between rounds. A jitter of ±20% keeps relays that started together from sweeping
-    /// together.
+    /// The interval between rounds. It varies randomly by ±20%, so that relays do not all sweep at the same
+    /// time.
     pub interval: Duration,
     /// The interval between SQLite WAL checkpoints. Use `None` if another tool, such as Litestream, runs
     /// them.
@@ -62,9 +62,9 @@ pub struct Sweeper {
     /// The orphan scan cursor for each entry of `queues`, or `None` if no scan is in progress for that queue.
     orphan_cursors: Vec<Option<OrphansFrom>>,
     checkpoint: CheckpointState,
-    /// Whether the previous round had an error. Only the first of consecutive errors is logged as a warning.
+    /// Whether the previous round had an error. In a series of errors, only the first is logged as a warning.
     failing: bool,
-    /// A liveness callback, invoked before each call to the store.
+    /// Called before each store operation to signal that the sweeper is still alive.
     progress: Box<dyn Fn() + Send + Sync>,
 }
 
@@ -97,14 +97,15 @@ impl Sweeper {
 
     /// Runs one round immediately and then one per interval, until `shutdown` is cancelled.
     ///
-    /// `progress` is called before each call to the store. The time between two calls is therefore at most
-    /// one interval plus [`Store::longest_call`].
+    /// `progress` is called before each store operation. The time between two `progress` calls is therefore
+    /// at most one interval plus [`Store::longest_call`].
     pub async fn run(mut self, shutdown: CancellationToken, progress: impl Fn() + Send + Sync + 'static) {
         self.progress = Box::new(progress);
         while !shutdown.is_cancelled() {
             tokio::select! {
                 // Abandon the round, because a call on an unresponsive connection could outlast the shutdown
-                // grace period. Its transaction either commits or rolls back as a whole.
+                // grace period. This is safe, because an interrupted transaction commits or rolls back as a
+                // whole.
                 () = shutdown.cancelled() => return,
                 _ = self.round(&shutdown) => {}
             }
@@ -197,8 +198,8 @@ impl Sweeper {
         if is_store_unusable(&swept) {
             return swept;
         }
-        // Continue after other errors, so that rows that are locked or cannot be updated do not prevent the
-        // remaining steps.
+        // The database is usable, so continue even if the previous step failed. A row that is locked or
+        // cannot be updated must not prevent the remaining steps.
         let recovered = self.recover_orphans(policy, orphan_cursor, stop, report).await;
         if is_store_unusable(&recovered) {
             return recovered;
@@ -224,8 +225,8 @@ impl Sweeper {
         Ok(())
     }
 
-    /// Continues the orphan scan, if one is in progress. After an error, the next round retries the same
-    /// batch.
+    /// Continues the scan for PROCESSING rows without a claim, if one is in progress. After an error, the
+    /// next round retries the same batch.
     async fn recover_orphans(
         &self,
         policy: &QueuePolicy,

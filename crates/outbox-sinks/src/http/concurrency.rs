@@ -8,7 +8,8 @@ use tokio::time::Instant;
 
 use crate::classify::OUTAGE_THRESHOLD;
 
-/// The number of successful requests per slot before the limit is raised above the estimated capacity.
+/// Slows growth once the concurrency limit has reached the receiver's estimated capacity. Each further
+/// increase takes `GROWTH_FACTOR * limit` successful requests.
 const GROWTH_FACTOR: usize = 4;
 
 /// Limits the requests in flight to one receiver, across all batches.
@@ -25,9 +26,10 @@ pub(super) struct ConcurrencyLimiter {
 struct State {
     /// The current limit on requests in flight.
     limit: usize,
-    /// The number of permits above the limit. They are discarded when released.
+    /// The number of excess permits left after the limit was lowered. They are discarded as requests finish.
     surplus: usize,
-    /// The receiver's estimated capacity. Below it, every success raises the limit.
+    /// The estimated number of concurrent requests that the receiver can handle. Every success raises `limit`
+    /// until it reaches this value.
     capacity: usize,
     /// The limit before the current series of failures began.
     previous_limit: usize,
@@ -106,7 +108,8 @@ impl ConcurrencyLimiter {
         }
     }
 
-    /// Returns whether the receiver seems merely overloaded, meaning that not all concurrent requests failed.
+    /// Returns whether only some of the concurrent requests failed, which suggests overload and not an
+    /// outage.
     pub(super) fn is_partly_available(&self) -> bool {
         let state = self.state();
         state.consecutive_failures < state.previous_limit
@@ -147,8 +150,8 @@ impl ConcurrencyLimiter {
 
     /// Returns whether a batch should stop sending because the receiver is unavailable.
     ///
-    /// `baseline` is the failure count at the start of the batch. It must have increased, so that a new batch
-    /// can still test the receiver.
+    /// `baseline` is the failure count at the start of the batch. The result is `false` until the count
+    /// exceeds `baseline`, so that a new batch can test whether the receiver has recovered.
     pub(super) fn is_unavailable(&self, baseline: usize) -> bool {
         let consecutive_failures = self.consecutive_failures();
         consecutive_failures >= self.outage_threshold() && consecutive_failures > baseline

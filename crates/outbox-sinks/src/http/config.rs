@@ -27,9 +27,9 @@ const MAX_CONCURRENCY: u32 = 1024;
 pub struct Config {
     /// The `https://` or `http://` URL to post events to. Credentials in it are sent as basic authentication.
     pub url: SecretUrl,
-    /// The key that signs requests: `whsec_` followed by 24 to 64 bytes in base64, or `whsk_` followed by an
-    /// Ed25519 private key in base64. To rotate keys, list several separated by whitespace. Each adds a
-    /// signature.
+    /// The key that signs requests. An HMAC key is `whsec_` followed by 24 to 64 bytes in base64. An Ed25519
+    /// private key is `whsk_` followed by the key in base64. To rotate keys, list several separated by
+    /// whitespace. Requests then carry one signature per key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signing_secret: Option<Secret>,
     /// Sent as `Authorization: Bearer …`.
@@ -44,7 +44,8 @@ pub struct Config {
     /// Additional headers for every request. Events cannot set headers with the same names.
     #[serde(default)]
     pub headers: BTreeMap<String, Secret>,
-    /// The maximum number of requests in flight across all queues, from 1 to 1024. Each uses one connection.
+    /// The maximum number of requests in flight across all queues, from 1 to 1024. Each request uses one
+    /// connection.
     #[serde(default = "concurrency", deserialize_with = "options::lenient")]
     pub concurrency: u32,
     /// The timeout for DNS resolution, connecting and the TLS handshake together.
@@ -98,7 +99,7 @@ impl Config {
     /// Creates the sink and loads its certificates, without connecting.
     ///
     /// # Errors
-    /// Returns an error that names the sink and the option if an option is invalid.
+    /// Returns an error if an option is invalid. The error names the sink and the option.
     pub fn build(&self, name: &str) -> Result<Arc<dyn Sink>, String> {
         self.check_limits().map_err(|problem| format!("sinks.{name}: {problem}"))?;
         Ok(Arc::new(Http::new(name, self)?))

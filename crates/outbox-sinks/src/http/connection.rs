@@ -10,8 +10,8 @@ use super::message::Template;
 use super::resolver::Resolver;
 use crate::error::OptionError;
 
-/// How long to keep an idle connection. Many servers close theirs after 5 s, and a request sent at that
-/// moment is lost, so the client closes first.
+/// How long to keep an idle connection. Many servers close idle connections after 5 s, and a request sent at
+/// that moment is lost. A shorter timeout makes the client close the connection first.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The clients and the request template for one receiver.
@@ -55,7 +55,8 @@ fn client(config: &Config, name: &str, url: &Url, idle: usize) -> Result<Client,
         .connect_timeout(config.connect_timeout)
         .pool_idle_timeout(IDLE_TIMEOUT)
         .pool_max_idle_per_host(idle)
-        // With a proxy, only the proxy's name is resolved here. The operator chose it, so it may be private.
+        // With a proxy, only the proxy's name is resolved here. The operator configured the proxy, so it is
+        // allowed to have a private address.
         .dns_resolver(Resolver { allow_private: config.allow_private_addresses || config.proxy.is_some() });
     let builder = with_proxy(name, builder, config)?;
     let builder = with_tls(name, builder, config, url)?;

@@ -16,9 +16,10 @@ use crate::{ErrorKind, SendError, SendResult};
 fn error_kind(status: StatusCode) -> Option<ErrorKind> {
     match status.as_u16() {
         413 | 431 => Some(ErrorKind::Message),
-        // Receivers also return these when they cannot verify the signature.
+        // Receivers also return these statuses when they cannot verify the signature.
         400 | 415 | 422 => Some(ErrorKind::Content),
-        // A web application firewall may block a single event, so these do not prove a sink-wide failure.
+        // A web application firewall may block a single event, so these statuses do not prove that all events
+        // will fail.
         401 | 403 | 407 => Some(ErrorKind::Access),
         300..=399 | 404 | 405 => Some(ErrorKind::Place),
         408 | 425 | 429 | 503 => Some(ErrorKind::Load),
@@ -139,7 +140,8 @@ fn private_address(error: &reqwest::Error) -> Option<&PrivateAddress> {
     None
 }
 
-/// Formats a status with its standard reason phrase. The receiver's own text could contain event data.
+/// Formats a status with its standard reason phrase. The phrase that the receiver sent is ignored, because it
+/// could contain event data.
 pub(super) fn status_text(status: StatusCode) -> String {
     match status.canonical_reason() {
         Some(reason) => format!("HTTP {} {reason}", status.as_u16()),
@@ -156,8 +158,8 @@ pub(super) fn hint(status: StatusCode) -> &'static str {
     }
 }
 
-/// Parses `Retry-After` as seconds or as a date. A date is measured from the response's `Date`, or from
-/// `now`.
+/// Parses `Retry-After` as seconds or as a date. A date is converted to a delay by subtracting the response's
+/// `Date` header, or `now` if there is no valid `Date`.
 fn retry_after(headers: &HeaderMap, now: OffsetDateTime) -> Option<Duration> {
     let text = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
     if let Ok(seconds) = text.parse() {

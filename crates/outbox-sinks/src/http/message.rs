@@ -21,8 +21,8 @@ const WEBHOOK_ID: HeaderName = HeaderName::from_static("webhook-id");
 const WEBHOOK_TIMESTAMP: HeaderName = HeaderName::from_static("webhook-timestamp");
 const WEBHOOK_SIGNATURE: HeaderName = HeaderName::from_static("webhook-signature");
 
-/// Headers that control the connection or the signature, which events must not set. For example, a second
-/// `content-length` could split one request into two.
+/// Events must not set these headers, because they control the connection or the signature. For example, a
+/// second `content-length` could split one request into two.
 const RESERVED_HEADERS: [&str; 14] = [
     "connection",
     "content-length",
@@ -40,7 +40,7 @@ const RESERVED_HEADERS: [&str; 14] = [
     "webhook-timestamp",
 ];
 
-/// The maximum number of headers that the sink and the client add to those of a message.
+/// The maximum number of headers that the sink and the HTTP client add to a message's own headers.
 const MAX_ADDED_HEADERS: usize = 8;
 
 /// The URL, headers and signing keys shared by all requests.
@@ -67,7 +67,7 @@ impl Template {
             headers.insert(AUTHORIZATION, value);
         }
         let mut url = url.clone();
-        // Neither can fail for a URL with a host.
+        // Removing the credentials cannot fail for a URL with a host.
         let _ = url.set_username("");
         let _ = url.set_password(None);
         Ok(Self { url, headers, signer: Signer::new(config.signing_secret.as_ref())? })
@@ -87,7 +87,7 @@ impl Template {
     /// Builds and signs the POST request for a message.
     ///
     /// # Errors
-    /// Returns an error that names the header if a header is invalid or reserved.
+    /// Returns an error if a header is invalid or reserved. The error names the header.
     pub(super) fn request(&self, message: &Message<'_>, now: OffsetDateTime) -> Result<Request, Unsendable> {
         let mut request = Request::new(Method::POST, self.url.clone());
         let headers = request.headers_mut();
@@ -110,7 +110,8 @@ impl Template {
         headers.insert(WEBHOOK_ID, value(&WEBHOOK_ID, &id)?);
         headers.insert(WEBHOOK_TIMESTAMP, timestamp.into());
         if body.is_empty() {
-            // The client omits this header for an empty body, which some receivers reject with 411.
+            // The HTTP client omits `Content-Length` for an empty body, but some receivers respond with 411
+            // if the header is missing.
             headers.insert(CONTENT_LENGTH, 0.into());
         }
         *request.body_mut() = Some(body.into());
@@ -130,7 +131,8 @@ impl Template {
             headers.append(name, value);
         }
         if message.body.is_none() {
-            // The missing content type distinguishes a tombstone from an empty payload.
+            // Omit the content type, so that the receiver can tell a tombstone (no payload) from an empty
+            // payload.
             headers.remove(CONTENT_TYPE);
         }
         if let Some(destination) = &message.destination {
@@ -183,7 +185,7 @@ fn authorization(config: &Config, url: &Url) -> Result<Option<HeaderValue>, Opti
     let in_url = !url.username().is_empty() || url.password().is_some();
     let named = config.username.is_some() || config.password.is_some();
     if u8::from(in_url) + u8::from(named) + u8::from(config.bearer_token.is_some()) > 1 {
-        return Err("credentials are set twice: keep one of `bearer_token`, `username` with `password`, and those in `url`"
+        return Err("credentials are set more than once; keep one source: `bearer_token`, `username`/`password`, or `url`"
             .into());
     }
     let text = if let Some(token) = &config.bearer_token {

@@ -43,7 +43,7 @@ fn sent(request: &Request) -> BTreeMap<&str, &[u8]> {
 }
 
 #[test]
-fn an_event_is_a_post_with_its_headers_as_they_are() {
+fn an_event_is_posted_with_its_headers_unchanged() {
     let template = template(r#", "headers": {"X-Api-Key": "k1"}, "bearer_token": "t1""#).unwrap();
     let headers =
         [("outbox-id", "7"), ("Tenant", "acme & söns"), ("ce-own", "50 %"), ("content-type", "text/plain")];
@@ -96,7 +96,7 @@ fn attributes_of_a_binary_cloudevent_are_percent_encoded() {
 }
 
 #[test]
-fn a_header_that_cannot_be_sent_is_named() {
+fn the_error_names_the_invalid_header() {
     let template = template(r#", "headers": {"X-Api-Key": "k1"}"#).unwrap();
     for (name, value, expected) in [
         ("tenant", "a\r\nhost: evil", "\"tenant\" has the control character 0x0d"),
@@ -118,7 +118,7 @@ fn a_header_that_cannot_be_sent_is_named() {
 }
 
 #[test]
-fn credentials_come_from_one_place() {
+fn conflicting_or_invalid_credentials_are_rejected() {
     let authorization = |template: &Template| template.headers[AUTHORIZATION].to_str().unwrap().to_owned();
     let named = template(r#", "username": "u", "password": "p""#).unwrap();
     assert_eq!(authorization(&named), "Basic dTpw");

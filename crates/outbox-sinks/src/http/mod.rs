@@ -1,8 +1,9 @@
 //! The `http` sink, which posts each event to one URL and signs it according to Standard Webhooks.
 //!
 //! At most one event per key is in flight, so ordering needs no support from the receiver. Only a 2xx
-//! response counts as delivered, and `errors` maps all other results. Redirects are not followed. Non-public
-//! addresses are blocked on every connect, so a later DNS change cannot bypass the check.
+//! response counts as delivered. The `errors` module classifies all other results. Redirects are not
+//! followed. Non-public addresses are blocked on every connect, so a later DNS change cannot bypass the
+//! check.
 
 mod check;
 mod concurrency;
@@ -65,8 +66,8 @@ impl Sink for Http {
         self.send_all(batch, progress).await
     }
 
-    /// Scopes a message to its destination if it has one, because the receiver may forward events by
-    /// destination.
+    /// Returns [`Scope::Destination`] if the message has a destination. The receiver may forward events to
+    /// several destinations, which can fail independently.
     fn place(&self, message: &Message<'_>) -> Scope {
         if message.destination.is_some() { Scope::Destination } else { Scope::Sink }
     }

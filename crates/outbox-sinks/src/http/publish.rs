@@ -18,7 +18,7 @@ const MAX_DRAIN_BYTES: usize = 64 * 1024;
 /// The maximum time to spend reading a response body.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// The maximum number of times that one batch sends an event that gets overload responses.
+/// How many times an event may be sent within one batch if the receiver keeps reporting overload.
 const MAX_OVERLOAD_SENDS: u32 = 4;
 
 /// A batch of up to this many events is too small to show whether the receiver is healthy.
@@ -27,19 +27,21 @@ const SMALL_BATCH_SIZE: usize = 2;
 /// The state shared by all requests of a batch.
 struct BatchContext<'u> {
     endpoint: Arc<Endpoint>,
-    /// When the batch started. Signatures use the claim's database time plus the time since then, because the
-    /// relay's clock may be wrong and receivers reject inaccurate timestamps.
+    /// When the batch started. A signature's timestamp is the database time of the claim plus the time
+    /// elapsed since `began`. The relay's wall clock is not used, because it may be wrong and receivers
+    /// reject inaccurate timestamps.
     began: Instant,
     progress: &'u Progress,
     /// The receiver's number of consecutive failures when the batch started.
     failures_at_start: usize,
-    /// Whether the batch has too few independent events to show that the receiver is healthy.
+    /// Whether a lost connection needs a HEAD request to test the receiver. Set if the batch is very small or
+    /// has only one key, because there are then too few other results to compare with.
     needs_probe: bool,
 }
 
 impl BatchContext<'_> {
-    /// Returns the deadline for requests. It is just before the batch's deadline, after which results are
-    /// lost.
+    /// Returns the deadline for requests. It is slightly earlier than the batch's deadline, so that requests
+    /// can report their results before the batch is cancelled.
     fn end(&self) -> Instant {
         self.progress.deadline() - Duration::from_millis(5)
     }
@@ -49,7 +51,8 @@ impl BatchContext<'_> {
         self.progress.is_over() || self.is_expired()
     }
 
-    /// Returns whether the batch has run out of time and `sent` was in the second half of that time.
+    /// Returns whether the deadline has passed and `sent` is closer to the deadline than to the batch's
+    /// start.
     fn is_late(&self, sent: Instant) -> bool {
         self.is_expired() && sent - self.began > self.end().saturating_duration_since(sent)
     }
@@ -99,7 +102,8 @@ impl Http {
                 }
             }
             let place = match &result {
-                // If the receiver forwards events, a single destination behind it may be unavailable.
+                // Attribute these results to the message's destination, because the receiver may forward
+                // events to several destinations that fail independently.
                 SendResult::Accepted { .. }
                 | SendResult::Silent { .. }
                 | SendResult::Refused(SendError { about: ErrorKind::Place, .. }) => self.place(message),
@@ -126,7 +130,8 @@ impl Http {
             response = self.execute(unpooled_client, again, batch).await;
         }
         match response {
-            // The request started late and the receiver was still accepting others, so this is not a failure.
+            // Do not count this timeout as a failure. The request started late in the batch, and the receiver
+            // was still accepting other requests.
             Err(_) if batch.is_late(sent) && self.limiter.has_accepted_since(sent) => SendResult::Unsent,
             Err(_) if batch.is_expired() => {
                 SendResult::Silent { error: "no response before the deadline".to_owned() }
@@ -161,8 +166,9 @@ impl Http {
 
     /// Returns the result for a request that failed with a transport error.
     ///
-    /// If the connection was lost and no other events can show whether the receiver is healthy, this sends a
-    /// HEAD request. Any response suggests that the event caused the failure.
+    /// After a lost connection, the batch may have too few other events to show whether the receiver is
+    /// healthy. In that case, this method sends a HEAD request. If the receiver responds, the event itself
+    /// probably caused the failure.
     async fn handle_transport_error(&self, error: &reqwest::Error, batch: &BatchContext<'_>) -> SendResult {
         let result = errors::transport_error_result(&batch.endpoint.origin, error);
         match (&result, batch.needs_probe) {

@@ -82,8 +82,8 @@ fn is_private_v4(address: Ipv4Addr) -> bool {
         || address.is_documentation()
         || a == 0
         || (a == 100 && (64..128).contains(&b)) // carrier-grade NAT
-        || (a == 192 && b == 0 && c == 0) // protocol assignments
-        || (a == 198 && (18..20).contains(&b)) // benchmarks
+        || (a == 192 && b == 0 && c == 0) // reserved for IETF protocols
+        || (a == 198 && (18..20).contains(&b)) // reserved for benchmarking
         || a >= 224 // multicast, reserved, broadcast
 }
 
@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn private_addresses_are_known_however_they_are_written() {
+    fn private_addresses_are_recognized_in_every_notation() {
         for private in [
             "127.0.0.1",
             "127.8.9.1",
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_name_of_a_private_address_is_not_resolved_unless_allowed() {
+    async fn the_resolver_rejects_private_addresses_unless_allowed() {
         let resolve = |allow_private| Resolver { allow_private }.resolve("localhost".parse().unwrap());
         let error = resolve(false).await.err().expect("localhost is private");
         assert!(

@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_private_key_signs_for_its_public_one() {
+    fn an_ed25519_signature_verifies_with_the_public_key() {
         let signed = signer(PRIVATE_KEY).unwrap().sign("a", 1, b"{}");
         let signature = STANDARD.decode(signed.strip_prefix("v1a,").unwrap()).unwrap();
         let public = STANDARD.decode("uWKK13PfwqyOgrqT0OrWKcS2uVD7e89+oUKnkoPjx7w=").unwrap();
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn each_key_signs_and_none_is_no_signature() {
+    fn each_configured_key_adds_one_signature() {
         let both = format!("{SECRET}\n whsec_{}\n{PRIVATE_KEY}", STANDARD.encode([7; 32]));
         let signed = signer(&both).unwrap().sign("a", 1, b"");
         let versions: Vec<_> = signed.split(' ').filter_map(|one| Some(one.split_once(',')?.0)).collect();

@@ -123,7 +123,8 @@ impl Controller {
         tokio::time::timeout(at_most, wait).await.is_ok()
     }
 
-    /// Replies to each held message for which `decide` returns a reply, and returns the number of replies.
+    /// Calls `decide` for each message that is waiting because of [`Reply::Hold`], and sends the reply if
+    /// `decide` returns one. Returns the number of replies sent.
     pub fn answer_held(&self, mut decide: impl FnMut(&Delivery) -> Option<Reply>) -> usize {
         let mut log = self.shared.log.lock();
         let before = log.held.len();
@@ -135,7 +136,7 @@ impl Controller {
         before - log.held.len()
     }
 
-    /// Returns the number of held messages that are waiting for a reply.
+    /// Returns the number of messages that are still waiting for a reply because of [`Reply::Hold`].
     #[must_use]
     pub fn held(&self) -> usize {
         self.shared.log.lock().held.len()

@@ -13,15 +13,15 @@ use crate::{Answer, Cause, Message, Refusal};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[expect(clippy::exhaustive_structs, reason = "released")]
 pub struct Delivery {
-    /// The request number, which matches a reply to this delivery.
+    /// The request number. The controller's reply carries the same number.
     pub number: u64,
-    /// The relay that sent it.
+    /// The relay that sent the message.
     pub relay: String,
-    /// The queue it was claimed from.
+    /// The queue that the event was claimed from.
     pub queue: String,
     /// The event's id.
     pub id: Uuid,
-    /// The event's seq.
+    /// The event's sequence number.
     pub seq: i64,
     /// First half of the ordering key.
     pub aggregate_type: String,

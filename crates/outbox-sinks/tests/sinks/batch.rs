@@ -13,7 +13,7 @@ fn acked() -> Answer {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_message_of_a_key_is_in_flight_and_no_more_than_allowed_in_all() {
+async fn concurrency_is_limited_per_key_and_in_total() {
     let events: Vec<_> = (0..60).map(|seq| event(seq, ["a", "b", "c", "d"][seq as usize % 4], "1")).collect();
     let batch = messages(&events);
     let in_flight: Mutex<HashSet<&str>> = Mutex::default();
@@ -45,7 +45,7 @@ async fn one_message_of_a_key_is_in_flight_and_no_more_than_allowed_in_all() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_rest_of_a_key_is_not_sent_after_a_message_that_was_not_accepted() {
+async fn a_failure_stops_later_messages_with_the_same_key() {
     let events = [event(1, "a", "1"), event(2, "a", "1"), event(3, "b", "1"), event(4, "a", "1")];
     let batch = messages(&events);
     let answers = publish_keyed(&batch, Instant::now() + Duration::from_secs(1), 8, |message| async move {
@@ -56,7 +56,7 @@ async fn the_rest_of_a_key_is_not_sent_after_a_message_that_was_not_accepted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nothing_is_sent_after_the_deadline_and_silence_is_told_apart() {
+async fn sending_stops_at_the_deadline_and_timeouts_are_classified() {
     let events =
         [event(1, "a", "1"), event(2, "b", "1"), event(3, "b", "1"), event(4, "c", "1"), event(5, "c", "1")];
     let mut batch = messages(&events);
@@ -111,7 +111,8 @@ async fn an_inconclusive_response_is_classified_like_a_timeout() {
     assert_eq!(sure.await, [down, acked()], "a definite cause is not reclassified");
 }
 
-/// An unresponsive destination holds only two slots, however many messages the batch has for it.
+/// An unresponsive destination occupies only two concurrency slots, no matter how many messages the batch has
+/// for it.
 #[tokio::test(start_paused = true)]
 async fn an_unresponsive_destination_leaves_slots_for_others() {
     let events: Vec<_> = (0..60).map(|seq| event(seq, Box::leak(seq.to_string().into()), "1")).collect();
@@ -131,7 +132,8 @@ async fn an_unresponsive_destination_leaves_slots_for_others() {
     assert_eq!(answers.iter().filter(|answer| **answer == Answer::silence(Cause::Sink)).count(), 2);
 }
 
-/// A key that is stuck at its second destination must not block other keys at its first destination.
+/// Each key sends first to a healthy destination and then to an unresponsive one. A key that is waiting for
+/// the unresponsive destination must not keep other keys from using the healthy one.
 #[tokio::test(start_paused = true)]
 async fn a_stuck_key_releases_its_slot_at_the_previous_destination() {
     let keys: Vec<String> = (0..20).map(|key| key.to_string()).collect();
@@ -152,7 +154,7 @@ async fn a_stuck_key_releases_its_slot_at_the_previous_destination() {
 }
 
 #[test]
-fn silence_is_unclear_only_when_something_later_was_acknowledged() {
+fn a_timeout_is_a_sink_failure_unless_a_later_send_was_acknowledged() {
     assert_eq!(silence_cause(3, Some(4)), Cause::Unclear);
     assert_eq!(silence_cause(3, Some(2)), Cause::Sink);
     assert_eq!(silence_cause(3, None), Cause::Sink);

@@ -27,7 +27,7 @@ fn receipt(answer: &Answer) -> &str {
 }
 
 #[tokio::test]
-async fn a_line_has_every_field_and_the_payloads_own_text() {
+async fn a_line_contains_every_field_and_the_original_payload() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("events");
     let sink = AppendFile::new(path.clone());
@@ -54,7 +54,7 @@ async fn a_line_has_every_field_and_the_payloads_own_text() {
 }
 
 #[tokio::test]
-async fn a_torn_last_line_is_ended_first() {
+async fn an_incomplete_last_line_is_terminated_before_appending() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("events");
     fs::write(&path, "{\"whole\":1}\n{\"torn\":").unwrap();
@@ -130,7 +130,7 @@ async fn nothing_is_written_once_the_deadline_has_passed() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_written_is_the_sinks_fault() {
+async fn an_unwritable_path_is_a_sink_failure() {
     let directory = tempfile::tempdir().unwrap();
     for path in [directory.path().join("missing/events"), directory.path().to_owned(), "/dev/full".into()] {
         let answers =

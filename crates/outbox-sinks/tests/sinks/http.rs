@@ -118,8 +118,8 @@ async fn serve(mut stream: TcpStream, log: &RequestLog, script: &impl Fn(&str) -
                 return;
             }
             Reply::Status(status, headers) => {
-                // Delay the response, so that a request sent too early overlaps with this one and is
-                // detected.
+                // Delay the response, so that the test can detect requests that are wrongly sent
+                // concurrently.
                 tokio::time::sleep(Duration::from_millis(2)).await;
                 log.answered(&key);
                 let head = format!("HTTP/1.1 {status} X\r\ncontent-length: 2\r\n{headers}\r\nok");
@@ -135,7 +135,7 @@ async fn serve(mut stream: TcpStream, log: &RequestLog, script: &impl Fn(&str) -
     }
 }
 
-/// Reads a request and returns its head and body. In these tests, the body is the event's key.
+/// Reads a request and returns its header section and body. In these tests, the body is the event's key.
 async fn read_request(stream: &mut TcpStream, buffer: &mut Vec<u8>) -> Option<(String, String)> {
     loop {
         if let Some(end) = buffer.windows(4).position(|four| four == b"\r\n\r\n") {
@@ -159,7 +159,7 @@ fn sink(url: &str, more: &str) -> Arc<dyn Sink> {
     outbox_sinks::build("hook", &serde_json::from_str(&json).unwrap()).unwrap()
 }
 
-/// Creates one event for each entry, using it as both the key and the payload.
+/// Creates one event for each of `keys`. The key is also used as the payload.
 fn events(keys: &[&'static str]) -> Vec<Event> {
     (1..).zip(keys).map(|(seq, key)| event(seq, key, key)).collect()
 }
@@ -192,12 +192,12 @@ async fn each_event_gets_a_result_with_one_in_flight_per_key() {
 }
 
 #[tokio::test]
-async fn a_server_error_is_the_receiver_s_only_while_no_other_is_accepted() {
+async fn a_server_error_is_a_sink_failure_only_if_no_event_is_accepted() {
     let (url, _) = receiver(|key| Reply::Status(if key == "poison" { 500 } else { 200 }, "")).await;
     let sink = sink(&url, r#", "concurrency": 1"#);
     let later = events(&["poison", "a"]);
     let answers = sink.publish(&messages(&later), soon()).await;
-    assert_eq!(refusal(&answers[0]).cause, Cause::Destination, "only this event is snoozed");
+    assert_eq!(refusal(&answers[0]).cause, Cause::Destination, "only this event is postponed");
     assert_eq!(answers[1], acked());
 
     let last = events(&["a", "poison"]);
@@ -270,7 +270,7 @@ async fn redirects_are_not_followed() {
 }
 
 #[tokio::test]
-async fn a_receiver_that_is_not_there_is_down() {
+async fn an_unreachable_receiver_is_a_sink_failure() {
     let port = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().port();
     let sink = sink(&format!("http://127.0.0.1:{port}/hook?key=hunter2"), r#", "concurrency": 1"#);
     let answers = sink.publish(&messages(&events(&["a", "b"])), soon()).await;
@@ -294,7 +294,7 @@ async fn the_connectivity_check_ignores_the_response() {
 }
 
 #[tokio::test]
-async fn a_lost_connection_is_tried_again_and_then_judged_by_the_others() {
+async fn a_lost_connection_is_retried_once_and_then_classified() {
     let (url, log) = receiver(|key| if key == "a" { Reply::Close } else { Reply::Status(200, "") }).await;
     let sink = sink(&url, r#", "concurrency": 1"#);
     let answers = sink.publish(&messages(&events(&["a", "b"])), soon()).await;
@@ -310,7 +310,7 @@ async fn a_lost_connection_is_tried_again_and_then_judged_by_the_others() {
 }
 
 #[tokio::test]
-async fn a_connection_that_is_lost_once_costs_nothing() {
+async fn delivery_succeeds_after_one_lost_connection() {
     let lost = AtomicBool::new(false);
     let reply = move |_: &str| match lost.swap(true, Ordering::Relaxed) {
         true => Reply::Status(200, ""),
@@ -323,7 +323,7 @@ async fn a_connection_that_is_lost_once_costs_nothing() {
 
 /// If one idle connection was closed, the others probably were too, so the retry must use a new connection.
 #[tokio::test]
-async fn closed_idle_connections_cost_nothing() {
+async fn delivery_succeeds_after_the_receiver_closes_idle_connections() {
     let (url, _) = receiver(|_| Reply::Last).await;
     let sink = sink(&url, "");
     let answers = sink.publish(&messages(&events(&["a", "b", "c", "d"])), soon()).await;
@@ -332,7 +332,7 @@ async fn closed_idle_connections_cost_nothing() {
 }
 
 #[tokio::test]
-async fn a_response_that_takes_too_long_is_silence() {
+async fn a_slow_response_is_reported_as_a_timeout() {
     let (url, log) = receiver(|key| if key == "a" { Reply::Silence } else { Reply::Status(200, "") }).await;
     let sink = sink(&url, r#", "concurrency": 1, "request_timeout": "200ms""#);
     let answers = sink.publish(&messages(&events(&["a", "b"])), soon()).await;
@@ -409,7 +409,7 @@ async fn a_proxy_receives_the_full_url_and_credentials() {
 }
 
 #[tokio::test]
-async fn a_proxy_that_leads_nowhere_is_the_sink_s_fault() {
+async fn a_failed_proxy_tunnel_is_a_sink_failure() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let proxy = format!("http://user:hunter2@{}", listener.local_addr().unwrap());
     let answers = tokio::spawn(async move {
@@ -441,7 +441,7 @@ async fn a_proxy_that_leads_nowhere_is_the_sink_s_fault() {
 }
 
 #[tokio::test]
-async fn a_private_address_needs_permission() {
+async fn private_addresses_are_rejected_by_default() {
     for url in [
         "http://127.0.0.1/",
         "http://127.1/",
@@ -459,7 +459,7 @@ async fn a_private_address_needs_permission() {
 }
 
 #[test]
-fn options_that_cannot_be_used_are_named() {
+fn the_error_names_the_invalid_option() {
     for (options, expected) in [
         (r#""url": "example.com""#, "https://host/path"),
         (r#""url": "ftp://example.com""#, "`ftp`"),

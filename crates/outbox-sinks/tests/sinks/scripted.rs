@@ -36,7 +36,7 @@ fn by_key(delivery: &Delivery) -> Reply {
 }
 
 #[tokio::test]
-async fn each_reply_becomes_its_answer() {
+async fn each_reply_maps_to_the_expected_result() {
     let controller = Controller::bind(by_key).await.unwrap();
     let keys = ["ok", "nack", "refuse", "reject", "miss", "late"];
     let events: Vec<_> = keys.iter().zip(1..).map(|(key, seq)| event(seq, key, "{\"a\":1}")).collect();
@@ -52,7 +52,7 @@ async fn each_reply_becomes_its_answer() {
 }
 
 #[tokio::test]
-async fn a_lost_answer_is_silence_at_the_deadline() {
+async fn a_lost_reply_times_out_at_the_deadline() {
     let controller = Controller::bind(by_key).await.unwrap();
     let events = [event(1, "lose", "1"), event(2, "lose", "1")];
     let deadline = Instant::now() + Duration::from_millis(100);
@@ -62,7 +62,7 @@ async fn a_lost_answer_is_silence_at_the_deadline() {
 }
 
 #[tokio::test]
-async fn a_held_message_is_answered_when_the_test_says_so() {
+async fn a_held_message_waits_until_the_test_replies() {
     let controller = Controller::bind(|_| Reply::Hold).await.unwrap();
     let sink = sink(&controller, false);
     let published = tokio::spawn(async move {
@@ -96,7 +96,7 @@ async fn a_missing_controller_is_a_sink_failure() {
 }
 
 #[tokio::test]
-async fn nothing_goes_out_once_the_caller_has_gone() {
+async fn nothing_is_sent_after_publish_is_cancelled() {
     let controller = Controller::bind(|_| Reply::Hold).await.unwrap();
     let sink = sink(&controller, false);
     let events = [event(1, "a", "1"), event(2, "a", "1")];
@@ -114,7 +114,7 @@ async fn nothing_goes_out_once_the_caller_has_gone() {
 }
 
 #[tokio::test]
-async fn pipelined_runs_arrive_in_order() {
+async fn pipelined_messages_arrive_in_order() {
     let controller = Controller::bind(|_| Reply::Ack).await.unwrap();
     let events: Vec<_> = (0..5000).map(|seq| event(seq, "a", "1")).collect();
     let answers = sink(&controller, true).publish(&messages(&events), soon()).await;

@@ -39,7 +39,7 @@ async fn every_line_arrives_through_a_pipe_that_is_read_slowly() {
 }
 
 #[tokio::test]
-async fn a_reader_that_stops_ends_in_silence_at_the_deadline_and_later_lines_are_whole() {
+async fn a_stalled_reader_causes_a_timeout_without_corrupting_later_lines() {
     let (sink, mut reader) = piped();
     let events = many();
     let answers = sink.publish(&messages(&events), Instant::now() + Duration::from_millis(200)).await;
@@ -57,10 +57,10 @@ async fn a_reader_that_stops_ends_in_silence_at_the_deadline_and_later_lines_are
     assert_eq!(whole_lines(&read.join().unwrap()), acked + 3);
 }
 
-/// The relay drops batches at shutdown. A writer thread that kept waiting would prevent the process from
-/// exiting.
+/// The relay cancels unfinished batches at shutdown. The writer thread must then stop waiting for the full
+/// pipe, or the process could not exit.
 #[test]
-fn a_batch_that_is_dropped_lets_go_of_a_full_pipe() {
+fn a_cancelled_batch_stops_waiting_for_a_full_pipe() {
     const HOUR: Duration = Duration::from_secs(3600);
     const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
     let (sink, _reader) = piped();
@@ -78,7 +78,7 @@ fn a_batch_that_is_dropped_lets_go_of_a_full_pipe() {
 }
 
 #[tokio::test]
-async fn a_closed_pipe_is_the_sinks_fault() {
+async fn a_closed_pipe_is_a_sink_failure() {
     let (sink, reader) = piped();
     drop(reader);
     let events = many();
