@@ -35,7 +35,7 @@ const NEW_TOPIC_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Interval between metadata requests when a previously known topic is reported as missing.
 const KNOWN_TOPIC_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How many topics have their settings checked, and how many topic names a warning lists.
+/// Limits on the number of topics to check for risky settings, and on the number of names in each warning.
 const MAX_CHECKED_TOPICS: usize = 100;
 const MAX_LISTED_TOPICS: usize = 3;
 
@@ -95,7 +95,7 @@ fn topic_error(topic: &str, code: Code) -> SendError {
     SendError::new(error_kind(code), error)
 }
 
-/// Fetches metadata for `topic`, or for all topics if it is `None`.
+/// Fetches metadata for `topic`, or for all topics if `topic` is `None`.
 async fn fetch_metadata(
     producer: &mut PooledProducer<'_>,
     topic: Option<&str>,
@@ -190,8 +190,8 @@ async fn create(
             Ok(_) | Err((_, Code::TopicAlreadyExists)) => {}
             Err((_, code)) => {
                 let kind = match error_kind(code) {
-                    // Keep sink-wide failures as sink errors. Any other failure, including a missing
-                    // permission to create topics, only makes this topic's events wait.
+                    // A missing permission to create topics normally maps to a sink-wide error. Treat it as a
+                    // topic error here, so that events for existing topics are still delivered.
                     ErrorKind::Sink if code != Code::ClusterAuthorizationFailed => ErrorKind::Sink,
                     _ => ErrorKind::Place,
                 };
@@ -402,7 +402,8 @@ fn ordering_warning(described: &[ConfigResource], batch_size: usize) -> Option<S
         .collect();
     (!small.is_empty()).then(|| {
         format!(
-            "order at risk: max.message.bytes is below `batch_size` = {batch_size}: {}",
+            "events may be reordered in topics where max.message.bytes is below `batch_size` = \
+             {batch_size}: {}",
             abbreviate_list(&small)
         )
     })

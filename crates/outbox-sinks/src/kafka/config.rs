@@ -16,11 +16,12 @@ use crate::options::{TlsFiles, TlsPem, lenient, lenient_option};
 use crate::reload::{ReloadableConfig, Reloading};
 use crate::secret::Secret;
 
-/// Capacity of a producer's local queue in KiB. This is several times the default byte limit of a claim.
+/// Capacity of a producer's local queue in KiB. This is several times the default size limit for a batch of
+/// events.
 const LOCAL_QUEUE_KIB: u32 = 64 * 1024;
 
-/// Added to `request_timeout` to get the socket timeout, so that a broker has time to report that its
-/// replicas timed out.
+/// How much longer the socket timeout is than `request_timeout`. The margin gives a broker time to report
+/// that its replicas timed out.
 const SOCKET_TIMEOUT_MARGIN: Duration = Duration::from_secs(1);
 
 /// The maximum `socket.timeout.ms` that librdkafka accepts.
@@ -51,8 +52,8 @@ pub struct Config {
     /// The hash function that maps record keys to partitions.
     #[serde(default)]
     pub partitioner: Partitioner,
-    /// How long a broker may wait for its replicas. If the broker has not responded one second after that,
-    /// the request is retried.
+    /// How long a broker may wait for its replicas. The request is retried if the broker does not respond
+    /// within this timeout plus one second.
     #[serde(default = "default_request_timeout", with = "humantime_serde")]
     pub request_timeout: Duration,
     /// Timeout for establishing a connection, including the TLS and SASL handshakes.
@@ -109,8 +110,8 @@ fn default_linger() -> Duration {
 
 /// Returns about half of Kafka's default `max.message.bytes`.
 ///
-/// This lets a relay batch fit in one request per partition. When more requests are needed, librdkafka
-/// busy-polls until the previous response arrives, which uses a third of a CPU core.
+/// At this size, a batch of events fits in one request per partition. When more requests are needed,
+/// librdkafka busy-polls until the previous response arrives, which uses a third of a CPU core.
 fn default_batch_size() -> u32 {
     512 * 1024
 }
@@ -166,7 +167,7 @@ impl Compression {
 #[serde(rename_all = "snake_case")]
 #[expect(clippy::exhaustive_enums, reason = "released")]
 pub enum Partitioner {
-    /// MurmurHash2. Matches the Java client, so topics are co-partitioned with those of Java producers.
+    /// MurmurHash2. Assigns each key to the same partition as the Java client does.
     #[default]
     Murmur2,
     /// CRC32. Matches the default of other librdkafka clients.
@@ -299,7 +300,7 @@ impl Config {
         {
             if value.is_some() && !self.create {
                 return Err(format!(
-                    "`{option}` is for topics that the relay creates; it needs `create = true`"
+                    "`{option}` only applies to topics that the relay creates; set `create = true`"
                 )
                 .into());
             }
@@ -316,8 +317,8 @@ impl Config {
             .set("enable.idempotence", "true")
             .set("max.in.flight.requests.per.connection", "5")
             .set("allow.auto.create.topics", "false")
-            // Topics are looked up before use, so an unknown topic has been deleted. There is no need to wait
-            // long for its metadata to propagate.
+            // Wait only briefly for the metadata of an unknown topic. The sink looks up each topic before
+            // sending, so a topic that is unknown at this point has been deleted.
             .set("topic.metadata.propagation.max.ms", "5000")
             .set(
                 "queue.buffering.max.kbytes",
@@ -335,8 +336,8 @@ impl Config {
             .set("bootstrap.servers", &self.brokers)
             .set("client.id", &self.client_id)
             .set("request.timeout.ms", millis(self.request_timeout))
-            // `request.timeout.ms` is enforced by the broker. This timeout covers a broker that never
-            // responds.
+            // `request.timeout.ms` is enforced by the broker. The client-side socket timeout is needed in
+            // case the broker never responds.
             .set(
                 "socket.timeout.ms",
                 millis((self.request_timeout + SOCKET_TIMEOUT_MARGIN).min(MAX_SOCKET_TIMEOUT)),
@@ -412,7 +413,7 @@ impl Config {
                     .set("sasl.oauthbearer.client.id", id)
                     .set("sasl.oauthbearer.client.secret", secret.expose());
             }
-            // OAUTHBEARER is configured entirely through `properties`.
+            // Without a username and password, all OAUTHBEARER settings come from `properties`.
             (Some(OAUTHBEARER), None, None) => {}
             (Some(_), Some(username), Some(password)) => {
                 client.set("sasl.username", username).set("sasl.password", password.expose());

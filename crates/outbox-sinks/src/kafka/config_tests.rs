@@ -28,7 +28,7 @@ fn the_defaults_are_durable() {
 }
 
 #[test]
-fn options_come_as_text_too() {
+fn options_can_be_given_as_strings() {
     let config =
         config(r#"{"brokers":"a","linger":"5ms","batch_size":"1000","create":"true","partitions":"6"}"#);
     let client = config.client_config().unwrap();
@@ -37,7 +37,7 @@ fn options_come_as_text_too() {
 }
 
 #[test]
-fn properties_that_lose_messages_are_refused_by_name() {
+fn unsafe_properties_require_allow_unsafe() {
     for property in [
         r#""acks":1"#,
         r#""request.required.acks":"0""#,
@@ -59,7 +59,8 @@ fn properties_that_lose_messages_are_refused_by_name() {
     assert_eq!((client.get("acks"), client.get("retries")), (Some("1"), Some("0")));
 }
 
-/// If a property is set under two names, librdkafka uses the one set last, and that order is unspecified.
+/// If a property were set under both of its names, librdkafka could use either value. The user's value must
+/// always win.
 #[test]
 fn aliases_override_properties_set_by_the_relay() {
     for (alias, name) in [
@@ -76,7 +77,7 @@ fn aliases_override_properties_set_by_the_relay() {
 }
 
 #[test]
-fn properties_with_an_option_of_their_own_name_it() {
+fn managed_properties_are_rejected_with_the_option_to_use() {
     let error = refused(r#"{"brokers":"a","allow_unsafe":true,"properties":{"batch.size":1}}"#);
     assert!(error.contains("`batch_size`"), "{error}");
     let error = refused(r#"{"brokers":"a","allow_unsafe":true,"properties":{"delivery.timeout.ms":1}}"#);
@@ -86,7 +87,7 @@ fn properties_with_an_option_of_their_own_name_it() {
 }
 
 #[test]
-fn what_cannot_be_used_says_what_is_allowed() {
+fn invalid_option_errors_state_the_allowed_values() {
     for (json, expected) in [
         (r#"{"brokers":""}"#, "`brokers`"),
         (r#"{"brokers":"a,,b"}"#, "`brokers`"),
@@ -113,7 +114,7 @@ fn what_cannot_be_used_says_what_is_allowed() {
 
 #[test]
 #[cfg(not(feature = "kafka-tls"))]
-fn without_its_feature_tls_names_it() {
+fn errors_name_the_missing_cargo_feature() {
     for json in [
         r#"{"brokers":"a","tls":true}"#,
         r#"{"brokers":"a","sasl_mechanism":"SCRAM-SHA-512","sasl_username":"u","sasl_password":"p"}"#,
@@ -137,14 +138,14 @@ fn passwords_are_never_shown() {
 
 #[test]
 #[cfg(feature = "kafka-tls")]
-fn without_a_ca_file_those_of_the_system_are_looked_for() {
+fn system_cas_are_used_without_a_ca_file() {
     let client = config(r#"{"brokers":"a","tls":true}"#).client_config().unwrap();
     assert_eq!(client.get("ssl.ca.location"), Some("probe"));
 }
 
 #[test]
 #[cfg(feature = "kafka-oauth")]
-fn a_token_is_asked_for_with_id_and_secret() {
+fn oauth_uses_username_and_password_as_client_credentials() {
     let json = r#"{"brokers":"a","sasl_username":"id","sasl_password":"secret",
         "properties":{"sasl.mechanism":"OAUTHBEARER","sasl.oauthbearer.token.endpoint.url":"https://login.example/token"}}"#;
     let client = config(json).client_config().unwrap();
@@ -160,7 +161,7 @@ fn a_token_is_asked_for_with_id_and_secret() {
 
 #[test]
 #[cfg(feature = "kafka-kerberos")]
-fn kerberos_needs_a_keytab_that_is_there_and_a_name_in_it() {
+fn a_kerberos_keytab_must_be_readable_and_requires_a_principal() {
     let keytab = tempfile::NamedTempFile::new().unwrap();
     let login = |more: &str| format!(r#"{{"brokers":"a","properties":{{"sasl.mechanism":"gssapi"{more}}}}}"#);
     let named = format!(r#","sasl.kerberos.keytab":{:?}"#, keytab.path());

@@ -1,8 +1,8 @@
 //! A pool of Kafka producers.
 //!
-//! Each batch has exclusive use of a producer, so concurrent batches use separate producers. A batch can
-//! therefore purge its producer at the deadline without affecting other batches, and can be sure that nothing
-//! is in flight when it returns.
+//! Each batch has exclusive use of a producer, so concurrent batches use separate producers. At a batch's
+//! deadline, the sink can therefore purge (discard) all messages in the producer without affecting other
+//! batches. This guarantees that no message is still in flight when publishing returns.
 
 use std::collections::HashMap;
 use std::ops::{Deref, DerefMut};
@@ -32,8 +32,9 @@ use crate::reload::Reloading;
 /// Maximum idle producers per queue. A queue normally has two batches in flight.
 const MAX_IDLE: usize = 2;
 
-/// librdkafka's delivery timeout exceeds the publish timeout by 1/20 of it, up to 2.5 s. That is half of the
-/// gap that the relay requires between `publish_timeout` and `lease` (a tenth, up to 5 s).
+/// Makes librdkafka's delivery timeout 5% longer than `publish_timeout`, but at most 2.5 s longer. The
+/// timeout still ends within the lease, because the relay requires twice this margin between
+/// `publish_timeout` and `lease`.
 const TIMEOUT_MARGIN_DIVISOR: u32 = 20;
 const MAX_TIMEOUT_MARGIN: Duration = Duration::from_millis(2500);
 
@@ -45,7 +46,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) struct Delivery {
     /// The message's index in the batch.
     pub(super) index: usize,
-    /// Negative if no partition was assigned.
+    /// The message's partition, or a negative number if none was assigned.
     pub(super) partition: i32,
     /// The record's offset, or the error code if delivery failed.
     pub(super) outcome: Result<i64, Code>,
@@ -95,7 +96,7 @@ impl ClientContext for Listener {
             Some(code) if is_auth_error(code) => self.emit(Event::AuthFailed(reason.clone())),
             _ => {}
         }
-        // Keep the previous error, which is more specific than "all brokers are down".
+        // Do not let "all brokers are down" overwrite the previous error, which is more specific.
         if !matches!(error.rdkafka_error_code(), Some(Code::AllBrokersDown)) {
             *self.last_error() = Some(reason);
         }
@@ -122,8 +123,8 @@ pub(super) struct Producer {
     /// producer is replaced when they change.
     config: Arc<ClientConfig>,
     events: mpsc::UnboundedReceiver<Event>,
-    /// librdkafka's `delivery.timeout.ms`. It exceeds the publish timeout, so that librdkafka never expires a
-    /// message and then delivers a later one with the same key.
+    /// librdkafka's `delivery.timeout.ms`. It must exceed the publish timeout. Otherwise librdkafka could
+    /// expire one message and still deliver a later message with the same key.
     delivery_timeout: Duration,
     outstanding: usize,
     /// Whether the producer must be closed instead of reused.
@@ -206,8 +207,8 @@ impl Producer {
         event
     }
 
-    /// Purges queued and in-flight messages and retires the producer. Each purged message still gets a
-    /// delivery report.
+    /// Discards queued and in-flight messages, and marks the producer to be closed. Each discarded message
+    /// still gets a delivery report.
     pub(super) fn purge(&mut self) {
         self.retired = true;
         self.client.purge(PurgeConfig::default().queue().inflight().non_blocking());
@@ -224,7 +225,7 @@ impl Producer {
         // Use a dedicated thread, because runtime shutdown waits indefinitely for `spawn_blocking` tasks.
         let fetch = move || {
             let metadata = client.client().fetch_metadata(topic.as_deref(), timeout);
-            // The caller may have stopped waiting.
+            // Ignore a send error, which only means that the caller has stopped waiting.
             let _ = sender.send(metadata);
         };
         // If spawning fails, the sender is dropped and the receiver gets an error.
@@ -241,7 +242,7 @@ impl Producer {
 /// Idle producers, grouped by queue because the delivery timeout depends on the queue's settings.
 pub(super) struct Pool {
     config: Reloading<ClientConfig>,
-    /// `None` once closed.
+    /// The idle producers by queue name, or `None` once the pool is closed.
     idle: Mutex<Option<HashMap<String, Vec<Producer>>>>,
 }
 
@@ -258,7 +259,7 @@ impl Pool {
         self.idle.lock()
     }
 
-    /// Returns an idle or new producer for a batch whose deadline is `left` from now.
+    /// Takes an idle producer from the pool, or creates one. `left` is the time until the batch's deadline.
     pub(super) fn checkout<'p>(
         &'p self,
         queue: &'p str,
@@ -308,7 +309,7 @@ impl Pool {
         let (ended, end) = oneshot::channel::<()>();
         let end_all = move || {
             for producer in producers {
-                // Returns immediately, because an idle producer has nothing in flight.
+                // The flush returns immediately, because an idle producer has nothing in flight.
                 let _ = producer.client.flush(CLOSE_TIMEOUT);
             }
             drop(ended);
@@ -322,7 +323,7 @@ impl Pool {
 
 /// A producer checked out of the pool for one batch.
 ///
-/// If it is dropped with messages in flight, they are purged and the producer is closed.
+/// If messages are still in flight, dropping this value discards the messages and closes the producer.
 pub(super) struct PooledProducer<'p> {
     pool: &'p Pool,
     queue: &'p str,

@@ -57,7 +57,8 @@ pub(super) fn error_kind(code: Code) -> ErrorKind {
     }
 }
 
-/// Returns whether brokers report this error for a whole producer batch, even if only one message caused it.
+/// Returns whether brokers report this error for a whole producer batch, even if only one message in the
+/// batch is invalid.
 pub(super) fn is_batch_error(code: Code) -> bool {
     matches!(
         code,
@@ -122,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_no_topic_can_have() {
+    fn invalid_topic_names_are_rejected() {
         assert_eq!(topic_name_error("orders.events_v2-eu"), None);
         for name in ["", ".", "..", "a b", "ä", "a/b", "a\0b", &"x".repeat(250)] {
             let error = topic_name_error(name).unwrap();

@@ -14,8 +14,8 @@ const KEYTAB: &str = "sasl.kerberos.keytab";
 const PRINCIPAL: &str = "sasl.kerberos.principal";
 const COMMAND: &str = "sasl.kerberos.kinit.cmd";
 
-/// Validates the Kerberos properties and sets those derived from them. The caller applies `properties`
-/// itself.
+/// Validates the Kerberos properties. Disables `kinit` unless a keytab or a `kinit` command is configured.
+/// The caller must copy `properties` to `client`.
 pub(super) fn set(client: &mut ClientConfig, properties: &Properties) -> Result<(), OptionError> {
     let Some(keytab) = properties.get(KEYTAB) else {
         if properties.get(COMMAND).is_none() {

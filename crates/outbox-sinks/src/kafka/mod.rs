@@ -1,8 +1,9 @@
 //! The Kafka sink (`type = "kafka"`). It uses an idempotent producer and waits for every delivery report.
 //!
-//! librdkafka preserves the order of queued messages, but if one expires it still delivers the later ones.
-//! The sink therefore never lets librdkafka expire a message. At the deadline, or after a fatal error, it
-//! purges all messages, waits for their reports and replaces the producer.
+//! librdkafka sends queued messages in order. However, when one message expires, the later messages are still
+//! delivered, which breaks the order. The sink therefore never lets librdkafka expire a message. At the
+//! deadline, or after a fatal error, the sink purges (discards) all outstanding messages, waits for their
+//! delivery reports and replaces the producer.
 
 mod check;
 mod config;
@@ -40,7 +41,8 @@ struct NewTopicSettings {
 #[derive(Clone, Copy, Debug)]
 struct Topic {
     partitions: usize,
-    /// Whether to look the topic up again before use, for example after a timeout or a topic error.
+    /// Whether the metadata must be fetched again before the next send, for example after a timeout or a
+    /// topic error.
     is_stale: bool,
 }
 
@@ -58,7 +60,7 @@ struct Kafka {
     records: RecordSettings,
     creation: Option<NewTopicSettings>,
     topics: Mutex<HashMap<String, Topic>>,
-    /// Warnings about broker and topic settings, cached by the first check.
+    /// Warnings about broker and topic settings. Cached after the first call to `check`.
     warnings: Mutex<Option<String>>,
 }
 

@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_without_partitions_has_no_place() {
+    fn no_partition_is_chosen_for_a_topic_without_partitions() {
         assert_eq!(of(Partitioner::Murmur2, "a", 0), None);
     }
 }

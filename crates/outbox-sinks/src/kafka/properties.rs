@@ -47,7 +47,7 @@ impl fmt::Debug for Properties {
     }
 }
 
-/// Properties that must be set through a sink option, as `(property, option)` pairs.
+/// librdkafka properties that users cannot set directly, each paired with the sink option to use instead.
 const DEDICATED_OPTIONS: &[(&str, &str)] = &[
     ("bootstrap.servers", "brokers"),
     ("metadata.broker.list", "brokers"),
@@ -73,8 +73,8 @@ const DEDICATED_OPTIONS: &[(&str, &str)] = &[
     ("sasl.password", "sasl_password"),
 ];
 
-/// The two names of the SASL mechanism property. It accepts only the two values below. Other mechanisms are
-/// set with the `sasl_mechanism` option.
+/// The two names of the SASL mechanism property. Users may only set this property to `OAUTHBEARER` or
+/// `GSSAPI`. Other mechanisms are set with the `sasl_mechanism` option.
 const MECHANISM: &[&str] = &["sasl.mechanism", "sasl.mechanisms"];
 pub(super) const OAUTHBEARER: &str = "OAUTHBEARER";
 pub(super) const KERBEROS: &str = "GSSAPI";
@@ -105,8 +105,8 @@ const UNSAFE: &[(&str, &str)] = &[
     ("test.mock.num.brokers", "messages would go to an in-memory mock broker"),
 ];
 
-/// `(alias, canonical name)` pairs. Aliases are normalised because, if both names are set, librdkafka uses
-/// whichever happens to be applied last.
+/// Properties with two names, as `(alias, canonical name)` pairs. The sink always uses the canonical name,
+/// because it is unpredictable which value librdkafka uses when both names are set.
 const ALIASES: &[(&str, &str)] = &[
     ("request.required.acks", "acks"),
     ("message.send.max.retries", "retries"),
@@ -140,8 +140,8 @@ impl Properties {
         self.iter().find(|(name, _)| MECHANISM.contains(name)).and_then(|(_, value)| login(value))
     }
 
-    /// Rejects properties that the relay manages. Unless `allow_unsafe` is set, also rejects those that can
-    /// lose or reorder messages.
+    /// Rejects properties that the relay manages. Unless `allow_unsafe` is set, also rejects properties that
+    /// can lose or reorder messages.
     pub(super) fn check(&self, allow_unsafe: bool) -> Result<(), OptionError> {
         for (name, value) in self.iter() {
             if let Some((_, option)) = DEDICATED_OPTIONS.iter().find(|(own, _)| *own == name) {
@@ -157,8 +157,8 @@ impl Properties {
             }
             if DERIVED.contains(&name) {
                 return Err(format!(
-                    "the property `{name}` is derived from each queue's `publish_timeout` and must stay \
-                     between that and the lease; remove it"
+                    "the property `{name}` cannot be set, because the relay derives it from each queue's \
+                     `publish_timeout` so that sends end before the lease expires; remove the property"
                 )
                 .into());
             }

@@ -13,8 +13,8 @@ use crate::{ErrorKind, Message, Progress, Report};
 /// How long to wait for the delivery reports of purged messages.
 const PURGE_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// How long to repeat the lookup when a previously known topic is reported as missing. A broker that has just
-/// started may not have its metadata yet.
+/// How long to keep looking up a topic that used to exist but is now reported as missing. A broker that has
+/// just started may not know about the topic yet.
 const UNKNOWN_TOPIC_GRACE_PERIOD: Duration = Duration::from_secs(2);
 
 impl Kafka {
@@ -86,7 +86,7 @@ impl Kafka {
 
 /// Sends messages until all have a delivery report, the deadline passes or the producer fails.
 ///
-/// Nothing is in flight afterwards. Returns the producer's fatal error, if any.
+/// No message is in flight when this function returns. Returns the producer's fatal error, if any.
 async fn send(
     schedule: &mut Schedule<'_>,
     producer: &mut PooledProducer<'_>,
@@ -149,8 +149,8 @@ fn enqueue_ready(
                 schedule.reject(index, fatal_send_error(&producer.fatal()));
             }
             Err(code) => {
-                // This producer has cached the topic as missing or is unusable. Replace it, so that the next
-                // batch starts with fresh state.
+                // Any error other than an oversized message suggests that the producer is unusable or has
+                // cached the topic as missing. Use a new producer for the next batch.
                 if code != Code::MessageSizeTooLarge {
                     producer.retire();
                 }
@@ -160,7 +160,8 @@ fn enqueue_ready(
     }
 }
 
-/// Purges outstanding messages and waits for their reports, so that none is delivered after a later batch.
+/// Removes unacknowledged messages from the producer and waits for their delivery reports. Otherwise these
+/// messages could reach the broker after those of a later batch.
 async fn purge(schedule: &mut Schedule<'_>, producer: &mut PooledProducer<'_>) {
     if producer.outstanding() == 0 {
         return;

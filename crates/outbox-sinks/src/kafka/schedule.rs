@@ -19,7 +19,8 @@ const HEADER_OVERHEAD: usize = 10;
 /// The send state of one batch.
 ///
 /// Messages with the same ordering key are normally sent in order without waiting for acknowledgements. In
-/// three cases a message *holds* its key, which means that later messages wait for its acknowledgement:
+/// three cases a message *holds* its key, which means that later messages with the same key are not sent
+/// until this message is acknowledged:
 ///
 /// - The message is larger than a producer batch, so the broker may reject it for its size.
 /// - The next message with the same key goes to a different topic.
@@ -29,17 +30,19 @@ pub(super) struct Schedule<'m> {
     batch: &'m [Message<'m>],
     records: RecordSettings,
     key_of: Vec<usize>,
-    /// For each message, whether the next one with the same key goes to a different topic. If both were sent
-    /// together, the second topic would get a duplicate every time the first rejected its message.
+    /// For each message, whether the next one with the same key goes to a different topic. Two such messages
+    /// are not sent together. Otherwise, each rejection of the first message would cause both to be resent,
+    /// duplicating the second.
     next_changes_topic: Vec<bool>,
     keys: Vec<KeyState>,
     ready: VecDeque<usize>,
     /// Messages from rejected producer batches, waiting to be resent individually.
     suspects: VecDeque<usize>,
-    /// The suspect that is currently in flight. Nothing else is sent until its report arrives.
+    /// The message from `suspects` that is currently being resent on its own. Nothing else is sent until its
+    /// delivery report arrives.
     isolated: Option<usize>,
     states: Vec<MessageState>,
-    /// For each message, whether later messages with the same key are waiting for it.
+    /// For each message, whether it must be acknowledged before later messages with the same key are sent.
     holds: Vec<bool>,
     outstanding: usize,
 }
@@ -48,8 +51,8 @@ pub(super) struct Schedule<'m> {
 struct KeyState {
     holds: usize,
     stopped: bool,
-    /// Set when a message with this key becomes a suspect. Later messages may have overtaken it and may need
-    /// to be resent.
+    /// Whether a message with this key was in a rejected producer batch. If so, later messages with this key
+    /// may have been written first, and may need to be resent.
     may_be_reordered: bool,
     waiting: VecDeque<usize>,
 }
@@ -60,7 +63,7 @@ struct MessageState {
     status: Status,
     /// When the message was last passed to the producer.
     sent: Instant,
-    /// Negative until a delivery report provides the partition.
+    /// The partition from the message's delivery report. Negative until the partition is known.
     partition: i32,
 }
 
@@ -73,7 +76,8 @@ enum Status {
     Refused(SendError),
 }
 
-/// The producer's errors at the end of a batch, used to explain unacknowledged messages.
+/// The producer's errors at the end of a batch, used in the error text for messages that were not
+/// acknowledged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct ProducerErrors {
     /// The fatal error that stopped the producer, if any.
@@ -130,7 +134,7 @@ impl<'m> Schedule<'m> {
         topics
     }
 
-    /// Fails every message for `topic` without sending it.
+    /// Marks all messages for `topic` as failed, so that they are not sent.
     pub(super) fn refuse_topic(&mut self, topic: &str, send_error: &SendError) {
         for index in 0..self.batch.len() {
             if self.batch[index].destination.as_deref() == Some(topic) {
@@ -155,7 +159,10 @@ impl<'m> Schedule<'m> {
             None => {
                 self.refuse(
                     index,
-                    SendError::new(ErrorKind::Message, "no destination: set it to a topic name"),
+                    SendError::new(
+                        ErrorKind::Message,
+                        "the event has no destination; set `destination` to a topic name",
+                    ),
                 );
                 self.next()
             }
@@ -198,7 +205,7 @@ impl<'m> Schedule<'m> {
         }
     }
 
-    /// Makes the message the next to be sent. Used when the producer's queue is full.
+    /// Puts the message back at the front of the schedule. Used when the producer's queue is full.
     pub(super) fn requeue(&mut self, index: usize) {
         if self.isolated.take().is_some() {
             self.suspects.push_front(index);
@@ -213,7 +220,8 @@ impl<'m> Schedule<'m> {
             Code::MessageSizeTooLarge => {
                 let error = format!(
                     "the message is {} bytes including headers, which exceeds `max_message_bytes` = {}; \
-                     make it smaller, or raise that option and the topic's `max.message.bytes`",
+                     make the message smaller, or raise both `max_message_bytes` and the topic's \
+                     `max.message.bytes`",
                     self.size(index),
                     self.records.max_message_bytes
                 );
@@ -234,8 +242,8 @@ impl<'m> Schedule<'m> {
 
     /// Records a delivery report.
     ///
-    /// Returns the message's index and result if it was accepted and no later message can force it to be
-    /// resent.
+    /// Returns the message's index and result if the broker accepted the message and that result is final.
+    /// Returns `None` if the message failed or may still need to be resent.
     pub(super) fn report(&mut self, delivery: Delivery) -> Option<(usize, Report)> {
         let Delivery { index, partition, outcome } = delivery;
         let state = self.states.get_mut(index).filter(|state| state.status == Status::Sent)?;
@@ -268,7 +276,8 @@ impl<'m> Schedule<'m> {
             }
             Err(code) => {
                 let send_error = self.describe_error(index, code);
-                // Skip suspects that would fail with the same error.
+                // If the error affects the whole sink or topic, do not resend other messages that would fail
+                // in the same way.
                 match send_error.about {
                     ErrorKind::Sink => self.suspects.clear(),
                     ErrorKind::Place => self.refuse_suspects(index, &send_error),
@@ -280,7 +289,8 @@ impl<'m> Schedule<'m> {
         None
     }
 
-    /// Fails all suspects that have the same topic as the message at `index`.
+    /// Fails the messages that are waiting to be resent to one topic. The message at `index` identifies the
+    /// topic.
     fn refuse_suspects(&mut self, index: usize, send_error: &SendError) {
         let batch = self.batch;
         for suspect in std::mem::take(&mut self.suspects) {
@@ -354,7 +364,7 @@ impl<'m> Schedule<'m> {
         reports
     }
 
-    /// Stops sending messages with this message's key for the rest of the batch.
+    /// Skips all unsent messages that have the same key as the message at `index`.
     fn stop(&mut self, index: usize) {
         self.keys[self.key_of[index]].stopped = true;
     }
@@ -388,7 +398,7 @@ impl<'m> Schedule<'m> {
         let error = match code {
             Code::MessageSizeTooLarge | Code::MessageBatchTooLarge => format!(
                 "the message is {} bytes including headers, which exceeds the limit of topic {topic}; make \
-                 it smaller, or raise the topic's `max.message.bytes` ({code})",
+                 the message smaller, or raise the topic's `max.message.bytes` ({code})",
                 self.size(index)
             ),
             Code::InvalidTimestamp => format!(
@@ -444,21 +454,21 @@ impl<'m> AcceptedRecords<'m> {
     /// Returns whether a message that was acknowledged without an offset may never have been written.
     ///
     /// When a request succeeds, librdkafka also reports earlier messages that are awaiting a retry as
-    /// delivered. Usually the broker does have them. However, a partition accepts any sequence number from a
-    /// new producer, even if that request overtook an earlier one.
+    /// delivered. That assumes that the broker rejects out-of-order requests. However, a partition accepts
+    /// any sequence number from a new producer, so the earlier messages may be missing.
     fn may_be_lost(&self, topic: &str, partition: i32, sent: Instant) -> bool {
         self.written.get(&(topic, partition)).is_some_and(|written| *written >= sent)
     }
 
-    /// Turns a content error into a destination error if the topic accepted no record with a payload. In that
-    /// case the topic's configuration is the likely cause.
+    /// Decides whether an "invalid record" error was caused by the record or by the topic. If the topic
+    /// accepted no record with a payload in this batch, its configuration is the likely cause.
     fn reclassify(&self, topic: &str, refused: SendError) -> SendError {
         if refused.about != ErrorKind::Content || self.topics_with_payloads.contains(topic) {
             return refused;
         }
         let error = format!(
-            "{}; the topic accepted no record with a payload in this batch. Check whether it enforces \
-             schema validation",
+            "{}; the topic accepted no record with a payload in this batch. Check whether the topic \
+             enforces schema validation",
             refused.error
         );
         SendError::new(ErrorKind::Place, error)

@@ -69,7 +69,7 @@ fn accepted(receipt: &str) -> SendResult {
 }
 
 #[test]
-fn whole_runs_are_sent_at_once_and_answered_one_by_one() {
+fn messages_are_sent_together_and_reported_individually() {
     let events = events(&["a", "b", "a", "b"], 10);
     let batch = messages(&events);
     let mut schedule = start(&batch);
@@ -86,7 +86,7 @@ fn whole_runs_are_sent_at_once_and_answered_one_by_one() {
 }
 
 #[test]
-fn an_acknowledgement_without_an_offset_is_one() {
+fn an_acknowledgement_without_an_offset_counts_as_accepted() {
     let events = events(&["a"], 10);
     let batch = messages(&events);
     let mut schedule = start(&batch);
@@ -96,7 +96,7 @@ fn an_acknowledgement_without_an_offset_is_one() {
 }
 
 #[test]
-fn what_overtook_one_of_its_key_is_not_reported() {
+fn a_message_that_overtook_a_timed_out_one_is_reported_as_unsent() {
     let events = events(&["a", "a", "b"], 10);
     let batch = messages(&events);
     let mut schedule = start(&batch);
@@ -105,13 +105,14 @@ fn what_overtook_one_of_its_key_is_not_reported() {
     report(&mut schedule, 1, 0, Ok(1));
     report(&mut schedule, 2, 0, Ok(2));
     let reports = schedule.reports(&ProducerErrors::default());
-    assert_eq!(reports[1].seen, SendResult::Unsent, "must be resent after the message it overtook");
+    assert_eq!(reports[1].seen, SendResult::Unsent, "an out-of-order message must be resent");
     assert!(reports[2].seen.is_accepted(), "other keys must be unaffected");
 }
 
-/// With `on_failed = "block"`, a message that overtook a dead letter must be resent after it.
+/// The broker rejects a key's first message but accepts the second. The second must be reported as unsent,
+/// because `on_failed = "block"` requires it to wait for the first.
 #[test]
-fn what_overtook_a_refused_message_is_not_reported_either() {
+fn a_message_that_overtook_a_rejected_one_is_reported_as_unsent() {
     let events = events(&["a", "a"], 10);
     let batch = messages(&events);
     let mut schedule = start(&batch);
@@ -124,7 +125,7 @@ fn what_overtook_a_refused_message_is_not_reported_either() {
 }
 
 #[test]
-fn an_acknowledgement_without_an_offset_before_one_with_it_is_not_believed() {
+fn an_ack_without_an_offset_is_ignored_if_a_later_ack_has_an_offset() {
     let events = events(&["a", "a", "b", "c"], 10);
     let batch = messages(&events);
     let mut schedule = start(&batch);
@@ -132,8 +133,8 @@ fn an_acknowledgement_without_an_offset_before_one_with_it_is_not_believed() {
     for (index, partition, offset) in [(0, 0, -1001), (1, 0, 5), (2, 0, 6), (3, 1, -1001)] {
         report(&mut schedule, index, partition, Ok(offset));
     }
-    // Both messages with key "a" must be resent. Partition 1 has no later write, so its acknowledgement is
-    // trusted.
+    // Message 0 has no offset and may be lost, so both messages with key "a" must be resent. Message 3 also
+    // has no offset, but counts as accepted because its partition has no later write.
     assert_eq!(
         results(schedule),
         [SendResult::Unsent, SendResult::Unsent, accepted("orders/0@6"), accepted("orders/1")]
@@ -179,7 +180,7 @@ fn invalid_records_are_topic_errors_if_only_tombstones_are_accepted() {
 }
 
 #[test]
-fn after_a_fatal_error_the_sink_is_to_blame() {
+fn a_fatal_producer_error_is_a_sink_error() {
     let events = events(&["a", "b"], 10);
     let batch = messages(&events);
     let mut schedule = start(&batch);
@@ -196,7 +197,7 @@ fn after_a_fatal_error_the_sink_is_to_blame() {
 }
 
 #[test]
-fn a_large_message_holds_its_key_until_acknowledged() {
+fn later_messages_wait_until_a_large_message_is_acknowledged() {
     let mut events = events(&["a", "b", "a", "a"], 10);
     events[0].payload = Payload::Binary(Bytes::from(vec![0; 1000]));
     let batch = messages(&events);
@@ -236,7 +237,7 @@ fn an_oversized_batch_is_resent_one_message_at_a_time() {
 }
 
 #[test]
-fn of_a_batch_with_an_invalid_record_the_others_are_delivered() {
+fn an_invalid_record_does_not_fail_the_rest_of_its_batch() {
     let events = events(&["a", "b", "c"], 10);
     let batch = messages(&events);
     let mut schedule = start(&batch);
@@ -289,7 +290,7 @@ fn a_full_queue_keeps_the_order() {
 }
 
 #[test]
-fn a_topic_that_is_refused_costs_only_its_own_messages() {
+fn a_topic_error_fails_only_messages_for_that_topic() {
     let events = events(&["a", "b", "c"], 10);
     let mut batch = messages(&events);
     batch[1].destination = Some(Cow::Borrowed("nowhere"));

@@ -55,7 +55,8 @@ pub(super) async fn inspect(connection: &Connection) -> Result<ServerReport, Unr
     }
 }
 
-/// Returns whether `stream`, which captures `subject`, has `no_ack` set. Returns `false` if the lookup fails.
+/// Returns whether `stream` has `no_ack` set, or `false` if the lookup fails. `subject` must be one of the
+/// stream's subjects.
 pub(super) async fn is_no_ack(connection: &Connection, stream: &str, subject: &str) -> bool {
     let query = json!({ "offset": 0, "subject": subject });
     let listed = timeout(LOOKUP_TIMEOUT, connection.jetstream.request("STREAM.LIST", &query)).await;

@@ -25,8 +25,8 @@ use crate::{Sink, install_crypto_provider};
 const ACK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The advice shown when the server requires authentication and no credentials are configured.
-const NO_CREDENTIALS_HINT: &str =
-    "set `username` and `password`, `token`, `credentials_file`, or the `cert_file` of a known user";
+const NO_CREDENTIALS_HINT: &str = "set one of: `username` with `password`, `token`, `credentials_file`, or \
+     a `cert_file` that the server maps to a user";
 
 /// Options for the NATS sink.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
@@ -52,13 +52,13 @@ pub struct Config {
     pub cert_file: Option<PathBuf>,
     /// PEM file with the client's private key.
     pub key_file: Option<PathBuf>,
-    /// The JetStream domain, if it differs from that of the connected server.
+    /// The JetStream domain to use. Defaults to the domain of the connected server.
     pub domain: Option<String>,
     /// How long to wait for an acknowledgement before checking whether a stream captures the subject.
     #[serde(default = "ack_timeout", with = "humantime_serde")]
     pub ack_timeout: Duration,
-    /// Whether to create `stream` when no stream captures a subject. If `false`, events for that subject
-    /// wait.
+    /// Whether to create `stream` when no stream captures a subject. If `false`, events for that subject wait
+    /// until a matching stream exists.
     #[serde(default, deserialize_with = "options::lenient")]
     pub create: bool,
     /// The name of the stream to create.
@@ -141,7 +141,7 @@ impl Config {
     }
 
     /// Returns the authentication options and the advice to show if authentication fails. Credentials in the
-    /// URL are used only if no others are configured.
+    /// URL are used only if no other credentials are configured.
     fn login(&self, name: &str, addresses: &[ServerAddr]) -> Result<(ConnectOptions, String), OptionError> {
         let options = ConnectOptions::new();
         let expose = |secret: &Secret| secret.expose().to_owned();
@@ -228,7 +228,7 @@ fn is_tls_first(address: &ServerAddr) -> bool {
     url.query_pairs().any(|(name, value)| name == "tls_first" && value != "false")
 }
 
-/// Builds a TLS configuration that trusts the CAs in `ca_file`, or the system CAs if it is not set.
+/// Builds a TLS configuration that trusts the CAs in `ca_file`. Without `ca_file`, the system CAs are used.
 fn tls(pem: &TlsPem) -> Result<ClientConfig, rustls::Error> {
     let mut trusted = RootCertStore::empty();
     trusted.add_parsable_certificates(match &pem.ca {
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn an_option_that_cannot_be_used_is_named() {
+    fn errors_name_the_invalid_option() {
         for (json, expected) in [
             (r#"{"url":"http://h"}"#, "tls://host:port"),
             (r#"{"url":"nats://u:hunter2@h:port"}"#, "u:***@"),
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn building_connects_to_nothing() {
+    fn building_the_sink_does_not_connect() {
         for json in [
             r#"{"url":"nats://nowhere.invalid:1"}"#,
             r#"{"url":"tls://a.invalid, tls://b.invalid:4223","token":"t","domain":"hub"}"#,

@@ -24,12 +24,12 @@ use crate::reload::Reloading;
 /// reply.
 const PING_INTERVAL: Duration = Duration::from_secs(5);
 
-/// A delay long enough to disable automatic reconnection, after which the client would send its buffered
-/// messages. The sink instead reports those messages as failed and opens a new connection.
+/// A delay so long that the client never reconnects automatically. Reconnecting would send buffered messages
+/// that the sink has already reported as failed. The sink opens a new connection instead.
 const RECONNECT_DELAY: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
-/// Timeout for stream lookups and creation. It is short because they only happen after a send has failed or
-/// stalled.
+/// Timeout for stream lookups and creation. The timeout is short because these requests only run after a send
+/// has failed or stalled.
 pub(super) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The prefix of the server error for a subject that the user may not publish to.
@@ -55,7 +55,7 @@ pub(super) struct Connection {
     pub(super) client: Client,
     pub(super) jetstream: Context,
     events: watch::Receiver<ServerEvents>,
-    /// The number of requests without a response, including cancelled ones.
+    /// The number of requests that have not received a response. Cancelled requests still count.
     unanswered: AtomicUsize,
     _runtime: ClientRuntime,
 }
@@ -164,8 +164,8 @@ fn with_sink_options(
         })
 }
 
-/// Formats a connection error. Adds a hint if the `INFO` greeting was missing, because a `handshake_first`
-/// server disconnects clients that wait for it.
+/// Formats a connection error, and suggests `tls_first` if the server sent no `INFO` greeting. A server with
+/// `handshake_first` disconnects clients that wait for the greeting before starting TLS.
 fn describe(error: &str) -> String {
     let hint = match error.contains("expected INFO") {
         true => "; if the server has `handshake_first`, add `?tls_first=true` to `url`",
@@ -265,7 +265,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_subject_of_a_violation_is_found() {
+    fn the_subject_is_parsed_from_a_permissions_violation() {
         let mut events = ServerEvents::default();
         for error in [
             "Permissions Violation for Publish to \"orders.created\"",

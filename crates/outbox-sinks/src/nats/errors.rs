@@ -1,12 +1,12 @@
-//! Parses JetStream publish responses and maps their error codes to causes.
+//! Parses JetStream publish responses and classifies their errors.
 
 use async_nats::jetstream::{Error, ErrorCode};
 use serde::Deserialize;
 
 use crate::{Answer, Cause};
 
-/// A publish response, with either a stream position or an error. Unlike the client's untagged response type,
-/// it is parsed in one pass.
+/// A publish response, with either a stream position or an error. This struct is parsed in one pass, unlike
+/// the untagged enum that `async_nats` provides.
 #[derive(Debug, Deserialize)]
 struct Reply {
     stream: Option<String>,
@@ -40,8 +40,8 @@ const MESSAGE_ERRORS: &[ErrorCode] =
 const DESTINATION_ERRORS: &[ErrorCode] =
     &[ErrorCode::STREAM_NOT_FOUND, ErrorCode::STREAM_OFFLINE, ErrorCode::STREAM_SEALED];
 
-/// Errors treated as a sink outage: exhausted resources, no leader, JetStream disabled, or a duplicate still
-/// being stored.
+/// Errors that are treated as an outage of the whole sink, such as exhausted storage or a missing cluster
+/// leader.
 const SINK_ERRORS: &[ErrorCode] = &[
     ErrorCode::ACCOUNT_RESOURCES_EXCEEDED,
     ErrorCode::CLUSTER_NOT_LEADER,
@@ -79,7 +79,7 @@ mod tests {
     use crate::Refusal;
 
     #[test]
-    fn an_acknowledgement_says_where_it_is() {
+    fn receipts_contain_the_stream_and_sequence_number() {
         for json in
             [r#"{"stream":"ORDERS","seq":7}"#, r#"{"stream":"ORDERS","seq":7,"duplicate":true,"domain":"d"}"#]
         {
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn each_error_has_its_cause() {
+    fn server_errors_map_to_causes() {
         let error = |code: u64, err_code: u64, text: &str| {
             format!(
                 r#"{{"error":{{"code":{code},"err_code":{err_code},"description":"{text}"}},"stream":"S","seq":0}}"#

@@ -27,8 +27,8 @@ static COMMON_HEADERS: [HeaderName; 8] = [
     HeaderName::from_static(CONTENT_TYPE),
 ];
 
-/// Maximum subject length. The server closes the connection if a protocol line exceeds `max_control_line` (4
-/// KiB), without identifying the message that caused it.
+/// Maximum subject length. If a protocol line exceeds `max_control_line` (4 KiB), the server closes the
+/// connection and does not report which message was too long.
 const MAX_SUBJECT_BYTES: usize = 2048;
 
 /// Maximum combined size of the subject, headers and body. JetStream treats a stored message over 32 MiB as
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_header_that_cannot_be_one_is_named() {
+    fn errors_name_the_invalid_header() {
         let event = event();
         for (name, value, expected) in [
             ("tenant", "a\r\nb", "header `tenant`: its value contains a line break"),
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_stream_would_lose_is_too_large() {
+    fn messages_over_the_storage_limit_are_rejected() {
         let event = event();
         let headers = headers(&message(&event, "a", &[("tenant", &"x".repeat(2000))])).unwrap();
         let body = vec![0; MAX_STORED_BYTES];
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn cloudevents_attributes_are_as_their_binding_wants_them() {
+    fn cloudevents_attributes_follow_the_nats_binding() {
         let event = event();
         let given = [
             ("ce-specversion", "1.0"),
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn subjects_that_nobody_could_publish_to() {
+    fn invalid_subjects_are_rejected() {
         let event = event();
         let long = "a".repeat(MAX_SUBJECT_BYTES + 1);
         for bad in

@@ -1,4 +1,5 @@
-//! Publishes a batch to JetStream, and looks up or creates the stream when a message is not acknowledged.
+//! Publishes a batch to JetStream. If a message is not acknowledged, checks whether its stream exists and
+//! optionally creates the stream.
 
 use std::collections::HashSet;
 use std::pin::pin;
@@ -29,7 +30,7 @@ pub(super) struct NewStream {
     pub(super) name: String,
     pub(super) subjects: Vec<String>,
     pub(super) replicas: usize,
-    /// Zero means unlimited retention.
+    /// How long the stream retains messages. Zero means unlimited.
     pub(super) max_age: Duration,
 }
 
@@ -86,7 +87,8 @@ impl JetStream {
 impl Publisher<'_> {
     /// Sends one message and waits for its acknowledgement.
     ///
-    /// One of these futures exists per in-flight message, so rare error paths are boxed to keep it small.
+    /// Rare error paths are boxed to keep the future small, because there is one future per in-flight
+    /// message.
     pub(super) async fn send(&self, message: &Message<'_>) -> Answer {
         match self.request(message).await {
             Ok(answer) => answer,
@@ -147,8 +149,8 @@ impl Publisher<'_> {
         }
     }
 
-    /// Sends a request and waits for the response. After `ack_timeout`, stops waiting if the stream is
-    /// missing or has `no_ack` set.
+    /// Sends a request and waits for the response. If `ack_timeout` passes, looks up the stream, and gives up
+    /// if the stream is missing or has `no_ack` set.
     async fn send_and_wait(
         &self,
         subject: &str,
@@ -176,7 +178,8 @@ impl Publisher<'_> {
         self.no_ack.lock().contains(subject)
     }
 
-    /// Looks up the stream for `subject`, checks its `no_ack` setting and caches that setting.
+    /// Looks up the stream for `subject`, and caches whether the stream has acknowledgements disabled
+    /// (`no_ack`).
     async fn look_up_with_ack_check(&self, subject: &str) -> Lookup {
         let found = match self.look_up(subject).await {
             Lookup::Stream(stream) if check::is_no_ack(self.connection, &stream, subject).await => {

@@ -32,7 +32,7 @@ fn messages<'a>(events: &'a [Event], body: &Bytes) -> Vec<Message<'a>> {
     events.iter().map(message).collect()
 }
 
-/// Returns a sink and the listener that it will connect to.
+/// Returns a sink, and a local TCP listener that stands in for the sink's server.
 async fn sink(more: serde_json::Value) -> (Arc<dyn Sink>, TcpListener) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind a local port");
     let mut options =
@@ -81,13 +81,13 @@ async fn answer(server: &mut BufReader<TcpStream>, start: &str, answer: &str) {
 /// Reads until the connection closes and returns the number of bytes received.
 async fn rest(mut server: BufReader<TcpStream>) -> usize {
     let mut rest = Vec::new();
-    // An aborted connection may end with an error. Count the bytes received before it.
+    // An aborted connection may end with an error. Ignore the error and count the bytes that arrived.
     let _ = timeout_at(Instant::now() + Duration::from_secs(10), server.read_to_end(&mut rest)).await;
     rest.len()
 }
 
 #[tokio::test]
-async fn at_the_deadline_nothing_is_left_to_be_sent() {
+async fn buffered_messages_are_discarded_at_the_deadline() {
     let (sink, listener) = sink(json!({})).await;
     let (events, body) = (events(BODIES), Bytes::from(vec![b'x'; BODY_BYTES]));
     let batch = messages(&events, &body);
@@ -101,7 +101,7 @@ async fn at_the_deadline_nothing_is_left_to_be_sent() {
 }
 
 #[tokio::test]
-async fn a_batch_that_is_dropped_leaves_nothing_to_be_sent() {
+async fn cancelling_a_publish_discards_buffered_messages() {
     let (sink, listener) = sink(json!({})).await;
     let (events, body) = (events(BODIES), Bytes::from(vec![b'x'; BODY_BYTES]));
     let batch = messages(&events, &body);
@@ -118,7 +118,7 @@ async fn a_batch_that_is_dropped_leaves_nothing_to_be_sent() {
 }
 
 #[tokio::test]
-async fn a_connection_that_is_lost_answers_at_once_and_is_the_sinks_fault() {
+async fn a_lost_connection_fails_immediately_with_a_sink_error() {
     let (sink, listener) = sink(json!({})).await;
     let events = events(3);
     let batch = messages(&events, &Bytes::from_static(b"x"));
@@ -131,7 +131,8 @@ async fn a_connection_that_is_lost_answers_at_once_and_is_the_sinks_fault() {
     assert!(answers.iter().all(lost), "{answers:?}");
 }
 
-/// A server that is partitioned from its cluster still responds. Reconnecting may reach a healthy server.
+/// A server that is cut off from its cluster keeps the connection open but returns errors. The sink must
+/// reconnect, because a new connection may reach a healthy server.
 #[tokio::test]
 async fn reconnects_when_jetstream_is_unavailable() {
     let (sink, listener) = sink(json!({})).await;
@@ -153,10 +154,10 @@ async fn reconnects_when_jetstream_is_unavailable() {
     }
 }
 
-/// If a plain subscriber listens on the subject, the server sends no "no responders" error, so the sink must
-/// look up the stream.
+/// A missing stream normally causes a "no responders" error, but not if an ordinary subscriber listens on the
+/// subject. The sink must then detect the missing stream with a lookup.
 #[tokio::test]
-async fn a_subject_without_a_stream_is_told_from_a_silent_server() {
+async fn a_missing_stream_is_distinguished_from_a_server_timeout() {
     let (sink, listener) = sink(json!({"ack_timeout": "50ms"})).await;
     let events = events(1);
     let batch = messages(&events, &Bytes::from_static(b"x"));

@@ -61,7 +61,7 @@ impl Address {
     }
 }
 
-/// Formats the address for use as a receipt. [`Address::parse`] accepts the output.
+/// Formats the address as it is stored in a delivered event's receipt. [`Address::parse`] accepts the output.
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.is_queue() {
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_address_is_refused() {
+    fn invalid_addresses_are_rejected() {
         for destination in
             ["/exchanges/", "/exchanges//key", "/exchanges/a/b/c", "/queues/a/b", "/queues/%2", "/queues/%FF"]
         {

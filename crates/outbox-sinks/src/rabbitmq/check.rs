@@ -62,11 +62,13 @@ impl Target<'_> {
         }
     }
 
-    /// Returns a warning to append to the result of [`Self::find`] if the target is not durable. Returns an
-    /// empty string if it is durable or the user lacks permission to check.
+    /// Returns a warning if the exchange or queue is not durable. The caller appends the warning to the
+    /// result of [`Self::find`]. Returns an empty string if the target is durable or the user lacks
+    /// permission to check.
     ///
-    /// AMQP cannot query durability, but RabbitMQ rejects a durable declaration of an existing transient
-    /// object with a specific error. Each rejection adds a line to the server log.
+    /// AMQP has no way to query durability, so this method redeclares the target as durable. RabbitMQ
+    /// responds with a specific error if the existing target is transient. Each rejected declaration adds a
+    /// line to the server log.
     pub(super) async fn durability_warning(&self, link: &Link) -> &'static str {
         let (refused, durability_warning) = match self {
             Self::Queue(name) => (

@@ -37,7 +37,8 @@ pub struct Config {
     /// routing key is a queue name.
     #[serde(default)]
     pub exchange: String,
-    /// Whether to create a missing exchange, or a missing queue when publishing to the default exchange.
+    /// Whether to create missing exchanges and queues. Queues are only created for messages that use the
+    /// default exchange.
     #[serde(default, deserialize_with = "lenient")]
     pub create: bool,
     /// The type of the exchanges that the sink creates.

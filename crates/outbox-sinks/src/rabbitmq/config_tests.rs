@@ -24,7 +24,7 @@ fn a_minimal_config_builds_and_redacts_secrets() {
 }
 
 #[test]
-fn user_and_password_may_stand_apart() {
+fn credentials_can_be_set_outside_the_url() {
     let config = config(r#"{"url":"amqps://[::1]:5671","username":"app","password":"a@b/c"}"#);
     let uri = config.uri().unwrap();
     assert_eq!(uri.authority.userinfo.username, "app");
@@ -33,7 +33,7 @@ fn user_and_password_may_stand_apart() {
 }
 
 #[test]
-fn what_cannot_work_is_refused_before_it_starts() {
+fn invalid_options_are_rejected_when_building_the_sink() {
     for (json, expected) in [
         (r#"{"url":"http://broker"}"#, "`url` is not a valid AMQP URL"),
         (r#"{"url":"broker:hunter2"}"#, "`url` is not a valid AMQP URL"),
@@ -54,7 +54,7 @@ fn what_cannot_work_is_refused_before_it_starts() {
 }
 
 #[tokio::test]
-async fn a_server_that_is_not_there_is_down() {
+async fn an_unreachable_server_causes_a_connection_error() {
     // Nothing listens on port 1.
     let sink = config(r#"{"url":"amqp://127.0.0.1:1"}"#).build_sink("orders").unwrap();
     let deadline = Instant::now() + Duration::from_secs(5);

@@ -1,4 +1,4 @@
-//! Opens and aborts RabbitMQ connections, and assigns messages to their channels.
+//! Opens and aborts RabbitMQ connections, and chooses a channel for each message.
 
 use std::collections::{HashMap, HashSet};
 use std::io;
@@ -34,7 +34,7 @@ const SAFE_BODY_BYTES: usize = 16 << 10;
 /// The server address and credentials.
 pub(super) struct ConnectSettings {
     pub(super) uri: AMQPUri,
-    /// Set for `amqps://` URLs.
+    /// The TLS connector, which is only set for `amqps://` URLs.
     pub(super) tls: Option<RustlsConnector>,
     /// Whether a client certificate is configured without a username or an authentication mechanism.
     pub(super) has_only_certificate: bool,
@@ -126,8 +126,8 @@ impl Endpoint {
 
 /// Formats a connection error and adds advice about client certificates.
 ///
-/// A server that requires a client certificate sends a TLS alert and disconnects. The alert can be lost, so
-/// that the client only sees a connection reset.
+/// If a required client certificate is missing, the server sends a TLS alert and disconnects. The alert can
+/// be lost, in which case the client only sees a connection reset.
 fn describe_connect(error: &lapin::Error, settings: &ConnectSettings) -> String {
     match error.kind() {
         lapin::ErrorKind::IOError(error)
@@ -193,11 +193,11 @@ impl Drop for AbortOnDrop {
 pub(super) struct Link {
     connection: Connection,
     _abort: AbortOnDrop,
-    /// Channels with nothing in flight.
+    /// Idle channels that can be reused.
     channels: Mutex<Vec<Channel>>,
     /// The current shared channel for each address. Addresses use separate channels, so that an unresponsive
-    /// queue does not delay others. The lock is held while a channel is opened, to stop concurrent messages
-    /// from each opening one.
+    /// queue does not delay others. The lock is held while a channel is being opened, so that concurrent
+    /// sends do not open duplicate channels.
     shared: tokio::sync::Mutex<HashMap<Address, Arc<SharedChannel>>>,
     /// Exchanges that have been published to without a channel error.
     exchanges: Mutex<HashSet<String>>,
@@ -230,8 +230,8 @@ impl Link {
         }
     }
 
-    /// Publishes a message and waits for its outcome. After `resolve_by`, stops waiting for other messages on
-    /// the same channel.
+    /// Publishes a message and waits for its outcome. The outcome can depend on the confirms of other
+    /// messages on the same channel, which are awaited until `resolve_by`.
     ///
     /// An error closes the channel and fails every message on it. A message therefore shares a channel only
     /// if it is expected to succeed: its exchange has worked before, its size is known to be safe, and it has
@@ -283,7 +283,8 @@ impl Link {
         shared_channel.resolve(message, confirmed, resolve_by).await
     }
 
-    /// Reserves a slot on the shared channel for `address`, starting a new one if necessary.
+    /// Reserves a slot on the shared channel for `address`, or on a new shared channel if no slot is
+    /// available.
     async fn shared(&self, address: &Address) -> lapin::Result<Arc<SharedChannel>> {
         let mut shared = self.shared.lock().await;
         if let Some(shared_channel) = shared.get(address).filter(|shared_channel| shared_channel.join()) {
@@ -338,10 +339,11 @@ impl Link {
         channel.queue_declare(name.into(), options, FieldTable::default()).await.map(|_| ())
     }
 
-    /// Sends a durable exchange declaration that always fails, so that the caller can inspect the error.
+    /// Tests whether an exchange is durable by sending a declaration that always fails. The caller reads the
+    /// answer from the error.
     ///
-    /// If the exchange exists, the error identifies the property that differs. Otherwise the invalid numeric
-    /// `alternate-exchange` prevents it from being created.
+    /// If the exchange exists, the error names the property that differs from the declaration. A missing
+    /// exchange is not created, because the `alternate-exchange` argument is deliberately invalid.
     pub(super) async fn probe_exchange_durability(
         &self,
         name: &str,
@@ -354,7 +356,8 @@ impl Link {
         channel.exchange_declare(name.into(), kind, options, arguments).await
     }
 
-    /// Works like [`Self::probe_exchange_durability`] for a queue, using an invalid `x-max-length`.
+    /// Tests whether a queue is durable, in the same way as [`Self::probe_exchange_durability`]. An invalid
+    /// `x-max-length` makes the declaration fail.
     pub(super) async fn probe_queue_durability(&self, name: &str) -> lapin::Result<()> {
         let options = QueueDeclareOptions { durable: true, ..QueueDeclareOptions::default() };
         let mut arguments = FieldTable::default();

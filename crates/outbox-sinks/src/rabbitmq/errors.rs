@@ -1,4 +1,4 @@
-//! Maps RabbitMQ channel and connection errors to causes and error messages.
+//! Classifies and formats RabbitMQ channel and connection errors.
 
 use lapin::ErrorKind;
 use lapin::protocol::AMQPErrorKind;
@@ -13,8 +13,8 @@ const PRECONDITION_FAILED: u16 = 406;
 
 /// Converts a channel or connection error to an [`Answer`].
 ///
-/// A channel error can be attributed to this message, because messages are resent individually after a shared
-/// channel fails.
+/// When a shared channel fails, each of its messages is resent on a separate channel. A channel error that
+/// reaches this function therefore concerns a single message.
 pub(super) fn answer(address: &Address, error: &lapin::Error) -> Answer {
     match cause(error) {
         Cause::Sink => Answer::refused(Cause::Sink, describe(error)),

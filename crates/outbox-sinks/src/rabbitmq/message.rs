@@ -34,12 +34,12 @@ const PERSISTENT: u8 = 2;
 #[derive(Debug)]
 pub(super) struct Outgoing {
     pub(super) address: Address,
-    /// The event ID, used to identify the message if the server returns it.
+    /// The event ID, which identifies the message if the server returns it as unroutable.
     pub(super) message_id: ShortString,
     pub(super) properties: BasicProperties,
     pub(super) body: Bytes,
-    /// Whether the message has a `CC` or `BCC` header. RabbitMQ requires an array for these and closes the
-    /// channel when it gets a string.
+    /// Whether the message has a `CC` or `BCC` header. RabbitMQ rejects such a message by closing the
+    /// channel, because these headers must be arrays and the sink sends strings.
     pub(super) expects_rejection: bool,
 }
 

@@ -2,8 +2,8 @@
 //! publisher confirms.
 //!
 //! At most one message per ordering key is in flight. Messages to the same address share a channel, and their
-//! outcomes are determined once all are confirmed. If an error closes the channel, each message is resent on
-//! a dedicated channel to find the one that caused it.
+//! outcomes are determined once the server has confirmed them all. If an error closes the channel, each
+//! message is resent on a dedicated channel to find out which message caused the error.
 //!
 //! Each batch has exclusive use of a connection. The connection is aborted if a confirm is missing at the
 //! deadline or the batch is cancelled.
@@ -37,7 +37,7 @@ const BLOCKED: &str = "RabbitMQ is blocking publishers because of a memory or di
 struct RabbitMq {
     pool: Pool<Endpoint>,
     config: Config,
-    /// The durability warning for the exchange, cached by the first check.
+    /// The durability warning for the exchange. Cached after the first call to `check`.
     durability_warning: OnceCell<&'static str>,
 }
 

@@ -1,4 +1,4 @@
-//! Publishes a batch to RabbitMQ and converts confirms and returned messages to results.
+//! Publishes a batch to RabbitMQ and converts the server's responses to one result per message.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -14,8 +14,8 @@ use super::{BLOCKED, RabbitMq, errors};
 use crate::batch::{Published, publish_with_progress};
 use crate::{Answer, Cause, Message, Progress, Refusal};
 
-/// How long before the deadline a confirmed message stops waiting for unconfirmed messages on the same
-/// channel.
+/// The time reserved before the deadline for reporting confirmed messages. Until then, the sink waits for all
+/// confirms on a channel before it reports any result for that channel.
 const RESOLVE_MARGIN: Duration = Duration::from_millis(50);
 
 impl RabbitMq {
@@ -38,7 +38,7 @@ impl RabbitMq {
         let send = |message| self.send(&link, message, resolve_by, &routed);
         let mut published = publish_with_progress(batch, progress, concurrency, send).await;
         routed.reclassify(batch, &mut published.answers);
-        // A message that timed out may still be buffered, so discard the connection in that case.
+        // Discard the connection if any message timed out, because the message may still be in a send buffer.
         let any_timed_out = explain_timeouts(&mut published.answers, link.is_blocked());
         link.end(&published.answers, !any_timed_out);
         published
@@ -107,12 +107,12 @@ fn answer(outgoing: &Outgoing, outcome: Outcome) -> Answer {
         Outcome::Returned { reason } if address.is_queue() => Answer::refused(
             Cause::Destination,
             format!(
-                "{address} is unroutable ({reason}): the queue does not exist, or its node is down; declare \
-                 it as durable, or set `create = true`"
+                "{address} is unroutable ({reason}): the queue does not exist, or its node is down; \
+                 declare a durable queue, or set `create = true`"
             ),
         ),
-        // This cause is provisional: see `RoutingLog`. It is retryable, because a queue also becomes
-        // unroutable while its node restarts.
+        // Keep the failure retryable, because messages are also unroutable during a restart of the queue's
+        // node. `RoutingLog::reclassify` may later change the cause to `Destination`.
         Outcome::Returned { reason } => Answer::refused(
             Cause::Unclear,
             format!(
@@ -127,9 +127,10 @@ fn answer(outgoing: &Outgoing, outcome: Outcome) -> Answer {
     }
 }
 
-/// Tracks which exchanges routed or returned messages in a batch.
+/// Records which exchanges routed messages in a batch, and which returned messages as unroutable.
 ///
-/// If an exchange routed none of the messages, its returned messages are reclassified as destination errors.
+/// If an exchange routed no messages at all, the failures are attributed to the exchange instead of to the
+/// individual messages.
 #[derive(Debug, Default)]
 struct RoutingLog(Mutex<Routes>);
 
@@ -137,7 +138,7 @@ struct RoutingLog(Mutex<Routes>);
 struct Routes {
     /// Exchanges that routed a message. A `Vec` is enough, because there are rarely more than two.
     exchanges: Vec<String>,
-    /// The exchange of each returned message, by message ID.
+    /// Maps the ID of each unroutable message to its exchange.
     returned: HashMap<String, String>,
 }
 
@@ -170,8 +171,8 @@ impl RoutingLog {
     }
 }
 
-/// Returns whether any message timed out. If the connection is blocked, replaces each timeout with a sink
-/// error that reports the alarm.
+/// Returns whether any message timed out. If RabbitMQ is blocking publishers because of a memory or disk
+/// alarm, also replaces each timeout with an error that mentions the alarm.
 fn explain_timeouts(answers: &mut [Answer], blocked: bool) -> bool {
     let mut any = false;
     for answer in answers {

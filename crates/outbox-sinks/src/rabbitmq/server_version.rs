@@ -11,8 +11,8 @@ const PROTOCOL_HEADER: &[u8] = b"AMQP\x00\x00\x09\x01";
 /// A read limit that exceeds the size of any real `connection.start` frame.
 const MAX_FRAME_BYTES: usize = 64 * 1024;
 
-/// Returns the server version, or `None` if it is unavailable. Skips TLS connections, which would need
-/// another handshake.
+/// Returns the server version, or `None` if the version cannot be read. Always returns `None` for a TLS URL,
+/// to avoid an extra TLS handshake.
 pub(super) async fn version(uri: &AMQPUri, deadline: Instant) -> Option<String> {
     if uri.scheme == AMQPScheme::AMQPS {
         return None;
@@ -34,7 +34,7 @@ async fn read_start_frame(uri: &AMQPUri) -> std::io::Result<Vec<u8>> {
     Ok(payload)
 }
 
-/// Returns the long string that follows `key` in an encoded field table.
+/// Returns the string value that follows `key` in an encoded AMQP field table.
 fn find(table: &[u8], key: &[u8]) -> Option<String> {
     let at = table.windows(key.len()).position(|window| window == key)? + key.len();
     let (length, rest) = table.get(at..)?.split_first_chunk::<4>()?;
@@ -43,7 +43,7 @@ fn find(table: &[u8], key: &[u8]) -> Option<String> {
 }
 
 #[test]
-fn the_version_is_found_in_the_introduction() {
+fn the_version_is_parsed_from_the_start_frame() {
     let table = b"\x07productS\x00\x00\x00\x08RabbitMQ\x07versionS\x00\x00\x00\x063.10.8\x08platform";
     assert_eq!(find(table, b"\x07versionS").as_deref(), Some("3.10.8"));
     assert_eq!(find(&table[..30], b"\x07versionS"), None);

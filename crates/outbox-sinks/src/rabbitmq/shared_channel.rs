@@ -1,4 +1,4 @@
-//! Matches publisher confirms and returned messages to the messages that share a channel.
+//! Determines the outcome of each message when several messages are published on the same channel.
 
 use std::collections::HashMap;
 
@@ -34,9 +34,9 @@ pub(super) enum Outcome {
 
 /// A channel and the group of messages in flight on it.
 ///
-/// lapin attaches a returned message to whichever confirm it resolves next, which often belongs to a
-/// different message. Outcomes are therefore determined only when all confirms have arrived or the deadline
-/// is near.
+/// When the server returns a message as unroutable, lapin attaches the message to the next publisher confirm.
+/// That confirm often belongs to a different message. Outcomes are therefore determined only when all
+/// confirms have arrived or the deadline is near.
 pub(super) struct SharedChannel {
     pub(super) channel: Channel,
     confirms: watch::Sender<Confirms>,
@@ -47,11 +47,12 @@ pub(super) struct SharedChannel {
 struct Confirms {
     joined: usize,
     unconfirmed: usize,
-    /// The reason for each returned message, by message ID.
+    /// Maps the ID of each unroutable message to the reason that the server gave.
     returned: HashMap<String, String>,
-    /// Whether a message was returned without an ID.
+    /// Whether the server returned an unroutable message that has no ID and so cannot be identified.
     has_unmatched_return: bool,
-    /// The error that closed the channel. Any returned messages that lapin had not yet reported are lost.
+    /// The error that closed the channel. After such an error, lapin may not have reported all unroutable
+    /// messages, so an ack no longer proves delivery.
     failed: Option<lapin::Error>,
 }
 
@@ -67,7 +68,8 @@ impl SharedChannel {
     pub(super) fn join(&self) -> bool {
         let mut joined = false;
         self.confirms.send_if_modified(|confirms| {
-            // Once all messages are confirmed, their outcomes are being resolved and no more may join.
+            // Accept no new message once all confirms have arrived, because the senders are already reading
+            // their outcomes.
             joined = confirms.unconfirmed > 0 && confirms.joined < MAX_MESSAGES_PER_CHANNEL;
             if joined {
                 confirms.reserve_slot();
@@ -150,9 +152,9 @@ impl Confirms {
 
     /// Returns whether this message's outcome is known without waiting for other confirms.
     ///
-    /// The server returns a message before confirming it, and lapin wakes tasks in the order that it resolves
-    /// confirms. If a confirm has no returned message attached, all earlier returns are therefore already in
-    /// `returned`.
+    /// If a confirm has no unroutable message attached, all earlier unroutable messages are already in
+    /// `returned`. This relies on two orderings. The server sends `basic.return` before the message's
+    /// confirm, and lapin wakes tasks in the order of their confirms.
     fn is_certain(&self, id: &str, confirmed: &lapin::Result<Confirmation>) -> bool {
         let has_no_return =
             !matches!(confirmed, Ok(Confirmation::Ack(Some(_)) | Confirmation::Nack(Some(_))));
@@ -181,7 +183,7 @@ mod tests {
 
     use super::*;
 
-    /// Builds an ack as lapin reports it, optionally with the returned message that has the given ID.
+    /// Builds a lapin ack. If `returned` is set, attaches an unroutable message with that ID.
     fn acked(returned: Option<&str>) -> lapin::Result<Confirmation> {
         let returned_message = returned.map(|id| {
             let mut delivery = Delivery::mock(0, "".into(), "nowhere".into(), false, Vec::new());
@@ -201,31 +203,31 @@ mod tests {
     }
 
     #[test]
-    fn a_return_is_about_the_message_that_it_names() {
+    fn returned_messages_are_matched_by_id() {
         let confirms = confirms(&[acked(Some("b")), acked(Some("c")), acked(None)]);
         assert!(matches!(confirms.outcome("a", acked(Some("b"))), Outcome::Acked));
         assert!(matches!(confirms.outcome("b", acked(Some("c"))), Outcome::Returned { .. }));
         assert!(matches!(confirms.outcome("c", acked(None)), Outcome::Returned { .. }));
     }
 
-    /// Another message on the channel is never confirmed.
+    /// One message on the channel is never confirmed. The outcomes of the others can still be certain.
     #[test]
     fn a_confirm_without_a_return_is_final_while_others_are_pending() {
         let mut confirms = confirms(&[acked(Some("b")), acked(None), acked(Some("d"))]);
         confirms.reserve_slot();
-        assert!(confirms.is_certain("b", &acked(None)), "the return of b was already recorded");
+        assert!(confirms.is_certain("b", &acked(None)), "message b is known to be unroutable");
         assert!(confirms.is_certain("c", &acked(None)));
-        assert!(!confirms.is_certain("a", &acked(Some("b"))), "a return for a may still be queued");
+        assert!(!confirms.is_certain("a", &acked(Some("b"))), "message a may still be unroutable");
         assert!(matches!(confirms.outcome("c", acked(None)), Outcome::Acked));
     }
 
     #[test]
-    fn after_a_failure_nothing_counts_as_taken() {
+    fn acks_are_not_trusted_after_a_channel_error() {
         let gone = || Err(ErrorKind::FutureCompleted.into());
         let confirms = confirms(&[acked(Some("b")), acked(None), gone()]);
         assert!(
             matches!(confirms.outcome("a", acked(Some("b"))), Outcome::Failed(_)),
-            "a return for this message may have been lost"
+            "the channel error may hide that this message was unroutable"
         );
         assert!(matches!(confirms.outcome("b", acked(None)), Outcome::Returned { .. }));
         assert!(matches!(confirms.outcome("c", gone()), Outcome::Failed(_)));

@@ -9,7 +9,7 @@ use crate::error::Unreachable;
 #[derive(Debug, Default)]
 pub(super) struct ServerReport {
     info: String,
-    /// `None` if the setting could not be read.
+    /// The value of `appendfsync`, or `None` if the setting could not be read.
     appendfsync: Option<String>,
 }
 
@@ -75,12 +75,15 @@ impl ServerReport {
         }
         let aof = self.get("aof_enabled") == Some("1");
         if wait_aof && !aof {
-            return Err(format!("{address} has appendonly no, but `wait_aof` requires appendonly yes").into());
+            return Err(format!(
+                "`appendonly` is `no` on {address}; set `appendonly` to `yes` to use `wait_aof`"
+            )
+            .into());
         }
         if wait_aof && self.appendfsync.as_deref() == Some("no") {
             return Err(format!(
-                "{address} has appendfsync no, so `wait_aof` would always time out; set appendfsync to \
-                 always or everysec"
+                "{address} uses `appendfsync no`, so `wait_aof` would always time out; set `appendfsync` \
+                 to `always` or `everysec`"
             )
             .into());
         }
@@ -96,23 +99,26 @@ impl ServerReport {
     fn persistence(&self, aof: bool, wait_aof: bool) -> &'static str {
         match (aof, self.appendfsync.as_deref()) {
             (false, _) => {
-                "appendonly no: a crash loses all events since the last snapshot (set appendonly yes and \
-                 appendfsync always)"
+                "`appendonly` is `no`, so a crash loses all events since the last snapshot (set \
+                 `appendonly` to `yes` and `appendfsync` to `always`)"
             }
             (true, Some("always")) => "appendonly yes, appendfsync always",
             (true, _) if wait_aof && self.confirms_early() => {
                 "this Redis version confirms a flush before it is complete: a crash can lose the last \
-                 second of acknowledged events (upgrade to 7.4.3, or set appendfsync always)"
+                 second of acknowledged events (upgrade to 7.4.3, or set `appendfsync` to `always`)"
             }
-            (true, _) if wait_aof => "appendonly yes, and each batch waits for the flush to disk",
+            (true, _) if wait_aof => "`appendonly` is `yes`, and each batch waits for the flush to disk",
             (true, Some("no")) => {
-                "appendonly yes, appendfsync no: a crash can lose acknowledged events (set it to always)"
+                "`appendfsync` is `no`, so a crash can lose acknowledged events (set `appendfsync` to \
+                 `always`)"
             }
             (true, Some(_)) => {
-                "appendonly yes, appendfsync everysec: a crash can lose the last second of acknowledged events (set it to always, or `wait_aof = true`)"
+                "with `appendfsync everysec`, a crash can lose the last second of acknowledged events (set \
+                 `appendfsync` to `always` in Redis, or set `wait_aof = true` on the sink)"
             }
             (true, None) => {
-                "appendonly yes; CONFIG GET was rejected, so appendfsync is unknown (recommended: always)"
+                "`appendonly` is `yes`, but `appendfsync` is unknown because the server rejected CONFIG \
+                 GET (`appendfsync always` is recommended)"
             }
         }
     }
@@ -127,7 +133,7 @@ impl ServerReport {
         let bounded = self.get("maxmemory").is_some_and(|bytes| bytes != "0");
         let evicts = self.get("maxmemory_policy").is_some_and(|policy| policy.starts_with("allkeys"));
         if bounded && evicts {
-            "; maxmemory-policy may evict whole streams (set it to noeviction)"
+            "; Redis may evict whole streams when memory is full (set `maxmemory-policy` to `noeviction`)"
         } else {
             ""
         }
@@ -147,7 +153,7 @@ mod tests {
     fn durability_risks_are_reported() {
         let aof = "aof_enabled:1\r\n";
         for (info, appendfsync, expected) in [
-            ("aof_enabled:0\r\n", Some("always"), "appendonly no: a crash loses"),
+            ("aof_enabled:0\r\n", Some("always"), "`appendonly` is `no`, so a crash loses"),
             (aof, Some("everysec"), "the last second"),
             (aof, Some("no"), "can lose"),
             (aof, None, "is unknown"),
@@ -167,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_version_that_confirms_too_early_is_named() {
+    fn versions_with_the_waitaof_bug_are_reported() {
         for (version, appendfsync, early) in
             [("7.4.1", "everysec", true), ("7.4.1", "always", false), ("7.4.3", "everysec", false)]
         {
@@ -179,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn what_keeps_events_away_is_an_error() {
+    fn settings_that_prevent_delivery_fail_the_check() {
         let replica =
             ServerReport { info: "redis_version:7.0.1\r\nrole:slave\r\n".to_owned(), appendfsync: None };
         assert!(replica.describe("h:1", 0, false).unwrap_err().contains("replica"));

@@ -39,21 +39,23 @@ pub struct Config {
     pub cert_file: Option<PathBuf>,
     /// PEM file with the client's private key.
     pub key_file: Option<PathBuf>,
-    /// Whether `XADD` creates missing streams. If `false`, events for a missing stream wait.
+    /// Whether `XADD` creates missing streams. If `false`, events for a missing stream wait until it is
+    /// created.
     #[serde(default, deserialize_with = "options::lenient")]
     pub create: bool,
     /// Trims the stream to approximately this many entries on each `XADD`. By default, streams are not
     /// trimmed.
     #[serde(default, deserialize_with = "options::lenient_option")]
     pub max_length: Option<u64>,
-    /// Trims to exactly `max_length`, which is slower.
+    /// Whether to trim streams to exactly `max_length` entries. This is slower than approximate trimming.
     #[serde(default, deserialize_with = "options::lenient")]
     pub max_length_exact: bool,
     /// The number of replicas that must acknowledge a batch before it counts as delivered.
     #[serde(default, deserialize_with = "options::lenient")]
     pub wait_replicas: u32,
-    /// Whether a batch must be flushed to the append-only file before it counts as delivered. This applies to
-    /// the master and to `wait_replicas` replicas. Requires Redis 7.2 or newer.
+    /// Whether a batch must be flushed to the append-only file before it counts as delivered. The flush must
+    /// happen on the master and on as many replicas as `wait_replicas` specifies. Requires Redis 7.2 or
+    /// newer.
     #[serde(default, deserialize_with = "options::lenient")]
     pub wait_aof: bool,
     /// Timeout for the confirmations that `wait_replicas` and `wait_aof` require.
@@ -84,7 +86,9 @@ impl Config {
         let invalid = |problem: &str| Err(format!("sinks.{name}: {problem}"));
         match (self.max_length, self.max_length_exact) {
             (Some(0), _) => {
-                return invalid("`max_length` = 0 would keep nothing; leave it out to keep everything");
+                return invalid(
+                    "`max_length` = 0 would delete every entry; remove the option to keep everything",
+                );
             }
             (None, true) => {
                 return invalid("`max_length_exact` needs `max_length`, the number of entries to keep");
@@ -186,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn an_option_that_cannot_be_used_is_named() {
+    fn errors_name_the_invalid_option() {
         for (json, expected) in [
             (r#"{"url":"http://h"}"#, "rediss://host:port/db"),
             (r#"{"url":"redis://u:hunter2@h:port"}"#, "u:***@"),
@@ -205,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn building_connects_to_nothing() {
+    fn building_the_sink_does_not_connect() {
         for json in [
             r#"{"url":"redis://nowhere.invalid:1/3","password":"p","create":true}"#,
             r#"{"url":"rediss://u:p@nowhere.invalid"}"#,

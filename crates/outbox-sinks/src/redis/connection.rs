@@ -68,8 +68,8 @@ impl Connector for Server {
     }
 
     async fn connect(&self) -> Result<Connection, Unreachable> {
-        // Callers enforce their own deadlines. The client's 500 ms default is too short for a server that
-        // flushes to disk.
+        // Disable the client's timeouts, because callers enforce their own deadlines. The default of 500 ms
+        // is too short for a server that flushes to disk.
         let config = AsyncConnectionConfig::new()
             .set_response_timeout(None)
             .set_connection_timeout(None)
@@ -172,7 +172,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_server_that_is_too_old_is_told_apart_from_one_that_does_not_say() {
+    fn old_versions_are_rejected_and_unknown_versions_are_accepted() {
         let needs = Requirement { version: (7, 2), feature: "WAITAOF", workaround: "`wait_aof = false`" };
         assert_eq!(version("# Server\r\nredis_version:7.0.15\r\nredis_mode:standalone\r\n"), Some((7, 0)));
         let error = needs.check(Some((7, 0))).unwrap_err();

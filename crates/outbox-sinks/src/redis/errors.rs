@@ -1,4 +1,4 @@
-//! Maps Redis error replies to causes and error messages.
+//! Classifies and formats Redis error replies.
 
 use ::redis::ServerError;
 
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn each_error_has_its_cause() {
+    fn server_errors_map_to_causes() {
         for (line, expected) in [
             ("WRONGTYPE Operation against a key holding the wrong kind of value", Cause::Destination),
             ("NOPERM No permissions to access a key", Cause::Destination),

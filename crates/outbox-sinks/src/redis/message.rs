@@ -19,11 +19,11 @@ pub(super) struct Trim {
 
 /// Returns an error message if the message cannot be stored as a stream entry.
 ///
-/// A string longer than `max_value_bytes` must be caught here, because the server would close the connection
-/// without identifying the message.
+/// Values longer than `max_value_bytes` must be rejected before sending. Otherwise the server closes the
+/// connection and does not report which message was too large.
 pub(super) fn unsendable(message: &Message<'_>, max_value_bytes: u64) -> Option<String> {
     if message.destination.is_none() {
-        return Some("no destination: set it to a stream name".to_owned());
+        return Some("the event has no destination; set `destination` to a stream name".to_owned());
     }
     let too_long = |length: usize| length as u64 > max_value_bytes;
     for (name, value) in &message.headers {

@@ -2,8 +2,8 @@
 //!
 //! A batch has exclusive use of its connections, and all messages with the same ordering key use the same
 //! connection. Redis executes a connection's commands in order, but it can reject one `XADD` and accept the
-//! next, for example if memory is freed in between. Messages with the same key that are sent together are
-//! therefore wrapped in a transaction, which adds all of them or none.
+//! next, for example if it briefly runs out of memory. To preserve order, the sink wraps consecutive messages
+//! with the same key in a transaction, which adds all of them or none.
 
 mod check;
 mod config;

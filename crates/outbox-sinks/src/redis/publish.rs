@@ -1,7 +1,8 @@
 //! Publishes a batch to Redis.
 //!
-//! Each ordering key's messages are split into *segments*, which are added atomically. Keys are distributed
-//! over connections, and segments of different keys are sent together in pipelines.
+//! Each ordering key's messages are split into *segments*, and each segment is appended to its stream
+//! atomically. Keys are distributed over connections, and segments of different keys are sent together in
+//! pipelines.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -24,7 +25,7 @@ const MAX_SEGMENT_ENTRIES: usize = 128;
 /// Approximate maximum size of a transaction. A single entry may exceed it.
 const MAX_SEGMENT_BYTES: usize = 1 << 20;
 
-/// The amount of data that justifies using another connection.
+/// A batch uses one connection for each multiple of this many bytes, up to [`MAX_CONNECTIONS`].
 ///
 /// With `appendfsync always`, Redis flushes to disk after reading about 20 kB from a connection. Data from
 /// several connections shares one flush, so using more connections increases throughput.
@@ -33,8 +34,8 @@ const MIN_BYTES_PER_CONNECTION: usize = 32 << 10;
 /// Approximate maximum size of a pipeline.
 ///
 /// Pipelining spreads the client's per-call overhead (a channel, a wake-up and a reply list) over many
-/// commands. However, the whole pipeline is resent if the connection is lost before its last reply, so it is
-/// limited to what the server reads at once.
+/// commands. However, the whole pipeline is resent if the connection is lost before the last reply. To limit
+/// duplicates, a pipeline is no larger than a single read by the server.
 const MAX_PIPELINE_BYTES: usize = 16 << 10;
 
 /// Maximum connections per batch.
@@ -52,8 +53,8 @@ impl Streams {
             .zip(shares)
             .map(|(connection, keys)| self.add(connection, batch, keys, deadline));
         let sent = BatchResult::merge(batch.len(), join_all(parts).await);
-        // Do not reuse connections with outstanding replies, which could be mistaken for those of the next
-        // batch.
+        // Reuse the connections only if every reply has arrived. A late reply could be mistaken for a reply
+        // to the next batch.
         for connection in connections {
             connection.end(&sent.answers, sent.all_answered);
         }
@@ -71,7 +72,8 @@ impl Streams {
         Ok(connections)
     }
 
-    /// Sends one connection's share of the batch and waits for any configured confirmation.
+    /// Sends the part of the batch that is assigned to `connection`. Then waits for replication or a disk
+    /// flush, if configured.
     async fn add(
         &self,
         connection: &Pooled<'_>,
@@ -96,7 +98,8 @@ pub(super) struct Appender<'a> {
     pub(super) deadline: Instant,
 }
 
-/// The results for all or part of a batch. Messages outside that part are marked as unsent.
+/// One result per message of a batch. In the results of a single connection, messages that were assigned to
+/// other connections are marked as unsent.
 pub(super) struct BatchResult {
     pub(super) answers: Vec<Answer>,
     /// Whether every command that was sent received a reply.
@@ -114,11 +117,12 @@ pub(super) struct Segment {
     unsendable: Option<String>,
 }
 
-/// Results paired with their batch indices, and whether every command received a reply.
+/// A list of `(message index, result)` pairs, and a flag that is true if every command received a reply.
 type Answers = (Vec<(usize, Answer)>, bool);
 
 impl Appender<'_> {
-    /// Sends different keys concurrently, and the segments of each key sequentially.
+    /// Sends the messages in `keys`. Different keys are sent concurrently, and each key's messages are sent
+    /// in order.
     pub(super) async fn send(&self, batch: &[Message<'_>], keys: SegmentsByKey) -> BatchResult {
         let mut sent = BatchResult::unsent(batch.len());
         let mut running: FuturesUnordered<_> =
@@ -132,7 +136,8 @@ impl Appender<'_> {
         sent
     }
 
-    /// Sends one segment per key in each round trip. A key stops at its first failed segment.
+    /// Sends the next [`Segment`] of every key in each round trip. If a segment fails, the remaining segments
+    /// of that key are not sent.
     async fn send_pipeline(&self, batch: &[Message<'_>], keys: SegmentsByKey) -> Answers {
         let mut answers = Vec::new();
         let mut keys: Vec<_> = keys.into_iter().map(Vec::into_iter).collect();
@@ -221,7 +226,8 @@ impl Segment {
     }
 }
 
-/// Groups keys so that the first segments of each group fit in one pipeline.
+/// Splits the keys into groups that each fit in one pipeline. Only the first [`Segment`] of each key counts
+/// toward the size limit.
 fn pipelines(batch: &[Message<'_>], keys: SegmentsByKey) -> Vec<SegmentsByKey> {
     let mut pipelines: Vec<SegmentsByKey> = Vec::new();
     let mut room = 0;
@@ -380,8 +386,8 @@ pub(super) struct Confirmation {
 }
 
 impl Confirmation {
-    /// Waits for the confirmation. If it fails, the messages are reported as undelivered, even though Redis
-    /// may have stored them.
+    /// Waits for Redis to confirm replication or the disk flush. Without that confirmation, the messages are
+    /// reported as undelivered, even though Redis may have stored them.
     pub(super) async fn confirm(
         &self,
         connection: &Pooled<'_>,

@@ -72,7 +72,7 @@ impl FakeServer {
     }
 }
 
-/// Returns a sink and the listener that it will connect to.
+/// Returns a sink, and a local TCP listener that stands in for the sink's server.
 async fn sink() -> (Arc<dyn Sink>, TcpListener) {
     sink_with(serde_json::json!({})).await
 }
@@ -96,7 +96,7 @@ fn soon() -> Instant {
 }
 
 #[tokio::test]
-async fn a_run_of_one_key_is_one_transaction_and_none_of_it_overtakes() {
+async fn messages_with_the_same_key_share_a_transaction() {
     let (sink, listener) = sink().await;
     let (hot, other, body) = (event("hot"), event("other"), Bytes::from_static(b"x"));
     let batch: Vec<_> =
@@ -124,7 +124,7 @@ async fn a_run_of_one_key_is_one_transaction_and_none_of_it_overtakes() {
 }
 
 #[tokio::test]
-async fn the_next_stream_of_a_key_waits_for_the_one_before() {
+async fn a_message_waits_for_its_predecessor_on_another_stream() {
     let (sink, listener) = sink().await;
     let (hot, body) = (event("hot"), Bytes::from_static(b"x"));
     let batch = [message(&hot, "missing", &body), message(&hot, "orders", &body)];
@@ -152,7 +152,7 @@ async fn the_next_stream_of_a_key_waits_for_the_one_before() {
 }
 
 #[tokio::test]
-async fn of_keys_that_are_sent_together_each_goes_on_by_itself() {
+async fn keys_in_one_pipeline_fail_independently() {
     let (sink, listener) = sink().await;
     let (refused, taken, body) = (event("refused"), event("taken"), Bytes::from_static(b"x"));
     let to = |event, stream| message(event, stream, &body);
@@ -190,7 +190,7 @@ async fn of_keys_that_are_sent_together_each_goes_on_by_itself() {
 
 /// Simulates the replies of Redis 7.2, because the test suite has no real server of that version.
 #[tokio::test]
-async fn a_batch_counts_once_its_file_is_flushed() {
+async fn wait_aof_acknowledges_a_batch_only_after_the_flush() {
     let (sink, listener) = sink_with(serde_json::json!({ "wait_aof": true, "wait_replicas": 1 })).await;
     let (hot, body) = (event("hot"), Bytes::from_static(b"x"));
     let batch = [message(&hot, "orders", &body)];
@@ -227,7 +227,7 @@ fn two_connections_worth() -> (Vec<Event>, Bytes) {
 }
 
 #[test]
-fn a_key_keeps_to_one_connection() {
+fn messages_with_the_same_key_use_one_connection() {
     let (events, body) = two_connections_worth();
     let batch: Vec<_> = events.iter().map(|event| message(event, "orders", &body)).collect();
     assert_eq!((connections(&batch), connections(&batch[..1])), (2, 1));
@@ -252,7 +252,7 @@ async fn add_four_of_a_key(fake: &mut FakeServer, number: u32) {
 }
 
 #[tokio::test]
-async fn each_event_has_the_answer_of_its_connection() {
+async fn results_from_several_connections_are_merged_in_batch_order() {
     let (sink, listener) = sink().await;
     let (events, body) = two_connections_worth();
     let batch: Vec<_> = events.iter().map(|event| message(event, "orders", &body)).collect();
@@ -286,13 +286,14 @@ async fn a_batch_falls_back_to_one_connection() {
     assert!(answers.iter().all(Answer::is_acked), "{answers:?}");
 }
 
-/// Waits for `given_up`, then reads until the connection closes and returns the byte count.
+/// Waits for the publish to end (`given_up`), then reads until the connection closes and returns the byte
+/// count.
 ///
 /// Panics if the connection stays open, because the client could then still send buffered data.
 async fn bytes_after_cancel(mut fake: FakeServer, given_up: impl Future<Output = ()>) -> usize {
     given_up.await;
     let mut rest = Vec::new();
-    // An aborted connection may end with an error. Count the bytes received before it.
+    // An aborted connection may end with an error. Ignore the error and count the bytes that arrived.
     let end = Instant::now() + Duration::from_secs(20);
     let _ = timeout_at(end, fake.0.read_to_end(&mut rest)).await.expect("the connection is still open");
     rest.len()
@@ -302,7 +303,7 @@ const BODIES: usize = 64;
 const BODY_BYTES: usize = 1 << 20;
 
 #[tokio::test]
-async fn at_the_deadline_nothing_is_left_to_be_sent() {
+async fn buffered_messages_are_discarded_at_the_deadline() {
     let (sink, listener) = sink().await;
     let events: Vec<Event> = (0..BODIES).map(|n| event(&format!("k{n}"))).collect();
     let body = Bytes::from(vec![b'x'; BODY_BYTES]);
@@ -329,7 +330,7 @@ async fn at_the_deadline_nothing_is_left_to_be_sent() {
 }
 
 #[tokio::test]
-async fn a_batch_that_is_dropped_leaves_nothing_to_be_sent() {
+async fn cancelling_a_publish_discards_buffered_messages() {
     let (sink, listener) = sink().await;
     let events: Vec<Event> = (0..BODIES).map(|n| event(&format!("k{n}"))).collect();
     let body = Bytes::from(vec![b'x'; BODY_BYTES]);

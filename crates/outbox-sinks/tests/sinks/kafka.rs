@@ -40,7 +40,7 @@ impl Mock {
         Self { cluster, sink }
     }
 
-    /// Sends one message, so that the topic is known and the producer connected.
+    /// Sends one message, so that the sink connects and caches the topic's metadata.
     async fn warm_up(&self) {
         let events = [event(1000, "warm", "0")];
         assert!(self.publish(&events, soon()).await[0].is_acked());
@@ -143,7 +143,7 @@ async fn receipts_name_topic_partition_and_offset() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn not_enough_replicas_heals_within_the_publish() {
+async fn not_enough_replicas_is_retried_within_one_publish() {
     let mock = Mock::new(1);
     mock.warm_up().await;
     mock.fail(RDKafkaApiKey::Produce, &[RDKafkaRespErr::RD_KAFKA_RESP_ERR_NOT_ENOUGH_REPLICAS; 3]);
@@ -153,10 +153,11 @@ async fn not_enough_replicas_heals_within_the_publish() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_message_that_is_too_large_even_alone_is_to_blame_itself() {
+async fn exceeding_the_broker_size_limit_is_a_message_error() {
     let mock = Mock::new(1);
     mock.warm_up().await;
-    // Reject the batch and the individual resend of the first message. The second resend succeeds.
+    // Reject the whole batch, then reject the first message again when it is resent on its own. Resending the
+    // second message succeeds.
     mock.fail(RDKafkaApiKey::Produce, &[RDKafkaRespErr::RD_KAFKA_RESP_ERR_MSG_SIZE_TOO_LARGE; 2]);
     let events = [event(1, "a", "1"), event(2, "b", "2")];
     let answers = mock.publish(&events, soon()).await;
@@ -167,7 +168,7 @@ async fn a_message_that_is_too_large_even_alone_is_to_blame_itself() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_message_beyond_the_own_limit_stops_its_key_and_nobody_else() {
+async fn a_message_over_max_message_bytes_stops_only_its_own_key() {
     let mock = Mock::new(1);
     let sink = sink_with(&format!(
         r#"{{"type":"kafka","brokers":"{}","max_message_bytes":1000}}"#,
@@ -183,7 +184,7 @@ async fn a_message_beyond_the_own_limit_stops_its_key_and_nobody_else() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_topic_that_may_not_be_written_to_is_a_matter_of_the_destination() {
+async fn a_topic_authorization_failure_is_a_destination_error() {
     let mock = Mock::new(1);
     mock.warm_up().await;
     mock.fail(RDKafkaApiKey::Produce, &[RDKafkaRespErr::RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED]);
@@ -199,7 +200,7 @@ async fn a_topic_that_may_not_be_written_to_is_a_matter_of_the_destination() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_unknown_topic_is_noticed_at_once_and_costs_only_its_own() {
+async fn an_unknown_topic_fails_fast_without_affecting_other_topics() {
     let mock = Mock::new(1);
     mock.cluster.topic_error("missing", RDKafkaRespErr::RD_KAFKA_RESP_ERR_UNKNOWN_TOPIC_OR_PART).unwrap();
     let events = [event(1, "a", "1"), event(2, "b", "2"), event(3, "c", "3")];
@@ -215,7 +216,7 @@ async fn an_unknown_topic_is_noticed_at_once_and_costs_only_its_own() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_that_lets_nobody_produce_is_down() {
+async fn a_cluster_authorization_failure_is_a_sink_error() {
     let mock = Mock::new(1);
     mock.fail(
         RDKafkaApiKey::InitProducerId,
@@ -232,7 +233,7 @@ async fn a_cluster_that_lets_nobody_produce_is_down() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_login_that_is_refused_is_a_matter_of_the_sink() {
+async fn an_authentication_failure_is_a_sink_error() {
     let (broker, _) = rejecting_broker();
     let sink = sink_with(&format!(
         r#"{{"type":"kafka","brokers":"{broker}","sasl_mechanism":"PLAIN","sasl_username":"u","sasl_password":"hunter2"}}"#
@@ -278,7 +279,8 @@ fn rejecting_broker() -> (String, u16) {
     const SASL_AUTHENTICATE: u16 = 36;
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    // Reserve a closed port: nothing can listen on the local port of an open connection.
+    // Get a port that refuses connections. No other process can listen on the local port of this connection
+    // as long as it stays open.
     let reserved = TcpStream::connect(&address).unwrap();
     let port = reserved.local_addr().unwrap().port();
     let serve = move |mut stream: TcpStream| -> std::io::Result<()> {
@@ -290,8 +292,8 @@ fn rejecting_broker() -> (String, u16) {
             let mut body = request[4..8].to_vec();
             match (u16::from_be_bytes([request[0], request[1]]), request[3]) {
                 (API_VERSIONS, version) => {
-                    // For newer request versions, reply in version 0 with UNSUPPORTED_VERSION and the
-                    // supported APIs.
+                    // Always list the supported APIs in the version 0 format. If the request has a newer
+                    // version, set the error code to UNSUPPORTED_VERSION (35).
                     body.extend(if version == 0 { 0u16 } else { 35 }.to_be_bytes());
                     let apis = [
                         (METADATA, 4u16),
@@ -333,7 +335,7 @@ fn rejecting_broker() -> (String, u16) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_fatal_error_makes_a_new_producer_and_the_sink_goes_on() {
+async fn the_producer_is_replaced_after_a_fatal_error() {
     let mock = Mock::new(1);
     mock.warm_up().await;
     mock.fail(RDKafkaApiKey::Produce, &[RDKafkaRespErr::RD_KAFKA_RESP_ERR_OUT_OF_ORDER_SEQUENCE_NUMBER]);
@@ -350,14 +352,14 @@ async fn a_fatal_error_makes_a_new_producer_and_the_sink_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_broker_that_is_down_is_a_matter_of_the_sink_and_comes_back() {
+async fn a_broker_outage_is_a_sink_error_until_the_broker_recovers() {
     let mock = Mock::new(1);
     mock.warm_up().await;
     mock.cluster.broker_down(-1).unwrap();
     let answers = mock.publish(&run_of("a", 1..4), after(700)).await;
     assert_eq!(causes(&answers), [Some(Cause::Sink); 3], "{answers:?}");
     assert!(refusal(&answers[0]).silent && refusal(&answers[0]).error.contains("last error"), "{answers:?}");
-    // The timeout triggers a new topic lookup, which also times out.
+    // After a timeout, the next publish looks up the topic again. That lookup also times out.
     let answers = mock.publish(&run_of("a", 1..4), after(700)).await;
     assert_eq!(causes(&answers), [Some(Cause::Sink); 3], "{answers:?}");
     mock.cluster.broker_up(-1).unwrap();
@@ -381,7 +383,7 @@ async fn a_dropped_publish_leaves_nothing_queued() {
 
 /// A batch that times out does not affect a concurrent batch.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_purge_hits_only_its_own_batch() {
+async fn a_timeout_does_not_affect_a_concurrent_batch() {
     let mock = Mock::new(1);
     let (hasty, patient) = (run_of("a", 1..11), run_of("b", 11..21));
     // Create and connect both producers.
@@ -402,7 +404,7 @@ async fn nothing_is_sent_at_or_after_the_deadline() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_check_counts_brokers_and_says_what_it_cannot_read() {
+async fn check_reports_brokers_topics_and_replication() {
     let mock = Mock::new(1);
     assert_eq!(mock.sink.reach(after(10_000)).await, Ok(()));
     let found = mock.sink.check(after(10_000)).await.unwrap();

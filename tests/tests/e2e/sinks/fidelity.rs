@@ -16,10 +16,10 @@ use crate::fixture::{Engine, Fixture};
 pub(crate) const EVENTS: usize = 20_000;
 const KEYS: usize = 200;
 
-/// Broker limitations that the comparison allows for.
+/// Broker limitations to tolerate when comparing sent and received messages.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Limits {
-    /// A tombstone arrives as an empty body.
+    /// Whether an event without a payload (a tombstone) arrives as a message with an empty body.
     pub(crate) tombstone_is_empty: bool,
 }
 
@@ -54,7 +54,7 @@ pub(crate) async fn run(broker: &dyn Broker, engine: Engine, limits: Limits) -> 
         ensure!(!receipt.is_empty(), "a receipt is empty");
         ensure!(
             message.position.is_empty() || *receipt == message.position,
-            "receipt {receipt}, but the message is at {}",
+            "the stored receipt is {receipt}, but the message is at {}",
             message.position
         );
     }
@@ -98,7 +98,8 @@ fn random_event(rng: &mut StdRng) -> (NewEvent, Sent) {
             .header("ce-specversion", "its own");
         headers.insert("traceparent".to_owned(), trace);
         headers.insert("tenant".to_owned(), "acme & sons".to_owned());
-        // The envelope is not CloudEvents, so the sink must pass this header through unchanged.
+        // This test does not use CloudEvents, so the sink must treat `ce-specversion` as an ordinary header
+        // and leave it unchanged.
         headers.insert("ce-specversion".to_owned(), "its own".to_owned());
     }
     (event, Sent { id, key, headers, body })
@@ -126,13 +127,13 @@ fn compare(sent: &[Sent], received: &[Received], limits: Limits) -> Result<()> {
         }
         ensure!(message.headers.contains_key("outbox-created-at"), "{id}: no outbox-created-at");
         if let Some(key) = &message.key {
-            ensure!(*key == sent.key, "{id}: key {key}");
+            ensure!(*key == sent.key, "{id}: unexpected key {key}");
         }
         let seq: i64 = message.headers.get("outbox-seq").context("outbox-seq")?.parse()?;
         let last = last_seq.entry(&sent.key).or_insert(0);
-        ensure!(*last < seq, "key {}: {seq} after {last}", sent.key);
+        ensure!(*last < seq, "key {}: seq {seq} arrived after seq {last}", sent.key);
         *last = seq;
     }
-    ensure!(seen.len() == sent.len(), "{} of {} arrived", seen.len(), sent.len());
+    ensure!(seen.len() == sent.len(), "{} of {} events arrived", seen.len(), sent.len());
     Ok(())
 }

@@ -34,7 +34,7 @@ struct Rules {
     secrets: Vec<String>,
     /// The response status and headers for requests that should fail, by aggregate id.
     failures: BTreeMap<String, (u16, BTreeMap<String, String>)>,
-    /// If set, the status of every response. It overrides the other rules.
+    /// An HTTP status to return for every request, regardless of the other rules.
     always: Option<u16>,
     /// The delay before each response, in seconds.
     delay: f64,
@@ -152,7 +152,7 @@ fn order(key: &str, n: usize) -> NewEvent {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_committed_is_what_arrives() -> Result<()> {
+async fn events_arrive_unchanged() -> Result<()> {
     fidelity::run(&Receiver::start("")?, Engine::Sqlite, fidelity::Limits::default()).await
 }
 
@@ -162,13 +162,13 @@ async fn an_outage_loses_no_events_and_counts_no_attempts() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn idle_queues_do_not_keep_an_outage_going() -> Result<()> {
+async fn idle_queues_do_not_prevent_recovery_from_an_outage() -> Result<()> {
     outage::with_idle_queues(&Receiver::start("")?, Engine::Sqlite, 1).await?;
     outage::with_idle_queues(&Receiver::start("")?, Engine::Postgres, 4).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_destination_that_is_404_waits_until_it_is_there() -> Result<()> {
+async fn events_wait_while_their_destination_returns_404() -> Result<()> {
     missing::run(&Receiver::start("")?, Engine::Sqlite).await
 }
 
@@ -225,8 +225,8 @@ async fn a_lost_connection_for_one_event_fails_only_that_event() -> Result<()> {
     only_one_event_fails(0).await
 }
 
-/// Responds to one event with `status` and accepts all others. Only that event may use up attempts and become
-/// a dead letter.
+/// Responds to one event with `status` and accepts all others. Only that event may use up its retries and
+/// become a dead letter.
 async fn only_one_event_fails(status: u16) -> Result<()> {
     let receiver = Receiver::start("")?;
     receiver.fail("poison", status, &[])?;
@@ -240,7 +240,8 @@ async fn only_one_event_fails(status: u16) -> Result<()> {
     let failed = "SELECT count(*) FROM outbox_tasks WHERE status = 'FAILED' AND aggregate_id = 'poison'";
     let mut sent = 60;
     let end = tokio::time::Instant::now() + TIMEOUT;
-    // A failure is only attributed to the event if other events are accepted after it, so keep enqueueing.
+    // Keep enqueueing valid events. The relay only counts a failure against an event if the receiver accepts
+    // other events afterwards.
     while fixture.number(failed).await? == 0 {
         ensure!(tokio::time::Instant::now() < end, "the event did not become a dead letter: {}", relay.log());
         fixture.enqueue((0..40).map(|n| order(&format!("good{n}"), sent + n)).collect()).await?;
@@ -248,7 +249,7 @@ async fn only_one_event_fails(status: u16) -> Result<()> {
         fixture.until(PUBLISHED, i64::try_from(sent)?, TIMEOUT).await?;
     }
     let retried = "SELECT count(*) FROM outbox_tasks WHERE retry_count > 0 AND aggregate_id <> 'poison'";
-    ensure!(fixture.number(retried).await? == 0, "an attempt was counted for a valid event");
+    ensure!(fixture.number(retried).await? == 0, "a valid event's retry_count increased");
     let tries: Vec<Attempt> =
         receiver.attempts()?.into_iter().filter(|attempt| attempt.status == status).collect();
     ensure!(
@@ -260,8 +261,8 @@ async fn only_one_event_fails(status: u16) -> Result<()> {
     Ok(())
 }
 
-/// An error that affects every event is a sink outage. No attempts are counted, and all events arrive in
-/// order once the receiver recovers.
+/// An error that affects every event is a sink outage. The failures do not count toward `max_retries`, and
+/// all events arrive in order once the receiver recovers.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejecting_every_event_is_an_outage() -> Result<()> {
     for (engine, status) in [(Engine::Sqlite, 400), (Engine::Postgres, 410), (Engine::Sqlite, 503)] {
@@ -281,7 +282,10 @@ async fn rejecting_every_event_is_an_outage() -> Result<()> {
             );
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
-        ensure!(fixture.number(WITH_FAILED_ATTEMPTS).await? == 0, "{status}: an attempt was counted");
+        ensure!(
+            fixture.number(WITH_FAILED_ATTEMPTS).await? == 0,
+            "{status}: an event's retry_count increased"
+        );
         ensure!(fixture.count("FAILED").await? == 0, "{status}: an event became a dead letter");
         receiver.change(|rules| rules.always = None)?;
         fixture.until(PUBLISHED, 60, TIMEOUT).await?;
@@ -360,7 +364,7 @@ async fn retry_after_for_all_events_pauses_the_sink() -> Result<()> {
     relay.wait_for_log("sink unavailable", TIMEOUT).await?;
     receiver.change(|rules| rules.failures.clear())?;
     fixture.until(PUBLISHED, 20, TIMEOUT).await?;
-    ensure!(fixture.number(WITH_FAILED_ATTEMPTS).await? == 0, "an attempt was counted");
+    ensure!(fixture.number(WITH_FAILED_ATTEMPTS).await? == 0, "an event's retry_count increased");
     let attempts = receiver.attempts()?;
     ensure!(attempts.len() == 20 + THROTTLED_REQUESTS, "{} requests", attempts.len());
     let pause = attempts[THROTTLED_REQUESTS].seconds - attempts[THROTTLED_REQUESTS - 1].seconds;
@@ -374,7 +378,7 @@ async fn retry_after_for_all_events_pauses_the_sink() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn signatures_are_those_of_standard_webhooks_and_secrets_stay_secret() -> Result<()> {
+async fn signatures_follow_standard_webhooks_and_secrets_are_redacted() -> Result<()> {
     let secrets =
         ["whsec_aHVudGVyMmh1bnRlcjJodW50ZXIyaHVudGVyMg==", "whsec_c2Vjb25kc2Vjb25kc2Vjb25kc2Vjb25k"];
     let options = format!(
@@ -391,7 +395,7 @@ async fn signatures_are_those_of_standard_webhooks_and_secrets_stay_secret() -> 
     relay.wait_for_log("HTTP 401", TIMEOUT).await?;
     ensure!(
         fixture.number(WITH_FAILED_ATTEMPTS).await? == 0 && fixture.count("FAILED").await? == 0,
-        "a wrong secret must not count as an attempt"
+        "a wrong secret must not increase retry_count"
     );
     receiver.change(|rules| rules.secrets = secrets.map(str::to_owned).to_vec())?;
     fixture.until(PUBLISHED, 20, TIMEOUT).await?;
@@ -452,12 +456,11 @@ async fn a_rotated_secret_needs_no_restart() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cloudevent_is_mapped_as_the_http_binding_says() -> Result<()> {
+async fn cloudevents_follow_the_http_binding() -> Result<()> {
     for (envelope, engine) in
         [("cloudevents-binary", Engine::Postgres), ("cloudevents-structured", Engine::Sqlite)]
     {
         let receiver = Receiver::start(&format!("envelope = \"{envelope}\""))?;
-        // The receiver's rules only apply to raw envelope headers, so it accepts every CloudEvent.
         let mut fixture = Fixture::new(engine, relay_config(&receiver, "orders", "")).await?;
         fixture.enqueue(vec![order("Zürich 7", 1).header("traceparent", "00-1-2-01")]).await?;
         fixture.outbox(&["run", "--once"])?;
@@ -480,7 +483,7 @@ async fn a_cloudevent_is_mapped_as_the_http_binding_says() -> Result<()> {
 
 /// If a host name resolves to a private address, the relay logs a warning and does not connect.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_name_of_a_private_address_is_refused() -> Result<()> {
+async fn a_host_that_resolves_to_a_private_address_is_rejected() -> Result<()> {
     let Some(name) = private_name() else {
         outbox_tests::skip("/etc/hosts has no loopback name other than localhost");
         return Ok(());
@@ -497,7 +500,7 @@ async fn a_name_of_a_private_address_is_refused() -> Result<()> {
     ensure!(warning.contains("WARN") && warning.contains(&name), "{warning}");
     ensure!(
         fixture.number(WITH_FAILED_ATTEMPTS).await? == 0 && fixture.count("PENDING").await? <= 1,
-        "an attempt was counted"
+        "an event's retry_count increased"
     );
     ensure!(fixture.count("FAILED").await? == 0, "an event became a dead letter");
     ensure!(receiver.attempts()?.is_empty(), "the relay connected to a private address");
@@ -528,8 +531,8 @@ async fn tls_with_a_private_ca_and_a_client_certificate() -> Result<()> {
     tls::run(&receiver, &sink, receiver.directory.path()).await
 }
 
-/// Simulates a client certificate that expires under load. One existing connection still works, while the
-/// receiver rejects new connections after the relay has finished its side of the TLS handshake.
+/// Simulates a client certificate that expires under load. One existing connection still works. The receiver
+/// rejects new connections, but only after the relay has finished its side of the TLS handshake.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rejected_client_certificate_counts_no_attempts() -> Result<()> {
     let directory = TempDir::new()?;
@@ -589,7 +592,7 @@ async fn tunnel(mut client: TcpStream, requests: tokio::sync::mpsc::UnboundedSen
 
 /// The TLS session is between the relay and the receiver. The proxy only forwards bytes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_proxy_carries_tls_without_looking_into_it() -> Result<()> {
+async fn tls_is_tunneled_through_a_proxy() -> Result<()> {
     let directory = TempDir::new()?;
     if !make_certificates(directory.path())? {
         outbox_tests::skip("openssl is not installed");

@@ -125,9 +125,9 @@ async fn outage_of_one_node_of_three() -> Result<()> {
 }
 
 /// One message exceeds the client's size limit, and another exceeds the broker's. All other messages must be
-/// delivered, including those with the same key.
+/// delivered, including those that share a key with an oversized message.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_oversize_message_fails_alone_and_says_why() -> Result<()> {
+async fn only_oversized_messages_fail_and_errors_name_the_limit() -> Result<()> {
     let cluster = Cluster::shared().await?;
     let topic = topic("poison");
     cluster.create_with(&topic, &["max.message.bytes=100000"]).await?;
@@ -159,7 +159,7 @@ async fn an_oversize_message_fails_alone_and_says_why() -> Result<()> {
 /// If a topic's size limit is below `batch_size`, the broker rejects whole batches. Only the oversized
 /// message may become a dead letter.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn batches_that_a_topic_refuses_are_sent_message_by_message() -> Result<()> {
+async fn rejected_batches_are_resent_one_message_at_a_time() -> Result<()> {
     let cluster = Cluster::shared().await?;
     let topic = topic("narrow");
     cluster.create_with(&topic, &["max.message.bytes=5000"]).await?;
@@ -177,7 +177,7 @@ async fn batches_that_a_topic_refuses_are_sent_message_by_message() -> Result<()
 /// Brokers reject records with future timestamps. The relay's clock is two hours ahead here, so records must
 /// use the database's time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_relay_whose_clock_is_wrong_delivers_all_the_same() -> Result<()> {
+async fn a_relay_with_a_skewed_clock_still_delivers() -> Result<()> {
     const MINUTE_MS: i128 = 60_000;
     let cluster = Cluster::shared().await?;
     let topic = topic("clock");
@@ -204,10 +204,10 @@ async fn a_relay_whose_clock_is_wrong_delivers_all_the_same() -> Result<()> {
     Ok(())
 }
 
-/// The broker rejects the timestamp of one record in a batch. The other records are delivered, and the
-/// rejection is classified as a destination error, which does not count as an attempt.
+/// The broker rejects the timestamp of one record in a batch. The other records are delivered. The rejection
+/// is attributed to the topic, so it does not count toward `max_retries`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_record_that_is_refused_takes_no_other_with_it() -> Result<()> {
+async fn a_rejected_record_does_not_fail_other_records() -> Result<()> {
     const COUNT: i64 = 40;
     let cluster = Cluster::shared().await?;
     let topic = topic("refused");
@@ -240,8 +240,8 @@ async fn a_record_that_is_refused_takes_no_other_with_it() -> Result<()> {
     Ok(())
 }
 
-/// Partitions whose only replica is on a dead node time out, and are reported separately from the healthy
-/// partitions, which still accept messages.
+/// Messages time out if their partition's only replica is on a dead node. The sink reports the timeouts for
+/// those partitions only, and the healthy partitions still accept messages.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unavailable_partitions_are_reported_separately() -> Result<()> {
     let _permit = outbox_tests::heavy_test_permit().await;
@@ -279,7 +279,7 @@ async fn unavailable_partitions_are_reported_separately() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn cloudevents_as_the_kafka_binding_wants_them() -> Result<()> {
+async fn cloudevents_follow_the_kafka_binding() -> Result<()> {
     let trace = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
     for (envelope, content_type) in [
         ("cloudevents-binary", "application/json"),
@@ -316,7 +316,7 @@ async fn cloudevents_as_the_kafka_binding_wants_them() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn topics_are_created_only_when_asked() -> Result<()> {
+async fn the_create_option_creates_a_missing_topic() -> Result<()> {
     let options = "create = true\npartitions = 3\nreplication_factor = 1";
     let cluster = Cluster { options, ..Cluster::shared().await? };
     let topic = topic("created");
@@ -329,7 +329,7 @@ async fn topics_are_created_only_when_asked() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn check_says_what_weakens_durability() -> Result<()> {
+async fn check_reports_durability_risks() -> Result<()> {
     let cluster = Cluster::shared().await?;
     let topic = format!("0-{}", topic("weak"));
     cluster.create_with(&topic, &["max.message.bytes=20000"]).await?;
@@ -373,7 +373,7 @@ async fn check_reports_a_missing_topic() -> Result<()> {
 
 /// `outbox check` promptly reports an unreachable broker, including its address.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn check_says_that_no_broker_can_be_reached() -> Result<()> {
+async fn check_reports_an_unreachable_broker() -> Result<()> {
     let port = outbox_tests::brokers::free_port()?;
     let unreachable_sink = format!("type = \"kafka\"\nbrokers = \"127.0.0.1:{port}\"");
     let configuration = format!(

@@ -117,7 +117,7 @@ async fn kerberos_authenticates_and_a_wrong_keytab_is_an_outage() -> Result<()> 
     fixture.environment = tickets(format!("FILE:{}", realm.config().with_file_name("tickets").display()));
     fixture.insert("a", 10).await?;
     tls::check_unavailable(&fixture, &keytab.display().to_string()).await?;
-    ensure!(fixture.number(tls::FAILED_OR_RETRIED).await? == 0, "the outage must not count as an attempt");
+    ensure!(fixture.number(tls::FAILED_OR_RETRIED).await? == 0, "the outage must not increase retry_count");
 
     std::fs::copy(&right, &keytab)?;
     delivers(&mut fixture, 10).await?;

@@ -1,4 +1,5 @@
-//! Tests that the metadata that consumers parse matches the event's row, for every broker and envelope.
+//! Parses `EventMeta` from delivered messages and compares it with each event's database row. Covers every
+//! broker and envelope.
 
 use std::fs;
 use std::path::Path;
@@ -50,7 +51,7 @@ impl Case<'_> {
         metas: Vec<Result<EventMeta, MetaError>>,
     ) -> Result<()> {
         let metas: Vec<EventMeta> = metas.into_iter().collect::<Result<_, _>>()?;
-        ensure!(metas.len() == events.len(), "{} of {} arrived", metas.len(), events.len());
+        ensure!(metas.len() == events.len(), "{} of {} events arrived", metas.len(), events.len());
         let is_cloudevent = self.envelope != "raw";
         for (event, (event_type, content_type)) in events.iter().zip([
             (Some("Order placed"), Some("application/json")),
@@ -75,7 +76,7 @@ impl Case<'_> {
     }
 }
 
-/// Contains characters that some envelopes must percent-encode.
+/// An aggregate id with characters that some envelopes must percent-encode.
 const AGGREGATE_ID: &str = "7 \"a\" 100%";
 
 fn events() -> Vec<NewEvent> {
@@ -99,7 +100,7 @@ fn metas(envelope: &str, received: &[Received], binary: Constructor) -> Vec<Resu
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_kafka_records() -> Result<()> {
+async fn metadata_is_parsed_from_kafka_records() -> Result<()> {
     let brokers = Cluster::shared().await?.brokers;
     let sink = format!("type = \"kafka\"\nbrokers = \"{brokers}\"");
     for envelope in ENVELOPES {
@@ -115,7 +116,7 @@ async fn of_kafka_records() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_rabbitmq_messages() -> Result<()> {
+async fn metadata_is_parsed_from_rabbitmq_messages() -> Result<()> {
     let url = rabbitmq::shared().vhost().url();
     let sink = format!("type = \"rabbitmq\"\nurl = \"{url}\"");
     for envelope in ENVELOPES {
@@ -135,7 +136,7 @@ async fn of_rabbitmq_messages() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_redis_entries() -> Result<()> {
+async fn metadata_is_parsed_from_redis_entries() -> Result<()> {
     let redis = Redis::start(&[])?;
     let sink = format!("type = \"redis\"\nurl = \"redis://127.0.0.1:{}\"\ncreate = true", redis.port());
     for envelope in ENVELOPES {
@@ -149,7 +150,7 @@ async fn of_redis_entries() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_nats_messages() -> Result<()> {
+async fn metadata_is_parsed_from_nats_messages() -> Result<()> {
     let nats = Nats::start("")?;
     let sink = format!("type = \"nats\"\nurl = \"nats://127.0.0.1:{}\"", nats.port());
     for envelope in ENVELOPES {
@@ -164,7 +165,7 @@ async fn of_nats_messages() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_http_requests() -> Result<()> {
+async fn metadata_is_parsed_from_http_requests() -> Result<()> {
     for envelope in ENVELOPES {
         let directory = TempDir::new()?;
         fs::write(directory.path().join("rules.json"), r#"{"destinations": ["orders"]}"#)?;
@@ -188,7 +189,7 @@ async fn of_http_requests() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_the_lines_of_a_file() -> Result<()> {
+async fn metadata_is_parsed_from_file_lines() -> Result<()> {
     let directory = TempDir::new()?;
     let path = directory.path().join("events.jsonl");
     let sink = format!("type = \"file\"\npath = \"{}\"", path.display());

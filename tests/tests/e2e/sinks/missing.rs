@@ -1,7 +1,8 @@
 //! Tests a queue with one existing and one missing destination.
 //!
-//! Events for the missing destination cause a warning and wait without using up attempts, while the other
-//! events are delivered. Once the destination is created, its events arrive in order.
+//! The relay logs a warning about the missing destination and keeps delivering to the existing one. The
+//! failures do not count toward `max_retries`. Once the missing destination is created, its events arrive in
+//! order.
 
 use std::time::Duration;
 
@@ -48,7 +49,7 @@ pub(crate) async fn run(broker: &dyn Broker, engine: Engine) -> Result<()> {
     ensure!(fixture.count("FAILED").await? == 0, "an event became a dead letter");
     ensure!(
         fixture.number("SELECT count(*) FROM outbox_tasks WHERE retry_count > 0").await? == 0,
-        "an attempt was counted"
+        "an event's retry_count increased"
     );
     let warning = relay.wait_for_log(&bad, timeout).await?;
     ensure!(warning.contains("WARN"), "{warning}");

@@ -53,18 +53,19 @@ pub(crate) trait Broker: Send + Sync {
 /// A message as read by an independent client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Received {
-    /// The expected receipt, or an empty string if a consumer cannot determine it.
+    /// The message's position in the broker, which must match the receipt that the relay stored. Empty if a
+    /// consumer cannot determine the position.
     pub(crate) position: String,
     /// The ordering key, if the broker supports one.
     pub(crate) key: Option<String>,
     /// The headers, with lowercase names.
     pub(crate) headers: BTreeMap<String, String>,
-    /// `None` for a tombstone.
+    /// The message body, or `None` for an event without a payload (a tombstone).
     pub(crate) body: Option<Vec<u8>>,
 }
 
 impl Received {
-    /// Returns the event id. The message must use the raw envelope.
+    /// Returns the event id from the `outbox-id` header, which is only present with `envelope = "raw"`.
     pub(crate) fn id(&self) -> Result<Uuid> {
         let id =
             self.headers.get("outbox-id").with_context(|| format!("no outbox-id: {:?}", self.headers))?;
@@ -83,8 +84,8 @@ struct Line {
     body: Option<String>,
 }
 
-/// Returns the Python interpreter that has the broker clients. `scripts/test` sets it in
-/// `OUTBOX_TEST_PYTHON`.
+/// Returns the Python interpreter that has the broker client libraries installed. `scripts/test` puts the
+/// interpreter's path in `OUTBOX_TEST_PYTHON`.
 fn python() -> PathBuf {
     std::env::var_os("OUTBOX_TEST_PYTHON").map_or_else(|| "python3".into(), PathBuf::from)
 }

@@ -58,18 +58,18 @@ impl Broker for Server {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_goes_in_comes_out_on_sqlite() -> Result<()> {
+async fn events_arrive_unchanged_on_sqlite() -> Result<()> {
     let limits = fidelity::Limits { tombstone_is_empty: true };
     fidelity::run(&Server::start("")?, Engine::Sqlite, limits).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_outage_costs_nothing_on_sqlite() -> Result<()> {
+async fn an_outage_loses_no_events_and_counts_no_attempts_on_sqlite() -> Result<()> {
     outage::run(&Server::start("")?, Engine::Sqlite).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_missing_stream_is_waited_for_on_postgres() -> Result<()> {
+async fn events_wait_for_a_missing_stream_on_postgres() -> Result<()> {
     missing::run(&Server::start("")?, Engine::Postgres).await
 }
 
@@ -92,7 +92,7 @@ async fn tls_with_a_private_ca_and_a_client_certificate() -> Result<()> {
 
 /// Anonymous clients cannot publish to `orders`, so a delivery proves that the relay used its credentials.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_login_is_used_and_a_refused_one_is_named() -> Result<()> {
+async fn credentials_are_used_and_authentication_failures_are_reported() -> Result<()> {
     let server = Server::start(&format!(
         "no_auth_user: guest
          authorization {{ users: [
@@ -184,9 +184,9 @@ async fn only_invalid_events_become_dead_letters() -> Result<()> {
     Ok(())
 }
 
-/// Events for a forbidden subject or a full stream wait, while other events are delivered.
+/// Events for a forbidden subject or a full stream stay pending. Other events are still delivered.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_closed_subject_and_a_full_stream_are_waited_for() -> Result<()> {
+async fn events_for_a_forbidden_subject_or_a_full_stream_stay_pending() -> Result<()> {
     let users = "authorization { users: [
         { user: admin, password: admin }
         { user: relay, password: hunter2, permissions: { publish: { deny: [\"closed\"] } } }
@@ -222,10 +222,10 @@ async fn a_closed_subject_and_a_full_stream_are_waited_for() -> Result<()> {
     Ok(())
 }
 
-/// A `no_ack` stream stores messages without acknowledging them. Its events must wait without blocking other
-/// events, and retries must not store more copies.
+/// A `no_ack` stream stores messages without acknowledging them. Events for that stream must wait without
+/// delaying other events. Retries must not store duplicates in the stream.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_that_acknowledges_nothing_is_named() -> Result<()> {
+async fn a_no_ack_stream_is_reported() -> Result<()> {
     let mut server = Server::start("")?;
     server.options = "ack_timeout = \"200ms\"";
     server.create("orders").await?;
@@ -268,11 +268,11 @@ async fn a_created_stream_with_mismatched_subjects_is_reported() -> Result<()> {
 
 /// `create = true` creates the stream with the configured subjects.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_is_made_when_asked_for() -> Result<()> {
+async fn the_create_option_creates_a_missing_stream() -> Result<()> {
     let mut server = Server::start("")?;
     server.options = "create = true\nstream = \"ORDERS\"\nsubjects = \"orders.>, returns\"\nmax_age = \"1h\"";
     let mut fixture = Fixture::new(Engine::Sqlite, relay_config(&server, "orders.created", "")).await?;
-    // Many concurrent sends find the stream missing. All of them must succeed once it is created.
+    // Many concurrent sends find the stream missing. All of them must succeed once the stream is created.
     fixture.enqueue((0..300).map(|n| event(&format!("k{n}"), n)).collect()).await?;
     fixture.outbox(&["run", "--once"])?;
     ensure!(fixture.count("PUBLISHED").await? == 300, "{} are PUBLISHED", fixture.count("PUBLISHED").await?);
@@ -283,8 +283,8 @@ async fn a_stream_is_made_when_asked_for() -> Result<()> {
     Ok(())
 }
 
-/// The server stops responding but keeps its connections open. At the deadline, the relay must abandon the
-/// batch, send no more of it, and count no attempts.
+/// The server stops responding but keeps its connections open. At the deadline, the relay must stop sending
+/// the batch. The timeout must not count toward `max_retries`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_is_sent_after_the_deadline() -> Result<()> {
     let server = Server::start("")?;
@@ -296,7 +296,8 @@ async fn nothing_is_sent_after_the_deadline() -> Result<()> {
     fixture.until(PUBLISHED, 1, TIMEOUT).await.with_context(|| relay.log())?;
 
     server.nats.pause()?;
-    // Exceed the socket buffers, so that most of the batch is still in the relay at the deadline.
+    // Send more data than the socket buffers can hold, so that most of the batch is still in the relay at the
+    // deadline.
     let body = "x".repeat(20_000);
     let events = (0..600).map(|n| event(&format!("k{n}"), n).json_text(format!("{{\"pad\": \"{body}\"}}")));
     fixture.enqueue(events.collect()).await?;
@@ -312,7 +313,7 @@ async fn nothing_is_sent_after_the_deadline() -> Result<()> {
     fixture.until(PUBLISHED, 601, TIMEOUT).await.with_context(|| relay.log())?;
     let retried =
         "SELECT count(*) FROM outbox_tasks WHERE retry_count > 0 OR lost_count > 0 OR status = 'FAILED'";
-    ensure!(fixture.number(retried).await? == 0, "an attempt was counted");
+    ensure!(fixture.number(retried).await? == 0, "an event's retry_count increased");
     // The stream deduplicates by message id.
     ensure!(server.consume("orders").await?.len() == 601);
     Ok(())
@@ -332,7 +333,7 @@ async fn stable_message_count(nats: &Nats) -> Result<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn check_says_what_it_found() -> Result<()> {
+async fn check_reports_server_status_and_errors() -> Result<()> {
     let server = Server::start("authorization { user: relay, password: hunter2 }")?;
     let check = |sink: String| async move {
         let queue = "[queues.default]\nsink = \"broker\"\ndestination = \"orders\"";

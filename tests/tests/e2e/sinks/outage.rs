@@ -1,4 +1,5 @@
-//! Kills a broker repeatedly under load. No event may be lost or reordered, or have an attempt counted.
+//! Kills a broker repeatedly under load. No event may be lost or reordered, and the outages must not count
+//! toward `max_retries`.
 #![allow(clippy::print_stderr)] // Tests print their statistics.
 
 use std::time::Duration;
@@ -80,10 +81,10 @@ pub(crate) async fn run(broker: &dyn Broker, engine: Engine) -> Result<()> {
         report.duplicates
     );
     report.assert_clean();
-    ensure!(report.committed > 500, "inconclusive: too few events");
+    ensure!(report.committed > 500, "too few events were committed for a meaningful test");
     ensure!(
         fixture.number("SELECT count(*) FROM outbox_tasks WHERE retry_count > 0").await? == 0,
-        "an attempt was counted"
+        "an event's retry_count increased"
     );
     ensure!(
         fixture.number("SELECT count(*) FROM outbox_tasks WHERE lost_count > 0").await? == 0,
@@ -96,7 +97,7 @@ pub(crate) async fn run(broker: &dyn Broker, engine: Engine) -> Result<()> {
 }
 
 /// Checks that a queue resumes after an outage when it shares its sink with idle queues. The idle queues must
-/// not prevent it from sending the circuit breaker's probe.
+/// not prevent the active queue from sending the trial delivery that closes the circuit breaker.
 pub(crate) async fn with_idle_queues(broker: &dyn Broker, engine: Engine, idle: usize) -> Result<()> {
     let destination = format!("idle-{}", Uuid::now_v7().simple());
     broker.create(&destination).await?;
@@ -111,7 +112,7 @@ pub(crate) async fn with_idle_queues(broker: &dyn Broker, engine: Engine, idle: 
     broker.kill().await?;
     fixture.insert("during", 5).await?;
     relay.wait_for_log("sink unavailable", Duration::from_secs(60)).await?;
-    // Wait long enough for every queue to get a chance to probe.
+    // Wait long enough for every queue to get a turn at testing whether the sink has recovered.
     tokio::time::sleep(Duration::from_secs(3)).await;
     broker.restart().await?;
     let delivered = fixture.until(published, 6, Duration::from_secs(30)).await;

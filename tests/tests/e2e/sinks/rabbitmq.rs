@@ -23,8 +23,8 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 struct Node<'a> {
     node: &'a RabbitMq,
     vhost: Vhost,
-    /// If true, destinations are exchanges, each bound to a queue of the same name. Otherwise they are
-    /// queues.
+    /// Whether destinations are exchanges instead of queues. Each exchange is bound to a queue of the same
+    /// name.
     exchanges: bool,
     /// Extra settings for `[sinks.broker]`.
     extra: &'static str,
@@ -72,7 +72,7 @@ impl Broker for Node<'_> {
             Some(exchange) => self.run(&["exchange", exchange, exchange, "order.*"]).await?,
             None => self.run(&["queue", destination]).await?,
         };
-        ensure!(done.is_empty(), "a declaration printed messages");
+        ensure!(done.is_empty(), "creating a destination should not return messages");
         Ok(())
     }
 
@@ -94,12 +94,12 @@ fn exchange_of(destination: &str) -> Option<&str> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_committed_arrives_as_it_was() -> Result<()> {
+async fn events_arrive_unchanged_on_postgres() -> Result<()> {
     fidelity::run(&Node::new(shared()), Engine::Postgres, fidelity::Limits::default()).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_committed_arrives_as_it_was_from_sqlite() -> Result<()> {
+async fn events_arrive_unchanged_on_sqlite() -> Result<()> {
     let node = Node { exchanges: true, ..Node::new(shared()) };
     // The exchange name differs from the routing key, and receipts must contain both.
     fidelity::run(&ViaExchange(node), Engine::Sqlite, fidelity::Limits::default()).await
@@ -111,7 +111,7 @@ struct ViaExchange<'a>(Node<'a>);
 #[async_trait]
 impl Broker for ViaExchange<'_> {
     fn sink(&self) -> String {
-        // A bare destination is a routing key on this exchange.
+        // A destination without an `/exchanges/` or `/queues/` prefix is a routing key on this exchange.
         format!("{}\nexchange = \"orders\"", self.0.sink())
     }
 
@@ -205,8 +205,8 @@ async fn only_invalid_events_become_dead_letters() -> Result<()> {
     Ok(())
 }
 
-/// If no message in a batch can be routed, that is a destination error. The events wait without using up
-/// attempts.
+/// If no message in a batch can be routed, the failure is attributed to the destination. The events wait, and
+/// the failure does not count toward `max_retries`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unroutable_events_wait_for_their_queue() -> Result<()> {
     let node = Node::new(shared());
@@ -216,7 +216,7 @@ async fn unroutable_events_wait_for_their_queue() -> Result<()> {
     fixture.until("SELECT count(*) FROM outbox_blocked_keys", 1, TIMEOUT).await?;
     ensure!(
         fixture.number("SELECT count(*) FROM outbox_tasks WHERE retry_count > 0").await? == 0,
-        "an attempt was counted"
+        "an event's retry_count increased"
     );
     let warning = relay.wait_for_log("/queues/late is unroutable", TIMEOUT).await?;
     ensure!(!warning.contains("\\\"n\\\""), "a payload is in the log: {warning}");
@@ -255,7 +255,7 @@ async fn create_declares_missing_queues_and_exchanges() -> Result<()> {
     fixture.enqueue((0..10).map(event).collect()).await?;
     fixture.outbox(&["run", "--once"])?;
     in_order(&node.consume("made").await?, 10)?;
-    // A newly created exchange has no queue, so its events wait until one is bound.
+    // A newly created exchange has no queue, so its events wait until a queue is bound to it.
     fixture.enqueue(vec![event(1).destination("/exchanges/made-too/k")]).await?;
     let mut relay = fixture.relay("relay")?;
     fixture.until("SELECT count(*) FROM outbox_blocked_keys", 1, TIMEOUT).await?;
@@ -267,10 +267,10 @@ async fn create_declares_missing_queues_and_exchanges() -> Result<()> {
     Ok(())
 }
 
-/// A full queue nacks messages. A nack does not count as an attempt, and later events with the same key must
-/// not overtake the nacked event.
+/// A full queue nacks messages. A nack does not count toward `max_retries`, and later events with the same
+/// key must not overtake the nacked event.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_full_queue_is_waited_for_and_the_order_is_kept() -> Result<()> {
+async fn events_wait_for_a_full_queue_and_stay_in_order() -> Result<()> {
     let node = Node::new(shared());
     node.run(&["queue", "small", r#"{"x-max-length": 10, "x-overflow": "reject-publish"}"#]).await?;
     let mut fixture = Fixture::new(Engine::Postgres, relay_config(&node, "small", RETRY)).await?;
@@ -317,14 +317,14 @@ fn message<'a>(event: &'a Event, destination: &'a str) -> Message<'a> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_returned_message_is_never_taken_for_another() -> Result<()> {
+async fn routing_failures_are_attributed_to_the_right_message() -> Result<()> {
     let node = Node::new(shared());
     node.create("good").await?;
     let sink = node.direct()?;
     let (mut routed, mut mixed_up) = (HashSet::new(), 0);
     for round in 0..200 {
         let events = events(100, 10);
-        // One message per round is unroutable. In every tenth round, a third of the messages are.
+        // One message per round is unroutable. In every tenth round, a third of the messages are unroutable.
         let lost = |n: usize| n == (round * 37) % 100 || round.is_multiple_of(10) && n.is_multiple_of(3);
         let batch: Vec<Message<'_>> =
             (0..100).map(|n| message(&events[n], if lost(n) { "nowhere" } else { "good" })).collect();
@@ -371,8 +371,8 @@ async fn an_unroutable_message_counts_an_attempt_only_if_others_are_routed() -> 
     Ok(())
 }
 
-/// Suspends a queue's process to simulate a quorum queue that has lost its majority and never responds. That
-/// queue must not use up the in-flight slots of other queues, or affect their results.
+/// Suspends a queue's process to simulate a quorum queue that has lost its majority and never responds.
+/// Messages for that queue must not use up the `max_in_flight` limit or affect the results for other queues.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unresponsive_queue_does_not_affect_other_queues() -> Result<()> {
     let _permit = outbox_tests::heavy_test_permit().await;
@@ -402,8 +402,8 @@ async fn an_unresponsive_queue_does_not_affect_other_queues() -> Result<()> {
     Ok(())
 }
 
-/// Messages that were returned before the queue existed must not fail permanently, even though later messages
-/// in the same batch were routed.
+/// The queue is created partway through a batch, so only the later messages are routed. The earlier messages
+/// must not fail permanently.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_queue_can_be_created_while_a_batch_is_in_flight() -> Result<()> {
     let node = Node::new(shared());
@@ -429,10 +429,10 @@ async fn a_queue_can_be_created_while_a_batch_is_in_flight() -> Result<()> {
     Ok(())
 }
 
-/// While the node of an unreplicated queue is down, the other nodes treat the queue as missing. Its events
-/// must wait rather than fail.
+/// While the node of an unreplicated queue is down, the other nodes treat the queue as missing. Events for
+/// the queue must wait rather than fail.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_queue_whose_node_is_away_is_waited_for() -> Result<()> {
+async fn events_wait_for_a_queue_whose_node_is_down() -> Result<()> {
     let _permit = outbox_tests::heavy_test_permit().await;
     let first = RabbitMq::start()?;
     let second = first.start_second()?;
@@ -462,7 +462,7 @@ async fn a_queue_whose_node_is_away_is_waited_for() -> Result<()> {
 /// An error closes the channel for every message on it. The sink therefore uses a separate channel for any
 /// message that is larger than all earlier ones.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_error_for_one_message_takes_no_other_with_it() -> Result<()> {
+async fn a_channel_error_fails_only_the_message_that_caused_it() -> Result<()> {
     const LIMIT: usize = 50_000;
     let _permit = outbox_tests::heavy_test_permit().await;
     let server = RabbitMq::start()?;
@@ -540,7 +540,7 @@ async fn denied_writes_are_destination_errors_and_failed_logins_are_outages() ->
 /// `outbox check` reports queues and exchanges that would not survive a restart, and does not create missing
 /// ones.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn check_says_what_is_not_durable() -> Result<()> {
+async fn check_reports_transient_queues_and_exchanges() -> Result<()> {
     let mut node = Node::new(shared());
     node.create("kept").await?;
     node.create("/exchanges/kept/order.changed").await?;
@@ -572,7 +572,7 @@ async fn check_says_what_is_not_durable() -> Result<()> {
 /// During a memory alarm, the server stops reading. Messages that were unsent at the deadline must not be
 /// sent later.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_is_left_queued_while_the_server_blocks() -> Result<()> {
+async fn unsent_messages_are_discarded_during_a_memory_alarm() -> Result<()> {
     const SENT: usize = 100;
     let _permit = outbox_tests::heavy_test_permit().await;
     let server = RabbitMq::start()?;
@@ -589,7 +589,7 @@ async fn nothing_is_left_queued_while_the_server_blocks() -> Result<()> {
     let blocked =
         |answer: &Answer| matches!(answer, Answer::Refused(refusal) if refusal.cause == Cause::Sink);
     ensure!(answers.iter().all(|answer| blocked(answer) || *answer == Answer::Unsent), "{answers:?}");
-    // The same must hold when the caller cancels the publish by dropping its future.
+    // Unsent messages must also be discarded when the caller cancels the publish by dropping its future.
     let cancelled = sink.publish(&batch, Instant::now() + TIMEOUT);
     ensure!(
         tokio::time::timeout(Duration::from_secs(2), cancelled).await.is_err(),

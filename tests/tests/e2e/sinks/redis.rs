@@ -55,17 +55,17 @@ impl Broker for Server {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_goes_in_comes_out_on_postgres() -> Result<()> {
+async fn events_arrive_unchanged_on_postgres() -> Result<()> {
     fidelity::run(&Server::start(&[])?, Engine::Postgres, fidelity::Limits::default()).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_outage_costs_nothing_on_postgres() -> Result<()> {
+async fn an_outage_loses_no_events_and_counts_no_attempts_on_postgres() -> Result<()> {
     outage::run(&Server::start(&[])?, Engine::Postgres).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_missing_stream_is_waited_for_on_sqlite() -> Result<()> {
+async fn events_wait_for_a_missing_stream_on_sqlite() -> Result<()> {
     missing::run(&Server::start(&[])?, Engine::Sqlite).await
 }
 
@@ -119,8 +119,8 @@ async fn a_rotated_password_needs_no_restart() -> Result<()> {
     Ok(())
 }
 
-/// An oversized payload and a header named `payload` each fail only their own event. Events for a Redis key
-/// that is not a stream wait.
+/// An event becomes a dead letter if it is too large or has a header named `payload`. An event stays pending
+/// if its destination is not a stream. Other events are unaffected.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_invalid_events_become_dead_letters() -> Result<()> {
     let server = Server::start(&["--proto-max-bulk-len", "1mb"])?;
@@ -161,10 +161,10 @@ fn event(key: &str, n: i64) -> NewEvent {
     NewEvent::new("Order", key).json_text(format!("{{\"n\": {n}}}"))
 }
 
-/// The events of one key span several Redis transactions. If Redis runs out of memory partway through, order
-/// is preserved and no attempts are counted.
+/// The events of one key span several Redis transactions. If Redis runs out of memory partway through, the
+/// events stay in order and the failure does not count toward `max_retries`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_full_server_is_an_outage() -> Result<()> {
+async fn running_out_of_memory_is_an_outage() -> Result<()> {
     let server = Server::start(&["--maxmemory", "6mb", "--maxmemory-policy", "noeviction"])?;
     server.create("orders").await?;
     let mut fixture = Fixture::new(Engine::Sqlite, relay_config(&server, "orders", "")).await?;
@@ -186,9 +186,10 @@ async fn a_full_server_is_an_outage() -> Result<()> {
     Ok(())
 }
 
-/// One relay serves two queues, each with its own Redis server. An outage of one must not affect the other.
+/// One relay serves two queues, each with its own Redis server. An outage of one server must not affect the
+/// other server's queue.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_server_down_leaves_the_other_alone() -> Result<()> {
+async fn an_outage_of_one_server_does_not_affect_another() -> Result<()> {
     let (down, up) = (Server::start(&[])?, Server::start(&[])?);
     for server in [&down, &up] {
         server.create("orders").await?;
@@ -218,7 +219,7 @@ async fn one_server_down_leaves_the_other_alone() -> Result<()> {
         if ready.starts_with("HTTP/1.1 503") && ready.contains("down") {
             break;
         }
-        ensure!(tokio::time::Instant::now() < end, "readiness does not name the sink: {ready}");
+        ensure!(tokio::time::Instant::now() < end, "/readyz does not report the unavailable sink: {ready}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     down.restart().await?;
@@ -237,9 +238,10 @@ async fn http_get(port: u16, path: &str) -> Result<String> {
     Ok(answer)
 }
 
-/// The configured address moves to a new primary, while the old primary stays reachable as a replica.
+/// After a failover, the configured address points to a new primary. The sink must reconnect, even though the
+/// old primary is still reachable as a replica.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_failover_is_followed() -> Result<()> {
+async fn the_sink_reconnects_to_the_new_primary_after_a_failover() -> Result<()> {
     let names = TempDir::new()?;
     let socket = |name: &str| names.path().join(name).display().to_string();
     let (old, new) = (
@@ -271,7 +273,7 @@ async fn a_failover_is_followed() -> Result<()> {
 
 /// `outbox check` reports authentication failures, durability settings, missing streams and missing replicas.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn check_says_what_it_found() -> Result<()> {
+async fn check_reports_server_status_and_errors() -> Result<()> {
     let server = Server::start(&["--appendfsync", "everysec", "--requirepass", "hunter2"])?;
     let check = |sink: String| async move {
         let fixture = Fixture::new(
@@ -298,7 +300,7 @@ async fn check_says_what_it_found() -> Result<()> {
 
 /// With `wait_replicas`, events are only marked as published after the replica confirms them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replica_is_waited_for() -> Result<()> {
+async fn delivery_waits_for_replica_confirmation() -> Result<()> {
     let master = Server {
         redis: Redis::start(&[])?,
         options: "wait_replicas = 1\nwait_timeout = \"300ms\"".to_owned(),
@@ -308,7 +310,7 @@ async fn a_replica_is_waited_for() -> Result<()> {
     let relay = fixture.relay("relay")?;
     fixture.insert("a", 5).await?;
     relay.wait_for_log("0 of 1 replicas confirmed", TIMEOUT).await?;
-    ensure!(fixture.count("PUBLISHED").await? == 0, "PUBLISHED without a replica");
+    ensure!(fixture.count("PUBLISHED").await? == 0, "events were published before a replica confirmed them");
     let replica = Redis::start(&["--replicaof", "127.0.0.1", &master.redis.port().to_string()])?;
     fixture.until("SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'", 5, TIMEOUT).await?;
     let length: i64 = replica.command("XLEN orders")?.trim_start_matches(':').parse()?;

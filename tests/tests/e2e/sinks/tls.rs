@@ -20,7 +20,8 @@ pub(crate) async fn run(broker: &dyn Broker, sink: &str, files: &Path) -> Result
     run_with_hostname_error(broker, sink, files, "not valid for name").await
 }
 
-/// Runs the TLS scenarios for a sink whose error for a host name mismatch contains `fragment`.
+/// Runs the TLS scenarios. `fragment` is the error text to expect when the certificate does not match the
+/// host name.
 pub(crate) async fn run_with_hostname_error(
     broker: &dyn Broker,
     sink: &str,
@@ -55,7 +56,7 @@ pub(crate) async fn run_with_hostname_error(
         .await?;
         ensure!(
             fixture.number(FAILED_OR_RETRIED).await? == 0,
-            "{fragment}: the outage must not count as an attempt"
+            "{fragment}: the outage must not increase retry_count"
         );
         ensure!(
             fixture.number(PUBLISHED).await? == 0,
@@ -65,7 +66,8 @@ pub(crate) async fn run_with_hostname_error(
 
     let mut relay = fixture.relay("relay")?;
     fixture.until(PUBLISHED, 20, TIMEOUT).await.with_context(|| relay.log())?;
-    // Run `check` only after delivery. Any earlier, it would also report that events are waiting for a relay.
+    // Run `check` only after delivery. Before delivery, `check` would also report that events are waiting for
+    // a relay.
     let check = fixture.outbox(&["check"])?;
     ensure!(!check.contains("FAIL"), "{check}");
     ensure!(broker.consume("orders").await?.len() == 20, "an event is missing or duplicated");
@@ -75,8 +77,8 @@ pub(crate) async fn run_with_hostname_error(
     check_rotation(files, configuration(sink, &[&authority("new-ca.crt"), &client])).await
 }
 
-/// Checks that replaced certificate files take effect without a restart. The old files stay in use while the
-/// new key and certificate do not match.
+/// Checks that replaced certificate files take effect without a restart. The relay keeps using the old
+/// certificates until the new key and the new certificate match.
 async fn check_rotation(files: &Path, configuration: String) -> Result<()> {
     let put = |name: &str, to: &str| fs::copy(files.join(name), files.join(to));
     for (name, to) in
@@ -95,13 +97,13 @@ async fn check_rotation(files: &Path, configuration: String) -> Result<()> {
     fixture.until(PUBLISHED, 5, TIMEOUT).await.with_context(|| relay.log())?;
     ensure!(
         fixture.number(FAILED_OR_RETRIED).await? == 0,
-        "the outage must not count as an attempt: {}",
+        "the outage must not increase retry_count: {}",
         relay.log()
     );
     Ok(())
 }
 
-/// Checks that `outbox check` fails and that a relay logs a sink outage, each in a line that contains
+/// Checks that `outbox check` fails and that a relay logs a sink outage. Both messages must contain
 /// `fragment`.
 pub(super) async fn check_unavailable(fixture: &Fixture, fragment: &str) -> Result<()> {
     let output = fixture.outbox(&["check"]).err().context("`outbox check` should have failed")?.to_string();

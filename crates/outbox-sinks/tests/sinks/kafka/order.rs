@@ -9,7 +9,7 @@ const REFUSALS: [RDKafkaRespErr; 1000] = [RDKafkaRespErr::RD_KAFKA_RESP_ERR_NOT_
 
 /// The broker writes the messages but acknowledges them long after the deadline.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_slow_broker_past_the_deadline_keeps_the_order_of_a_key() {
+async fn order_is_preserved_when_acknowledgements_miss_the_deadline() {
     let mock = Mock::new(1);
     mock.warm_up().await;
     let mut next = 1;
@@ -17,8 +17,12 @@ async fn a_slow_broker_past_the_deadline_keeps_the_order_of_a_key() {
         mock.cluster.broker_round_trip_time(-1, Duration::from_millis(600)).unwrap();
         let began = Instant::now();
         let answers = mock.publish(&run_of("a", next..end), after(250)).await;
-        assert!(began.elapsed() < Duration::from_millis(2000), "past its deadline: {:?}", began.elapsed());
-        // Like the relay, settle only the messages before the first unacknowledged one.
+        assert!(
+            began.elapsed() < Duration::from_millis(2000),
+            "publish returned too late: {:?}",
+            began.elapsed()
+        );
+        // As the relay does, count messages as delivered only up to the first unacknowledged one.
         let acked = answers.iter().take_while(|answer| answer.is_acked()).count();
         assert!(!answers[acked..].iter().any(Answer::is_acked), "acknowledged after a gap: {answers:?}");
         next += acked as i64;
@@ -33,7 +37,7 @@ async fn a_slow_broker_past_the_deadline_keeps_the_order_of_a_key() {
 /// The broker rejects all writes until the deadline and then recovers. Messages that timed out must not be
 /// written later, because they may have been dead-lettered or sent by another relay.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_given_up_at_the_deadline_is_written_only_when_it_is_sent_again() {
+async fn timed_out_messages_are_written_only_when_resent() {
     let mock = Mock::new(1);
     mock.warm_up().await;
     let mut expected = Vec::new();
@@ -54,10 +58,10 @@ async fn what_was_given_up_at_the_deadline_is_written_only_when_it_is_sent_again
     assert_eq!(first_deliveries(&mock.log()), expected);
 }
 
-/// Demonstrates why the sink purges: when librdkafka expires a message, it still delivers later ones with the
-/// same key.
+/// When a message expires, librdkafka still delivers later messages with the same key. This is why the sink
+/// discards all outstanding messages at the deadline.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn librdkafka_alone_puts_later_messages_first() {
+async fn librdkafka_reorders_messages_when_one_expires() {
     let mock = Mock::new(1);
     let producer: FutureProducer = ClientConfig::new()
         .set("bootstrap.servers", mock.cluster.bootstrap_servers())

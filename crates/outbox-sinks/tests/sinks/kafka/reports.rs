@@ -24,10 +24,10 @@ fn error_kinds(reports: &[Report]) -> Vec<Option<ErrorKind>> {
     reports.iter().map(about).collect()
 }
 
-/// The first request fails with a transient error while the second is in flight and succeeds. librdkafka then
-/// wrongly reports both as delivered.
+/// Two requests are in flight. The first fails with a transient error, and the second succeeds. librdkafka
+/// then wrongly reports both as delivered.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_reported_as_accepted_is_in_the_log() {
+async fn messages_reported_as_accepted_are_stored_in_the_topic() {
     let mock = Mock::new(1);
     let sink = request_by_request(&mock);
     let events = padded_events(&["a", "b", "c", "d", "e"]);
@@ -46,15 +46,16 @@ async fn what_is_reported_as_accepted_is_in_the_log() {
     );
 }
 
-/// With `on_failed = "block"`, later messages with the same key must not be settled before the rejected one.
+/// After a message is rejected, later messages with the same key must not be reported as delivered.
+/// `on_failed = "block"` relies on this.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_overtook_a_refused_message_of_its_key_is_not_reported_as_accepted() {
+async fn a_message_that_overtook_a_rejected_one_is_not_reported_as_accepted() {
     let mock = Mock::new(1);
     let sink = request_by_request(&mock);
     mock.cluster.broker_round_trip_time(-1, Duration::from_millis(200)).unwrap();
     let (refused, taken) =
         (RDKafkaRespErr::RD_KAFKA_RESP_ERR_INVALID_RECORD, RDKafkaRespErr::RD_KAFKA_RESP_ERR_NO_ERROR);
-    // The fourth response is for the individual resend of the first message.
+    // The fourth response rejects the first message again when the sink resends it on its own.
     mock.fail(RDKafkaApiKey::Produce, &[refused, taken, taken, refused]);
     let reports = sink.deliver(&to(TOPIC, &padded_events(&["a", "a", "b"])), &Progress::new(soon())).await;
     assert_eq!(error_kinds(&reports), [Some(ErrorKind::Content), None, None], "{reports:?}");
@@ -65,14 +66,14 @@ async fn what_overtook_a_refused_message_of_its_key_is_not_reported_as_accepted(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_topic_that_takes_no_record_at_all_is_to_blame_itself() {
+async fn rejecting_every_record_is_a_destination_error() {
     let mock = Mock::new(1);
     mock.warm_up().await;
     mock.fail(RDKafkaApiKey::Produce, &[RDKafkaRespErr::RD_KAFKA_RESP_ERR_INVALID_RECORD; 4]);
     let events = [event(1, "a", "1"), event(2, "b", "2"), event(3, "c", "3")];
     let reports = mock.sink.deliver(&to(TOPIC, &events), &Progress::new(soon())).await;
     assert_eq!(error_kinds(&reports), [Some(ErrorKind::Place); 3], "{reports:?}");
-    // Reject the batch and the individual resend of the first message.
+    // Reject the whole batch, then reject the first message again when it is resent on its own.
     mock.fail(RDKafkaApiKey::Produce, &[RDKafkaRespErr::RD_KAFKA_RESP_ERR_INVALID_RECORD; 2]);
     let reports = mock.sink.deliver(&to(TOPIC, &events), &Progress::new(soon())).await;
     assert_eq!(error_kinds(&reports), [Some(ErrorKind::Content), None, None], "{reports:?}");
@@ -81,7 +82,7 @@ async fn a_topic_that_takes_no_record_at_all_is_to_blame_itself() {
 
 /// A broker that has just started may wrongly report a topic as missing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_topic_that_was_there_is_asked_for_a_while_before_it_is_missing() {
+async fn the_lookup_is_retried_when_a_known_topic_goes_missing() {
     let mock = Mock::new(1);
     mock.warm_up().await;
     let events = run_of("a", 1..2);
@@ -113,9 +114,9 @@ async fn nothing_is_sent_after_a_stop() {
     assert_eq!(first_deliveries(&mock.log()), [0; 0]);
 }
 
-/// Messages for a partition without a leader time out, while the other partitions accept theirs.
+/// Messages for a partition without a leader time out. Messages for the other partitions are accepted.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_dead_partition_is_silent_beside_the_others() {
+async fn only_the_leaderless_partition_times_out() {
     let mock = Mock::new(4);
     mock.warm_up().await;
     mock.cluster.partition_leader(TOPIC, 2, None).unwrap();
@@ -135,7 +136,7 @@ async fn a_dead_partition_is_silent_beside_the_others() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_place_is_the_partition_that_librdkafka_chooses() {
+async fn the_predicted_partition_matches_librdkafka() {
     let mock = Mock::new(7);
     let brokers = mock.cluster.bootstrap_servers();
     let keys: Vec<String> =
@@ -148,7 +149,7 @@ async fn a_place_is_the_partition_that_librdkafka_chooses() {
         assert_eq!(sink.place(&batch[0]), Scope::Destination, "the partition is unknown before the lookup");
         let reports = sink.deliver(&batch, &Progress::new(soon())).await;
         for (message, report) in batch.iter().zip(&reports) {
-            // The other partitioners may assign an empty key to any partition.
+            // Partitioners other than murmur2 may assign an empty key to any partition.
             if partitioner == "murmur2" || !message.event.aggregate_id.is_empty() {
                 assert_eq!(
                     sink.place(message),
@@ -163,7 +164,7 @@ async fn a_place_is_the_partition_that_librdkafka_chooses() {
 
 /// When a broker stops responding, the producer fails over to the partition's new leader.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_silent_broker_is_given_up_within_the_batch() {
+async fn a_batch_fails_over_from_an_unresponsive_broker() {
     let cluster = MockCluster::new(2).unwrap();
     cluster.create_topic(TOPIC, 1, 2).unwrap();
     cluster.partition_leader(TOPIC, 0, Some(1)).unwrap();
@@ -177,7 +178,7 @@ async fn a_silent_broker_is_given_up_within_the_batch() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_check_names_advertised_addresses_that_lead_nowhere() {
+async fn check_reports_unreachable_advertised_addresses() {
     let (broker, port) = rejecting_broker();
     let (sink, expected) = (sink(&broker), format!("broker 7 at 127.0.0.1:{port} "));
     for error in [sink.check(after(10_000)).await.unwrap_err(), sink.reach(after(10_000)).await.unwrap_err()]
