@@ -1,4 +1,4 @@
-//! Infers which migrations a schema has after it was copied without its rows.
+//! Infers which migrations were applied to a schema that was copied without its data.
 //!
 //! `pg_dump --schema-only` and some ORMs copy every database object but leave `outbox_migrations` empty.
 
@@ -23,10 +23,12 @@ pub(crate) const MARKERS: &[(i64, &str)] = &[
     (18, "table outbox_changed_keys"),
 ];
 
-/// The last migration of the first release. A complete copy has at least the markers up to this version.
+/// The last migration of the first release. A complete copy of a schema contains at least the objects that
+/// [`MARKERS`] lists up to this version.
 const FIRST_RELEASE_VERSION: i64 = 8;
 
-/// Returns the versions of the migrations whose markers exist in the schema.
+/// Returns the versions of the migrations that appear to be applied, because the schema contains the object
+/// that [`MARKERS`] lists for them.
 ///
 /// # Errors
 /// Returns an error if the tables were copied without their functions.
@@ -52,7 +54,7 @@ pub(crate) async fn versions(
         );
         return Err(sqlx::Error::Configuration(text.into()));
     }
-    // Migration 18 replaces triggers that 15 creates, so it must run again whenever 15 does.
+    // Migration 18 replaces triggers that migration 15 creates. If 15 has to run, 18 must run too.
     let is_applied =
         |version, marker| exists(marker) && (version != 18 || exists("trigger outbox_on_insert"));
     Ok(MARKERS

@@ -39,8 +39,8 @@ pub(crate) fn hint(error: &str) -> Option<&'static str> {
 }
 
 impl PostgresOptions {
-    /// Checks the certificate and key files given in the URL. Connecting also reads these files, but its
-    /// errors do not identify the faulty one.
+    /// Checks the certificate and key files given in the URL. A connection attempt would also fail on a bad
+    /// file, but its error would not name the file.
     ///
     /// # Errors
     /// Returns an error if a file is unreadable, encrypted or not in PEM format. The error names the URL
@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_that_cannot_be_used_is_named_with_its_parameter() {
+    fn certificate_errors_name_the_file_and_url_parameter() {
         let directory = std::env::temp_dir().join(format!("outbox-certificates-{}", std::process::id()));
         std::fs::create_dir_all(&directory).unwrap();
         let file = |name: &str, text: &str| {

@@ -24,11 +24,12 @@ use crate::shared::Inner;
 use crate::wake_up::{ArmResult, Sleeper};
 use crate::wire::{self, Timestamp, millis};
 
-/// The interval between safety scans is at least this multiple of a scan's duration, so that they take at
-/// most 1% of the time.
+/// The interval between safety scans is at least this multiple of one scan's duration. This limits scanning
+/// to 1% of the time.
 const SAFETY_SCAN_INTERVAL_FACTOR: u32 = 100;
 
-/// The first wait after an empty claim. It doubles after each wait, up to [`MAX_POLL_INTERVAL`].
+/// The initial delay before polling again after a claim finds no rows. The delay doubles each time, up to
+/// [`MAX_POLL_INTERVAL`].
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The longest wait between claims while a claimer is polling.
@@ -37,11 +38,12 @@ const MAX_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Once the poll interval reaches this value, the claimer tries to stop polling and sleep until it is woken.
 const SLEEP_THRESHOLD: Duration = Duration::from_millis(8);
 
-/// The range of the random delay before trying again for a wake-up lock that another relay holds. That relay
-/// may have stopped in the meantime.
+/// The range of the random delay between attempts to take a wake-up lock that another relay holds. The
+/// attempt is repeated because the other relay may have stopped.
 const ARM_RETRY_INTERVAL: std::ops::Range<Duration> = Duration::from_secs(4)..Duration::from_secs(8);
 
-/// Notifications are turned off after this many claims have returned rows with no empty claim in between.
+/// Notifications are turned off once the queue is busy, which means that this many claims have returned rows
+/// since the last empty claim.
 const CLAIMS_BEFORE_DISARM: u32 = 3;
 
 /// Claims batches from one queue and keeps the queue's scan cursor between claims.
@@ -50,10 +52,11 @@ pub(crate) struct PostgresClaimer {
     idle_poller: Arc<IdlePoller>,
     policy: Arc<QueuePolicy>,
     cursor: ScanCursor,
-    /// The store's disconnect count when the cursor was last reset. A change invalidates the cursor.
+    /// How many connections the store had lost when the scan cursor was last reset. If the store loses
+    /// another one, the cursor must be reset again.
     disconnects: u64,
     safety_scan_at: Instant,
-    /// The background check for rows before the cursor, if one is running.
+    /// The running background task, if any, that looks for rows that the scan cursor has skipped.
     look_back_task: Option<JoinHandle<Result<LookBackResult, StoreError>>>,
     /// Whether a safety scan failure has been logged since the last successful scan.
     scan_failure_logged: bool,
@@ -65,7 +68,8 @@ pub(crate) struct PostgresClaimer {
     sleeper: Option<Sleeper>,
     /// When to try for the wake-up lock again, after finding that another relay holds it.
     retry_arm_at: Option<Instant>,
-    /// The queue's registration with the idle poller. The next claim sent to the database drops it.
+    /// The queue's registration with the idle poller. The registration ends when a claim next queries the
+    /// database.
     idle: Option<Arc<IdleQueue>>,
     /// Whether the idle poller considered the queue empty when the last wait ended. If so, the next claim can
     /// skip the database.
@@ -121,8 +125,8 @@ impl PostgresClaimer {
 
     /// Acquires a connection, and resets the cursor if any connection has been lost since the last claim.
     ///
-    /// The server may have crashed and rolled back settles that were not yet flushed. Their rows would
-    /// reappear before the cursor.
+    /// The server may have crashed and rolled back settles that were not yet flushed. The affected rows would
+    /// then be unsettled again, and the old cursor would skip them.
     async fn connection<'a>(
         &mut self,
         inner: &'a Inner,
@@ -142,7 +146,8 @@ impl PostgresClaimer {
         }
     }
 
-    /// Returns the initial number of ready rows to scan: one batch, plus the unclaimable rows expected first.
+    /// Returns the initial number of ready rows to scan: one batch, plus the estimated number of unclaimable
+    /// rows that the scan must read past.
     fn window(&self, batch: i32) -> i32 {
         i32::try_from(self.cursor.held_rows.saturating_add(batch.into())).unwrap_or(i32::MAX)
     }
@@ -216,8 +221,8 @@ impl PostgresClaimer {
 
     /// Returns whether the next claim should ignore the cursor and scan from the first row.
     ///
-    /// In an ordered queue, such a scan would block all other claims. A background task therefore checks
-    /// first, without the queue lock, whether there are any rows before the cursor.
+    /// In an ordered queue, a scan from the first row would hold the queue lock and delay all other claims. A
+    /// background task therefore first checks, without the lock, whether the cursor has skipped any rows.
     async fn is_safety_scan(&mut self) -> bool {
         if let Some(result) = self.look_back_task.take_if(|task| task.is_finished()) {
             let result = match result.await {
@@ -267,8 +272,8 @@ impl PostgresClaimer {
         metrics::counter!("outbox_safety_scans_total", "queue" => self.policy.name.clone()).increment(1);
     }
 
-    /// Records a claim that returned rows. Turns notifications off if the queue stays busy, because they
-    /// would only slow producers down.
+    /// Records a claim that returned rows. Turns notifications off if the queue stays busy, because notifying
+    /// a busy relay would only slow producers down.
     fn stay_awake(&mut self) {
         self.poll_interval = MIN_POLL_INTERVAL;
         self.nonempty_claims = self.nonempty_claims.saturating_add(1);
@@ -332,7 +337,8 @@ enum SleepDecision {
     Sleep,
     /// Notifications have only just been enabled, so one more claim is needed before sleeping.
     ClaimFirst,
-    /// An open producer transaction will not notify, or the listener is not connected.
+    /// The claimer must keep polling. Either an open producer transaction will commit without sending a
+    /// notification, or the listener is not connected.
     KeepPolling,
 }
 
@@ -353,7 +359,8 @@ impl PostgresClaimer {
         }
     }
 
-    /// Waits until a notification or the idle poller reports possible rows, or until `at_most` has elapsed.
+    /// Waits until a notification or the idle poller reports that the queue may have rows, or until `at_most`
+    /// has elapsed.
     async fn wait_while_idle(&mut self, at_most: Duration) {
         let idle = self.idle.get_or_insert_with(|| {
             self.idle_poller.register(IdleQueue::new(&self.policy.name, self.cursor.clone()))
@@ -372,7 +379,7 @@ impl PostgresClaimer {
     }
 }
 
-/// The result of checking for claimable rows before the cursor.
+/// The result of checking whether the scan cursor has skipped any claimable rows.
 struct LookBackResult {
     found: bool,
     elapsed: Duration,

@@ -37,7 +37,7 @@ pub struct Config {
 #[serde(rename_all = "lowercase")]
 #[expect(clippy::exhaustive_enums, reason = "released")]
 pub enum Pooler {
-    /// No pooler, or one that passes startup parameters on and gives each session its own server connection.
+    /// No pooler, or one that forwards startup parameters and gives each session its own server connection.
     #[default]
     None,
     /// A pooler that assigns server connections per transaction. The relay uses no session settings, session

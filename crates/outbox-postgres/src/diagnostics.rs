@@ -9,7 +9,8 @@ use crate::error::store_error;
 use crate::migrations::TRIGGERS;
 use crate::shared::Inner;
 
-/// Returns a message for each missing privilege or hidden table, including the SQL that fixes it.
+/// Returns a message for each missing privilege, and for each table whose rows are hidden by row-level
+/// security. Each message includes the SQL that fixes the problem.
 pub(crate) async fn missing_privileges(inner: &Inner) -> Result<Vec<String>, StoreError> {
     let query = inner.query(&inner.statements.missing_privileges).bind(inner.schema.name().to_owned());
     let mut found = texts(&inner.rows(&inner.slow, query).await?)?;

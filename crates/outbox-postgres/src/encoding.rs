@@ -2,8 +2,8 @@
 //!
 //! The server fails a whole statement if one value cannot be converted to or from UTF-8. Statements therefore
 //! mark stored text as `/*escape*/(column)`, and parameters that pass such text back as `/*unescape*/($1)` or
-//! `/*unescape_each*/($1)`. In a UTF8 database the marks remain comments and cost nothing. In any other, they
-//! become function calls.
+//! `/*unescape_each*/($1)`. In a UTF8 database these markers remain SQL comments and have no effect. In other
+//! databases, the markers are replaced with function calls.
 
 use std::fmt::Write;
 
@@ -23,7 +23,7 @@ const MARKS: [(&str, &str); 3] = [
     ("/*unescape_each*/", "{schema}.outbox_unescape_texts_v1"),
 ];
 
-/// Replaces the markers in a query with calls to the escaping functions.
+/// Replaces markers such as `/*escape*/` in a query with calls to the escaping functions.
 pub(crate) fn with_escaping<'q>(
     schema: &Schema,
     mut query: Query<'q, Postgres, PgArguments>,
@@ -37,7 +37,7 @@ pub(crate) fn with_escaping<'q>(
     Ok(sqlx::query_with(AssertSqlSafe(sql), arguments))
 }
 
-/// Marks a claimed event as unreadable if any of its columns was escaped.
+/// Marks a claimed event as unreadable if any of its columns could not be converted to UTF-8.
 pub(crate) fn reject_escaped(event: &mut Event) {
     let json = if let Payload::Json(json) = &event.payload { Some(&json[..]) } else { None };
     let columns = [

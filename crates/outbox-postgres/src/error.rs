@@ -22,7 +22,7 @@ pub(crate) enum ConnectionState {
     Lost,
 }
 
-/// Returns the state in which this error leaves its connection.
+/// Returns whether a connection can be reused or must be closed after `error`.
 pub(crate) fn connection_state(error: &sqlx::Error) -> ConnectionState {
     match error {
         sqlx::Error::Database(error) => {
@@ -69,8 +69,8 @@ pub fn store_error(error: sqlx::Error) -> StoreError {
     }
 }
 
-/// Returns the function that raised an error, unless it is an outbox function. Any other function must have
-/// been called by one of the application's triggers.
+/// Returns the name of the SQL function that raised an error, or `None` for an outbox function. A function
+/// that is not part of the outbox must have been called by one of the application's triggers.
 fn application_function(context: &str) -> Option<&str> {
     let called = |line: &'_ str| -> Option<(usize, usize)> {
         let start = line.find("function ")? + "function ".len();

@@ -19,8 +19,8 @@ use crate::wire::millis;
 const INTERVAL_WITH_NOTIFY: Duration = Duration::from_secs(1);
 const INTERVAL_WITHOUT_NOTIFY: Duration = Duration::from_millis(250);
 
-/// How long an empty poll result stays valid. It is shorter than [`DUE_LOOKAHEAD`], so no scheduled row
-/// becomes due unnoticed in that time.
+/// How long a queue is assumed to stay empty after a poll found no rows. This must be shorter than
+/// [`DUE_LOOKAHEAD`], or a scheduled row could become due without being noticed.
 const MAX_RESULT_AGE: Duration = Duration::from_millis(1500);
 
 /// A poll also reports rows that will become due within this time.
@@ -30,7 +30,7 @@ const DUE_LOOKAHEAD: Duration = Duration::from_secs(2);
 pub(crate) struct IdleQueue {
     queue: String,
     cursor: ScanCursor,
-    /// When the latest successful poll started, if it found no rows.
+    /// The start time of the latest successful poll. `None` if that poll found rows.
     empty_at: Mutex<Option<Instant>>,
     wake: Notify,
 }

@@ -1,8 +1,8 @@
 //! The PostgreSQL implementation of the outbox relay's [`Store`](outbox_store::Store).
 //!
 //! A claim and a settle are each one autocommit statement that calls a database function. The migrations
-//! install these functions. Their names include a version, so that old and new relays can run side by side.
-//! `docs/state-machine.md` describes the protocol.
+//! install these functions. The function names include a version, so that old and new relays can run side by
+//! side. `docs/state-machine.md` describes the protocol.
 
 mod admin;
 mod adopt_schema;

@@ -32,7 +32,7 @@ pub struct PostgresOptions {
     /// a transaction that has sent a notification.
     pub wake_up: bool,
     /// The interval between safety scans, which check from the first row for events that regular claims have
-    /// missed. It is extended if the scans would take more than 1% of the time.
+    /// missed. The interval is extended if the scans would take more than 1% of the time.
     pub safety_scan: Duration,
 }
 
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_socket_directory_is_understood() {
+    fn a_url_with_a_socket_directory_is_parsed() {
         let options = PostgresOptions::from_url("postgres:///db?host=/run/postgresql&user=x").unwrap();
         assert_eq!(options.connect.get_username(), "x");
         assert_eq!(options.connect.get_database(), Some("db"));

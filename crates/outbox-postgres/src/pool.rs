@@ -41,14 +41,14 @@ impl Pool {
 
     /// Makes the pool ping idle connections before reusing them.
     ///
-    /// The extra round trip is worthwhile for slow statements. Without it, a dead connection would be
-    /// detected only after their long timeout.
+    /// The extra round trip is worthwhile for slow statements. Without the ping, a dead connection would be
+    /// detected only when the long statement timeout expires.
     pub(crate) fn probed(self) -> Self {
         Self { probed: true, ..self }
     }
 
-    /// Returns the client-side timeout of a statement. It is longer than the server's, which should fire
-    /// first.
+    /// Returns the client-side timeout of a statement. The server's timeout is shorter, so that it normally
+    /// fires first.
     pub(crate) fn deadline(&self) -> Duration {
         self.deadline + Duration::from_secs(5)
     }
@@ -113,8 +113,8 @@ impl Pool {
     }
 }
 
-/// A connection acquired from a [`Pool`]. Dropping it without calling [`PooledConnection::finish`] closes it,
-/// because its statement may still be running.
+/// A connection acquired from a [`Pool`]. If this value is dropped without a call to
+/// [`PooledConnection::finish`], the connection is closed, because its statement may still be running.
 pub(crate) struct PooledConnection<'a> {
     connection: PgConnection,
     _permit: OwnedSemaphorePermit,

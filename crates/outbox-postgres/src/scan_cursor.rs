@@ -12,22 +12,23 @@ use crate::wire::{Seqs, Timestamp, Timestamps, Xids};
 pub(crate) struct ScanCursor {
     /// The `seq` at which the scan of ready rows starts.
     pub(crate) from: i64,
-    /// The `no` at which the scan of `outbox_blocked_keys` starts.
+    /// The row number (column `no`) at which the scan of `outbox_blocked_keys` starts.
     pub(crate) block_from: i64,
     /// The `available_at` at which the scan of due rows starts.
     pub(crate) due_from: Timestamp,
-    /// The open transactions that may still commit rows before the cursor.
+    /// The open transactions that may still commit rows that the cursor has already moved past.
     pub(crate) watch: Xids,
-    /// For each watched transaction, the `from` to rewind to when it ends.
+    /// For each transaction in `watch`, the `seq` to rescan from after that transaction ends.
     pub(crate) watch_from: Seqs,
-    /// For each watched transaction, the `due_from` to rewind to when it ends.
+    /// For each transaction in `watch`, the `available_at` to rescan from after that transaction ends.
     pub(crate) watch_due_from: Timestamps,
     /// The estimated number of unclaimable rows at the start of the next scan. These rows are in flight, or
     /// belong to a key that has just been blocked.
     pub(crate) held_rows: i64,
     /// The server's start time. A restart invalidates the cursor.
     pub(crate) server_started: Timestamp,
-    /// The file node of `outbox_tasks`. `TRUNCATE` changes it, which invalidates the cursor.
+    /// The id of the file that stores `outbox_tasks` (its file node). `TRUNCATE` creates a new file, which
+    /// invalidates the cursor.
     pub(crate) table_file: i64,
 }
 

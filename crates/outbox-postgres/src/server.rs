@@ -22,7 +22,7 @@ const MIN_SERVER_VERSION: i32 = 130_000;
 /// Opens connections to one PostgreSQL server.
 pub(crate) struct Server {
     options: Mutex<PostgresOptions>,
-    /// Reloads the URL after an authentication failure, in case the password has been rotated.
+    /// Rereads the connection URL after an authentication failure, in case the password has been rotated.
     url: Option<ReadAgain>,
     is_utf8: AtomicBool,
 }
@@ -67,7 +67,7 @@ impl Server {
         }
     }
 
-    /// Reloads the URL. Returns true if it differs from the one in `tried`.
+    /// Rereads the connection URL. Returns true if the new URL differs from the one in `tried`.
     fn reload_url(&self, tried: &PostgresOptions) -> bool {
         let Some(url) = &self.url else { return false };
         let read = match url().and_then(|url| PostgresOptions::from_url(&url).map_err(|e| e.to_string())) {
@@ -104,7 +104,7 @@ impl Server {
 
 impl PostgresOptions {
     /// Opens a connection with the store's settings, for running your own statements. Behind a transaction
-    /// pooler, run them in a transaction.
+    /// pooler, run your statements in a transaction.
     ///
     /// # Errors
     /// Returns [`StoreError::Unavailable`] if the server is unreachable or rejects the connection.
@@ -151,14 +151,15 @@ struct ServerInfo {
     name: String,
     isolation: String,
     standby: bool,
-    /// The `pg_settings.source` of `default_transaction_read_only`, if that setting is on.
+    /// Where `default_transaction_read_only` was turned on, according to `pg_settings.source`. `None` if the
+    /// setting is off.
     read_only: Option<String>,
     is_utf8: bool,
 }
 
 async fn check(connection: &mut PgConnection) -> Result<ServerInfo, StoreError> {
-    // An unprepared query needs only one round trip. It also works through a pooler without prepared
-    // statements, which would otherwise be mistaken for an unsupported server.
+    // An unprepared query needs only one round trip. It also works through a pooler that lacks prepared
+    // statements. A prepared query would fail there, and make the server look unsupported.
     let row = match raw_sql(include_str!("sql/check_server.sql")).fetch_one(&mut *connection).await {
         Ok(row) => row,
         Err(error) => {
@@ -210,8 +211,8 @@ impl ServerInfo {
                  relay's role> SET default_transaction_read_only = off"
                     .to_owned(),
             ),
-            // Treat this as temporary. Administrators and hosting providers set it while moving a database,
-            // while a disk is full, or during a failover.
+            // Treat read-only mode as temporary. Administrators and hosting providers enable it while moving
+            // a database, while a disk is full, or during a failover.
             Some(source) => Err(StoreError::Unavailable(
                 format!("the server is read-only: default_transaction_read_only is on (source: {source})")
                     .into(),
@@ -275,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn other_engines_are_refused_by_name() {
+    fn unsupported_engines_are_named_in_the_error() {
         for (version, name) in [
             ("CockroachDB CCL v23.1.11 (x86_64-pc-linux-gnu, built 2023/09/27)", "CockroachDB"),
             ("PostgreSQL 15.2-YB-2.25.0.0-b0 on x86_64-pc-linux-gnu", "YugabyteDB"),

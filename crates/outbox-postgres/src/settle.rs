@@ -15,8 +15,8 @@ use crate::error::store_error;
 use crate::shared::Inner;
 use crate::wire::{Tid, millis};
 
-/// How many times to try a settle whose rows keep moving before returning the conflict. A claim that is never
-/// settled is recovered when its lease expires.
+/// The maximum number of attempts to settle a claim. A settle is retried when another transaction has changed
+/// the physical location of a claimed row. A claim that is never settled is recovered when its lease expires.
 const MAX_ATTEMPTS: u32 = 4;
 
 /// The maximum stored length of `last_error` and `receipt`.
@@ -50,7 +50,7 @@ struct GroupedVerdicts<'a> {
     kinds: Vec<&'static str>,
     delays_ms: Vec<i64>,
     errors: Vec<String>,
-    /// The keys and `seq` values of the blocking events that this settle resolves.
+    /// The keys that this settle unblocks, and the `seq` of the event that was blocking each key.
     unblocked_types: Vec<&'a str>,
     unblocked_ids: Vec<&'a str>,
     unblocked_seqs: Vec<i64>,
@@ -69,7 +69,8 @@ impl<'a> GroupedVerdicts<'a> {
         let mut grouped = Self::default();
         for (event, verdict) in claim.events.iter().zip(verdicts) {
             let row = locate(event).map(Tid);
-            // A row that plain SQL has deleted or taken out of the claim no longer blocks its key either.
+            // Also unblock the key if manual SQL has deleted its blocking event or removed that event from
+            // the claim.
             if event.is_hold && (row.is_none() || verdict.unblocks_key(policy)) {
                 grouped.unblocked_types.push(&event.aggregate_type);
                 grouped.unblocked_ids.push(&event.aggregate_id);
@@ -93,7 +94,7 @@ impl<'a> GroupedVerdicts<'a> {
         grouped
     }
 
-    /// Returns the errors and receipts.
+    /// Returns the error messages and receipts that the settle will store.
     fn texts(&mut self) -> impl Iterator<Item = &mut String> {
         self.errors.iter_mut().chain(self.receipts.iter_mut().flatten())
     }
@@ -112,7 +113,7 @@ fn storable_text(text: &str) -> String {
 
 impl Inner {
     /// Stores the verdicts of a claim. Rows are addressed by the location that the claim returned. If another
-    /// transaction has moved any of them, they are looked up by id and the settle is retried.
+    /// transaction has moved a row, the rows are looked up by id and the settle is retried.
     pub(crate) async fn settle(
         &self,
         policy: &QueuePolicy,
@@ -203,9 +204,9 @@ impl Inner {
             Err(error) => return Err(error),
         };
         for event in &mut split.1.events {
-            // Keep the old location of a missing row. The settle will look it up by id.
+            // If a row was not found, keep its old location. The settle will look the row up by id.
             event.row = tids.get(&event.id).copied().unwrap_or(event.row);
-            // The split made these events the blocking events of their keys.
+            // After the split, later events with the same key must wait for this event.
             event.is_hold = true;
         }
         Ok((!tids.is_empty()).then_some(split))

@@ -17,8 +17,8 @@ use crate::pool::Pool;
 use crate::sql::{Schema, Statements};
 use crate::wake_up::Waker;
 
-/// How long statistics may rely on a recorded scan start. A transaction that commits later can add rows
-/// before that position, and only the next claim detects them.
+/// How long statistics may assume that a queue has no ready rows below the `seq` that its last claim
+/// recorded. The time is limited because a late commit can add rows below that `seq`.
 const MAX_SCAN_START_AGE: Duration = Duration::from_secs(5);
 
 /// The connection pools, statements and settings of one store.
@@ -58,7 +58,8 @@ impl ScanStarts {
         }
     }
 
-    /// Returns the queues with a recently recorded scan start, and those starts, as parallel arrays.
+    /// Returns queue names and the `seq` at which each queue's scan starts, as parallel arrays. Only recently
+    /// recorded entries are included.
     pub(crate) fn recent(&self) -> (Vec<String>, Vec<i64>) {
         let mut starts = self.0.lock();
         starts.retain(|_, start| start.recorded_at.elapsed() < MAX_SCAN_START_AGE);

@@ -43,8 +43,8 @@ impl Schema {
     }
 }
 
-// These run as named prepared statements. sqlx queries the catalog for the `tid` and `xid8` types, and that
-// query would destroy an unnamed statement.
+// All of these queries run as named prepared statements. sqlx queries the catalog for the `tid` and `xid8`
+// types, and that query would destroy an unnamed statement.
 macro_rules! statements {
     ($($name:ident),* $(,)?) => {
         /// Every statement, with the schema's name filled in once.

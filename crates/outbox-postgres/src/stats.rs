@@ -16,8 +16,8 @@ const COUNT_LIMIT: i64 = 10_000;
 impl Inner {
     /// Returns the statistics of every queue, including queues that have rows but are not registered.
     pub(crate) async fn stats(&self) -> Result<Vec<QueueStats>, StoreError> {
-        // Row-level security makes the outbox look empty. Checking for it here is frequent enough, and keeps
-        // the check out of claims.
+        // Row-level security can make the outbox look empty. Statistics are read often enough to detect that
+        // problem, so claims do not need to check for it.
         diagnostics::require_visible_tables(self).await?;
         let (queues, starts) = self.scan_starts.recent();
         let query = self.query(&self.statements.stats).bind(COUNT_LIMIT).bind(queues).bind(starts);

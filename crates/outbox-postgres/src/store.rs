@@ -112,7 +112,7 @@ impl Store for PostgresStore {
         pooled.finish(response)
     }
 
-    /// Dropping the future cancels the running statement, and [`Store::close`] waits for that.
+    /// Dropping the future cancels the running statement, and [`Store::close`] waits for the cancellation.
     async fn migrate(&self) -> Result<Vec<i64>, StoreError> {
         self.migrator.migrate().await
     }

@@ -121,8 +121,8 @@ pub(crate) fn normalize(url: &str) -> Result<String, Refused> {
 
 /// Returns whether the password appears to contain an unescaped `/` or `?`.
 ///
-/// The rest of the password is then parsed as the database or a parameter. That shows as an `@` in an
-/// unexpected position, or as an invalid port before the `@`.
+/// The rest of the password is then parsed as the database or a parameter. The symptom is an `@` in an
+/// unexpected position, or an invalid port before the `@`.
 fn splits_password(rest: &str) -> bool {
     let rest = rest.trim_start_matches('/');
     let (location, query) = rest.split_once('?').unwrap_or((rest, ""));
@@ -203,14 +203,14 @@ mod tests {
     }
 
     #[test]
-    fn a_hash_belongs_to_the_password() {
+    fn a_hash_sign_in_the_password_is_percent_encoded() {
         assert_eq!(normalize("postgres://u:a#b@h:5432/db").unwrap(), "postgres://u:a%23b@h:5432/db");
         let (options, _) = read(&normalize("postgres://u:1#2@h/db#prod").unwrap()).unwrap();
         assert_eq!((options.get_host(), options.get_database()), ("h", Some("db")));
     }
 
     #[test]
-    fn a_password_that_would_be_read_as_a_server_is_refused() {
+    fn passwords_with_unescaped_url_delimiters_are_rejected() {
         for url in [
             "postgres://u:pa/ss@h/db",
             "postgres://u:pa/ss@h",
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn other_urls_stay_as_they_are() {
+    fn normalize_leaves_unambiguous_urls_unchanged() {
         for url in [
             "postgres://u:p@ss@h:5432/db",
             "postgres://u:100%@h/db?sslmode=require&application_name=a@b",

@@ -85,7 +85,7 @@ impl Waker {
             tokio::spawn(session.run(receiver));
             sender
         });
-        // If the task has exited, arming fails and claimers fall back to polling.
+        // If the listener task has exited, claimers cannot enable notifications and fall back to polling.
         let _ = commands.send(command);
     }
 }
@@ -107,8 +107,8 @@ impl Sleeper {
         self.signal.lock().is_some()
     }
 
-    /// Tries to take the wake-up lock. On success, claim once more before waiting, because earlier commits
-    /// sent no notification.
+    /// Tries to take the wake-up lock. On success, the caller must claim once more before waiting, because
+    /// earlier commits sent no notification.
     pub(crate) async fn arm(&self) -> ArmResult {
         let (armed, response) = oneshot::channel();
         self.wake_up.send(Command::Arm {
@@ -146,7 +146,7 @@ struct Session {
     lock: SqlStr,
     unlock: SqlStr,
     listener: Option<PgListener>,
-    /// The connection attempt in progress. Claimers poll instead of waiting for it.
+    /// The connection attempt in progress. Claimers keep polling until the listener is connected.
     connecting: Option<JoinHandle<Result<PgListener, sqlx::Error>>>,
     asleep: Vec<Arc<WakeSignal>>,
     reconnect_at: Option<Instant>,
@@ -218,7 +218,8 @@ impl Session {
     }
 
     async fn release(&mut self, signal: &Arc<WakeSignal>, key: i64) -> Result<(), sqlx::Error> {
-        // If the signal is not registered, its lock was already released when the previous session ended.
+        // If this claimer is not in the list, its wake-up lock was already released when the previous session
+        // ended.
         if !self.asleep.iter().any(|other| Arc::ptr_eq(other, signal)) {
             return Ok(());
         }
@@ -254,7 +255,7 @@ async fn listen(pool: PgPool) -> Result<PgListener, sqlx::Error> {
     Ok(listener)
 }
 
-/// Waits for the connection attempt to finish. Never completes if there is none.
+/// Waits for the connection attempt to finish. Never completes if no attempt is in progress.
 async fn connected(
     connecting: Option<&mut JoinHandle<Result<PgListener, sqlx::Error>>>,
 ) -> Result<PgListener, sqlx::Error> {

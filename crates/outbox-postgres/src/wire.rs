@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn times_saturate() {
+    fn out_of_range_timestamps_are_clamped() {
         assert_eq!(from_micros(0), datetime!(2000-01-01 00:00 UTC));
         assert_eq!(from_micros(-1_000_000), datetime!(1999-12-31 23:59:59 UTC));
         assert_eq!(from_micros(i64::MAX).year(), 9999);

@@ -1,4 +1,4 @@
-//! Reads the blocks of a queue's keys from `outbox_blocked_keys`.
+//! Reads `outbox_blocked_keys`, which records the keys whose events must wait for an earlier event.
 
 use rusqlite::{Connection, OptionalExtension, Row, params};
 
@@ -7,10 +7,11 @@ use crate::error::Error;
 use crate::keys::{Key, RawText};
 use crate::rows;
 
-/// The maximum number of blocks to read in one query. Above this, it is cheaper to look up each key.
+/// The maximum number of blocked keys to read in one query. Above this, it is cheaper to look up each key.
 const MAX_BULK_READ_BLOCKS: usize = 64;
 
-/// Returns all blocks of the queue, or `None` if there are more than [`MAX_BULK_READ_BLOCKS`].
+/// Returns all of the queue's entries in `outbox_blocked_keys`, or `None` if there are more than
+/// [`MAX_BULK_READ_BLOCKS`].
 pub(crate) fn read_all(conn: &Connection, queue: &str) -> Result<Option<Vec<(Key, Block)>>, Error> {
     let mut statement = conn.prepare_cached(include_str!("sql/blocks.sql"))?;
     let mut found = statement.query(params![queue, MAX_BULK_READ_BLOCKS as u64 + 1])?;
@@ -23,7 +24,7 @@ pub(crate) fn read_all(conn: &Connection, queue: &str) -> Result<Option<Vec<(Key
     Ok((blocks.len() <= MAX_BULK_READ_BLOCKS).then_some(blocks))
 }
 
-/// Returns the block of one key, if it has one.
+/// Returns the key's entry in `outbox_blocked_keys`, if there is one.
 pub(crate) fn read_one(conn: &Connection, queue: &str, key: &Key) -> Result<Option<Block>, Error> {
     let mut statement = conn.prepare_cached(include_str!("sql/block_get.sql"))?;
     let block = statement
@@ -32,7 +33,7 @@ pub(crate) fn read_one(conn: &Connection, queue: &str, key: &Key) -> Result<Opti
     Ok(block)
 }
 
-/// Decodes a block from the three columns that start at index `first`.
+/// Decodes a row of `outbox_blocked_keys` from the three columns that start at index `first`.
 fn block(row: &Row<'_>, first: usize) -> rusqlite::Result<Block> {
     Ok(Block { hold_after: row.get(first)?, released: row.get(first + 1)?, follow_from: row.get(first + 2)? })
 }

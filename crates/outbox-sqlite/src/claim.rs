@@ -1,7 +1,7 @@
 //! Claims batches of events, and waits for new events when a queue is idle.
 //!
 //! A claim is one write transaction. It reads candidate rows, lets [`crate::claim_plan`] choose among them,
-//! and marks the chosen rows as PROCESSING. That module also defines the terms used here.
+//! and marks the chosen rows as PROCESSING. `claim_plan` also defines the terms used here.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -37,7 +37,8 @@ const WATCHED_POLL_INTERVAL: Duration = Duration::from_millis(10);
 const FAST_POLL_DURATION: Duration = Duration::from_millis(10);
 const FAST_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-/// How far the database's clock can lag, because its time is truncated from a floating-point Julian day.
+/// How far SQLite's current time can lag behind the system clock. The lag comes from truncating a
+/// floating-point Julian day to milliseconds.
 const MAX_CLOCK_LAG: Duration = Duration::from_millis(1);
 
 /// Claims rows of one queue.
@@ -56,11 +57,13 @@ struct LastSeen {
     data_version: i64,
     /// The number of this store's commits that may have made rows claimable.
     claimable: u64,
-    /// The number of settles by this store. A new settle only wakes the claimer if `held` is true.
+    /// The number of settles by this store. A new settle wakes the claimer only if the claimer is waiting for
+    /// rows in flight (`held`).
     settles: u64,
     /// Whether the claim returned no rows because it has to wait for rows in flight.
     held: bool,
-    /// When the next delayed or retried row becomes due. Only set if `held` is true.
+    /// When the next delayed or retried row becomes due. Only set if the claimer is waiting for rows in
+    /// flight.
     due: Option<Instant>,
 }
 
@@ -119,7 +122,7 @@ impl Claimer for SqliteClaimer {
         let (policy, relay) = (Arc::clone(&self.policy), self.shared.options.relay.clone());
         let sent_at = Instant::now();
         let work = move |writer: &mut WriteConnection| {
-            // Always flush a claim, regardless of the `synchronous` setting. This also flushes the
+            // Always flush a claim to disk, regardless of the `synchronous` setting. This also flushes the
             // application's earlier commits, so a power failure cannot roll back an event that we published.
             let (version, mut claimed, due) = writer.transaction(Synchronous::Full, |conn| {
                 let claimed = claim(conn, &policy, &relay, sent_at)?;
@@ -188,7 +191,8 @@ fn claim(conn: &Connection, policy: &QueuePolicy, relay: &str, sent_at: Instant)
     Ok(Claimed::Rows(Claim { token, events, claimed_at, sent_at, more: found.more, block_from: 0 }))
 }
 
-/// Records the queue's ordering mode. The trigger `outbox_changed` reads it to decide whether to park rows.
+/// Records the queue's ordering mode. The trigger `outbox_changed` reads the mode to decide whether a
+/// manually changed row must wait for earlier rows with the same key.
 fn record_ordering(conn: &Connection, policy: &QueuePolicy, was_ordered: Option<bool>) -> Result<(), Error> {
     let is_ordered = policy.ordering == Ordering::Key;
     if was_ordered != Some(is_ordered) {
@@ -202,8 +206,8 @@ fn record_ordering(conn: &Connection, policy: &QueuePolicy, was_ordered: Option<
 
 /// The rows selected for a claim, or the reason why there are none.
 struct SelectedRows {
-    /// The selected rows in delivery order, as pairs of the seq and whether the row is its key's blocking
-    /// event.
+    /// The selected rows in delivery order. Each pair holds a row's seq, and whether that row is blocking its
+    /// key.
     picked: Vec<(i64, bool)>,
     /// The lowest and highest seq of the selected ready rows.
     ready_range: Option<(i64, i64)>,
@@ -293,8 +297,8 @@ fn select_ordered(conn: &Connection, policy: &QueuePolicy, now: i64) -> Result<S
         return Ok(SelectedRows {
             picked: rows().map(|row| (row.seq, is_hold(row))).collect(),
             ready_range: ready().min().zip(ready().max()),
-            // Rows that were just parked, and released keys without claimable followers, may have filled the
-            // scan windows. The next claim skips them, so it may find more.
+            // The scan may have used up its row limits on rows and keys that had nothing to deliver. If this
+            // claim parked such rows or updated such keys, the next claim skips them and may find more.
             claim_again: !plan.park.is_empty() || scan.cleared,
             held: in_flight,
             more: scan.ready >= windows.rows
@@ -319,9 +323,9 @@ struct Scan<'c> {
     last_ready: i64,
     due: u64,
     more_followers: bool,
-    /// Whether any released key has rows in flight or claimable followers.
+    /// Whether any unblocked key has rows in flight, or parked rows that can now be claimed.
     walked_any: bool,
-    /// Whether the scan removed the block of a released key, or blocked such a key again.
+    /// Whether the scan deleted a key from `outbox_blocked_keys`, or found a new blocking event for a key.
     cleared: bool,
 }
 
@@ -364,7 +368,7 @@ impl<'c> Scan<'c> {
     }
 
     /// Sorts the candidates by seq, with low-priority ones last. If one row of a key has low priority, all
-    /// rows of that key get it, which preserves their order.
+    /// rows of that key get low priority, so that they stay in order.
     fn sort_candidates(&mut self) {
         let mut low_priority = vec![false; self.keys.len()];
         for row in self.candidates.iter().filter(|row| row.low_priority) {
@@ -391,7 +395,8 @@ impl<'c> Scan<'c> {
     fn read_due(&mut self) -> Result<(), Error> {
         let mut statement = self.conn.prepare_cached(include_str!("sql/due.sql"))?;
         let mut found = statement.query(params![self.policy.name, self.windows.rows, self.now])?;
-        // Due rows beyond half a batch get low priority, so that a backlog of retries cannot starve new rows.
+        // After the first half batch of due rows, the remaining ones get low priority, so that a backlog of
+        // retries cannot starve new rows.
         let mut due_quota = (self.policy.batch / 2).max(1);
         while let Some(row) = found.next()? {
             let mut candidate = candidate(row, CandidateKind::Due, &mut self.keys)?;
@@ -418,8 +423,8 @@ impl<'c> Scan<'c> {
         Ok(())
     }
 
-    /// Adds the followers of released keys to the candidates, up to the window limits. Keys beyond the limits
-    /// get no [`FollowerState`] and are treated as busy.
+    /// Adds the parked rows of unblocked keys to the candidates, until the scan reaches its row limits. The
+    /// remaining keys get no [`FollowerState`], so none of their rows are claimed this time.
     fn walk_released_keys(&mut self) -> Result<(), Error> {
         let mut room = 2 * self.windows.all_followers;
         for (index, follow_from) in self.released_keys()? {
@@ -454,7 +459,8 @@ impl<'c> Scan<'c> {
             WalkOutcome::Follow(followers) => {
                 self.walked(index, FollowerState { busy: false, waits: true });
                 self.follow(index, &parked[..followers]);
-                // Advance `follow_from` only once it lags by a full batch, to avoid a write on every claim.
+                // `follow_from` is where the search for this key's parked rows starts. To avoid a write on
+                // every claim, advance it only when it is a full batch behind.
                 if parked[0].seq - follow_from >= i64::from(self.policy.batch) {
                     self.update_block_at(include_str!("sql/block_follow_from.sql"), index, parked[0].seq)?;
                 }
@@ -470,7 +476,7 @@ impl<'c> Scan<'c> {
     }
 
     fn follow(&mut self, index: usize, followers: &[ParkedRow]) {
-        // Followers are read first, so all candidates so far are followers.
+        // Parked rows are read before any others, so every candidate so far counts toward their limit.
         let room = self.windows.all_followers - self.candidates.len() as u64;
         let taken = usize::try_from(room).unwrap_or(usize::MAX).min(followers.len());
         self.candidates.extend(followers[..taken].iter().map(|row| Candidate {
@@ -560,9 +566,9 @@ impl<'c> Scan<'c> {
         let mut lowered = HashSet::new();
         for row in park.iter().map(|&index| &self.candidates[index]) {
             statement.execute([row.seq, self.now])?;
-            // Lower `follow_from` if needed, so that the walk finds this row. A row can precede it if the row
-            // was delayed, or if a manual change parked a later row first. `park` is in seq order, so one
-            // update per key is enough.
+            // Claims search for parked rows starting at `follow_from`, so lower that value if this row's seq
+            // is smaller. This can happen if the row was delayed, or if a manual change parked a later row
+            // first. `park` is in seq order, so one update per key is enough.
             let follow_from = self.states[row.key].block.map_or(i64::MIN, |block| block.follow_from);
             if row.seq <= follow_from && lowered.insert(row.key) {
                 self.update_block_at(include_str!("sql/block_lower.sql"), row.key, row.seq)?;

@@ -19,7 +19,7 @@ pub(crate) enum CandidateKind {
     Ready,
     /// `available_at` has passed.
     Due,
-    /// The row is parked, and its key has been released.
+    /// The row is parked, and the event that was blocking its key is now resolved.
     Follower,
 }
 
@@ -43,27 +43,27 @@ pub(crate) struct Candidate {
 pub(crate) struct Block {
     /// The seq of the blocking event. Rows with a higher seq wait.
     pub(crate) hold_after: i64,
-    /// Whether the blocking event is resolved, so that followers can be claimed.
+    /// Whether the blocking event is resolved, so that the key's later rows can be claimed.
     pub(crate) released: bool,
-    /// The seq at which the search for the key's followers starts.
+    /// The seq at which the search for the key's waiting rows starts.
     pub(crate) follow_from: i64,
 }
 
-/// The state of a released key's followers, as found by [`walk`].
+/// What [`walk`] found about the events still waiting on a key whose blocking event is resolved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FollowerState {
     /// Whether a row of the key is in flight.
     pub(crate) busy: bool,
-    /// Whether the key still has a PENDING follower.
+    /// Whether the key still has a parked row that has not been claimed.
     pub(crate) waits: bool,
 }
 
-/// The block and follower state of one key during a claim.
+/// What a claim knows about one key: whether the key is blocked, and whether it has rows waiting.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct KeyState {
     pub(crate) block: Option<Block>,
-    /// `None` if the key was not walked. A released key that was skipped because of the scan limits is
-    /// treated as busy.
+    /// `None` if the scan did not read this key's parked rows. If the scan skipped an unblocked key because
+    /// of its row limits, none of that key's rows are claimed.
     pub(crate) walked: Option<FollowerState>,
 }
 
@@ -72,23 +72,25 @@ pub(crate) struct KeyState {
 pub(crate) struct ScanWindows {
     /// The maximum number of ready rows to read. The same limit applies separately to due rows.
     pub(crate) rows: u64,
-    /// The maximum number of followers per released key. It keeps one hot key from filling the batch.
+    /// The maximum number of parked rows to read for each unblocked key. The limit keeps one hot key from
+    /// filling the batch.
     pub(crate) followers: u64,
-    /// The maximum number of followers across all keys. It starts above the per-key limit, so that many keys
-    /// that are released together still drain quickly.
+    /// The maximum number of parked rows to read across all keys. This limit starts higher than the per-key
+    /// limit, so that delivery catches up quickly when many keys are unblocked at once.
     pub(crate) all_followers: u64,
-    /// Whether followers have low priority. This keeps a long backlog of followers from starving other rows.
+    /// Whether parked rows are claimed only after all other candidates. This keeps an unblocked key with a
+    /// large backlog from starving other keys.
     pub(crate) followers_last: bool,
     /// The maximum number of rows to park.
     pub(crate) parked: u64,
 }
 
-/// The row counts of a scan, used to decide whether to repeat it with larger windows.
+/// The row counts of a scan, used to decide whether to scan again with higher row limits.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ScanSummary {
     pub(crate) ready: u64,
     pub(crate) due: u64,
-    /// Whether a window limit may have left followers unread.
+    /// Whether the scan may have reached a row limit before it read all parked rows of unblocked keys.
     pub(crate) more_followers: bool,
     /// The number of claimable rows, before [`BatchLimits`] are applied.
     pub(crate) claimable: u64,
@@ -114,12 +116,12 @@ pub(crate) struct ClaimPlan {
     pub(crate) in_flight: bool,
 }
 
-/// The maximum size of a scan window, as a multiple of the batch size.
+/// The upper bound on a scan's row limit, as a multiple of the batch size.
 const MAX_WINDOW_BATCHES: u64 = 64;
 
 impl ScanWindows {
-    /// Returns the initial windows for a batch size of `limit`. They cover one batch plus the rows in flight,
-    /// because the scan reads those rows first.
+    /// Returns the row limits of the first scan for a batch size of `limit`. The scan has to read past the
+    /// rows in flight, so their number is added to the batch size.
     pub(crate) fn first(limit: u64, in_flight: u64) -> Self {
         let rows = limit.saturating_add(in_flight).min(MAX_WINDOW_BATCHES * limit);
         let half = (limit / 2).max(1);
@@ -132,19 +134,19 @@ impl ScanWindows {
         }
     }
 
-    /// Returns larger windows for another scan. Returns `None` if the last scan found enough claimable rows,
-    /// read all rows, or already used the largest windows.
+    /// Returns higher row limits for another scan. Returns `None` if the last scan found enough claimable
+    /// rows, read all rows, or already used the highest limits.
     pub(crate) fn grown(self, limit: u64, seen: ScanSummary) -> Option<Self> {
-        // A quarter of a batch is enough. With a threshold of half, a busy key that owns every second row
-        // would put every claim on the verge of a rescan.
+        // Stop once a quarter of a batch can be claimed. Requiring half a batch would cause frequent rescans
+        // whenever every second row belongs to one key that has an event in flight.
         let enough = seen.claimable * 4 >= limit;
         let more_followers = seen.more_followers && self.followers < limit;
         let all_seen = seen.ready < self.rows && seen.due < self.rows && !more_followers;
         if enough || self.rows >= MAX_WINDOW_BATCHES * limit || all_seen {
             return None;
         }
-        // Raise the parking limit too. A larger window contains more blocked rows, and later claims would
-        // have to rescan any that are not parked now.
+        // Also allow more rows to be parked. A longer scan finds more rows of blocked keys, and later claims
+        // would have to read those rows again unless they are parked now.
         let rows = (self.rows * 4).min(MAX_WINDOW_BATCHES * limit);
         Some(Self { rows, followers: limit, all_followers: limit, followers_last: true, parked: 4 * limit })
     }
@@ -153,7 +155,7 @@ impl ScanWindows {
 /// Decides which candidates to claim and which to park.
 ///
 /// `candidates` must be sorted by seq, with low-priority ones last. `ready_end` is the seq of the last ready
-/// row that was read, or `i64::MAX` if all were read. Due rows and followers after `ready_end` are skipped,
+/// row that was read, or `i64::MAX` if all were read. Due and parked rows after `ready_end` are skipped,
 /// because they could overtake unread ready rows with the same key.
 pub(crate) fn plan_claim(
     candidates: &[Candidate],
@@ -172,12 +174,13 @@ pub(crate) fn plan_claim(
     let mut key_has_unparked = vec![false; keys.len()];
     for (index, row) in candidates.iter().enumerate() {
         let key = &keys[row.key];
-        // Do not park this row either. Once its key is released, it could overtake unread ready rows.
+        // The scan of ready rows has not reached this row's seq, so neither claim nor park the row. If
+        // parked, it could later overtake unread ready rows with the same key.
         if row.kind != CandidateKind::Ready && row.seq > ready_end {
             continue;
         }
-        // A manual change can park a row while earlier rows of its key are still ready. Skip such a follower
-        // until the earlier rows are parked too.
+        // A manual change can park a row while earlier rows of its key are still ready. Do not claim the
+        // parked row until the earlier rows are parked too.
         key_has_unparked[row.key] |= row.kind != CandidateKind::Follower;
         if row.kind == CandidateKind::Follower && key_has_unparked[row.key] {
             continue;
@@ -203,8 +206,8 @@ pub(crate) fn plan_claim(
     plan
 }
 
-/// Returns whether the row must be parked behind its key's blocking event or behind waiting followers. The
-/// row is not parked if all remaining followers are already in flight.
+/// Returns whether the row must be parked to wait for earlier rows with the same key. For an unblocked key,
+/// parking is unnecessary if all of the key's parked rows are already in flight.
 fn should_park(row: &Candidate, key: &KeyState) -> bool {
     let Some(block) = key.block else { return false };
     let followers_wait = key.walked.is_none_or(|walked| walked.waits);
@@ -222,7 +225,7 @@ fn passes_block(row: &Candidate, key: &KeyState) -> bool {
     }
 }
 
-/// A row read by the walk of a released key. It is either a follower or a row that is being retried.
+/// An undelivered row of a key that has been unblocked. The row is either parked or being retried.
 #[derive(Clone, Debug)]
 pub(crate) struct ParkedRow {
     pub(crate) seq: i64,
@@ -232,24 +235,24 @@ pub(crate) struct ParkedRow {
     pub(crate) bytes: u64,
 }
 
-/// The next step for a released key.
+/// What a claim should do with a key whose blocking event is resolved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WalkOutcome {
-    /// No rows are waiting, so the block can be deleted.
+    /// No rows are waiting, so the key can be deleted from `outbox_blocked_keys`.
     Unblock,
     /// The key's first row is being retried or is FAILED. That row, given by its seq, becomes the blocking
     /// event.
     Hold(i64),
     /// A row of the key is in flight.
     Busy,
-    /// This many rows at the start of the list can be claimed.
+    /// The number of the key's parked rows that can be claimed, counted from the first one.
     Follow(usize),
 }
 
-/// Decides the next step for a released key, given its parked rows in seq order.
+/// Decides what to do with a key whose blocking event is resolved, given the key's parked rows in seq order.
 ///
-/// `failed` is the seq of the key's first dead letter, if dead letters block keys in this queue. The walk
-/// stops at that row or at the first row that is being retried, whichever comes first.
+/// `failed` is the seq of the key's first dead letter, if dead letters block keys in this queue. Rows can be
+/// claimed only up to that dead letter or the first row that is being retried, whichever comes first.
 pub(crate) fn walk(parked: &[ParkedRow], failed: Option<i64>) -> WalkOutcome {
     let retried = parked.iter().find(|row| row.retried).map(|row| row.seq);
     let head = match (retried, failed) {
@@ -257,8 +260,8 @@ pub(crate) fn walk(parked: &[ParkedRow], failed: Option<i64>) -> WalkOutcome {
         (retried, failed) => retried.or(failed),
     };
     let before = parked.iter().take_while(|row| head.is_none_or(|head| row.seq < head)).count();
-    // A row must not become the blocking event while it is in flight. Its claim may have seen no block, and
-    // could then publish the row without releasing the key. Treat the key as busy until the row is settled.
+    // A row must not become the blocking event while it is in flight. The relay that claimed the row might
+    // then publish it without unblocking the key. Claim nothing for this key until the row is settled.
     let busy = parked.iter().take(before).any(|row| row.in_flight)
         || parked.get(before).is_some_and(|row| row.in_flight && head == Some(row.seq));
     match (busy, before, head) {
@@ -319,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn free_rows_are_taken_and_keys_in_flight_left() {
+    fn rows_are_claimed_unless_their_key_has_a_row_in_flight() {
         let rows = [
             row(1, 0, CandidateKind::Ready),
             in_flight(2, 1, CandidateKind::Ready),
@@ -331,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_behind_a_held_head_are_parked_and_the_head_goes() {
+    fn the_blocking_event_is_claimed_and_later_rows_are_parked() {
         let rows =
             [row(5, 0, CandidateKind::Due), row(6, 0, CandidateKind::Ready), row(7, 1, CandidateKind::Ready)];
         let got = plan(&rows, &[held(5), KeyState::default()]);
@@ -350,23 +353,23 @@ mod tests {
     }
 
     #[test]
-    fn ready_rows_of_a_released_key_wait_behind_followers() {
+    fn ready_rows_of_an_unblocked_key_wait_for_its_parked_rows() {
         let rows = [row(6, 0, CandidateKind::Follower), row(9, 0, CandidateKind::Ready)];
         let follows = released(5, Some(FollowerState { busy: false, waits: true }));
         assert_eq!(
             plan(&rows, &[follows]),
             ClaimPlan { pick: vec![0], park: vec![1], claimable: 1, in_flight: false }
         );
-        // The last followers are in flight, so the ready row is neither parked nor claimed.
+        // All of the key's parked rows are in flight, so the ready row is neither parked nor claimed.
         let busy = released(5, Some(FollowerState { busy: true, waits: false }));
         assert_eq!(plan(&rows[1..], &[busy]), ClaimPlan::default());
-        // The scan reached its limit before it walked this key.
+        // The scan reached its limit before it read this key's parked rows.
         let unread = released(5, None);
         assert_eq!(plan(&rows[1..], &[unread]), ClaimPlan { park: vec![0], ..ClaimPlan::default() });
     }
 
     #[test]
-    fn a_due_row_beyond_a_window_that_was_cut_off_is_no_candidate() {
+    fn a_due_row_is_skipped_until_the_ready_scan_reaches_its_seq() {
         let rows =
             [row(1, 0, CandidateKind::Ready), row(2, 0, CandidateKind::Ready), row(8, 1, CandidateKind::Due)];
         let keys = [KeyState::default(); 2];
@@ -375,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_of_lost_claims_weigh_eight_times_more_each_time() {
+    fn each_expired_claim_divides_the_batch_size_by_eight() {
         let taken = |lost_count| {
             let rows: Vec<_> =
                 (0..600).map(|seq| Candidate { lost_count, ..row(seq, 0, CandidateKind::Ready) }).collect();
@@ -388,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_bound_a_claim_but_one_row_always_goes() {
+    fn the_byte_limit_caps_a_batch_but_allows_at_least_one_row() {
         let sized = |seq, bytes| Candidate { bytes, ..row(seq, 0, CandidateKind::Ready) };
         let keys = [KeyState::default()];
         assert_eq!(plan(&[sized(1, 5 << 20), sized(2, 1)], &keys).pick, vec![0]);
@@ -396,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn windows_grow_while_little_can_be_claimed_and_there_is_more() {
+    fn scan_limits_grow_when_few_rows_are_claimable_and_more_remain() {
         let first = ScanWindows::first(500, 0);
         assert_eq!(
             first,
@@ -432,7 +435,7 @@ mod tests {
     }
 
     #[test]
-    fn a_walk_lets_followers_out_up_to_the_next_head() {
+    fn parked_rows_are_claimable_up_to_the_next_blocking_event() {
         let rows = [
             parked(6, false, false),
             parked(7, false, false),
@@ -448,7 +451,7 @@ mod tests {
     }
 
     #[test]
-    fn one_in_flight_keeps_the_key_busy() {
+    fn parked_rows_wait_while_their_key_has_a_row_in_flight() {
         assert_eq!(walk(&[parked(6, true, false), parked(7, false, false)], None), WalkOutcome::Busy);
         assert_eq!(walk(&[parked(6, false, false), parked(7, true, false)], None), WalkOutcome::Busy);
         // A retried row does not become the blocking event while it is in flight.
@@ -458,7 +461,7 @@ mod tests {
     }
 
     #[test]
-    fn unordered_rows_go_by_priority_then_seq() {
+    fn unordered_rows_are_claimed_by_priority_then_seq() {
         let unordered_candidate =
             |seq, priority, lost_count| UnorderedCandidate { seq, priority, lost_count, bytes: 1 };
         let rows = vec![

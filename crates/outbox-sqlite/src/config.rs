@@ -26,8 +26,8 @@ pub struct Config {
     /// How long a statement waits for another connection's lock.
     #[serde(with = "humantime_serde")]
     pub busy_timeout: Duration,
-    /// The interval between WAL checkpoints. `None` (`"off"` in the configuration) disables them, so that
-    /// another tool can run them.
+    /// The interval between WAL checkpoints. `None` (`"off"` in the configuration) leaves checkpoints to
+    /// another tool.
     #[serde(with = "outbox_store::duration_or_off")]
     pub checkpoint: Option<Duration>,
 }

@@ -54,8 +54,8 @@ pub(crate) fn open_reader(options: &SqliteOptions) -> Result<Connection, Error> 
 
 /// Closes a connection.
 ///
-/// SQLite checkpoints the WAL when the last connection closes. That is disabled here if the files were
-/// replaced, because the old WAL would corrupt the new database.
+/// SQLite checkpoints the WAL when the last connection closes. This function skips the checkpoint if the
+/// database files were replaced, because the old WAL would corrupt the new database.
 pub(crate) fn close(conn: Connection, identity: &FileIdentity) {
     if identity.check().is_err() {
         // Ignore the error: if this call fails, closing the connection fails too.
@@ -84,16 +84,17 @@ fn configure(conn: &Connection, options: &SqliteOptions) -> Result<(), Error> {
         }
         error.into()
     })?;
-    // For commits that need full durability, the `wal` module flushes after the write lock is released.
+    // For commits that need full durability, the `wal` module flushes the WAL to disk after the write lock is
+    // released.
     Ok(conn.pragma_update(None, "synchronous", "normal")?)
 }
 
 /// Checks that the path is usable. SQLite reports every such problem as "unable to open database file".
 ///
-/// This must not open the file, and neither may any other code in a process that has the database open. POSIX
-/// locks belong to the process, so closing any descriptor of the file drops SQLite's locks too. An
-/// application that then closes its connection appears to be the last user, and deletes the WAL while the
-/// relay is still writing to it.
+/// While a process has the database open, only SQLite may open the file, so this function must not. POSIX
+/// locks belong to the process, so closing any descriptor of the file drops SQLite's locks too. Without those
+/// locks, an application would assume that it is the last user of the database. On closing, it would delete a
+/// WAL that the relay is still writing to.
 fn check_path(path: &Path, create: bool) -> Result<(), Error> {
     let file = path.display();
     match std::fs::metadata(path) {
@@ -117,7 +118,7 @@ fn check_readable(path: &Path) -> std::io::Result<()> {
     Ok(rustix::fs::access(path, rustix::fs::Access::READ_OK)?)
 }
 
-/// Does nothing on this platform. SQLite reports an unreadable file when it opens it.
+/// Does nothing on this platform. SQLite reports the error later if the file is unreadable.
 #[cfg(not(unix))]
 fn check_readable(_path: &Path) -> std::io::Result<()> {
     Ok(())

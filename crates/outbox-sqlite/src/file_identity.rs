@@ -42,14 +42,15 @@ impl FileIdentity {
     }
 
     /// Records the identity of the WAL. Call this once a connection has the WAL open, because from then on
-    /// SQLite itself will not delete it.
+    /// SQLite itself will not delete the WAL.
     pub(crate) fn record_wal(&self) {
         if let Ok(Some(found)) = file_id(&self.wal) {
             self.wal_id.get_or_init(|| found);
         }
     }
 
-    /// Fails if either file was replaced, renamed or deleted. The check takes about two microseconds.
+    /// Fails if the database file or its WAL was replaced, renamed or deleted. The check takes about two
+    /// microseconds.
     pub(crate) fn check(&self) -> Result<(), Error> {
         if let Some(opened) = self.database_id {
             match file_id(&self.database) {
@@ -89,7 +90,8 @@ fn file_id(path: &Path) -> std::io::Result<Option<FileId>> {
     }
 }
 
-/// Always fails, which disables the check. On these platforms an open file cannot be renamed or deleted.
+/// Always fails, which disables the check for replaced files. On these platforms an open file cannot be
+/// renamed or deleted.
 #[cfg(not(unix))]
 fn file_id(_path: &Path) -> std::io::Result<Option<FileId>> {
     Err(std::io::ErrorKind::Unsupported.into())

@@ -47,7 +47,7 @@ impl Keys {
 
     /// Returns the key's index, or `None` if the key has not been added.
     pub(crate) fn find(&mut self, aggregate_type: &[u8], aggregate_id: &[u8]) -> Option<usize> {
-        // Prefix the length of the type, so that ("ab", "c") and ("a", "bc") differ.
+        // Start with the length of the aggregate type, so that ("ab", "c") and ("a", "bc") differ.
         self.scratch.clear();
         self.scratch.extend_from_slice(&aggregate_type.len().to_le_bytes());
         self.scratch.extend_from_slice(aggregate_type);

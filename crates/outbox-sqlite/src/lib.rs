@@ -2,8 +2,8 @@
 //! [`SqliteStore`].
 //!
 //! The crate uses rusqlite. A claim makes decisions between the statements of a transaction, which is simpler
-//! with synchronous calls. rusqlite can also read rows without copying each value. It links the same SQLite
-//! library as sqlx, so an application can use both.
+//! with synchronous calls. rusqlite can also read rows without copying each value. rusqlite and sqlx link the
+//! same SQLite library, so an application can use both crates.
 //!
 //! `claim`, `settle` and `sweep` implement the delivery protocol, and `claim_plan` holds the claim's decision
 //! logic. `admin`, `stats` and `diagnostics` serve operator commands and monitoring. All of the store's write

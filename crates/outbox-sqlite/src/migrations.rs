@@ -10,7 +10,7 @@ use crate::error::Error;
 struct Migration {
     version: i64,
     name: &'static str,
-    /// Whether relays that predate this migration can no longer use the tables after it.
+    /// Whether relays that predate this migration can no longer use the migrated tables.
     breaking: bool,
     sql: &'static str,
 }

@@ -33,8 +33,8 @@ pub struct SqliteOptions {
     pub synchronous: Synchronous,
     /// Whether to create the file if it is missing.
     pub create: bool,
-    /// Whether SQLite checkpoints the WAL automatically as it grows and when the database is closed. Disable
-    /// this if another tool, such as Litestream, runs the checkpoints.
+    /// Whether SQLite checkpoints automatically, both when the WAL grows and when the database is closed.
+    /// Disable this if another tool, such as Litestream, runs the checkpoints.
     pub auto_checkpoint: bool,
 }
 
@@ -97,14 +97,14 @@ mod tests {
     }
 
     #[test]
-    fn urls_name_files() {
+    fn urls_are_parsed_into_file_paths() {
         assert_eq!(path("sqlite://outbox.db").as_deref(), Ok("outbox.db"));
         assert_eq!(path("sqlite:outbox.db").as_deref(), Ok("outbox.db"));
         assert_eq!(path("sqlite:///var/lib/out%20box.db?mode=rwc").as_deref(), Ok("/var/lib/out box.db"));
     }
 
     #[test]
-    fn other_urls_say_what_is_wrong() {
+    fn invalid_urls_are_rejected_with_the_reason() {
         for (url, problem) in [
             ("postgres://host/db", "does not begin with sqlite:"),
             ("sqlite://", "has no file path"),

@@ -80,8 +80,8 @@ pub(crate) fn payload(row: &Row<'_>, column: usize) -> Result<Payload, Error> {
     })
 }
 
-/// Decodes a row of `event.sql`. JSON detection is left to [`classify`], so that it can run after the write
-/// lock is released.
+/// Decodes a row of `event.sql`. The caller uses [`classify`] to detect JSON payloads later, so that no
+/// parsing happens while the write lock is held.
 pub(crate) fn event(row: &Row<'_>, seq: i64, is_hold: bool) -> Result<Event, Error> {
     Ok(Event {
         id: id(row, 0)?,

@@ -1,4 +1,4 @@
-//! Records the delivery result of each row in a claim, and blocks or releases the affected keys.
+//! Records the delivery result of each row in a claim, and blocks or unblocks the affected keys.
 
 use outbox_store::{Ordering, Published, QueuePolicy, Settled, Verdict};
 use rusqlite::{Connection, OptionalExtension, params};
@@ -8,8 +8,8 @@ use crate::blocks;
 use crate::error::Error;
 use crate::rows;
 
-/// The reason stored for a row that is split from its claim because the sink has not responded yet. The
-/// PostgreSQL store uses the same text.
+/// The reason that is stored when a row is moved to a separate claim to keep waiting for the sink's response.
+/// The PostgreSQL store uses the same text.
 const AWAITING_RESPONSE: &str = "no answer yet";
 
 /// The result of a settle, and whether it may have made rows claimable.
@@ -56,8 +56,9 @@ pub(crate) fn settle(
 /// Moves rows that still await the sink's response to a new claim with the same lease. Returns false if the
 /// original claim no longer exists.
 ///
-/// The rows leave the ready index, and in an ordered queue they block their keys as retried rows do.
-/// Otherwise every later claim would rescan them and all the rows that wait behind them.
+/// The moved rows are treated like retried rows: they leave the index of ready rows, and in an ordered queue
+/// they block their keys. Otherwise every later claim would reread the moved rows and all later rows with the
+/// same keys.
 pub(crate) fn split(
     conn: &Connection,
     policy: &QueuePolicy,
@@ -85,10 +86,10 @@ pub(crate) fn split(
     Ok(true)
 }
 
-/// Releases the keys whose blocking event is resolved, and blocks keys that must wait for an undelivered row.
-/// Returns whether any key was released.
+/// Unblocks the keys whose blocking event is resolved, and blocks keys that must wait for an undelivered row.
+/// Returns whether any key was unblocked.
 ///
-/// The blocks are read again here, because new ones may have been created since the claim.
+/// `outbox_blocked_keys` is read again here, because more keys may have been blocked since the claim.
 fn settle_blocks(
     conn: &Connection,
     policy: &QueuePolicy,
@@ -103,8 +104,8 @@ fn settle_blocks(
     for row in verdicts.iter().filter(|row| row.verdict.unblocks_key(policy) && may_be_blocking(row.seq)) {
         released |= release_key(conn, row.seq)?;
     }
-    // Block keys only after the releases. If a key is released and one of its later rows fails, the key stays
-    // released, so that the followers in between can still be claimed.
+    // Unblock keys before blocking any. One batch can deliver a key's blocking event and fail on a later row
+    // of that key. The key must then stay unblocked, so that the rows between the two can be claimed.
     for row in verdicts {
         if let Some(reason) = block_reason(policy, &row.verdict) {
             block_key(conn, row.seq, token, reason)?;
@@ -113,7 +114,8 @@ fn settle_blocks(
     Ok(released)
 }
 
-/// Returns the error to record as the block's reason, or `None` if the verdict does not block the key.
+/// Returns the error that explains why the row's key becomes blocked, or `None` if the verdict does not block
+/// the key.
 fn block_reason<'v>(policy: &QueuePolicy, verdict: &'v Verdict) -> Option<&'v str> {
     match verdict {
         Verdict::Retry { error, .. } | Verdict::Hold { error, .. } => Some(error),
@@ -122,14 +124,14 @@ fn block_reason<'v>(policy: &QueuePolicy, verdict: &'v Verdict) -> Option<&'v st
     }
 }
 
-/// Releases the key that row `seq` blocks, and returns whether there was one. Must be called before the row
-/// is deleted.
+/// If row `seq` is blocking its key, unblocks the key and returns true. Must be called before the row is
+/// deleted.
 pub(crate) fn release_key(conn: &Connection, seq: i64) -> Result<bool, Error> {
     Ok(conn.prepare_cached(include_str!("sql/block_release.sql"))?.execute([seq])? > 0)
 }
 
-/// Blocks the key of row `seq`, so that later rows wait for it. Does nothing if a manual update has removed
-/// the row from the claim.
+/// Blocks the key of row `seq`, so that the key's later rows wait for that row. Does nothing if a manual
+/// update has removed the row from the claim.
 pub(crate) fn block_key(conn: &Connection, seq: i64, token: i64, reason: &str) -> Result<(), Error> {
     conn.prepare_cached(include_str!("sql/block_hold.sql"))?.execute(params![seq, reason, token])?;
     Ok(())
@@ -147,8 +149,8 @@ fn settle_rows(
     let mut retry = conn.prepare_cached(include_str!("sql/settle_retry.sql"))?;
     let mut fail = conn.prepare_cached(include_str!("sql/settle_fail.sql"))?;
     let mut release = conn.prepare_cached(include_str!("sql/settle_release.sql"))?;
-    // A row may have been deleted or requeued manually since the claim. Its update then matches nothing, and
-    // the other rows are settled as usual.
+    // A row may have been deleted or requeued manually since the claim. The UPDATE for such a row has no
+    // effect, and the other rows are settled as usual.
     for RowVerdict { seq, verdict } in verdicts {
         match verdict {
             Verdict::Published { receipt } => match policy.published {

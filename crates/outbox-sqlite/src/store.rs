@@ -41,7 +41,7 @@ const WRITE_LOCK_PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 ///
 /// The store has one write connection and one read connection, and calls SQLite on blocking threads. Write
 /// transactions are short. While other connections are also writing, the store pauses between transactions so
-/// that they can get the lock.
+/// that those connections can get the write lock.
 pub struct SqliteStore {
     shared: Arc<Shared>,
     reader: Arc<Mutex<Option<Connection>>>,
@@ -56,7 +56,8 @@ impl SqliteStore {
         spawn(move || {
             connection::check_library()?;
             let writer = connection::open(&options)?;
-            // Disable SQLite's busy handler. `retry_while_busy` waits instead, with jitter and a metric.
+            // Disable SQLite's busy handler. `retry_while_busy` waits for locks instead, because it adds
+            // jitter and counts retries in a metric.
             writer.busy_timeout(Duration::ZERO).map_err(Error::from)?;
             let reader = connection::open_reader(&options)?;
             let identity = Arc::new(FileIdentity::new(&options.path, writer.path()));
@@ -324,7 +325,7 @@ impl Store for SqliteStore {
     }
 
     fn longest_call(&self) -> Duration {
-        // A call may be queued behind another call that also waits for the full busy timeout.
+        // Count the busy timeout twice, because a call may first have to wait for another call to time out.
         self.shared.options.busy_timeout * 2 + MAX_CALL_DURATION
     }
 

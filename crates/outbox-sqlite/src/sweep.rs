@@ -40,8 +40,8 @@ pub(crate) fn sweep(conn: &Connection, policy: &QueuePolicy) -> Result<Option<Sw
         failed: None,
     };
     for row in lost {
-        // Treat a row as a poison message only if it was alone in the claim. Otherwise another row may have
-        // crashed the relay.
+        // Treat a row as a poison message only if it was alone in the claim. In a larger claim, any of the
+        // other rows may have crashed the relay.
         let is_poison =
             expired.task_count == 1 && row.lost_count >= row.max_retries.unwrap_or(policy.max_retries);
         let lost_count = row.lost_count.saturating_add(1);
@@ -90,7 +90,7 @@ struct LostRow {
 /// Returns the rows of an expired claim.
 ///
 /// `claim_token` is not indexed. Ready rows are therefore found by the claim's seq range, due rows by time,
-/// and followers by key.
+/// and parked rows by key.
 fn lost_rows(
     conn: &Connection,
     policy: &QueuePolicy,
@@ -166,7 +166,8 @@ pub(crate) struct Orphan {
     token: Value,
 }
 
-/// Scans one page of the queue's unsettled rows. Returns the orphans in it and the position of the next page.
+/// Scans one page of the queue's unsettled rows. Returns the rows that are in an inconsistent state, and
+/// where the next page starts.
 pub(crate) fn scan_orphans(
     conn: &Connection,
     policy: &QueuePolicy,
@@ -204,7 +205,8 @@ pub(crate) fn scan_orphans(
     Ok((orphans, next))
 }
 
-/// Repairs the given rows if they are still orphans, and returns how many were set back to PENDING.
+/// Repairs the given rows if their state is still inconsistent, and returns how many were set back to
+/// PENDING.
 pub(crate) fn recover_orphans(
     conn: &Connection,
     policy: &QueuePolicy,
@@ -221,8 +223,8 @@ pub(crate) fn recover_orphans(
     Ok(recovered)
 }
 
-/// Releases keys whose blocking event no longer exists, or is a dead letter in a queue that now skips dead
-/// letters. Returns whether any key was released.
+/// Unblocks keys whose blocking event no longer exists. If the queue now skips dead letters, also unblocks
+/// keys that are waiting for a dead letter. Returns whether any key was unblocked.
 pub(crate) fn release_headless(conn: &Connection, policy: &QueuePolicy) -> Result<bool, Error> {
     let skips = !policy.failed_blocks_key();
     let mut release = conn.prepare_cached(include_str!("sql/block_release_headless.sql"))?;
@@ -247,7 +249,7 @@ pub(crate) fn purge(conn: &Connection, policy: &QueuePolicy, limit: u32) -> Resu
         .collect::<Result<_, _>>()?;
     let mut delete = conn.prepare_cached(include_str!("sql/purge_failed.sql"))?;
     for seq in &seqs {
-        // The dead letter may be blocking its key.
+        // If this dead letter is blocking its key, unblock the key before deleting the row.
         release_key(conn, *seq)?;
         delete.execute([seq, &before])?;
     }

@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_may_lie_in_the_home_directory() {
+    fn a_leading_tilde_expands_to_the_home_directory() {
         let home = std::env::home_dir().unwrap();
         let file = format!("sqlite://{}/a.db?mode=rw", home.display());
         for url in ["sqlite://~/a.db?mode=rw", "sqlite:~/a.db?mode=rw"] {
@@ -40,7 +40,7 @@ mod tests {
     }
 
     #[test]
-    fn a_url_holds_any_file_name() {
+    fn special_characters_in_file_names_are_percent_encoded() {
         assert_eq!(url_of_file(Path::new("/a b/bücher?#%.db")), "sqlite:///a%20b/bücher%3F%23%25.db");
     }
 }

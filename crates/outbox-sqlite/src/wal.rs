@@ -20,8 +20,8 @@ impl Wal {
     pub(crate) fn flush(&mut self, identity: &FileIdentity) -> Result<(), Error> {
         let flushed = match &self.file {
             Some(file) => file.sync_data(),
-            // Opening the WAL is safe, because SQLite holds no lock on it that closing it could drop. Some
-            // systems require write access to flush a file.
+            // Closing a file drops the process's locks on that file. Opening the WAL here is still safe,
+            // because SQLite does not lock the WAL file. Some systems require write access to flush a file.
             None => OpenOptions::new().read(true).write(true).open(identity.wal()).and_then(|file| {
                 file.sync_data()?;
                 self.file = Some(file);

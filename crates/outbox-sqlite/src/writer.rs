@@ -22,11 +22,12 @@ const LOCK_BACKOFF: ExponentialBackoff =
 /// The minimum pause between two write transactions while an application is also writing.
 ///
 /// A pause normally lasts one to two times as long as the previous transaction. An application that finds the
-/// database locked backs off, so it would keep missing short pauses between long transactions. The length is
-/// random to avoid synchronizing with SQLite's busy handler, which retries at intervals of 25 and 100 ms.
+/// database locked backs off, so it would keep missing short pauses between long transactions. The length of
+/// each pause is random to avoid synchronizing with SQLite's busy handler, which retries at intervals of 25
+/// and 100 ms.
 const MIN_PAUSE: Duration = Duration::from_millis(3);
-/// Multiplies the pause if the relay itself had to wait for the lock. That indicates continuous writes by
-/// other connections, several of which queue up during each relay transaction.
+/// Multiplies the pause if the relay itself had to wait for the lock. Such a wait suggests that other
+/// connections are writing continuously, so several of them need the lock after each relay transaction.
 const CONTENTION_FACTOR: f64 = 2.5;
 /// The maximum pause between two write transactions.
 const MAX_PAUSE: Duration = Duration::from_millis(50);
@@ -220,7 +221,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_pauses_only_while_others_commit() {
+    fn the_writer_pauses_only_while_other_connections_commit() {
         let start = Instant::now();
         let mut pacer = WritePacer::default();
         assert_eq!(pacer.pause(start, 1.0), Duration::ZERO);

@@ -61,7 +61,7 @@ async fn unfit(options: SqliteOptions) -> String {
 }
 
 #[tokio::test]
-async fn a_file_that_cannot_be_used_says_what_to_do() {
+async fn errors_for_unusable_files_suggest_a_fix() {
     let database = Database::new();
     let at = |path: &Path| SqliteOptions::new(path, "relay");
     let missing = unfit(at(&database.path())).await;
@@ -78,7 +78,7 @@ async fn a_file_that_cannot_be_used_says_what_to_do() {
 }
 
 #[tokio::test]
-async fn a_database_without_tables_points_to_the_migration() {
+async fn the_error_for_missing_tables_suggests_migrating() {
     let database = Database::new();
     let store = SqliteStore::open(database.options()).await.expect("open");
     let error = store.claimer(policy()).claim().await.expect_err("no tables");
@@ -86,7 +86,7 @@ async fn a_database_without_tables_points_to_the_migration() {
 }
 
 #[tokio::test]
-async fn the_printed_migrations_are_the_migrations() {
+async fn the_printed_script_fully_migrates_a_database() {
     let database = Database::new();
     database.application().execute_batch(&migrations_sql()).expect("run the script");
     let store = SqliteStore::open(database.options()).await.expect("open");
@@ -97,7 +97,7 @@ async fn the_printed_migrations_are_the_migrations() {
 
 /// The script must commit or roll back with the migration tool's own transaction.
 #[tokio::test]
-async fn the_printed_migrations_in_the_transaction_of_a_tool() {
+async fn the_printed_script_runs_in_the_callers_transaction() {
     let database = Database::new();
     let mut tool = database.application();
     tool.execute_batch("PRAGMA journal_mode = WAL").expect("pragma");
@@ -130,7 +130,7 @@ async fn a_database_that_is_not_wal_is_refused() {
 }
 
 #[tokio::test]
-async fn a_newer_breaking_migration_makes_this_binary_refuse() {
+async fn a_database_with_an_unknown_breaking_migration_is_rejected() {
     let database = Database::new();
     let store = database.store().await;
     let add = "INSERT INTO _outbox_migrations (version, name, breaking) VALUES (?1, 'later', ?2)";
@@ -211,7 +211,8 @@ async fn insert_or_ignore_ignores_duplicates_only() {
     assert_eq!(conn.execute(insert, []).expect("ignore a duplicate"), 0);
 }
 
-/// Migrates a database of the first release that contains a row which the current schema would reject.
+/// Migrates a database that the first release created. One of its rows would be rejected by the current
+/// schema.
 #[tokio::test]
 async fn older_tables_are_migrated_with_their_rows() {
     let database = Database::new();
@@ -234,7 +235,8 @@ async fn older_tables_are_migrated_with_their_rows() {
     assert_eq!(store.settle(&policy(), &claim, &[published]).await.expect("settle"), Settled::Done);
 }
 
-/// If the store continued, it would corrupt the replacement file and never see the events in it.
+/// If the store kept running after its file was replaced, it would corrupt the replacement file and never see
+/// the events in it.
 #[cfg(unix)]
 #[tokio::test]
 async fn the_store_stops_when_its_file_is_replaced_or_deleted() {
@@ -314,8 +316,8 @@ fn is_locked(path: &Path) -> bool {
     })
 }
 
-/// Without the lock, the next application to close the file would appear to be its last user and delete the
-/// WAL.
+/// The store must keep its lock on the database file. Otherwise an application that closes the database would
+/// assume that it was the last user, and delete the WAL.
 #[cfg(target_os = "linux")]
 #[tokio::test]
 async fn the_file_stays_locked() {
@@ -332,7 +334,7 @@ async fn the_file_stays_locked() {
 }
 
 #[tokio::test]
-async fn text_keeps_its_bytes_and_only_json_is_called_json() {
+async fn text_payloads_are_preserved_and_only_valid_json_is_marked_as_json() {
     let database = Database::new();
     let store = database.store().await;
     let conn = database.application();
@@ -363,7 +365,7 @@ async fn text_keeps_its_bytes_and_only_json_is_called_json() {
         Payload::Text(bytes(b"a\0b")),
     ];
     assert_eq!(payloads, expected);
-    // A key that is not UTF-8 can be blocked and released like any other.
+    // A key that is not UTF-8 can be blocked and unblocked like any other.
     let retry = Verdict::Retry { after: Duration::ZERO, error: "no".to_owned() };
     let verdicts: Vec<_> =
         (0..6).map(|n| if n < 4 { Verdict::Published { receipt: None } } else { retry.clone() }).collect();
@@ -384,7 +386,7 @@ async fn text_keeps_its_bytes_and_only_json_is_called_json() {
 }
 
 #[tokio::test]
-async fn waiting_ends_with_an_applications_commit_and_not_with_own_settles() {
+async fn an_idle_claimer_wakes_on_application_commits_but_not_on_settles() {
     let database = Database::new();
     let store = Arc::new(database.store().await);
     let conn = database.application();
@@ -410,7 +412,7 @@ async fn waiting_ends_with_an_applications_commit_and_not_with_own_settles() {
 }
 
 #[tokio::test]
-async fn a_held_claimer_hears_of_the_settle() {
+async fn a_claimer_waiting_for_rows_in_flight_wakes_when_they_are_settled() {
     let database = Database::new();
     let store = database.store().await;
     insert(&database.application(), "1", "{}");
@@ -424,7 +426,7 @@ async fn a_held_claimer_hears_of_the_settle() {
 }
 
 #[tokio::test]
-async fn a_held_claimer_hears_of_a_row_that_is_due() {
+async fn a_claimer_waiting_for_rows_in_flight_wakes_when_a_row_becomes_due() {
     let database = Database::new();
     let store = database.store().await;
     let conn = database.application();
@@ -488,7 +490,7 @@ async fn a_cancelled_call_leaves_no_transaction_open() {
 }
 
 #[tokio::test]
-async fn parked_followers_go_when_a_queue_becomes_unordered() {
+async fn parked_rows_are_claimed_when_a_queue_becomes_unordered() {
     let database = Database::new();
     let store = database.store().await;
     let conn = database.application();

@@ -1,4 +1,5 @@
-//! Lists, retries and discards dead letters. Changes are made in batches, so that delivery can continue.
+//! Lists, retries and discards dead letters. Changes are made in batches, so that delivery can continue
+//! between batches.
 
 use std::time::Instant;
 
@@ -75,8 +76,8 @@ impl Inner {
         rows.iter().map(read).collect::<Result<_, _>>().map_err(crate::error::store_error)
     }
 
-    /// Builds the query that changes these events and, if `action` is given, links them to that audit log
-    /// entry.
+    /// Builds the query that applies an operator's change to the given events. If `action` is given, the
+    /// query also links the events to that audit log entry.
     pub(crate) fn change(
         &self,
         ids: &[Uuid],

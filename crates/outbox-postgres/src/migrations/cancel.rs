@@ -35,7 +35,8 @@ impl Cancellations {
     }
 }
 
-/// When dropped, cancels the statement that starts with its tag.
+/// A guard that cancels a running migration statement when the guard is dropped. The statement is identified
+/// by a unique comment at its start.
 pub(super) struct CancelOnDrop<'a> {
     pub(super) tag: String,
     is_armed: bool,

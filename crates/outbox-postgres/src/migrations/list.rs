@@ -3,23 +3,24 @@
 pub(super) struct Migration {
     pub(super) version: i64,
     pub(super) name: &'static str,
-    /// A binary that does not know this version must refuse the database.
+    /// Whether relays that predate this migration must refuse to use the migrated database.
     pub(super) breaking: bool,
     pub(super) change: Change,
 }
 
 /// What a migration does.
 pub(super) enum Change {
-    /// Runs this SQL, which never changes after its release. It must not depend on [`Change::Functions`],
-    /// which may run later.
+    /// Runs a SQL script, which must never change once released. The script must not call the functions that
+    /// [`Change::Functions`] installs, because they may be installed later.
     ///
-    /// The tables in `locks` are locked exclusively first. Producers wait during that time, so the SQL must
-    /// not scan or rewrite `outbox_tasks`.
+    /// The tables in `locks` are locked exclusively first. Producers wait while these locks are held, so the
+    /// SQL must not scan or rewrite `outbox_tasks`.
     Sql { sql: &'static str, locks: &'static [&'static str] },
     /// Installs the current definition of every function. It runs after all pending SQL migrations.
     Functions,
-    /// Builds an index on `outbox_tasks` without blocking writes. It runs after all other pending migrations
-    /// have committed, so none of them may depend on it. An interrupted build is repeated by the next run.
+    /// Builds an index on `outbox_tasks` without blocking writes. The build runs after all other pending
+    /// migrations have committed, so no migration may depend on the index. An interrupted build is repeated
+    /// by the next run.
     #[cfg_attr(not(test), expect(dead_code, reason = "no migration has added an index yet"))]
     ConcurrentIndex(Index),
 }
@@ -41,8 +42,9 @@ impl Change {
     }
 }
 
-/// The tables that relays use, in locking order. Claims start at `outbox_queues` and settles at
-/// `outbox_claims`, so locking those first drains the relays' statements before any producer has to wait.
+/// The tables that relays use, in locking order. A claim uses `outbox_queues` first, and a settle uses
+/// `outbox_claims` first. Locking those two tables first lets the relays' running statements finish before
+/// any producer has to wait.
 pub(super) const TABLES: &[&str] = &[
     "outbox_queues",
     "outbox_claims",

@@ -1,4 +1,4 @@
-//! Applies pending migrations: one transaction, then the concurrent index builds.
+//! Applies pending migrations in one transaction, and then builds any new indexes concurrently.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -25,7 +25,8 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// How much longer than the server's `statement_timeout` the client waits for a response.
 const RESPONSE_GRACE: Duration = Duration::from_secs(5);
 
-/// Migrates on dedicated connections. Dropping one after an error rolls its transaction back.
+/// Runs migrations on dedicated connections. After an error, the connection is dropped, which rolls back its
+/// transaction.
 pub(crate) struct Migrator {
     server: Arc<Server>,
     schema: Schema,
@@ -44,7 +45,7 @@ impl Migrator {
         self.apply(MIGRATIONS).await
     }
 
-    /// Waits until the statements of dropped migrations have been cancelled.
+    /// Waits until the server has been asked to cancel the statements of any interrupted migrations.
     pub(crate) async fn close(&self) {
         self.cancellations.wait().await;
     }
@@ -70,13 +71,13 @@ impl Migrator {
                 versions.push(migration.version);
             }
         }
-        // Everything is committed, so a failure to close changes nothing.
+        // Everything is committed, so an error from closing the connection can be ignored.
         let _ = self.bounded(connection.close()).await;
         versions.sort_unstable();
         Ok(versions)
     }
 
-    /// Begins a transaction that excludes other migrating processes.
+    /// Begins a transaction and takes the migration lock, so that only one process migrates at a time.
     async fn begin(&self, connection: &mut PgConnection) -> Result<(), StoreError> {
         self.bounded(self.execute(connection, "begin")).await?;
         let mut reported = Instant::now();
@@ -111,7 +112,8 @@ impl Migrator {
         Ok(missing.partition(|m| copied.contains(&m.version)))
     }
 
-    /// Builds and records an index. Returns false if another process has done so meanwhile.
+    /// Builds an index and records its migration. Returns false if another process has already applied that
+    /// migration.
     async fn apply_index(
         &self,
         connection: &mut PgConnection,
@@ -131,8 +133,8 @@ impl Migrator {
         Ok(is_pending)
     }
 
-    /// Builds on a second connection without a timeout, while `monitor` holds the migration lock and reports
-    /// progress.
+    /// Builds the index on a second connection that has no timeout. During the build, the `monitor`
+    /// connection holds the migration lock and is used to report progress.
     async fn build_index(&self, monitor: &mut PgConnection, index: &Index) -> Result<(), StoreError> {
         self.bounded(self.execute(monitor, "set local idle_in_transaction_session_timeout = 0")).await?;
         let mut builder = self.server.connect(Duration::ZERO).await?;
@@ -158,8 +160,8 @@ impl Migrator {
         raw_sql(AssertSqlSafe(self.schema.render(sql))).execute(connection).await.map(drop)
     }
 
-    /// Returns the first value of a query. It is not prepared, because an open portal's snapshot would stall
-    /// an index build.
+    /// Returns the first value of a query. The query runs unprepared, because a prepared query would keep a
+    /// snapshot open, and a concurrent index build waits for open snapshots.
     async fn value<T>(&self, connection: &mut PgConnection, sql: &str) -> Result<T, StoreError>
     where
         T: for<'r> sqlx::Decode<'r, Postgres> + sqlx::Type<Postgres>,

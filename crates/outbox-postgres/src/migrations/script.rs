@@ -48,7 +48,8 @@ fn print(schema: &str, after: i64, assemble: fn(&[&Migration]) -> String) -> Res
     Ok(schema.render(&assemble(&pending)))
 }
 
-/// Returns the transaction, followed by the concurrent index builds.
+/// Returns a script that applies the migrations in one transaction and then builds their indexes
+/// concurrently.
 pub(super) fn standalone(pending: &[&Migration]) -> String {
     let (transactional, indexes) = split(pending);
     let mut script = format!("begin;\n{}\ncommit;\n", transaction_body(&transactional));
@@ -72,8 +73,8 @@ pub(super) fn split<'a>(pending: &[&'a Migration]) -> (Vec<&'a Migration>, Vec<(
     (transactional, indexes)
 }
 
-/// Returns whether this is a first installation. No other session can see the new tables, so it needs neither
-/// locks nor concurrent index builds.
+/// Returns whether this is a first installation. No other session can see the new tables, so a first
+/// installation needs neither locks nor concurrent index builds.
 fn is_installation(pending: &[&Migration]) -> bool {
     pending.iter().any(|migration| migration.version == 1)
 }
@@ -115,8 +116,8 @@ fn lock_tables(pending: &[&Migration]) -> String {
     include_str!("../sql/migrations_lock_tables.sql").replace("{tables}", &tables.join(" "))
 }
 
-/// Fills in the names of the outbox's tables and functions. A name pattern would also match an application's
-/// functions.
+/// Replaces the placeholders in `sql` with the names of the outbox's tables and functions. Exact names are
+/// used because a pattern could also match an application's functions.
 fn with_names(sql: &str) -> String {
     let definitions = FUNCTIONS.iter().flat_map(|file| file.split("create or replace function ").skip(1));
     let names: Vec<&str> = definitions.filter_map(|text| text.split(['.', '(']).nth(1)).collect();

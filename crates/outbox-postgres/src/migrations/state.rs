@@ -1,4 +1,4 @@
-//! Reads which migrations a schema has.
+//! Reads which migrations have been applied to a schema.
 
 use outbox_store::SchemaState;
 use sqlx::{AssertSqlSafe, PgConnection};
@@ -43,7 +43,8 @@ pub(super) async fn exists(connection: &mut PgConnection, schema: &Schema) -> Re
     Ok(Exists { migrations_table, tasks_table })
 }
 
-/// Returns each recorded version, and whether it is breaking.
+/// Returns the version of each applied migration, and whether that migration is incompatible with older
+/// relays.
 pub(super) async fn applied(
     connection: &mut PgConnection,
     schema: &Schema,

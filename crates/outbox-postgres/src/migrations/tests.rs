@@ -83,8 +83,8 @@ impl Database {
         producer
     }
 
-    /// Runs a migration's SQL and returns the index builds and undeclared locks that would stall an
-    /// application.
+    /// Runs a migration's SQL and lists the steps that would stall an application: building an index, or
+    /// locking a table that is not listed in `locks`.
     async fn violations(&mut self, sql: &str, locks: &[&str]) -> Vec<String> {
         const BEFORE: &str =
             "begin; create temp table before on commit drop as select oid, relfilenode from pg_class";
@@ -107,7 +107,7 @@ impl Database {
 }
 
 #[tokio::test]
-async fn migrations_declare_their_locks_and_build_no_index_under_them() {
+async fn migrations_declare_their_locks_and_avoid_blocking_index_builds() {
     let mut database = Database::with(&shared()[0], &MIGRATIONS[..1]).await;
     for Migration { name, change, .. } in &MIGRATIONS[1..] {
         match change {
@@ -150,7 +150,7 @@ async fn only_the_tables_that_a_migration_needs_are_locked() {
 }
 
 #[tokio::test]
-async fn a_migration_that_cannot_lock_gives_up_and_names_the_connection() {
+async fn a_migration_lock_timeout_names_the_blocking_connection() {
     let mut database = Database::with(&shared()[0], &MIGRATIONS[..8]).await;
     let mut producer = database.open_producer_transaction().await;
     let pid: i32 = sqlx::query_scalar("select pg_backend_pid()").fetch_one(&mut producer).await.unwrap();

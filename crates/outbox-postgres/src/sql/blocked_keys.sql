@@ -1,6 +1,6 @@
--- Returns blocked keys, each with its blocking event if that still exists. Keys that need an operator are
--- preferred, then those blocked the longest. Only the first 2,000 keys are considered, using single-row index
--- lookups.
+-- Returns blocked keys, each with its blocking event if that still exists. Keys that need operator action are
+-- selected first, then those blocked the longest. Only the first 2,000 keys are considered, using single-row
+-- index lookups.
 with blocked as materialized (
   select b.*, head.id, head.event_type, head.status, head.is_failed
   from (select * from {schema}.outbox_blocked_keys where not released order by no limit 2000) b

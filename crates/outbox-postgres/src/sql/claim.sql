@@ -2,8 +2,8 @@
 -- to look up these types on each new connection.
 --
 -- The scan cursor is ignored if either of these has changed since the last claim:
--- $16, the server's start time. A crash can roll back unflushed settles, whose rows then reappear before the
--- cursor. Behind a pooler, the relay may not see a disconnect.
+-- $16, the server's start time. A crash can roll back unflushed settles, and the old cursor would skip the
+-- affected rows. Behind a pooler, the relay may not see a disconnect.
 -- $17, the table's file node. TRUNCATE changes it, and may have restarted the sequence.
 select outcome, next_from, next_due_from, pg_catalog.array_send(next_watch) as next_watch, next_watch_from,
   next_watch_due_from, next_block_from, next_due_us, made_at, missed,

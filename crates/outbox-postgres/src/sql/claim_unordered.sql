@@ -1,5 +1,6 @@
--- Claims a batch from an unordered queue. $13 is the server's start time and $14 is the table's file node,
--- both from the last claim. claim.sql explains these checks and the binary tid and xid8 results.
+-- Claims a batch from an unordered queue. $13 and $14 are the server's start time and the table's file node,
+-- as seen by the last claim. The scan cursor is ignored if either has changed. See claim.sql for the reasons,
+-- and for why tid and xid8 values are returned as bytes.
 select outcome, next_from, next_due_from, pg_catalog.array_send(next_watch) as next_watch, next_watch_from,
   next_watch_due_from, null::bigint as next_block_from, next_due_us, made_at, missed,
   event_seq, pg_catalog.tidsend(event_ctid), event_id, /*escape*/(event_aggregate_type), /*escape*/(event_aggregate_id),

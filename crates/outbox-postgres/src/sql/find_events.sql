@@ -1,5 +1,5 @@
--- Returns matching events for each queue and kind of row. If $1 is NULL, all queues are searched. A row
--- without an id only reports, in `cut`, whether the search reached its scan limit.
+-- Returns matching events for each queue and kind of row. If $1 is NULL, all queues are searched. A result
+-- row without an id is not an event. Its `cut` column reports whether the search reached its scan limit.
 select f.looked >= k.most as cut, e.*
 from (
   select /*unescape*/($1)::text as queue where $1 is not null

@@ -1,6 +1,6 @@
--- Gives all outbox functions one owner, whichever role migrates, so that SECURITY DEFINER functions do not
--- run as an administrator. Roles that may claim may also call new versioned functions, so existing grants
--- survive an upgrade.
+-- Gives all outbox functions the same owner, so that SECURITY DEFINER functions do not run as the
+-- administrator who happened to migrate. Also grants EXECUTE on new versioned functions to every role that
+-- can claim events, so that relays keep working after an upgrade.
 do $outbox$
 declare
   v_schema oid := (select oid from pg_catalog.pg_namespace where nspname = {schema_literal});
@@ -8,7 +8,8 @@ declare
   v_owner regrole; v_callers text; v_function record;
 begin
   select proowner into v_owner from pg_catalog.pg_proc where pronamespace = v_schema and proname = 'outbox_claim_v1';
-  -- If a superuser installed the outbox and gave the tables to another role, the functions follow the tables.
+  -- If a superuser installed the outbox and gave the tables to another role, give the functions to that role
+  -- too.
   if (select rolsuper from pg_catalog.pg_roles where oid = v_owner) then
     v_owner := coalesce((
       select min(relowner) from pg_catalog.pg_class

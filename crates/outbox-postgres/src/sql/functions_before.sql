@@ -1,8 +1,8 @@
 do $outbox$
 declare v_names name[] := string_to_array('{functions}', ' '); v_repair text;
 begin
-  -- An upgrade by an administrator may have left trigger functions that the owner of the others cannot
-  -- replace.
+  -- After an upgrade by an administrator, some trigger functions may belong to that administrator. The role
+  -- that owns the other outbox functions cannot replace those trigger functions.
   select string_agg(format('ALTER FUNCTION %I.%I() OWNER TO %s;', n.nspname, p.proname, claim.proowner::regrole), ' ')
   into v_repair
   from pg_catalog.pg_proc p join pg_catalog.pg_namespace n on n.oid = p.pronamespace
@@ -14,7 +14,8 @@ begin
       'repairs their ownership, or have an administrator run: %', v_repair;
   end if;
 
-  -- Records the existing functions for the last step. A replaced function keeps its oid and gets a new ctid.
+  -- Records the existing functions, so that a later step can detect which ones were added or replaced. A
+  -- replaced function keeps its oid and gets a new ctid.
   perform set_config('outbox.functions', (
     select coalesce(jsonb_object_agg(p.oid::text, p.ctid::text), '{}')::text
     from pg_catalog.pg_proc p join pg_catalog.pg_namespace n on n.oid = p.pronamespace

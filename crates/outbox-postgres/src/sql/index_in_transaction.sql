@@ -1,5 +1,5 @@
--- A transaction cannot build an index concurrently, and a plain build blocks producers. That is only
--- acceptable on a tiny table.
+-- A transaction cannot build an index concurrently, and a plain build blocks producers. A plain build is
+-- therefore allowed only on a tiny table.
 do $outbox$ begin
   if ({is_valid}) then return; end if;
   if pg_relation_size(to_regclass(quote_ident({schema_literal}) || '.outbox_tasks')) > 1024 * 1024 then

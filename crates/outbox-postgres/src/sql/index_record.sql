@@ -1,4 +1,4 @@
--- Conditional, because psql continues after a failed build by default.
+-- Records the migration only if the index is valid, because by default psql continues after a failed build.
 do $outbox$ begin
   if ({is_valid}) then
     {record}

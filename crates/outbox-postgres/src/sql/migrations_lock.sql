@@ -1,3 +1,3 @@
--- Does not wait: a waiting statement holds a snapshot, and would deadlock with another process's CREATE INDEX
--- CONCURRENTLY.
+-- Tries to take the migration lock without waiting. A waiting statement holds a snapshot, and would deadlock
+-- with another process's CREATE INDEX CONCURRENTLY.
 select pg_try_advisory_xact_lock(hashtextextended('outbox migrations ' || {schema_literal}, 0))

@@ -1,6 +1,6 @@
 -- Takes every table lock that the migrations below need. Other sessions queue behind a waiting lock request,
--- so each attempt is short, and a failed attempt releases all its locks. It ends well before
--- deadlock_timeout, which would abort another session.
+-- so each attempt is short, and a failed attempt releases all its locks. Each attempt ends well before
+-- deadlock_timeout, so that deadlock detection does not abort another session.
 do $outbox$
 declare
   v_tables regclass[] := array(
@@ -17,16 +17,16 @@ declare
 begin
   loop
     begin
-      -- Autovacuum only yields to a request that has waited for deadlock_timeout. This mode blocks neither
-      -- reads nor writes, so it can wait that long.
+      -- Autovacuum gives up its lock only after another session has waited for deadlock_timeout. Waiting that
+      -- long is safe here, because SHARE UPDATE EXCLUSIVE mode blocks neither reads nor writes.
       perform set_config('lock_timeout', (setting::bigint + 1000)::text, true)
       from pg_catalog.pg_settings where name = 'deadlock_timeout';
       foreach v_table in array v_tables loop
         execute format('lock table %s in share update exclusive mode', v_table);
       end loop;
 
-      -- The tables before outbox_tasks share one timeout. The rest share another, which is all that producers
-      -- wait for.
+      -- The timeout restarts when the loop reaches outbox_tasks. Producers are delayed only from that point
+      -- on, so they wait for at most one timeout.
       v_deadline := clock_timestamp() + v_timeout;
       foreach v_table in array v_tables loop
         if v_table = v_tasks then v_deadline := clock_timestamp() + v_timeout; end if;
@@ -34,7 +34,7 @@ begin
           greatest(1, extract(epoch from v_deadline - clock_timestamp()) * 1000)::int::text, true);
         execute format('lock table %s in access exclusive mode', v_table);
       end loop;
-      -- The rest of the transaction holds these locks, so it must not wait long for any other.
+      -- The tables stay locked until the migration commits, so keep any further lock waits short.
       perform set_config('lock_timeout', '100ms', true);
       -- Producers are waiting from here on, so skip compiling each function as it is installed.
       perform set_config('check_function_bodies', 'off', true);
@@ -45,8 +45,8 @@ begin
           and pid is distinct from pg_backend_pid());
     end;
 
-    -- While those transactions stay open, another attempt would only delay producers. Watch them for about
-    -- five seconds.
+    -- Wait up to about five seconds for the transactions that are using the table to end. Retrying the lock
+    -- before they end would only delay producers.
     for v_poll in 1..10 loop
       perform pg_sleep(0.25 + random() / 2), pg_stat_clear_snapshot();
       -- Every role can see pid, role and application. The query is left out because it may contain a payload.

@@ -1,6 +1,7 @@
--- Returns the sessions that may be holding up delivery. Their transaction has been open for at least 5
--- seconds, and they either lock an outbox table in the schema $1, block a request for such a lock, or have
--- written or locked rows in such a table. The query reads no outbox table, so it works while one is locked.
+-- Returns the sessions that may be holding up delivery. A session is listed if its transaction has been open
+-- for at least 5 seconds and it affects an outbox table in the schema $1. It may hold a lock on the table,
+-- block a request for such a lock, or have written or locked rows. This query reads no outbox table, so it
+-- works even when those tables are locked.
 with held as (
   select l.pid, l.granted, l.mode in ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock') as strong
   from pg_catalog.pg_locks l

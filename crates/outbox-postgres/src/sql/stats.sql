@@ -1,7 +1,7 @@
 -- Returns statistics for every queue, including unregistered queues that have rows.
 --
--- Counting stops at $1 rows, to avoid reading a large backlog on every call. The number of further ready rows
--- is extrapolated from the density of the counted rows in their seq range.
+-- Counting stops at $1 rows, to avoid reading a large backlog on every call. Beyond that limit, the number of
+-- ready rows is estimated from how closely the seq values of the counted rows are spaced.
 --
 -- $2 and $3 list queues and the seq below which each has no ready rows. Starting there skips the index
 -- entries of delivered rows, which vacuum cannot remove while an old snapshot is open.
@@ -15,12 +15,14 @@ select /*escape*/(n.queue) as queue,
   r.processing + p.processing as processing,
   (select count(*) from (
     select from {schema}.outbox_tasks t where t.queue = n.queue and failed_at is not null limit $1) f) as failed,
-  -- A released block without a reason only keeps requeued events in order.
+  -- Do not count unblocked keys that have no recorded error. Their entries exist only to keep requeued events
+  -- in order.
   (select count(*) from (
     select from {schema}.outbox_blocked_keys b
     where b.queue = n.queue and (not released or reason is not null) limit $1) b) as blocked_keys,
   -- The age of the oldest waiting event: ready, due, snoozed, or first in line for a blocked key. A delayed
-  -- event's age counts from its due time, or at the latest from when its key was blocked.
+  -- event's age is measured from its due time. If its key is blocked, the age may be measured from when the
+  -- key became blocked.
   -- Epoch values are subtracted because subtracting an infinite timestamp is an error.
   (select (extract(epoch from clock_timestamp()) - extract(epoch from min(since)))::float8 from (
     (select created_at since from {schema}.outbox_tasks t
@@ -59,6 +61,7 @@ cross join lateral (
   select count(*) filter (where status = 'PENDING') pending, count(*) filter (where status = 'PROCESSING') processing
   from (select status from {schema}.outbox_tasks t
     where t.queue = n.queue and settled_at is null and available_at is not null
-    -- This order only makes the planner use the index. Without it, the query might read settled rows too.
+    -- The ORDER BY is only there to make the planner use the index. Otherwise, the query might read settled
+    -- rows too.
     order by aggregate_type, aggregate_id, seq limit $1) x) p
 order by n.queue

@@ -1,6 +1,6 @@
 -- Tries to take a queue's wake-up lock. Returns the lock's key (the payload of notifications), whether this
--- session acquired the lock, and whether another relay holds it. Producers hold it only in shared mode, so a
--- failed shared attempt means that a relay holds it.
+-- session acquired the lock, and whether another relay holds it. Producers take the lock only in shared mode.
+-- If even a shared lock is unavailable, a relay must therefore be holding the lock.
 select key, got, case when got then false when pg_catalog.pg_try_advisory_lock_shared(key)
   then not pg_catalog.pg_advisory_unlock_shared(key) else true end
 from (select key, pg_catalog.pg_try_advisory_lock(key) got

@@ -1,7 +1,7 @@
 //! Applies operator changes to events, such as retry, cancel and move.
 //!
 //! Each statement sets only the columns that describe the change, as a manual `UPDATE` would. The trigger
-//! `outbox_changed` then updates the other columns and the key's block.
+//! `outbox_changed` then updates the other columns and the key's entry in `outbox_blocked_keys`.
 
 use outbox_store::{CANCELLED, Change, DISCARDED, EventState};
 use rusqlite::{Connection, ToSql, params};
@@ -63,7 +63,7 @@ pub(crate) fn change_events(
         if let Some(action) = action {
             conn.prepare_cached(include_str!("../sql/action_add_event.sql"))?.execute([action, seq])?;
         }
-        // Register the queue, or searches would not find its cancelled and discarded events.
+        // Register the queue, so that searches can find its cancelled and discarded events.
         if matches!(change, Change::Cancel | Change::Discard) {
             register.execute([&queue])?;
         }

@@ -37,8 +37,8 @@ pub(crate) fn ids(conn: &Connection, filter: &EventFilter) -> Result<Vec<Uuid>, 
 
 /// Returns the latest events that match `filter`, and whether the search covered all possible matches.
 ///
-/// `window` bounds the scan and `limit` bounds the result. Both apply separately to each queue and each kind
-/// of row (ready, parked, failed or settled).
+/// `window` is the maximum number of rows to scan, and `limit` is the maximum to return. Both limits apply
+/// separately to each queue and each kind of row (ready, parked, failed or settled).
 fn search<T>(
     conn: &Connection,
     filter: &EventFilter,

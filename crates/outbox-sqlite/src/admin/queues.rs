@@ -14,7 +14,7 @@ pub(crate) fn forget(conn: &Connection, queue: &str) -> Result<bool, Error> {
     Ok(conn.prepare_cached(include_str!("../sql/queue_forget.sql"))?.execute([queue])? > 0)
 }
 
-/// Returns up to `limit` blocked keys, starting with those that need an operator.
+/// Returns up to `limit` blocked keys, starting with those that need operator action.
 pub(crate) fn blocked_keys(conn: &Connection, limit: u32) -> Result<Vec<BlockedKey>, Error> {
     let arguments = [i64::from(limit), rows::now(conn)?];
     query_all(conn, include_str!("../sql/blocked_keys.sql"), arguments, |row| {

@@ -1,4 +1,4 @@
--- Releases the key whose blocking event is row ?1.
+-- Unblocks the key whose blocking event is row ?1.
 UPDATE outbox_blocked_keys SET released = 1
 WHERE hold_after = ?1
   AND (queue, aggregate_type, aggregate_id) =

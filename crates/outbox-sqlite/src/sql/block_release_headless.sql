@@ -1,5 +1,5 @@
--- Releases keys that would otherwise stay blocked forever. Their blocking event was deleted, or it is a dead
--- letter and the queue now skips dead letters (?2).
+-- Unblocks keys that would otherwise stay blocked forever. This applies if a key's blocking event was
+-- deleted. It also applies if the blocking event is a dead letter and the queue now skips dead letters (?2).
 UPDATE outbox_blocked_keys AS b SET released = 1
 WHERE queue = ?1 AND released = 0
   AND NOT EXISTS (

@@ -1,5 +1,5 @@
--- Creates the missing blocks for retried rows. A row has no block if it was retried while the queue was
--- unordered, or requeued by an older release.
+-- Adds the missing outbox_blocked_keys entries for retried rows. An entry is missing if the row was retried
+-- while the queue was unordered, or if an older relay version requeued the row.
 INSERT INTO _outbox_changed_keys
 SELECT queue, aggregate_type, aggregate_id, min(seq)
 FROM outbox_tasks AS t INDEXED BY outbox_due

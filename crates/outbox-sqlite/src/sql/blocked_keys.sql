@@ -1,5 +1,5 @@
--- Lists blocked keys with their blocking event, if it still exists. Keys that need an operator come first,
--- then those blocked the longest. Reads at most 2,000 keys. ?2 is the current time.
+-- Lists blocked keys with their blocking event, if it still exists. Keys that need operator action come
+-- first, then those blocked the longest. Reads at most 2,000 keys. ?2 is the current time.
 SELECT b.queue, b.aggregate_type, b.aggregate_id, ?2 - b.since, b.reason, b.id, b.event_type, b.status, b.is_failed,
     (SELECT count(*) FROM (
         SELECT 1 FROM outbox_tasks AS f INDEXED BY outbox_parked

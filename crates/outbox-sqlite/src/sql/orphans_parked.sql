@@ -2,7 +2,7 @@
 -- column is true for orphans. An orphan is either PROCESSING without a claim and unchanged since ?2, or
 -- PUBLISHED or FAILED without a settled_at.
 -- Keys are passed and returned in hex, because they may not be valid UTF-8. The unary plus removes the type
--- affinity of the cast, which would restrict the index search to its first column.
+-- affinity of the cast. With that affinity, SQLite would search only the first column of the index.
 SELECT seq, claim_token,
     status IN ('PUBLISHED', 'FAILED')
         OR status = 'PROCESSING' AND updated_at <= ?2 AND NOT EXISTS (SELECT 1 FROM outbox_claims WHERE token = claim_token),

@@ -1,5 +1,5 @@
--- Lists the relays seen in the last day. Older versions send no heartbeat, so relays that run one (including
--- after a downgrade) are identified by their claims. ?1 is the current time.
+-- Lists the relays seen in the last day. Older relay versions send no heartbeat, so they are found through
+-- their claims instead. That includes relays that were downgraded. ?1 is the current time.
 SELECT relay, version, host, started_at, ?1 - seen_at, stopped_at IS NOT NULL, report
 FROM outbox_relays AS r
 WHERE seen_at > ?1 - 86400000

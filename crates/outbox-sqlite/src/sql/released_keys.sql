@@ -1,5 +1,6 @@
--- Lists released keys, oldest block first. Skips keys whose followers come after the first ?3 ready rows.
--- Those followers cannot be claimed yet, so they must not count toward the follower limit.
+-- Lists the keys whose blocking event is resolved, oldest entry first. Skips a key if its parked rows come
+-- after the queue's first ?3 ready rows. Such parked rows cannot be claimed yet, and reading them would use
+-- up the row limit that other keys need.
 SELECT aggregate_type, aggregate_id, follow_from
 FROM outbox_blocked_keys INDEXED BY outbox_released
 WHERE queue = ?1 AND released = 1 AND follow_from <= coalesce((

@@ -1,7 +1,7 @@
 -- Returns the statistics of queue ?1. Counts are capped at ?2, and at most ?3 blocked keys are inspected.
 -- The sixth column is the time when the oldest pending event started waiting. It considers ready, due and
 -- snoozed events, and the first event of each blocked key. A delayed event counts as waiting from its due
--- time, or at the latest from when its key was blocked.
+-- time. If its key is blocked, the wait may be measured from when the key became blocked.
 SELECT
     (SELECT count(*) FROM (
         SELECT 1 FROM outbox_tasks INDEXED BY outbox_ready
@@ -12,7 +12,8 @@ SELECT
     (SELECT coalesce(sum(task_count), 0) FROM outbox_claims WHERE queue = ?1),
     (SELECT count(*) FROM (
         SELECT 1 FROM outbox_tasks INDEXED BY outbox_failed WHERE queue = ?1 AND failed_at IS NOT NULL LIMIT ?2)),
-    -- Released blocks without a reason are not counted, because they only keep requeued events in order.
+    -- Do not count unblocked keys that have no recorded error. Their entries exist only to keep requeued
+    -- events in order.
     (SELECT count(*) FROM (SELECT 1 FROM outbox_blocked_keys WHERE queue = ?1 AND (released = 0 OR reason IS NOT NULL) LIMIT ?2)),
     (SELECT min(since) FROM (
         SELECT * FROM (

@@ -1,4 +1,4 @@
--- Unparks followers that were parked while the queue was ordered.
+-- Makes parked rows ready again. In a queue that is now unordered, they no longer wait for earlier rows.
 UPDATE outbox_tasks SET available_at = NULL
 WHERE seq IN (
     SELECT seq
