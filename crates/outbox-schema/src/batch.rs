@@ -6,9 +6,10 @@ use uuid::Uuid;
 
 use crate::{EnqueueError, Enqueued, NewEvent};
 
-/// Maximum number of events per statement. On SQLite, each event uses 12 of the 32,766 allowed parameters.
+/// Maximum number of events per statement. On SQLite, a statement can have 32,766 parameters, and each event
+/// uses 12.
 const MAX_CHUNK_EVENTS: usize = 1000;
-/// A chunk is complete once its payloads add up to this many bytes.
+/// A batch is split into chunks, one per INSERT. A chunk is full once its payloads total this many bytes.
 const CHUNK_BYTES_THRESHOLD: usize = 32 << 20;
 
 /// The SQL name of `outbox_tasks`, optionally qualified with a quoted schema.
@@ -40,7 +41,7 @@ impl Table {
     }
 }
 
-/// Adds the trace context, if that feature is enabled, and validates the event.
+/// Validates the event. With the `opentelemetry` feature, first adds the `traceparent` header.
 pub(crate) fn prepare(event: NewEvent) -> Result<NewEvent, EnqueueError> {
     #[cfg(feature = "opentelemetry")]
     let event = event.traced();
@@ -64,7 +65,7 @@ pub(crate) fn may_have_duplicates(events: &[NewEvent]) -> bool {
     events.iter().any(NewEvent::may_be_duplicate)
 }
 
-/// Reports every event as inserted. Only valid if none of them can be a duplicate.
+/// Reports every event as inserted. Call this only if none of the events can be a duplicate.
 pub(crate) fn all_inserted(events: &[NewEvent]) -> impl Iterator<Item = Enqueued> {
     events.iter().map(|event| Enqueued::Inserted(event.event_id()))
 }

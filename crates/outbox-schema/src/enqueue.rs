@@ -74,8 +74,8 @@ impl Outbox {
     /// attached database.
     ///
     /// Prefer to keep the outbox in the same SQLite file as your own tables. The relay needs WAL mode, in
-    /// which a commit to several files is not atomic. A crash could keep a change without its event, or the
-    /// reverse.
+    /// which a commit to several files is not atomic. After a crash, your data could be committed without its
+    /// event, or the event without your data.
     ///
     /// # Errors
     /// Returns [`EnqueueError::Invalid`] if the name is empty or contains NUL, and [`EnqueueError::TooLarge`]
@@ -126,8 +126,9 @@ impl Outbox {
 ///
 /// The PostgreSQL role needs only `INSERT` on `outbox_tasks`.
 ///
-/// If another open PostgreSQL transaction has inserted the same id, this call waits for it to finish. Under
-/// REPEATABLE READ or SERIALIZABLE it may then fail with a serialization error, like any conflicting insert.
+/// If another open PostgreSQL transaction has inserted the same id, this call waits until that transaction
+/// ends. Under REPEATABLE READ or SERIALIZABLE, the call may then fail with a serialization error, like any
+/// conflicting insert.
 ///
 /// # Errors
 /// Returns an error if the event fails [validation](NewEvent::validate) or the insert fails. After a failed

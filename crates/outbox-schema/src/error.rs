@@ -2,8 +2,8 @@
 
 /// An error from building or inserting an event.
 ///
-/// All variants except `Database`, `TokioPostgres` and `Rusqlite` are returned before any SQL is sent, so
-/// they leave the transaction usable.
+/// Only `Database`, `TokioPostgres` and `Rusqlite` come from the database. The other variants are returned
+/// before any SQL is sent, so the transaction remains usable.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum EnqueueError {

@@ -153,7 +153,8 @@ impl NewEvent {
         self
     }
 
-    /// Sets the queue, which is `default` otherwise. At least one relay must be configured to serve it.
+    /// Sets the queue name. The default is `default`. At least one relay must be configured to serve the
+    /// queue.
     #[must_use]
     pub fn queue(mut self, queue: impl Into<String>) -> Self {
         self.queue = queue.into();
@@ -162,9 +163,9 @@ impl NewEvent {
 
     /// Delays delivery until `delay` after the insert, measured by the database's clock.
     ///
-    /// A delayed event does not block its ordering key, so later events can overtake it. It keeps the `seq`
-    /// assigned at insertion, so `SeqGuard` would then report it as out of order. Do not pass delayed events
-    /// through such a check.
+    /// Later events with the same ordering key do not wait for a delayed event. The delayed event keeps the
+    /// `seq` assigned at insertion, so a consumer's `SeqGuard` may report it as out of order. Do not check
+    /// delayed events with `SeqGuard`.
     ///
     /// The resolution is 1 µs on PostgreSQL and 1 ms (rounded up) on SQLite.
     #[must_use]

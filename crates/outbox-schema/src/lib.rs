@@ -31,9 +31,9 @@
 //! `invoice:123:send-email`. Enqueueing the same key again returns [`Enqueued::Duplicate`] instead of an
 //! error.
 //!
-//! Duplicates are detected while the first event remains in the outbox, which depends on the queue's
-//! `published` and `keep_for` settings. After that, the event is inserted and delivered again with the same
-//! id, so consumers can still deduplicate it.
+//! Duplicates are detected only as long as the first event remains in the outbox. The queue's `published` and
+//! `keep_for` settings control when that event is deleted. Reusing the key after the deletion delivers the
+//! event again. The id is the same, so consumers can still deduplicate it.
 //!
 //! # Features
 //!

@@ -39,8 +39,8 @@ impl Outbox {
     /// verbatim.
     ///
     /// Prefer to keep the outbox in the same SQLite file as your own tables. The relay needs WAL mode, in
-    /// which a commit to several files is not atomic. A crash could keep a change without its event, or the
-    /// reverse.
+    /// which a commit to several files is not atomic. After a crash, your data could be committed without its
+    /// event, or the event without your data.
     ///
     /// # Errors
     /// Returns [`EnqueueError::Invalid`] if the name is empty or contains NUL, and [`EnqueueError::TooLarge`]

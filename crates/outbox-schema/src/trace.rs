@@ -50,7 +50,7 @@ mod tests {
     }
 
     #[test]
-    fn a_traceparent_of_the_applications_own_is_kept() {
+    fn an_existing_traceparent_is_not_overwritten() {
         let event = in_traced_span(|| event().header("traceparent", "mine").traced());
         assert_eq!(event.headers, [("traceparent".to_owned(), "mine".to_owned())]);
     }

@@ -9,7 +9,7 @@ const INSERT: &str = include_str!("sql/sqlite_insert.sql");
 const INSERT_RETURNING: &str = include_str!("sql/sqlite_insert_returning.sql");
 const ROW: &str = include_str!("sql/sqlite_row.sql");
 
-/// A SQLite parameter value that either driver can bind.
+/// A SQLite parameter value that both sqlx and rusqlite can bind.
 pub(crate) enum Value<'a> {
     Text(Option<Cow<'a, str>>),
     Blob(&'a [u8]),

@@ -72,7 +72,7 @@ async fn a_rolled_back_event_leaves_no_row() {
 }
 
 #[tokio::test]
-async fn payloads_keep_their_kind() {
+async fn payloads_are_stored_as_text_blob_or_null() {
     let mut connection = database().await;
     let bytes = vec![0, 0xff, b'\'', 0];
     let events = [
@@ -94,7 +94,7 @@ async fn payloads_keep_their_kind() {
 }
 
 #[tokio::test]
-async fn a_delay_counts_from_the_databases_clock() {
+async fn delays_use_the_database_clock() {
     let mut connection = database().await;
     // SQLite delays are rounded up to a whole millisecond.
     let delay = Duration::from_millis(3_599_999) + Duration::from_micros(1);
@@ -121,7 +121,7 @@ async fn an_idempotency_key_inserts_once() {
 }
 
 #[tokio::test]
-async fn many_events_keep_their_order_and_tell_duplicates_apart() {
+async fn a_large_batch_preserves_order_and_reports_duplicates() {
     let mut connection = database().await;
     let keyed = |key: &str| NewEvent::new("Order", "keyed").idempotency_key(key);
     enqueue(&mut connection, keyed("old")).await.unwrap();

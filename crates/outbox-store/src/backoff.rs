@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_double_to_a_limit_and_half_of_each_is_random() {
+    fn delays_double_up_to_the_maximum_with_jitter() {
         let (first, longest) = (Duration::from_millis(100), Duration::from_secs(5));
         let backoff = ExponentialBackoff { first, longest };
         let pauses = [0, 1, 2, 3, 6, 7, u32::MAX].map(|failures| backoff.pause(failures, 1.0).as_millis());

@@ -10,13 +10,13 @@ use crate::{Event, QueuePolicy, StoreError};
 #[derive(Debug)]
 #[expect(clippy::exhaustive_structs, reason = "released")]
 pub struct Claim {
-    /// A random number that identifies the claim. A transaction may settle the events only if it succeeds in
-    /// deleting the claim record with this token.
+    /// A random number that identifies the claim. The transaction that records the outcomes must also delete
+    /// the claim record with this token. If the record is already gone, the relay no longer owns the events.
     pub token: i64,
     /// The claimed events, sorted by `seq`. An unordered queue sorts by priority first. Never empty.
     pub events: Vec<Event>,
-    /// The database time at which the claim was made. Add the time elapsed since `sent_at` to estimate the
-    /// current database time without relying on the relay's wall clock.
+    /// The database time at which the claim was made. Adding `sent_at.elapsed()` to this value estimates the
+    /// current database time without using the relay's wall clock.
     pub claimed_at: OffsetDateTime,
     /// The relay's monotonic time just before it sent the claim request. Deadlines are measured from this
     /// instant, because the lease cannot have started earlier.
@@ -24,8 +24,8 @@ pub struct Claim {
     /// Whether more events may be ready, in which case the relay should claim again immediately. This is
     /// `false` only if the claim took every available event.
     pub more: bool,
-    /// The position at which a scan of the queue's blocked keys starts. Only the store that created the claim
-    /// can interpret it.
+    /// Where to start reading the queue's rows in `outbox_blocked_keys`. The meaning of the value is specific
+    /// to each store.
     pub block_from: i64,
 }
 
@@ -73,11 +73,12 @@ pub enum Claimed {
         /// is scheduled.
         next_due: Option<Duration>,
     },
-    /// Nothing was claimed, but the caller should try again within milliseconds. Another transaction has
-    /// locked the queue or a candidate row, or the claim only parked events of blocked keys.
+    /// Nothing was claimed, but the caller should try again within milliseconds. Either another transaction
+    /// has locked the queue or a candidate row, or this call only set aside events that must wait for an
+    /// earlier event.
     Busy,
-    /// Every remaining event is in flight or waiting for an event in flight. Try again after a claim has been
-    /// settled.
+    /// Nothing was claimed, because every remaining event is already in flight or must wait for one that is.
+    /// Try again after an in-flight batch finishes.
     Held,
     /// An operator has paused the queue.
     Paused,
@@ -100,8 +101,8 @@ pub enum Verdict {
         /// The error message to store in `last_error`.
         error: String,
     },
-    /// Snoozes the event. This works like `Retry` but does not count an attempt, because the failure was
-    /// caused by the destination or the sink, or its cause is not known yet.
+    /// Works like `Retry`, but does not count an attempt (a snooze). Used when the sink or the
+    /// destination caused the failure, or when the cause is not known yet.
     Hold {
         /// The delay until the event is due again, by the database clock.
         after: Duration,

@@ -1,3 +1,3 @@
-//! Aliases that keep the released names of renamed types working.
+//! Aliases for the old names of renamed types, kept for backward compatibility.
 
 pub use crate::{AdminStore as Operate, EventHistory as EventStory, RelayHeartbeat as RelaySign};

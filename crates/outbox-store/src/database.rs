@@ -9,17 +9,18 @@ use outbox_schema::{Enqueued, NewEvent};
 
 use crate::{Store, StoreError};
 
-/// A callback that reloads the database URL from its source. It returns the current URL or an error message.
+/// A callback that rereads the connection URL, for example from a file. The callback returns the current URL
+/// or an error message.
 pub type ReadAgain = Arc<dyn Fn() -> Result<String, String> + Send + Sync>;
 
-/// The URL of a database, with an optional way to reload it.
+/// A database connection URL, with an optional callback that rereads the URL after a password change.
 #[derive(Clone)]
 #[expect(clippy::exhaustive_structs, reason = "released")]
 pub struct Address {
     /// The connection URL, including any password.
     pub url: String,
-    /// Reloads the URL after an authentication failure, to pick up a rotated password. `None` if the URL
-    /// cannot change.
+    /// Rereads the connection URL after an authentication failure, to pick up a rotated password. `None` if
+    /// the URL cannot change.
     pub read_again: Option<ReadAgain>,
 }
 
@@ -72,15 +73,16 @@ pub trait Database: Send + Sync {
 
     /// Opens the store for the relay named `relay`.
     ///
-    /// A server-based engine does not connect yet. A file-based engine creates a missing file if `create` is
-    /// `true`.
+    /// For a database server such as PostgreSQL, this does not connect yet. For a file database such as
+    /// SQLite, a missing file is created if `create` is `true`.
     ///
     /// # Errors
     ///
     /// Returns an error if the URL or the settings are invalid, or if the database file cannot be opened.
     async fn open(&self, address: &Address, relay: &str, create: bool) -> Result<Arc<dyn Store>, StoreError>;
 
-    /// Inserts one event in the same way as an application, so it needs only a producer's privileges.
+    /// Inserts one event in the same way as an application does. The database role needs only the privileges
+    /// of a producer.
     ///
     /// # Errors
     ///
@@ -100,7 +102,7 @@ pub trait Database: Send + Sync {
         None
     }
 
-    /// Returns whether the relay should wait for an unavailable database. A server may still be starting, but
-    /// waiting does not help with a file that cannot be opened.
+    /// Returns whether the relay should wait for an unavailable database. Waiting helps if a database server
+    /// is still starting. It does not help if a database file cannot be opened.
     fn may_come_up(&self) -> bool;
 }

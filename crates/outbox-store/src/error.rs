@@ -24,8 +24,8 @@ pub enum StoreError {
 }
 
 impl StoreError {
-    /// Returns `true` if this is [`StoreError::Unavailable`] caused by [`Refused`], which an operator must
-    /// fix.
+    /// Returns `true` for a connection failure that an operator must fix. Such an error is a
+    /// [`StoreError::Unavailable`] whose source is [`Refused`].
     #[must_use]
     pub fn is_refused(&self) -> bool {
         matches!(self, Self::Unavailable(error) if error.is::<Refused>())

@@ -92,17 +92,18 @@ pub struct Event {
     pub max_retries: Option<u32>,
     /// The number of times a lease expired while this event was in flight.
     pub lost_count: u32,
-    /// Whether this may be the blocking event of its key. If so, settling it may unblock later events.
+    /// Whether later events with the same ordering key may be waiting for this event. If so, recording this
+    /// event's outcome may allow them to be delivered.
     pub is_hold: bool,
 }
 
 /// The factor by which an event's [`weight`] grows each time a claim that contains it expires.
 ///
-/// Batches therefore shrink after each crash, until a poison message is alone in its claim and the other
-/// events can be delivered.
+/// A higher weight means fewer events per batch. After repeated crashes, the event that causes them (a poison
+/// message) ends up alone in its batch, and the other events can be delivered.
 const LOST_CLAIM_WEIGHT_FACTOR: u64 = 8;
 
-/// Returns how many rows an event with this `lost_count` counts as toward the batch size limit.
+/// Returns how many slots in a batch an event takes up, given how often its lease has expired.
 #[must_use]
 pub fn weight(lost_count: u32) -> u64 {
     LOST_CLAIM_WEIGHT_FACTOR.pow(lost_count.min(7))
@@ -114,7 +115,8 @@ const UNREADABLE_PREFIX: &str = "\0unreadable ";
 impl Event {
     /// Records that a column cannot be converted to UTF-8, so the event must become a dead letter.
     ///
-    /// This makes `headers` malformed, so even code that does not check for the mark rejects the event.
+    /// The marker overwrites `headers` with invalid JSON. Code that does not check for the marker therefore
+    /// still rejects the event.
     #[doc(hidden)]
     pub fn mark_unreadable(&mut self, column: &str) {
         self.headers = Some(format!("{UNREADABLE_PREFIX}{column}"));

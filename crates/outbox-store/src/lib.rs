@@ -50,14 +50,14 @@ pub use text::{is_json, percent_decoded, storable};
 /// The `last_error` of an event that became a dead letter because its claims expired too often.
 pub const MAX_RETRIES_EXCEEDED: &str = "Max retries exceeded without ACK";
 
-/// The prefix of `last_error` for an event that was snoozed because its sink is unavailable.
+/// The prefix of `last_error` for an event that was postponed because its sink is unavailable.
 ///
-/// [`Store::alarms`] ignores these events, because the outage is reported for the sink. Its SQL matches this
-/// text, so the text must not change.
+/// [`Store::alarms`] ignores these events, because the sink outage is reported separately. Do not change this
+/// text, because the SQL for `alarms` matches it.
 pub const SINK_IS_DOWN: &str = "the sink is down";
 
-/// The receipt of a dead letter that an operator discarded.
+/// The value of the `receipt` column for a dead letter that an operator discarded.
 pub const DISCARDED: &str = "discarded";
 
-/// The receipt of an event that an operator cancelled before it was delivered.
+/// The value of the `receipt` column for an event that an operator cancelled before it was delivered.
 pub const CANCELLED: &str = "cancelled";

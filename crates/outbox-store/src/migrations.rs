@@ -18,7 +18,7 @@ pub enum SchemaState {
         /// The newest migration applied to the database.
         applied: i64,
     },
-    /// A newer binary made a breaking change.
+    /// A newer release applied a migration that is incompatible with this binary.
     Newer {
         /// The newest migration applied to the database.
         applied: i64,
@@ -30,7 +30,8 @@ pub enum SchemaState {
 impl SchemaState {
     /// Compares the migrations `applied` to a database with the versions `known` to this binary.
     ///
-    /// Each entry of `applied` is a version and a flag that marks it as a breaking change for older binaries.
+    /// Each entry of `applied` is `(version, breaking)`. Older binaries cannot use a database after a
+    /// breaking migration.
     #[must_use]
     pub fn of(applied: &[(i64, bool)], known: &[i64]) -> Self {
         let newest_known = known.iter().copied().max().unwrap_or_default();

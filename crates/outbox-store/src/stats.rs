@@ -10,18 +10,20 @@ use serde::Serialize;
 pub struct QueueStats {
     /// The queue's name.
     pub queue: String,
-    /// The number of waiting events: ready, delayed, scheduled for a retry, or parked.
+    /// The number of waiting events: ready, delayed, scheduled for a retry, or queued behind an earlier event
+    /// with the same key.
     pub pending: u64,
     /// The number of events in flight.
     pub processing: u64,
     /// The number of dead letters, excluding discarded ones.
     pub failed: u64,
-    /// The number of keys that have a blocking event, or are still draining the events parked behind one.
+    /// The number of ordering keys that are held up by an undelivered event. A key is still counted until the
+    /// backlog that built up behind that event has been delivered.
     pub blocked_keys: u64,
     /// How long the oldest event has been waiting, by the database clock.
     ///
-    /// This covers events that are ready, due, snoozed or behind a blocking event. It is `None` if the queue
-    /// has only delayed or in-flight events.
+    /// This covers events that are deliverable now, postponed after a failure, or waiting behind an earlier
+    /// event. The value is `None` if the queue has only delayed or in-flight events.
     #[serde(with = "optional_seconds")]
     pub oldest_pending_age: Option<Duration>,
     /// The highest `seq` ever assigned in this database, which approximates the number of events enqueued
@@ -37,7 +39,8 @@ pub struct QueueStats {
 pub struct QueueAlarm {
     /// The queue's name.
     pub queue: String,
-    /// The number of snoozed events, excluding those that are waiting for an unavailable sink.
+    /// The number of snoozed events, which were postponed after a failure without counting an attempt. Events
+    /// that are waiting for an unavailable sink are excluded.
     pub snoozed: u64,
     /// The last error of one of the snoozed events.
     pub reason: Option<String>,

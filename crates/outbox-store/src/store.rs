@@ -14,7 +14,8 @@ use crate::{
 /// Calls [`Store::recover_some_orphans`] until the scan is complete, and returns the number of recovered
 /// rows.
 ///
-/// A store that overrides that method can use this function to implement [`Store::recover_orphans`].
+/// A store that overrides `recover_some_orphans` can use this function to implement
+/// [`Store::recover_orphans`].
 ///
 /// # Errors
 ///
@@ -61,10 +62,11 @@ pub trait Store: Send + Sync {
         verdicts: &[Verdict],
     ) -> Result<Settled, StoreError>;
 
-    /// Splits a claim into two that keep its lease and can be settled separately.
+    /// Splits a claim in two. Both parts keep the original lease and can be settled separately.
     ///
     /// `claim.events[i]` goes to the second claim if `apart[i]` is `true`, and to the first otherwise.
-    /// Neither claim may be empty. Events in the second claim may block their keys, as retried events do.
+    /// Neither claim may be empty. The store may mark the second claim's ordering keys as blocked, as it does
+    /// for a retry.
     ///
     /// Returns `None` if the claim no longer exists or the store does not support splitting.
     async fn split(
@@ -85,10 +87,12 @@ pub trait Store: Send + Sync {
     /// Resets orphaned rows to PENDING and returns their number.
     ///
     /// An orphan is a PROCESSING row that has no claim and has not been updated for one lease period.
-    /// Restoring a backup or running manual SQL can leave such rows. This method also unblocks a key if its
-    /// blocking event was deleted, or is a dead letter in a queue that now has `on_failed = "skip"`.
+    /// Restoring a backup or running manual SQL can leave such rows. This method also unblocks keys that are
+    /// waiting for a deleted event. If the queue now has `on_failed = "skip"`, keys that are waiting for a
+    /// dead letter are unblocked too.
     ///
-    /// The scan reads every unsettled row of the queue, so the relay runs it only at startup and hourly.
+    /// The scan reads every PENDING and PROCESSING row of the queue, so the relay runs it only at startup and
+    /// hourly.
     async fn recover_orphans(&self, policy: &QueuePolicy) -> Result<u64, StoreError>;
 
     /// Runs one batch of [`Store::recover_orphans`], so that scanning a large queue does not delay other
@@ -101,7 +105,7 @@ pub trait Store: Send + Sync {
         policy: &QueuePolicy,
         from: &OrphansFrom,
     ) -> Result<(u64, Option<OrphansFrom>), StoreError> {
-        // A store without batch support runs the whole scan in the first step.
+        // This default implementation cannot resume a scan, so the first call does all the work.
         let recovered = if from.step == 0 { self.recover_orphans(policy).await? } else { 0 };
         Ok((recovered, None))
     }
@@ -115,8 +119,8 @@ pub trait Store: Send + Sync {
     /// Checkpoints SQLite's write-ahead log without blocking other connections. Other engines return `None`.
     async fn checkpoint(&self) -> Result<Option<WalCheckpoint>, StoreError>;
 
-    /// Returns statistics for every queue that is registered or has unsettled events or dead letters, sorted
-    /// by name.
+    /// Returns statistics for each queue, sorted by name. An unregistered queue is included if it has waiting
+    /// events, in-flight events or dead letters.
     ///
     /// To bound the cost, counting stops at a limit that each store documents.
     async fn stats(&self) -> Result<Vec<QueueStats>, StoreError>;
@@ -174,7 +178,7 @@ pub trait Store: Send + Sync {
 
     /// Returns the queues that have snoozed events, or claims that expired more than `overdue` ago.
     ///
-    /// This reads every unsettled row, so call it only on an operator's request.
+    /// This reads every PENDING and PROCESSING row, so call it only on an operator's request.
     async fn alarms(&self, overdue: Duration) -> Result<Vec<QueueAlarm>, StoreError> {
         let _ = overdue;
         Ok(Vec::new())
@@ -199,7 +203,8 @@ pub trait Store: Send + Sync {
         Ok(())
     }
 
-    /// Returns the maximum time that a call takes to complete or time out, except for [`Store::migrate`].
+    /// Returns the longest time that a store method can run before it times out. [`Store::migrate`] is exempt
+    /// from this limit.
     ///
     /// A task that makes no progress for longer than this is stuck on something other than the database.
     fn longest_call(&self) -> Duration;
@@ -221,8 +226,8 @@ pub trait Claimer: Send {
 
     /// Returns whether [`Claimer::wait`] also wakes up soon after another relay settles a claim.
     ///
-    /// If so, the relay calls `wait` after [`Claimed::Held`]. Otherwise it polls with a backoff of up to 250
-    /// ms.
+    /// If `true`, the relay calls `wait` when a claim returns [`Claimed::Held`]. If `false`, the relay polls
+    /// with a backoff of up to 250 ms.
     fn hears_settles(&self) -> bool {
         false
     }

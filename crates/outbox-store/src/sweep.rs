@@ -2,7 +2,7 @@
 
 use uuid::Uuid;
 
-/// An event that a sweep turned into a dead letter.
+/// An event that became a dead letter because its lease expired too often.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(clippy::exhaustive_structs, reason = "released")]
 pub struct SweptRow {
@@ -33,7 +33,8 @@ pub struct Swept {
     pub failed: Option<SweptRow>,
 }
 
-/// The last [`OrphansFrom::step`] of an orphan scan, which unblocks keys whose blocking event was deleted.
+/// The [`OrphansFrom::step`] value for the last step of orphan recovery. That step unblocks keys that are
+/// waiting for a deleted event.
 ///
 /// This step reads only the blocked keys, so it is cheap to run on its own.
 pub const HEADLESS_KEYS: i32 = 2;

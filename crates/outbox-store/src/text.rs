@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_is_made_storable() {
+    fn storable_truncates_text_and_replaces_nul() {
         assert_eq!(storable("a\0b", 10), "a\u{fffd}b");
         assert_eq!(storable("xää", 4), "xä");
         assert_eq!(storable("", 4), "");

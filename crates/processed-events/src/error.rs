@@ -7,9 +7,8 @@ use std::error::Error;
 /// After `TryAgain` or `Database`, a PostgreSQL transaction must be rolled back. The other variants are
 /// returned before any SQL is sent, so they leave the transaction usable.
 ///
-/// Driver errors convert into this type and are classified in the same way. You can therefore use it for your
-/// whole transaction, including your own statements and the commit, which can also hit a serialisation
-/// failure.
+/// Driver errors convert into `TryAgain` or `Database` through `From`. You can therefore use this error type
+/// for your own statements and for the commit, where serialisation failures can also occur.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ProcessedError {

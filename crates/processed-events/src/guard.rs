@@ -58,12 +58,12 @@ impl SeqGuard {
         Ok(())
     }
 
-    /// Records `seq` for the aggregate if it is the highest so far, and returns whether the event is in
-    /// order. The update is part of the caller's transaction.
+    /// Records `seq` if it is the highest seen for the aggregate, and returns whether the event is in order.
+    /// The update is part of the caller's transaction.
     ///
-    /// The aggregate's row stays locked until the transaction ends, so its events are applied one at a time.
-    /// This lock does not block other aggregates. If a transaction handles several aggregates, process them
-    /// in sorted order to avoid deadlocks.
+    /// The aggregate's row stays locked until the transaction ends, so the aggregate's events are applied one
+    /// at a time. This lock does not block other aggregates. If a transaction handles several aggregates,
+    /// process them in sorted order to avoid deadlocks.
     ///
     /// # Errors
     /// Returns [`ProcessedError::TooLarge`] if the aggregate type and id together exceed

@@ -1,4 +1,5 @@
-//! Explains the error from an existing PostgreSQL table whose `event_id` is not text.
+//! Adds a suggested fix to the error that PostgreSQL returns when the table's `event_id` column is not of
+//! type `text`.
 
 use std::error::Error;
 
@@ -15,7 +16,8 @@ struct WrongIdType {
     source: Box<dyn Error + Send + Sync>,
 }
 
-/// Converts the error of an INSERT into `table`, and adds the fix if `event_id` has the wrong type.
+/// Converts an INSERT error to a `ProcessedError`. If the `event_id` column has the wrong type, the message
+/// includes the `ALTER TABLE` statement that fixes the column.
 pub(crate) fn explain(error: impl Into<ProcessedError>, table: &Table) -> ProcessedError {
     match error.into() {
         ProcessedError::Database(source) => ProcessedError::Database(match code_and_message(&*source) {

@@ -50,7 +50,8 @@ pub(crate) async fn purge(
     Ok(query.execute(connection).await?.rows_affected())
 }
 
-/// Records `seq` and returns `true` if it is the highest so far. Locks the aggregate's row in either case.
+/// Records `seq` if it is the highest seen for the aggregate, and returns whether it was recorded. Locks the
+/// aggregate's row in either case.
 pub(crate) async fn advance(
     connection: &mut PgConnection,
     table: &Table,

@@ -94,8 +94,8 @@ impl ProcessedEvents {
     /// Deletes the ids of events processed more than `older_than` ago, and returns the number deleted. Each
     /// statement deletes at most `batch` rows. Age is measured by the database's clock.
     ///
-    /// An event that is redelivered after its id was purged is applied again, so `older_than` must exceed the
-    /// longest possible redelivery delay. `docs/consuming.md` explains how to choose it.
+    /// `older_than` must exceed the longest possible redelivery delay. Otherwise an event could arrive again
+    /// after its id was deleted, and be applied twice. `docs/consuming.md` explains how to choose the value.
     ///
     /// Call this outside a transaction, so that each batch commits separately. Several consumers can purge
     /// concurrently.
@@ -139,9 +139,9 @@ impl ProcessedEvents {
 ///
 /// If this returns [`Outcome::First`], apply the event in the same transaction and commit.
 ///
-/// If another open transaction has marked the same event, this call waits for it. The result is
-/// [`Outcome::Duplicate`] if that transaction commits, and [`Outcome::First`] if it rolls back. On SQLite,
-/// start the transaction with `BEGIN IMMEDIATE`, which waits for other writers up front.
+/// If another open transaction has marked the same event, this call waits until that transaction ends. The
+/// result is [`Outcome::Duplicate`] if that transaction commits, and [`Outcome::First`] if it rolls back. On
+/// SQLite, start the transaction with `BEGIN IMMEDIATE`, which waits for other writers up front.
 ///
 /// # Errors
 /// Returns [`ProcessedError::TryAgain`] on a conflict with another transaction. Roll back and retry. The
@@ -166,10 +166,11 @@ pub async fn once<C: Connection + ?Sized>(
 
 /// Marks several events as processed in the `processed_events` table, as part of the caller's transaction.
 ///
-/// Returns one outcome per id, in input order. Repeats of an id within the batch are duplicates. Each
-/// statement inserts up to 1,000 ids.
+/// Returns one outcome per id, in input order. If an id occurs more than once, each later occurrence is
+/// reported as a duplicate. Each statement inserts up to 1,000 ids.
 ///
-/// The ids are inserted in sorted order, so transactions that each mark one batch cannot deadlock on them.
+/// The ids are inserted in sorted order, which prevents deadlocks on this table as long as each transaction
+/// marks only one batch.
 ///
 /// # Errors
 /// Returns the same errors as [`once`]. All ids are validated before the first is inserted.

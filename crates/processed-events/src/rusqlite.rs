@@ -120,9 +120,8 @@ impl SeqGuard {
         Ok(connection.execute_batch(&self.table.migration(Engine::Sqlite))?)
     }
 
-    /// Records `seq` for the aggregate if it is the highest so far, and returns whether the event is in
-    /// order. The update is part of the caller's transaction. See `advance` on [`crate::SeqGuard`] for
-    /// details.
+    /// Records `seq` if it is the highest seen for the aggregate, and returns whether the event is in order.
+    /// The update is part of the caller's transaction. See `advance` on [`crate::SeqGuard`] for details.
     ///
     /// # Errors
     /// Returns [`ProcessedError::TooLarge`] if the aggregate type and id together exceed
@@ -150,8 +149,8 @@ impl SeqGuard {
 ///
 /// If this returns [`Outcome::First`], apply the event in the same transaction and commit.
 ///
-/// Start the transaction with `TransactionBehavior::Immediate`. It then waits up to `busy_timeout` for other
-/// writers, including one that is processing the same event.
+/// Start the transaction with `TransactionBehavior::Immediate`. The transaction then waits up to
+/// `busy_timeout` for other writers, including one that is processing the same event.
 ///
 /// # Errors
 /// Returns [`ProcessedError::TryAgain`] on a conflict with another transaction. Roll back and retry. The
@@ -169,8 +168,8 @@ pub fn once(tx: &Connection, event_id: impl EventId) -> Result<Outcome, Processe
 
 /// Marks several events as processed in the `processed_events` table, as part of the caller's transaction.
 ///
-/// Returns one outcome per id, in input order. Repeats of an id within the batch are duplicates. Each
-/// statement inserts up to 1,000 ids.
+/// Returns one outcome per id, in input order. If an id occurs more than once, each later occurrence is
+/// reported as a duplicate. Each statement inserts up to 1,000 ids.
 ///
 /// # Errors
 /// Returns the same errors as [`once`]. All ids are validated before the first is inserted.

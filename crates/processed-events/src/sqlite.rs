@@ -50,7 +50,7 @@ pub(crate) async fn purge(
     Ok(query.execute(connection).await?.rows_affected())
 }
 
-/// Records `seq` and returns `true` if it is the highest so far.
+/// Records `seq` if it is the highest seen for the aggregate, and returns whether it was recorded.
 pub(crate) async fn advance(
     connection: &mut SqliteConnection,
     table: &Table,

@@ -5,8 +5,8 @@ use crate::ProcessedError;
 /// Maximum length of a schema name, in bytes. PostgreSQL would truncate a longer name.
 pub const MAX_SCHEMA_BYTES: usize = 63;
 
-/// Maximum length of a table name, in bytes. The index name adds a suffix and must fit PostgreSQL's 63-byte
-/// limit.
+/// Maximum length of a table name, in bytes. The table name plus a suffix forms the index name, which must
+/// fit PostgreSQL's 63-byte limit.
 pub const MAX_TABLE_BYTES: usize = 63 - INDEX_SUFFIX.len();
 
 const INDEX_SUFFIX: &str = "_processed_at";
@@ -95,7 +95,7 @@ macro_rules! named_table {
 pub(crate) use named_table;
 
 impl Table {
-    /// Creates a handle for a built-in default name, which needs no validation.
+    /// Creates a `Table` without validating `name`. Use this only for the built-in default names.
     pub(crate) fn new_unchecked(name: &str, migrations: &'static Migrations) -> Self {
         Self { schema: None, name: name.to_owned(), migrations }
     }
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_taken_literally() {
+    fn table_and_schema_names_are_quoted_verbatim() {
         let plain = table(None, "billing.processed").unwrap();
         assert_eq!(plain.render("DELETE FROM {table}"), "DELETE FROM \"billing.processed\"");
         let odd = table(Some("my \"schema"), "a\"b").unwrap();

@@ -132,9 +132,8 @@ impl SeqGuard {
         migrate(client, &self.table).await
     }
 
-    /// Records `seq` for the aggregate if it is the highest so far, and returns whether the event is in
-    /// order. The update is part of the caller's transaction. See `advance` on [`crate::SeqGuard`] for
-    /// details.
+    /// Records `seq` if it is the highest seen for the aggregate, and returns whether the event is in order.
+    /// The update is part of the caller's transaction. See `advance` on [`crate::SeqGuard`] for details.
     ///
     /// # Errors
     /// Returns [`ProcessedError::TooLarge`] if the aggregate type and id together exceed
@@ -168,8 +167,8 @@ async fn migrate(client: &(impl GenericClient + Sync), table: &Table) -> Result<
 ///
 /// If this returns [`Outcome::First`], apply the event in the same transaction and commit.
 ///
-/// If another open transaction has marked the same event, this call waits for it. The result is
-/// [`Outcome::Duplicate`] if that transaction commits, and [`Outcome::First`] if it rolls back.
+/// If another open transaction has marked the same event, this call waits until that transaction ends. The
+/// result is [`Outcome::Duplicate`] if that transaction commits, and [`Outcome::First`] if it rolls back.
 ///
 /// # Errors
 /// Returns [`ProcessedError::TryAgain`] on a conflict with another transaction. Roll back and retry. The
@@ -191,10 +190,11 @@ pub async fn once(
 
 /// Marks several events as processed in the `processed_events` table, as part of the caller's transaction.
 ///
-/// Returns one outcome per id, in input order. Repeats of an id within the batch are duplicates. Each
-/// statement inserts up to 1,000 ids.
+/// Returns one outcome per id, in input order. If an id occurs more than once, each later occurrence is
+/// reported as a duplicate. Each statement inserts up to 1,000 ids.
 ///
-/// The ids are inserted in sorted order, so transactions that each mark one batch cannot deadlock on them.
+/// The ids are inserted in sorted order, which prevents deadlocks on this table as long as each transaction
+/// marks only one batch.
 ///
 /// # Errors
 /// Returns the same errors as [`once`]. All ids are validated before the first is inserted.

@@ -53,7 +53,8 @@ impl Batch {
         self.sorted.chunks(MAX_CHUNK_IDS)
     }
 
-    /// Returns the outcomes in input order. Only the first occurrence of an inserted id is `First`.
+    /// Returns the outcomes in input order. If a new id occurs several times, its later occurrences are
+    /// duplicates.
     pub(crate) fn outcomes(self, mut inserted: HashSet<String>) -> Vec<Outcome> {
         let outcome = |id: &String| if inserted.remove(id) { Outcome::First } else { Outcome::Duplicate };
         self.ids.iter().map(outcome).collect()
@@ -130,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_purge_has_limits() {
+    fn out_of_range_purge_arguments_are_rejected() {
         assert!(validate_purge(Duration::from_secs(1), 1).is_ok());
         for (older_than, batch, expected) in [
             (Duration::ZERO, 0, "batch: must be 1 to 100000 rows"),

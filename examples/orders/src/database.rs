@@ -1,4 +1,5 @@
-//! Wraps SQLite and PostgreSQL in one type. Both use the same SQL, except to begin a transaction.
+//! Wraps SQLite and PostgreSQL in one type. Both engines run the same queries, but begin transactions
+//! differently.
 
 use std::time::Duration;
 

@@ -77,7 +77,7 @@ async fn write_order(tx: &mut Tx, order: &Order) -> Result<(), Failure> {
     let event = NewEvent::new("Account", &order.account_id).event_type(ORDER_PLACED).json(&placed)?;
     on_engine!(tx, Tx, tx => {
         // Lock the account's row until the commit. Only one transaction at a time can then write events for
-        // the account, so they are delivered in commit order.
+        // the account, so the events are delivered in commit order.
         sqlx::query(include_str!("sql/account_lock.sql")).bind(&order.account_id).execute(&mut **tx).await?;
         let insert = sqlx::query(include_str!("sql/order_insert.sql"));
         insert.bind(id).bind(&order.account_id).bind(order.amount_cents).execute(&mut **tx).await?;

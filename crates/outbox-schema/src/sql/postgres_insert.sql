@@ -1,5 +1,5 @@
--- ON CONFLICT names no column, because that would require the SELECT privilege and a producer may have only
--- INSERT. ORDER BY ensures that seq values are assigned in input order.
+-- ON CONFLICT names no column, because naming one requires the SELECT privilege, which a producer may lack.
+-- ORDER BY ensures that seq values are assigned in input order.
 INSERT INTO {table} (id, queue, aggregate_type, aggregate_id, event_type, payload, payload_bytes, content_type,
     headers, destination, max_retries, priority, available_at)
 SELECT id, queue, aggregate_type, aggregate_id, event_type, payload::json, payload_bytes, content_type,

@@ -16,7 +16,7 @@ pub struct Action {
     pub who: String,
     /// The kind of action, such as `pause`, `resume` or the name of a [`Change`](crate::Change).
     pub what: String,
-    /// The selected events or queue, in command-line syntax.
+    /// The command-line arguments that selected the affected events or queue, such as `--queue default`.
     pub filter: String,
     /// The number of events that the action changed.
     pub events: u64,
@@ -26,7 +26,7 @@ pub struct Action {
 }
 
 impl Action {
-    /// Creates an action that has changed no events and has not been undone, for a store to fill in.
+    /// Creates an audit log entry with `events` set to 0 and no `undone_at`. The store fills in both fields.
     #[must_use]
     pub fn new(no: i64, at: OffsetDateTime, who: String, what: String, filter: String) -> Self {
         Self { no, at, who, what, filter, events: 0, undone_at: None }

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-/// A change that an operator makes to events. Each change skips events whose state it does not apply to.
+/// A change that an operator makes to events. Each change applies only to events in certain states, and skips
+/// all other events.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Change {
     /// Queues dead letters for delivery again, and resets `retry_count` and `lost_count` to 0.
     Retry,
-    /// Discards dead letters, which unblocks their keys.
+    /// Discards dead letters, so that later events with the same ordering key can be delivered.
     Discard,
     /// Cancels waiting events, so that they are not delivered.
     Cancel,
@@ -50,10 +51,12 @@ impl Change {
     }
 }
 
-/// Returns how long to pause between the batches of a bulk change, so that claims are not starved.
+/// Returns how long to pause between the batches of a bulk change, so that relays can claim events in
+/// between.
 ///
 /// `took` is the duration of the last batch, and the pause averages twice that. `random` is a number from 0
-/// to 1 that adds jitter. Without it, a relay that claims at a fixed interval could collide with every batch.
+/// to 1 that adds jitter. Without jitter, a relay that polls at a fixed interval could find the queue locked
+/// every time.
 #[must_use]
 pub fn turn_of_claims(took: Duration, random: f64) -> Duration {
     took.mul_f64(1.0 + 2.0 * random)

@@ -8,7 +8,8 @@ use uuid::Uuid;
 
 use crate::{AdminStore, Change, EventFilter, EventState, StoreError, StoredEvent};
 
-/// The number of dead letters changed per transaction. Each transaction blocks claims on the affected queues.
+/// The number of dead letters changed per transaction. Relays cannot claim events from the affected queues
+/// until the transaction ends.
 const CHANGE_BATCH_SIZE: usize = 500;
 
 /// The metadata of a dead letter. It never includes the payload.
@@ -58,7 +59,7 @@ pub(crate) async fn list(
 ) -> Result<Vec<FailedEvent>, StoreError> {
     let admin = admin.ok_or_else(|| unsupported("list"))?;
     let Some(filter) = to_filter(selection) else { return Ok(Vec::new()) };
-    // Dead letters are indexed by key, so a smaller scan window could miss the most recent ones.
+    // Scan all dead letters. Their index is sorted by ordering key, so a partial scan could miss the newest.
     let found = admin.find(&filter, u32::MAX, limit).await?;
     Ok(found.events.into_iter().map(to_failed_event).collect())
 }
@@ -85,7 +86,7 @@ fn to_filter(selection: &Selection) -> Option<EventFilter> {
         // A filter with no ids would match every dead letter.
         Selection::Ids(ids) if ids.is_empty() => return None,
         Selection::Ids(ids) => {
-            // A search may return an event once for each occurrence of its id.
+            // Remove repeated ids, because the search could otherwise return the same event twice.
             filter.ids.clone_from(ids);
             filter.ids.sort_unstable();
             filter.ids.dedup();

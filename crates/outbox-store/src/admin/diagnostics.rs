@@ -1,4 +1,5 @@
-//! Blocked keys and blocking database sessions, which explain why events are not being delivered.
+//! Reports that explain why delivery is stuck: ordering keys that wait for an undelivered event, and database
+//! sessions that hold locks or long transactions.
 
 use std::time::Duration;
 
@@ -7,7 +8,8 @@ use uuid::Uuid;
 
 use crate::EventState;
 
-/// An ordering key whose later events are waiting for a blocking event.
+/// An ordering key whose later events are waiting because one event (the blocking event) could not be
+/// delivered.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct BlockedKey {
@@ -26,7 +28,7 @@ pub struct BlockedKey {
 }
 
 impl BlockedKey {
-    /// Creates a blocked key with no details about its blocking event, for a store to fill in.
+    /// Creates a report entry for a blocked key. The store fills in the details of the blocking event.
     #[must_use]
     pub fn new(queue: String, key: (String, String), held_for: Duration) -> Self {
         Self { queue, key, held_for, reason: None, head: None, waiting: 0 }
@@ -52,7 +54,8 @@ pub struct Session {
 }
 
 impl Session {
-    /// Creates a session whose transaction has been open for `open_for`. The store fills in the other fields.
+    /// Creates a report entry for a session whose transaction has been open for `open_for`. The store fills
+    /// in the other fields.
     #[must_use]
     pub fn new(pid: i64, open_for: Duration) -> Self {
         let (application, user, query) = (String::new(), String::new(), String::new());

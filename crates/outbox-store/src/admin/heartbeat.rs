@@ -10,8 +10,8 @@ use time::OffsetDateTime;
 pub struct RelayHeartbeat {
     /// The relay's name.
     pub relay: String,
-    /// The relay's version. `None` if the relay is known only from its claims, as with releases that predate
-    /// heartbeats.
+    /// The relay's version. `None` if the relay has claimed events but has written no heartbeat. Older
+    /// releases do not write heartbeats.
     pub version: Option<String>,
     /// The host that the relay runs on.
     pub host: String,
@@ -25,8 +25,8 @@ pub struct RelayHeartbeat {
     pub report: String,
 }
 
-/// A relay that has sent no heartbeat for this long is assumed to have crashed or hung. Relays send one every
-/// 10 seconds.
+/// A relay that has sent no heartbeat for this long is assumed to have crashed or hung. Relays send a
+/// heartbeat every 10 seconds.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl RelayHeartbeat {

@@ -21,7 +21,7 @@ pub struct EventHistory {
     pub destination: Option<String>,
     /// If the event is in flight, the name of the relay that claimed it and the time the lease expires.
     pub claim: Option<(String, OffsetDateTime)>,
-    /// The process id of the database session that has locked the row, unless that session is a relay.
+    /// The process id of the database session that has locked the row. Locks held by relays are not reported.
     pub locked_by: Option<i64>,
     /// The failed attempts that counted toward `max_retries`, oldest first.
     pub tries: Vec<EventTry>,

@@ -9,8 +9,8 @@ use uuid::Uuid;
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum EventState {
-    /// The event awaits delivery. It is ready, delayed, scheduled for a retry, or parked behind another
-    /// event.
+    /// The event awaits delivery. It may be ready, delayed, scheduled for a retry, or waiting for an earlier
+    /// event with the same ordering key.
     Waiting,
     /// A relay has claimed the event and has not settled it yet.
     InFlight,
@@ -55,13 +55,14 @@ impl EventState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RowKind {
-    /// Rows that are ready, or were ready when they were claimed. Indexed by `seq`.
+    /// Rows with no delay or retry time, whether waiting or in flight. Indexed by `seq`.
     Ready,
-    /// Rows that are delayed, scheduled for a retry, or parked behind another event. Indexed by ordering key.
+    /// Rows that are delayed, scheduled for a retry, or waiting for an earlier event with the same key.
+    /// Indexed by ordering key.
     Parked,
     /// Dead letters. Indexed by ordering key.
     Failed,
-    /// Delivered, discarded and cancelled rows. Indexed by the time they were settled.
+    /// Delivered, discarded and cancelled rows. Indexed by the time they reached that state.
     Settled,
 }
 
@@ -190,7 +191,7 @@ pub struct StoredEvent {
     /// When the event is due, if it is delayed or scheduled for a retry.
     #[serde(with = "time::serde::rfc3339::option")]
     pub due_at: Option<OffsetDateTime>,
-    /// Whether the event is parked behind another event with the same ordering key.
+    /// Whether the event is waiting for an earlier event with the same ordering key.
     pub is_behind: bool,
     /// When the event was delivered, dead-lettered, discarded or cancelled.
     #[serde(with = "time::serde::rfc3339::option")]
@@ -203,13 +204,13 @@ pub struct StoredEvent {
     pub lost_count: u32,
     /// The most recent delivery error.
     pub last_error: Option<String>,
-    /// Where the sink stored the event. If an operator removed the event from its queue, this is
+    /// Where the sink stored the event. If an operator discarded or cancelled the event, the value is
     /// [`DISCARDED`](crate::DISCARDED) or [`CANCELLED`](crate::CANCELLED) instead.
     pub receipt: Option<String>,
 }
 
 impl StoredEvent {
-    /// Creates a waiting event whose other fields are empty, for a store to fill in.
+    /// Creates a search result in the `Waiting` state. The store fills in the remaining fields.
     #[must_use]
     pub fn new(id: Uuid, seq: i64, created_at: OffsetDateTime) -> Self {
         Self {
@@ -259,7 +260,7 @@ pub struct FoundEvents {
 impl FoundEvents {
     /// Combines the matches of several scans, keeping the newest `limit` events.
     ///
-    /// A store runs one scan per queue and [`RowKind`]. Set `scanned_all` if none of them stopped early.
+    /// A store runs one scan per queue and [`RowKind`]. Set `scanned_all` to `true` if no scan stopped early.
     #[must_use]
     pub fn of(mut events: Vec<StoredEvent>, limit: u32, scanned_all: bool) -> Self {
         events.sort_by_key(|event| std::cmp::Reverse((event.at(), event.seq)));

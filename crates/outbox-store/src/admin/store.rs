@@ -27,8 +27,8 @@ pub trait AdminStore: Send + Sync {
     /// Events that the change does not apply to are skipped. If `action` is set, the changed events are
     /// recorded under that audit log entry.
     ///
-    /// The transaction blocks claims on the affected queues, so pass a few hundred ids at a time, in `seq`
-    /// order.
+    /// Relays cannot claim events from the affected queues until the transaction ends, so pass a few hundred
+    /// ids at a time, in `seq` order.
     async fn change(&self, change: &Change, ids: &[Uuid], action: Option<i64>) -> Result<u64, StoreError>;
 
     /// Adds an entry to the audit log and returns its number. The arguments become the [`Action`] fields of

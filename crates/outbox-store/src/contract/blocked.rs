@@ -1,7 +1,8 @@
-//! Contract cases for blocking and unblocking ordering keys.
+//! Contract tests for blocking and unblocking ordering keys.
 //!
-//! An event that is retried or snoozed becomes the *blocking event* of its key, called the "head" in case
-//! names. The later events with that key are its *followers*, which are parked until the key is unblocked.
+//! When an event must be retried, later events with the same ordering key wait for it. The retried event is
+//! the *blocking event* ("head" in test names), and the waiting events are its *followers*. The store *parks*
+//! the followers, which means that claims skip them until the blocking event is resolved.
 
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ fn block(key: &str, hold_after: i64, released: bool) -> Block {
     Block { key: key.to_owned(), hold_after, released }
 }
 
-/// Checks that an event waiting for a retry blocks its own key and no other key.
+/// Checks that an event waiting for a retry delays only later events with the same ordering key.
 pub async fn retry_holds_the_key_and_nothing_else(h: &dyn Harness) {
     let seqs = insert(h, &[row("A", "A1"), row("A", "A2"), row("B", "B1")]).await;
     let mut relay = Relay::new(h, 10).await;
@@ -46,8 +47,8 @@ pub async fn retry_holds_the_key_and_nothing_else(h: &dyn Harness) {
     assert_eq!(h.blocks().await, [block("A", seqs[0], false)]);
 }
 
-/// Checks that once the blocking event is delivered, its followers are delivered in order and the block is
-/// removed.
+/// Checks that once a retry succeeds, the later events with the same key are delivered in order. The key must
+/// then be removed from `outbox_blocked_keys`.
 pub async fn delivered_head_lets_followers_out(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("A", "A2"), row("A", "A3"), row("B", "B1")]).await;
     let mut relay = Relay::new(h, 3).await;
@@ -80,8 +81,8 @@ pub async fn retry_in_the_middle_of_a_batch(h: &dyn Harness) {
     assert_eq!(relay.drain().await, ["A2", "A3"]);
 }
 
-/// Checks that when several events of one key fail in the same batch, the earliest becomes the blocking event
-/// and all are retried in order.
+/// Checks that events with the same key are retried in order if they fail in the same batch. The earliest one
+/// must be recorded as the event that blocks the key.
 pub async fn several_retries_of_one_key_in_one_settle(h: &dyn Harness) {
     let seqs = insert(h, &[row("A", "A1"), row("A", "A2"), row("A", "A3"), row("B", "B1")]).await;
     let mut relay = Relay::new(h, 10).await;
@@ -96,8 +97,8 @@ pub async fn several_retries_of_one_key_in_one_settle(h: &dyn Harness) {
     assert_eq!(h.blocks().await, []);
 }
 
-/// Checks that when many keys are unblocked at once, their followers are claimed together and are not limited
-/// to a small share of each batch.
+/// Checks that when many keys are unblocked at once, a single claim takes the waiting events of all of them.
+/// These events must not be limited to a small share of each batch.
 pub async fn keys_released_together_go_on_together(h: &dyn Harness) {
     let labels = |kind: &str| (0..20).map(|n| format!("{kind}{n:02}")).collect::<Vec<_>>();
     let (heads, followers, others) = (labels("head"), labels("next"), labels("other"));
@@ -120,7 +121,8 @@ pub async fn keys_released_together_go_on_together(h: &dyn Harness) {
     assert_eq!(labels_of(&claim.events), [followers, others].concat());
 }
 
-/// Checks that a key stays blocked, and later resumes, while another key is repeatedly blocked and unblocked.
+/// Checks that repeatedly blocking and unblocking key B does not affect key A. Key A must stay blocked until
+/// its own retry succeeds.
 pub async fn key_held_while_many_others_come_and_go(h: &dyn Harness) {
     let held = insert(h, &[row("A", "A1"), row("A", "A2")]).await;
     let mut relay = Relay::new(h, 1).await;
@@ -144,8 +146,8 @@ fn labels_of(events: &[Event]) -> Vec<String> {
     labels(events).into_iter().map(str::to_owned).collect()
 }
 
-/// Checks that followers are parked once and are not rewritten each time their blocking event is retried.
-/// Other keys continue meanwhile, and the followers are finally delivered in order.
+/// Checks that retrying an event repeatedly does not rewrite the rows waiting behind it. Other keys must keep
+/// being delivered. Once a retry succeeds, the waiting events must be delivered in order.
 pub async fn many_followers_through_several_retries(h: &dyn Harness) {
     let mut rows = Vec::new();
     for n in 0..120 {
@@ -178,7 +180,7 @@ pub async fn many_followers_through_several_retries(h: &dyn Harness) {
         assert_eq!(find(&rows, "A000").retry_count, attempt);
         let followers: Vec<_> =
             rows.into_iter().filter(|row| row.key == "A" && row.label != "A000").collect();
-        assert_eq!(followers, parked, "retrying the blocking event modified its followers");
+        assert_eq!(followers, parked, "retrying an event modified the rows waiting behind it");
     }
     h.make_due(&[]).await;
     let expected: Vec<_> = (0..120).map(|n| format!("A{n:03}")).collect();
@@ -186,7 +188,8 @@ pub async fn many_followers_through_several_retries(h: &dyn Harness) {
     assert_eq!(h.blocks().await, []);
 }
 
-/// Sets up a newly unblocked key with 199 followers, after 1,100 newer events of another key were delivered.
+/// Sets up key A with a backlog of 199 events that waited for a retry, which has just succeeded. During the
+/// wait, 1,100 newer events with key B were delivered.
 async fn unblocked_key_with_backlog(h: &dyn Harness) -> Relay {
     insert(h, &[numbered("A", 200), numbered("B", 1100)].concat()).await;
     let mut relay = Relay::new(h, 16).await;
@@ -211,20 +214,20 @@ pub async fn key_far_behind_has_its_turns(h: &dyn Harness) {
     let followers: Vec<_> = delivered.iter().filter(|label| label.starts_with('A')).collect();
     assert_eq!(followers.len(), 199);
     assert!(followers.is_sorted(), "{followers:?}");
-    // Check the second follower, because the first one arrives in a batch that other keys do not fill.
+    // Check the second event of key A's backlog. The first proves nothing, because its batch had spare room.
     let second = delivered.iter().position(|label| label == followers[1]);
-    assert!(second < Some(1500), "other keys starved the followers until position {second:?}");
+    assert!(second < Some(1500), "other keys delayed key A's backlog until position {second:?}");
     assert_eq!(h.blocks().await, []);
 }
 
-/// Checks that an unblocked key with an old backlog is still found after the last events of other keys
-/// exactly fill a batch.
+/// Checks that the relay returns to an unblocked key's backlog after a batch that held only other keys. That
+/// batch is exactly full, and no events of the other keys remain after it.
 pub async fn key_far_behind_is_not_forgotten(h: &dyn Harness) {
     let mut relay = unblocked_key_with_backlog(h).await;
     let mut followers = 199;
     while followers > 0 {
-        // The 31 events produce three claims: one with a single follower, a full one without followers, and
-        // one with only followers.
+        // Inserting 31 events with key C produces three batches of 16. The first includes one event with key
+        // A, the second has only key C, and the third has only key A.
         insert(h, &numbered("C", 31)).await;
         for _ in 0..3 {
             match relay.claim().await {
@@ -250,7 +253,8 @@ pub async fn others_go_before_a_long_queue_of_followers(h: &dyn Harness) {
     }
 }
 
-/// Checks that new events of an unblocked key wait behind its remaining followers, including those in flight.
+/// Checks that after a key is unblocked, its new events do not overtake older events that are still waiting
+/// or in flight.
 pub async fn new_rows_queue_up_behind_released_followers(h: &dyn Harness) {
     let mut rows = vec![row("A", "A00")];
     rows.extend((1..20).map(|n| row("A", &format!("A{n:02}"))));
@@ -279,7 +283,7 @@ pub async fn new_rows_queue_up_behind_released_followers(h: &dyn Harness) {
     assert_eq!(h.blocks().await, []);
 }
 
-/// Checks that a follower that has to be retried becomes the new blocking event of its key.
+/// Checks that a key is blocked again if its first event succeeds on retry but its second event then fails.
 pub async fn follower_becomes_the_next_head(h: &dyn Harness) {
     let seqs = insert(h, &[row("A", "A1"), row("A", "A2"), row("A", "A3")]).await;
     let mut relay = Relay::new(h, 10).await;
@@ -306,7 +310,8 @@ pub async fn follower_becomes_the_next_head(h: &dyn Harness) {
     assert_eq!(h.blocks().await, []);
 }
 
-/// Checks that keys stay blocked when there are more of them than a claim reads in one lookup.
+/// Checks that no event of a blocked key is claimed, even if there are too many blocked keys to read in one
+/// lookup.
 pub async fn many_blocked_keys_hold_their_rows(h: &dyn Harness) {
     let keys: Vec<String> = (0..150).map(|n| format!("blocked{n}")).collect();
     for key in &keys {
@@ -317,15 +322,15 @@ pub async fn many_blocked_keys_hold_their_rows(h: &dyn Harness) {
     let mut relay = Relay::new(h, 200).await;
     let claim = relay.expect(&["A1", "B1"]).await;
     relay.publish(&claim).await;
-    // These keys have no blocking event whose delivery could unblock them, so their events stay PENDING.
+    // The test blocked these keys artificially and nothing unblocks them, so their events stay PENDING.
     assert!(h.rows().await.iter().all(|row| row.label.len() == 2 || row.status == "PENDING"));
     assert_eq!(h.blocks().await.len(), keys.len());
-    // Repair the artificial blocks, so that the table invariants hold when the test ends.
+    // Unblock the artificially blocked keys, so that the table invariants hold when the test ends.
     relay.store.recover_orphans(&relay.policy).await.expect("recover");
 }
 
-/// Checks that claiming the followers of an unblocked key stops at one that is waiting for a retry. That
-/// follower becomes the new blocking event.
+/// Checks that an unblocked key's backlog is delivered only up to the next event that is waiting for a retry.
+/// That event then blocks the key.
 pub async fn walk_stops_at_the_next_head(h: &dyn Harness) {
     let seqs = insert(h, &[row("A", "A1"), row("A", "A2"), row("A", "A3"), row("A", "A4")]).await;
     let mut relay = Relay::new(h, 1).await;
@@ -346,8 +351,8 @@ pub async fn walk_stops_at_the_next_head(h: &dyn Harness) {
     assert_eq!(h.blocks().await, []);
 }
 
-/// Checks that unblocked keys with no followers left do not keep a claim from finding another key's
-/// followers, even with a batch size of 1.
+/// Checks that a claim skips unblocked keys that have no events left, and reaches a key that still has one.
+/// This must work even with a batch size of 1.
 pub async fn exhausted_keys_hide_no_followers(h: &dyn Harness) {
     let mut rows: Vec<_> = ["A", "B", "C"].map(|key| row(key, "head")).into();
     rows.push(row("D", "D1"));
@@ -366,8 +371,8 @@ pub async fn exhausted_keys_hide_no_followers(h: &dyn Harness) {
     assert_eq!(h.blocks().await, []);
 }
 
-/// Checks that an event that is already in flight does not become the blocking event of its key. Its claim
-/// predates the block, so settling that claim would never unblock the key.
+/// Checks that an event that is already in flight does not become the blocking event of its key. The event
+/// was claimed before it blocked anything, so recording its delivery would not unblock the key.
 pub async fn next_head_in_flight_keeps_the_key_busy(h: &dyn Harness) {
     let seqs = insert(h, &[row("A", "A1"), row("A", "A2"), row("A", "A3")]).await;
     let mut first = Relay::new(h, 1).await;
@@ -385,7 +390,8 @@ pub async fn next_head_in_flight_keeps_the_key_busy(h: &dyn Harness) {
     assert_eq!(h.blocks().await, []);
 }
 
-/// Checks that a delayed event blocks neither the ready events nor the parked followers of its key.
+/// Checks that other events with the same key never wait for a delayed event, even after a retry has held
+/// them up.
 pub async fn delayed_row_holds_nothing_back(h: &dyn Harness) {
     let seqs =
         insert(h, &[row("A", "A1"), row("A", "A2"), row("A", "A3").when(When::In(HOUR)), row("A", "A4")])
@@ -464,8 +470,8 @@ pub async fn new_rows_go_out_beside_many_retries(h: &dyn Harness) {
     }
 }
 
-/// Checks that when due events are left out of a batch to make room for new ones, no new event overtakes a
-/// due event with the same key.
+/// Checks that a new event never overtakes a delayed event that has the same key and is now due. This must
+/// hold even if the delayed event was left out of a batch to make room for new events.
 pub async fn due_rows_that_yield_keep_their_keys_order(h: &dyn Harness) {
     let delayed: Vec<_> =
         (0..10).map(|n| row(&format!("K{n}"), &format!("K{n}-1")).when(When::In(HOUR))).collect();
@@ -481,7 +487,8 @@ pub async fn due_rows_that_yield_keep_their_keys_order(h: &dyn Harness) {
     }
 }
 
-/// Checks that a delayed event is parked if it becomes due while its key is blocked.
+/// Checks that a delayed event keeps waiting after its due time if an earlier event with the same key awaits
+/// a retry.
 pub async fn due_row_of_a_held_key_waits(h: &dyn Harness) {
     let seqs = insert(h, &[row("A", "A1"), row("A", "A2").when(When::In(HOUR)), row("A", "A3")]).await;
     let mut relay = Relay::new(h, 1).await;
@@ -494,7 +501,8 @@ pub async fn due_row_of_a_held_key_waits(h: &dyn Harness) {
     assert_eq!(relay.drain().await, ["A1", "A2", "A3"]);
 }
 
-/// Checks that snoozing an event blocks its key like a retry, but does not count an attempt.
+/// Checks that `Verdict::Hold` makes later events with the same key wait, as a retry does, but leaves
+/// `retry_count` unchanged.
 pub async fn hold_charges_nothing(h: &dyn Harness) {
     let seqs = insert(h, &[row("A", "A1"), row("A", "A2"), row("B", "B1")]).await;
     let mut relay = Relay::new(h, 10).await;
@@ -513,7 +521,8 @@ pub async fn hold_charges_nothing(h: &dyn Harness) {
     assert_eq!(relay.drain().await, ["A1", "A2"]);
 }
 
-/// Checks that with `on_failed = "skip"`, a key is unblocked when its blocking event becomes a dead letter.
+/// Checks that with `on_failed = "skip"`, later events stop waiting for a retried event once it becomes a
+/// dead letter.
 pub async fn skipped_head_lets_followers_out(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("A", "A2"), row("A", "A3")]).await;
     let mut relay = Relay::new(h, 1).await;

@@ -1,4 +1,4 @@
-//! Contract cases for byte-exact payloads and the `batch_bytes` limit.
+//! Contract tests for byte-exact payloads and the `batch_bytes` limit.
 
 use bytes::Bytes;
 

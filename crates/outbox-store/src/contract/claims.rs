@@ -1,4 +1,4 @@
-//! Contract cases for which events a claim selects, and for its result when it selects none.
+//! Contract tests for claiming: which events are selected, and what is returned when none are available.
 
 use std::time::Duration;
 
@@ -75,8 +75,8 @@ pub async fn key_is_type_and_id_within_a_queue(h: &dyn Harness) {
     other.expect(&["elsewhere"]).await;
 }
 
-/// Checks that a key with a large backlog does not starve other keys while it is in flight. The scan window
-/// must grow until it reaches their events.
+/// Checks that one busy key with a large backlog does not starve other keys. A claim must scan past that
+/// backlog until it finds events with other keys.
 pub async fn hot_key_in_flight_with_free_keys_behind(h: &dyn Harness) {
     let mut rows: Vec<_> = (0..150).map(|n| row("A", &format!("A{n:03}"))).collect();
     rows.extend((0..4).map(|n| row(&format!("B{n}"), &format!("B{n}"))));
@@ -92,8 +92,8 @@ pub async fn hot_key_in_flight_with_free_keys_behind(h: &dyn Harness) {
     assert_eq!(second.drain().await, rest);
 }
 
-/// Checks that a due event waits for a later claim if the scan of ready events stopped before its `seq`.
-/// Otherwise it could overtake earlier events of its key that the scan did not reach.
+/// Checks that a delayed event that is now due is not claimed until the scan has reached its `seq`. Otherwise
+/// the event could overtake earlier events with the same key that have not been scanned yet.
 pub async fn due_row_beyond_a_cut_off_window_waits(h: &dyn Harness) {
     insert(h, &[row("H", "H1"), row("H", "H2")]).await;
     let (mut first, mut second) = (Relay::new(h, 4).await, Relay::new(h, 4).await);
@@ -103,7 +103,7 @@ pub async fn due_row_beyond_a_cut_off_window_waits(h: &dyn Harness) {
     h.make_due(&[]).await;
     let claim = second.rows().await;
     assert_eq!(labels(&claim.events)[..2], ["B1", "B2"]);
-    assert_ne!(labels(&claim.events).get(2), Some(&"A2"), "the due row overtakes A1");
+    assert_ne!(labels(&claim.events).get(2), Some(&"A2"), "the delayed event A2 overtook A1");
     second.publish(&claim).await;
     first.publish(&hot).await;
     let mut rest = second.drain().await;
@@ -113,8 +113,8 @@ pub async fn due_row_beyond_a_cut_off_window_waits(h: &dyn Harness) {
     assert_eq!(all, ["A1", "A2"]);
 }
 
-/// Repeats [`due_row_beyond_a_cut_off_window_waits`] with a blocked key. If the due event were parked before
-/// the earlier events, it would overtake them when the key is unblocked.
+/// Repeats [`due_row_beyond_a_cut_off_window_waits`] with a blocked key. The delayed event A3 must not join
+/// the key's waiting events before A2 does. Otherwise A3 would overtake A2 when the key is unblocked.
 pub async fn due_row_of_a_held_key_beyond_a_cut_off_window_waits(h: &dyn Harness) {
     insert(h, &[row("A", "A1")]).await;
     let mut relay = Relay::new(h, 4).await;
@@ -169,8 +169,8 @@ pub async fn paused_queue(h: &dyn Harness) {
     assert_eq!(relay.drain().await, ["A2"]);
 }
 
-/// Checks that a claim does not wait for a row that another transaction has locked. It skips the row's key
-/// until the lock is released.
+/// Checks that a claim does not wait for a row that another transaction has locked. The claim skips all
+/// events with that row's key until the lock is released.
 pub async fn row_locked_by_a_stranger(h: &dyn Harness) {
     if !h.concurrent_writers() {
         return;
@@ -191,8 +191,8 @@ pub async fn row_locked_by_a_stranger(h: &dyn Harness) {
     assert_eq!(relay.expect_empty().await, None);
 }
 
-/// Checks that a claim skips a follower that another transaction has locked, both before and after the
-/// follower is parked.
+/// Checks that a claim skips a locked row that is waiting behind a retried event. Another transaction locks
+/// the row twice: before the retry, and after the retry succeeds.
 pub async fn follower_locked_by_a_stranger(h: &dyn Harness) {
     if !h.concurrent_writers() {
         return;
@@ -222,8 +222,8 @@ pub async fn follower_locked_by_a_stranger(h: &dyn Harness) {
     assert_eq!(relay.drain().await, ["A2", "A3"]);
 }
 
-/// Checks that later events do not overtake a locked follower after the blocking event is delivered. A
-/// foreign key check can take such a lock.
+/// Checks that A3 does not overtake A2 if another transaction has A2 locked when the retry of A1 succeeds. In
+/// production, a foreign key check can take such a lock.
 pub async fn follower_locked_while_its_head_is_delivered(h: &dyn Harness) {
     if !h.concurrent_writers() {
         return;
@@ -246,8 +246,8 @@ pub async fn follower_locked_while_its_head_is_delivered(h: &dyn Harness) {
     assert_eq!(relay.drain().await, ["A2", "A3"]);
 }
 
-/// Checks that a claim returns `Busy` if its scan window is full of followers that it cannot park because the
-/// first one is locked. Claimable events may lie beyond the window.
+/// Checks that a claim returns `Busy` if every row that it scanned is waiting behind a locked row. Returning
+/// `Empty` would be wrong, because deliverable events may exist beyond the scanned rows.
 pub async fn followers_of_a_locked_row_do_not_pass_for_all_there_is(h: &dyn Harness) {
     if !h.concurrent_writers() {
         return;
@@ -293,7 +293,7 @@ pub async fn queues_do_not_meet(h: &dyn Harness) {
     let claim = other.expect(&["other"]).await;
     assert!(matches!(relay.claim().await, Claimed::Paused));
     h.expire_claims().await;
-    assert!(relay.sweep().await.is_empty(), "swept another queue's claim");
+    assert!(relay.sweep().await.is_empty(), "the sweep recovered a claim from another queue");
     assert_eq!(other.try_settle(&claim, &[super::published()]).await, crate::Settled::Done);
 }
 
@@ -317,5 +317,5 @@ pub async fn wait_ends_with_a_new_row(h: &dyn Harness) {
     });
     insert(h, &[row("A", "A1")]).await;
     let seen = tokio::time::timeout(Duration::from_secs(60), waiting).await;
-    assert_eq!(seen.expect("wait did not end").expect("claimer"), 1);
+    assert_eq!(seen.expect("the new event should wake the claimer").expect("claimer"), 1);
 }

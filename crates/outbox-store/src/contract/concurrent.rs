@@ -1,4 +1,4 @@
-//! Contract cases in which several relays work concurrently on one database.
+//! Contract tests in which several relays work concurrently on one database.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::{Arc, Mutex};
@@ -126,8 +126,8 @@ fn assert_ordered(first: &[(String, i64)]) {
     }
 }
 
-/// Checks that with four relays and occasional failures, no event is in two claims at once and each key's
-/// first deliveries are in order.
+/// Runs four relays with occasional failures. Checks that no event is in two claims at once, and that each
+/// key's events are delivered in order, ignoring redeliveries.
 pub async fn ordered_relays_race(h: &dyn Harness) {
     let mut relays = Vec::new();
     for _ in 0..4 {

@@ -1,4 +1,4 @@
-//! The traits that an engine implements to run the contract cases against a test database.
+//! The traits that an engine implements to run the contract tests against a test database.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,8 @@ use crate::Store;
 /// A fresh, migrated test database, with direct access that bypasses the store under test.
 #[async_trait]
 pub trait Harness: Send + Sync {
-    /// Opens another store on this database. Like a separate relay, it shares no connections or state.
+    /// Opens another store on this database. The new store shares no connections or state with the others, as
+    /// if it belonged to a separate relay.
     async fn store(&self) -> Arc<dyn Store>;
 
     /// Opens a store on a new database that has no tables.
@@ -20,7 +21,8 @@ pub trait Harness: Send + Sync {
     /// Returns whether the engine supports concurrent write transactions and row-level locks.
     fn concurrent_writers(&self) -> bool;
 
-    /// Begins an application transaction. On a single-writer engine, it holds the write lock.
+    /// Begins an application transaction. On a single-writer engine such as SQLite, the transaction holds the
+    /// write lock.
     async fn begin(&self) -> Box<dyn Writer>;
 
     /// Returns all rows of `outbox_tasks`, sorted by `seq`.
@@ -49,14 +51,14 @@ pub trait Harness: Send + Sync {
     /// Deletes a row directly, as an operator might with SQL.
     async fn delete_row(&self, seq: i64);
 
-    /// Deletes all claim records but leaves their events PROCESSING, as restoring a backup can.
+    /// Deletes all claim records but leaves their events PROCESSING. Restoring a backup can cause this state.
     async fn forget_claims(&self);
 
     /// Sets a row's `retry_count` and `lost_count`.
     async fn set_counts(&self, seq: i64, retry_count: i64, lost_count: i64);
 
-    /// Sets a row's `available_at` and `last_error`. Pass a time and an error to simulate a retry, or
-    /// [`When::Parked`] and no error to simulate a follower.
+    /// Sets a row's `available_at` and `last_error`. To simulate a retry, pass a time and an error. To
+    /// simulate an event that waits behind an earlier one, pass [`When::Parked`] and no error.
     async fn park(&self, seq: i64, when: When, error: Option<&str>);
 
     /// Records `key` as blocked by the event whose `seq` is `hold_after`. Set `released` to simulate that

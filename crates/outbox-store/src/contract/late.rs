@@ -1,4 +1,4 @@
-//! Contract cases for late commits, where an event becomes visible after events with a higher `seq`.
+//! Contract tests for late commits, where an event becomes visible after events with a higher `seq`.
 //!
 //! Uncommitted events must never be delivered, and each key must stay in order after the commit. A
 //! single-writer engine cannot commit out of order, so it skips most of these cases.
@@ -21,8 +21,8 @@ pub async fn nothing_of_an_open_transaction(h: &dyn Harness) {
     assert_eq!(relay.drain().await, ["A1"]);
 }
 
-/// Checks that an event that commits late is delivered before the next event of its key, which commits
-/// immediately afterwards. Other keys must not wait for the open transaction.
+/// Checks that an event from a slow transaction is delivered before the next event with the same key, even if
+/// both commit almost together. Other keys must not wait for the slow transaction.
 pub async fn late_commit_keeps_its_place(h: &dyn Harness) {
     if !h.concurrent_writers() {
         return;
@@ -89,7 +89,7 @@ pub async fn late_commits_in_any_order(h: &dyn Harness) {
 /// Checks that a late commit is found even if the claim's snapshot did not list its transaction as running.
 ///
 /// A PostgreSQL snapshot omits transactions that are newer than the newest completed one. Such a transaction
-/// can still have a lower `seq` than a visible row.
+/// may still have inserted a row whose `seq` is lower than that of a visible row.
 pub async fn younger_transaction_draws_an_earlier_seq(h: &dyn Harness) {
     if !h.concurrent_writers() {
         return;
@@ -97,8 +97,8 @@ pub async fn younger_transaction_draws_an_earlier_seq(h: &dyn Harness) {
     let mut relay = Relay::new(h, 10).await;
     for _ in 0..20 {
         let mut older = h.begin().await;
-        // This insert assigns the transaction id. It uses another queue so that it does not affect where the
-        // scan starts.
+        // This insert assigns the transaction id. The row goes to another queue, so that the scan position of
+        // the queue under test is unaffected.
         older.insert(&row("C", "C1").queue("other")).await;
         let mut younger = h.begin().await;
         younger.insert(&row("A", "A1")).await;
@@ -130,8 +130,8 @@ pub async fn late_commit_of_a_due_row(h: &dyn Harness) {
     assert_eq!(relay.drain().await, ["A1"]);
 }
 
-/// Checks that an event that commits late is claimed if its `seq` is lower than that of the key's blocking
-/// event. If it fails too, it becomes the new blocking event.
+/// Checks that A1 is still claimed if it commits after A2 has failed and blocked their key. If A1 fails too,
+/// it replaces A2 as the blocking event.
 pub async fn head_displaced_by_a_late_row(h: &dyn Harness) {
     if !h.concurrent_writers() {
         return;
@@ -155,8 +155,8 @@ pub async fn head_displaced_by_a_late_row(h: &dyn Harness) {
     assert_eq!(h.blocks().await, []);
 }
 
-/// Checks that an event that commits while its key is draining followers is delivered, and that the block is
-/// then removed. Its position is not guaranteed, because two transactions wrote to the key concurrently.
+/// Checks that an event is not lost if it commits late, during delivery of its key's backlog. The key must
+/// end up unblocked. The order is not checked, because two transactions wrote to the key concurrently.
 pub async fn late_row_among_released_followers(h: &dyn Harness) {
     if !h.concurrent_writers() {
         return;

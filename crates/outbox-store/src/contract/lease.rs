@@ -1,14 +1,15 @@
-//! Contract cases for lease expiry, crash recovery, and relays that try to settle a claim they have lost.
+//! Contract tests for lease expiry, crash recovery, and relays that try to settle a claim they have lost.
 
 use std::time::Duration;
 
 use super::{Available, Harness, NewRow, Relay, Row, insert, labels, published, release, retry, row};
 use crate::{Claimed, MAX_RETRIES_EXCEEDED, OnFailed, Ordering, Settled, StoreError, Verdict};
 
-/// Checks that settling a swept claim changes nothing, both before and after another relay claims its events.
+/// Checks that a relay cannot record outcomes once its expired claim has been recovered. This must hold both
+/// before and after another relay claims the same events.
 pub async fn stale_settle_changes_nothing(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("A", "A2"), row("B", "B1")]).await;
-    // The batch must be large, because each event counts as eight rows after its claim has expired once.
+    // Use a large batch size. After its claim expires once, each event takes up eight slots in a batch.
     let (mut first, mut second) = (Relay::new(h, 64).await, Relay::new(h, 64).await);
     let stale = first.expect(&["A1", "A2", "B1"]).await;
     h.expire_claims().await;
@@ -61,8 +62,8 @@ pub async fn expired_claim_settles_until_it_is_swept(h: &dyn Harness) {
     assert_eq!(h.rows().await[0].status, "PUBLISHED");
 }
 
-/// Checks that the two parts of a split claim are independent. Settling the first part lets its keys
-/// continue, while keys in the second part wait until that part is settled or swept.
+/// Checks that the two parts of a split claim are independent. Once the first part is settled, later events
+/// with its keys can be claimed. Keys in the second part must wait until that part is settled or recovered.
 pub async fn claim_is_settled_in_two_parts(h: &dyn Harness) {
     for is_lost in [false, true] {
         insert(h, &[row("A", "A1"), row("B", "B1"), row("A", "A2"), row("C", "C1")]).await;
@@ -78,8 +79,8 @@ pub async fn claim_is_settled_in_two_parts(h: &dyn Harness) {
         let next = relay.expect(&["C2"]).await;
         relay.publish(&next).await;
         relay.expect_held().await;
-        // The followers must be parked. Otherwise every claim would scan them again while the second part is
-        // in flight.
+        // A3 and B2 are waiting for the second part of the claim. They must be marked `Parked`, or every new
+        // claim would scan them again.
         let behind = |row: &Row| followers[..2].contains(&row.seq);
         let rows = h.rows().await;
         assert!(
@@ -101,7 +102,8 @@ pub async fn claim_is_settled_in_two_parts(h: &dyn Harness) {
     }
 }
 
-/// Checks that a swept claim cannot be split, both before and after its events are claimed again.
+/// Checks that an expired claim cannot be split once it has been recovered, even if its events have been
+/// claimed again.
 pub async fn lost_claim_is_not_split(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("B", "B1")]).await;
     let mut relay = Relay::new(h, 64).await;
@@ -150,8 +152,8 @@ pub async fn sweep_takes_expired_claims_one_by_one(h: &dyn Harness) {
     assert_eq!(relay.drain().await.len(), 3);
 }
 
-/// Checks that if a relay crashes before settling, its events are delivered in order after a sweep. Until
-/// then no relay can claim them, including the restarted one.
+/// Checks that a crashed relay's events are delivered in order once a sweep recovers its claim. Until then,
+/// even the restarted relay cannot claim those events.
 pub async fn crash_between_claim_and_settle(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("A", "A2"), row("B", "B1")]).await;
     let (mut first, mut second) = (Relay::new(h, 10).await, Relay::new(h, 10).await);
@@ -166,7 +168,8 @@ pub async fn crash_between_claim_and_settle(h: &dyn Harness) {
     assert_eq!(second.drain().await, ["A1", "A2", "B1", "A3"]);
 }
 
-/// Checks that a sweep returns ready events, due events and followers to their state before the claim.
+/// Checks that recovering an expired claim restores each event's previous state: ready, due for a retry, or
+/// waiting behind an earlier event.
 pub async fn sweep_finds_every_kind_of_row(h: &dyn Harness) {
     let seqs = insert(h, &[row("A", "A1"), row("A", "A2"), row("A", "A3"), row("B", "B1")]).await;
     let mut relay = Relay::new(h, 64).await;
@@ -256,8 +259,8 @@ pub async fn row_that_kills_relays_ends_failed(h: &dyn Harness) {
     assert!(poison[0].failed && poison[0].settled && poison[0].claim_token.is_none());
 }
 
-/// Checks that an event that shared its expired claim never becomes a dead letter, whatever its `lost_count`.
-/// Another event in the claim may have caused the crash.
+/// Checks that an expired claim with several events produces no dead letter, however high their `lost_count`
+/// is. The store cannot tell which of the events caused the crash.
 pub async fn row_in_company_is_not_given_up(h: &dyn Harness) {
     let seqs = insert(h, &[row("A", "A1"), row("B", "B1")]).await;
     let mut relay = Relay::new(h, 10).await;
@@ -271,8 +274,8 @@ pub async fn row_in_company_is_not_given_up(h: &dyn Harness) {
     assert!(h.rows().await.iter().all(|row| row.status == "PENDING" && row.lost_count == 6));
 }
 
-/// Checks that an event's own `max_retries` limits its expired claims. The event becomes a dead letter only
-/// when `lost_count` exceeds the limit.
+/// Checks that an event's own `max_retries` limits how often its lease may expire. The event becomes a dead
+/// letter only when `lost_count` exceeds the limit.
 pub async fn own_max_retries_bounds_lost_claims(h: &dyn Harness) {
     insert(h, &[row("A", "A1").max_retries(1)]).await;
     let mut relay = Relay::new(h, 10).await;
@@ -286,8 +289,8 @@ pub async fn own_max_retries_bounds_lost_claims(h: &dyn Harness) {
     assert_eq!((failed.lost_count, failed.event_type.as_deref()), (2, Some("A1")));
 }
 
-/// Checks that `on_failed` also applies to a dead letter created by a sweep: `"block"` blocks its key and
-/// `"skip"` does not.
+/// Checks that `on_failed` also applies to a dead letter caused by lease expiry. Later events with the same
+/// key wait under `"block"` and are delivered under `"skip"`.
 pub async fn sweep_that_fails_a_head_follows_on_failed(h: &dyn Harness) {
     for (key, on_failed) in [("S", OnFailed::Skip), ("B", OnFailed::Block)] {
         let queue = format!("queue-{key}");
@@ -371,7 +374,8 @@ pub async fn processing_row_without_a_claim(h: &dyn Harness) {
     other.expect_empty().await;
 }
 
-/// Checks that an orphaned blocking event is recovered, and that its key then resumes in order.
+/// Checks that a retried event is recovered if it is left PROCESSING without a claim. The events waiting
+/// behind it must then be delivered in order.
 pub async fn orphaned_head_of_a_held_key(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("A", "A2")]).await;
     let mut relay = Relay::new(h, 1).await;
@@ -387,7 +391,8 @@ pub async fn orphaned_head_of_a_held_key(h: &dyn Harness) {
     assert_eq!(h.blocks().await, []);
 }
 
-/// Checks that orphan recovery unblocks a key whose blocking event was deleted manually.
+/// Checks that `recover_orphans` unblocks a key if the event that the key was waiting for was deleted
+/// manually.
 pub async fn deleted_head_of_a_held_key(h: &dyn Harness) {
     let seqs = insert(h, &[row("A", "A1"), row("A", "A2"), row("B", "B1"), row("B", "B2")]).await;
     let mut relay = Relay::new(h, 4).await;
@@ -399,8 +404,8 @@ pub async fn deleted_head_of_a_held_key(h: &dyn Harness) {
     assert_eq!(relay.drain().await, ["A2"], "key A should resume and key B should stay blocked");
 }
 
-/// Checks that a sweep postpones an expired claim if another transaction has locked one of its rows. Other
-/// expired claims and new claims must not be delayed.
+/// Checks that recovery of an expired claim is postponed if another transaction has locked one of its rows.
+/// Other expired claims and new claims must not be delayed.
 pub async fn claim_with_a_locked_row_is_swept_later(h: &dyn Harness) {
     if !h.concurrent_writers() {
         return;
@@ -440,8 +445,8 @@ pub async fn claim_with_a_locked_row_is_swept_later(h: &dyn Harness) {
     assert_eq!(delivered, ["A1", "B1", "C1", "D1"]);
 }
 
-/// Checks that a sweep recovers followers that were in flight when their queue changed to
-/// `ordering = "none"`.
+/// Checks that an expired claim is still recovered after its queue changes to `ordering = "none"`. The events
+/// in this claim had previously waited behind a retried event.
 pub async fn followers_in_flight_when_order_is_given_up(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("A", "A2"), row("A", "A3")]).await;
     let mut ordered = Relay::new(h, 64).await;
@@ -458,7 +463,8 @@ pub async fn followers_in_flight_when_order_is_given_up(h: &dyn Harness) {
     h.expire_claims().await;
     assert_eq!(unordered.sweep().await[0].recovered, 2);
     assert!(h.rows().await.iter().all(|row| row.status != "PROCESSING"));
-    // A restarted claimer scans from the first row and unparks the followers. The next claim returns them.
+    // After a restart, the first claim rescans the queue and makes A2 and A3 ready. The next claim returns
+    // them.
     unordered.crash();
     let mut delivered = unordered.drain().await;
     delivered.extend(unordered.drain().await);

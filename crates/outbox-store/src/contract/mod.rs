@@ -1,7 +1,7 @@
 //! The contract test suite that every store must pass.
 //!
-//! Each case is an async function that takes a [`Harness`]. The harness provides a fresh database, which the
-//! case can inspect, modify and connect any number of relays to. An engine's tests use
+//! Each case is an async function that takes a [`Harness`]. The harness provides a fresh database. The test
+//! can inspect and modify that database, and connect any number of relays to it. An engine's tests use
 //! [`for_each_case`](crate::for_each_case) to run every case.
 //!
 //! Cases simulate the passage of time by editing timestamps in the database, so they do not have to wait for

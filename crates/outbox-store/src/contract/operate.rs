@@ -1,4 +1,4 @@
-//! Contract cases for [`AdminStore`]: searches, manual changes, the audit log and heartbeats.
+//! Contract tests for [`AdminStore`]: searches, manual changes, the audit log and heartbeats.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::{
 };
 
 const HOUR: Duration = Duration::from_secs(3600);
-/// A search limit that exceeds the number of events in any case.
+/// A search limit that is higher than the number of events in any of these tests.
 const SEARCH_LIMIT: u32 = 10_000;
 
 fn failed() -> Verdict {
@@ -111,7 +111,8 @@ pub async fn filters_find_what_they_say(h: &dyn Harness) {
     assert_eq!(one(EventState::Delivered)[0].receipt.as_deref(), Some("place/1"));
 }
 
-/// Checks that a search truncated by its window or its limit is reported as incomplete.
+/// Checks that a search is reported as incomplete if it hits the limit on rows scanned or on results
+/// returned.
 pub async fn cut_search_says_so(h: &dyn Harness) {
     insert(h, &["1", "2", "3"].map(|label| row(label, label))).await;
     let relay = Relay::new(h, 4).await;
@@ -123,7 +124,7 @@ pub async fn cut_search_says_so(h: &dyn Harness) {
     assert_eq!(
         search(&all, 1, 2).await,
         ("3 2".to_owned(), false),
-        "the window should not limit an indexed search"
+        "the scan limit should not apply to an indexed search"
     );
     assert_eq!(search(&all, 1, 3).await, ("3 2 1".to_owned(), true));
     assert_eq!(search(&of_type("1"), 2, 1).await, (String::new(), false));
@@ -131,7 +132,8 @@ pub async fn cut_search_says_so(h: &dyn Harness) {
     assert_eq!(search(&of_type(""), 4, 3).await, (String::new(), true), "every event has a type");
 }
 
-/// Checks that an event's history has its payload, its current claim and its failed attempts, but no snoozes.
+/// Checks that an event's history has its payload, its current claim and its failed attempts. Failures that
+/// do not count toward `max_retries` must be left out.
 pub async fn story_of_an_event(h: &dyn Harness) {
     let body = Payload::Json(r#"{"a":  1}"#.into());
     let seqs = insert(h, &[row("A", "A1").payload(body.clone()), row("A", "A2")]).await;
@@ -157,8 +159,8 @@ pub async fn story_of_an_event(h: &dyn Harness) {
     assert_eq!(admin(&relay).story(Uuid::now_v7()).await.expect("read the history"), None);
 }
 
-/// Checks that waiting events can be cancelled and restored, and that cancelling a blocking event unblocks
-/// its key.
+/// Checks that waiting events can be cancelled and restored. Cancelling an event that awaits a retry must let
+/// later events with the same key be delivered.
 pub async fn waiting_events_are_cancelled(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("A", "A2"), row("B", "B1")]).await;
     let mut relay = Relay::new(h, 1).await;
@@ -222,7 +224,8 @@ pub async fn delivered_events_are_replayed(h: &dyn Harness) {
 }
 
 /// Checks that moved events are delivered in order, even though the target queue's relay has scanned past
-/// their `seq`. The blocking event precedes its followers, and a delayed event keeps its due time.
+/// their `seq`. An event that was awaiting a retry must still come first within its key. A delayed event must
+/// keep its due time.
 pub async fn events_move_to_another_queue(h: &dyn Harness) {
     let wrong = ["A1", "A2", "A3", "B1"].map(|label| row(&label[..1], label).queue("ordres"));
     insert(h, &wrong).await;

@@ -1,4 +1,4 @@
-//! Contract cases for the maintenance methods of [`Store`](crate::Store): statistics, dead letters, retention
+//! Contract tests for the maintenance methods of [`Store`](crate::Store): statistics, dead letters, retention
 //! and migrations.
 
 use std::time::Duration;
@@ -35,7 +35,8 @@ pub async fn stats_count_each_state(h: &dyn Harness) {
     let seqs = insert(h, &rows).await;
     let claim = relay.expect(&["1", "1", "1", "1"]).await;
     relay.settle(&claim, &[published(), retry(), failed(), release()]).await;
-    // Use a batch that fits all remaining events. With a smaller one, stores may differ in which they claim.
+    // Claim all remaining events at once. With a smaller batch, different stores could claim different
+    // events.
     let _in_flight = Relay::new(h, 8).await.rows().await;
     h.age(Duration::from_secs(60)).await;
     let stats = stats_of(&relay, "default").await;
@@ -55,10 +56,11 @@ fn assert_aged(stats: &QueueStats, expected: Duration) {
     assert!(age >= expected && age < expected + Duration::from_secs(600), "{age:?}");
 }
 
-/// Checks that `oldest_pending_age` covers ready, due, retried and snoozed events and their followers.
+/// Checks that `oldest_pending_age` includes every event in the backlog, whether it is deliverable now,
+/// postponed after a failure, or waiting behind an earlier event.
 ///
-/// An intentional delay, such as a reminder for next week, is not a backlog. It never counts toward the age,
-/// even if the event is retried after it becomes due.
+/// An intentional delay, such as a reminder for next week, is not a backlog. The delay never counts toward
+/// the age, even if the event is retried after it becomes due.
 pub async fn age_of_what_is_held_up(h: &dyn Harness) {
     let hold = Verdict::Hold { after: HOUR, error: "no such topic".to_owned() };
     let cases = [
@@ -162,8 +164,8 @@ pub async fn failed_rows_are_listed(h: &dyn Harness) {
     assert_eq!(list(Selection::Queue("none".into()), 100).await, []);
 }
 
-/// Checks that retrying dead letters resets `retry_count` and `lost_count`, and that a relay finds them even
-/// though it has scanned past them. Covers each kind of [`Selection`].
+/// Checks that retrying dead letters resets `retry_count` and `lost_count`. A relay must find the retried
+/// events even though its scan has already passed their `seq`. Covers each kind of [`Selection`].
 pub async fn failed_rows_are_retried(h: &dyn Harness) {
     let (mut relay, all) = create_dead_letters(h).await;
     for row in h.rows().await {

@@ -15,7 +15,8 @@ pub struct Relay {
     pub store: Arc<dyn Store>,
     /// The policy of the relay's queue.
     pub policy: Arc<QueuePolicy>,
-    /// The mutex is never locked. It only makes `Relay` `Sync`, which `Claimer` does not require.
+    /// The mutex is never locked. It exists only to make `Relay` implement `Sync`, because a `Claimer` is
+    /// not required to be `Sync`.
     claimer: Mutex<Box<dyn Claimer>>,
 }
 
@@ -136,8 +137,8 @@ impl Relay {
         }
     }
 
-    /// Asserts that a claim returns [`Claimed::Held`] or [`Claimed::Empty`]. Use this when an event is in
-    /// flight that this relay's scan may not see.
+    /// Asserts that a claim returns [`Claimed::Held`] or [`Claimed::Empty`]. Use this if an event is in
+    /// flight, but this relay's scan might not notice it.
     pub async fn expect_held_or_empty(&mut self) {
         let claimed = self.expect_nothing().await;
         assert!(

@@ -1,4 +1,4 @@
-//! The rows that contract cases insert into the database and read back.
+//! The rows that contract tests insert into the database and read back.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ pub enum When {
     In(Duration),
     /// In the past: the given duration before the inserting transaction began.
     Ago(Duration),
-    /// When its key is unblocked: `available_at` is infinity.
+    /// After the earlier events with the same key: `available_at` is infinity.
     Parked,
 }
 

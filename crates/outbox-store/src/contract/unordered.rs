@@ -1,4 +1,4 @@
-//! Contract cases for queues with `ordering = "none"`.
+//! Contract tests for queues with `ordering = "none"`.
 
 use std::time::Duration;
 
@@ -22,7 +22,8 @@ pub async fn urgent_rows_go_first(h: &dyn Harness) {
     assert_eq!(relay.drain().await, ["p0-5"]);
 }
 
-/// Checks that an event does not block its key while it is in flight, waiting for a retry, or a dead letter.
+/// Checks that in an unordered queue, an event never delays later events with the same key. Covers an event
+/// in flight, an event awaiting a retry, and a dead letter.
 pub async fn retry_holds_nothing_back(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("A", "A2"), row("A", "A3")]).await;
     let (mut relay, mut other) = (unordered(h, 1).await, unordered(h, 1).await);
@@ -70,7 +71,8 @@ pub async fn lease_and_delay_without_order(h: &dyn Harness) {
     assert!(matches!(relay.claim().await, Claimed::Paused));
 }
 
-/// Checks that retried dead letters and recovered orphans are delivered.
+/// Checks that an unordered queue delivers a retried dead letter, and recovers an event that was left
+/// PROCESSING without a claim.
 pub async fn failed_and_orphaned_without_order(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("A", "A2")]).await;
     let mut relay = unordered(h, 1).await;

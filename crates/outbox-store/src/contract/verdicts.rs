@@ -1,4 +1,4 @@
-//! Contract cases for the effect of each [`Verdict`] on an event and its ordering key.
+//! Contract tests for the effect of each [`Verdict`] on an event and its ordering key.
 
 use std::time::Duration;
 
@@ -39,7 +39,7 @@ pub async fn published_rows_are_kept_or_deleted(h: &dyn Harness) {
     assert_eq!(h.blocks().await, []);
 }
 
-/// Checks that a dead letter keeps its error, and does not block its key with `on_failed = "skip"`.
+/// Checks that with `on_failed = "skip"`, a dead letter keeps its error and does not delay later events.
 pub async fn failed_row_is_skipped(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("A", "A2")]).await;
     let mut relay = Relay::new(h, 10).await;
@@ -55,8 +55,8 @@ pub async fn failed_row_is_skipped(h: &dyn Harness) {
     assert_eq!(relay.drain().await, ["A2"]);
 }
 
-/// Checks that a dead letter blocks its key with `on_failed = "block"`, and is delivered first when an
-/// operator retries it.
+/// Checks that with `on_failed = "block"`, later events with the same key wait for a dead letter. When an
+/// operator retries the dead letter, it must be delivered first.
 pub async fn failed_row_blocks_until_it_is_retried(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("A", "A2"), row("B", "B1")]).await;
     let mut relay = Relay::with(h, |policy| policy.on_failed = OnFailed::Block).await;
@@ -121,8 +121,8 @@ pub async fn failed_row_blocks_again(h: &dyn Harness) {
     assert_eq!(h.blocks().await, []);
 }
 
-/// Checks that a follower that becomes a dead letter with `on_failed = "block"` blocks only the events after
-/// it.
+/// Checks that with `on_failed = "block"`, a dead letter in the middle of a key's backlog stops only the
+/// events after it.
 pub async fn failed_follower_blocks(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("A", "A2"), row("A", "A3"), row("A", "A4")]).await;
     let mut relay = Relay::with(h, |policy| (policy.on_failed, policy.batch) = (OnFailed::Block, 1)).await;
@@ -142,7 +142,8 @@ pub async fn failed_follower_blocks(h: &dyn Harness) {
     assert_eq!(h.blocks().await, []);
 }
 
-/// Checks that a relay can claim the events that it requeued, whether they were ready, due or parked.
+/// Checks that a relay can claim events again after it requeues them. Covers new, delayed and retried events,
+/// and events that waited behind a retry.
 pub async fn released_rows_are_found_again(h: &dyn Harness) {
     let hour = Duration::from_secs(3600);
     insert(
@@ -219,8 +220,8 @@ pub async fn row_deleted_in_flight(h: &dyn Harness) {
     }
 }
 
-/// Checks that a retry delay too large for a timestamp is clamped to a finite time, because infinity would
-/// mark the event as parked. `retry_count` must not overflow either.
+/// Checks that a retry delay too large for a timestamp is clamped to a finite time. Infinity is reserved for
+/// events that wait behind an earlier event. `retry_count` must not overflow either.
 pub async fn backoff_saturates(h: &dyn Harness) {
     let seqs = insert(h, &[row("A", "A1"), row("B", "B1"), row("C", "C1"), row("C", "C2")]).await;
     for &seq in &seqs {
@@ -247,8 +248,8 @@ pub async fn backoff_saturates(h: &dyn Harness) {
     assert_eq!(relay.drain().await, ["A1", "B1", "C1", "C2"]);
 }
 
-/// Checks that each retry increments `retry_count`, and that claims return it together with `max_retries`.
-/// The relay's pipeline enforces the limit, not the store.
+/// Checks that each retry increments `retry_count`, and that claimed events include `retry_count` and
+/// `max_retries`. The store does not enforce the limit, because the relay's pipeline does.
 pub async fn retries_are_counted_until_given_up(h: &dyn Harness) {
     insert(h, &[row("A", "A1").max_retries(2), row("A", "A2")]).await;
     let mut relay = Relay::new(h, 1).await;

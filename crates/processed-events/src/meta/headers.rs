@@ -47,7 +47,7 @@ pub(super) struct Headers {
     pub(super) traceparent: Option<String>,
 }
 
-/// The `outbox-*` headers of the raw envelope.
+/// The `outbox-*` headers, which carry the metadata when the relay does not use CloudEvents.
 #[derive(Debug, Default)]
 struct RawEnvelope {
     id: Option<String>,

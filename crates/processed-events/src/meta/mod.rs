@@ -65,28 +65,28 @@ pub struct EventMeta {
     pub id: Uuid,
     /// The event's sequence number in the outbox. Pass it to [`SeqGuard`](crate::SeqGuard) to check ordering.
     pub seq: i64,
-    /// The outbox queue, or `None` for CloudEvents, which do not include it.
+    /// The outbox queue's name. `None` for a CloudEvent, because that format omits the queue.
     pub queue: Option<String>,
     /// The type of entity that the event describes, such as `Order`.
     pub aggregate_type: String,
     /// The id of the entity. Together with `aggregate_type`, it forms the ordering key.
     pub aggregate_id: String,
-    /// The event type, if the producer set one. CloudEvents require a type, so they fall back to the
-    /// aggregate type.
+    /// The event type, if the producer set one. CloudEvents require a type, so the relay sends the aggregate
+    /// type if the producer set no event type.
     pub event_type: Option<String>,
     /// The time when the event was enqueued, according to the database's clock.
     pub created_at: OffsetDateTime,
     /// The payload's media type.
     ///
-    /// The file and stdout sinks do not write the event's `content_type` column. For them, this field is set
-    /// only if the producer added a `content-type` header.
+    /// The file and stdout sinks do not write the event's `content_type` column. With those sinks, this field
+    /// is set only if the producer added a `content-type` header.
     pub content_type: Option<String>,
     /// The producer's W3C trace context, if it attached one.
     pub traceparent: Option<String>,
 }
 
 impl EventMeta {
-    /// Parses the headers of a Kafka record. Pass a null header value as an empty one.
+    /// Parses the headers of a Kafka record. If a header's value is null, pass an empty value.
     ///
     /// # Errors
     /// Returns a [`MetaError`] if the relay's metadata is missing or malformed.

@@ -55,7 +55,7 @@ fn cloudevent(prefix: &str) -> Vec<(String, String)> {
 }
 
 #[test]
-fn the_raw_envelope_is_the_same_everywhere() {
+fn raw_envelope_is_parsed_identically_for_every_broker() {
     let upper = RAW.map(|(name, value)| (name.to_uppercase(), value.as_bytes().to_vec()));
     assert_eq!(EventMeta::from_kafka(RAW), Ok(expected()));
     assert_eq!(EventMeta::from_redis(RAW), Ok(expected()));
@@ -67,7 +67,7 @@ fn the_raw_envelope_is_the_same_everywhere() {
 }
 
 #[test]
-fn cloudevents_are_named_as_each_binding_says() {
+fn cloudevents_headers_are_parsed_for_each_binding() {
     let event = Ok(expected_of_a_cloudevent());
     assert_eq!(EventMeta::from_kafka(cloudevent("ce_")), event);
     assert_eq!(EventMeta::from_redis(cloudevent("ce-")), event);
@@ -106,7 +106,7 @@ fn application_headers_do_not_override_relay_headers() {
 }
 
 #[test]
-fn a_document_is_read_without_its_payload() {
+fn metadata_is_parsed_from_a_structured_cloudevent() {
     let members = ATTRIBUTES.map(|(name, value)| format!("\"{name}\":\"{value}\"")).join(",");
     let body = format!("{{{members},\"datacontenttype\":\"application/json\",\"data\":{{\"id\": 1.00}}}}");
     let meta = EventMeta::from_cloudevent(body.as_bytes()).unwrap();
@@ -116,7 +116,7 @@ fn a_document_is_read_without_its_payload() {
 }
 
 #[test]
-fn a_line_is_read_without_its_payload() {
+fn metadata_is_parsed_from_a_file_sink_line() {
     let line = format!(
         r#"{{"id":"01980000-0000-7000-8000-000000000001","seq":42,"queue":"default","aggregate_type":"Order Item","aggregate_id":"Zürich 7%","event_type":"OrderCreated","destination":null,"headers":{{"traceparent":"{TRACE}"}},"created_at":"2026-01-02T01:04:05.678Z","payload":{{"id": 1.00}}}}"#
     );

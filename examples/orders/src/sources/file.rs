@@ -50,7 +50,8 @@ impl Source for Lines {
             let line = std::mem::take(&mut self.line);
             match event(&line) {
                 Ok(event) => return Ok(event),
-                // A relay was killed while writing this line. It will deliver the event again.
+                // A relay was killed while writing this line. Skipping the line is safe, because the event
+                // will be delivered again.
                 Err(error) => {
                     tracing::warn!(error = format!("{error:#}"), "skipping an incomplete line");
                 }

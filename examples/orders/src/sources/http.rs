@@ -60,7 +60,8 @@ impl Source for Webhook {
     }
 
     async fn acknowledge(&mut self) -> Result<()> {
-        // Sending fails if the relay has disconnected, in which case it will redeliver the event.
+        // Sending fails if the relay has disconnected, which is safe to ignore because the relay will
+        // redeliver the event.
         let _ = self.waiting.take().map(|done| done.send(()));
         Ok(())
     }

@@ -24,8 +24,8 @@ impl Group {
             .set("bootstrap.servers", brokers)
             .set("group.id", &subscription.group)
             .set("auto.offset.reset", "earliest")
-            // By default, the offset is stored before the event is processed, so a crash could lose the
-            // event.
+            // Store offsets manually. By default, an offset is stored before its event is processed, so a
+            // crash could lose the event.
             .set("enable.auto.offset.store", "false")
             .set("auto.commit.interval.ms", "1000")
             // Refresh often, because the topic may not exist yet.

@@ -13,7 +13,8 @@ use redis::{AsyncConnectionConfig, AsyncTypedCommands, Client, Value};
 use super::{PREFETCH_COUNT, Source, Subscription};
 use crate::event::Event;
 
-/// The consumer's name within its group. It is fixed so that a restarted consumer finds its pending entries.
+/// The consumer's name within its group. The name never changes, so that a restarted consumer finds its
+/// pending entries.
 const CONSUMER_NAME: &str = "1";
 
 /// Maximum time that a read waits for a new entry, in milliseconds.
@@ -31,7 +32,7 @@ pub(super) struct Group {
 impl Group {
     pub(super) async fn join(url: &str, subscription: &Subscription) -> Result<Self> {
         let client = Client::open(url).context("--from is not a valid Redis URL")?;
-        // A blocking read can exceed the client's default response timeout of 500 ms.
+        // Disable the response timeout, because a blocking read can take longer than the default of 500 ms.
         let config = AsyncConnectionConfig::new().set_response_timeout(None);
         let mut connection = client.get_multiplexed_async_connection_with_config(&config).await?;
         let Subscription { topic, group } = subscription;
