@@ -39,7 +39,7 @@ pub(super) async fn undo(settings: &ResolvedConfig, no: i64) -> Result<(), Failu
     out::single_line(summary)?;
     if done.skipped > 0 {
         out::note(format_args!(
-            "Skipped {} that had since been delivered, deleted or changed by a later action.",
+            "Skipped {} that had been delivered, deleted or changed again since the original action.",
             events(done.skipped)
         ));
     }

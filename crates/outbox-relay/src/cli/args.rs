@@ -60,8 +60,9 @@ pub(super) struct Cli {
     )]
     pub(super) log: LogFormat,
 
-    /// Decode %XX in all arguments, for values with control characters: --queue a%0Ab
-    // Declared for the help only: `decode_arguments` applies it before parsing.
+    /// Decode %XX escapes in all arguments, so that you can pass control characters (--queue a%0Ab)
+    // This field exists only to list the flag in `--help`. `decode_arguments` handles the flag before clap
+    // runs.
     #[arg(long = "percent-encoded", global = true, help_heading = GLOBAL_HEADING)]
     _percent_encoded: bool,
 
@@ -72,7 +73,7 @@ pub(super) struct Cli {
 impl Cli {
     /// Parses the process's arguments, and exits on a usage error.
     pub(super) fn from_environment() -> Self {
-        // Compose files pass unset variables as empty strings, so treat those as unset.
+        // Treat an empty variable as unset, because Docker Compose passes unset variables as empty strings.
         let is_empty = |variable: &str| std::env::var_os(variable).is_some_and(|value| value.is_empty());
         let flags = [("config", "OUTBOX_CONFIG"), ("log", "OUTBOX_LOG")];
         let ignored = flags.into_iter().filter(|(_, variable)| is_empty(variable));
@@ -91,8 +92,8 @@ pub(super) enum Command {
     /// Run the relay and deliver events until stopped
     #[command(after_help = "\
 The relay waits for an unreachable database, and starts even if a sink is unavailable.
-SIGTERM, SIGINT or SIGHUP shuts it down within relay.shutdown_grace.
-A second signal stops it immediately.
+SIGTERM, SIGINT or SIGHUP shuts the relay down within relay.shutdown_grace.
+A second signal stops the relay immediately.
 
 Example:
   outbox run --config /etc/outbox/outbox.toml --log json")]
@@ -124,7 +125,7 @@ Examples:
         #[arg(long)]
         watch: bool,
     },
-    /// Explain why events are not being delivered, and how to fix it
+    /// Explain why events are not being delivered, and suggest fixes
     #[command(after_help = "\
 Examples:
   outbox why                                            # all problems, most severe first
@@ -161,7 +162,7 @@ Examples:
     List(ListArgs),
     /// Show an event's details and history
     Show(ShowArgs),
-    /// Recover expired claims and apply retention, once, for the configured queues
+    /// Recover expired claims and delete events past retention in the configured queues, then exit
     Sweep {
         /// Output format
         #[arg(long, value_name = "FORMAT", default_value = "table")]
@@ -172,15 +173,15 @@ Examples:
     Failed(FailedCommand),
     /// Queue delivered events for delivery again, oldest first
     #[command(after_help = "\
-Replayed events keep their ids, so consumers that deduplicate ignore them unless you use --new-ids.
-After a replay, --since and --until match the new delivery time.
+Replayed events keep their ids, so consumers may drop them as duplicates. --new-ids avoids this.
+Once an event is delivered again, --since and --until match its new delivery time.
 
 Example:
   outbox replay --queue orders --since \"2026-12-15 14:00\" --until \"2026-12-15 15:00\"")]
     Replay(ReplayArgs),
     /// Cancel waiting events so that they are not delivered
     #[command(after_help = "\
-Later events with the same key continue. To undo, run `outbox actions undo`.
+Later events with the same key are still delivered. To undo, run `outbox actions undo`.
 
 Example:
   outbox cancel --type OrderCreated --since 14:00")]
@@ -268,8 +269,8 @@ pub(super) struct ListArgs {
     #[command(flatten)]
     pub(super) events: FilterArgs,
 
-    /// Match this state: waiting, in-flight, delivered, failed or discarded, which includes cancelled
-    /// (repeatable)
+    /// Match this state (repeatable): waiting, in-flight, delivered, failed or discarded. Cancelled events
+    /// count as discarded
     #[arg(long = "status", value_name = "STATE", value_parser = filter::state, help_heading = FILTER_HEADING)]
     pub(super) states: Vec<EventState>,
 
@@ -356,8 +357,8 @@ pub(super) enum ActionsCommand {
 
 #[derive(Debug, Args)]
 pub(super) struct RunArgs {
-    /// Deliver the events that are due or in flight, then exit (with code 1 if a sink outage leaves some
-    /// undelivered)
+    /// Deliver the events that are due or in flight, then exit. The exit code is 1 if a sink outage leaves
+    /// events undelivered
     #[arg(long)]
     pub(super) once: bool,
 }
@@ -437,7 +438,8 @@ pub(super) struct EnqueueArgs {
     #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
     pub(super) delay: Option<Duration>,
 
-    /// Idempotency key (not the ordering key). Nothing is inserted if the queue already has an event with it
+    /// Idempotency key, which is separate from the ordering key. If the queue already has an event with the
+    /// same idempotency key, nothing is inserted
     #[arg(long, value_name = "IDEMPOTENCY_KEY")]
     pub(super) key: Option<String>,
 
@@ -480,14 +482,14 @@ Examples:
   outbox failed retry --queue default
   outbox failed retry --type OrderShipped --error 422 --since yesterday")]
     Retry(ChangeArgs),
-    /// Discard failed events and unblock their keys
+    /// Discard failed events, so that later events with the same key can be delivered
     #[command(after_help = "\
 You can undo this with `outbox failed restore` until retention deletes the events.
 
 Example:
   outbox failed discard --id 0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90")]
     Discard(ChangeArgs),
-    /// Restore discarded events as failed, and queue cancelled events for delivery again
+    /// Return discarded events to the failed list, and cancelled events to their queue
     Restore(ChangeArgs),
     /// Show failed events grouped by queue, event type and error
     Groups {

@@ -112,7 +112,8 @@ fn is_zero(count: &u64) -> bool {
 /// How often a slow command checks whether it is waiting for a table lock.
 const LOCK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Runs a query, but fails with a description of the blocking session if an outbox table is locked.
+/// Waits for the query `result`. If an outbox table is locked, stops waiting and returns an error that names
+/// the session holding the lock.
 pub(super) async fn unless_locked<T>(
     admin: &dyn AdminStore,
     result: impl Future<Output = Result<T, Failure>>,
@@ -169,14 +170,15 @@ fn print_summary(format: Format, result: &ChangeSummary<'_>, summary: &str) -> R
     out::line(summary)?;
     if result.in_flight > 0 {
         out::note(format_args!(
-            "{} in flight and could not be changed. Repeat the command to change any that are requeued.",
+            "{} in flight and could not be changed. If any return to the queue, repeat the command to change them.",
             events_are(result.in_flight)
         ));
     }
     Ok(())
 }
 
-/// Returns an error message if an event given with `--id` was not changed, so that a typo is noticed.
+/// Returns an error message if an event selected with `--id` was not changed. Otherwise a mistyped id would
+/// go unnoticed.
 fn missing(kind: &Change, filter: &EventFilter, count: u64) -> Option<String> {
     let named = filter.ids.len() as u64;
     if count >= named {
@@ -196,7 +198,7 @@ fn missing(kind: &Change, filter: &EventFilter, count: u64) -> Option<String> {
     ))
 }
 
-/// Warns if a replay covers delivered events that have already been deleted.
+/// Warns if some delivered events in the requested time range may already be deleted and cannot be replayed.
 fn warn_about_retention(settings: &ResolvedConfig, kind: &Change, filter: &EventFilter) {
     if !matches!(kind, Change::Replay | Change::Copy) || !filter.ids.is_empty() {
         return;
@@ -218,7 +220,7 @@ fn warn_about_retention(settings: &ResolvedConfig, kind: &Change, filter: &Event
             let kept = humantime::format_duration(policy.keep_for);
             let cutoff = timestamp(oldest);
             out::note(format_args!(
-                "Queue {name:?}: events delivered before {cutoff} are past retention (queues.{name}.keep_for is {kept})."
+                "Queue {name:?}: events delivered before {cutoff} are past retention and may already be deleted (queues.{name}.keep_for is {kept})."
             ));
         }
     }

@@ -27,7 +27,7 @@ struct Finding {
     ok: bool,
     /// The result, including the fix if the check failed.
     detail: String,
-    /// Set only if the check failed.
+    /// How serious the problem is, or `None` if the check passed.
     #[serde(skip_serializing_if = "Option::is_none")]
     severity: Option<Severity>,
     /// A command that fixes the problem or shows more detail.
@@ -101,13 +101,13 @@ async fn database(settings: &ResolvedConfig) -> Vec<Finding> {
         true => queues(&*store, settings).await,
         false => (Vec::new(), false),
     };
-    // Inspecting the schema would block on a locked table.
+    // Skip the schema inspection if a table is locked, because the inspection would wait for the lock.
     if !is_locked {
         match store.flaws().await {
             Ok(problems) => {
                 findings.extend(problems.into_iter().map(|problem| Finding::failed("schema", problem)));
             }
-            // The schema problem has already been reported.
+            // Ignore this error, because the schema version check above has already reported a failure.
             Err(_) if !is_current => {}
             Err(error) => findings.push(Finding::failed("schema", error.to_string())),
         }
@@ -130,7 +130,8 @@ async fn schema(store: &dyn Store) -> Finding {
     }
 }
 
-/// Returns one finding per healthy queue and one per problem, and whether the tables are locked.
+/// Returns one finding per healthy queue and one per problem. The boolean is true if the outbox tables are
+/// locked.
 async fn queues(store: &dyn Store, settings: &ResolvedConfig) -> (Vec<Finding>, bool) {
     let (view, reasons) = match why::diagnose(store, settings).await {
         Ok(found) => found,
@@ -174,7 +175,8 @@ async fn sinks(settings: &ResolvedConfig) -> Vec<Finding> {
     findings
 }
 
-/// Checks the fixed destinations of a sink's queues. Templates are skipped, because they depend on the event.
+/// Checks the destination of each queue that uses this sink. Templated destinations are skipped, because
+/// their value depends on the event.
 async fn destinations(name: &str, sink: &dyn Sink, settings: &ResolvedConfig) -> Vec<Finding> {
     let mut findings = Vec::new();
     for queue in settings.queues.iter().filter(|queue| queue.sink == name) {

@@ -9,11 +9,12 @@ use outbox_store::{Address, ReadAgain, SchemaState, Store, StoreError};
 use super::failure::one_line;
 use crate::config::{ConfigError, ResolvedConfig, ResolvedStore, secrets};
 
-/// The error for a configuration without queues. Its settings can be pasted into the file unchanged.
+/// The error for a configuration without queues. The settings that it suggests can be pasted into
+/// `outbox.toml` unchanged.
 pub(super) const NO_QUEUE: &str = r#"no queue is configured. To get started, add the lines `queues.default.sink = "out"` and `sinks.out.type = "stdout"` to outbox.toml"#;
 
-/// Creates the store without contacting the server, so that the relay can wait for it. A SQLite file is
-/// opened immediately.
+/// Creates the store without contacting the server, so that the relay can start before the database is up. A
+/// SQLite file is opened immediately.
 pub(super) async fn open_lazily(settings: &ResolvedConfig) -> anyhow::Result<Arc<dyn Store>> {
     Ok(store(settings, false).await?)
 }
@@ -49,7 +50,7 @@ pub(super) async fn migrated(settings: &ResolvedConfig) -> anyhow::Result<Arc<dy
     Ok(store)
 }
 
-/// Returns an error with the required fix unless the schema is up to date.
+/// Checks that the schema is up to date. If it is not, the error explains what to do.
 pub(super) fn require_current(state: &SchemaState) -> anyhow::Result<()> {
     match *state {
         SchemaState::Current { .. } => Ok(()),
@@ -59,7 +60,7 @@ pub(super) fn require_current(state: &SchemaState) -> anyhow::Result<()> {
              run `outbox migrate up`"
         )),
         SchemaState::Behind { applied, needed } if applied >= needed => Err(anyhow!(
-            "a migration before {applied} is missing, for example an interrupted index build: run `outbox migrate up`"
+            "a migration before version {applied} is missing, for example because an index build was interrupted: run `outbox migrate up`"
         )),
         SchemaState::Behind { applied, needed } => Err(anyhow!(
             "the database is at migration {applied} and this binary needs {needed}: run `outbox migrate up`, or apply the output of \
@@ -72,7 +73,7 @@ pub(super) fn require_current(state: &SchemaState) -> anyhow::Result<()> {
 /// Returns the error for a database whose schema is too new for this binary.
 pub(super) fn newer(applied: i64, known: i64) -> anyhow::Error {
     anyhow!(
-        "the database is at migration {applied}, but this binary supports only up to {known}: use the newer outbox version that migrated it"
+        "the database is at migration {applied}, but this binary supports only up to {known}: use the newer outbox version that migrated the database"
     )
 }
 

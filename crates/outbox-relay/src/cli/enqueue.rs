@@ -14,7 +14,8 @@ use super::out;
 use crate::config::{ResolvedConfig, ResolvedStore};
 use crate::text::{self, Undecodable};
 
-/// Maximum input size. It allows for UTF-16, which has two bytes per ASCII character and a byte-order mark.
+/// Maximum input size. UTF-16 input can be twice the size of the UTF-8 payload, plus a two-byte byte-order
+/// mark.
 const MAX_INPUT_BYTES: usize = 2 * MAX_PAYLOAD_BYTES + 2;
 
 /// Runs `outbox enqueue`.
@@ -74,7 +75,7 @@ fn event(args: EnqueueArgs) -> anyhow::Result<NewEvent> {
     })
 }
 
-/// Decodes a JSON payload. It is always sent as UTF-8, so any other charset is removed from `content_type`.
+/// Decodes a JSON payload. JSON is always sent as UTF-8, so any other charset is removed from `content_type`.
 fn json(bytes: Vec<u8>, content_type: &mut Option<String>) -> anyhow::Result<String> {
     let declared = content_type.as_deref().and_then(charset).filter(|encoding| *encoding != UTF_8);
     let text = text::decode(bytes).or_else(|Undecodable { bytes, line }| {

@@ -9,7 +9,7 @@ use crate::config::ConfigError;
 
 /// Exit code for an invalid configuration (`EX_CONFIG` in `sysexits.h`).
 pub(super) const EXIT_CONFIG: u8 = 78;
-/// Exit code for any other failure. For usage errors, clap exits with 2.
+/// Exit code for a runtime failure. Usage errors are handled by clap, which exits with 2.
 pub(super) const EXIT_RUNTIME: u8 = 1;
 
 /// The reason a command failed, which determines its exit code.

@@ -28,7 +28,8 @@ async fn up(settings: &ResolvedConfig) -> Result<(), Failure> {
         return Err(database::newer(applied, known).into());
     }
     let outcome = signals::shutdown()?.run_until_cancelled(store.migrate()).await;
-    // After a signal, this waits until the running statement has been cancelled.
+    // If a signal interrupted the migration, `close` waits until the running SQL statement has been
+    // cancelled.
     store.close().await;
     let applied =
         outcome.ok_or_else(|| anyhow!("the migration was interrupted: run `outbox migrate up` again"))??;

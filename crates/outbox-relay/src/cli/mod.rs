@@ -81,7 +81,8 @@ fn code(error: &anyhow::Error) -> &'static str {
     }
 }
 
-/// Returns the default log level. Commands other than `run` print their results, so they log only problems.
+/// Returns the default log level. Only `run` logs at INFO. The other commands print their results directly
+/// and log only warnings and errors.
 fn level(command: &Command) -> LevelFilter {
     match command {
         Command::Run(_) => LevelFilter::INFO,

@@ -22,12 +22,12 @@ pub(super) fn line(text: impl Display) -> Result<(), Failure> {
     write(format_args!("{}\n", escape_multiline(&text.to_string())))
 }
 
-/// Prints exactly one line: line breaks are escaped too.
+/// Prints `text` as exactly one line, escaping line breaks and other control characters.
 pub(super) fn single_line(text: impl Display) -> Result<(), Failure> {
     line(escape(&text.to_string()))
 }
 
-/// Moves to the first line and clears the screen.
+/// Moves the cursor to the first line and clears the screen.
 pub(super) fn clear_screen() -> Result<(), Failure> {
     write("\x1b[H\x1b[2J")
 }

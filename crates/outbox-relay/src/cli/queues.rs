@@ -68,7 +68,7 @@ async fn show(
 /// A queue's delivery status, aggregated from relay heartbeats.
 struct DeliveryStatus {
     delivered: u64,
-    /// Delivered in the last whole minute.
+    /// The number of events delivered in the last complete minute.
     rate: u64,
     relays: usize,
     sink: Option<String>,

@@ -11,7 +11,7 @@ use super::args::Cli;
 fn the_cli_reference_is_up_to_date() {
     let mut root = Cli::command().disable_help_subcommand(true);
     root.build();
-    // `cancel` has all the shared options and none of its own.
+    // Read the shared options from `cancel`, because that command has all of them and no others.
     let cancel = root.find_subcommand("cancel").expect("`cancel` is a subcommand");
     let (filters, changes): (Vec<&Arg>, Vec<&Arg>) = local_arguments(cancel)
         .filter(|arg| arg.get_id() != "format")
@@ -30,8 +30,8 @@ fn local_arguments(command: &Command) -> impl Iterator<Item = &Arg> {
     command.get_arguments().filter(|arg| !arg.is_global_set() && arg.get_id() != "help")
 }
 
-/// Returns the Markdown blocks for every runnable command below `parent`. `shared` pairs a link with the
-/// options that it replaces.
+/// Returns the Markdown blocks for every runnable command below `parent`. `shared` lists the groups of shared
+/// options, each with the link to print in place of the group.
 fn command_sections(parent: &Command, prefix: &str, shared: &[(&str, &[&Arg])]) -> Vec<String> {
     let mut blocks = Vec::new();
     for command in parent.get_subcommands().filter(|command| command.get_name() != "help") {
@@ -48,7 +48,7 @@ fn command_sections(parent: &Command, prefix: &str, shared: &[(&str, &[&Arg])]) 
 fn describe(command: &Command, shared: &[(&str, &[&Arg])]) -> Vec<String> {
     let mut arguments: Vec<&Arg> = local_arguments(command).collect();
     let mut links = Vec::new();
-    // clap compares arguments by id.
+    // `contains` finds the same option in another command, because clap compares arguments by id.
     for (link, group) in shared {
         if group.iter().all(|arg| arguments.contains(arg)) {
             arguments.retain(|arg| !group.contains(arg));

@@ -24,8 +24,8 @@ use crate::{Drained, Relay, console, http, metrics};
 const CONNECT_BACKOFF: ExponentialBackoff =
     ExponentialBackoff { first: Duration::from_millis(200), longest: Duration::from_secs(5) };
 
-/// Connection attempts before `run --once` gives up. It typically runs from a timer, so waiting forever would
-/// let processes pile up.
+/// Maximum number of connection attempts for `run --once`. That command typically runs from a timer, so
+/// waiting forever would let processes pile up.
 const MAX_DRAIN_CONNECT_ATTEMPTS: u32 = 5;
 
 /// Runs `outbox run`.
@@ -85,7 +85,7 @@ fn serve(
     shutdown: &CancellationToken,
 ) -> anyhow::Result<tokio::task::JoinHandle<anyhow::Result<()>>> {
     let recorder = http::install_recorder()?;
-    // Export these now, so that they are visible while the relay waits for the database.
+    // Export the metrics now, so that they are visible while the relay waits for the database.
     metrics::describe();
     metrics::store_up(false);
     let shutdown = shutdown.clone();
@@ -112,8 +112,8 @@ async fn deliver(relay: Relay, shutdown: &CancellationToken, once: bool) -> anyh
 
 /// Waits for the database and verifies its schema. Returns false if shutdown is requested first.
 ///
-/// Only an unreachable server is retried, and only a few times with `--once`. An authentication failure or a
-/// file that cannot be opened fails immediately, because waiting would not fix it.
+/// Keeps retrying if the server is unreachable. With `--once`, the number of attempts is limited. Other
+/// errors, such as an authentication failure, are returned immediately because waiting would not fix them.
 async fn wait_for_database(
     settings: &ResolvedConfig,
     store: &Arc<dyn Store>,
@@ -170,7 +170,7 @@ fn finish(drained: Drained) -> Result<(), Failure> {
     .into())
 }
 
-/// A sink with its name and envelope.
+/// A sink with its name and envelope format.
 type NamedSink = (String, Arc<dyn Sink>, EnvelopeFormat);
 
 fn build_relay(

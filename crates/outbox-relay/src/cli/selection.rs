@@ -44,8 +44,9 @@ pub(super) struct FilterArgs {
     #[arg(long, value_name = "GROUP", value_parser = groups::parse_id, help_heading = FILTER_HEADING)]
     pub(super) group: Option<String>,
 
-    /// Match events from this time on, such as 2h, 14:00, yesterday or "2026-12-24 14:00" (UTC). Uses the
-    /// time of delivery or failure, or the enqueue time of a waiting event
+    /// Match events at or after this time, such as 2h (two hours ago), 14:00, yesterday or "2026-12-24 14:00"
+    /// (UTC). An event's time is when it was delivered or failed. For a waiting event, it is when the event
+    /// was enqueued
     #[arg(long, value_name = "TIME", value_parser = filter::time, help_heading = FILTER_HEADING)]
     since: Option<OffsetDateTime>,
 
@@ -68,7 +69,8 @@ impl FilterArgs {
     }
 }
 
-/// A change requires at least one of these options, so that it never affects all events by accident.
+/// Commands that change events require at least one of these options, to avoid changing every event by
+/// accident.
 const SELECTORS: [&str; 9] = ["ids", "queue", "event_type", "key", "error", "group", "since", "until", "all"];
 
 /// Options of the commands that change events.

@@ -38,7 +38,7 @@ fn each(command: &clap::Command, page: &mut Vec<u8>) -> io::Result<()> {
         let help = inner.clone().render_long_help().to_string();
         for line in help.lines() {
             let line = line.replace('\\', "\\\\").replace('-', "\\-");
-            // `\&` stops roff from treating a leading dot or quote as a request.
+            // `\&` stops roff from treating a leading dot or quote as a formatting command.
             writeln!(page, "\\&{line}")?;
         }
         writeln!(page, ".fi")?;

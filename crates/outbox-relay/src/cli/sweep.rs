@@ -1,4 +1,4 @@
-//! `outbox sweep`: recovers expired claims and applies retention once.
+//! `outbox sweep`: recovers expired claims, deletes events past retention, and exits.
 
 use outbox_sweeper::{Sweeper, SweeperSettings};
 

@@ -64,7 +64,7 @@ fn print(title: &str, text: &str, command: Option<&str>) -> Result<(), Failure> 
     command.map_or(Ok(()), |command| out::single_line(format_args!("  $ {command}")))
 }
 
-/// Loads a snapshot and diagnoses it, for `outbox check`.
+/// Returns a snapshot of the outbox's status and the delivery problems found in it. Used by `outbox check`.
 pub(super) async fn diagnose(
     store: &dyn outbox_store::Store,
     settings: &ResolvedConfig,

@@ -1,5 +1,5 @@
-//! The `--config` and `--set` options of this process. Suggested commands repeat them to reach the same
-//! database.
+//! Adds this process's `--config` and `--set` options to the commands that it suggests, so that a pasted
+//! command uses the same database.
 
 use std::path::Path;
 
@@ -9,7 +9,7 @@ use super::line::{CommandLine, GLOBAL_OPTIONS};
 use crate::config::ConfigError;
 use crate::text;
 
-/// Records the options, once, at startup.
+/// Records the `--config` and `--set` options for use in suggested commands. Call this once at startup.
 pub(crate) fn init(config: Option<&Path>, sets: &[String]) {
     GLOBAL_OPTIONS.get_or_init(|| {
         let config = config.map(text::expand_home).map(|path| std::path::absolute(&path).unwrap_or(path));
@@ -18,17 +18,19 @@ pub(crate) fn init(config: Option<&Path>, sets: &[String]) {
     });
 }
 
-/// Returns a `--set` assignment with its secrets masked, or `None` if it applies only to this process.
+/// Prepares a `--set` assignment for a suggested command by replacing secrets with a placeholder. Returns
+/// `None` for settings that apply only to this process.
 ///
-/// An assignment with a secret is not dropped, because the command would then fall back to another database
-/// or sink.
+/// An assignment that contains a secret is redacted rather than omitted. Without the assignment, the
+/// suggested command could silently use a different database or sink.
 fn repeated(assignment: &str) -> Option<String> {
     let (key, value) = assignment.split_once('=')?;
     let value = match key.trim().split('.').collect::<Vec<_>>()[..] {
         ["console" | "http" | "relay", ..] => return None,
-        // Headers and client properties can hold credentials under any name.
+        // Hide all nested sink settings, because headers and client properties can hold credentials under any
+        // name.
         ["sinks", _, _, _, ..] => HIDDEN.to_owned(),
-        // Any part of a webhook's URL can hold credentials too.
+        // Hide the whole webhook URL, because any part of it can hold credentials.
         ["sinks", _, "url"] if value.to_ascii_lowercase().starts_with("http") => {
             format!("https://hidden.invalid/{HIDDEN}")
         }
@@ -38,17 +40,22 @@ fn repeated(assignment: &str) -> Option<String> {
     Some(format!("{key}={value}"))
 }
 
-/// Rejects a pasted sink setting that is still masked, so that no event is sent with it.
+/// Rejects a `--set` value for a sink that was copied from redacted output and still contains the
+/// placeholder. Otherwise the relay would use the placeholder as the secret.
 pub(crate) fn reject_masked(sets: &[String]) -> Result<(), ConfigError> {
     for (key, value) in sets.iter().filter_map(|set| set.split_once('=')) {
         if key.starts_with("sinks.") && value.rsplit('/').next() == Some(HIDDEN) {
-            return Err(format!("--set {key} is masked with {HIDDEN}: replace it with the real value").into());
+            return Err(format!(
+                "--set {key} contains the placeholder {HIDDEN}: replace the placeholder with the real value"
+            )
+            .into());
         }
     }
     Ok(())
 }
 
-/// Adds the options to fixed commands in backticks, such as `outbox migrate up` in an error from a store.
+/// Appends this process's `--config` and `--set` options to the commands that `message` quotes in backticks.
+/// Only commands made of plain words, such as `outbox migrate up`, are changed.
 pub(crate) fn add_to_message(message: &str) -> String {
     let is_fixed = |words: &&str| words.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, ' ' | '-'));
     let mut parts: Vec<String> = message.split('`').map(str::to_owned).collect();

@@ -15,8 +15,8 @@ pub(super) static GLOBAL_OPTIONS: OnceLock<Vec<OsString>> = OnceLock::new();
 pub(super) const ENCODED_FLAG: &str = "--percent-encoded";
 const ENCODED_BYTES: &AsciiSet = &CONTROLS.add(b'%').add(b' ').add(b'`');
 
-/// A suggested command. `Display` quotes its arguments, and repeats the `--config` and `--set` of this
-/// process.
+/// An `outbox` command to suggest to the operator. `Display` quotes the arguments and appends this process's
+/// `--config` and `--set` options.
 #[derive(Clone, Debug)]
 pub(crate) struct CommandLine {
     subcommand: Vec<OsString>,
@@ -25,13 +25,13 @@ pub(crate) struct CommandLine {
 }
 
 impl CommandLine {
-    /// Starts a command from fixed words, such as `failed retry`.
+    /// Creates a command line for a subcommand, such as `failed retry`.
     pub(crate) fn new(subcommand: &str) -> Self {
         let subcommand = subcommand.split_whitespace().map(OsString::from).collect();
         Self { subcommand, operand: None, options: Vec::new() }
     }
 
-    /// Starts the command for an action, given by its name in the audit log.
+    /// Creates the command line that performs an action. `name` is the action's name in the audit log.
     pub(crate) fn for_action(name: &str) -> Self {
         match name {
             "retry" | "discard" | "restore" => Self::new(&format!("failed {name}")),
@@ -81,7 +81,8 @@ impl CommandLine {
         let mut words = words.into_iter().skip_while(|word| word == ENCODED_FLAG);
         while let Some(word) = words.next() {
             match word.to_str() {
-                // Older versions recorded a value that starts with `-` as a word of its own.
+                // Older versions recorded `--type -x`, where `-x` would be parsed as a flag. `options`
+                // rewrites the pair as `--type=-x`.
                 Some(flag @ ("--queue" | "--type" | "--key" | "--error" | "--to")) => {
                     self = self.options(&flag[2..], words.next());
                 }
@@ -115,8 +116,8 @@ fn looks_like_flag(word: &OsStr) -> bool {
     word.as_bytes().starts_with(b"-")
 }
 
-/// Returns whether text survives being displayed and copied. Browsers collapse runs of spaces, and messages
-/// delimit commands with backticks.
+/// Returns whether `text` can be displayed and copied unchanged. For example, repeated spaces are unsafe
+/// because browsers collapse them. Backticks are unsafe because they delimit commands in messages.
 pub(crate) fn is_copyable(text: &str) -> bool {
     !text.contains("  ") && text.chars().all(|c| c != '`' && (matches!(c, ' '..='~') || c.is_alphanumeric()))
 }

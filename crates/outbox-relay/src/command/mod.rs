@@ -1,7 +1,7 @@
-//! Builds every `outbox` command that is suggested to an operator, so that it is safe to paste into a shell.
+//! Builds the `outbox` commands that are suggested to operators, and makes them safe to paste into a shell.
 //!
-//! Shells have no common syntax for control characters. A command that needs one has its arguments
-//! percent-encoded instead, and carries the flag `--percent-encoded`.
+//! Shells have no common syntax for control characters. If an argument contains a control character, all
+//! arguments are percent-encoded and `--percent-encoded` is added.
 
 pub(crate) mod context;
 mod line;

@@ -1,17 +1,18 @@
-//! Shell quoting that means the same in sh, bash, zsh and fish.
+//! Quotes arguments so that sh, bash, zsh and fish all parse them the same way.
 
 /// Quotes text as one argument.
 pub(crate) fn quote(text: &str) -> String {
     if text.is_empty() {
         return "''".to_owned();
     }
-    // zsh expands a leading `=`, and fish expands `%self`.
+    // Text that starts with `=` or `%` needs quotes, because zsh expands `=name` and fish expands `%self`.
     if text.chars().all(is_plain) && !text.starts_with(['=', '%']) {
         return text.to_owned();
     }
     let (mut quoted, mut is_open) = (String::new(), false);
     for c in text.chars() {
-        // Only fish treats a backslash in single quotes as an escape. Outside quotes, all shells do.
+        // Write `'` and `\` outside the quotes, where all shells treat a backslash as an escape. Inside
+        // single quotes, only fish does.
         let needs_backslash = matches!(c, '\'' | '\\');
         if needs_backslash == is_open {
             quoted.push('\'');
@@ -32,7 +33,8 @@ fn is_plain(c: char) -> bool {
     c.is_ascii_alphanumeric() || "-_./:@%+,=".contains(c)
 }
 
-/// Splits a line at spaces, honouring single quotes and backslashes as sh does. Expands nothing.
+/// Splits a line at spaces, honouring single quotes and backslashes as sh does. Variables and globs are not
+/// expanded.
 pub(super) fn split(line: &str) -> Vec<String> {
     let (mut words, mut word) = (Vec::new(), None::<String>);
     let mut chars = line.chars();

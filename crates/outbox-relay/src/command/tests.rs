@@ -71,7 +71,7 @@ struct Parsed {
     _encoded: bool,
 }
 
-/// Returns every fragment, and random combinations of them. Set `OUTBOX_TEST_SEED` for other combinations.
+/// Returns all `FRAGMENTS`, and random combinations of them. Set `OUTBOX_TEST_SEED` for other combinations.
 fn values() -> Vec<String> {
     let seed = std::env::var("OUTBOX_TEST_SEED").map_or(1, |seed| seed.parse().unwrap());
     let mut random = StdRng::seed_from_u64(seed);

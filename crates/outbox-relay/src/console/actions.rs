@@ -1,7 +1,7 @@
 //! Handles the buttons that change events and queues.
 //!
-//! Bulk changes need confirmation. If the number of matching events changes in the meantime, the operator has
-//! to confirm again.
+//! Bulk changes need confirmation. If the number of matching events changes after the confirmation page is
+//! shown, the operator has to confirm again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use crate::operate::bulk::{self, BulkOptions, BulkOutcome};
 use crate::operate::format::{events, number, proposed_action};
 use crate::operate::{moves, undo};
 
-/// How long a request waits for its action. After that, the action continues in the background.
+/// How long an HTTP request waits for its action to finish. A slower action continues in the background.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 type Params = BTreeMap<String, String>;
@@ -136,12 +136,12 @@ async fn question(
     Ok(console.page("message.html", "", &equivalent, &banner, failed, context! { question, command }))
 }
 
-/// Describes the consequences of a change, for its confirmation.
+/// Returns the text that explains a change's consequences when the operator is asked to confirm.
 pub(super) fn effect(change: &Change) -> &'static str {
     match change {
         Change::Retry => "These events will be queued for delivery, oldest first, with the same ids.",
         Change::Discard | Change::Cancel => {
-            "These events will not be delivered. Later events with the same key will continue. You can undo this on the Relays page until retention deletes the events."
+            "These events will not be delivered. Later events with the same key will still be delivered. You can undo this on the Relays page until retention deletes the events."
         }
         Change::Restore => {
             "Discarded events return to the failed list. Cancelled events will be queued for delivery."
@@ -151,7 +151,7 @@ pub(super) fn effect(change: &Change) -> &'static str {
         }
         Change::Copy => "Copies of these events will be queued with new ids, oldest first.",
         _ => {
-            "These events will move to the target queue in order. You can undo this on the Relays page until they are delivered."
+            "These events will move to the target queue in order. Until they are delivered, you can undo the move on the Relays page."
         }
     }
 }
@@ -220,7 +220,7 @@ async fn change(console: &Arc<Console>, params: &Params) -> Result<Response, Pag
     .await
 }
 
-/// Runs an action in its own task, so that it finishes even if the request times out or the client
+/// Runs an action in its own task, so that the action finishes even if the request times out or the client
 /// disconnects.
 async fn in_background(
     work: impl Future<Output = anyhow::Result<BulkOutcome>> + Send + 'static,

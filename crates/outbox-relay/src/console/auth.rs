@@ -21,11 +21,13 @@ const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; style-src 'self'; scr
 
 /// Decides whether a request is authenticated and comes from the console's own pages.
 pub(super) struct Auth {
-    /// The HMAC key for session cookies and CSRF tokens. It is random, so they work only in this process.
+    /// The HMAC key for session cookies and CSRF tokens. Each process generates its own key, so other
+    /// processes reject these cookies and tokens.
     secret: [u8; 32],
     token_file: Option<PathBuf>,
     hosts: Vec<String>,
-    /// Serializes the delay after a wrong token, so that concurrent failures are delayed one at a time.
+    /// Held during the delay that follows a wrong token, so that concurrent failed requests wait one after
+    /// another.
     failure_lock: Mutex<()>,
 }
 
@@ -48,7 +50,7 @@ impl Auth {
         mac.finalize().into_bytes().iter().map(|byte| format!("{byte:02x}")).collect()
     }
 
-    /// Returns the CSRF token that every form which changes data must include.
+    /// Returns the CSRF token. Every form that changes data must include it.
     pub(super) fn csrf_token(&self) -> String {
         self.sign("page", "")
     }
@@ -57,7 +59,8 @@ impl Auth {
         constant_time_eq(token, &self.csrf_token())
     }
 
-    /// Prevents DNS rebinding: a console without a token accepts only loopback names in the `Host` header.
+    /// Returns whether the `Host` header is allowed. If no access token is configured, only loopback names
+    /// are allowed, to prevent DNS rebinding.
     pub(super) fn is_known_host(&self, headers: &HeaderMap) -> bool {
         let host = header_text(headers, &header::HOST);
         let name =

@@ -4,7 +4,8 @@ use std::fmt::Write as _;
 
 use crate::operate::format::number;
 
-/// Returns the SVG path of the area between the values and a baseline. `sign` is 1 for up and -1 for down.
+/// Returns the SVG path of the area between the values and a baseline. `sign` is 1 to draw above the baseline
+/// and -1 to draw below it.
 fn steps(values: &[f64], top: f64, base: f64, sign: f64, height: f64) -> String {
     let mut path = format!("M0 {base}");
     let mut last = None;

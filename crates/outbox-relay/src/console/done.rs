@@ -13,7 +13,7 @@ use super::state::Console;
 use crate::command::CommandLine;
 use crate::operate::format::completed_action;
 
-/// Number of recent audit log entries that are searched for the action.
+/// How many recent audit log entries to search when looking up an action by its id.
 const MAX_SEARCHED_ACTIONS: u32 = 200;
 
 pub(super) async fn page(State(console): State<Arc<Console>>, Path(no): Path<i64>) -> PageResult {

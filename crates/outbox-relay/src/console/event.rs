@@ -1,4 +1,4 @@
-//! The event page: one event's state, history, payload and the other events with its key.
+//! The event page, which shows one event's state, history and payload, and other events with the same key.
 
 use std::sync::Arc;
 

@@ -39,7 +39,7 @@ pub(super) async fn page(
     let behind: HashMap<uuid::Uuid, u64> =
         view.blocked.iter().filter_map(|key| Some((key.head.as_ref()?.0, key.waiting))).collect();
     let holds = |group: &Group| group.events.iter().filter_map(|event| behind.get(&event.id)).sum::<u64>();
-    // Show the groups that block other events first.
+    // If other events are waiting behind a group's dead letters, list that group first.
     groups.sort_by_key(|group| holds(group) == 0);
     let count: u64 = groups.iter().map(|group| group.count).sum();
     let holding = groups.iter().filter(|group| holds(group) > 0).count();
@@ -71,7 +71,7 @@ fn banner(count: u64, holding: usize, is_complete: bool, is_all: bool) -> Banner
     Banner::new("warn", title, text)
 }
 
-/// A button for a group, with its confirmation form.
+/// A Retry or Discard button for a group of dead letters, with its confirmation form.
 #[derive(Serialize)]
 struct GroupAction {
     label: String,

@@ -36,8 +36,8 @@ impl Fields {
         Self::from_hidden_inputs(params.into_iter().map(trimmed).collect())
     }
 
-    /// Reads fields that a page generated, without trimming. Browsers submit line breaks as CRLF, which is
-    /// converted back to LF.
+    /// Reads the values of hidden form inputs, without trimming whitespace. Browsers submit line breaks as
+    /// CRLF, which is converted back to LF.
     pub(super) fn from_hidden_inputs(mut params: BTreeMap<String, String>) -> Self {
         let mut take = |name: &str| params.remove(name).unwrap_or_default().replace("\r\n", "\n");
         Self {
@@ -132,7 +132,8 @@ impl Fields {
             .collect()
     }
 
-    /// Returns the URL of `page` with these fields and `more` as its query string.
+    /// Returns the URL of `page`. The query string contains the non-empty fields, followed by the pairs in
+    /// `more`.
     pub(super) fn url(&self, page: &str, more: &[(&'static str, String)]) -> String {
         url(page, &[&self.non_empty()[..], more].concat())
     }

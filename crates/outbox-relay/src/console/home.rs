@@ -69,7 +69,8 @@ fn banner(view: &View, active: &[Reason], queues: &[QueueRow]) -> Banner {
             format!("Delivered {} in the last hour. {waits}", events(out)),
         );
     }
-    // Problems in one queue can hold up the same events, so take the maximum per queue instead of the sum.
+    // Several problems can delay the same events. To avoid counting an event twice, use each queue's largest
+    // count instead of the sum.
     let mut waits: BTreeMap<&Option<String>, u64> = BTreeMap::new();
     for reason in active {
         let maximum = waits.entry(&reason.queue).or_default();
@@ -89,8 +90,10 @@ fn banner(view: &View, active: &[Reason], queues: &[QueueRow]) -> Banner {
         .collect();
     let others = match healthy.as_slice() {
         [] => String::new(),
-        [one] => format!(" No problem is specific to queue {one}."),
-        [first @ .., last] => format!(" No problem is specific to queues {} and {last}.", first.join(", ")),
+        [one] => format!(" Queue {one} has no problems of its own."),
+        [first @ .., last] => {
+            format!(" Queues {} and {last} have no problems of their own.", first.join(", "))
+        }
     };
     Banner::new(
         if active[0].severity == Severity::Stopped { "bad" } else { "warn" },
@@ -182,7 +185,8 @@ impl QueueRow {
                 ages[index] = seen.3.max(ages[index]);
             }
         }
-        // Relays do not count enqueued events, so derive them: delivered + failed + growth of the backlog.
+        // Relays do not count enqueued events, so calculate the count as delivered + failed + growth of the
+        // backlog.
         for index in 0..MINUTES {
             let before = if index == 0 { waiting[0] } else { waiting[index - 1] };
             into[index] = (out[index] + failed[index] + waiting[index]).saturating_sub(before);

@@ -59,7 +59,8 @@ pub(super) async fn submit(
 ) -> Response {
     let given = fields.get("token").map(|token| token.trim()).unwrap_or_default();
     let token = console.auth.token().unwrap_or_default();
-    // Accept only local paths, to prevent an open redirect. Browsers ignore tabs and line breaks in a URL.
+    // Accept only local paths, to prevent an open redirect. Reject control characters too, because browsers
+    // strip tabs and line breaks, which could turn a path into `//host`.
     let is_page = |next: &&String| {
         next.starts_with('/')
             && !next.starts_with("//")

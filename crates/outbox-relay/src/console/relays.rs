@@ -49,7 +49,7 @@ fn banner(view: &View) -> Banner {
         return Banner::new(if alive == 0 { "bad" } else { "ok" }, deliver, text);
     };
     let text = format!(
-        "Relay {} sent its last heartbeat {} ago and did not shut down normally. Another relay can recover its in-flight events once their lease expires.",
+        "Relay {} sent its last heartbeat {} ago and did not shut down normally. Its in-flight events can be recovered by another relay once their lease expires.",
         gone.heartbeat.relay,
         duration(gone.heartbeat.silent_for)
     );

@@ -17,7 +17,8 @@ use crate::command::context::add_to_message;
 use crate::config::console::ConsoleSettings;
 use crate::operate::view::{Configured, View};
 
-/// How long a snapshot is cached. This limits the load on the database regardless of the number of viewers.
+/// How long the snapshot of the outbox's status is cached. This limits the load on the database regardless of
+/// the number of viewers.
 const VIEW_CACHE_TTL: Duration = Duration::from_secs(2);
 
 /// The state that all request handlers share.
@@ -55,8 +56,8 @@ impl Console {
         Ok(view)
     }
 
-    /// Returns the snapshot for a page that also queries events. If the tables are locked, redirects to the
-    /// overview, which explains the lock.
+    /// Returns the status snapshot if the outbox tables are not locked. Otherwise, redirects to the overview
+    /// page, which explains the lock. Call this before querying events.
     pub(super) async fn unlocked_view(&self) -> Result<Arc<View>, Response> {
         let view = self.view().await.map_err(|error| self.error_page(error.into()))?;
         if view.is_locked { Err(Redirect::to("/").into_response()) } else { Ok(view) }
@@ -67,14 +68,14 @@ impl Console {
         *self.view.lock().await = None;
     }
 
-    /// Bypasses the cache, for safety checks.
+    /// Loads a new status snapshot, for safety checks that must not rely on cached data.
     pub(super) async fn fresh_view(&self) -> Result<Arc<View>, StoreError> {
         self.invalidate_view().await;
         self.view().await
     }
 
-    /// Renders a full page. `page` names the active navigation item, and `equivalent` is the equivalent CLI
-    /// command.
+    /// Renders a full page. `page` names the active navigation item, and `equivalent` is the CLI command
+    /// shown in the footer.
     pub(super) fn page(
         &self,
         template: &str,

@@ -9,7 +9,8 @@ use uuid::Uuid;
 
 use super::{format, groups};
 
-/// Events changed per transaction. Claims on the affected queues wait until each transaction ends.
+/// Maximum number of events changed per transaction. Relays cannot claim events from the affected queues
+/// until the transaction ends.
 const BATCH_SIZE: usize = 500;
 
 /// How long a batch is retried while another session holds a conflicting lock.
@@ -27,7 +28,8 @@ fn states(change: &Change) -> &'static [EventState] {
     }
 }
 
-/// Returns the ids of the events that match the filter and that the change applies to, in `seq` order.
+/// Returns the ids of the events to change, in `seq` order. An event must match the filter and be in a state
+/// that allows the change.
 ///
 /// The ids are read once, so the change does not affect events that are written afterwards.
 pub(crate) async fn select(
@@ -58,11 +60,11 @@ pub(crate) async fn in_flight(admin: &dyn AdminStore, filter: &EventFilter) -> R
     Ok(admin.ids(&filter).await?.len() as u64)
 }
 
-/// Audit log details and pacing for a bulk change.
+/// Audit log details and the rate limit for a bulk change.
 pub(crate) struct BulkOptions<'a> {
     /// The operator's name, for the audit log.
     pub(crate) who: &'a str,
-    /// The selection as command-line options, for the audit log.
+    /// The event filter, formatted as command-line options, for the audit log.
     pub(crate) filter: &'a str,
     /// Maximum number of events per second.
     pub(crate) rate: Option<f64>,
@@ -74,7 +76,7 @@ pub(crate) struct BulkOptions<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BulkOutcome {
     pub(crate) events: u64,
-    /// Selected events that were skipped because their state had changed.
+    /// The number of selected events that were skipped because their state had changed.
     pub(crate) skipped: u64,
     pub(crate) action: i64,
 }

@@ -9,7 +9,7 @@ use super::reasons::{Severity, reasons};
 use super::view::View;
 use crate::command::CommandLine;
 
-/// Maximum number of rows scanned for events with the same key, where no index covers the search.
+/// Maximum number of rows to scan when a search for events with the same key cannot use an index.
 const KEY_SEARCH_WINDOW: u32 = 5_000;
 /// Maximum number of events with the same key that are shown.
 const MAX_KEY_EVENTS: u32 = 200;
@@ -45,7 +45,8 @@ impl EventDetails {
         Ok(Some(Self { history, key }))
     }
 
-    /// Returns the first earlier event with the same key that is waiting, in flight or failed.
+    /// Returns the oldest unfinished event that precedes this one and has the same key. Unfinished means
+    /// waiting, in flight or failed.
     fn head(&self) -> Option<&StoredEvent> {
         let event = &self.history.event;
         let is_open = |other: &&StoredEvent| {
@@ -89,7 +90,7 @@ impl EventDetails {
                 let restore = CommandLine::new("failed restore").option("id", event.id).to_string();
                 explanation(
                     format!("{name} was {state} {ago}"),
-                    "The event will not be delivered. Restore it to undo this.".to_owned(),
+                    "The event will not be delivered unless you restore it.".to_owned(),
                     Some(restore),
                 )
             }
@@ -103,7 +104,7 @@ impl EventDetails {
                             );
                         }
                         format!(
-                            "Relay {relay} has claimed the event. If it does not finish by {}, the event will be requeued.",
+                            "Relay {relay} has claimed the event. If the relay does not record a result by {}, the event will be requeued.",
                             timestamp(*until)
                         )
                     },
@@ -127,7 +128,7 @@ impl EventDetails {
 
     fn why_waiting(&self, view: &View, name: &str) -> Explanation {
         let event = &self.history.event;
-        // A problem that stops the whole queue takes precedence.
+        // If a problem stops the whole queue, report that problem instead of anything specific to this event.
         let queue_problem = reasons(view).into_iter().find(|reason| {
             reason.queue.as_ref() == Some(&event.queue)
                 && (reason.severity == Severity::Stopped
@@ -166,7 +167,7 @@ impl EventDetails {
         }
         if let Some(pid) = self.history.locked_by {
             let text = format!(
-                "The event cannot be delivered while that database session locks its row. Commit or roll back the transaction, or terminate the session with `SELECT pg_terminate_backend({pid})`."
+                "The event cannot be delivered because a database session has locked its row. Commit or roll back the transaction, or terminate the session with `SELECT pg_terminate_backend({pid})`."
             );
             return Explanation { title: format!("{name} is locked by pid {pid}"), text, command: None };
         }
@@ -193,7 +194,7 @@ impl EventDetails {
         let known = known.or_else(|| self.head().map(|head| (head.id, head.event_type.clone(), head.state)));
         let Some((id, event_type, state)) = known else {
             let text = format!(
-                "Events with key {} are delivered in order. This one is next, unless an earlier one is still waiting.",
+                "Events with key {} are delivered in order. This event is next, unless an earlier event is still waiting.",
                 event.key()
             );
             return Explanation { title: format!("{name} is waiting for its turn"), text, command: None };

@@ -8,7 +8,7 @@ use time::{Date, OffsetDateTime, PrimitiveDateTime, Time};
 
 use crate::command::CommandLine;
 
-/// Dates without a zone are UTC.
+/// The format of a plain date, which is interpreted as midnight UTC.
 const DATE: &[BorrowedFormatItem<'_>] = format_description!("[year]-[month]-[day]");
 const DATE_TIME: &[BorrowedFormatItem<'_>] =
     format_description!("[year]-[month]-[day][first [T][ ]][hour]:[minute][optional [:[second]]]");
@@ -72,7 +72,8 @@ pub(crate) fn state_name(state: EventState) -> &'static str {
     }
 }
 
-/// Returns the state to display for an event. Unlike [`state_name`], it distinguishes cancelled events.
+/// Returns the state to display for an event. Unlike [`state_name`], this returns `cancelled` rather than
+/// `discarded` for a cancelled event.
 pub(crate) fn state_label(event: &StoredEvent) -> &'static str {
     match event.state {
         EventState::Discarded if event.receipt.as_deref() == Some(CANCELLED) => "cancelled",
@@ -93,8 +94,8 @@ pub(crate) fn state(text: &str) -> Result<EventState, String> {
 }
 
 impl CommandLine {
-    /// Adds the options that select a filter's events. Its states are left out, because most commands imply
-    /// them.
+    /// Adds `filter` as command-line options. `--status` is omitted, because most commands apply to fixed
+    /// event states.
     pub(crate) fn filter(self, filter: &EventFilter, group: Option<&str>) -> Self {
         let exact = |time: OffsetDateTime| time.format(&Rfc3339).unwrap_or_else(|_| time.to_string());
         self.options("id", filter.ids.iter().map(ToString::to_string))

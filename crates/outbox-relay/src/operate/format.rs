@@ -38,7 +38,7 @@ pub(crate) fn events_waiting(count: u64) -> String {
     format!("{} waiting", events_are(count))
 }
 
-/// Describes a proposed action, given by its name in the audit log: `Cancel 50 events`.
+/// Describes a proposed action, such as `Cancel 50 events`. `action` is the name used in the audit log.
 pub(crate) fn proposed_action(action: &str, count: u64) -> String {
     match action {
         "copy" => format!("Replay {} with new ids", events(count)),
@@ -46,7 +46,7 @@ pub(crate) fn proposed_action(action: &str, count: u64) -> String {
     }
 }
 
-/// Describes a completed action, given by its name in the audit log: `Cancelled 50 events`.
+/// Describes a completed action, such as `Cancelled 50 events`. `action` is the name used in the audit log.
 pub(crate) fn completed_action(action: &str, count: u64) -> String {
     let events = events(count);
     match action {
@@ -98,7 +98,7 @@ pub(crate) fn since(now: OffsetDateTime, time: OffsetDateTime) -> Duration {
     Duration::try_from(now - time).unwrap_or_default()
 }
 
-/// Ends text, such as a sink's error, with sentence punctuation so that another sentence can follow it.
+/// Adds a full stop to `text` if needed, so that another sentence can follow.
 pub(crate) fn sentence(text: &str) -> String {
     let text = text.trim().trim_end_matches([';', ':', ',']);
     let is_ended = text.ends_with(['.', '!', '?']);

@@ -20,7 +20,7 @@ const PAGE_SIZE: u32 = 1000;
 /// Filter values longer than this are omitted from the command suggested for a group.
 const MAX_HINT_BYTES: usize = 80;
 
-/// Bytes of the hash that identifies a group.
+/// The length in bytes of a group id, which is a truncated hash.
 const GROUP_ID_BYTES: usize = 6;
 
 /// Dead letters with the same queue, event type and error.
@@ -31,7 +31,7 @@ pub(crate) struct Group {
     pub(crate) group_id: String,
     pub(crate) queue: String,
     pub(crate) event_type: Option<String>,
-    /// The error of the most recent event. Numbers in it may differ between the group's events.
+    /// The error of the most recent event. Other errors in the group may contain different numbers or ids.
     pub(crate) error: String,
     /// The longest text that all errors in the group share, usable with `--error`.
     pub(crate) common: String,
@@ -47,8 +47,8 @@ pub(crate) struct Group {
 }
 
 impl Group {
-    /// Returns a filter that approximates this group, which makes the suggested command readable and fast.
-    /// Only the group id selects the group exactly.
+    /// Returns a filter on this group's queue, event type and error text. The filter makes the suggested
+    /// command readable and fast. It can also match other groups, so combine it with the group id.
     pub(crate) fn filter(&self, within: &EventFilter) -> EventFilter {
         let hint = |text: &str| {
             let is_readable =
@@ -59,7 +59,8 @@ impl Group {
         filter.states = vec![EventState::Failed];
         filter.queue = filter.queue.or_else(|| hint(&self.queue));
         filter.event_type = filter.event_type.or_else(|| hint(self.event_type.as_deref()?));
-        // A store shows unconvertible bytes as backslash escapes, which a substring search would not find.
+        // Do not filter on an error that contains a backslash. The store displays undecodable bytes as
+        // backslash escapes, and searching for the escaped text would find nothing.
         filter.error = filter.error.or_else(|| hint(&self.common).filter(|_| !self.error.contains('\\')));
         filter
     }
@@ -78,7 +79,7 @@ pub(crate) fn parse_id(text: &str) -> Result<String, &'static str> {
 }
 
 /// Returns the ids of a group's dead letters that match the filter, in `seq` order. Discarded events are
-/// included only if the filter names that state.
+/// included only if `filter.states` contains `Discarded`.
 pub(crate) async fn members(
     admin: &dyn AdminStore,
     filter: &EventFilter,
@@ -101,7 +102,7 @@ pub(crate) async fn members(
     Ok(members)
 }
 
-/// Returns the latest events that match the filter and belong to `group`, if one is given.
+/// Returns the latest events that match the filter. If `group` is given, only that error group is searched.
 pub(crate) async fn find(
     admin: &dyn AdminStore,
     filter: &EventFilter,
@@ -117,7 +118,8 @@ pub(crate) async fn find(
     Ok(found)
 }
 
-/// Groups the matching dead letters, largest group first. The flag is false if there were too many to read.
+/// Groups the matching dead letters, largest group first. The returned boolean is false if there were too
+/// many dead letters to read them all.
 pub(crate) async fn groups(
     admin: &dyn AdminStore,
     filter: &EventFilter,
@@ -163,7 +165,7 @@ fn group(events: Vec<StoredEvent>) -> Vec<Group> {
     groups
 }
 
-/// Masks numbers and ids, so that errors that differ only in sizes, ids or times compare equal.
+/// Replaces numbers and ids with `#`, so that errors differing only in sizes, ids or times compare equal.
 fn without_numbers(error: &str) -> String {
     pieces(error).collect::<Vec<_>>().join("#")
 }

@@ -1,4 +1,4 @@
-//! Checks that moving events to another queue keeps the order of their keys.
+//! Checks that moving events to another queue preserves the delivery order within each key.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -10,11 +10,11 @@ use super::format::{events_are, number};
 use super::view::View;
 use crate::command::CommandLine;
 
-/// Events read in one query.
+/// Maximum number of events read per query.
 const PAGE_SIZE: u32 = 5_000;
 
-/// Rejects a target queue that is neither configured nor in the database, which is most likely a typing
-/// error.
+/// Rejects a target queue that is neither configured nor in the database, because the name is probably a
+/// typo.
 pub(crate) fn require_known_target(view: &View, to: &str) -> anyhow::Result<()> {
     let known: Vec<&str> = view.queues.iter().map(|queue| queue.queue.as_str()).collect();
     ensure!(
@@ -25,10 +25,12 @@ pub(crate) fn require_known_target(view: &View, to: &str) -> anyhow::Result<()> 
     Ok(())
 }
 
-/// Returns a warning if the target queue has recently sent later events of the same keys.
+/// Returns a warning if moved events would arrive out of order. That happens when the target queue has
+/// already sent a later event with the same key. Only recently sent events are checked.
 ///
 /// # Errors
-/// Fails if a source queue is still delivering, because the moved events could overtake its in-flight events.
+/// Fails if a source queue is still active, because the moved events could overtake events that are in flight
+/// from that queue.
 pub(crate) async fn check_order(
     admin: &dyn AdminStore,
     view: &View,
@@ -68,13 +70,13 @@ fn require_idle(view: &View, name: &str) -> anyhow::Result<()> {
     let Some(queue) = view.queue(name) else { return Ok(()) };
     ensure!(
         queue.paused || view.serving(name).next().is_none(),
-        "cannot move events out of queue {name:?} while it is being delivered, because they could arrive out of order: \
+        "cannot move events out of queue {name:?} while the queue is still active, because the events could arrive out of order: \
          run `{}` first",
         CommandLine::new("pause").operand(name)
     );
     ensure!(
         queue.processing == 0,
-        "cannot move events out of queue {name:?}: {} in flight and could be overtaken. Try again when no events are in flight",
+        "cannot move events out of queue {name:?}: {} in flight and could be overtaken by the moved events. Try again when no events are in flight",
         events_are(queue.processing)
     );
     Ok(())

@@ -16,13 +16,15 @@ use crate::command::CommandLine;
 /// How long events must wait before a missing relay is reported. This allows time for a restart.
 const NO_RELAY_THRESHOLD: Duration = Duration::from_secs(30);
 
-/// How long a transaction must be open, and events must wait, before the transaction is reported.
+/// An open transaction is reported only if both the transaction and the oldest waiting event are at least
+/// this old.
 const OPEN_TRANSACTION_THRESHOLD: Duration = Duration::from_secs(10);
 
-/// How long events must wait before a backlog, or a key with a deleted blocking event, is reported.
+/// How long events must wait before a backlog is reported. The same delay applies to events that wait behind
+/// a deleted event.
 const BACKLOG_THRESHOLD: Duration = Duration::from_secs(60);
 
-/// How long an event must be retried before its key is reported.
+/// How long an event must be retried before the retries are reported as a problem.
 const RETRY_THRESHOLD: Duration = Duration::from_secs(5 * 60);
 
 /// Maximum number of blocked keys that are reported individually. The rest are summarized.
@@ -104,7 +106,7 @@ impl Reason {
 pub(crate) fn reasons(view: &View) -> Vec<Reason> {
     let mut reasons: Vec<Reason> = view.sessions.iter().filter_map(table_lock).collect();
     if view.is_locked && reasons.is_empty() {
-        let text = "A query on the outbox tables timed out after 5 s. Cannot identify a blocking session. On PostgreSQL, your role may need pg_read_all_stats to see it.";
+        let text = "A query on the outbox tables timed out after 5 s. No blocking session was found. On PostgreSQL, your role may need pg_read_all_stats to see other sessions.";
         let title = "The database is slow or locked".to_owned();
         reasons.push(Reason::new("slow-database", Severity::Stopped, title, text.to_owned()));
     }
@@ -136,7 +138,7 @@ pub(crate) fn reasons(view: &View) -> Vec<Reason> {
 }
 
 impl View {
-    /// Returns an error that describes the blocking session if the tables are locked.
+    /// Fails if the outbox tables are locked. The error describes the session that holds the lock.
     pub(crate) fn require_unlocked(&self) -> anyhow::Result<()> {
         if !self.is_locked {
             return Ok(());
@@ -147,7 +149,8 @@ impl View {
     }
 }
 
-/// Resuming the target of a pending move would let its newer events overtake the moved ones.
+/// Advises the operator to move events into a paused queue before resuming that queue. Otherwise its newer
+/// events would be delivered before the moved events.
 fn advise_move_before_resume(reasons: &mut [Reason]) {
     let remedies: Vec<Remedy> = reasons.iter().filter_map(|reason| reason.remedy.clone()).collect();
     for remedy in remedies {
@@ -157,19 +160,21 @@ fn advise_move_before_resume(reasons: &mut [Reason]) {
                 .find(|reason| reason.code == "paused" && reason.queue.as_ref() == Some(&to))
         {
             paused.text = format!(
-                "{} If the events in queue {queue:?} belong here, move them before you resume.",
+                "{} If the events in queue {queue:?} belong in the paused queue, move them before you resume.",
                 paused.text
             );
         }
     }
 }
 
-/// Returns whether a relay from a release without heartbeats is running. Such a relay could serve any queue.
+/// Returns whether any running relay is too old to send heartbeats. Its queues are unknown, so it could be
+/// serving any queue.
 fn has_legacy_relay(view: &View) -> bool {
     view.relays.iter().any(|relay| relay.heartbeat.version.is_none() && relay.is_alive())
 }
 
-/// Returns whether a key in the queue was blocked only recently, so that a normal retry explains the delay.
+/// Returns whether any key in the queue has been blocked for less than `RETRY_THRESHOLD`. If so, an ordinary
+/// retry probably explains the queue's delay.
 fn is_retried(view: &View, queue: &QueueStats) -> bool {
     view.blocked.iter().any(|key| key.queue == queue.queue && key.held_for < RETRY_THRESHOLD)
 }
@@ -198,7 +203,8 @@ fn queue_reasons(view: &View, queue: &QueueStats) -> Vec<Reason> {
     reasons
 }
 
-/// Returns the served queue that `name` is probably a typo of. Allows one edit, or two in long names.
+/// Treats `name` as a typo and returns the closest name in `served`. The maximum edit distance is 1, or 2 for
+/// long names.
 fn similar_queue<'n>(name: &str, served: &[&'n str]) -> Option<&'n str> {
     let distance = |other: &str| strsim::damerau_levenshtein(name, other);
     let max_distance = (name.chars().count() / 6).clamp(1, 2);
@@ -210,7 +216,8 @@ fn unserved(view: &View, queue: &QueueStats) -> Option<Reason> {
     let name = queue.queue.as_str();
     let count = queue.pending + queue.processing;
     let waiting = events_waiting(count);
-    // Prefer a relay that disappeared over one that was shut down, because it is the likelier cause.
+    // If several relays used to serve this queue, report an unresponsive relay first. It is a likelier cause
+    // than a relay that shut down normally.
     let previous = view.relays.iter().filter(|relay| relay.serves(name));
     let previous = previous.min_by_key(|relay| (relay.heartbeat.has_stopped, relay.heartbeat.silent_for));
     let is_configured = view.configured.queues.iter().any(|one| one == name);
@@ -256,7 +263,7 @@ fn unserved(view: &View, queue: &QueueStats) -> Option<Reason> {
         Some(relay) => (
             format!("Queue {name:?}: its relay is unresponsive"),
             format!(
-                "Relay {} on {} has sent no heartbeat for {}. It has crashed, hung or lost its database connection. {waiting}. Check the relay's log, or restart it.",
+                "Relay {} on {} has sent no heartbeat for {}. It has crashed, hung or lost its database connection. {waiting}. Restart the relay or check its log.",
                 relay.heartbeat.relay,
                 relay.heartbeat.host,
                 duration(relay.heartbeat.silent_for)
@@ -335,7 +342,8 @@ fn sink_down(view: &View, queue: &QueueStats, relays: &[&RelayView]) -> Option<R
     )
 }
 
-/// Reports events snoozed for an unavailable destination, and expired claims that no sweep has recovered.
+/// Reports two problems: events postponed because their destination is unavailable, and expired claims that
+/// have not been recovered.
 fn alarms(view: &View, queue: &QueueStats) -> Vec<Reason> {
     let mut reasons = Vec::new();
     let Some(alarm) = view.alarms.iter().find(|alarm| alarm.queue == queue.queue) else { return reasons };
@@ -343,7 +351,7 @@ fn alarms(view: &View, queue: &QueueStats) -> Vec<Reason> {
     if alarm.snoozed > 0 {
         let error = alarm.reason.as_deref().unwrap_or("no error was recorded");
         let text = format!(
-            "{} snoozed. Last error: {} The relay keeps retrying, and delivery resumes automatically once this is fixed.",
+            "{} snoozed. Last error: {} The relay keeps retrying, and delivery resumes automatically once the destination is available.",
             events_are(alarm.snoozed),
             sentence(error)
         );
@@ -371,7 +379,7 @@ fn alarms(view: &View, queue: &QueueStats) -> Vec<Reason> {
 fn keys(view: &View) -> Vec<Reason> {
     let needs_attention = |key: &&BlockedKey| match &key.head {
         Some((_, _, EventState::Failed)) => true,
-        // Retries are expected during a sink outage, which is reported separately.
+        // Do not report retries during a sink outage, because the outage is reported separately.
         Some(_) => {
             let is_down =
                 |relay: &RelayView| relay.sink_of(&key.queue).is_some_and(|(_, sink)| sink.error.is_some());
@@ -454,7 +462,7 @@ fn blocked(key: &BlockedKey) -> Reason {
 
 fn describe_session(session: &Session) -> String {
     match session.application.as_str() {
-        "pid {} (user {})" => format!("pid {} of {}", session.pid, session.user),
+        "" => format!("pid {} (user {})", session.pid, session.user),
         application => format!("pid {} ({application}, user {})", session.pid, session.user),
     }
 }
@@ -526,7 +534,7 @@ fn stalled(view: &View) -> Vec<Reason> {
         .collect()
 }
 
-/// Reports the number of dead letters. Any keys that they block are reported separately.
+/// Reports the number of dead letters. Events that wait behind a dead letter are reported separately.
 fn failed(view: &View) -> Option<Reason> {
     let queues: Vec<&QueueStats> = view.queues.iter().filter(|queue| queue.failed > 0).collect();
     let count: u64 = queues.iter().map(|queue| queue.failed).sum();

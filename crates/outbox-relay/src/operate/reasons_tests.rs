@@ -1,4 +1,4 @@
-//! Tests the diagnosis rules, and that the troubleshooting guide covers every reason code and alert.
+//! Tests the diagnosis rules. Also checks that the troubleshooting guide covers every reason code and alert.
 
 use std::collections::BTreeMap;
 
@@ -48,7 +48,7 @@ fn codes(view: &View) -> Vec<&'static str> {
 }
 
 #[test]
-fn healthy_queues_have_no_reasons() {
+fn healthy_queues_report_no_problems() {
     assert_eq!(codes(&view(vec![queue("orders", 5, 1)], vec![relay(3, None)])), [""; 0]);
     assert_eq!(codes(&view(vec![queue("orders", 5, 1)], vec![])), [""; 0], "a relay may still be starting");
     assert_eq!(
@@ -59,7 +59,7 @@ fn healthy_queues_have_no_reasons() {
 }
 
 #[test]
-fn each_cause_has_its_reason() {
+fn each_problem_is_reported_with_the_expected_code() {
     let mut held = view(vec![queue("orders", 5, 100)], vec![relay(3, None)]);
     let mut alarm = QueueAlarm::of("orders");
     (alarm.snoozed, alarm.reason, alarm.expired_claims) = (2, Some("no topic x".to_owned()), 1);
@@ -152,7 +152,8 @@ fn assert_documented(names: &[&str]) {
     }
 }
 
-/// Reads the codes from the source, so that there is no separate list to keep up to date.
+/// Reads the reason codes from the source of `reasons.rs`, so that there is no separate list to keep up to
+/// date.
 #[test]
 fn every_reason_code_has_a_troubleshooting_section() {
     let calls = include_str!("reasons.rs").split("Reason::new(").skip(1);

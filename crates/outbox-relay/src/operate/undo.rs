@@ -11,8 +11,8 @@ use super::view::View;
 use super::{format, moves};
 use crate::command::CommandLine;
 
-/// Undoes the action `no` for the events that no later action has changed, and returns the outcome with a
-/// one-line summary. `warn` is called if the events could be delivered out of order.
+/// Undoes the action whose id is `no`, and returns the outcome with a one-line summary. Events that a later
+/// action has changed are skipped. `warn` is called if the events could be delivered out of order.
 pub(crate) async fn undo(
     admin: &dyn AdminStore,
     view: &View,
@@ -35,11 +35,12 @@ pub(crate) async fn undo(
     let events = admin.events_of(no).await?;
     let in_effect = actions_in_effect(admin, action, &events, &actions).await?;
     let mut done = BulkOutcome { events: 0, skipped: 0, action: no };
-    // Keyed by the queue to move the events back to, or by `None` for events to restore.
+    // Group the events by the queue that they move back to. Discarded and cancelled events are grouped under
+    // `None`.
     let mut groups: BTreeMap<Option<String>, Vec<Uuid>> = BTreeMap::new();
     for (id, queue) in events {
         match in_effect[&id][..] {
-            [] => {} // An interrupted run has undone it already.
+            [] => {} // An earlier, incomplete undo has already reverted this event.
             [only] if only == no => groups.entry((what == "move").then_some(queue)).or_default().push(id),
             _ => done.skipped += 1,
         }
@@ -62,7 +63,7 @@ pub(crate) async fn undo(
             action: part.action,
         };
     }
-    // An interrupted or partial undo can be run again.
+    // Mark the action as undone only if no event was skipped, so that an incomplete undo can be run again.
     if done.skipped == 0 {
         admin.undone(no).await?;
     }
@@ -84,8 +85,8 @@ fn recorded_filter(no: i64) -> String {
     format!("undo {no}")
 }
 
-/// Returns, for each event of `first`, the actions from `first` onwards that have not been undone. `all` must
-/// be sorted newest first.
+/// Maps each event to the ids of the actions that changed it and have not been undone. Actions older than
+/// `first` are ignored. `all` must be sorted newest first.
 async fn actions_in_effect(
     admin: &dyn AdminStore,
     first: &Action,
@@ -93,7 +94,8 @@ async fn actions_in_effect(
     all: &[Action],
 ) -> anyhow::Result<HashMap<Uuid, Vec<i64>>> {
     let mut in_effect: HashMap<_, _> = events.iter().map(|(id, _)| (*id, vec![first.no])).collect();
-    // An event that was only retried or restored since a move goes back with the rest of its key.
+    // When undoing a move, skip an event only if it was later moved again or replayed. A retried or restored
+    // event must move back, to stay with the other events that share its key.
     let supersedes =
         |later: &Action| first.what != "move" || matches!(later.what.as_str(), "move" | "replay");
     for later in all.iter().rev().filter(|later| later.no > first.no && later.events > 0 && supersedes(later))

@@ -13,7 +13,7 @@ use super::format::since;
 use crate::config::ResolvedConfig;
 use crate::status_report::RelayReport;
 
-/// Maximum number of events scanned per queue by a search that no index covers.
+/// Maximum number of events scanned per queue when a search cannot use an index.
 pub(crate) const SEARCH_WINDOW: u32 = 100_000;
 
 /// If reading the statistics takes longer than this, the tables are assumed to be locked.
@@ -52,10 +52,11 @@ pub(crate) struct View {
     pub(crate) alarms: Vec<QueueAlarm>,
     pub(crate) blocked: Vec<BlockedKey>,
     pub(crate) sessions: Vec<Session>,
-    /// Reading the statistics timed out, so only `sessions` and `relays` are complete.
+    /// Whether the queries for queue statistics timed out. If true, only `sessions` and `relays` are
+    /// complete.
     pub(crate) is_locked: bool,
     pub(crate) configured: Configured,
-    /// The operator and time of each queue's latest pause.
+    /// Who last paused each queue, and when.
     pub(crate) pauses: BTreeMap<String, (String, OffsetDateTime)>,
 }
 
@@ -106,7 +107,8 @@ impl View {
     /// Loads a snapshot from the database.
     ///
     /// # Errors
-    /// Fails if the database is unavailable or rejects a query. A locked table sets `is_locked` instead.
+    /// Fails if the database is unavailable or rejects a query. A locked table is not an error: the snapshot
+    /// is returned with `is_locked` set.
     pub(crate) async fn of(store: &dyn Store, configured: Configured) -> Result<Self, StoreError> {
         let mut view = Self {
             now: OffsetDateTime::now_utc(),

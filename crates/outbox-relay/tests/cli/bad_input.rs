@@ -15,7 +15,7 @@ fn configured(text: &str) -> Sandbox {
 }
 
 #[test]
-fn an_unknown_key_is_suggested() {
+fn a_misspelt_setting_gets_a_suggestion() {
     let sandbox =
         configured("[queues.default]\nsink = \"out\"\nleese = \"60s\"\n[sinks.out]\ntype = \"null\"\n");
     sandbox
@@ -24,14 +24,14 @@ fn an_unknown_key_is_suggested() {
 }
 
 #[test]
-fn a_wrong_type_says_what_is_allowed() {
+fn a_type_error_describes_the_allowed_values() {
     let sandbox =
         configured("[queues.default]\nsink = \"out\"\nbatch = \"many\"\n[sinks.out]\ntype = \"null\"\n");
     sandbox.run(&["run"]).assert_error(CONFIG, &["queues.default.batch", "outbox.toml", "a whole number"]);
 }
 
 #[test]
-fn a_lease_that_is_too_short_says_why() {
+fn a_short_lease_is_rejected_with_an_explanation() {
     let sandbox = configured(
         "[queues.default]\nsink = \"out\"\nlease = \"20s\"\npublish_timeout = \"20s\"\n[sinks.out]\ntype = \"null\"\n",
     );
@@ -41,13 +41,13 @@ fn a_lease_that_is_too_short_says_why() {
 }
 
 #[test]
-fn a_sink_that_is_not_defined_is_suggested() {
+fn a_misspelt_sink_name_gets_a_suggestion() {
     let sandbox = configured("queues.default.sink = \"order\"\nsinks.orders.type = \"null\"\n");
     sandbox.run(&["check"]).assert_error(CONFIG, &["queues.default.sink", "did you mean \"orders\"?"]);
 }
 
 #[test]
-fn a_template_with_an_unknown_field_names_the_known_ones() {
+fn an_unknown_template_field_error_lists_valid_fields() {
     let sandbox = configured(
         "[queues.default]\nsink = \"out\"\ndestination = \"{{ topic }}\"\n[sinks.out]\ntype = \"null\"\n",
     );
@@ -55,7 +55,7 @@ fn a_template_with_an_unknown_field_names_the_known_ones() {
 }
 
 #[test]
-fn a_relay_without_a_queue_shows_how_to_begin() {
+fn run_without_queues_prints_an_example_configuration() {
     let sandbox = Sandbox::new();
     sandbox.run(&["migrate", "up"]).success();
     let outcome = sandbox.run(&["run"]);
@@ -66,13 +66,13 @@ fn a_relay_without_a_queue_shows_how_to_begin() {
 }
 
 #[test]
-fn a_database_that_is_not_there_or_not_migrated_says_what_to_run() {
+fn a_missing_database_or_schema_error_suggests_migrating() {
     let sandbox =
         configured("queues.default.sink = \"out\"\nsinks.out.type = \"null\"\nhttp.listen = \"off\"\n");
     for command in [&["run"][..], &["status"], &["sweep"], &["failed", "list"], &["pause", "default"]] {
         sandbox.run(command).assert_error(RUNTIME, &["outbox.db", "outbox migrate up"]);
     }
-    assert!(!sandbox.path("outbox.db").exists(), "only migrate up creates the file");
+    assert!(!sandbox.path("outbox.db").exists(), "only `migrate up` should create the database file");
 
     sandbox.sql("CREATE TABLE business (id INTEGER)");
     let event = ["enqueue", "--aggregate-type", "Order", "--aggregate-id", "1"];
@@ -82,7 +82,7 @@ fn a_database_that_is_not_there_or_not_migrated_says_what_to_run() {
 }
 
 #[test]
-fn a_newer_database_is_left_alone() {
+fn a_newer_incompatible_schema_is_rejected() {
     let sandbox = Sandbox::migrated();
     sandbox.sql("INSERT INTO _outbox_migrations (version, name, breaking) VALUES (9000, 'later', 1)");
     for command in [&["run"][..], &["status"], &["migrate", "up"]] {
@@ -91,7 +91,7 @@ fn a_newer_database_is_left_alone() {
 }
 
 #[test]
-fn a_file_that_is_no_database_is_named() {
+fn an_invalid_database_file_is_reported_with_its_path() {
     let sandbox = Sandbox::new();
     sandbox.write("outbox.toml", "queues.default.sink = \"out\"\nsinks.out.type = \"null\"\n");
     sandbox.write("outbox.db", &"this is not a database ".repeat(100));
@@ -127,7 +127,7 @@ fn an_invalid_url_is_not_echoed() {
 }
 
 #[test]
-fn an_address_in_use_is_named() {
+fn an_address_in_use_is_reported() {
     let sandbox = Sandbox::migrated();
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = taken.local_addr().unwrap().to_string();
@@ -136,14 +136,14 @@ fn an_address_in_use_is_named() {
 }
 
 #[test]
-fn a_configuration_file_that_was_asked_for_must_be_there() {
+fn an_explicit_configuration_file_must_exist() {
     Sandbox::new()
         .run(&["--config", "missing.toml", "status"])
         .assert_error(CONFIG, &["missing.toml", "--config"]);
 }
 
 #[test]
-fn several_problems_are_a_line_each() {
+fn each_configuration_error_is_printed_on_its_own_line() {
     let sandbox = configured("[queues.a]\nsink = \"x\"\nbatch = 0\n");
     let outcome = sandbox.run(&["run"]);
     assert_eq!(outcome.code, CONFIG);
@@ -152,7 +152,7 @@ fn several_problems_are_a_line_each() {
 }
 
 #[test]
-fn unknown_variables_warn_and_do_no_harm() {
+fn unknown_environment_variables_only_cause_a_warning() {
     let sandbox = Sandbox::migrated();
     let outcome = sandbox.run_with(&["status"], &[("OUTBOX_PORT_9464_TCP", "tcp://10.0.0.1:9464")]);
     assert_eq!(outcome.code, 0, "{outcome:?}");
@@ -160,7 +160,7 @@ fn unknown_variables_warn_and_do_no_harm() {
 }
 
 #[test]
-fn wrong_usage_is_not_wrong_configuration() {
+fn usage_errors_have_their_own_exit_code() {
     let sandbox = Sandbox::migrated();
     let id = "0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90";
     for command in [
@@ -179,7 +179,7 @@ fn wrong_usage_is_not_wrong_configuration() {
 }
 
 #[test]
-fn an_event_that_cannot_be_inserted_names_its_field() {
+fn enqueue_errors_name_the_invalid_field() {
     let sandbox = Sandbox::migrated();
     let with = |more: &[&'static str]| {
         let event = ["enqueue", "--aggregate-type", "Order", "--aggregate-id", "1"];

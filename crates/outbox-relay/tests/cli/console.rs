@@ -8,7 +8,7 @@ use crate::suggestions::OVERLAPPING_ERRORS;
 
 const FAILED_ID: &str = "0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90";
 
-/// A console over a database with one failed event.
+/// A running web console whose database contains one failed event.
 struct Console {
     sandbox: Sandbox,
     address: String,
@@ -58,7 +58,7 @@ impl Console {
     /// Extracts the CSRF token from a form.
     fn page_token(&self) -> String {
         let page = self.get("/failures");
-        let (_, rest) = page.split_once("name=\"page_token\" value=\"").expect("a form");
+        let (_, rest) = page.split_once("name=\"page_token\" value=\"").expect("the page should have a form");
         rest[..64].to_owned()
     }
 
@@ -71,7 +71,7 @@ impl Console {
 }
 
 #[test]
-fn a_change_must_come_from_the_page() {
+fn changes_require_a_csrf_token_and_the_same_origin() {
     let console = Console::serve(&["--actions"]);
     let (token, here) = (console.page_token(), format!("Origin: http://{}", console.address));
     for (headers, token) in [
@@ -146,7 +146,7 @@ fn unknown_hosts_are_rejected() {
 
 /// A proxy may rewrite the `Host` header, so `Origin` is also compared with `console.hosts`.
 #[test]
-fn a_proxy_needs_a_token_and_its_name() {
+fn proxy_access_requires_a_token_and_an_allowed_host() {
     let sandbox = Sandbox::migrated();
     let hosts = ["--set", "console.hosts=[\"outbox.example\"]"];
     sandbox
@@ -155,14 +155,14 @@ fn a_proxy_needs_a_token_and_its_name() {
     let console = Console::serve(&[&hosts[..], &["--actions", "--set", "console.token_file=token"]].concat());
     let bearer = "Authorization: Bearer open sesame";
     let (_, page) = console.request("GET /failures", &[bearer], "");
-    let (_, rest) = page.split_once("name=\"page_token\" value=\"").expect("a form");
+    let (_, rest) = page.split_once("name=\"page_token\" value=\"").expect("the page should have a form");
     let token = &rest[..64];
     assert_eq!(console.retry(&[bearer, "Origin: https://elsewhere.example"], token), (403, false));
     assert_eq!(console.retry(&[bearer, "Origin: https://outbox.example"], token), (303, true));
 }
 
 #[test]
-fn a_token_opens_the_page_until_it_changes() {
+fn a_token_grants_access_until_it_is_rotated() {
     let console = Console::serve(&["--set", "console.token_file=token"]);
     let (status, response) = console.request("GET /", &[], "");
     assert!(status == 401 && !response.contains("Order"), "{response}");
@@ -179,7 +179,10 @@ fn a_token_opens_the_page_until_it_changes() {
     }
     let (status, response) = console.request("POST /login", &[&here], "token=open+sesame");
     assert_eq!(status, 303, "{response}");
-    let cookie = response.lines().find_map(|line| line.strip_prefix("set-cookie: ")).expect("a cookie");
+    let cookie = response
+        .lines()
+        .find_map(|line| line.strip_prefix("set-cookie: "))
+        .expect("signing in should set a cookie");
     assert!(cookie.contains("HttpOnly") && cookie.contains("SameSite=Lax"), "{cookie}");
     let cookie = format!("Cookie: a=b; {}", cookie.split(';').next().unwrap());
     for invalid in ["Cookie: outbox_console=", "Cookie: outbox_console", &format!("{cookie}0")] {

@@ -40,7 +40,7 @@ fn filters_select_events() {
 }
 
 #[test]
-fn a_queue_with_a_typing_error_is_named_and_emptied() {
+fn a_misspelt_queue_is_reported_and_its_events_can_be_moved() {
     let sandbox = with_events();
     let why = sandbox.json(&["why"]);
     assert_eq!((&why[0]["code"], &why[0]["remedy"]["to"]), (&json!("unknown-queue"), &json!("default")));
@@ -69,7 +69,7 @@ fn actions_are_logged_and_can_be_undone() {
 }
 
 #[test]
-fn delivered_events_are_sent_again() {
+fn replay_sends_delivered_events_again() {
     let sandbox = with_events();
     let again = sandbox.run(&["replay", "--queue", "default", "--since", "2h", "--rate", "1000"]);
     assert!(again.stderr.is_empty(), "expected no retention warning: {again:?}");
@@ -86,7 +86,7 @@ fn delivered_events_are_sent_again() {
 }
 
 #[test]
-fn a_program_reads_errors_by_their_codes() {
+fn json_errors_include_an_error_code() {
     let sandbox = Sandbox::new();
     sandbox.write("outbox.toml", "store.url = \"sqlite://none.db\"\n");
     assert_eq!(sandbox.json(&["status"])["error"]["code"], "database-unfit");

@@ -28,7 +28,7 @@ const EVENT: [&str; 7] =
     ["enqueue", "--aggregate-type", "Order", "--aggregate-id", "1", "--payload", "@event.json"];
 
 #[test]
-fn a_configuration_may_be_saved_by_any_program() {
+fn configuration_files_can_be_utf8_or_utf16() {
     let sandbox = Sandbox::migrated();
     let text = fs::read_to_string(sandbox.path("outbox.toml")).unwrap().replace('\n', "\r\n")
         + "relay.name = \"Büro\"\r\n";
@@ -124,7 +124,7 @@ fn set_accepts_toml_quotes() {
 }
 
 #[test]
-fn a_password_is_not_shown_whatever_its_characters() {
+fn passwords_with_special_characters_are_redacted() {
     let sandbox = Sandbox::new();
     for url in [
         "postgres://u:hun#ter2@h/db",

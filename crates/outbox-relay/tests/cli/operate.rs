@@ -74,7 +74,7 @@ fn migrations_are_printed_for_a_tool_with_its_own_transaction() {
 }
 
 #[test]
-fn an_event_travels_as_it_was_enqueued() {
+fn enqueued_events_are_delivered_unchanged() {
     let sandbox = Sandbox::migrated();
     sandbox.write("event.json", "{ \"total\":  42 }");
     let key = ["enqueue", "--aggregate-type", "Order", "--aggregate-id"];
@@ -163,7 +163,7 @@ fn a_paused_queue_delivers_nothing_until_it_is_resumed() {
 }
 
 #[test]
-fn check_finds_nothing_where_nothing_is_wrong() {
+fn check_passes_on_a_healthy_outbox() {
     let sandbox = Sandbox::migrated();
     sandbox.enqueue("1");
     let table = sandbox.run(&["check"]).success();
@@ -171,7 +171,7 @@ fn check_finds_nothing_where_nothing_is_wrong() {
 }
 
 #[test]
-fn check_finds_what_needs_a_person() {
+fn check_reports_dead_letters_and_paused_or_unserved_queues() {
     let sandbox = with_a_failed_event();
     sandbox
         .run(&["enqueue", "--queue", "orphaned", "--aggregate-type", "Order", "--aggregate-id", "1"])
@@ -188,7 +188,7 @@ fn check_finds_what_needs_a_person() {
 }
 
 #[test]
-fn check_finds_events_that_are_held_for_their_destination_but_not_those_in_retry() {
+fn check_reports_unavailable_destinations_but_not_ordinary_retries() {
     let sandbox = Sandbox::migrated();
     sandbox.enqueue("1");
     sandbox.sql(
@@ -204,7 +204,7 @@ fn check_finds_events_that_are_held_for_their_destination_but_not_those_in_retry
 }
 
 #[test]
-fn check_says_what_is_wrong_with_database_and_sink() {
+fn check_reports_database_and_sink_errors() {
     let sandbox = Sandbox::new();
     sandbox.write(
         "outbox.toml",
@@ -217,7 +217,7 @@ fn check_says_what_is_wrong_with_database_and_sink() {
 }
 
 #[test]
-fn a_sweep_says_what_it_did() {
+fn sweep_reports_its_results() {
     let sandbox = Sandbox::migrated();
     let id = sandbox.enqueue("1");
     sandbox.sql(

@@ -9,7 +9,7 @@ use rustix::process::Signal;
 use crate::sandbox::{Running, Sandbox, TIMEOUT};
 
 #[test]
-fn a_relay_delivers_answers_probes_and_stops_on_a_signal() {
+fn run_delivers_events_serves_health_checks_and_stops_on_a_signal() {
     for signal in [Signal::TERM, Signal::INT] {
         let sandbox = Sandbox::migrated();
         sandbox.enqueue("1");
@@ -37,7 +37,7 @@ fn a_relay_delivers_answers_probes_and_stops_on_a_signal() {
 }
 
 #[test]
-fn a_sink_that_is_down_does_not_stop_the_start_and_shows_in_readyz() {
+fn run_starts_with_an_unavailable_sink_and_reports_it_in_readyz() {
     let sandbox = Sandbox::migrated();
     let relay = sandbox.start(&[
         "run",
@@ -60,7 +60,7 @@ fn a_sink_that_is_down_does_not_stop_the_start_and_shows_in_readyz() {
 }
 
 #[test]
-fn a_drain_tells_when_a_sink_holds_due_events_back() {
+fn run_once_fails_if_a_sink_outage_leaves_events_undelivered() {
     let sandbox = Sandbox::migrated();
     sandbox.enqueue("1");
     let response = sandbox.run(&["run", "--once", "--set", "sinks.out.path=not/there/events.jsonl"]);
@@ -72,7 +72,7 @@ fn a_drain_tells_when_a_sink_holds_due_events_back() {
 }
 
 #[test]
-fn a_relay_waits_for_a_database_that_refuses_and_stops_when_told() {
+fn run_waits_for_an_unreachable_database_until_shutdown() {
     let sandbox = Sandbox::migrated();
     let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     let url = format!("store.url=postgres://app:hunter2@127.0.0.1:{port}/db");
@@ -89,7 +89,7 @@ fn a_relay_waits_for_a_database_that_refuses_and_stops_when_told() {
 }
 
 #[test]
-fn a_drain_gives_up_on_a_database_that_refuses() {
+fn run_once_fails_if_the_database_is_unreachable() {
     let sandbox = Sandbox::migrated();
     let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     let url = format!("store.url=postgres://app:hunter2@127.0.0.1:{port}/db");
@@ -114,7 +114,7 @@ fn a_second_signal_stops_at_once() {
 }
 
 #[test]
-fn dev_shows_deliveries_its_own_and_those_of_a_second_terminal() {
+fn dev_prints_generated_and_manually_enqueued_events() {
     let sandbox = Sandbox::new();
     let dev = sandbox.start(&["dev"]);
     let export = dev.wait_for_output("export OUTBOX_STORE__URL=");
@@ -138,12 +138,12 @@ fn dev_shows_deliveries_its_own_and_those_of_a_second_terminal() {
     let file = export.split("sqlite://").nth(1).unwrap().to_owned();
     assert!(std::path::Path::new(&file).exists(), "{file}");
     stops(dev);
-    assert!(!std::path::Path::new(&file).exists(), "the temporary file is removed");
+    assert!(!std::path::Path::new(&file).exists(), "the temporary file should be removed");
     assert!(!std::path::Path::new(&file).parent().unwrap().exists());
 }
 
 #[test]
-fn dev_stops_after_a_count_and_keeps_a_file_that_was_given() {
+fn dev_honours_the_count_and_file_options() {
     let sandbox = Sandbox::new();
     let out = sandbox.run(&["dev", "--count", "2", "--file", "demo.db"]).success();
     assert_eq!(out.lines().filter(|line| line.starts_with("delivered")).count(), 2, "{out}");

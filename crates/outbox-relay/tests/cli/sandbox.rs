@@ -10,7 +10,7 @@ use sqlx::sqlite::SqliteConnectOptions;
 use sqlx::{ConnectOptions, Connection, Executor};
 use tempfile::TempDir;
 
-/// A generous limit for any wait. Reaching it fails the test.
+/// How long a test waits for output or a condition before failing.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A temporary working directory, isolated from the caller's `OUTBOX_*` variables.

@@ -1,4 +1,5 @@
-//! Checks that the released store settings can still be built with struct literals and matched exhaustively.
+//! Checks backward compatibility: the public store settings types can still be built with struct literals and
+//! matched exhaustively.
 
 use std::time::Duration;
 

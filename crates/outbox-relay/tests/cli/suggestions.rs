@@ -2,7 +2,8 @@
 
 use crate::sandbox::Sandbox;
 
-/// Groups of 1, 2, 3 and 1,200 dead letters that a substring search cannot tell apart.
+/// Inserts groups of 1, 2, 3 and 1,200 dead letters. Their error texts overlap, so `--error` alone cannot
+/// tell the groups apart.
 pub(crate) const OVERLAPPING_ERRORS: &str = "
     WITH RECURSIVE n(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM n WHERE n < 1206)
     INSERT INTO outbox_tasks (aggregate_type, aggregate_id, event_type, status, failed_at, settled_at, last_error)
@@ -12,7 +13,7 @@ pub(crate) const OVERLAPPING_ERRORS: &str = "
 
 const HOSTILE: &str = "-x\x1b[2J\u{9b}\u{202e}\r\n  $ echo forged\n";
 
-/// Inserts with plain SQL, because `outbox enqueue` rejects line breaks.
+/// Inserts an event with plain SQL, because `outbox enqueue` rejects line breaks.
 fn enqueue(sandbox: &Sandbox, queue: &str, text: &str) -> String {
     let insert = "INSERT INTO outbox_tasks (queue, aggregate_type, aggregate_id, event_type, payload)
                   VALUES (?1, ?2, ?2, ?2, ?2) RETURNING id";
@@ -52,7 +53,7 @@ fn a_pasted_command_reaches_the_same_database() {
 }
 
 #[test]
-fn repeated_settings_have_their_secrets_masked() {
+fn suggested_commands_redact_secrets() {
     let sandbox = Sandbox::migrated();
     sandbox.run(&["pause", "default"]).success();
     let sets = [
@@ -67,7 +68,7 @@ fn repeated_settings_have_their_secrets_masked() {
     sandbox.paste(&command).success();
     sandbox
         .run(&["run", "--once", "--set=sinks.out.path=***"])
-        .assert_error(78, &["sinks.out.path", "masked"]);
+        .assert_error(78, &["sinks.out.path", "placeholder"]);
 }
 
 #[test]
@@ -122,7 +123,8 @@ fn output_and_logs_escape_control_characters() {
     let sandbox = Sandbox::migrated();
     let id = enqueue(&sandbox, "default", HOSTILE);
     enqueue(&sandbox, HOSTILE, HOSTILE);
-    // The error for a reserved header quotes its name.
+    // Put the control characters into an error message: `outbox-` headers are reserved, and the resulting
+    // error quotes the header name.
     sandbox.sql("UPDATE outbox_tasks SET headers = json_object('outbox-' || event_type, '')");
     for command in [
         "run --once",

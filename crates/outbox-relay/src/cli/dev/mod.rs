@@ -49,7 +49,8 @@ pub(super) async fn dev(args: DevArgs) -> Result<(), Failure> {
     let (ended, repaired) = tokio::join!(relaying, repairs);
     let produced = producer.await.context("the demo's order writer failed")?;
     if !dead.is_empty() {
-        // Do not leave the simulated failure behind in a database that the user keeps.
+        // Retry the event that failed on purpose, so that a database kept with `--file` has no leftover dead
+        // letter.
         store.retry_failed(&Selection::Ids(dead)).await?;
     }
     store.close().await;
@@ -60,7 +61,7 @@ pub(super) async fn dev(args: DevArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The demo's database file. A temporary file is deleted when this is dropped.
+/// The demo's database file. If the file is temporary, dropping this struct deletes it.
 struct DemoDatabase {
     file: PathBuf,
     temporary: Option<TempDir>,

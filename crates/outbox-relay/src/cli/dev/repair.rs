@@ -23,7 +23,7 @@ pub(super) async fn repair(
     while let Some(id) = rejected.recv().await {
         dead.push(id);
         out::line(format_args!(
-            "failed    {id} was rejected by the receiver (see `outbox failed list`). Other events continue."
+            "failed    {id} was rejected by the receiver (see `outbox failed list`). Other events are still delivered."
         ))?;
         sleep(RETRY_DELAY).await;
         // The count is 0 if the user has already retried the event from a second terminal.

@@ -30,7 +30,7 @@ impl Committed {
     }
 }
 
-/// The position of the generated event that is rejected on its first attempt, counting from 1.
+/// Which of the demo's events the sink rejects once, counting from 1.
 const REJECTED_POSITION: u64 = 3;
 
 pub(super) struct DevSink {
@@ -46,7 +46,7 @@ pub(super) struct DevSink {
 #[derive(Default)]
 struct Counters {
     delivered: u64,
-    /// Generated events received so far, including the rejected one.
+    /// The number of demo-generated events that the sink has received, including the rejected event.
     generated: u64,
 }
 
@@ -62,7 +62,8 @@ impl DevSink {
 
     fn show(&self, message: &Message<'_>, committed: Option<Instant>) -> io::Result<()> {
         let event = message.event;
-        // SQLite uses this machine's clock, so `created_at` is accurate enough for the user's own events.
+        // Events that the user enqueued have no recorded commit time, so use `created_at`. It is accurate
+        // enough, because SQLite uses this machine's clock.
         let latency = match committed {
             Some(at) => at.elapsed(),
             None => (OffsetDateTime::now_utc() - event.created_at).try_into().unwrap_or_default(),
