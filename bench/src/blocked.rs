@@ -1,8 +1,9 @@
-//! The `blocked` benchmark: measures how one blocked key with many followers affects the throughput of other
-//! keys.
+//! The `blocked` benchmark: measures whether one failing ordering key (the "hot key") slows down other keys
+//! when many events are waiting behind its failed event.
 //!
-//! There are three phases: while the relay is parking the followers, after all of them are parked, and after
-//! the key resumes. The baseline drains the same backlogs in a separate database without blocking the key.
+//! In the first phase, the relay is parking the waiting events, which means marking them so that claims skip
+//! them. In the second, all of those events are parked. In the third, the sink accepts the hot key again. The
+//! baseline drains the same backlogs in a separate database, with no failures.
 
 use std::sync::Arc;
 use std::sync::Mutex;
@@ -24,20 +25,20 @@ use crate::report::Report;
 use crate::workload::Workload;
 
 const HOT_KEY: &str = "hot";
-/// Short enough for the blocking event to be retried several times per phase.
+/// The retry delay is short, so that the rejected event is retried several times in each benchmark phase.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
-/// Keeps the followers and all other events in memory, so that disk reads do not affect the measurement.
+/// Lets PostgreSQL keep all events in memory, so that disk reads do not affect the measurement.
 const SHARED_BUFFERS: &str = "shared_buffers=1GB";
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// A sink that rejects the hot key's events unless `open` is set, and accepts all other events.
+/// A sink that rejects events with the key `HOT_KEY` unless `open` is set. It accepts all other events.
 struct GateSink {
     open: bool,
     others: watch::Sender<u64>,
     hot: Mutex<HotKeyStats>,
 }
 
-/// Delivery statistics for the hot key.
+/// Delivery statistics for the events with the key `HOT_KEY`.
 #[derive(Clone, Copy, Default)]
 struct HotKeyStats {
     refused: u64,
@@ -104,7 +105,8 @@ impl Sink for GateSink {
     async fn close(&self) {}
 }
 
-/// The throughput of the other keys during one phase, in events per second, with one value per run.
+/// The throughput of all keys except `HOT_KEY` during one phase. Each run adds one value, in events per
+/// second.
 #[derive(Default)]
 struct Rates {
     blocked: Vec<f64>,
@@ -194,7 +196,7 @@ async fn unblocked_round(server: &Server, work: &Workload) -> Result<[f64; 3]> {
     Ok(rates)
 }
 
-/// Runs a relay until all events of the other keys are acknowledged, and returns their throughput.
+/// Runs a relay until all keys except `HOT_KEY` are drained, and returns the throughput of those keys.
 async fn drain_others(store: &Arc<dyn Store>, work: &Workload, gate: &Arc<GateSink>) -> Result<f64> {
     let shutdown = CancellationToken::new();
     let mut others = gate.others.subscribe();
@@ -218,7 +220,8 @@ async fn drain_everything(
     Ok(gate.hot())
 }
 
-/// Runs a relay until it has parked the followers that the first phase did not reach.
+/// Runs a relay until the remaining events that wait behind the rejected event are parked (skipped by
+/// claims).
 async fn park_remaining_followers(
     store: &Arc<dyn Store>,
     engine: Engine,
@@ -253,7 +256,7 @@ fn relay(store: &Arc<dyn Store>, work: &Workload, gate: &Arc<GateSink>) -> Resul
     in_process::relay(store, work.batch, RETRY_DELAY, Arc::clone(gate) as _)
 }
 
-/// Inserts events for the other keys. If `hot` is set, each of them is preceded by an event for the hot key.
+/// Inserts the workload's events. If `hot` is set, also inserts an event for `HOT_KEY` before each one.
 async fn fill(engine: Engine, database: &Database, work: &Workload, hot: bool) -> Result<()> {
     let (rows, keys, pad, step) = (work.rows, work.keys, work.pad(), if hot { 2 } else { 1 });
     let key = format!("CASE WHEN {step} = 2 AND i % 2 = 1 THEN '{HOT_KEY}' ELSE ");

@@ -1,5 +1,5 @@
-//! The `drain` benchmark: measures how fast the `outbox` binary delivers a backlog, and compares it with
-//! several baselines in interleaved runs.
+//! The `drain` benchmark: measures how fast the `outbox` binary delivers a backlog, compared with several
+//! baselines. Runs of the relay and the baselines alternate.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -69,7 +69,7 @@ enum Variant {
     Relays(u32),
     /// One relay, on a table that retains many delivered events.
     WithRetainedRows,
-    /// The store's claim and settle calls in a loop, without a relay.
+    /// A loop that calls the store's `claim` and `settle` methods directly, without a relay.
     Statements,
     /// A minimal version of the claim protocol on PostgreSQL.
     Sketch,
@@ -96,7 +96,7 @@ impl Variant {
     }
 
     /// Returns whether this variant counts as an estimate of the database's maximum throughput. The SQLite
-    /// loop with `synchronous = NORMAL` does not, because it skips a flush that safe delivery requires.
+    /// loop with `synchronous = NORMAL` is excluded, because it skips a flush that safe delivery requires.
     fn is_roofline(&self) -> bool {
         matches!(self, Self::Statements | Self::Sketch | Self::SqlLoop("FULL"))
     }
@@ -184,7 +184,7 @@ pub(crate) async fn run(engine: Engine, work: Workload, options: Options) -> Res
     Ok(report)
 }
 
-/// Reports the throughput of the first variant, which is always the relay, relative to each of the others.
+/// Reports the relay's throughput relative to each other variant. The relay must be first in `variants`.
 fn ratios(report: &mut Report, variants: &[Variant], costs: &[Vec<Cost>], clients: &[f64]) {
     let (name, relay) = (variants[0].name(), rates(&costs[0]));
     let mut roofline = vec![0.0; relay.len()];
@@ -227,8 +227,8 @@ fn title(engine: Engine, work: &Workload, options: &Options) -> String {
 }
 
 impl Fixture {
-    /// Measures one drain. For a single relay, also returns the database so that the caller can read its
-    /// table statistics.
+    /// Measures draining the backlog once. For a single relay, also returns the database so that the caller
+    /// can read its table statistics.
     async fn round(&self, variant: &Variant) -> Result<(Cost, Option<Database>)> {
         let Self { server, work, .. } = self;
         let cost = match variant {

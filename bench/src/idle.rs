@@ -16,7 +16,7 @@ use crate::report::Report;
 use crate::timed_relay::TimedRelay;
 use crate::workload::percentile;
 
-/// The pause between events is chosen at random between this value and twice this value.
+/// The minimum pause between events. Each pause is random, up to twice this value.
 const MIN_EVENT_INTERVAL: Duration = Duration::from_millis(20);
 /// How long to measure resource usage while there are no events.
 const IDLE_DURATION: Duration = Duration::from_secs(10);

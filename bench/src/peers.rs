@@ -40,8 +40,8 @@ impl Peer {
         &self.name
     }
 
-    /// Measures one drain. The program reports its own throughput, timed from its first poll to its last
-    /// acknowledgement, so startup is excluded.
+    /// Measures draining the backlog once. The program reports its own throughput, timed from its first poll
+    /// to its last acknowledgement, so startup is excluded.
     pub(crate) async fn round(&self, server: &Server, work: &Workload) -> Result<Cost> {
         let database = server.fresh_database().await?;
         self.run(&database.url, work, "fill")?;

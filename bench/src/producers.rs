@@ -192,15 +192,14 @@ impl Sink for DeliveryLog {
     async fn close(&self) {}
 }
 
-/// A sink that counts delivered events and can fail some first attempts.
+/// A sink that counts delivered events and can be configured to fail the first attempt of some events.
 pub(crate) struct CountingSink {
     delivered: AtomicU64,
     fail_every: u64,
 }
 
 impl CountingSink {
-    /// Creates a sink that fails the first attempt of one in every `fail_every` events. Zero disables
-    /// failures.
+    /// Creates a sink that fails every Nth event once, where N is `fail_every`. Zero disables failures.
     pub(crate) fn new(fail_every: u64) -> Self {
         Self { delivered: AtomicU64::new(0), fail_every }
     }

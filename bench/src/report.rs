@@ -14,7 +14,7 @@ pub(crate) struct Report {
     lines: Vec<Line>,
 }
 
-/// One measurement, with its value in each run and their summary.
+/// One measurement: its value in each run, and the median and range of those values.
 #[derive(Debug, Serialize)]
 struct Line {
     name: String,
@@ -45,8 +45,8 @@ impl Report {
     }
 }
 
-/// Formats a value with fewer decimals as it grows. Results are not repeatable beyond three significant
-/// digits.
+/// Formats a value, using fewer decimal places for larger values. Only about three significant digits are
+/// repeatable between runs.
 fn format_value(value: f64) -> String {
     match value.abs() {
         size if size >= 100.0 => format!("{value:.0}"),

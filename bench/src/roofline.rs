@@ -13,7 +13,7 @@ use crate::engine::Server;
 use crate::in_process;
 use crate::workload::Workload;
 
-/// Measures the store's real claim and settle calls.
+/// Measures a loop that calls the store's `claim` and `settle` methods directly.
 pub(crate) async fn store_loop(server: &Server, work: &Workload, published: Published) -> Result<Cost> {
     let database = server.fresh_database().await?;
     let store = in_process::open(server.engine(), &database).await?;

@@ -106,8 +106,8 @@ struct RateStep {
 }
 
 impl RateStep {
-    /// Returns whether the producers reached 90% of `rate` and the relay ended less than half a second
-    /// behind.
+    /// Returns whether `rate` was sustained. The producers must exceed 90% of the rate, and the final backlog
+    /// must be less than half a second's worth of events.
     fn keeps_up(&self, rate: u32) -> bool {
         self.backlog < f64::from(rate) / 2.0 && self.produced > f64::from(rate) * 0.9
     }
@@ -191,7 +191,7 @@ async fn phase(server: &Server, load: &Load, rate: Option<u32>, with_relay: bool
     Ok(Phase { rate, latencies_ms, backlog, catch_up_secs })
 }
 
-/// Waits for the backlog to drain, stops the relay, and returns the wait in seconds.
+/// Waits for the backlog to drain, stops the relay, and returns how many seconds the draining took.
 async fn stop_when_drained(mut relay: Child, engine: Engine, url: &str) -> Result<f64> {
     let start = Instant::now();
     while unsettled(engine, url).await? > 0 {

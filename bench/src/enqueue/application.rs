@@ -50,7 +50,7 @@ pub(crate) enum WriteMethod {
 }
 
 impl WriteMethod {
-    /// Returns the methods that `engine` supports. Callers rely on the two baselines coming first.
+    /// Returns the methods that `engine` supports. Callers expect `NoEvent` and `Textbook` to come first.
     pub(crate) fn all(engine: Engine) -> Vec<Self> {
         let mut all = vec![Self::NoEvent, Self::Textbook, Self::Insert, Self::RustApi];
         if engine == Engine::Postgres {
@@ -85,7 +85,8 @@ fn payload(load: &Load) -> String {
 }
 
 impl AppConnection {
-    /// Creates the outbox, business and textbook tables, and returns a connection.
+    /// Creates the outbox tables, the `orders` table and the baseline's `textbook` table. Returns a
+    /// connection.
     pub(crate) async fn prepare(engine: Engine, url: &str, flushed: bool) -> Result<Self> {
         match engine {
             Engine::Postgres => {

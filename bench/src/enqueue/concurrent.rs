@@ -22,7 +22,8 @@ struct Samples {
     p99_ms: Vec<f64>,
 }
 
-/// Reports the throughput and p99 latency of each write method, and compares them with the textbook outbox.
+/// Reports the throughput and p99 latency of each write method, and compares them with inserting into a
+/// minimal ("textbook") outbox table.
 pub(crate) async fn run(report: &mut Report, server: &Server, load: Load) -> Result<()> {
     let database = server.fresh_database().await?;
     let mut producers = vec![AppConnection::prepare(server.engine(), &database.url, true).await?];

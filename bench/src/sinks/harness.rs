@@ -35,7 +35,8 @@ pub(super) fn sink(options: serde_json::Value) -> Result<Arc<dyn Sink>> {
     spec.build("bench").map_err(anyhow::Error::msg)
 }
 
-/// Hands out consecutive batches of events to concurrent senders. Clones share their position.
+/// Hands out consecutive batches of events to concurrent senders. Clones share one cursor, so each batch is
+/// sent only once.
 #[derive(Clone)]
 pub(super) struct Batches {
     events: Arc<Vec<Event>>,

@@ -45,7 +45,8 @@ pub(crate) async fn run(work: Workload) -> Result<Report> {
     Ok(runs.report("HTTP", &work))
 }
 
-/// Posts a batch and waits for every response. Unlike the sink, it does not preserve per-key order.
+/// Posts a batch and waits for every response. Unlike the sink, this baseline does not preserve per-key
+/// order.
 async fn post_all(client: &reqwest::Client, url: &str, batch: &[Event]) -> Result<()> {
     let post = |event: &Event| {
         let body = event.payload.bytes().cloned().unwrap_or_default();

@@ -12,7 +12,8 @@ use rdkafka::producer::{DeliveryFuture, FutureProducer, FutureRecord};
 use super::harness::BATCHES_IN_FLIGHT;
 use crate::workload::Workload;
 
-/// Publishes `events` with the sink's in-flight limit, and returns the time until all are acknowledged.
+/// Publishes `events` and returns the time until all are acknowledged. Uses the same in-flight limit as the
+/// Kafka sink.
 pub(super) async fn time_client(
     brokers: &str,
     events: &[Event],

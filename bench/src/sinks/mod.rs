@@ -123,8 +123,8 @@ pub(crate) async fn run(kind: Kind, work: Workload) -> Result<Report> {
     Ok(runs.report(&format!("{kind:?}"), &work))
 }
 
-/// Measures the client library baseline for one `drain` run. Returns its throughput and the name of a new
-/// destination for the relay to use.
+/// Measures the broker's client library as the baseline for one `drain` run. Returns the library's throughput
+/// and the name of a new destination for the relay to publish to.
 pub(crate) async fn client_round(broker: &Broker, work: &Workload, run: usize) -> Result<(f64, String)> {
     let sink = sink(broker.options())?;
     let [alone, through] = [format!("alone-{run}"), format!("drain-{run}")];

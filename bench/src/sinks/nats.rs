@@ -10,8 +10,8 @@ use async_nats::jetstream::context::PublishAckFuture;
 use super::harness::Batches;
 use crate::workload::Workload;
 
-/// Publishes all batches with the sink's in-flight limit, and returns the time until all are acknowledged.
-/// Unlike the sink, it does not preserve order after a rejection.
+/// Publishes all batches and returns the time until all are acknowledged. Uses the same in-flight limit as
+/// the NATS sink. Unlike the sink, this baseline does not preserve order after a rejection.
 pub(super) async fn time_client(
     url: &str,
     batches: Batches,

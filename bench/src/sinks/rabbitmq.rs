@@ -12,8 +12,8 @@ use outbox_store::Event;
 use super::harness::BATCHES_IN_FLIGHT;
 use crate::workload::Workload;
 
-/// Publishes `events` with the sink's in-flight limit, and returns the time until all are confirmed. Unlike
-/// the sink, it does not preserve order after a rejection.
+/// Publishes `events` and returns the time until all are confirmed. Uses the same in-flight limit as the
+/// RabbitMQ sink. Unlike the sink, this baseline does not preserve order after a rejection.
 pub(super) async fn time_client(
     url: &str,
     events: &[Event],

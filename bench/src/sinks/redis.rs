@@ -22,7 +22,7 @@ pub(super) async fn time_client(url: &str, batches: Batches, stream: &str) -> Re
         .await
 }
 
-/// Sends a batch as one pipeline. Unlike the sink, it does not preserve order after a rejection.
+/// Sends a batch as one pipeline. Unlike the sink, this baseline does not preserve order after a rejection.
 async fn add(connection: &mut MultiplexedConnection, batch: &[Event], stream: &str) -> Result<()> {
     let mut pipeline = redis::pipe();
     for event in batch {

@@ -1,8 +1,7 @@
-//! Released types that the relay no longer uses itself, as adapters over the current ones.
+//! Public types that are kept for backward compatibility. They convert to the types that the relay now uses.
 //!
-//! Programs construct and match these types exhaustively, so they can never gain a field or variant. If a
-//! configuration uses a setting that they cannot represent, the adapters return an error instead of dropping
-//! it.
+//! Programs construct and match these types exhaustively, so they can never gain a field or variant. A
+//! setting that these types cannot represent causes an error, so that it is not silently ignored.
 #![expect(clippy::exhaustive_enums, clippy::exhaustive_structs, reason = "released")]
 
 use std::collections::BTreeMap;
@@ -67,7 +66,7 @@ pub struct QueueConfig {
     /// How long a claim lasts before the sweeper may requeue its events.
     #[serde(with = "humantime_serde")]
     pub lease: Duration,
-    /// The time limit for publishing a batch, measured from the start of its claim.
+    /// The time limit for publishing a batch, measured from when the relay starts to claim the batch.
     #[serde(with = "humantime_serde")]
     pub publish_timeout: Duration,
     /// Whether delivered events are kept or deleted.
@@ -129,8 +128,8 @@ pub struct StoreConfig {
     pub sqlite: Option<SqliteConfig>,
 }
 
-/// Implements `Default` for a released config struct, and its conversion to the private struct that replaced
-/// it.
+/// Implements `Default` for a public config struct, and `From` to convert the struct to its private
+/// equivalent.
 macro_rules! adapt_table {
     ($released:ident => $current:ident { $($field:ident),* }) => {
         impl Default for $released {
@@ -163,7 +162,7 @@ adapt_table!(RelayConfig => RelayOptions { name, shutdown_grace });
 pub struct Loaded {
     /// The parsed values. You can change them before you call [`Loaded::validate`].
     pub config: Config,
-    /// One line for each value that was ignored.
+    /// Warnings about the configuration, such as an unknown environment variable that was ignored.
     pub warnings: Vec<String>,
     /// The configuration file that was read, if any.
     pub file: Option<PathBuf>,
@@ -182,11 +181,11 @@ pub fn load(
 ) -> Result<Loaded, ConfigError> {
     let original = LoadedConfig::load(path, environment, sets)?;
     let mut values = original.explicit_values()?;
-    // The released function accepts `[console]`, although only the binary uses it.
+    // `Config` has no field for `[console]`. Earlier versions accepted that table here, so skip it.
     values.remove("console");
     let mut config: Config =
         Value::from(values).deserialize().map_err(|error| unsupported(&error.path.join(".")))?;
-    // This copy of the URL records which secret file it came from.
+    // Use the URL from `original`, which also stores the path of `url_file`.
     config.store.url = original.config.store.url.clone();
     Ok(Loaded { config, warnings: original.warnings.clone(), file: original.file.clone(), original })
 }
@@ -213,7 +212,7 @@ impl Loaded {
         Ok(Settings::new(resolved?, &self.config.store)?)
     }
 
-    /// Converts to the current type, including the caller's changes to the public fields.
+    /// Converts to the internal `LoadedConfig`, including the caller's changes to the public fields.
     fn current(&self) -> LoadedConfig {
         let Config { store, queues, sinks, sweeper, http, relay } = self.config.clone();
         let mut current = self.original.clone();
@@ -315,15 +314,15 @@ impl SinkSettings {
 
 /// The arguments of [`Relay::new`].
 pub struct RelayParts {
-    /// The relay's name in logs. Claims use the name that the store was opened with.
+    /// The relay's name in logs. The name recorded in claims is set separately, when you open the store.
     pub name: String,
     /// The database.
     pub store: Arc<dyn Store>,
     /// The queues to serve.
     pub queues: Vec<QueueSettings>,
-    /// The sinks by the name that queues use.
+    /// The sinks by name. Each queue refers to its sink by this name.
     pub sinks: BTreeMap<String, SinkBinding>,
-    /// The sweep and checkpoint intervals.
+    /// How often the sweeper runs and how often it checkpoints the SQLite WAL.
     pub sweeper: SweeperSettings,
     /// The time limit for a graceful shutdown.
     pub shutdown_grace: Duration,

@@ -1,4 +1,4 @@
-//! Tests that the released configuration types behave like the private types that replaced them.
+//! Tests that the public configuration types behave like the private types that replaced them.
 
 use std::fs;
 
@@ -6,7 +6,7 @@ use serde_json::Value as Json;
 
 use super::*;
 
-/// Sets every released field to a value other than its default.
+/// A configuration that sets every field of the public `Config` to a non-default value.
 const NON_DEFAULT: &str = r#"
     sinks.out.type = "null"
     sweeper.interval = "3s"
@@ -74,7 +74,7 @@ fn released_setting(line: &str) -> (String, String, bool) {
             ((*key).to_owned(), value.join(" "), *verb == "default")
         }
         ["sink", kind] => (format!("sinks.{kind}.type"), (*kind).to_owned(), false),
-        // Both types keep sink options untyped until validation, so any value will do.
+        // Any value works, because `Config` and `FileConfig` do not check sink options when parsing.
         ["sink", kind, option] => (format!("sinks.{kind}.{option}"), "any".to_owned(), false),
         ["sink", kind, option, value] => (format!("sinks.{kind}.{option}"), (*value).to_owned(), false),
         [key, "=", value @ .., origin] => {
@@ -121,7 +121,7 @@ fn both_types_parse_non_default_values_alike() {
 fn validate_and_entries_see_changes_to_the_config() {
     let mut loaded = load_text("queues.removed.sink = \"undefined\"", &[]).unwrap();
     loaded.config = load_text(NON_DEFAULT, &[]).unwrap().config;
-    // Validation accepts only the table of the selected engine.
+    // The URL selects SQLite, so validation would reject a `[store.postgres]` table.
     loaded.config.store.postgres = None;
 
     let entries: BTreeMap<_, _> =

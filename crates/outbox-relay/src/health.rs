@@ -38,7 +38,7 @@ struct LoopProgress {
 
 #[derive(Debug, Default)]
 struct SinkState {
-    /// The sink's latest error, while its circuit breaker is open.
+    /// The sink's latest error, or `None` if its circuit breaker is closed.
     breaker_error: Option<String>,
     checked: Option<ComponentHealth>,
     /// When the sink's availability last changed.
@@ -141,7 +141,7 @@ impl Health {
     }
 
     /// Records a connection error that an operator must fix, such as an authentication failure. Returns
-    /// `true` if the caller should log it, which happens at most once per minute.
+    /// `true` if the caller should log the error. The error is logged at most once per minute.
     pub(crate) fn store_rejects_connection(&self, error: String) -> bool {
         let mut state = self.lock();
         state.store = Some(ComponentHealth::down(error));
@@ -165,7 +165,7 @@ impl Health {
 
     pub(crate) fn sink_breaker(&self, name: &str, breaker_error: Option<String>) {
         self.update_sink(name, |sink| {
-            // The breaker closes only after a response, which supersedes any failed health check.
+            // The circuit breaker has just closed, so the sink is responding. Clear any failed health check.
             if sink.breaker_error.is_some() && breaker_error.is_none() {
                 sink.checked = Some(ComponentHealth::up("available"));
             }

@@ -20,8 +20,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::health::{Health, Snapshot};
 
-/// Histogram buckets for event latency, in seconds. Latency ranges from milliseconds to hours after an
-/// outage.
+/// Histogram buckets for event latency, in seconds. Latency is normally milliseconds, but can reach hours
+/// after an outage.
 const EVENT_BUCKETS: [f64; 21] = [
     0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.0, 5.0, 10.0, 20.0, 30.0, 60.0, 120.0,
     300.0, 900.0, 3600.0, 86_400.0,
@@ -56,7 +56,7 @@ pub async fn bind(address: &str) -> anyhow::Result<TcpListener> {
     bind_as("http.listen", address).await
 }
 
-/// Like [`bind`], but names the setting `key` in errors.
+/// Like [`bind`], but errors refer to the setting named by `key` instead of `http.listen`.
 pub(crate) async fn bind_as(key: &str, address: &str) -> anyhow::Result<TcpListener> {
     let bound = match TcpListener::bind(address).await {
         Err(error) => match ipv4_fallback(address, &error) {

@@ -74,7 +74,8 @@ impl Write for EscapedJson {
     }
 }
 
-/// Client libraries that duplicate the relay's own error messages. They are off unless `RUST_LOG` names them.
+/// Client libraries that duplicate the relay's own error messages. Their logs are disabled unless `RUST_LOG`
+/// names the library.
 const NOISY_TARGETS: &[&str] = &["async_nats", "lapin", "rustls_platform_verifier"];
 
 /// Log targets that are always off, because they print payloads.

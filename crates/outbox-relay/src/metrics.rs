@@ -116,7 +116,7 @@ pub fn describe() {
             Kind::Histogram => describe_histogram!(name, Unit::Seconds, help),
         }
     }
-    // Export counters at zero, or Prometheus's `increase()` would miss their first increment.
+    // Initialize the counters to zero. Otherwise Prometheus's `increase()` would miss their first increment.
     // `QueueMetrics::new` does the same for the per-queue counters.
     counter!("outbox_lock_retries_total").increment(0);
     counter!("outbox_sweep_errors_total").increment(0);

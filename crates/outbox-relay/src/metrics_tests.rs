@@ -49,8 +49,8 @@ impl Recorded {
         }
     }
 
-    /// Adds the metrics from macro calls in the source files under `directory`. This covers the stores and
-    /// the sweeper, which need a database to record anything.
+    /// Adds the metrics from macro calls in the source files under `directory`. The stores and the sweeper
+    /// cannot run without a database, so this test finds their metrics in the source code instead.
     fn add_sources(&mut self, directory: &Path) {
         for entry in fs::read_dir(directory).unwrap() {
             let path = entry.unwrap().path();

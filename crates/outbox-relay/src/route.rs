@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_template_sees_the_events_fields() {
+    fn a_template_can_use_event_fields() {
         let table = [
             ("{{ aggregate_type }}.events", "Order.events"),
             ("{{ queue }}-{{ seq }}-{{ aggregate_id }}-{{ content_type }}", "q-7-101-application/json"),
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_template_that_comes_out_empty_is_an_error() {
+    fn an_empty_rendered_destination_is_an_error() {
         let template = DestinationTemplate::parse("{{ event_type }}").unwrap();
         assert!(template.render("q", &event()).unwrap_err().contains("empty"));
     }
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_syntax_is_one_line() {
+    fn template_syntax_errors_fit_on_one_line() {
         for template in ["{{ aggregate_type", "{{ seq | nofilter }}", "{% for %}"] {
             let error = DestinationTemplate::parse(template).unwrap_err();
             assert!(!error.contains('\n') && error.contains(template), "{error}");

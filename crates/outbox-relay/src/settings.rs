@@ -62,7 +62,7 @@ pub struct QueueSettings {
     pub sink: String,
     /// The destination template. An event's own destination overrides it.
     pub destination: Option<String>,
-    /// The time limit for publishing a batch, measured from the start of its claim.
+    /// The time limit for publishing a batch, measured from when the relay starts to claim the batch.
     pub publish_timeout: Duration,
     /// The backoff between retries.
     pub retry: Backoff,
@@ -81,7 +81,8 @@ pub(crate) fn settle_margin(lease: Duration) -> Duration {
     (lease / 10).min(Duration::from_secs(5))
 }
 
-/// The queue settings that the pipeline reads. Unlike the released [`QueueSettings`], it can gain fields.
+/// The queue settings that the pipeline reads. This is a private copy of [`QueueSettings`], so adding a field
+/// does not break the public API.
 #[derive(Clone, Debug)]
 pub(crate) struct ResolvedQueue {
     pub(crate) policy: Arc<QueuePolicy>,
@@ -97,7 +98,8 @@ impl From<QueueSettings> for ResolvedQueue {
     }
 }
 
-/// The envelopes that the pipeline can encode. Unlike the released [`Envelope`], it can gain variants.
+/// The message formats that the pipeline can encode. This is a private copy of [`Envelope`], so adding a
+/// variant does not break the public API.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum EnvelopeFormat {

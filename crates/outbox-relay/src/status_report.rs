@@ -81,7 +81,8 @@ impl QueueReport {
         }
     }
 
-    /// Returns the 60 minutes that end at `now`, oldest first. Minutes without data are all zeros.
+    /// Returns the per-minute statistics for the hour that ends at `now`, oldest first. Minutes without data
+    /// are all zeros.
     pub(crate) fn hour(&self, now: i64) -> [Minute; MINUTES] {
         let mut hour = [Minute::default(); MINUTES];
         for (minute, back) in self.minutes.iter().rev().zip(0..) {
@@ -103,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn minutes_are_added_up_and_move_on() {
+    fn counts_are_summed_per_minute_for_the_last_hour() {
         let mut queue = QueueReport::default();
         queue.record(100, 5, 1, Some(&stats(7)));
         queue.record(100, 2, 0, None);

@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn no_more_is_read_than_allowed() {
+    fn input_over_the_size_limit_is_rejected() {
         assert_eq!(read_at_most(&b"1234"[..], 4).unwrap(), b"1234");
         assert_eq!(
             read_at_most(io::repeat(0), 2048).unwrap_err().to_string(),
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_tilde_of_its_own_is_the_home_directory() {
+    fn only_a_leading_tilde_component_is_expanded() {
         let home = std::env::home_dir().unwrap();
         assert_eq!(expand_home("~/a/b"), home.join("a/b"));
         for path in ["/~/a", "a/~", "~a/b", ""] {

@@ -52,7 +52,7 @@ pub(crate) struct QueueOptions {
     /// How long a claim lasts before the sweeper may requeue its events.
     #[serde(with = "humantime_serde")]
     pub(crate) lease: Duration,
-    /// The time limit for publishing a batch, measured from the start of its claim.
+    /// The time limit for publishing a batch, measured from when the relay starts to claim the batch.
     #[serde(with = "humantime_serde")]
     pub(crate) publish_timeout: Duration,
     /// Whether delivered events are kept or deleted.

@@ -46,7 +46,7 @@ impl Origin {
     }
 }
 
-/// The values of one origin.
+/// The settings from one source: the file, the environment or the `--set` flags.
 #[derive(Clone, Debug)]
 pub(super) struct Layer {
     pub(super) origin: Origin,
@@ -69,8 +69,10 @@ impl Layer {
         insert(&mut self.dict, path, value);
     }
 
-    /// Stores `text` as a string. It is parsed later only if the setting has another type, because a password
-    /// may look like a number or start with a quote. A URL cannot, so quotes around `store.url` are removed.
+    /// Stores `text` without parsing it, because a password may look like a number or start with a quote.
+    /// Settings that are not strings are parsed later.
+    ///
+    /// Quotes around `store.url` are removed, because a valid URL never starts with a quote.
     fn put_text(&mut self, path: &[String], text: &str) {
         let is_url = path == ["store", "url"];
         self.put(path, Value::from(if is_url { unquoted(text) } else { text }));
@@ -121,7 +123,7 @@ impl Provider for Layer {
     }
 }
 
-/// Describes the last layer that sets the value at `path`.
+/// Returns where the effective value at `path` came from: a file, a variable, `--set` or `default`.
 pub(super) fn origin_of(layers: &[Layer], path: &[String]) -> String {
     layers
         .iter()
@@ -161,7 +163,8 @@ pub(super) fn from_file(path: &Path, warnings: &mut Vec<String>) -> Result<Layer
     }
 }
 
-/// Reads the `OUTBOX_*` variables. Empty ones are ignored, because Compose passes unset variables as empty.
+/// Reads the `OUTBOX_*` variables. Empty ones are ignored, because Docker Compose passes unset variables as
+/// empty strings.
 pub(super) fn from_environment(variables: impl Iterator<Item = (String, String)>) -> Layer {
     let mut layer = Layer { origin: Origin::Environment, dict: Dict::new() };
     for (variable, text) in variables {

@@ -15,12 +15,12 @@ use super::secrets::{resolve_secret_files, secret_files};
 #[derive(Clone, Debug)]
 pub(crate) struct LoadedConfig {
     pub(crate) config: FileConfig,
-    /// One line for each value that was ignored.
+    /// Warnings about the configuration, such as an unknown environment variable that was ignored.
     pub(crate) warnings: Vec<String>,
     /// The configuration file that was read, if any.
     pub(crate) file: Option<PathBuf>,
     pub(super) layers: Vec<Layer>,
-    /// The file that each secret was read from, by the secret's dotted key.
+    /// Maps each secret setting, such as `store.url`, to the file that its value was read from.
     pub(super) secret_files: BTreeMap<String, PathBuf>,
 }
 

@@ -13,7 +13,7 @@ use super::layers::{Layer, Origin, merge, unquoted};
 use crate::hints::{closest, quoted, suggestion};
 
 /// Deserializes the merged layers and reports all invalid values at once. Serde stops at the first error, so
-/// this function records it, removes the value and tries again.
+/// this function records the error, removes the invalid value and tries again.
 ///
 /// An unknown environment variable is only a warning, because some platforms set their own `OUTBOX_*`
 /// variables.
@@ -46,8 +46,10 @@ pub(super) fn read<T: DeserializeOwned>(
     }
 }
 
-/// Parses a string from the environment or `--set` as a number, boolean, list or table, or removes its
-/// quotes. Returns `None` if nothing changes. Values from the file already have a type and are never
+/// Converts a string from an environment variable or `--set` to a typed value, such as a number or a list.
+/// Surrounding quotes are removed first.
+///
+/// Returns `None` if the value stays the same. Values from the file already have a type and are never
 /// converted.
 fn parse_string_value(source: &Layer, path: &[String]) -> Option<Value> {
     let text = source.get(path)?.as_str().filter(|_| !matches!(source.origin, Origin::File(_)))?;
@@ -83,7 +85,8 @@ fn may_be_secret(path: &[String]) -> bool {
     path.last().is_some_and(|name| name == "url" || secret::is_secret_key(name))
 }
 
-/// Translates serde's name for an expected type into plain language. Quotes are mentioned only for the file.
+/// Translates serde's name for an expected type into plain language. If the value came from the configuration
+/// file, the text also says whether the value needs quotes.
 fn allowed(expected: &str, in_file: bool) -> Cow<'_, str> {
     let words = match expected {
         "u16" | "u32" | "u64" | "usize" => {

@@ -22,7 +22,7 @@ use crate::settings::{Backoff, EnvelopeFormat, ResolvedQueue, settle_margin};
 use crate::stores::{EngineError, URLS};
 use crate::text;
 
-/// The maximum batch size. It limits how many events are redelivered when a claim is lost.
+/// The maximum batch size. It limits how many events are redelivered after a relay crashes.
 const MAX_BATCH: u32 = 50_000;
 
 /// The upper limit for `retry.max`. A longer delay is probably a typo, and could overflow a database
@@ -177,7 +177,8 @@ impl LoadedConfig {
         source.is_some_and(|layer| layer.origin == Origin::Environment)
     }
 
-    /// Returns the key of the sink option whose value is `word`. Serde's error does not include this key.
+    /// Returns the full name of the sink option that is set to `word`. Serde's error reports the invalid
+    /// value but not the option's name.
     fn option_with(&self, name: &str, word: &str) -> String {
         let options = self.config.sinks.get(name).into_iter().flatten();
         let option = options

@@ -10,7 +10,8 @@ use super::error::ConfigError;
 use super::layers::{Layer, Origin};
 use crate::text;
 
-/// Returns the file that each secret comes from, by the secret's dotted key. Later layers take precedence.
+/// Maps each secret setting, such as `store.url`, to the file that contains its value. Later layers take
+/// precedence.
 pub(super) fn secret_files(layers: &[Layer]) -> BTreeMap<String, PathBuf> {
     let mut files = BTreeMap::new();
     let mut find = |path: &str, table: &Dict| {
@@ -34,7 +35,7 @@ pub(super) fn secret_files(layers: &[Layer]) -> BTreeMap<String, PathBuf> {
     files
 }
 
-/// Returns the secret's key for a `*_file` key, such as `password` for `password_file`.
+/// Returns the name of the secret that a `*_file` setting provides, such as `password` for `password_file`.
 fn secret_stem(key: &str) -> Option<&str> {
     key.strip_suffix("_file").filter(|stem| *stem == "url" || secret::is_secret_key(stem))
 }
@@ -44,7 +45,8 @@ fn secret_stem(key: &str) -> Option<&str> {
 /// # Errors
 /// Returns an error if the file is unreadable or is not a regular file.
 pub(crate) fn read_url(file: &Path) -> Result<String, ConfigError> {
-    // A pipe has already been consumed, and opening it again would block until there is a new writer.
+    // If the path is a pipe, the first read consumed it. Reopening the pipe would hang until something writes
+    // to it again.
     if std::fs::metadata(file).is_ok_and(|found| !found.is_file()) {
         return Err(
             format!("{} is not a regular file, so it cannot be read a second time", file.display()).into()

@@ -36,8 +36,10 @@ fn ascii_replacement(c: char) -> Option<&'static str> {
     })
 }
 
-/// Returns a hint about the line's first typographic character, if replacing all of them fixes the line. That
-/// condition avoids false hints, because such characters are valid inside strings.
+/// Returns a hint if a typographic character, such as a curly quote, caused the syntax error on `line`.
+///
+/// Such characters are valid inside strings, so the hint is given only if replacing them with ASCII fixes the
+/// line.
 fn lookalike_hint(text: &str, line: usize) -> Option<String> {
     let lines: Vec<&str> = text.split('\n').collect();
     let (before, rest) = lines.split_at_checked(line - 1)?;

@@ -123,7 +123,7 @@ fn the_documented_values_are_the_defaults() {
 }
 
 #[test]
-fn flags_win_over_the_environment_and_that_over_the_file() {
+fn precedence_is_flags_then_environment_then_file() {
     let file = "[sweeper]\ninterval = \"1s\"\n[relay]\nname = \"file\"\nshutdown_grace = \"1s\"\n";
     let environment = [("OUTBOX_RELAY__NAME", "007"), ("OUTBOX_RELAY__SHUTDOWN_GRACE", "2s")];
     let mut loaded = loaded(file, &environment, &["relay.shutdown_grace=3s"]).unwrap();
@@ -147,7 +147,7 @@ fn unknown_keys_are_named_with_the_file_and_a_suggestion() {
 }
 
 #[test]
-fn wrong_types_say_what_is_allowed() {
+fn type_errors_describe_the_allowed_values() {
     for (text, words) in [
         ("[queues.default]\nbatch = \"many\"", ["queues.default.batch", "a whole number"]),
         ("[queues.default]\nbatch = -1", ["queues.default.batch", "not negative"]),
@@ -176,7 +176,7 @@ fn a_syntax_error_names_the_line_and_shows_no_text() {
 #[test]
 fn a_lease_must_outlast_publish_timeout_and_margin() {
     let queue = |lease: &str| format!("[queues.q]\nsink = \"out\"\nlease = \"{lease}\"\n{SINK}");
-    // The settle margin is a tenth of the lease, and 20 s + 2.2 s exceeds 22 s.
+    // A 22 s lease is too short for the 20 s publish timeout plus the 10% (2.2 s) reserved for settling.
     assert_contains(&problem(&queue("22s")), &["queues.q.lease", "too short", "\"20s\"", "raise lease"]);
     assert!(settings(&queue("23s")).is_ok());
     // The lease must be strictly longer than the 95 s timeout plus the maximum margin of 5 s.
@@ -197,7 +197,7 @@ fn a_sink_must_be_defined() {
 }
 
 #[test]
-fn a_sinks_table_is_read_by_its_type() {
+fn sink_options_are_validated_for_the_sink_type() {
     assert_contains(&problem("sinks.x.path = \"p\""), &["sinks.x has no type", "\"file\""]);
     assert_contains(&problem("sinks.x.type = \"fil\""), &["sinks.x.type", "did you mean \"file\"?"]);
     assert_contains(&problem("[sinks.x]\ntype = \"file\""), &["sinks.x", "no path"]);
@@ -225,7 +225,7 @@ fn an_unknown_variable_for_a_sink_only_warns() {
 }
 
 #[test]
-fn numbers_have_their_bounds() {
+fn out_of_range_numbers_are_rejected() {
     for (line, words) in [
         ("batch = 0", ["queues.q.batch", "1 to"]),
         ("batch_bytes = 0", ["queues.q.batch_bytes", "at least 1"]),
@@ -277,7 +277,7 @@ fn listen_is_an_address_or_off() {
 }
 
 #[test]
-fn secrets_come_from_files_and_are_shown_nowhere() {
+fn secrets_are_read_from_files_and_redacted() {
     let mut secret = tempfile::NamedTempFile::new().unwrap();
     writeln!(secret, "postgres://u:hunter2@h/db").unwrap();
     let path = secret.path().display();
@@ -298,7 +298,7 @@ fn secrets_come_from_files_and_are_shown_nowhere() {
 }
 
 #[test]
-fn a_variable_takes_the_place_of_the_files_secret_file() {
+fn an_environment_variable_overrides_a_secret_file() {
     let secret = tempfile::NamedTempFile::new().unwrap();
     let text = format!("store.url_file = \"{}\"", secret.path().display());
     let loaded = loaded(&text, &[("OUTBOX_STORE__URL", "sqlite://other.db")], &[]).unwrap();
@@ -306,7 +306,7 @@ fn a_variable_takes_the_place_of_the_files_secret_file() {
 }
 
 #[test]
-fn a_missing_file_that_was_asked_for_is_an_error() {
+fn an_explicit_config_path_must_exist() {
     let error = load(Some("/no/such/outbox.toml".as_ref()), std::iter::empty(), &[]).unwrap_err();
     assert_contains(&error.problems[0], &["/no/such/outbox.toml", "--config"]);
 }

@@ -89,7 +89,7 @@ impl DeliveryCounts {
     }
 }
 
-/// Limits the warning about snoozed events to one per minute.
+/// Rate-limits the "destination unavailable; events snoozed" warning to once per minute.
 #[derive(Debug, Default)]
 pub(crate) struct SnoozeLog {
     logged_at: Option<Instant>,
@@ -97,7 +97,7 @@ pub(crate) struct SnoozeLog {
 }
 
 impl SnoozeLog {
-    /// Counts snoozed events. If a warning is due, returns the count since the last warning.
+    /// Adds `events` to the count. If it is time to log again, returns the total since the last warning.
     pub(crate) fn add(&mut self, events: usize) -> Option<usize> {
         self.unlogged += events;
         if self.logged_at.is_some_and(|logged_at| logged_at.elapsed() < LOG_REPEAT_INTERVAL) {

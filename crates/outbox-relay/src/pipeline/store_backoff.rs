@@ -14,10 +14,11 @@ const RETRY_BACKOFF: ExponentialBackoff =
     ExponentialBackoff { first: Duration::from_millis(100), longest: Duration::from_secs(5) };
 const CONFLICT_DELAY: Duration = Duration::from_millis(10);
 
-/// Conflicts are normal, so each loop logs at most one per interval at the INFO level.
+/// The minimum time between a loop's INFO messages about database conflicts. Occasional conflicts are normal.
 const CONFLICT_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Conflicts that last this long without a success are no longer ordinary contention, and fail readiness.
+/// If an operation keeps failing with database conflicts for this long, the relay reports that it is not
+/// ready.
 const CONFLICT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The number of consecutive database errors after which `outbox run --once` fails.
@@ -31,10 +32,10 @@ const DRAIN_CONFLICT_TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) struct StoreBackoff {
     failures: u32,
     began: Option<Instant>,
-    /// The operation that the database is rejecting, and when that was last logged.
+    /// The operation that the database is rejecting, and when the rejection was last logged.
     rejected: Option<(String, Instant)>,
     conflict_logged_at: Option<Instant>,
-    /// The start of the current run of conflicts.
+    /// When the current series of consecutive database conflicts began.
     conflicts_began: Option<Instant>,
 }
 
@@ -56,7 +57,7 @@ impl StoreBackoff {
                 if self.conflicts_began.is_some_and(|began| began.elapsed() >= CONFLICT_TIMEOUT) =>
             {
                 self.record_rejection(health, queue, doing, error);
-                // No backoff: delivery should resume as soon as a lock is released.
+                // Keep the delay short, so that delivery resumes soon after the conflicting lock is released.
                 return RETRY_BACKOFF.pause(1, rand::random());
             }
             StoreError::Conflict(_) => {
@@ -70,7 +71,7 @@ impl StoreBackoff {
                     debug!(queue, doing, %error, "database still rejects the connection");
                 }
             }
-            // An outage affects all loops at once, so only the batch that opened the breaker logs a warning.
+            // A database outage affects all loops at once, so only the first loop to notice logs a warning.
             StoreError::Unavailable(_) => {
                 if health.store_down(error.to_string()) {
                     warn!(queue, doing, %error, "database is unavailable; waiting for it");
@@ -128,8 +129,9 @@ impl StoreBackoff {
         }
     }
 
-    /// Returns whether `outbox run --once` should fail after this error. Conflicts get more time, because a
-    /// table lock, such as one for building an index, is eventually released.
+    /// Returns whether `outbox run --once` should fail after this error. Lock conflicts are retried for
+    /// longer than other errors because locks are temporary. For example, an index build may be locking the
+    /// table.
     pub(super) fn should_abort_drain(&self, error: &StoreError) -> bool {
         match error {
             StoreError::Conflict(_) => {
@@ -182,7 +184,7 @@ mod tests {
             tokio::time::advance(CONFLICT_TIMEOUT).await;
             backoff.failed(&health, "orders", "claiming", &conflict);
             StoreBackoff::default().succeeded(&health);
-            assert!(!health.snapshot().is_ready(), "another loop's success must not hide it");
+            assert!(!health.snapshot().is_ready(), "another loop's success must not hide the conflict");
         }
     }
 
@@ -202,7 +204,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_drain_waits_longer_for_a_lock_than_for_a_database() {
+    async fn a_drain_retries_lock_conflicts_longer_than_outages() {
         let (health, mut backoff) = (Health::default(), StoreBackoff::default());
         let (conflict, gone) =
             (StoreError::Conflict("locked".into()), StoreError::Unavailable("gone".into()));

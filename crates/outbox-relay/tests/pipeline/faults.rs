@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use crate::fixture::{Fixture, TIMEOUT, until};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn poison_ends_failed_and_the_others_are_delivered() {
+async fn a_rejected_event_becomes_a_dead_letter_and_others_are_delivered() {
     let mut fixture = Fixture::new(|delivery| match delivery.aggregate_id.as_str() {
         "poison" => Reply::Nack("nack".into()),
         "hopeless" => Reply::Reject("too large".into()),
@@ -39,7 +39,7 @@ async fn poison_ends_failed_and_the_others_are_delivered() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_retried_row_holds_its_key_until_it_is_delivered() {
+async fn a_retried_event_blocks_its_key_until_delivered() {
     let refusals = AtomicU32::new(0);
     let fixture = Fixture::new(move |delivery| {
         let first = delivery.body().unwrap() == b"1";
@@ -71,7 +71,7 @@ async fn an_outage_uses_no_attempts_and_delivery_resumes() {
     let health = relay.health();
     let shutdown = CancellationToken::new();
     let run = tokio::spawn(relay.run(shutdown.clone()));
-    // Wait for the batch that opens the breaker and for at least two probes.
+    // Wait until the sink has rejected the first batch and at least two probes.
     assert!(fixture.controller.wait_for(TIMEOUT, |recorded| recorded.len() >= 9).await);
     assert!(!health.snapshot().is_ready());
     fixture.controller.set_script(|_| Reply::Ack);
@@ -81,7 +81,7 @@ async fn an_outage_uses_no_attempts_and_delivery_resumes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_drain_says_that_a_sink_is_down() {
+async fn a_drain_reports_an_unavailable_sink() {
     let mut fixture = Fixture::new(|_| Reply::Refuse("down".into())).await;
     fixture.add_queue("other");
     fixture.insert("default", "a", "1").await;
@@ -119,8 +119,8 @@ async fn timeouts_on_one_key_are_not_an_outage() {
     run.await.unwrap().unwrap();
 }
 
-/// The first timeout does not count as an attempt, because a slow response or a lost connection may explain
-/// it.
+/// An event's first timeout does not count toward `max_retries`, because the cause may be a slow response or
+/// a lost connection rather than the event.
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_repeated_timeout_counts_as_an_attempt() {
     let mut fixture = Fixture::new(|delivery| match delivery.aggregate_id.as_str() {
@@ -199,7 +199,7 @@ async fn steady_traffic_to_an_unresponsive_destination_does_not_block_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_sinks_outage_leaves_another_queue_alone() {
+async fn a_sink_outage_does_not_affect_other_queues() {
     let mut fixture =
         Fixture::new(|delivery| if delivery.queue == "default" { Reply::Hold } else { Reply::Ack }).await;
     fixture.add_queue("other");
@@ -310,7 +310,7 @@ async fn no_event_is_claimed_while_a_sink_cannot_be_reached() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_sink_that_panics_takes_the_relay_down_loudly() {
+async fn a_sink_panic_stops_the_relay_with_an_error() {
     let mut fixture = Fixture::new(|_| Reply::Ack).await;
     fixture.sinks.insert("other".into(), Arc::new(FnSink(|_| panic!("on purpose"))));
     fixture.add_queue("other");
@@ -322,7 +322,7 @@ async fn a_sink_that_panics_takes_the_relay_down_loudly() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_row_without_a_destination_is_failed_with_what_to_do() {
+async fn a_missing_destination_error_explains_the_fix() {
     for (on_failed, published) in [(OnFailed::Skip, 2), (OnFailed::Block, 1)] {
         let mut fixture = Fixture::new(|_| Reply::Ack).await;
         fixture.sinks.insert("default".into(), Arc::new(FnSink(|_| Answer::Acked { receipt: None })));

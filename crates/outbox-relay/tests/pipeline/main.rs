@@ -59,7 +59,7 @@ async fn a_batch_in_flight_is_settled_at_shutdown() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_be_published_before_the_grace_period_ends_is_released() {
+async fn unacknowledged_events_are_requeued_at_shutdown() {
     let mut fixture = Fixture::new(|_| Reply::Hold).await;
     fixture.grace = Duration::from_secs(2);
     fixture.insert("default", "a", "1").await;
@@ -75,7 +75,7 @@ async fn what_cannot_be_published_before_the_grace_period_ends_is_released() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_accepted_when_the_grace_period_ends_is_not_sent_again() {
+async fn acknowledged_events_are_not_requeued_at_shutdown() {
     let mut fixture =
         Fixture::new(|delivery| if delivery.aggregate_id == "slow" { Reply::Hold } else { Reply::Ack }).await;
     fixture.grace = Duration::from_secs(2);
@@ -92,7 +92,7 @@ async fn what_was_accepted_when_the_grace_period_ends_is_not_sent_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_paused_queue_is_left_alone_by_a_drain() {
+async fn a_drain_skips_a_paused_queue() {
     let fixture = Fixture::new(|_| Reply::Ack).await;
     fixture.insert("default", "a", "1").await;
     fixture.store.register_queues(&["default"]).await.unwrap();

@@ -30,7 +30,7 @@ async fn the_rows_of_a_relay_that_died_are_delivered() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_row_that_kills_every_relay_ends_failed() {
+async fn a_poison_message_becomes_a_dead_letter() {
     let mut fixture = Fixture::new(|_| Reply::Ack).await;
     fixture.settings("default").max_retries = 0;
     fixture.insert("default", "a", "1").await;
@@ -43,7 +43,7 @@ async fn a_row_that_kills_every_relay_ends_failed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_claim_that_is_alive_is_left_alone() {
+async fn the_sweeper_ignores_an_unexpired_claim() {
     let fixture = Fixture::new(|_| Reply::Ack).await;
     fixture.insert("default", "a", "1").await;
     claim_and_die(&fixture, Duration::from_secs(3600)).await;

@@ -1,7 +1,7 @@
-//! The circuit breaker of a sink. While it is open, no queue claims events for that sink.
+//! The circuit breaker of a sink. While the breaker is open, no queue claims events for that sink.
 //!
-//! One queue at a time tests whether the sink has recovered. It first checks connectivity without claiming
-//! events, and then sends up to two events as a probe.
+//! One queue at a time tests whether the sink has recovered. That queue first checks connectivity without
+//! claiming events, and then sends up to two events as a probe.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,11 +15,12 @@ use tokio::time::{Instant, sleep_until};
 const PROBE_BACKOFF: ExponentialBackoff =
     ExponentialBackoff { first: Duration::from_millis(100), longest: Duration::from_secs(15) };
 
-/// The backoff between connectivity checks. Its limit is lower because these checks send no events.
+/// The backoff between connectivity checks. The maximum is lower than for probes, because these checks send
+/// no events.
 const CONNECTIVITY_BACKOFF: ExponentialBackoff =
     ExponentialBackoff { first: Duration::from_millis(100), longest: Duration::from_secs(5) };
 
-/// How long the queue that sent the last probe waits, so that another queue can send the next one.
+/// An extra delay for the queue that sent the last probe. It gives other queues a chance to probe the sink.
 const PROBE_YIELD_DELAY: Duration = Duration::from_millis(50);
 
 /// The longest delay that a sink can request, for example with `Retry-After`.
@@ -32,7 +33,7 @@ pub(crate) enum SinkHealth {
     Up,
     /// At least one failure was classified as a sink outage.
     Down {
-        /// The error of the first such failure.
+        /// The batch's first error that indicated an outage.
         error: String,
         /// The longest delay that the sink requested.
         retry_after: Option<Duration>,
@@ -44,7 +45,8 @@ pub(crate) enum SinkHealth {
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum State {
     Closed,
-    /// No queue may claim before `until`. After that, one queue may probe.
+    /// The sink is unavailable, so no events are claimed. Once `until` has passed, one queue may send a
+    /// probe.
     Open {
         until: Instant,
         failures: u32,
@@ -165,7 +167,7 @@ impl Breaker {
         self.state.send_if_modified(|state| {
             let next = match (health, *state) {
                 (SinkHealth::Up, State::Closed) | (SinkHealth::Unknown, State::Closed) => return false,
-                // This batch started before the outage, so it does not prove a recovery.
+                // This batch started before the outage, so its success does not prove a recovery.
                 (SinkHealth::Up, _) if !probe => return false,
                 (SinkHealth::Up, _) => {
                     change = Change::Closed;
@@ -200,7 +202,7 @@ impl Permit {
         self.probe
     }
 
-    /// Returns whether the holder must check connectivity before it claims events.
+    /// Returns whether the queue must check that the sink is reachable before claiming events.
     pub(crate) fn needs_connectivity_check(&self) -> bool {
         self.probe && matches!(*self.breaker.state.borrow(), State::Probing { reached: false, .. })
     }
@@ -223,7 +225,8 @@ impl Permit {
 }
 
 impl Drop for Permit {
-    /// Lets another queue probe if this one had no events to send.
+    /// Lets another queue probe the sink if this permit was not used, for example because its queue was
+    /// empty.
     fn drop(&mut self) {
         if self.probe {
             self.breaker.report(true, &SinkHealth::Unknown, 0.0);
@@ -249,7 +252,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_outage_opens_it_and_an_answer_closes_it() {
+    async fn the_breaker_opens_on_an_outage_and_closes_after_a_successful_probe() {
         let breaker = Breaker::new();
         assert_eq!(breaker.permit("a").await.report(&down(), 1.0), Change::Opened);
         assert!(!breaker.is_closed());
@@ -287,7 +290,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn connectivity_is_rechecked_only_after_a_failed_probe() {
         let breaker = Breaker::new();
-        assert!(!breaker.permit("a").await.needs_connectivity_check(), "nothing is wrong yet");
+        assert!(!breaker.permit("a").await.needs_connectivity_check(), "the breaker is still closed");
         breaker.permit("a").await.report(&down(), 1.0);
         let checked = breaker.permit("a").await;
         assert!(checked.needs_connectivity_check());

@@ -1,5 +1,5 @@
-//! Per-destination circuit breakers. Events for an unavailable destination or partition are snoozed, except
-//! for periodic probes.
+//! Per-destination circuit breakers. Events for an unavailable destination or partition are postponed. A few
+//! are sent periodically as probes, to detect when the destination recovers.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -12,8 +12,8 @@ use crate::settings::Backoff;
 /// The maximum time between probes, so that a recovered destination is noticed soon.
 const MAX_PROBE_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The minimum snooze for an event that is waiting for the result of a probe. The snooze grows with the time
-/// that the probe has been in flight.
+/// The minimum time to postpone an event while its destination is being probed. The longer the probe has been
+/// running, the longer the event is postponed.
 pub(crate) const PROBE_WAIT_DELAY: Duration = Duration::from_secs(1);
 
 /// The maximum number of open breakers. Any further destinations are treated as available.
@@ -36,7 +36,7 @@ struct OpenBreaker {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Availability {
     Available,
-    /// Only a probe may be sent. All other events are snoozed with `error`.
+    /// Only a probe may be sent. All other events are postponed, and `error` is recorded as the reason.
     ProbeDue {
         error: String,
     },
@@ -68,8 +68,8 @@ impl DestinationBreakers {
         }
     }
 
-    /// Records that a probe is in flight, which blocks other sends until it ends or `until` is reached. This
-    /// also applies to a destination that has been available so far.
+    /// Records that a probe is in flight. Nothing else is sent to the destination until the probe ends or the
+    /// deadline `until` passes. This applies even if the destination has not failed before.
     pub(crate) fn begin_probe(&mut self, scope: Scope, destination: &str, until: Instant) {
         if self.0.len() < MAX_OPEN_BREAKERS {
             let now = Instant::now();
@@ -84,7 +84,7 @@ impl DestinationBreakers {
         }
     }
 
-    /// Records that the probe has ended. The caller reports its result separately.
+    /// Records that the probe has ended. The caller must record the success or failure separately.
     pub(crate) fn end_probe(&mut self, scope: Scope, destination: &str) {
         for scope in [scope, Scope::Destination] {
             if let Some(breaker) = self.0.get_mut(&(scope, destination.to_owned())) {
@@ -103,8 +103,8 @@ impl DestinationBreakers {
         error: &str,
     ) -> Duration {
         let now = Instant::now();
-        // A rejected event is snoozed for little more than `backoff.max`. With a longer interval, it would be
-        // due again in time for every probe, and other events might never be chosen.
+        // Probe at least once per `backoff.max`, because rejected events are postponed only slightly longer
+        // than that. Otherwise every probe could pick the same rejected events and never try the others.
         let longest = MAX_PROBE_INTERVAL.min(backoff.max);
         if self.0.len() >= MAX_OPEN_BREAKERS {
             self.0.retain(|_, breaker| breaker.until > now);
@@ -167,7 +167,7 @@ mod tests {
                 assert_eq!(
                     breakers.availability(scope, "a"),
                     Availability::ProbeDue { error },
-                    "the reason is still known"
+                    "the last error must be kept"
                 );
                 waits.push(wait.as_secs());
             }

@@ -9,7 +9,8 @@ const FIRST_BUCKET_BOUND: Duration = Duration::from_micros(100);
 const GROWTH_FACTOR: f64 = 1.2;
 const BUCKETS: usize = 97;
 
-/// Percentiles cover the current and the previous period, that is, the last 30 to 60 minutes.
+/// How often the histogram is rotated. Percentiles use the current and the previous period, so they cover the
+/// last 30 to 60 minutes.
 const PERIOD: Duration = Duration::from_secs(30 * 60);
 
 type Counts = [u64; BUCKETS];

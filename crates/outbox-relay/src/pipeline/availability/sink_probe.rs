@@ -1,8 +1,8 @@
 //! Checks connectivity to an unavailable sink, and reports circuit breaker changes to logs, metrics and
 //! health checks.
 //!
-//! The check sends no events. Claiming events for it would keep them PROCESSING for much of the outage, and
-//! operators cannot change events in that state.
+//! A connectivity check does not claim or send events. If it did, those events would stay PROCESSING for much
+//! of the outage, and operators cannot change events in that state.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use crate::settings::ResolvedQueue;
 const DEADLINE_SLACK: Duration = Duration::from_millis(500);
 
 impl BoundSink {
-    /// Checks connectivity if the permit requires it. Returns the permit, or `None` if the sink is
+    /// Checks that the sink is reachable before a probe is sent. Returns the permit, or `None` if the sink is
     /// unreachable.
     pub(crate) async fn check_connectivity(
         &self,
@@ -30,7 +30,7 @@ impl BoundSink {
         if !permit.needs_connectivity_check() {
             return Some(permit);
         }
-        // Allow as much time as for publishing a batch.
+        // The connectivity check uses the same timeout as publishing a batch.
         let deadline = Instant::now() + queue.publish_timeout;
         let error = match timeout_at(deadline + DEADLINE_SLACK, self.sink.reach(deadline)).await {
             Ok(Ok(())) => {
@@ -60,8 +60,8 @@ impl BoundSink {
                 health.sink_breaker(sink, None);
                 metrics::sink_up(sink, true);
             }
-            // Only a probe updates the status. An older batch may report its failure after the sink has
-            // recovered.
+            // Update the health status only for a failed probe. A regular batch may report its failure late,
+            // after the sink has already recovered.
             (_, SinkHealth::Down { error, .. }) if is_probe => {
                 health.sink_breaker(sink, Some(error.clone()));
                 debug!(sink, queue, error, "sink still unavailable");

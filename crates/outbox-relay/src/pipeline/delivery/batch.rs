@@ -19,16 +19,16 @@ pub(super) struct Delivery {
     pub(super) is_drain: bool,
 }
 
-/// The breaker permit and in-flight slot held by a batch. They are released early if the batch is only
-/// waiting for stalled sends.
+/// The circuit breaker permit and the concurrency slot that a batch holds. A batch returns them early if its
+/// remaining sends have stalled, so that the next batch can start.
 pub(super) struct BatchPermits {
     pub(super) permit: Permit,
-    /// One of the slots that limit the queue's batches in flight.
+    /// A permit from the semaphore that limits how many batches the queue delivers concurrently.
     pub(super) slot: Option<OwnedSemaphorePermit>,
 }
 
 impl Delivery {
-    /// Creates a delivery for one part of a split claim.
+    /// Returns a copy of this delivery with a different claim. This is used after a claim is split in two.
     pub(super) fn with_claim(&self, claim: Claim) -> Self {
         Self {
             shared: Arc::clone(&self.shared),

@@ -1,5 +1,5 @@
-//! The claim loop of one queue. It claims a batch whenever the sink is available and an in-flight slot is
-//! free, and spawns a task to deliver it.
+//! The claim loop of one queue. It claims batches and spawns a delivery task for each one. The loop waits
+//! when the sink is unavailable or too many batches are in flight.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,16 +19,16 @@ use crate::pipeline::availability::breaker::Permit;
 use crate::pipeline::state::{Queue, Shared};
 use crate::pipeline::store_backoff::StoreBackoff;
 
-/// Two slots allow one batch to be claimed while another is published. More slots slow claims down, because
-/// each claim scans past all rows in flight. In benchmarks, a third slot used 1.3 times the database CPU time
-/// without improving throughput.
+/// The number of concurrency slots per queue. Each batch needs one slot, so two slots let the relay claim one
+/// batch while it publishes another. More slots slow claims down, because each claim scans past all rows in
+/// flight. In benchmarks, a third slot used 1.3 times the database CPU time without improving throughput.
 const MAX_IN_FLIGHT: usize = 2;
 
-/// The maximum number of batches, including stalled ones that have released their slot. A queue's payload
-/// memory is bounded by this number times `batch_bytes`.
+/// The maximum number of unfinished batches per queue. This includes stalled batches, which no longer count
+/// toward `MAX_IN_FLIGHT`. A queue's payload memory is bounded by this number times `batch_bytes`.
 const MAX_BATCHES: usize = 6;
 
-/// How often the loop reports liveness while it waits for an open circuit breaker.
+/// How often the loop reports liveness while it waits for an unavailable sink to recover.
 const PERMIT_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How long a queue's loop runs.
@@ -122,8 +122,8 @@ impl QueueLoop {
         if claimed.is_ok() {
             self.backoff.succeeded(&self.shared.health);
         }
-        // If nothing was claimed, release the permits before waiting, so that another queue can probe the
-        // sink.
+        // If no events were claimed, drop the permits before sleeping. Holding the circuit breaker permit
+        // would prevent other queues from probing the sink.
         let permits = matches!(claimed, Ok(Claimed::Rows(_))).then_some(permits);
         match (claimed, permits) {
             (Ok(Claimed::Rows(claim)), Some(permits)) => {
@@ -167,7 +167,8 @@ impl QueueLoop {
         self.in_flight.spawn(deliver(delivery, permits));
     }
 
-    /// Ends the drain if no batch is in flight. Otherwise waits for one batch, because it may requeue events.
+    /// Returns [`QueueEnd::Drained`] if no batch is in flight. Otherwise waits for one batch to finish and
+    /// returns `None`, because that batch may have requeued events.
     async fn drained(&mut self) -> anyhow::Result<Option<QueueEnd>> {
         if self.in_flight.is_empty() {
             return Ok(Some(QueueEnd::Drained));
@@ -176,7 +177,8 @@ impl QueueLoop {
         Ok(None)
     }
 
-    /// Waits for a free in-flight slot. Returns `None` if a batch finishes or shutdown begins first.
+    /// Waits until the concurrency limit allows another batch. Returns `None` if a batch finishes or shutdown
+    /// begins first.
     async fn acquire_slot(&mut self) -> anyhow::Result<Option<OwnedSemaphorePermit>> {
         let has_room = self.in_flight.len() < MAX_BATCHES;
         let joined = tokio::select! {
@@ -207,13 +209,14 @@ impl QueueLoop {
             () = self.shared.stop.cancelled() => return,
             () = self.claimer.wait(at_most) => {}
         }
-        // Avoid a busy loop if the store keeps returning immediately.
+        // Avoid a busy loop if `claimer.wait` keeps returning immediately.
         self.pause_until(began + MIN_DELAY).await;
     }
 
     async fn wait_for_settle(&mut self) -> anyhow::Result<()> {
         let (shortest, claimer) = (self.pacing.after_in_flight(), &mut self.claimer);
-        // Events also become claimable when another relay settles a batch, or when new keys arrive.
+        // Waiting for this relay's own batches is not enough. Events also become claimable when another relay
+        // finishes a batch, or when events with other keys are written.
         let more = async {
             sleep(shortest).await;
             // Prefer a notification to polling, because every claim takes the queue lock.
@@ -245,8 +248,8 @@ impl QueueLoop {
         }
     }
 
-    /// Sleeps until `end` if it is in the future. Even a zero-length sleep would wait for the next timer
-    /// tick.
+    /// Sleeps until `end`. Skips the sleep if `end` has passed, because even a zero-length sleep waits for
+    /// the next timer tick.
     async fn pause_until(&mut self, end: Instant) {
         let remaining = end.saturating_duration_since(Instant::now());
         if !remaining.is_zero() {
@@ -285,8 +288,9 @@ impl QueueLoop {
     }
 
     fn record_progress(&self) {
-        // The slowest iteration waits for the breaker, checks connectivity (in less than a lease) and claims.
-        // The same limit covers waiting for a batch that starts to settle just before its lease expires.
+        // The liveness timeout must cover the slowest loop iteration: a wait for the circuit breaker, a
+        // connectivity check (shorter than a lease) and a claim. This timeout is also long enough to wait for
+        // a batch, which takes at most one lease plus one database call.
         let allowance =
             PERMIT_POLL_INTERVAL + self.queue.settings.policy.lease + self.shared.store.longest_call();
         self.shared.health.record_progress(&loop_name(self.queue.name()), allowance);

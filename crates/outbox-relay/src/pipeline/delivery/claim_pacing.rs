@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The minimum delay between two empty claims.
+/// The minimum delay after a claim that returned no events.
 pub(super) const MIN_DELAY: Duration = Duration::from_millis(1);
 
-/// The poll interval of an idle queue. This is a fallback, because the store wakes the queue when events
-/// arrive.
+/// The poll interval of an idle queue. Polling is only a fallback, because the store notifies the claim loop
+/// when events arrive.
 pub(super) const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The backoff range used while all remaining keys are in flight. Frequent polling would compete with other
-/// relays for the queue lock.
+/// The range of delays between claims when every pending event is waiting for an in-flight event with the
+/// same key. Polling more often would compete with other relays for the queue lock.
 const MIN_IN_FLIGHT_DELAY: Duration = Duration::from_millis(25);
 const MAX_IN_FLIGHT_DELAY: Duration = Duration::from_millis(250);
 
@@ -21,7 +21,7 @@ const MAX_BUSY_DELAY: Duration = Duration::from_millis(20);
 
 pub(super) const PAUSED_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long to let events accumulate while they arrive in a steady trickle. Many tiny claims would take
+/// How long to wait for a larger batch when events keep arriving a few at a time. Many tiny claims would take
 /// database CPU time away from producers.
 const BATCHING_DELAY: Duration = Duration::from_millis(5);
 
@@ -41,8 +41,8 @@ impl ClaimPacing {
 
     /// Records a non-empty claim, and returns how long after `began` the next claim should start.
     ///
-    /// `is_small` means that the claim emptied the queue with less than half a batch. Only a small claim that
-    /// closely follows another claim causes a delay.
+    /// `is_small` means that the claim took all available events but filled less than half a batch. The delay
+    /// is zero unless the claim was small and came soon after the previous claim.
     pub(super) fn after_rows(&mut self, began: Instant, is_small: bool) -> Duration {
         (self.busy, self.in_flight) = (MIN_DELAY, MIN_IN_FLIGHT_DELAY);
         let before = self.rows_at.replace(began);
@@ -50,7 +50,7 @@ impl ClaimPacing {
         if is_small && trickle { BATCHING_DELAY } else { Duration::ZERO }
     }
 
-    /// Returns the delay after an empty claim. It ends no later than when the next event is due.
+    /// Returns the delay after an empty claim. The delay is shortened if an event becomes due sooner.
     pub(super) fn after_empty(&mut self, next_due: Option<Duration>) -> Duration {
         self.busy = MIN_DELAY;
         next_due.map_or(IDLE_POLL_INTERVAL, |due| due.clamp(MIN_DELAY, IDLE_POLL_INTERVAL))
@@ -63,7 +63,8 @@ impl ClaimPacing {
         MIN_DELAY.max(pause.mul_f64(rand::random_range(0.5..1.5)))
     }
 
-    /// Returns the delay after finding all remaining keys in flight. It grows until a claim returns events.
+    /// Returns the delay to use when every pending event is waiting for an in-flight event with the same key.
+    /// The delay grows with each call until a claim returns events.
     pub(super) fn after_in_flight(&mut self) -> Duration {
         let pause = self.in_flight;
         self.in_flight = (self.in_flight * 3 / 2).min(MAX_IN_FLIGHT_DELAY);
@@ -76,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_idle_queue_is_left_to_its_store_until_a_row_is_due() {
+    fn an_idle_queue_polls_slowly_unless_an_event_is_due_sooner() {
         let mut pacing = ClaimPacing::new();
         assert_eq!(pacing.after_empty(None), IDLE_POLL_INTERVAL);
         assert_eq!(pacing.after_empty(Some(Duration::from_millis(7))).as_millis(), 7);
@@ -85,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_that_trickle_in_are_gathered() {
+    fn frequent_small_claims_are_delayed_to_form_larger_batches() {
         let (mut pacing, begun) = (ClaimPacing::new(), Instant::now());
         let at = |millis| begun + Duration::from_millis(millis);
         assert_eq!(pacing.after_rows(at(0), true), Duration::ZERO, "the first claim causes no delay");
@@ -108,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn no_pause_is_a_busy_loop() {
+    fn the_delay_for_a_locked_queue_stays_within_bounds() {
         let mut pacing = ClaimPacing::new();
         assert!(
             (0..1000).all(|_| pacing.after_busy() >= MIN_DELAY && pacing.after_busy() <= MAX_BUSY_DELAY * 2)

@@ -1,8 +1,8 @@
 //! The retry policy for all sinks and queues: turns each event's outcome into a [`Verdict`] for the store.
 //! Failures arrive already classified by [`outbox_sinks::classify`].
 //!
-//! Only failures attributed to the event count as attempts. If every failure counted, a long outage would
-//! turn all pending events into dead letters.
+//! A failure counts toward `max_retries` only if it is attributed to the event itself. If every failure
+//! counted, a long outage would turn all pending events into dead letters.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use outbox_store::{Event, ExponentialBackoff, Ordering, QueuePolicy, SINK_IS_DOW
 use crate::pipeline::availability::breaker::SinkHealth;
 use crate::settings::Backoff;
 
-/// The upper limit for all delays, so that adding one to a database timestamp cannot overflow.
+/// The upper limit for all delays, so that adding a delay to a database timestamp cannot overflow.
 const MAX_DELAY: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// The backoff for an event that failed for a reason that is not known yet.
@@ -28,9 +28,10 @@ const MAX_TEXT_BYTES: usize = 1000;
 pub(crate) enum Outcome {
     /// The event was not sent, because it cannot be converted to a message.
     Invalid(String),
-    /// The event was not sent, for example because an earlier event with its key failed or time ran out.
+    /// The event was not sent, for example because an earlier event with the same key failed or
+    /// `publish_timeout` expired.
     NotSent,
-    /// The event was not sent, because its destination is unavailable for at least `after`.
+    /// The event was not sent, because its destination is unavailable. `after` is the minimum time to wait.
     DestinationUnavailable { after: Duration, error: String },
     /// The sink acknowledged the event.
     Accepted { receipt: Option<String> },
@@ -55,10 +56,11 @@ pub(crate) struct RetryContext<'a> {
     pub(crate) retry: &'a Backoff,
     /// The time until the next probe, if the sink is unavailable.
     ///
-    /// Failed events are snoozed past that probe, so that it uses different events. Otherwise a few invalid
-    /// events could keep the breaker open forever.
+    /// Events that just failed are postponed until after the next probe, so that the probe sends other
+    /// events. Otherwise a few invalid events could keep the breaker open forever.
     pub(crate) next_probe: Option<Duration>,
-    /// Whether this batch was a probe. If the probe failed, the batch's unsent events are snoozed too.
+    /// Whether this batch was used to probe an unavailable sink. If the probe failed, the batch's unsent
+    /// events are postponed along with the failed ones.
     pub(crate) was_probe: bool,
 }
 
@@ -83,8 +85,8 @@ pub(crate) fn decide(
                 Some(next) => Verdict::Hold { after: after_probe(next), error: SINK_IS_DOWN.to_owned() },
                 None => Verdict::Release,
             },
-            // Add up to 20% jitter. Rejected events wait 25% longer, so unsent events become due first and
-            // are used for the next probe.
+            // Add up to 20% jitter to this unsent event's delay. Rejected events get 25% extra (see
+            // `after_probe`), so unsent events become due first and the next probe uses them.
             Outcome::DestinationUnavailable { after, error } => {
                 Verdict::Hold { after: after.mul_f64(1.0 + random() / 5.0), error: sanitize(error) }
             }
@@ -112,7 +114,7 @@ fn blocks_key(outcome: &Outcome, policy: &QueuePolicy) -> bool {
 fn failure_verdict(event: &Event, failure: &Failure, context: &RetryContext<'_>, random: f64) -> Verdict {
     let error = sanitize(&failure.error);
     let backoff = context.retry;
-    // Cap the requested delay, because some receivers send unreasonably large values.
+    // Cap the `Retry-After` delay, because some receivers send unreasonably large values.
     let requested_delay = failure.retry_after.unwrap_or_default().min(backoff.max);
     match failure.fault {
         FailureClass::Message => Verdict::Failed { error },

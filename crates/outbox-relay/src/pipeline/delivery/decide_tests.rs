@@ -112,7 +112,7 @@ fn each_probe_uses_different_events() {
 }
 
 #[test]
-fn after_a_row_that_was_not_accepted_the_rest_of_its_key_waits() {
+fn an_undelivered_event_blocks_later_events_with_the_same_key() {
     let table = [
         // Columns: keys and outcomes, verdicts in an ordered queue, verdicts in an unordered queue.
         (vec![("a", failed(FailureClass::Attempt)), ("a", Outcome::NotSent), ("b", acked())], "R-P", "R-P"),
@@ -208,7 +208,7 @@ fn jitter_is_symmetric_and_respects_retry_after() {
 }
 
 #[test]
-fn a_hold_waits_for_the_first_delay_however_often_the_row_was_retried() {
+fn a_destination_failure_uses_the_initial_delay_regardless_of_retry_count() {
     let row = Event { retry_count: 4, ..event("a") };
     let decision = Case::new().decide(&[(row, failed(FailureClass::Place))]);
     assert_eq!(decision, [Verdict::Hold { after: Duration::from_millis(12_550), error: "why".into() }]);
@@ -245,7 +245,7 @@ fn one_sink_failure_marks_the_sink_as_down() {
 }
 
 #[test]
-fn texts_are_fit_for_a_database() {
+fn sanitize_replaces_nul_and_truncates_long_text() {
     assert_eq!(sanitize("a\0b"), "a\u{fffd}b");
     assert_eq!(sanitize(&"é".repeat(MAX_TEXT_BYTES)).len(), MAX_TEXT_BYTES);
     assert!(sanitize(&format!("x{}", "é".repeat(MAX_TEXT_BYTES))).len() < MAX_TEXT_BYTES);

@@ -5,7 +5,7 @@ use super::encode::unset_empty;
 use super::prepare::prepare;
 use super::publish::{Sent, publish};
 
-/// Publishes a claim and settles each of its rows.
+/// Sends a claimed batch to the sink and records each event's result in the database.
 pub(super) async fn deliver(mut delivery: Delivery, permits: BatchPermits) {
     delivery.claim.events.iter_mut().for_each(unset_empty);
     let mut permits = Some(permits);

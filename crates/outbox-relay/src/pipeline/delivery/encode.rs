@@ -1,4 +1,4 @@
-//! Encodes an event as message headers and a body, according to the sink's envelope.
+//! Encodes an event as message headers and a body, in the sink's message format (its envelope).
 //!
 //! The payload is not copied, except for structured CloudEvents, which embed it in a JSON document.
 
@@ -59,15 +59,15 @@ pub(crate) struct Encoded<'a> {
 #[derive(Debug, PartialEq)]
 pub(crate) struct Unsendable(pub(crate) String);
 
-/// Treats empty strings, and a JSON `null` in `headers`, as unset. Some client libraries write these values
-/// instead of SQL NULL.
+/// Sets the event type, content type and headers to `None` if they are empty. A JSON `null` in `headers` also
+/// counts as empty. Some client libraries write these values instead of SQL NULL.
 pub(crate) fn unset_empty(event: &mut Event) {
     event.event_type.take_if(|text| text.is_empty());
     event.content_type.take_if(|text| text.is_empty());
     event.headers.take_if(|json| matches!(json.trim(), "" | "null"));
 }
 
-/// Encodes an event in the given envelope.
+/// Encodes an event in the message format that `envelope` selects.
 ///
 /// # Errors
 /// Returns an error if the event's headers are malformed or use a reserved prefix.
@@ -126,8 +126,8 @@ fn begins_with(name: &str, prefix: &str) -> bool {
     name.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix))
 }
 
-/// Returns the content type from the event's column, its header or its payload kind, in that order of
-/// precedence. Removes any `content-type` header from `custom`.
+/// Returns the event's content type. The `content_type` column takes precedence, then the `content-type`
+/// header, then the default for the kind of payload. Removes any `content-type` header from `custom`.
 fn content_type<'a>(event: &'a Event, custom: &mut Headers<'a>) -> Option<Cow<'a, str>> {
     let mut from_header = None;
     custom.retain_mut(|(name, value)| {
@@ -247,7 +247,8 @@ impl<'de> Visitor<'de> for HeadersVisitor {
     }
 }
 
-/// A string that borrows from the input unless it contains escapes. Serde always copies a plain `Cow<str>`.
+/// A string that borrows from the JSON input if no unescaping is needed. This wrapper exists because serde
+/// always copies when it deserializes a plain `Cow<str>`.
 struct Text<'a>(Cow<'a, str>);
 
 impl<'de> serde::Deserialize<'de> for Text<'de> {

@@ -55,7 +55,7 @@ fn a_tombstone_has_neither_body_nor_content_type() {
 }
 
 #[test]
-fn the_content_type_is_the_columns_else_the_headers_else_the_payloads() {
+fn content_type_precedence_is_column_then_header_then_payload() {
     let of = |column: Option<&str>, headers: Option<&str>| {
         let event =
             Event { content_type: column.map(Into::into), headers: headers.map(Into::into), ..event() };
@@ -73,7 +73,7 @@ fn the_content_type_is_the_columns_else_the_headers_else_the_payloads() {
 }
 
 #[test]
-fn what_is_empty_counts_as_not_set() {
+fn empty_values_are_treated_as_unset() {
     let (empty, bare) = (Some(String::new()), Event { headers: None, event_type: None, ..event() });
     for headers in ["", "null", " null\n"] {
         let headers = Some(headers.to_owned());
@@ -91,7 +91,7 @@ fn what_is_empty_counts_as_not_set() {
 }
 
 #[test]
-fn bad_headers_fail_with_what_to_do() {
+fn invalid_header_errors_explain_the_fix() {
     let table = [
         ("[]", "JSON object"),
         ("{\"a\": 1}", "values are strings"),

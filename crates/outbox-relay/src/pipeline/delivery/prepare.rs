@@ -1,4 +1,4 @@
-//! Converts claimed events to messages, and selects the messages that the circuit breakers allow to be sent.
+//! Converts claimed events to messages, and filters out those that an open circuit breaker does not allow.
 
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
@@ -18,7 +18,7 @@ const PROBE_SIZE: usize = 2;
 /// The messages to send for a claim, and the provisional outcome of each claimed event.
 pub(super) struct Prepared<'a> {
     pub(super) messages: Vec<Message<'a>>,
-    /// The index in the claim of each message's event.
+    /// For each message, the index of its event in the claim.
     pub(super) positions: Vec<usize>,
     pub(super) outcomes: Vec<Outcome>,
 }
@@ -69,8 +69,10 @@ impl Prepared<'_> {
         self.positions.retain(|_| kept.next().is_some_and(|keep| *keep));
     }
 
-    /// Removes the messages for unavailable destinations, and returns the events to snooze. If a destination
-    /// is due for a probe, this keeps the probe messages and marks the probe as in flight until `deadline`.
+    /// Removes the messages for unavailable destinations, and returns the events to postpone.
+    ///
+    /// If it is time to probe a destination, up to two of its messages are kept as the probe. No other batch
+    /// may send to that destination until the probe ends or `deadline` passes.
     pub(super) fn remove_unavailable(&mut self, queue: &Queue, deadline: Instant) -> Vec<Waiting> {
         let mut failures = queue.sink.failures.lock();
         if failures.destinations.is_empty() {
@@ -144,8 +146,8 @@ impl Prepared<'_> {
     }
 }
 
-/// Picks the last message, which is the least likely to resemble the ones that failed. Also picks a random
-/// one, so that every message is eventually tried.
+/// Picks two messages to send as a probe. One is the last candidate, which is the least likely to resemble
+/// the messages that already failed. The other is random, so that every message is eventually tried.
 fn choose_probe(heads: &[usize]) -> [usize; PROBE_SIZE] {
     [heads[heads.len() - 1], heads[rand::random_range(0..heads.len())]]
 }

@@ -20,19 +20,19 @@ use crate::pipeline::availability::destination_breaker::{
 use crate::pipeline::state::{Queue, Shared};
 use crate::settings::{Backoff, settle_margin};
 
-/// The maximum extra time after the deadline for the sink to report its own timeouts.
+/// The maximum time to keep waiting after the publish deadline, so that the sink can report its own timeouts.
 const MAX_DEADLINE_SLACK: Duration = Duration::from_secs(1);
 
 /// The result of publishing a claim.
 pub(super) struct Sent {
     /// One outcome for each event that has not been settled yet.
     pub(super) outcomes: Vec<Outcome>,
-    /// The unsettled part of the claim, if the claim was split.
+    /// The part of the claim that still needs to be settled, if the acknowledged events were settled early.
     pub(super) remainder: Option<Claim>,
 }
 
-/// Sends the prepared messages and classifies the results. If the breaker permit is for a probe, only the
-/// probe messages are sent.
+/// Sends the prepared messages and classifies the results. If the batch is probing an unavailable sink, at
+/// most two messages are sent.
 pub(super) async fn publish(
     delivery: &Delivery,
     mut prepared: Prepared<'_>,
@@ -77,7 +77,7 @@ pub(super) async fn publish(
             Availability::Unavailable { after, error } => {
                 outcomes[position] = Outcome::DestinationUnavailable { after, error };
             }
-            // The probe was inconclusive.
+            // The probe did not show whether the destination has recovered, so postpone the event briefly.
             Availability::ProbeDue { error } => {
                 outcomes[position] = Outcome::DestinationUnavailable { after: PROBE_WAIT_DELAY, error };
             }
@@ -129,7 +129,7 @@ async fn send(shared: &Shared, queue: &Queue, messages: &[Message<'_>], progress
 }
 
 impl FailureState {
-    /// Classifies the reports, and opens or closes destination breakers accordingly.
+    /// Classifies each send result, and opens or closes the circuit breaker of its destination.
     fn classify(&mut self, queue: &Queue, messages: &[Message<'_>], reports: Vec<Report>) -> Vec<Outcome> {
         let scopes: Vec<Scope> = reports.iter().map(|report| report.place).collect();
         let findings = self.classifier.judge(messages, reports);

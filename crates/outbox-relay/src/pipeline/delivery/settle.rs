@@ -1,4 +1,4 @@
-//! Settles a claim by writing each event's verdict to the database, and then updates logs and metrics.
+//! Settles a claim by writing each event's result to the database, and then updates logs and metrics.
 
 use std::time::Duration;
 
@@ -10,17 +10,17 @@ use tracing::{debug, error, info, warn};
 use super::batch::{BatchPermits, Delivery};
 use super::decide::{Outcome, RetryContext, decide, sink_health};
 
-/// The backoff between retries of a failed settle.
+/// The backoff between retries when a batch's results cannot be written to the database.
 const RETRY_BACKOFF: ExponentialBackoff =
     ExponentialBackoff { first: Duration::from_millis(20), longest: Duration::from_secs(2) };
 
-/// The retry delay for an event that the database does not allow to be marked FAILED.
+/// How long an event waits for its next retry if the database rejects setting its status to FAILED.
 const DEAD_LETTER_RETRY_DELAY: Duration = Duration::from_secs(600);
 
 /// Replaces each `Failed` verdict with a delayed retry. Returns `None` if there are no such verdicts.
 ///
-/// An application's trigger may reject the status FAILED. Without this fallback the whole settle would fail,
-/// and the batch's other events would be delivered again.
+/// An application's trigger may reject the status FAILED. Without this fallback, none of the batch's results
+/// would be saved, and the batch's other events would be delivered again.
 fn postpone_dead_letters(verdicts: &[Verdict], refusal: &StoreError) -> Option<Vec<Verdict>> {
     let postpone = |verdict: &Verdict| match verdict {
         Verdict::Failed { error } => Verdict::Retry {
@@ -42,7 +42,8 @@ impl Delivery {
             self.queue.sink.report(self.queue.name(), &self.shared.health, permit, &sink_health(&outcomes));
             slot
         });
-        // With `--once`, an outage ends the run. Do not snooze, so that the next run can send these events.
+        // With `--once`, the relay does not wait for an unavailable sink. Do not postpone the failed events,
+        // so that the next run can send them immediately.
         let next_probe = self.queue.sink.breaker.next_probe().filter(|_| !self.is_drain);
         let settings = &self.queue.settings;
         let context =
@@ -69,7 +70,7 @@ impl Delivery {
         }
     }
 
-    /// Stores the verdicts and logs the result.
+    /// Writes each event's verdict to the database, and updates logs and metrics.
     async fn settle(&self, outcomes: &[Outcome], mut verdicts: Vec<Verdict>) {
         let mut settled = self.settle_in_lease(&verdicts).await;
         if let Err(error) = &settled
@@ -89,7 +90,7 @@ impl Delivery {
     }
 
     /// Settles the claim, retrying transient errors until the lease expires. Retrying is safe, because the
-    /// store applies at most one settle per claim.
+    /// store never settles the same claim twice.
     ///
     /// Returns whether the verdicts were stored, or an error if the database rejects them.
     async fn settle_in_lease(&self, verdicts: &[Verdict]) -> Result<bool, StoreError> {
@@ -124,8 +125,10 @@ impl Delivery {
         }
     }
 
-    /// Reports that the claim no longer exists. If the response to an earlier settle was lost, that settle
-    /// most likely succeeded, so this does not count as a lost lease.
+    /// Logs that the claim was already gone when the relay tried to settle it.
+    ///
+    /// `response_lost` means that an earlier `settle` call got no response from the database. That call most
+    /// likely succeeded, so `outbox_lease_lost_total` is not incremented.
     fn lease_lost(&self, response_lost: bool) {
         let queue = self.queue.name();
         if response_lost {
@@ -144,7 +147,7 @@ impl Delivery {
         );
     }
 
-    /// Updates metrics and logs after a successful settle.
+    /// Updates metrics and logs after a batch's results have been saved.
     fn record(&self, outcomes: &[Outcome], verdicts: &[Verdict]) {
         let queue = self.queue.name();
         let (mut published, mut failed, mut retried, mut held) = (0, 0, Vec::new(), Vec::new());
@@ -152,7 +155,8 @@ impl Delivery {
             match verdict {
                 Verdict::Published { .. } => published += 1,
                 Verdict::Retry { error, .. } => retried.push((event, error)),
-                // Count only sends that failed at their destination, and ignore other snoozed events.
+                // Count a postponed event only if it was sent and its destination turned out to be
+                // unavailable.
                 Verdict::Hold { error, .. } if outcome.failure_class() == Some(FailureClass::Place) => {
                     held.push((event, error));
                 }

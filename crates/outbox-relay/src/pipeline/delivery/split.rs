@@ -17,18 +17,19 @@ use super::prepare::destination_of;
 /// A batch is stalled after this much time without a new acknowledgement.
 const STALL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// For a slow sink, the stall timeout rises to this multiple of the time until the first acknowledgement.
+/// Extends the stall timeout for slow sinks. The timeout is at least this factor times the latency of the
+/// batch's first acknowledgement.
 const STALL_TIMEOUT_FACTOR: u32 = 3;
 
 /// The part of a split claim that has not been settled yet.
 pub(super) struct Remainder {
     pub(super) claim: Claim,
-    /// For each event of the original claim, whether it belongs to this part.
+    /// For each event of the original claim, whether that event still needs to be settled.
     pub(super) in_remainder: Vec<bool>,
 }
 
-/// Waits for the batch to stall after at least one acknowledgement, and then settles the acknowledged events.
-/// This unblocks their keys and releases the batch's permits.
+/// Settles a batch's acknowledged events early if its other sends stall. Later events with the same keys can
+/// then be claimed. The batch also returns its permits, so that another batch can start.
 ///
 /// Returns `None` if the claim was not split, for example because `finished` was cancelled first.
 pub(super) async fn split_when_stalled(
@@ -43,7 +44,8 @@ pub(super) async fn split_when_stalled(
     let is_small = delivery.claim.events.len() * 2 < policy.batch as usize;
     let release_slot = async {
         sleep(STALL_TIMEOUT).await;
-        // A small batch without any response does not prove an outage. Free its slot for later events.
+        // A few unanswered sends do not prove that the sink is down. If the batch is small, return its
+        // concurrency slot so that another batch can start.
         if progress.count() == 0
             && is_small
             && let Some(permits) = permits
@@ -104,8 +106,8 @@ async fn wait_for_stall(progress: &Progress) {
     }
 }
 
-/// Finds the destinations that have acknowledged nothing, and treats this batch as their probe. Later batches
-/// skip these destinations until the probe ends, so that they do not stall too.
+/// Suspends delivery to each destination that has acknowledged none of this batch's messages, so that later
+/// batches do not stall too. The unanswered sends serve as the probe for that destination.
 fn suspend_unresponsive_destinations(
     delivery: &Delivery,
     messages: &[Message<'_>],

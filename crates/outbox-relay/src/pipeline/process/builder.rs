@@ -56,7 +56,7 @@ impl RelayBuilder {
         self
     }
 
-    /// Sets the sweep and checkpoint intervals.
+    /// Sets how often the sweeper runs and how often it checkpoints the SQLite WAL.
     pub fn sweeper(self, sweeper: SweeperSettings) -> Self {
         Self { sweeper, ..self }
     }

@@ -1,5 +1,4 @@
-//! Writes the relay's heartbeat to the database, where `outbox status`, `outbox why` and the web console read
-//! it.
+//! Writes the relay's heartbeat to the database for `outbox status`, `outbox why` and the web console.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -16,17 +15,18 @@ use crate::status_report::{QueueReport, RelayReport, SinkReport};
 /// The time between regular heartbeats. A change in a sink's availability triggers an earlier one.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The delay before such an early heartbeat, so that it can include several changes.
+/// The delay between a change in a sink's availability and the heartbeat that reports the change. Waiting
+/// lets one heartbeat report several changes.
 const DEBOUNCE_DELAY: Duration = Duration::from_millis(500);
 
-/// Expired history is purged on every 60th heartbeat, in a limited number of batches.
+/// The number of heartbeats between purges of expired history, such as old audit log entries.
 const HEARTBEATS_PER_PURGE: u32 = 60;
 const MAX_PURGE_BATCHES: u32 = 20;
 
 /// The timeout for the final heartbeat, so that a database outage does not delay shutdown.
 const FINAL_HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The loop's name. It is a released JSON key in `/livez`, so it must not change.
+/// The name of the heartbeat loop. It is a public JSON key in `/livez`, so it must not change.
 pub(super) const NAME: &str = "signs";
 
 /// Builds and sends the heartbeats of one relay.
@@ -35,7 +35,7 @@ pub(super) struct Heartbeats {
     queues: Vec<Arc<Queue>>,
     heartbeat: RelayHeartbeat,
     reports: BTreeMap<String, QueueReport>,
-    /// The current Unix minute and the number of events delivered in it, for the log.
+    /// The current minute since the Unix epoch, and the number of events delivered during that minute.
     delivered: (i64, u64),
     rejection_logged: bool,
 }
@@ -95,7 +95,8 @@ impl Heartbeats {
         let Some(admin) = self.shared.store.operate() else { return };
         match admin.tell(&self.heartbeat).await {
             Ok(()) => self.rejection_logged = false,
-            // Delivery does not depend on heartbeats, so warn only once. The other loops already log outages.
+            // Warn only once, because delivery works without heartbeats. A database outage needs no warning
+            // here, because the relay's other loops already log one.
             Err(error @ (StoreError::Unfit(_) | StoreError::Failed(_))) if !self.rejection_logged => {
                 self.rejection_logged = true;
                 warn!(%error, "cannot write the relay heartbeat; `outbox status` and `outbox why` will not see this relay");
@@ -126,8 +127,8 @@ impl Heartbeats {
         let sinks = self.shared.sinks.iter().map(|(name, sink)| {
             let (since, last_outage) = self.shared.health.sink_times(name);
             let status = health.sinks.get(name).filter(|status| !status.up && since.is_some());
-            // Ignore a failed health check if the sink is accepting events. Some receivers reject only the
-            // check.
+            // Ignore a failed health check if the sink is accepting events. Some receivers reject health
+            // checks but still accept events.
             let is_down = !sink.breaker.is_closed() || !working.contains(name);
             let error = status.filter(|_| is_down).map(|status| status.detail.clone());
             let kind = sink.sink.kind().to_owned();
@@ -142,7 +143,7 @@ impl Heartbeats {
         }
     }
 
-    /// Logs the number of delivered events once per minute, unless it is zero.
+    /// Logs the number of delivered events once per minute. Minutes without deliveries are skipped.
     fn log(&mut self, minute: i64, delivered: u64) {
         let (last, before) = self.delivered;
         if last == minute {

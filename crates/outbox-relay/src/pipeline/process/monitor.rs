@@ -1,5 +1,5 @@
-//! Polls queue statistics and checks sinks to update the gauges and readiness. Also warns about events in
-//! queues that this relay does not serve.
+//! Updates the gauges and the readiness status by polling queue statistics and running sink health checks.
+//! Also warns about events in queues that this relay does not serve.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(15);
 /// The timeout for one sink's health check.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The minimum time between warnings about the same unserved queue.
+/// How often to repeat the warning that events are waiting in a queue that this relay does not serve.
 const UNSERVED_WARNING_INTERVAL: Duration = Duration::from_secs(10 * 60);
 
 pub(super) const NAME: &str = "monitor";
@@ -75,7 +75,7 @@ struct QueueGauges {
     served: BTreeSet<String>,
     /// The queues returned by the last poll.
     seen: BTreeSet<String>,
-    /// The time of the last warning for each unserved queue.
+    /// The time of the last warning for each queue that this relay does not serve.
     warned_at: BTreeMap<String, Instant>,
     /// When each queue's oldest event started waiting, as of the last poll.
     oldest: BTreeMap<String, Instant>,
@@ -98,7 +98,8 @@ impl QueueGauges {
         metrics::enqueued(u64::try_from(last_seq).unwrap_or_default());
     }
 
-    /// Keeps the age gauges increasing during a database outage, when no events can be delivered.
+    /// Updates each queue's oldest-event age gauge from the local clock. This is used during a database
+    /// outage, when events keep getting older but cannot be queried.
     fn advance_ages(&self) {
         for (queue, since) in &self.oldest {
             metrics::oldest_age(queue, since.elapsed());
@@ -142,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_gauges_of_a_queue_that_is_gone_return_to_0() {
+    fn gauges_are_reset_when_a_queue_disappears() {
         let stats = |queue: &str| QueueStats {
             queue: queue.to_owned(),
             pending: 3,

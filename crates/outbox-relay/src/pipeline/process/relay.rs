@@ -17,7 +17,7 @@ pub struct Drained {
 }
 
 impl Drained {
-    /// Returns `true` if no queue was blocked by an unavailable sink.
+    /// Returns `true` unless an unavailable sink prevented a queue from being drained.
     #[must_use]
     pub fn is_complete(&self) -> bool {
         self.blocked.is_empty()

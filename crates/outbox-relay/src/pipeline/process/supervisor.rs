@@ -20,7 +20,7 @@ use crate::pipeline::delivery::claim_loop::{Mode, QueueEnd, QueueLoop, loop_name
 use crate::pipeline::state::Shared;
 use crate::pipeline::store_backoff::StoreBackoff;
 
-/// The maximum part of the grace period that is reserved for settling.
+/// The maximum time reserved at the end of a graceful shutdown for writing delivery results to the database.
 const MAX_SETTLE_RESERVE: Duration = Duration::from_secs(2);
 
 /// The timeout for closing a sink's connections.
@@ -173,7 +173,7 @@ impl Tasks {
         Ok(())
     }
 
-    /// Records that a task has exited. If it failed, returns an error with the task's name.
+    /// Records that a task has exited. If the task failed, returns an error with the task's name.
     fn record_exit(
         &mut self,
         joined: Result<(Id, anyhow::Result<TaskEnd>), JoinError>,
