@@ -22,8 +22,8 @@ impl Browser {
     /// Starts `chromedriver`.
     ///
     /// # Errors
-    /// Returns an error if it does not start. On Debian, install the `chromium` and `chromium-driver`
-    /// packages.
+    /// Returns an error if `chromedriver` does not start. On Debian, install the `chromium` and
+    /// `chromium-driver` packages.
     pub fn start(width: u32, height: u32) -> Result<Self> {
         // The WebDriver client requires a crypto provider even though it does not use TLS here.
         outbox_sinks::install_crypto_provider();

@@ -66,11 +66,11 @@ impl Realm {
         self.directory.path().join("krb5.conf")
     }
 
-    /// Generates new keys for `principal` and writes them to a keytab, which invalidates its older keytabs.
-    /// Creates the principal if it does not exist.
+    /// Generates new keys for `principal` and writes them to a keytab. The principal's older keytabs stop
+    /// working. Creates the principal if it does not exist.
     ///
     /// # Errors
-    /// Returns an error if `kadmin.kadmin` fails. The error includes its output.
+    /// Returns an error if `kadmin.local` fails. The error includes its output.
     pub fn keytab(&self, principal: &str, file: &str) -> Result<PathBuf> {
         let path = self.directory.path().join(file);
         let kadmin = |query: &str| {
@@ -78,7 +78,7 @@ impl Realm {
             command.args(["-r", REALM, "-q", query]);
             run(with_realm_config(command, &self.directory))
         };
-        // If the principal already exists, this only prints a message.
+        // If the principal already exists, `addprinc` only prints a message.
         kadmin(&format!("addprinc -randkey {principal}"))?;
         kadmin(&format!("ktadd -k {} {principal}", path.display()))?;
         ensure!(path.exists(), "kadmin.local did not create a keytab for {principal}");
@@ -93,8 +93,8 @@ impl Drop for Realm {
     }
 }
 
-/// Returns a command for a Kerberos server tool. Adds the `sbin` directories, which are usually only on
-/// root's `PATH`.
+/// Returns a command for a Kerberos server tool. Adds the `sbin` directories to `PATH`, because usually only
+/// root has them.
 fn program(name: &str) -> Command {
     let mut command = child_command(name);
     let path = std::env::var("PATH").unwrap_or_default();

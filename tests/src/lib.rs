@@ -38,8 +38,8 @@ pub fn skip(reason: &str) {
 
 /// Waits until fewer than two CPU-heavy tests are running. Hold the permit for the whole test.
 ///
-/// Call this in soak tests, memory tests and tests that start their own Kafka or RabbitMQ. More of them at once
-/// would cause timeouts on a small machine.
+/// Call this in soak tests, memory tests and tests that start their own Kafka or RabbitMQ. Running more than
+/// two such tests at once would cause timeouts on a small machine.
 pub async fn heavy_test_permit() -> tokio::sync::SemaphorePermit<'static> {
     static PERMITS: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(2);
     PERMITS.acquire().await.expect("the semaphore is never closed")

@@ -41,7 +41,7 @@ impl Pgbouncer {
         if let Some((uid, gid)) = user {
             chown(directory.path(), Some(uid), Some(gid))?;
         }
-        // Changing the user clears the parent-death signal, so change the user first.
+        // Changing the user clears the parent-death signal, so change the user before setting that signal.
         let mut arguments = as_user(user);
         arguments.extend(["setpriv", "--pdeathsig", "KILL", "--", "pgbouncer"].map(str::to_owned));
         let log = fs::File::create(file("log"))?;

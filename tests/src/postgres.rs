@@ -113,8 +113,8 @@ pub fn psql(url: &str, script: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A shell script that starts the server each time it reads a line from stdin. When stdin closes, it stops
-/// the server and removes its directory, so cleanup runs even if the test process is killed.
+/// A shell script that starts the server each time it reads a line from stdin. When stdin closes, the script
+/// stops the server and removes the server's directory, so cleanup runs even if the test process is killed.
 ///
 /// `$1` is the directory. The remaining arguments are the server's command line.
 const SUPERVISOR_SCRIPT: &str = r#"
@@ -281,8 +281,8 @@ impl Postgres {
         Ok(self.url(&name))
     }
 
-    /// Returns the name of the server's template database. The first call creates the database and passes its
-    /// URL to `prepare` to populate it.
+    /// Returns the name of the server's template database. The first call creates the database and populates
+    /// it by calling `prepare` with the database URL.
     pub async fn template<F: Future<Output = ()>>(&self, prepare: impl FnOnce(String) -> F) -> &str {
         let make = async || {
             let url = self.create_database(None).await.expect("template");
@@ -302,7 +302,7 @@ impl Drop for Postgres {
 }
 
 fn has_exited(pid: Pid) -> bool {
-    // A zombie has exited and is only waiting for its parent to reap it.
+    // Count a zombie process as exited, because it is only waiting to be reaped.
     let stat = fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_nonzero())).unwrap_or_default();
     test_kill_process(pid).is_err()
         || stat.rsplit(')').next().is_some_and(|rest| rest.trim_start().starts_with('Z'))
@@ -336,7 +336,7 @@ pub(crate) fn server_user() -> anyhow::Result<Option<(u32, u32)>> {
     Ok(Some((fields[2].parse()?, fields[3].parse()?)))
 }
 
-/// Makes the server's user the owner of `file`. PostgreSQL requires this for its TLS private key.
+/// Makes the server's user the owner of `file`, as PostgreSQL requires for a TLS private key.
 ///
 /// # Errors
 /// Returns an error if the owner cannot be changed.

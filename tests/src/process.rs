@@ -37,8 +37,8 @@ pub fn spawn(command: Command) -> io::Result<Child> {
     child.recv().map_err(io::Error::other)?
 }
 
-/// Returns a command that runs `program` under `setpriv` (util-linux), so that it is killed when its parent
-/// exits.
+/// Returns a command that runs `program` under `setpriv` (util-linux), so that the program is killed when its
+/// parent exits.
 #[must_use]
 pub fn child_command(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new("setpriv");
@@ -94,10 +94,10 @@ pub fn released_app_bin() -> anyhow::Result<PathBuf> {
 pub fn cpu_time(pids: &[Pid]) -> anyhow::Result<Duration> {
     let mut ticks = 0;
     for pid in pids {
-        // If the process has just exited, its CPU time is attributed to its parent.
+        // Skip a process that has just exited. Its CPU time is included in its parent's.
         let Ok(stat) = fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_nonzero())) else { continue };
         let (_, fields) = stat.rsplit_once(')').context("cannot parse /proc/PID/stat")?;
-        // utime, stime, cutime, cstime
+        // Add up the user and system time of the process (utime, stime) and its children (cutime, cstime).
         for field in fields.split_whitespace().skip(11).take(4) {
             ticks += field.parse::<u64>()?;
         }

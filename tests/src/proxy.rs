@@ -19,7 +19,8 @@ pub enum Condition {
     Slow(Duration),
     /// Forwards requests but drops responses. Affected connections never recover.
     DropResponses,
-    /// Drops all traffic but keeps connections open, which leaves them half-open. They never recover.
+    /// Drops all traffic but keeps connections open, which leaves them half-open. Affected connections never
+    /// recover.
     Blackhole,
     /// Resets existing connections, and resets new connections as soon as they are accepted.
     Reset,
@@ -117,7 +118,7 @@ async fn forward(
                 Ok(length) if length > 0 => length,
                 _ => return,
             },
-            // Wake up on every change, so that a fault also breaks idle connections.
+            // Wake up whenever the network condition changes, so that a fault also breaks idle connections.
             Ok(()) = conditions.changed() => 0,
         };
         let condition = *conditions.borrow_and_update();

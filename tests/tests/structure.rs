@@ -23,7 +23,7 @@ type ItemPath = Vec<String>;
 #[derive(Default)]
 struct Module {
     file: PathBuf,
-    /// The path behind each name that a `use` item brings into scope.
+    /// Maps each name that a `use` item imports to the path that the name refers to.
     imports: BTreeMap<String, ItemPath>,
     references: Vec<ItemPath>,
 }
@@ -107,8 +107,8 @@ impl Crate {
         self.0.insert(path, module);
     }
 
-    /// Returns the module that `path` leads to from `scope`, and the name of the item in it, if any.
-    /// Returns `None` for an item of another crate.
+    /// Resolves `path` as written in the module `scope`. Returns the target module, plus the item's name if
+    /// `path` refers to an item. Returns `None` for an item of another crate.
     fn resolve(&self, scope: &[String], path: &[String]) -> Option<(ItemPath, Option<String>)> {
         let mut module = scope.to_vec();
         for (index, name) in path.iter().enumerate() {
@@ -157,7 +157,8 @@ fn crate_cycles(src: &Path, root: &str) -> Vec<String> {
     for (from, module) in &modules.0 {
         for path in &module.references {
             let Some((to, Some(name))) = modules.resolve(from, path) else { continue };
-            // The paths diverge at a pair of siblings, unless one module contains the other.
+            // Find the two sibling modules where the paths diverge. There are none if one module contains the
+            // other.
             let Some(depth) = from.iter().zip(&to).position(|(a, b)| a != b) else { continue };
             let import =
                 format!("  {} -> {}: {name}\n", module.file.display(), modules.0[&to].file.display());
@@ -172,7 +173,8 @@ fn crate_cycles(src: &Path, root: &str) -> Vec<String> {
                 pending.extend(edges.keys().filter(|edge| edge.0 == *module).map(|edge| &edge.1));
             }
         }
-        // All members of a cycle reach the same modules, so that set identifies the cycle.
+        // All members of a cycle reach the same modules, so the set of reachable modules identifies the
+        // cycle.
         if reachable.contains(from) {
             cycles.entry(reachable).or_default().extend(imports.iter().map(String::as_str));
         }
@@ -220,7 +222,7 @@ fn a_cycle_is_found_through_reexports_macros_and_local_imports() {
     let cycle = "  a.rs -> b.rs: B\n  b.rs -> c.rs: run\n  c.rs -> a.rs: A\n";
     assert_eq!(crate_cycles(src.path(), "lib.rs"), [cycle]);
 
-    // An import in a submodule counts for its parent.
+    // An import in a submodule also counts as an import by the parent module.
     fs::write(src.path().join("leaf/part.rs"), "use crate::a::A; pub struct Part;").unwrap();
     assert!(crate_cycles(src.path(), "lib.rs")[0].contains("leaf/part.rs -> a.rs: A"));
 }

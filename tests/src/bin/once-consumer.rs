@@ -1,8 +1,8 @@
 //! A consumer that tests can kill in the middle of a transaction. Usage: `once-consumer URL`.
 //!
-//! For each event ID on stdin, it begins a transaction, inserts a row into `effects` unless the event is a
-//! duplicate, and prints `first` or `duplicate`. The transaction stays open until it reads `commit`. It then
-//! commits and prints `committed`.
+//! For each event ID on stdin, the consumer begins a transaction, inserts a row into `effects` unless the
+//! event is a duplicate, and prints `first` or `duplicate`. The transaction stays open until `commit` arrives
+//! on stdin. The consumer then commits and prints `committed`.
 
 use std::io::{BufRead, Write};
 

@@ -61,7 +61,7 @@ fn libs() -> Result<PathBuf> {
 fn java(heap_mib: u32) -> Result<Command> {
     let mut command = child_command("java");
     command.arg(format!("-Xmx{heap_mib}m")).args(["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]);
-    // Skipping bytecode verification shortens each start.
+    // Skip bytecode verification, so that the JVM starts faster.
     command.args(["-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote"]);
     // Log4j logs only errors by default, but the readiness check needs an INFO message.
     command.arg("-Dorg.apache.logging.log4j.level=INFO");
@@ -81,7 +81,7 @@ impl Kafka {
     }
 
     /// Starts one node with two additional listeners. One uses TLS, with the certificates that
-    /// `make_certificates` wrote to `files`. The other requires an unsigned OAUTHBEARER token.
+    /// `make_certificates` wrote to the directory `files`. The other requires an unsigned OAUTHBEARER token.
     ///
     /// # Errors
     /// Returns an error if Java or the JAR files are missing, or the node does not start.
@@ -164,7 +164,7 @@ impl Kafka {
         self.nodes.iter().map(|node| format!("127.0.0.1:{}", node.port)).collect::<Vec<_>>().join(",")
     }
 
-    /// Returns the `host:port` of the TLS listener. The host name matches its certificate.
+    /// Returns the `host:port` of the TLS listener. The listener's certificate is valid for that host name.
     #[must_use]
     pub fn tls_broker(&self) -> Option<String> {
         self.listener_address("SSL")

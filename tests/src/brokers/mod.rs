@@ -16,15 +16,15 @@ use anyhow::{Context, Result};
 
 use crate::process::wait_until;
 
-/// A shell script that removes the directory `$1` when stdin closes. It retries because a server may still be
-/// writing to the directory.
+/// A shell script that removes the directory `$1` when stdin closes. The script retries because a server may
+/// still be writing to the directory.
 const CLEANUP_SCRIPT: &str = r#"
 cat >/dev/null
 until rm -rf "$1" 2>/dev/null; do sleep 0.1; done
 "#;
 
 /// A temporary directory that is removed on drop or when this process exits. `Drop` alone is not enough,
-/// because it does not run for a `static` or when the process is killed.
+/// because destructors do not run for a `static` or when the process is killed.
 #[derive(Debug)]
 pub struct Directory {
     path: PathBuf,
@@ -61,13 +61,14 @@ impl Drop for Directory {
     }
 }
 
-/// Returns an unused port below the ephemeral range, so that no client socket takes it while a killed server
-/// restarts.
+/// Returns an unused port for a test server. The port is below the ephemeral range, so the kernel cannot
+/// assign it to a client socket while the server is restarting.
 ///
 /// # Errors
 /// Never returns an error. It keeps trying until it finds a port.
 pub fn free_port() -> Result<u16> {
-    // A server binds its port some time later, so never give the same port to two concurrent tests.
+    // A port still looks unused until its server starts. Remember the assigned ports, so that two tests never
+    // get the same one.
     static ASSIGNED: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
     let mut assigned = ASSIGNED.lock().unwrap_or_else(PoisonError::into_inner);
     loop {

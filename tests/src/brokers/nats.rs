@@ -88,7 +88,8 @@ impl Nats {
         Ok(())
     }
 
-    /// Creates a stream that captures the subject of the same name. `overrides` holds extra stream settings.
+    /// Creates a JetStream stream, using `name` as both its name and its subject. `overrides` holds extra
+    /// stream settings.
     ///
     /// # Errors
     /// Returns an error if the server rejects the request.

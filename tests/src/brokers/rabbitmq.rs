@@ -20,7 +20,8 @@ const RABBITMQCTL: &str = "/usr/lib/rabbitmq/bin/rabbitmqctl";
 /// The number of virtual hosts on the shared node.
 const SHARED_VHOSTS: usize = 40;
 
-/// The number of virtual hosts on a node that one test owns. Each of them slows down every start and restart.
+/// The number of virtual hosts on a node that one test owns. The number is small because each virtual host
+/// makes the node slower to start.
 const PRIVATE_VHOSTS: usize = 2;
 
 /// The maximum message size that a node accepts, in bytes.
@@ -70,8 +71,8 @@ impl RabbitMq {
         );
         let directory = Directory::new("outbox-rabbitmq")?;
         let mapper_port = free_port()?;
-        // Start epmd explicitly. If the node started it, epmd would outlive the tests and be shared with
-        // unrelated Erlang nodes.
+        // Start epmd explicitly. If RabbitMQ started epmd automatically, epmd would outlive the tests and be
+        // shared with unrelated Erlang nodes.
         let mut mapper = child_command("epmd");
         mapper.args(["-port", &mapper_port.to_string()]).env("ERL_EPMD_ADDRESS", "127.0.0.1");
         let mapper =
@@ -87,7 +88,8 @@ impl RabbitMq {
     pub fn start_second(&self) -> Result<Self> {
         let directory = Directory::new("outbox-rabbitmq")?;
         let cookie = |directory: &Directory| directory.path().join(".erlang.cookie");
-        // `fs::copy` preserves permissions. Erlang rejects a cookie that other users can read.
+        // `fs::copy` keeps the cookie file private, which matters because Erlang rejects a cookie that other
+        // users can read.
         fs::copy(cookie(&self.directory), cookie(&directory))?;
         let node = Self::start_in(directory, self.mapper_port, None, self.vhosts)?;
         node.control(&["stop_app"])?;
@@ -212,8 +214,8 @@ impl Vhost {
         self.url_at("guest", self.port)
     }
 
-    /// Returns the URL for the given user and port, such as a proxy's port. The password equals the user
-    /// name.
+    /// Returns the URL for connecting as `user` through `port`, which may belong to a proxy. The password
+    /// equals the user name.
     #[must_use]
     pub fn url_at(&self, user: &str, port: u16) -> String {
         format!("amqp://{user}:{user}@127.0.0.1:{port}/{}", self.name)
@@ -266,7 +268,8 @@ fn tls_settings(directory: &Path, port: u16) -> String {
 fn server(directory: &Path, port: u16, dist_port: u16, mapper_port: u16) -> Result<Command> {
     let mut command = child_command(SERVER);
     environment(&mut command, directory, port, dist_port, mapper_port);
-    // This makes the script `exec` the server instead of forking it, so signals reach the server itself.
+    // This variable makes the start script `exec` the server instead of forking it, so signals reach the
+    // server itself.
     command.env("RUNNING_UNDER_SYSTEMD", "true");
     redirect_output(command, &directory.join("out"))
 }

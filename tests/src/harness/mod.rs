@@ -17,7 +17,7 @@ pub trait SqlHarness: Harness {
     /// Runs a statement, as an operator would in a SQL shell.
     async fn sql(&self, sql: &str);
 
-    /// Deletes all events, claims and blocks, and resumes paused queues.
+    /// Deletes all events, claims and blocked keys, and resumes paused queues.
     async fn clear(&self);
 
     /// Returns a description of each violation of a table invariant.
@@ -38,7 +38,8 @@ pub async fn each_engine() -> Vec<Box<dyn SqlHarness>> {
     all
 }
 
-/// Returns the offset of `available_at` from now in milliseconds, or `None` for ready and parked rows.
+/// Returns the offset of `available_at` from now, in milliseconds. Returns `None` for a row that is ready
+/// immediately or parked indefinitely.
 fn delay_ms(when: When) -> Option<i64> {
     let ms = |duration: Duration| i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
     match when {

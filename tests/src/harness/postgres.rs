@@ -78,7 +78,8 @@ impl SqlHarness for PostgresHarness {
         self.edit(sql).await;
     }
 
-    /// Uses `DELETE`, which is fast on small tables. Every 64th call also truncates them to remove dead rows.
+    /// Empties the tables with `DELETE`, which is fast on small tables. Every 64th call also runs `TRUNCATE`
+    /// to remove dead rows.
     async fn clear(&self) {
         if self.clears.fetch_add(1, Ordering::Relaxed) % 64 == 63 {
             self.edit("TRUNCATE outbox_tasks, outbox_claims, outbox_blocked_keys, outbox_changed_keys").await;
@@ -176,8 +177,9 @@ impl Harness for PostgresHarness {
         self.edit("UPDATE outbox_claims SET lease_until = clock_timestamp() - interval '1 second'").await;
     }
 
-    /// Acquires a transaction ID before reading the clock, as the relay does. Otherwise the scan cursor could
-    /// move past the new `available_at` without watching this transaction.
+    /// Makes the events due now. Like the relay, this acquires a transaction ID before reading the clock.
+    /// Otherwise a concurrent claim would not know that the transaction is open, and could move its scan
+    /// cursor past the new `available_at` and miss the events.
     async fn make_due(&self, seqs: &[i64]) {
         let mut db = self.admin.lock().await;
         let mut tx = db.begin().await.expect("begin");
@@ -241,7 +243,7 @@ impl PostgresWriter {
     }
 }
 
-// Uses now(), the start time of the transaction, because applications typically do.
+// Compute delays from now(), the transaction's start time, as applications typically do.
 const INSERT: &str = "INSERT INTO outbox_tasks (id, queue, aggregate_type, aggregate_id, event_type, payload, payload_bytes, \
     content_type, headers, destination, max_retries, priority, available_at) \
     VALUES ($1, $2, $3, $4, $5, $6::text::json, $7, $8, $9::text::json, $10, $11, $12, \

@@ -45,8 +45,8 @@ impl SqliteHarness {
         Self::in_directory(TempDir::new().expect("directory")).await
     }
 
-    /// Creates a migrated database in `/dev/shm` if available. This is faster because every claim flushes the
-    /// file.
+    /// Creates a migrated database in `/dev/shm` if available. Every claim flushes the database file, so
+    /// tests run faster on a RAM disk.
     pub async fn in_memory_if_possible() -> Self {
         Self::in_directory(TempDir::new_in("/dev/shm").or_else(|_| TempDir::new()).expect("directory")).await
     }

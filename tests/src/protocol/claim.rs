@@ -1,11 +1,12 @@
-//! Models a claim: the follower walk, the scan, and the selection of rows to claim or park.
+//! Models how a relay claims rows: it finds the rows waiting on an unblocked key, scans for other candidates,
+//! and decides which rows to claim and which to park.
 
 use std::fmt::Arguments;
 
 use super::ModelConfig;
 use super::state::{Availability, Batch, Block, List, MAX_ROWS, Relay, Row, State, Status};
 
-/// The result of the follower walk, which visits the parked rows and dead letters of a released key.
+/// What [`walk`] found about the rows still waiting on a key whose blocking event is resolved.
 struct Walk {
     block: Option<Block>,
     followers: Vec<u8>,
@@ -46,13 +47,14 @@ fn walk(config: &ModelConfig, state: &State) -> Walk {
     walk
 }
 
-/// The candidates found by one scan, before the due rows are limited by competition from other keys.
+/// The candidate rows that one scan found. The claim may consider only some of the `due` rows, because rows
+/// of other keys also count toward the scan's row limit.
 struct Scan {
     walk: Walk,
     start: u8,
     ready: Vec<u8>,
     due: Vec<u8>,
-    /// Whether there were more ready rows than fit in the window.
+    /// Whether there were more ready rows than one scan can read.
     truncated: bool,
 }
 
@@ -77,7 +79,8 @@ fn scan(config: &ModelConfig, state: &State, relay: &Relay) -> Scan {
     Scan { walk: walk(config, state), start, ready, due, truncated }
 }
 
-/// Returns the candidates that can be claimed, and parks those that are blocked.
+/// Returns the candidates that can be claimed, and parks the candidates that must wait behind a blocking
+/// event.
 fn select(config: &ModelConfig, scan: &Scan, due: &[u8], rows: &mut [Row; MAX_ROWS]) -> Vec<u8> {
     let before = *rows;
     let followers = &scan.walk.followers;
@@ -91,7 +94,7 @@ fn select(config: &ModelConfig, scan: &Scan, due: &[u8], rows: &mut [Row; MAX_RO
     for i in candidates.into_iter().filter(|i| !in_flight(i)) {
         let blocked_by = scan.walk.block.filter(|block| i > block.hold_after && !followers.contains(&i));
         if let Some(block) = blocked_by.filter(|_| config.rules.park_all) {
-            // If the key's last followers are already in flight, the row stays ready.
+            // Park the row, unless its key is unblocked and no parked rows are left to claim.
             if !block.released || waiting {
                 parked.push(i);
             }
@@ -109,8 +112,8 @@ fn select(config: &ModelConfig, scan: &Scan, due: &[u8], rows: &mut [Row; MAX_RO
     claimed.into_iter().take_while(is_unlocked).collect()
 }
 
-/// Calls `outcome` with every possible result of one claim. There are several, because rows of other keys
-/// affect how many due rows fit in the window and where the next scan starts.
+/// Calls `outcome` with every possible result of one claim. Several results are possible, because rows of
+/// other keys affect how many due rows the scan reads and where the next scan starts.
 pub(super) fn claim(
     config: &ModelConfig,
     state: &State,

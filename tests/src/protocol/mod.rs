@@ -4,11 +4,11 @@
 //! their effect on the scan. Each step is one database transaction or one publish. The model covers:
 //!
 //! - Writers that are assigned a `seq` early and commit late.
-//! - Followers that are parked behind a retried event and released once it is delivered.
+//! - Events that wait behind a retried event with the same key until that event is delivered.
 //! - Relays that keep publishing after their claim expires, or crash and lose their scan cursor.
 //! - Acknowledgements that are lost after delivery.
 //! - Dead letters, which are either skipped or block the key until an operator acts.
-//! - An application that locks one row at a time. Claims skip the row, while settles and sweeps wait.
+//! - An application that locks one row at a time. Claims skip the row, but settles and sweeps wait.
 //!
 //! A claim is a single atomic step, and delayed events are not modelled. The search checks two properties:
 //!
@@ -30,7 +30,7 @@ pub struct ModelConfig {
     pub rows: usize,
     /// The maximum number of rows in a claim.
     pub batch: usize,
-    /// The maximum number of followers in a claim.
+    /// The maximum number of followers in a claim. A follower is a row that waited behind a blocking event.
     pub followers: usize,
     /// The number of retries before a row becomes a dead letter.
     pub retries: u8,
@@ -53,13 +53,14 @@ pub struct ModelConfig {
 /// The protocol's rules. Tests disable each rule in turn to show that it is necessary.
 #[derive(Clone, Copy, Debug)]
 pub struct Rules {
-    /// The scan cursor rewinds when a transaction that was open during an earlier scan ends.
+    /// If a transaction was open during a scan, the scan cursor moves back once that transaction ends. The
+    /// next scan then finds the transaction's rows.
     pub watch_transactions: bool,
-    /// The follower walk stops at a row that is itself being retried.
+    /// When a claim collects the rows waiting on an unblocked key, it stops at a row that is being retried.
     pub stop_walk_at_retry: bool,
-    /// A block is not deleted while its followers are in flight.
+    /// A key stays in the table of blocked keys as long as any row that waited on the key is in flight.
     pub keep_block_in_flight: bool,
-    /// Ready rows behind a blocking event are parked.
+    /// A ready row is parked if an earlier event blocks its key, so that later claims skip the row.
     pub park_all: bool,
     /// The scan cursor does not advance past rows that are in flight.
     pub pin_cursor_in_flight: bool,

@@ -1,4 +1,5 @@
-//! The state of the protocol model: rows, claims, the key's block, and each relay's in-memory state.
+//! The state of the protocol model: rows, claims, whether the key is blocked, and each relay's in-memory
+//! state.
 
 use super::ModelConfig;
 
@@ -111,7 +112,8 @@ pub(super) struct Batch {
 pub(super) struct Relay {
     /// The position at which the relay's next scan starts.
     pub(super) start: u8,
-    /// For each uncommitted row, the cursor position when the relay first saw its transaction open.
+    /// For each uncommitted row, the position of the scan cursor when the relay first noticed the row's open
+    /// transaction.
     pub(super) watch: [Option<u8>; MAX_ROWS],
     pub(super) batch: Option<Batch>,
 }
@@ -186,7 +188,7 @@ impl State {
         (0..positions.len()).any(inverts)
     }
 
-    /// Returns whether all rows are settled, all relays are idle and no stale block remains.
+    /// Returns whether all rows are settled, all relays are idle and no stale blocked-key entry remains.
     pub(super) fn finished(&self, config: &ModelConfig) -> bool {
         let rows = &self.rows[..config.rows];
         rows.iter().all(|row| matches!(row.status, Status::Delivered | Status::Failed))
@@ -195,8 +197,9 @@ impl State {
     }
 }
 
-/// Blocks the key at `row`, which was not acknowledged. A released block at an earlier row is kept, because
-/// the follower walk will stop at `row` and make it the blocking event.
+/// Blocks the key because the sink did not acknowledge `row`. Changes nothing if the key is still catching up
+/// after an earlier blocking event was resolved. In that case, a later claim reaches `row` and blocks the key
+/// again.
 pub(super) fn block_at(block: Option<Block>, row: u8) -> Option<Block> {
     match block {
         Some(block) if block.released && block.hold_after < row => Some(block),
@@ -206,7 +209,7 @@ pub(super) fn block_at(block: Option<Block>, row: u8) -> Option<Block> {
     }
 }
 
-/// Releases the block if `row` is its blocking event, so that the followers can be claimed.
+/// Unblocks the key if `row` is its blocking event, so that the rows waiting behind `row` can be claimed.
 pub(super) fn release_block(block: Option<Block>, row: u8) -> Option<Block> {
     match block {
         Some(block) if block.hold_after == row => Some(Block { released: true, ..block }),

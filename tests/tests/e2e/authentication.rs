@@ -19,7 +19,7 @@ const DISCONNECT_RELAY: &str =
 async fn server_with_password() -> Result<(Postgres, PgConnection, String)> {
     let hba = tempfile::Builder::new().prefix("outbox-hba").tempfile()?.keep()?.1;
     fs::write(&hba, "host all postgres 127.0.0.1/32 trust\nhost all all 127.0.0.1/32 scram-sha-256\n")?;
-    // The server may run as another user.
+    // Make the file world-readable, because the server may run as another user.
     fs::set_permissions(&hba, fs::Permissions::from_mode(0o644))?;
     let options = Options {
         settings: vec![format!("hba_file={}", hba.display())],
@@ -55,8 +55,8 @@ async fn a_rotated_password_needs_no_restart() -> Result<()> {
     sql(&mut db, &format!("alter role relay password 'second'; {DISCONNECT_RELAY}")).await?;
     delivers(&mut db, &relay).await?;
 
-    // Change the password before the file. The log and /readyz must report the failure until the file is
-    // updated.
+    // Change the password in the database, but not yet in the relay's secret file. The log and /readyz must
+    // report the authentication failure until the file is updated.
     sql(&mut db, &format!("alter role relay password 'third'; {DISCONNECT_RELAY}")).await?;
     let output = relay.wait_for_log("database rejected the connection; retrying", TIMEOUT).await?;
     ensure!(output.contains("ERROR") && output.contains("password authentication failed"), "{output}");
@@ -82,7 +82,8 @@ async fn an_authentication_failure_at_startup_is_fatal() -> Result<()> {
     Ok(())
 }
 
-/// The relay reports a read-only role as an error, and overrides session timeouts.
+/// The relay reports an error if its database role is read-only. It overrides any session timeouts that are
+/// set on the role.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn role_settings_are_reported_or_overridden() -> Result<()> {
     for server in shared() {

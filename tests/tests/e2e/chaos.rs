@@ -36,7 +36,7 @@ pub(crate) fn seed() -> u64 {
     std::env::var("OUTBOX_TEST_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(rand::random)
 }
 
-/// Returns a run of 75 seconds with `scripts/test --long`, and of 25 seconds otherwise.
+/// Returns the parameters of a chaos test. The test lasts 25 seconds, or 75 with `scripts/test --long`.
 fn chaos_run(engine: Engine, relays: usize, load: Load) -> ChaosRun {
     let long = std::env::var_os("OUTBOX_TEST_LONG").is_some();
     let (duration, kills) = if long { (Duration::from_secs(75), 40) } else { (Duration::from_secs(25), 10) };
@@ -44,7 +44,7 @@ fn chaos_run(engine: Engine, relays: usize, load: Load) -> ChaosRun {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_loss_and_order_on_postgres_while_relays_are_killed() -> Result<()> {
+async fn killed_relays_cause_no_loss_or_reordering_on_postgres() -> Result<()> {
     let load = Load {
         prefix: "k",
         keys: 500,
@@ -59,9 +59,9 @@ async fn no_loss_and_order_on_postgres_while_relays_are_killed() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_loss_and_order_on_sqlite_while_relays_are_killed() -> Result<()> {
-    // A late commit holds SQLite's only write lock, so late commits must be rare or other writers would
-    // starve.
+async fn killed_relays_cause_no_loss_or_reordering_on_sqlite() -> Result<()> {
+    // Delay only a few commits. An open transaction holds SQLite's only write lock, so frequent delays would
+    // starve the other writers.
     let load = Load {
         prefix: "k",
         keys: 500,
@@ -180,8 +180,8 @@ async fn holds_a_claim(fixture: &mut Fixture, relay: &str) -> Result<bool> {
     Ok(false)
 }
 
-/// Checks that every current claim is settled or recovered within one lease plus one sweep interval, even if
-/// its relay was killed.
+/// Checks that every current claim is settled or recovered, even if its relay was killed. The time limit is
+/// one lease plus one sweep interval.
 async fn check_claims_recovered(fixture: &mut Fixture) -> Result<()> {
     let tokens = fixture.texts("SELECT CAST(token AS TEXT) FROM outbox_claims").await?;
     ensure!(!tokens.is_empty(), "the last killed relay left no claim behind");

@@ -96,7 +96,7 @@ pub(crate) fn check(attempts: &[Attempt], deliveries: &[Uuid]) -> Report {
 }
 
 #[test]
-fn the_checker_sees_loss_phantoms_duplicates_and_inversions() {
+fn detects_lost_unexpected_duplicated_and_reordered_events() {
     let attempt = |position, outcome| Attempt { id: Uuid::now_v7(), key: "a".into(), position, outcome };
     let all = [
         attempt(0, Outcome::Committed),

@@ -30,7 +30,7 @@ fn text(output: &Output) -> String {
 }
 
 #[test]
-fn compose_accepts_its_file() -> Result<()> {
+fn the_compose_file_is_valid() -> Result<()> {
     let path = deploy("compose/compose.yaml").display().to_string();
     let plugin = run("docker", &["compose", "version"]).is_some_and(|output| output.status.success());
     let output = if plugin {

@@ -77,7 +77,7 @@ pub(crate) struct Fixture {
 
 impl Fixture {
     /// Creates and migrates a database. `template` is the configuration without `[store]`, `[relay]` and
-    /// `[http]`. Any `RELAY` in it is replaced with the relay's name.
+    /// `[http]`. The placeholder `RELAY` in the template is replaced with the relay's name.
     pub(crate) async fn new(engine: Engine, template: String) -> Result<Self> {
         let directory = TempDir::new()?;
         let url = match engine {
@@ -102,8 +102,8 @@ impl Fixture {
         Ok(Self { relays_url, url, directory, database, template, environment })
     }
 
-    /// Makes relays that start after this call connect to `port` instead of the database's own port,
-    /// `server`.
+    /// Routes new relays through the proxy on `port`. `server` is the database's own port. Running relays are
+    /// not affected.
     pub(crate) fn relays_through(&mut self, server: u16, port: u16) {
         self.relays_url = self.url.replace(&format!(":{server}/"), &format!(":{port}/"));
     }
@@ -129,8 +129,8 @@ impl Fixture {
         Relay::start_with_env(&config, &RUN_ARGUMENTS, &log, &self.environment)
     }
 
-    /// Suspends a relay. On SQLite, retries until the relay is suspended outside a write transaction, because
-    /// it would otherwise block all other writers.
+    /// Suspends a relay. On SQLite, retries until the relay is suspended outside a write transaction.
+    /// Otherwise the suspended relay would block all other writers.
     pub(crate) async fn pause(&self, relay: &Relay) -> Result<()> {
         relay.pause();
         if matches!(self.database, Database::Sqlite(_)) {

@@ -85,9 +85,10 @@ async fn check_prints_grants_for_missing_privileges() -> Result<()> {
     delivers(&mut db, &cli.relay()?).await
 }
 
-/// While claims are denied, `/readyz` fails with the reason. It recovers when the privileges are restored.
+/// If the relay loses the privileges to claim events, `/readyz` fails and gives the reason. `/readyz`
+/// succeeds again when the privileges are restored.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_refused_claim_shows_at_readyz() -> Result<()> {
+async fn readyz_reports_missing_claim_privileges() -> Result<()> {
     let (mut db, role, cli) = unprivileged_role().await?;
     sql(&mut db, &documented_grants(&role)?).await?;
     let relay = cli.relay()?;
@@ -99,7 +100,8 @@ async fn a_refused_claim_shows_at_readyz() -> Result<()> {
     delivers(&mut db, &relay).await
 }
 
-/// Without a policy, PostgreSQL hides all rows and raises no error, so the relay has to detect this itself.
+/// If row-level security is enabled without a policy, PostgreSQL hides all rows and raises no error. The
+/// relay must detect the problem itself.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn row_level_security_that_hides_all_rows_is_reported() -> Result<()> {
     let (mut db, role, cli) = unprivileged_role().await?;

@@ -1,7 +1,7 @@
 //! Tests recovery from an incident, through both the CLI and the web console.
 //!
-//! Of 10,000 events, 300 become dead letters with three different errors. The operator then retries them,
-//! discards some and undoes the discard.
+//! Of 10,000 events, 300 become dead letters with three different errors. The operator then retries dead
+//! letters, discards some and undoes the discard.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -178,8 +178,8 @@ impl Console {
         self.click_in("main", label).await
     }
 
-    /// Clicks the button or link with this label inside the CSS selector `part`. Retries, because the page
-    /// may refresh between finding the element and clicking it.
+    /// Clicks the button or link with this label inside the element that matches the CSS selector `part`.
+    /// Retries, because the page may refresh between finding the element and clicking it.
     async fn click_in(&self, part: &str, label: &str) -> Result<()> {
         let path = format!(".//*[self::button or self::a or self::summary][normalize-space()='{label}']");
         for _ in 0..5 {
@@ -254,8 +254,8 @@ async fn resolve_in_console(incident: &mut Incident, console: &Console) -> Resul
     console.click("Undo").await?;
     incident.until(FAILED, 200).await?;
 
-    // Retry the remaining events through the search, using its keyboard shortcut. The confirmation page shows
-    // how many events match.
+    // Open the search with its keyboard shortcut, and retry the remaining events from there. The confirmation
+    // page shows how many events match.
     console.visit("/").await?;
     console.type_text("/").await?;
     console.type_text(&format!("{STALE}\u{e007}")).await?;

@@ -32,8 +32,8 @@ struct Writer {
     privileges: &'static str,
 }
 
-/// Returns the directory in which `scripts/test` built a language's programs. Records a skip if it is
-/// missing.
+/// Returns the directory in which `scripts/test` built a language's programs. If the directory is missing,
+/// records the test as skipped.
 fn build_dir(language: &str) -> Option<PathBuf> {
     let build_dir = std::env::var_os("OUTBOX_TEST_WRITERS").map(|writers| Path::new(&writers).join(language));
     let build_dir = build_dir.filter(|build_dir| build_dir.exists());
@@ -185,7 +185,7 @@ fn node_orm_on_sqlite(program: &str) -> Option<Vec<PathBuf>> {
     compiled_better_sqlite3(&build_dir("orm/node")?).then(|| node_orm(program))?
 }
 
-/// Returns whether the native better-sqlite3 driver was compiled. Records a skip if it was not.
+/// Returns whether the native better-sqlite3 driver was compiled. If not, records the test as skipped.
 fn compiled_better_sqlite3(build_dir: &Path) -> bool {
     let compiled = build_dir.join("node_modules/better-sqlite3/build").exists();
     if !compiled {

@@ -29,12 +29,12 @@ fn backlogs() -> [Backlog; 2] {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_big_backlog_does_not_make_a_big_relay_on_postgres() -> Result<()> {
+async fn memory_stays_bounded_with_a_large_backlog_on_postgres() -> Result<()> {
     run(Engine::Postgres).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_big_backlog_does_not_make_a_big_relay_on_sqlite() -> Result<()> {
+async fn memory_stays_bounded_with_a_large_backlog_on_sqlite() -> Result<()> {
     run(Engine::Sqlite).await
 }
 

@@ -47,8 +47,8 @@ fn delivered(sink: &Controller, key: &str) -> Vec<u64> {
         .collect()
 }
 
-/// Blocks two keys with dead letters, then retries one and discards the other. Both keys must resume in
-/// order.
+/// Blocks two keys with dead letters, then retries one dead letter and discards the other. Both keys must
+/// resume in order.
 async fn blocked_key(engine: Engine) -> Result<()> {
     let rejects = |delivery: &outbox_sinks::scripted::Delivery| {
         let first = delivery.body().is_some_and(|body| body == br#"{"n": 0}"#);
@@ -142,7 +142,7 @@ async fn paused(engine: Engine) -> Result<()> {
 
 /// The relay logs a database crash, and resumes delivery without a restart once the database is back.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_database_that_crashes_is_waited_for() -> Result<()> {
+async fn delivery_resumes_after_a_database_crash() -> Result<()> {
     let server = Postgres::start(Options::installed()?)?;
     let url = server.create_database(None).await?;
     let sink = Controller::bind(|_| Reply::Ack).await?;
@@ -162,7 +162,8 @@ async fn a_database_that_crashes_is_waited_for() -> Result<()> {
     fixture.reconnect().await?;
     fixture.insert("a", 3).await?;
     fixture.until(UNSETTLED, 0, TIMEOUT).await.with_context(|| relay.log())?;
-    // If the crash rolled back a settle, the only effect is duplicates, which `delivered` filters out.
+    // If the crash lost the record of a delivery, the event is sent again. `delivered` ignores such
+    // duplicates.
     let order = delivered(&sink, "a");
     ensure!(order == [0, 1, 2, 0, 1, 2], "first deliveries {order:?}");
     ensure!(relay.log().contains("database available again"), "the recovery was not logged: {}", relay.log());
@@ -209,8 +210,8 @@ async fn missing_destination(engine: Engine) -> Result<()> {
         )
         .await?;
     let mut relay = fixture.relay("relay")?;
-    // If the other events find the destination missing first, `nacked-before` is snoozed without being sent,
-    // and only gets its nack later. So also wait for that attempt to be counted.
+    // Also wait until `nacked-before` has a failed attempt, which can take longer. If another event is the
+    // first to fail on the missing destination, the relay postpones `nacked-before` without sending it.
     let held = "held_since IS NOT NULL AND (aggregate_id <> 'nacked-before' OR retry_count = 1)";
     for (rows, expected) in [("status = 'FAILED'", 1), (held, 3)] {
         let count = format!("SELECT count(*) FROM outbox_tasks WHERE {rows}");
@@ -232,13 +233,14 @@ async fn missing_destination(engine: Engine) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_metric_is_there_on_postgres() -> Result<()> {
+async fn every_metric_is_exported_on_postgres() -> Result<()> {
     every_metric(Engine::Postgres).await
 }
 
-/// Manual restores, and application tests that empty all tables, can reset the counter.
+/// SQLite's `AUTOINCREMENT` counter for `seq` can be reset by a manual restore, or by an application test
+/// that empties all tables.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn check_finds_a_counter_that_was_set_back_on_sqlite() -> Result<()> {
+async fn check_detects_a_reset_sequence_on_sqlite() -> Result<()> {
     let sink = Controller::bind(|_| Reply::Ack).await?;
     let mut fixture = Fixture::new(Engine::Sqlite, config(&sink, "")).await?;
     fixture.outbox(&["check"])?;
@@ -257,13 +259,13 @@ async fn check_finds_a_counter_that_was_set_back_on_sqlite() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_metric_is_there_on_sqlite() -> Result<()> {
+async fn every_metric_is_exported_on_sqlite() -> Result<()> {
     every_metric(Engine::Sqlite).await
 }
 
-/// Checks that every released metric is exported, with its type and labels, once the relay has delivered an
-/// event. Counters used by alerts must start at 0, because Prometheus does not count the first sample of a
-/// new series as an increase.
+/// Delivers an event, then checks that every metric from earlier releases is still exported with the same
+/// type and labels. Counters used by alerts must start at 0, because Prometheus does not count the first
+/// sample of a new series as an increase.
 async fn every_metric(engine: Engine) -> Result<()> {
     let has_wal = engine == Engine::Sqlite;
     let metrics =

@@ -8,7 +8,8 @@ use crate::cli::{Cli, connect, delivers};
 
 const POOLER_SETTING: &str = "postgres.pooler = \"transaction\"";
 
-/// Uses session pooling. By default, PgBouncer rejects unknown startup parameters.
+/// Even session pooling needs the `pooler` setting, because PgBouncer rejects unknown startup parameters by
+/// default.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_relay_and_commands_work_through_a_configured_pooler() -> Result<()> {
     let server = &shared()[0];
@@ -22,8 +23,8 @@ async fn the_relay_and_commands_work_through_a_configured_pooler() -> Result<()>
     delivers(&mut connect(&direct).await?, &relay).await
 }
 
-/// If `store.postgres.pooler` is not set, commands must fail immediately and name that setting, rather than
-/// treat the rejection as an outage.
+/// If `store.postgres.pooler` is not set, PgBouncer rejects the connection. Commands must fail immediately
+/// and name that setting, instead of treating the rejection as an outage.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejected_startup_parameters_suggest_the_pooler_setting() -> Result<()> {
     let server = &shared()[0];
@@ -38,8 +39,9 @@ async fn rejected_startup_parameters_suggest_the_pooler_setting() -> Result<()> 
     Ok(())
 }
 
-/// Rotates server connections, as a busy pool does. If this PgBouncer version supports prepared statements,
-/// events must be delivered. Otherwise the relay must name the missing PgBouncer setting.
+/// PgBouncer switches server connections between transactions, as it would under load. If this PgBouncer
+/// version supports prepared statements, events must be delivered. Otherwise the relay must name the missing
+/// PgBouncer setting.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_transaction_pooler_needs_prepared_statement_support() -> Result<()> {
     let server = &shared()[0];

@@ -16,8 +16,8 @@ async fn texts(db: &mut PgConnection, query: &'static str) -> Result<Vec<String>
     Ok(sqlx::query_scalar(query).fetch_all(db).await?)
 }
 
-/// Calls every SECURITY DEFINER function as a role, and returns the names of those that did not deny
-/// permission.
+/// Calls every SECURITY DEFINER function as the given role, and returns the names of the functions that the
+/// role was allowed to run.
 async fn permitted(db: &mut PgConnection, become_role: &str) -> Result<Vec<String>> {
     let calls = "select format('%s(%s)', proname, array_to_string(array_fill('null'::text, array[pronargs::int]), ',')) \
                  from pg_proc where prosecdef and proname like 'outbox%' and prorettype <> 'trigger'::regtype order by proname";
@@ -33,13 +33,14 @@ async fn permitted(db: &mut PgConnection, become_role: &str) -> Result<Vec<Strin
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn execute_alone_permits_nothing_and_select_only_reading() -> Result<()> {
+async fn security_definer_functions_require_table_privileges() -> Result<()> {
     for switch in ["set local role", "set local session authorization"] {
         let (mut db, role, _) = unprivileged_role().await?;
         let become_role = format!("{switch} {role}");
         sql(&mut db, &format!("grant execute on all functions in schema public to {role}")).await?;
         sql(&mut db, &format!("grant insert, select (id) on outbox_tasks to {role}")).await?;
-        // Every claim calls this function, so it skips the privilege check. It returns only a boolean.
+        // `outbox_has_changed_keys_v1` has no privilege check, because it runs on every claim and reveals
+        // only a boolean.
         assert_eq!(permitted(&mut db, &become_role).await?, ["outbox_has_changed_keys_v1"]);
         sql(&mut db, &format!("grant select on outbox_tasks to {role}")).await?;
         assert_eq!(
@@ -67,7 +68,7 @@ async fn the_insert_trigger_function_rejects_other_tables() -> Result<()> {
     Ok(())
 }
 
-/// A released database whose tables and functions belong to an ordinary role.
+/// A database from an earlier release. Its tables and functions belong to an ordinary role.
 struct Installation {
     url: String,
     admin: PgConnection,
@@ -84,7 +85,7 @@ impl Installation {
         for object in texts(&mut this.admin, objects).await? {
             sql(&mut this.admin, &format!("alter {object} owner to {}", this.owner)).await?;
         }
-        // The dumps contain no privileges.
+        // The saved database dumps contain no privileges, so recreate the ones that the release set.
         let as_released = "revoke all on all functions in schema public from public; \
                            grant execute on function outbox_enqueue to public";
         sql(&mut this.admin, as_released).await?;
@@ -147,7 +148,7 @@ async fn documented_roles_keep_working_after_an_upgrade_by_a_superuser() -> Resu
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn functions_left_with_a_superuser_are_repaired() -> Result<()> {
+async fn functions_owned_by_a_superuser_are_repaired() -> Result<()> {
     const DAMAGE: &str = "alter function outbox_on_insert owner to postgres; alter function outbox_on_update owner to postgres";
     for extra in ["outbox_guard", "outbox_claim_v1"] {
         let mut db = Installation::of("43ef3df").await?;

@@ -29,8 +29,8 @@ fn released(release: &str, file: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("released").join(release).join(file)
 }
 
-/// Returns the distinct lines of `file` across releases. Once a release has the file, all later ones must
-/// too.
+/// Reads `file` from each release's folder and returns the distinct lines. If one release has the file, every
+/// later release must have it too.
 pub(crate) fn lines(file: &str) -> Result<Vec<String>> {
     let mut lines = BTreeSet::new();
     for path in RELEASES.iter().map(|release| released(release, file)).skip_while(|path| !path.exists()) {
@@ -106,10 +106,11 @@ fn settings_keep_their_names_defaults_and_values() -> Result<()> {
     nothing_broken(&broken)
 }
 
-/// Returns the value that `outbox config show` prints for `key`, after setting it to `value` if one is given.
+/// Returns the value that `outbox config show` prints for `key`. If `value` is given, sets `key` to that
+/// value first.
 fn shown_value(key: &str, value: Option<&str>) -> Result<Option<String>> {
-    // An engine's table is only shown if one of its keys is set, so set a key other than the one being
-    // tested.
+    // `config show` omits a section such as `[store.postgres]` unless one of its settings is set. Set a
+    // different setting from the one under test, so that the section appears.
     let other_setting = match key.rsplit_once('.') {
         Some(("store.postgres", "schema")) => "store.postgres.pooler=none",
         Some(("store.postgres", _)) => "store.postgres.schema=public",
@@ -128,10 +129,10 @@ fn shown_value(key: &str, value: Option<&str>) -> Result<Option<String>> {
     Ok(entry.and_then(|entry| entry["value"].as_str()).map(str::to_owned))
 }
 
-/// Returns whether a sink type has an option, and accepts its value if one is given.
+/// Returns whether the sink type `kind` accepts `option`, which is a name and optionally a value.
 ///
-/// This also sets the unknown option `~`. The resulting error lists all valid options, and is only reported
-/// if the other values are valid.
+/// The check deliberately adds the unknown option `~`. The resulting error lists all valid options, and is
+/// only reported if the other values are valid.
 fn is_option(kind: &str, option: &[&str]) -> Result<bool> {
     let mut sets = vec![format!("sinks.s.type={kind}"), "sinks.s.~=1".to_owned()];
     if let [name, value] = option {
@@ -184,8 +185,8 @@ async fn an_application_using_the_released_api_still_works() -> Result<()> {
     Ok(())
 }
 
-/// Copies a release's database, without upgrading it, and returns its URL. A SQLite file is placed in
-/// `directory`.
+/// Copies the database saved from `release` and returns the copy's URL. The copy is not upgraded. A SQLite
+/// file is placed in `directory`.
 pub(crate) async fn restore(release: &str, engine: Engine, directory: &Path) -> Result<String> {
     if engine == Engine::Sqlite {
         let file = directory.join("released.db");
@@ -244,7 +245,8 @@ async fn upgraded(release: &str, engine: Engine, directory: &TempDir) -> Result<
     Ok(fixture)
 }
 
-/// Retries the dead letters, and checks that all but `left` events reach the sink.
+/// Retries the dead letters, and checks that the stored events reach the sink. `left` is the number of events
+/// that should stay undelivered.
 async fn deliver(fixture: &mut Fixture, directory: &TempDir, left: usize) -> Result<()> {
     let undelivered = "FROM outbox_tasks WHERE status <> 'PUBLISHED'";
     let mut ids = fixture.texts(&format!("SELECT CAST(id AS TEXT) {undelivered}")).await?;
@@ -259,9 +261,9 @@ async fn deliver(fixture: &mut Fixture, directory: &TempDir, left: usize) -> Res
     Ok(())
 }
 
-/// Only events that are delayed for years, discarded or cancelled remain.
+/// After an upgrade, every stored event is delivered unless it was discarded, cancelled or delayed for years.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_stored_is_delivered() -> Result<()> {
+async fn events_stored_by_earlier_releases_are_delivered() -> Result<()> {
     let left: [usize; RELEASES.len()] = [2, 6];
     for (release, left) in RELEASES.into_iter().zip(left) {
         for engine in [Engine::Sqlite, Engine::Postgres] {
@@ -339,7 +341,7 @@ async fn json_output_keeps_its_keys() -> Result<()> {
     for (engine, now) in [(Engine::Sqlite, "unixepoch() * 1000"), (Engine::Postgres, "now()")] {
         let directory = TempDir::new()?;
         let mut fixture = upgraded("43ef3df", engine, &directory).await?;
-        // Only relays with a recent heartbeat are listed.
+        // Refresh the saved heartbeats, because only relays with a recent heartbeat are listed.
         fixture.execute(&format!("UPDATE outbox_relays SET seen_at = {now}")).await?;
         let id = fixture.texts(DEAD_LETTER).await?.concat();
         let mut outputs = HashMap::new();

@@ -22,8 +22,8 @@ const BATCH: u32 = 4;
 const KEYS: u32 = 300;
 const EVENTS_PER_ROUND: u32 = 300;
 
-/// The repair scenarios. Each step is a CLI command, the SET and WHERE clauses of an update, or `undo`, which
-/// undoes the latest action that is still in effect.
+/// The repair scenarios. Each step is either a CLI command or the SET and WHERE clauses of an update. The
+/// special step `undo` reverts the latest action that is still in effect.
 const REPAIRS: [&[&str]; 9] = [
     &["cancel --type a", "cancel --type b", "undo", "undo"],
     &["cancel --all", "failed restore --type b", "failed restore --all"],
@@ -44,13 +44,13 @@ const REPAIRS: [&[&str]; 9] = [
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_loss_and_order_on_postgres_during_repairs() -> Result<()> {
+async fn repairs_cause_no_loss_or_reordering_on_postgres() -> Result<()> {
     let seed = seed();
     run(Engine::Postgres, seed).await.with_context(|| format!("OUTBOX_TEST_SEED={seed}"))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_loss_and_order_on_sqlite_during_repairs() -> Result<()> {
+async fn repairs_cause_no_loss_or_reordering_on_sqlite() -> Result<()> {
     let seed = seed();
     run(Engine::Sqlite, seed).await.with_context(|| format!("OUTBOX_TEST_SEED={seed}"))
 }
@@ -121,7 +121,7 @@ fn config(sink: &Controller) -> String {
     )
 }
 
-/// Writes one round of events. A few keys get a quarter of them.
+/// Writes one round of events. A quarter of the events are concentrated on a few keys.
 async fn write(fixture: &mut Fixture, rng: &mut StdRng, attempts: &mut Vec<Attempt>) -> Result<()> {
     let mut rows = Vec::new();
     for _ in 0..EVENTS_PER_ROUND {

@@ -19,12 +19,12 @@ const KEYS_OF_A_WRITER: u64 = 50;
 pub(crate) const ORDERS: &str = include_str!("../../../examples/writers/orders.sql");
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ten_thousand_transactions_and_no_rolled_back_event_on_postgres() -> Result<()> {
+async fn rolled_back_events_are_never_delivered_on_postgres() -> Result<()> {
     run(Engine::Postgres).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ten_thousand_transactions_and_no_rolled_back_event_on_sqlite() -> Result<()> {
+async fn rolled_back_events_are_never_delivered_on_sqlite() -> Result<()> {
     run(Engine::Sqlite).await
 }
 

@@ -2,7 +2,7 @@
 //!
 //! When a connection closes, SQLite deletes the WAL unless file locks show that another process has the
 //! database open. The relay must therefore keep its locks. SQLite 3.51 and later check more carefully, so
-//! these tests are more sensitive with an older `sqlite3`.
+//! these tests are more likely to catch a lost lock with an older `sqlite3`.
 
 use std::fs;
 use std::path::Path;

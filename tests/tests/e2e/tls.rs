@@ -17,7 +17,8 @@ fn server(certificates: &TempDir) -> Result<Postgres> {
         file("hba"),
         "hostnossl all all 127.0.0.1/32 trust\nhostssl all guest 127.0.0.1/32 cert\nhostssl all all 127.0.0.1/32 trust\n",
     )?;
-    // PostgreSQL requires the key file to be owned by its user or root, and unreadable by other users.
+    // PostgreSQL requires the key file to be owned by the server's user or root, and unreadable by other
+    // users.
     let settings = [
         "ssl=on".to_owned(),
         format!("ssl_cert_file={}", file("server.crt")),

@@ -68,8 +68,8 @@ async fn commands_work(fixture: &mut Fixture) -> Result<()> {
     Ok(())
 }
 
-/// Checks that events with text that cannot be converted to UTF-8 become dead letters. `bad` is an SQL
-/// expression for such a JSON string.
+/// Checks that an event becomes a dead letter if its text cannot be converted to UTF-8. `bad` is a SQL
+/// expression for a JSON string that contains such text.
 async fn becomes_a_dead_letter(mut fixture: Fixture, bad: &str) -> Result<()> {
     let json = format!("{bad}::json");
     let mut columns = ["aggregate_type", "aggregate_id", "event_type", "content_type", "destination"]
@@ -88,7 +88,8 @@ async fn becomes_a_dead_letter(mut fixture: Fixture, bad: &str) -> Result<()> {
     commands_work(&mut fixture).await?;
     for _ in 0..2 {
         fixture.outbox(&["failed", "retry", "--all"])?;
-        // Only the unserved event and the follower in the blocking queue remain.
+        // Two events remain: one is in a queue that no relay serves, and the other waits behind a dead
+        // letter.
         run_until_left(&mut fixture, 2).await?;
         ensure!(fixture.count("PUBLISHED").await? == 8);
         for (column, _) in &columns {
@@ -136,7 +137,8 @@ async fn unconvertible_names_can_be_swept_and_selected() -> Result<()> {
     insert(&mut fixture, "skip", "lost", "event_type", bad).await?;
     fixture.execute("INSERT INTO outbox_queues (queue) VALUES ('skip')").await?;
     fixture.execute("SELECT count(*) FROM outbox_claim_v1('skip', 1, 'r', 0, 1, 100, false, 0, '-infinity', '{}', '{}', '{}', 0, false, 1)").await?;
-    // Insert more delayed events than the sweep reads at once, so that it uses this key as its cursor.
+    // Insert more delayed events than the sweep reads at once, so that the sweep has to resume from a key
+    // that cannot be converted to UTF-8.
     fixture
         .execute(&format!(
             "INSERT INTO outbox_tasks (queue, aggregate_type, aggregate_id, available_at)

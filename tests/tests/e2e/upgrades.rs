@@ -17,7 +17,8 @@ const INSERT: &str = "insert into outbox_tasks (aggregate_type, aggregate_id) va
 const IS_MIGRATING: &str = "exists (select from pg_stat_activity where datname = current_database() \
                             and wait_event in ('PgSleep', 'relation'))";
 
-/// The schema of the first release, owned by an ordinary role, while another role has a transaction open.
+/// A database with the first release's schema, owned by an ordinary role. Another role has a transaction open
+/// in it.
 struct BusyDatabase {
     owner_url: String,
     cli: Cli,
@@ -55,7 +56,7 @@ impl BusyDatabase {
         Relay::start(&directory.join("outbox.toml"), &["migrate", "up"], &directory.join("up.log"))
     }
 
-    /// Inserts from a second connection, then from the open transaction, which commits.
+    /// Inserts one event on the admin connection and one in the application's open transaction, then commits.
     async fn keep_writing(&mut self) -> Result<()> {
         sql(&mut self.admin, INSERT).await?;
         sql(&mut self.application, &format!("{INSERT}; commit")).await
@@ -79,7 +80,7 @@ async fn migrate_up_waits_without_blocking_or_aborting_the_application() -> Resu
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_printed_script_waits_in_the_same_way() -> Result<()> {
+async fn the_migration_script_waits_without_blocking_the_application() -> Result<()> {
     let mut database = BusyDatabase::new(&shared()[0], "select from outbox_tasks").await?;
     let (url, script) = (database.owner_url.clone(), migrations_sql_after("public", 8)?);
     let migration = tokio::task::spawn_blocking(move || psql(&url, &script));
@@ -90,7 +91,8 @@ async fn the_printed_script_waits_in_the_same_way() -> Result<()> {
     Ok(())
 }
 
-/// With a long lock timeout, a statement that outlived its client would keep blocking producers.
+/// Interrupting a migration must cancel its statement on the server. Otherwise the statement would keep
+/// blocking producers until its lock timeout expires.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_signal_cancels_the_statement_on_the_server() -> Result<()> {
     let mut database = BusyDatabase::new(&shared()[0], INSERT).await?;

@@ -14,8 +14,8 @@ use crate::zombie::{free_address, get};
 const TIMEOUT: Duration = Duration::from_secs(90);
 const UNSETTLED: &str = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";
 
-/// Waits until the most severe reason from `outbox why` has this code, and `outbox check` fails with the same
-/// title. Returns that reason.
+/// Waits until `outbox why` reports `code` as its most severe reason, and `outbox check` reports the same
+/// problem. Returns that reason.
 async fn wait_for_reason(fixture: &Fixture, code: &str) -> Result<Value> {
     let end = tokio::time::Instant::now() + TIMEOUT;
     loop {
@@ -38,7 +38,7 @@ async fn wait_for_reason(fixture: &Fixture, code: &str) -> Result<Value> {
     }
 }
 
-/// Runs the command that a reason suggests.
+/// Runs the command that `outbox why` suggests as the fix for `reason`.
 fn apply_fix(fixture: &Fixture, reason: &Value) -> Result<()> {
     let command = reason["command"].as_str().context("the reason suggests no command")?;
     let arguments: Vec<&str> = command.split(' ').skip(1).collect();
@@ -46,12 +46,12 @@ fn apply_fix(fixture: &Fixture, reason: &Value) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_fault_is_named_on_postgres() -> Result<()> {
+async fn every_fault_is_diagnosed_on_postgres() -> Result<()> {
     faults(Engine::Postgres).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_fault_is_named_on_sqlite() -> Result<()> {
+async fn every_fault_is_diagnosed_on_sqlite() -> Result<()> {
     faults(Engine::Sqlite).await
 }
 

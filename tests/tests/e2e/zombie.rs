@@ -1,4 +1,4 @@
-//! Tests that a relay that is suspended until its lease expires cannot settle its batch when it resumes.
+//! Suspends a relay until its lease expires, and checks that the resumed relay cannot settle its batch.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -14,12 +14,12 @@ use crate::fixture::{Engine, Fixture};
 const ROWS: i64 = 30;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_relay_stopped_past_its_lease_settles_nothing_on_postgres() -> Result<()> {
+async fn a_suspended_relay_cannot_settle_an_expired_claim_on_postgres() -> Result<()> {
     sleeper(Engine::Postgres).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_relay_stopped_past_its_lease_settles_nothing_on_sqlite() -> Result<()> {
+async fn a_suspended_relay_cannot_settle_an_expired_claim_on_sqlite() -> Result<()> {
     sleeper(Engine::Sqlite).await
 }
 

@@ -1,4 +1,5 @@
-//! Measures how a blocked key with many followers affects the pages read to deliver other keys.
+//! Measures whether a large backlog on one blocked key makes PostgreSQL read more pages to deliver other
+//! keys.
 #![allow(clippy::print_stderr)] // The test prints its measurements.
 
 use std::sync::Arc;
@@ -16,24 +17,25 @@ const TABLES: &[&str] = &["outbox_tasks", "outbox_claims", "outbox_queues", "out
 
 const HOT_KEY: &str = "hot";
 
-/// The phases of the test, each with the maximum allowed ratio of page accesses to an unblocked baseline. The
-/// first phase allows more, because parking a follower adds entries to two indexes, whereas claiming and
-/// settling it adds none.
+/// The test's phases and their limits on page accesses, as multiples of a run with no blocked key. The first
+/// phase has a higher limit because it parks the waiting events. Parking an event writes to two indexes, but
+/// claiming and settling an event writes to none.
 const PHASES: [(&str, f64); 3] = [("parking", 1.35), ("blocked", 1.1), ("released", 1.1)];
 
-/// Returns the number of followers, which is also the number of rows with other keys in each phase.
+/// Returns the number of events that wait on the blocked key. Each phase delivers the same number of events
+/// for other keys.
 fn rows() -> usize {
     if std::env::var_os("OUTBOX_TEST_LONG").is_some() { 100_000 } else { 20_000 }
 }
 
 /// Delivering a backlog accesses about as many pages whether or not one of its keys is blocked.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_blocked_key_does_not_make_the_others_claims_read_more() {
+async fn a_blocked_key_does_not_increase_page_reads_for_other_keys() {
     let _guard = lock_measurements().await;
     for server in shared() {
         let (baseline, blocked) = (pages_per_row(server, false).await, pages_per_row(server, true).await);
         // Without a blocked key, the last two phases do the same work. Use the higher count for both, because
-        // a late vacuum can lower one of them.
+        // a late vacuum can lower either count.
         let steady = baseline[1].max(baseline[2]);
         let baseline = [baseline[0], steady, steady];
         for ((phase, max_ratio), (baseline, blocked)) in
@@ -48,7 +50,8 @@ async fn a_blocked_key_does_not_make_the_others_claims_read_more() {
     }
 }
 
-/// Returns the page accesses in each phase, divided by the number of delivered rows with other keys.
+/// Returns the page accesses in each phase, divided by the number of rows delivered for keys other than
+/// `HOT_KEY`.
 async fn pages_per_row(server: &'static Postgres, blocked: bool) -> [f64; 3] {
     let h = PostgresHarness::new(server).await;
     let mut pages = PageCounter::start(&h, TABLES).await;
@@ -62,8 +65,8 @@ async fn pages_per_row(server: &'static Postgres, blocked: bool) -> [f64; 3] {
     costs
 }
 
-/// Inserts rows with other keys and makes the blocking event due. If `hot` is set, also inserts a row with
-/// the hot key before each of them.
+/// Inserts rows for keys other than `HOT_KEY`, and makes the blocking event due for a retry. If `hot` is set,
+/// the inserted rows alternate with rows for `HOT_KEY`.
 async fn fill(url: &str, hot: bool) {
     let mut db = PgConnection::connect(url).await.expect("connect");
     let insert = "INSERT INTO outbox_tasks (aggregate_type, aggregate_id, payload) \
@@ -77,7 +80,7 @@ async fn fill(url: &str, hot: bool) {
     db.close().await.expect("close");
 }
 
-/// Claims and settles batches until all rows with other keys are delivered.
+/// Claims and settles batches until the rows of every key except `HOT_KEY` are delivered.
 async fn deliver(url: &str, blocked: bool) {
     let store = PostgresStore::connect(PostgresOptions::from_url(url).expect("url")).await.expect("connect");
     let mut policy = QueuePolicy::named("default");
@@ -92,7 +95,7 @@ async fn deliver(url: &str, blocked: bool) {
                 assert_eq!(store.settle(&policy, &claim, &verdicts).await.expect("settle"), Settled::Done);
                 delivered += claim.events.iter().filter(|event| event.aggregate_id != HOT_KEY).count();
             }
-            // The claim only parked followers.
+            // The claim returned no events, because it only parked rows of the blocked key.
             Claimed::Busy => {}
             other => panic!("{other:?} after {delivered} rows"),
         }

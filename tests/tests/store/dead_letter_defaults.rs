@@ -12,7 +12,8 @@ use outbox_store::{
 use outbox_tests::harness::{SqliteHarness, each_engine};
 use uuid::Uuid;
 
-/// Forwards only `operate` and the required methods, which bypasses any overrides of the defaults.
+/// A store wrapper that forwards only `operate` and the required methods. All other methods use the trait's
+/// default implementations, even if the inner store overrides them.
 struct WithDefaults {
     inner: Arc<dyn Store>,
     has_admin: bool,
@@ -103,7 +104,8 @@ async fn create_dead_letters(h: &dyn Harness, rows: &[NewRow]) -> Relay {
 async fn lists_the_selected_dead_letters_newest_first() {
     for h in each_engine().await {
         let h = h.as_ref();
-        // The newest dead letter has the lowest key, so a truncated scan of the key index would miss it.
+        // The newest dead letter has the lowest key, so a scan that stops partway through the key index would
+        // miss that dead letter.
         let rows = ["D", "C", "B", "A"].map(|key| row(key, key));
         create_dead_letters(h, &[row("X", "X").queue("other")]).await;
         create_dead_letters(h, &rows).await;

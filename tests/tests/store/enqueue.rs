@@ -98,7 +98,7 @@ async fn payloads_keep_their_kind() {
 }
 
 #[tokio::test]
-async fn a_delay_counts_from_the_databases_clock() {
+async fn delays_use_the_database_clock() {
     for server in shared() {
         let mut db = database(server, "public").await;
         let mut tx = db.producer.begin().await.unwrap();
@@ -126,7 +126,7 @@ async fn an_idempotency_key_inserts_once() {
         let first = enqueue(&mut db.producer, event(1)).await.unwrap();
         let mut tx = db.producer.begin().await.unwrap();
         let again = enqueue(&mut tx, event(2)).await.unwrap();
-        // The transaction is still usable.
+        // The previous call must not have aborted the transaction.
         enqueue(&mut tx, NewEvent::new("Invoice", "2")).await.unwrap();
         tx.commit().await.unwrap();
         assert_eq!(again, Enqueued::Duplicate(first.id()));
@@ -138,7 +138,7 @@ async fn an_idempotency_key_inserts_once() {
 }
 
 #[tokio::test]
-async fn the_same_id_comes_out_of_sql() {
+async fn sql_derives_the_same_id_from_an_idempotency_key() {
     let sql = "SELECT encode(set_byte(set_byte(hash, 6, get_byte(hash, 6) & 15 | 128), 8, get_byte(hash, 8) & 63 | 128), 'hex')::uuid::text
         FROM substring(sha256(convert_to('default', 'UTF8') || '\\x00' || convert_to('invoice:123:send-email', 'UTF8')) FOR 16) AS hash";
     for server in shared() {
@@ -149,7 +149,7 @@ async fn the_same_id_comes_out_of_sql() {
 }
 
 #[tokio::test]
-async fn many_events_keep_their_order_and_tell_duplicates_apart() {
+async fn a_batch_preserves_order_and_reports_duplicates() {
     for server in shared() {
         let mut db = database(server, "public").await;
         let keyed = |key: &str| NewEvent::new("Order", "keyed").idempotency_key(key);
@@ -179,7 +179,7 @@ async fn many_events_keep_their_order_and_tell_duplicates_apart() {
 }
 
 #[tokio::test]
-async fn the_outbox_may_be_in_a_schema_of_any_name() {
+async fn any_schema_name_is_supported() {
     for server in shared() {
         let mut db = database(server, "my \"out box").await;
         let outbox = Outbox::in_schema("my \"out box").unwrap();

@@ -56,7 +56,7 @@ async fn every_argument_is_stored_for_a_role_that_may_only_insert() {
 }
 
 #[tokio::test]
-async fn null_stands_for_the_default() {
+async fn null_arguments_use_the_defaults() {
     for server in shared() {
         let mut db = database(server, "public").await;
         call(&mut db.producer, "'Order', '1'").await.unwrap().unwrap();
@@ -75,7 +75,7 @@ async fn null_stands_for_the_default() {
 }
 
 #[tokio::test]
-async fn new_ids_are_uuid_v7_of_the_servers_clock() {
+async fn generated_ids_are_uuid_v7_and_use_the_server_clock() {
     for server in shared() {
         let mut db = database(server, "public").await;
         for _ in 0..20 {
@@ -110,7 +110,7 @@ async fn payloads_keep_their_kind() {
 
 /// SQL and Rust derive the same id from an idempotency key, so they detect each other's duplicates.
 #[tokio::test]
-async fn idempotency_keys_are_those_of_the_crate() {
+async fn idempotency_keys_produce_the_same_ids_as_the_crate() {
     let long = "k".repeat(1024);
     let vectors =
         [("default", "invoice:123:send-email"), ("mail", "ü 漢字 🦀"), ("a'b", "x\\y"), ("q", long.as_str())];
@@ -128,7 +128,7 @@ async fn idempotency_keys_are_those_of_the_crate() {
 }
 
 #[tokio::test]
-async fn a_duplicate_is_null_and_leaves_the_transaction_good() {
+async fn a_duplicate_returns_null_without_aborting_the_transaction() {
     for server in shared() {
         let mut db = database(server, "public").await;
         let keyed =
@@ -150,7 +150,7 @@ async fn a_duplicate_is_null_and_leaves_the_transaction_good() {
 }
 
 #[tokio::test]
-async fn times_count_from_the_databases_clock() {
+async fn times_use_the_database_clock() {
     for server in shared() {
         let mut db = database(server, "public").await;
         let mut tx = db.producer.begin().await.unwrap();
@@ -197,7 +197,7 @@ async fn an_event_at_every_limit_is_accepted() {
     }
 }
 
-/// For limits that `outbox-schema` also enforces, the function uses the same wording as the crate.
+/// For limits that `outbox-schema` also enforces, the SQL function's error messages match the crate's.
 #[tokio::test]
 async fn errors_name_the_argument_and_give_a_hint() {
     let cases = [
@@ -280,9 +280,9 @@ async fn errors_name_the_argument_and_give_a_hint() {
     }
 }
 
-/// Any role can call the function, but it runs with the caller's privileges.
+/// Any role can call `outbox_enqueue`, but the function runs with the caller's privileges.
 #[tokio::test]
-async fn without_the_right_to_insert_it_inserts_nothing() {
+async fn the_caller_needs_the_insert_privilege() {
     for server in shared() {
         let mut db = database(server, "public").await;
         let role: String =
@@ -313,9 +313,9 @@ async fn it_works_in_any_schema_regardless_of_session_settings() {
     }
 }
 
-/// A database that predates the function is reported as out of date, and `migrate` installs the function.
+/// A database that predates `outbox_enqueue` is reported as out of date, and `migrate` installs the function.
 #[tokio::test]
-async fn it_is_added_to_a_database_that_lacks_it() {
+async fn migrate_installs_the_missing_function() {
     for server in shared() {
         let h = PostgresHarness::new(server).await;
         h.edit("DROP FUNCTION outbox_enqueue").await;
@@ -354,8 +354,8 @@ const HEADERS: [&str; 16] = [
     "\"a\"",
 ];
 
-/// The function validates simple events with one expression, and other events argument by argument. Passing a
-/// priority forces the slower path.
+/// `outbox_enqueue` has a fast path that validates a simple event with one expression. Passing a priority
+/// forces the slow path, which validates each argument separately.
 #[tokio::test]
 async fn the_fast_path_agrees_with_full_validation() {
     const PLAIN: &str =

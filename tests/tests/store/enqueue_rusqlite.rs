@@ -26,7 +26,7 @@ fn column(connection: &Connection, select: &str) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn every_field_is_stored_as_through_sqlx() {
+async fn stored_fields_match_sqlx() {
     let dir = TempDir::new().unwrap();
     let path = dir.path().join("outbox.db");
     let connection = Connection::open(&path).unwrap();
@@ -92,7 +92,7 @@ fn an_idempotency_key_inserts_once() {
 }
 
 #[test]
-fn many_events_keep_their_order_and_tell_duplicates_apart() {
+fn a_batch_preserves_order_and_reports_duplicates() {
     let mut connection = database();
     let keyed = |key: &str| NewEvent::new("Order", "keyed").idempotency_key(key);
     enqueue(&connection, keyed("old")).unwrap();

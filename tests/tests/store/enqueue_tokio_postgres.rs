@@ -90,7 +90,7 @@ async fn an_idempotency_key_inserts_once() {
         let first = enqueue(&client, keyed()).await.unwrap();
         let tx = client.transaction().await.unwrap();
         assert_eq!(enqueue(&tx, keyed()).await.unwrap(), Enqueued::Duplicate(first.id()));
-        // The transaction is still usable.
+        // The previous call must not have aborted the transaction.
         enqueue(&tx, NewEvent::new("Invoice", "2")).await.unwrap();
         tx.commit().await.unwrap();
         assert_eq!(db.column("SELECT aggregate_id FROM outbox_tasks ORDER BY seq").await, ["1", "2"]);
@@ -98,7 +98,7 @@ async fn an_idempotency_key_inserts_once() {
 }
 
 #[tokio::test]
-async fn many_events_keep_their_order_and_tell_duplicates_apart() {
+async fn a_batch_preserves_order_and_reports_duplicates() {
     for server in shared() {
         let mut db = database(server, "public").await;
         let client = client(&mut db).await;
@@ -142,7 +142,7 @@ async fn limits_are_checked_before_anything_is_sent() {
 }
 
 #[tokio::test]
-async fn the_outbox_may_be_in_a_schema_of_any_name() {
+async fn any_schema_name_is_supported() {
     for server in shared() {
         let mut db = database(server, "my \"out box").await;
         let client = client(&mut db).await;

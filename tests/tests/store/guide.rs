@@ -94,7 +94,8 @@ fn rusqlite() {
     assert_eq!(payload, "{\"total_cents\":4200}");
 }
 
-/// The producer guide describes these two calls in prose, without a code block.
+/// Enqueues into a custom schema from Rust and from SQL. The producer guide describes both calls without a
+/// code block.
 #[tokio::test]
 async fn custom_schema() {
     let mut db = database(&shared()[0], "messaging").await;
@@ -106,7 +107,7 @@ async fn custom_schema() {
     assert_eq!(rows, ["101", "102"]);
 }
 
-/// Runs every SQL block of the producer guide on the engine that it names, or else on PostgreSQL.
+/// Runs every SQL block of the producer guide on the engine that the block names. The default is PostgreSQL.
 #[tokio::test]
 async fn producer_sql() {
     let guide = include_str!("../../../docs/writing.md");
@@ -120,7 +121,8 @@ async fn producer_sql() {
         }
         let rows = db.column("SELECT aggregate_type FROM outbox_tasks ORDER BY seq").await;
         assert_eq!(rows, ["Order", "Order", "Invoice", "Invoice"]);
-        // An event in any other queue would make `outbox check` fail with the quickstart configuration.
+        // The examples must use the default queue. An event in any other queue would make `outbox check` fail
+        // with the quickstart configuration.
         assert_eq!(db.column("SELECT DISTINCT queue FROM outbox_tasks").await, ["default"]);
     }
     let connection = rusqlite::Connection::open_in_memory().unwrap();

@@ -23,8 +23,8 @@ async fn statement_error(h: &PostgresHarness, sql: &str) -> String {
 /// A SQL expression that produces 3,520 bytes of text that PostgreSQL cannot compress.
 const INCOMPRESSIBLE_TEXT: &str = "(SELECT string_agg(md5(i::text), '') FROM generate_series(1, 110) i)";
 
-/// A key is indexed only after its event fails, so a key that is too large to index must be rejected on
-/// insert. A long key is accepted if it compresses enough.
+/// The insert must reject an ordering key that is too large to index. Keys are indexed only after a failed
+/// delivery, so the error would otherwise appear much later. A long key is accepted if it compresses enough.
 #[tokio::test]
 async fn keys_too_large_to_index_are_rejected_on_insert() {
     for server in shared() {
@@ -64,9 +64,9 @@ async fn an_empty_queue_name_means_default_and_a_nil_id_is_rejected() {
 }
 
 /// A payload copied from an application's table may arrive already compressed. `batch_bytes` must apply to
-/// its uncompressed size, because that determines the relay's memory use.
+/// the uncompressed size, which determines the relay's memory use.
 #[tokio::test]
-async fn copied_payloads_count_with_their_full_size() {
+async fn batch_bytes_uses_the_uncompressed_payload_size() {
     for server in shared() {
         let h = PostgresHarness::new(server).await;
         h.edit("CREATE TABLE documents (body json, bytes bytea)").await;
@@ -157,10 +157,10 @@ async fn an_unrecoverable_claim_does_not_block_other_recoveries() {
     }
 }
 
-/// A sweep that is blocked in the database does not delay shutdown.
+/// A sweep that is waiting for a database lock does not delay shutdown.
 #[tokio::test]
-async fn a_stop_does_not_wait_for_a_sweep() {
-    /// Much shorter than the sweep's statement timeout.
+async fn shutdown_does_not_wait_for_a_sweep() {
+    /// The time allowed for shutdown, which is much shorter than the sweep's statement timeout.
     const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(20);
     for server in shared() {
         let h = PostgresHarness::new(server).await;
@@ -189,7 +189,7 @@ async fn a_stop_does_not_wait_for_a_sweep() {
 /// A trigger that relies on the application's `search_path` fails in the relay's statements. The error must
 /// name the trigger function.
 #[tokio::test]
-async fn a_trigger_that_does_not_find_its_table_is_named() {
+async fn a_search_path_error_names_the_trigger_function() {
     for server in shared() {
         let h = PostgresHarness::new(server).await;
         h.edit("CREATE TABLE audit_log (what text)").await;
@@ -235,7 +235,8 @@ async fn new_events_are_delivered_during_a_bulk_retry() {
     }
 }
 
-/// Claims and settles batches until one contains events labelled `new`, and returns their number.
+/// Claims and settles batches until one contains events labelled `new`, and returns the number of those
+/// events.
 async fn deliver_until_new(store: &dyn Store, policy: &Arc<QueuePolicy>, claimer: &mut dyn Claimer) -> usize {
     loop {
         match claimer.claim().await {

@@ -11,7 +11,8 @@ use outbox_tests::postgres::shared;
 use sqlx::{Connection, PgConnection, Row};
 
 /// Fills two queues with the same rows. Of every ten rows, two are orphans (one of them a retry), one is
-/// delayed and one is parked. All keys in the default queue are blocked, but only key 3 has a blocking event.
+/// delayed and one is parked. Every key in the default queue is marked as blocked, but only key 3 really has
+/// a blocking event.
 const FIXTURE_SQL: &str = "
     INSERT INTO outbox_tasks (queue, aggregate_type, aggregate_id, status, claim_token, available_at, last_error, updated_at)
     SELECT queue, 'Order', (i % 40)::text,
@@ -26,7 +27,7 @@ const FIXTURE_SQL: &str = "
     FROM generate_series(0, 39) i";
 
 /// Returns the number of rows that this session has fetched through indexes since it last flushed its
-/// statistics. PostgreSQL flushes them only between transactions.
+/// statistics. PostgreSQL flushes statistics only between transactions.
 async fn rows_read(db: &mut PgConnection) -> i64 {
     let sql = "SELECT sum(pg_stat_get_xact_tuples_fetched(indexrelid))::bigint FROM pg_index
         WHERE indrelid = 'outbox_tasks'::regclass";
@@ -68,7 +69,7 @@ async fn bounded_batches_recover_every_orphan() {
     }
 }
 
-/// The queue needs more batches than the sweeper processes in one round.
+/// The sweep must find an orphan at the end of a queue that is too long to scan in one round of batches.
 #[tokio::test]
 async fn a_sweep_continues_to_the_last_row() {
     let h = PostgresHarness::new(&shared()[0]).await;
@@ -98,8 +99,8 @@ async fn sqlite_batches_neither_skip_nor_repeat_rows() {
         recovered.push(batch.0);
         next = batch.1;
     }
-    // The 21,000 rows of each kind take three batches of up to 10,000. A seventh batch releases keys whose
-    // blocking event no longer exists.
+    // A batch reads up to 10,000 rows, so the 21,000 ready rows and the 21,000 delayed rows take three
+    // batches each. A seventh batch unblocks keys whose blocking event no longer exists.
     assert_eq!(recovered.len(), 7, "{recovered:?}");
     assert_eq!(recovered.iter().sum::<u64>(), 168, "{recovered:?}");
     assert_eq!(store.recover_orphans(&policy).await.expect("second recovery"), 0);

@@ -15,8 +15,9 @@ const COUNT_OTHER_SESSIONS: &str = "SELECT count(*) FROM pg_stat_activity \
 
 static MEASUREMENT_LOCK: Mutex<()> = Mutex::const_new(());
 
-/// Prevents other page-counting tests from running until the guard is dropped. When their long transactions
-/// end, scan cursors rewind in every database on the server, which would distort the counts.
+/// Prevents other page-counting tests from running until the guard is dropped. Those tests use long
+/// transactions. When such a transaction ends, claims in every database on the server rescan older rows,
+/// which would distort the counts.
 pub(super) async fn lock_measurements() -> MutexGuard<'static, ()> {
     MEASUREMENT_LOCK.lock().await
 }
@@ -25,8 +26,8 @@ pub(super) async fn lock_measurements() -> MutexGuard<'static, ()> {
 pub(super) struct PageCounter {
     tables: &'static [&'static str],
     observer: PgConnection,
-    /// The number of sessions that were already open. Page counts are complete only after a session exits, so
-    /// the counter waits until just these sessions remain.
+    /// The number of sessions that were open before counting started. A session's page counts are complete
+    /// only after it exits, so the counter waits for all newer sessions to exit.
     initial_sessions: i64,
     counted: i64,
 }

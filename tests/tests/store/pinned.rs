@@ -1,5 +1,5 @@
-//! Tests that claims and statistics do not keep rereading dead rows while a long-running transaction's
-//! snapshot prevents vacuum from removing them.
+//! Tests that claims and statistics queries do not keep rereading dead rows. Dead rows accumulate when a
+//! long-running transaction prevents vacuum from removing them.
 #![allow(clippy::print_stderr)] // The test prints its measurements.
 
 use std::sync::Arc;
@@ -22,7 +22,8 @@ const MAX_GROWTH_FACTOR: f64 = 1.1;
 
 const TABLES: &[&str] = &["outbox_tasks", "outbox_claims", "outbox_queues", "outbox_blocked_keys"];
 
-/// Page accesses per row stay flat when the snapshot retains ten times as many dead rows.
+/// Page accesses per row stay constant even when a long-running transaction retains ten times as many dead
+/// rows.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_pinned_snapshot_does_not_make_claims_read_more() {
     let _guard = lock_measurements().await;
@@ -58,7 +59,8 @@ async fn pages_per_row(server: &'static Postgres, batches: i64) -> f64 {
     (after - before) as f64 / (MEASURED_BATCHES * BATCH_SIZE) as f64
 }
 
-/// Returns the page accesses needed to run the workload on an empty table while a snapshot is held.
+/// Returns the page accesses needed to run the workload on an empty table. Another transaction holds a
+/// snapshot throughout, so dead rows accumulate.
 async fn pages(server: &'static Postgres, batches: i64, stats_calls: u32) -> i64 {
     let h = PostgresHarness::new(server).await;
     let mut pin = PgConnection::connect(h.url()).await.expect("connect");

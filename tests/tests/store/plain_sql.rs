@@ -13,7 +13,8 @@ const POSTGRES_INSERT: &str = "INSERT INTO outbox_tasks (id, aggregate_type, agg
 const SQLITE_INSERT: &str = "INSERT INTO outbox_tasks (id, aggregate_type, aggregate_id, payload) \
     VALUES ('01980a3c-5f5e-7c3b-9c57-0c5b1f1e7a01', 'Order', '101', '{\"event\": \"OrderCreated\"}');";
 
-/// Runs a program and asserts that it succeeds. If it cannot be started, records a skip and returns `false`.
+/// Runs a program and asserts that it succeeds. If the program cannot be started, records the test as skipped
+/// and returns `false`.
 fn run(program: &str, args: &[&str]) -> bool {
     match Command::new(program).args(args).stdin(Stdio::null()).output() {
         Ok(output) => {
@@ -40,7 +41,7 @@ async fn assert_delivered(h: &dyn Harness) {
 }
 
 #[tokio::test]
-async fn postgres_through_psql_by_a_role_that_may_only_insert() {
+async fn an_insert_only_role_can_enqueue_with_psql() {
     for server in shared() {
         let h = PostgresHarness::new(server).await;
         let role = format!("plain_{}", rand::random::<u32>());
@@ -58,17 +59,17 @@ fn path_str(path: &Path) -> &str {
 }
 
 #[tokio::test]
-async fn sqlite_through_its_shell() {
+async fn the_sqlite_shell_can_enqueue() {
     let h = SqliteHarness::new().await;
     if run("sqlite3", &[path_str(&h.path()), SQLITE_INSERT]) {
         assert_delivered(&h).await;
     }
 }
 
-/// An embedded relay shares its process with an application connection, while short-lived `sqlite3` processes
-/// open and close the same file.
+/// An embedded relay shares its process with an application connection. Meanwhile, short-lived `sqlite3`
+/// processes open and close the same file.
 #[tokio::test]
-async fn sqlite_through_many_shells_beside_an_embedded_relay() {
+async fn sqlite_shells_can_enqueue_while_an_embedded_relay_runs() {
     let h = SqliteHarness::new().await;
     let mut relay = Relay::new(&h, 10).await;
     for n in 1..=30 {
@@ -88,7 +89,7 @@ async fn sqlite_through_many_shells_beside_an_embedded_relay() {
 }
 
 #[tokio::test]
-async fn sqlite_through_python() {
+async fn python_can_enqueue_on_sqlite() {
     let h = SqliteHarness::new().await;
     let script = "import sqlite3, sys\nwith sqlite3.connect(sys.argv[1]) as db: db.execute(sys.argv[2])";
     if run("python3", &["-c", script, path_str(&h.path()), SQLITE_INSERT]) {

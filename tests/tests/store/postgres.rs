@@ -52,10 +52,11 @@ async fn run(db: &mut PgConnection, sql: impl Into<String>) {
     raw_sql(AssertSqlSafe(sql.into())).execute(db).await.expect("sql");
 }
 
-/// Running the printed script is equivalent to `migrate`, even if the schema name needs quoting. The
-/// resulting schema works for an insert-only producer and for a relay configured for a transaction pooler.
+/// Running the script from `migrate sql` is equivalent to `migrate`, even if the schema name needs quoting.
+/// The resulting schema works for an insert-only producer and for a relay configured for a transaction
+/// pooler.
 #[tokio::test]
-async fn printed_migrations_in_an_odd_schema() {
+async fn the_migration_script_supports_schema_names_that_need_quoting() {
     const SCHEMA: &str = "we\"ird 'x' 5%s";
     for server in shared() {
         let url = server.create_database(None).await.expect("database");
@@ -91,10 +92,10 @@ async fn printed_migrations_in_an_odd_schema() {
     }
 }
 
-/// Another session updates one claimed row, which changes its `ctid`, and deletes a second. The remaining
-/// rows must still be settled.
+/// Another session deletes one claimed row and updates another, which changes that row's `ctid`. The
+/// remaining rows must still be settled.
 #[tokio::test]
-async fn rows_that_moved_are_settled() {
+async fn rows_whose_ctid_changed_are_settled() {
     for server in shared() {
         let h = PostgresHarness::new(server).await;
         insert(&h, &[row("A", "A1"), row("B", "B1"), row("C", "C1")]).await;
@@ -111,9 +112,10 @@ async fn rows_that_moved_are_settled() {
     }
 }
 
-/// `CLUSTER` makes rows in flight swap their `ctid` values. Each row must still get its own verdict.
+/// `CLUSTER` reorders the table, so claimed rows can swap their `ctid` values. Settling must still record
+/// each outcome on the correct row.
 #[tokio::test]
-async fn rows_that_changed_places_keep_their_verdicts() {
+async fn rows_that_swap_ctids_keep_their_verdicts() {
     const SELECT_CTIDS: &str = "SELECT ctid::text FROM outbox_tasks ORDER BY seq";
     for (server, published) in
         shared().iter().flat_map(|one| [(one, Published::Keep), (one, Published::Delete)])
@@ -145,8 +147,9 @@ async fn rows_that_changed_places_keep_their_verdicts() {
                 run(&mut db, "CLUSTER outbox_tasks USING outbox_tasks_pkey").await;
                 let after: Vec<String> =
                     sqlx::query_scalar(SELECT_CTIDS).fetch_all(&mut db).await.expect("read ctids");
-                // The IDs descend as seq ascends, so clustering reverses the rows. It may take several
-                // attempts, because row versions that an old snapshot can still see also occupy slots.
+                // The IDs descend as seq ascends, so clustering reverses the rows. An exact reversal may take
+                // several attempts, because row versions that an old snapshot can still see also occupy
+                // slots.
                 if after.iter().rev().eq(&before) {
                     return;
                 }
@@ -189,7 +192,7 @@ async fn rows_that_changed_places_keep_their_verdicts() {
 /// Applies only the newer migrations, as an external migration tool would. New functions must get the owner
 /// and `EXECUTE` grants of the existing functions, regardless of the default privileges.
 #[tokio::test]
-async fn an_upgrade_by_another_tool() {
+async fn an_upgrade_by_an_external_tool_preserves_owners_and_grants() {
     for server in shared() {
         let url = server.create_database(None).await.expect("database");
         let mut db = PgConnection::connect(&url).await.expect("connect");
@@ -227,9 +230,10 @@ async fn an_upgrade_by_another_tool() {
     }
 }
 
-/// The script must not commit by itself, so that a migration tool can commit it or roll it back.
+/// The migration script must not commit, because the external tool that runs the script controls the
+/// transaction.
 #[tokio::test]
-async fn printed_migrations_in_the_transaction_of_a_tool() {
+async fn the_migration_script_runs_inside_an_external_transaction() {
     for server in shared() {
         let url = server.create_database(None).await.expect("database");
         let mut db = PgConnection::connect(&url).await.expect("connect");
@@ -247,7 +251,8 @@ async fn printed_migrations_in_the_transaction_of_a_tool() {
     }
 }
 
-/// A settle that waits for a row lock times out on the server, changes nothing and can be retried.
+/// If settling a claim waits too long for a row lock, the server cancels the statement. Nothing is changed,
+/// so the relay can retry.
 #[tokio::test]
 async fn waiting_for_a_row_lock_times_out() {
     for server in shared() {
@@ -266,10 +271,10 @@ async fn waiting_for_a_row_lock_times_out() {
     }
 }
 
-/// A waiting claim holds the queue lock and so blocks other relays. It must fail quickly, even if the
-/// statement timeout is long.
+/// A claim must fail quickly if the table is locked, even with a long statement timeout. A waiting claim
+/// would keep the queue lock and block other relays.
 #[tokio::test]
-async fn a_claim_waits_for_no_lock() {
+async fn a_claim_fails_quickly_on_a_locked_table() {
     for server in shared() {
         let h = PostgresHarness::new(server).await;
         insert(&h, &[row("A", "A1")]).await;
@@ -285,7 +290,8 @@ async fn a_claim_waits_for_no_lock() {
     }
 }
 
-/// A settle that waits for a locked row must release the queue lock, so that other keys can be claimed.
+/// If settling a claim has to wait for a locked row, the relay must release the queue lock, so that other
+/// keys can be claimed.
 #[tokio::test]
 async fn a_row_locked_by_another_session_does_not_stop_its_queue() {
     for server in shared() {
@@ -316,8 +322,8 @@ async fn a_row_locked_by_another_session_does_not_stop_its_queue() {
     }
 }
 
-/// If an idle connection becomes half-open, the next slow operation must detect that within seconds, instead
-/// of waiting for its own much longer timeout.
+/// If an idle connection becomes half-open, the next slow operation must detect the dead connection within
+/// seconds, instead of waiting for its own much longer timeout.
 #[tokio::test]
 async fn slow_operations_detect_half_open_connections() {
     let server = &shared()[0];
@@ -339,7 +345,7 @@ async fn slow_operations_detect_half_open_connections() {
 
 /// When a call is cancelled, its connection must not be reused while the statement is still running.
 #[tokio::test]
-async fn dropped_calls_leave_no_connection_behind() {
+async fn connections_of_cancelled_calls_are_not_reused() {
     for server in shared() {
         let h = PostgresHarness::new(server).await;
         let seqs = insert(&h, &[row("A", "A1")]).await;
@@ -368,7 +374,7 @@ async fn dropped_calls_leave_no_connection_behind() {
 /// At isolation levels above READ COMMITTED, a claim would not see the changes made by the previous holder of
 /// the queue lock.
 #[tokio::test]
-async fn other_isolation_is_refused() {
+async fn isolation_above_read_committed_is_rejected() {
     for server in shared() {
         let h = PostgresHarness::new(server).await;
         let url = h.url();
@@ -388,7 +394,7 @@ async fn other_isolation_is_refused() {
 }
 
 /// A claim changes no indexed column, so all its updates are heap-only tuple (HOT) updates. An index on
-/// `status` would prevent that.
+/// `status` would prevent HOT updates.
 #[tokio::test]
 async fn claims_are_hot_updates() {
     for server in shared() {
@@ -414,9 +420,10 @@ async fn claims_are_hot_updates() {
     }
 }
 
-/// A safety scan claims the rows before the scan cursor and counts only those rows as misses.
+/// A safety scan also claims rows that the scan cursor has already passed. Only those rows count as missed
+/// events.
 #[tokio::test]
-async fn safety_scan_counts_what_only_it_finds() {
+async fn a_safety_scan_counts_only_missed_rows() {
     for server in shared() {
         let h = PostgresHarness::new(server).await;
         insert(&h, &[row("A", "A1"), row("B", "B1"), row("C", "C1")]).await;
@@ -442,8 +449,8 @@ async fn safety_scan_counts_what_only_it_finds() {
     }
 }
 
-/// Statistics count only the first 10,000 rows of each kind. Further ready rows are estimated from their
-/// `seq` range, and further delayed rows are omitted.
+/// Statistics count at most 10,000 ready rows and 10,000 delayed rows. Further ready rows are estimated from
+/// their `seq` range, and further delayed rows are omitted.
 #[tokio::test]
 async fn big_backlogs_are_estimated() {
     for server in shared() {
@@ -484,7 +491,7 @@ async fn statistics_include_unregistered_queues() {
     }
 }
 
-/// `outbox_discard_failed_v1`, from the first release, stores the receipt text that its caller passes.
+/// The first release's function `outbox_discard_failed_v1` stores the receipt text that its caller passes.
 #[tokio::test]
 async fn discarded_rows_store_the_given_receipt() {
     for server in shared() {
@@ -507,9 +514,9 @@ async fn discarded_rows_store_the_given_receipt() {
     }
 }
 
-/// Retention reads the rows that it deletes without scanning the retained rows of other queues.
+/// Applying retention to one queue must not scan the rows that other queues keep.
 #[tokio::test]
-async fn retention_reads_its_own_queue() {
+async fn retention_does_not_scan_other_queues() {
     for server in shared() {
         let h = PostgresHarness::new(server).await;
         h.edit(

@@ -48,14 +48,14 @@ fn two_relays_and_writers_in_any_order() {
 }
 
 #[test]
-fn one_relay_beside_applications_that_lock_rows() {
+fn one_relay_with_applications_that_lock_rows() {
     assert_holds(&ModelConfig { locks: true, ..small() });
     assert_holds(&ModelConfig { locks: true, block: true, ..small() });
 }
 
 /// Set `OUTBOX_TEST_PROTOCOL_ROWS=4` to run this test. It takes minutes and uses gigabytes of memory.
 #[test]
-fn larger_worlds_when_asked_for() {
+fn larger_models_when_enabled() {
     let Some(rows) = std::env::var("OUTBOX_TEST_PROTOCOL_ROWS").ok().and_then(|rows| rows.parse().ok())
     else {
         outbox_tests::skip("set OUTBOX_TEST_PROTOCOL_ROWS to check larger models");
@@ -70,31 +70,31 @@ fn larger_worlds_when_asked_for() {
 }
 
 #[test]
-fn watched_transactions_are_needed() {
+fn open_transactions_must_be_tracked() {
     assert_rule_is_needed(&small(), |rules| rules.watch_transactions = false);
 }
 
 #[test]
-fn the_walks_stop_at_the_next_head_is_needed() {
+fn claiming_followers_must_stop_at_a_retried_row() {
     assert_rule_is_needed(&small(), |rules| rules.stop_walk_at_retry = false);
 }
 
 #[test]
-fn the_block_staying_while_followers_are_in_flight_is_needed() {
+fn a_blocked_key_entry_must_remain_while_followers_are_in_flight() {
     assert_rule_is_needed(&small(), |rules| rules.keep_block_in_flight = false);
 }
 
 #[test]
-fn parking_ready_rows_is_needed() {
+fn ready_rows_of_a_blocked_key_must_be_parked() {
     assert_rule_is_needed(&small(), |rules| rules.park_all = false);
 }
 
 #[test]
-fn rows_in_flight_holding_the_start_down_is_needed() {
+fn the_scan_cursor_must_not_pass_rows_in_flight() {
     assert_rule_is_needed(&small(), |rules| rules.pin_cursor_in_flight = false);
 }
 
 #[test]
-fn parking_nothing_behind_a_locked_row_is_needed() {
+fn rows_behind_a_locked_row_must_not_be_parked() {
     assert_rule_is_needed(&ModelConfig { locks: true, ..small() }, |rules| rules.park_in_order = false);
 }

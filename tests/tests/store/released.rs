@@ -1,7 +1,8 @@
 //! Checks that released migrations never change.
 //!
 //! `migrations/released.txt` lists the checksum of each migration file in `sha256sum` format. For each
-//! migration that installs the PostgreSQL functions, it also lists one checksum over all function files.
+//! migration that installs the PostgreSQL functions, the file also lists one checksum over all function
+//! files.
 
 use std::path::{Path, PathBuf};
 

@@ -27,7 +27,8 @@ async fn a_moved_backlog_delays_only_its_own_keys() {
         let h = h.as_ref();
         let mut relay = Relay::new(h, 100).await;
         relay.expect_nothing().await;
-        // Move more events than a single PostgreSQL claim can rebuild blocks for.
+        // After a move, claims must rebuild the ordering state of each affected key. Move more keys than one
+        // PostgreSQL claim can rebuild.
         insert_backlog(h, "ordres", 2500).await;
         insert(h, &[row("A", "A1").queue("ordres")]).await;
         h.sql("UPDATE outbox_tasks SET queue = 'default'").await;
@@ -67,7 +68,7 @@ async fn a_moved_event_waits_for_a_predecessor_beyond_the_claim_window() {
 }
 
 #[tokio::test]
-async fn an_open_update_stops_no_other_key_and_keeps_the_order_when_it_commits() {
+async fn an_uncommitted_update_preserves_order_without_blocking_other_keys() {
     for server in shared() {
         for isolation in ["BEGIN", "BEGIN ISOLATION LEVEL REPEATABLE READ"] {
             let h = PostgresHarness::new(server).await;
@@ -97,7 +98,8 @@ async fn events_enter_an_unordered_queue_before_and_after_its_first_claim() {
         insert_backlog(h, "ordres", 30).await;
         for change in ["queue = 'default'", "status = 'PENDING'"] {
             h.sql(&format!("UPDATE outbox_tasks SET {change}")).await;
-            // Drain twice, because the first claim may do nothing but unpark the rows.
+            // Drain twice, because the first claim may only make the parked rows available, without returning
+            // any.
             assert_eq!(relay.drain().await.len() + relay.drain().await.len(), 30, "{change}");
             assert_eq!(h.blocks().await, []);
         }
@@ -131,7 +133,8 @@ async fn retention_deletes_no_undelivered_event() {
             )
             .await;
         h.age(YEAR).await;
-        // An INSERT does not fire the trigger that clears settled_at.
+        // Create undelivered rows that have `settled_at` set. This needs an INSERT, because a trigger clears
+        // the column on UPDATE.
         for status in ["PENDING", "PROCESSING"] {
             h.sql(&format!(
                 "INSERT INTO outbox_tasks (aggregate_type, aggregate_id, status, settled_at, failed_at)
@@ -146,7 +149,7 @@ async fn retention_deletes_no_undelivered_event() {
 }
 
 #[tokio::test]
-async fn a_row_without_settled_at_stops_no_queue_and_is_repaired() {
+async fn a_missing_settled_at_is_repaired_without_stopping_the_queue() {
     for h in each_engine().await {
         let h = h.as_ref();
         h.sql(
@@ -264,7 +267,7 @@ async fn a_blocking_event_of_a_dead_relay_can_be_settled_in_sql() {
 }
 
 #[tokio::test]
-async fn a_queue_that_becomes_ordered_during_a_pause_orders_its_repairs() {
+async fn ordering_enabled_during_a_pause_applies_to_requeued_events() {
     for h in each_engine().await {
         let h = h.as_ref();
         insert(h, &[row("A", "A1"), row("A", "A2")]).await;
@@ -280,8 +283,8 @@ async fn a_queue_that_becomes_ordered_during_a_pause_orders_its_repairs() {
     }
 }
 
-/// Simulates another session updating the first follower in the middle of a claim. A trigger performs the
-/// update when the follower walk advances the key's block.
+/// Simulates another session updating a key's first waiting event in the middle of a claim. A trigger
+/// performs that update when the claim changes the key's row in `outbox_blocked_keys`.
 #[tokio::test]
 async fn a_follower_that_is_updated_during_a_claim_is_not_overtaken() {
     for server in shared() {

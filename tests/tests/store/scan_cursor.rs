@@ -1,4 +1,4 @@
-//! Tests that a PostgreSQL claimer recovers when claimable rows appear before its scan cursor.
+//! Tests that a PostgreSQL claimer finds rows that become claimable after its scan cursor has passed them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,7 +28,8 @@ async fn drained(h: &PostgresHarness, safety_scan: Duration) -> (PostgresStore, 
     (store, claimer)
 }
 
-/// Makes an event PENDING again, simulating a server crash that loses an unflushed settle.
+/// Makes a delivered event PENDING again, as if the server had crashed before flushing the status change to
+/// disk.
 async fn undo_settle(h: &PostgresHarness, label: &str) {
     // Disable the trigger, because crash recovery would not fire it.
     h.edit("ALTER TABLE outbox_tasks DISABLE TRIGGER outbox_put_back").await;
@@ -47,8 +48,8 @@ async fn claimed(claimer: &mut dyn Claimer) -> Vec<String> {
     }
 }
 
-/// A lost connection may mean that the server crashed. The cursor must be reset even if a different
-/// operation, here a ping, detected the loss.
+/// A lost connection may mean that the server crashed. The scan cursor must be reset no matter which
+/// operation detects the lost connection. This test uses a ping.
 #[tokio::test]
 async fn a_lost_connection_resets_the_cursor() {
     for server in shared() {
@@ -56,8 +57,9 @@ async fn a_lost_connection_resets_the_cursor() {
             let h = PostgresHarness::new(server).await;
             let (store, mut claimer) = drained(&h, Duration::from_secs(3600)).await;
             undo_settle(&h, "A2").await;
-            // The cursor also rewinds when a watched transaction ends in any database on the server. If that
-            // has already revealed the row, the test would prove nothing, so start over.
+            // The scan cursor can also move back when an unrelated transaction ends anywhere on the server.
+            // If the claim already finds the row for that reason, the test would prove nothing, so start
+            // over.
             if claimed(claimer.as_mut()).await.is_empty() {
                 break (h, store, claimer);
             }
@@ -70,7 +72,7 @@ async fn a_lost_connection_resets_the_cursor() {
     }
 }
 
-/// The safety scan finds a row before the cursor even if nothing causes the cursor to rewind.
+/// The safety scan finds a row that the scan cursor has passed, even if the cursor never moves back.
 #[tokio::test]
 async fn a_safety_scan_finds_rows_before_the_cursor() {
     for server in shared() {

@@ -46,7 +46,8 @@ async fn expect_rows(claimer: &mut Box<dyn Claimer>, rows: usize) {
     }
 }
 
-/// Claims and waits on an empty queue until the claimer holds the advisory lock that marks it as asleep.
+/// Polls an empty queue until the claimer goes to sleep. A sleeping claimer holds an advisory lock, which
+/// tells producers to send notifications.
 async fn fall_asleep(h: &PostgresHarness, claimer: &mut Box<dyn Claimer>) {
     let deadline = Instant::now() + TEST_TIMEOUT;
     while count_sleepers(h).await == 0 {
@@ -74,7 +75,7 @@ async fn listen(h: &PostgresHarness) -> PgListener {
 }
 
 #[tokio::test]
-async fn a_commit_wakes_a_sleeper_with_one_notification() {
+async fn a_commit_wakes_a_sleeping_claimer_with_one_notification() {
     for server in shared() {
         let h = PostgresHarness::new(server).await;
         let (store, mut listener) = (store(&h).await, listen(&h).await);
@@ -167,8 +168,9 @@ async fn producers_do_not_notify_while_claimers_are_awake() {
     }
 }
 
-/// A transaction that inserts while all claimers are awake does not notify, so no claimer may sleep while it
-/// is open. If it commits just before a claimer goes to sleep, the claimer's final claim finds its events.
+/// A transaction sends no notification if all claimers were awake when it inserted. Claimers must therefore
+/// stay awake until that transaction ends. Each claimer claims once more before sleeping, to find events that
+/// were just committed.
 #[tokio::test]
 async fn a_transaction_that_did_not_notify_is_not_missed() {
     for server in shared() {
@@ -193,7 +195,7 @@ async fn a_transaction_that_did_not_notify_is_not_missed() {
 }
 
 #[tokio::test]
-async fn a_sleeper_whose_session_is_lost_wakes_up_and_polls() {
+async fn a_sleeping_claimer_polls_after_losing_its_session() {
     for server in shared() {
         let h = PostgresHarness::new(server).await;
         let store = store(&h).await;
@@ -214,7 +216,7 @@ async fn a_sleeper_whose_session_is_lost_wakes_up_and_polls() {
 /// The proxy accepts the `LISTEN` connection but never serves it. Claims must continue in the meantime.
 #[tokio::test]
 async fn a_stalled_listen_connection_does_not_block_claims() {
-    /// Shorter than the store's connection timeout.
+    /// The time allowed for claiming, which is shorter than the store's connection timeout.
     const CLAIM_TIMEOUT: Duration = Duration::from_secs(8);
     for server in shared() {
         let h = PostgresHarness::new(server).await;

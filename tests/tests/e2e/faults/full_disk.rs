@@ -12,7 +12,7 @@ use crate::fixture::{Engine, Fixture};
 const ROWS: u32 = 500;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_full_disk_is_waited_for_on_sqlite() -> Result<()> {
+async fn delivery_resumes_after_a_full_disk_on_sqlite() -> Result<()> {
     let Some(disk) = SmallDisk::mount(8)? else {
         outbox_tests::skip("the current user cannot mount a tmpfs");
         return Ok(());
@@ -24,7 +24,8 @@ async fn a_full_disk_is_waited_for_on_sqlite() -> Result<()> {
         sink.address()
     );
     let mut fixture = Fixture::with_url(Engine::Sqlite, disk.url(), config).await?;
-    // Register the queue first, so that the first write to fail is a claim.
+    // Run the relay once to register the queue. When the disk is full, the first write to fail is then a
+    // claim.
     fixture.outbox(&["run", "--once"])?;
     fixture.insert("k", ROWS).await?;
     disk.fill()?;

@@ -1,4 +1,4 @@
-//! Injects faults from two concurrent plans: one for the relays, and one for the servers and the network.
+//! Injects two sequences of faults concurrently: one for the relays, and one for the servers and the network.
 
 use std::time::Duration;
 
@@ -65,7 +65,7 @@ async fn stop_with_a_claim(fixture: &mut Fixture, target: &TargetRelay) {
         target.relay.resume();
         sleep(Duration::from_millis(5)).await;
         if claims.is_err() {
-            // The other plan may have stopped the database. If reconnecting fails, the next iteration
+            // A concurrent fault may have stopped the database. If reconnecting fails, the next iteration
             // retries.
             let _ = fixture.reconnect().await;
         }

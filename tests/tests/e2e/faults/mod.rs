@@ -30,7 +30,7 @@ use system::System;
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_loss_and_order_on_postgres_whatever_goes_wrong() -> Result<()> {
+async fn random_faults_cause_no_loss_or_reordering_on_postgres() -> Result<()> {
     if fake_clock().is_none() {
         outbox_tests::skip("libfaketime is not installed, so clock skew cannot be simulated");
         return Ok(());
@@ -39,7 +39,7 @@ async fn no_loss_and_order_on_postgres_whatever_goes_wrong() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_loss_and_order_on_sqlite_whatever_goes_wrong() -> Result<()> {
+async fn random_faults_cause_no_loss_or_reordering_on_sqlite() -> Result<()> {
     run(Engine::Sqlite).await
 }
 
@@ -53,12 +53,12 @@ fn soak_duration() -> Duration {
     Duration::from_secs(number("OUTBOX_TEST_SOAK").unwrap_or(usual))
 }
 
-/// Returns two workloads. The first commits immediately. The second delays some commits long after `seq` was
-/// assigned, and then immediately writes to the same keys again.
+/// Returns two workloads. The first commits immediately. The second commits some transactions long after
+/// `seq` was assigned, and then immediately writes to the same keys again.
 fn loads(engine: Engine, seed: u64) -> [Load; 2] {
     let (writers, late) = match engine {
         Engine::Postgres => (8, 0.5),
-        // A late commit holds SQLite's only write lock, so late commits must be rare.
+        // Delay only a few commits, because an open transaction holds SQLite's only write lock.
         Engine::Sqlite => (2, 0.01),
     };
     let usual = Load {
@@ -135,7 +135,8 @@ async fn run_soak(engine: Engine, seed: u64) -> Result<()> {
         report.unexpected.len(),
         report.inversions.len(),
     );
-    // Check this first, because events that claims missed would explain an ordering failure below.
+    // Check the safety scans first. If claims missed any events, that would explain an ordering failure
+    // below.
     check_scans(&system)?;
     report.assert_clean();
     ensure!(report.committed > 500, "inconclusive: too few events");
@@ -143,8 +144,8 @@ async fn run_soak(engine: Engine, seed: u64) -> Result<()> {
     system.end()
 }
 
-/// Waits until the observer relay has run two safety scans, plus one per minute of the soak. Scans are
-/// limited to a share of the relay's time, so a busy machine runs them less often than configured.
+/// Waits until the observer relay has run two safety scans, plus one for each minute of the soak test. A
+/// relay limits the time it spends on safety scans, so on a busy machine they run less often than configured.
 async fn wait_for_safety_scans(system: &System) -> Result<()> {
     let (enough, end) = (soak_duration().as_secs_f64() / 60.0 + 2.0, Instant::now() + RECOVERY_TIMEOUT);
     while system.observer_counter("outbox_safety_scans_total")?.is_some_and(|scans| scans < enough) {
@@ -154,8 +155,8 @@ async fn wait_for_safety_scans(system: &System) -> Result<()> {
     Ok(())
 }
 
-/// Checks that the safety scans, which start at the first row, found no events that regular claims had
-/// missed.
+/// Checks that regular claims missed no events. The safety scans would have found such events, because they
+/// read the queue from its first row.
 fn check_scans(system: &System) -> Result<()> {
     let Some(scans) = system.observer_counter("outbox_safety_scans_total")? else { return Ok(()) };
     let misses = system.observer_counter("outbox_scan_misses_total")?.unwrap_or_default();
@@ -165,8 +166,8 @@ fn check_scans(system: &System) -> Result<()> {
     Ok(())
 }
 
-/// Checks that the faults had an effect. Every plan suspends relays with events in flight and drops broker
-/// responses, so a run without duplicates or expired claims is inconclusive.
+/// Checks that the faults had an effect. Every soak test suspends relays with events in flight and drops
+/// broker responses, so a run without duplicates or expired claims is inconclusive.
 fn check_faults_had_effect(system: &System, duplicates: usize) -> Result<()> {
     let expired = system.logged("claim expired; its events were requeued");
     let full = system.logged("disk is full");

@@ -21,7 +21,7 @@ pub(crate) const SWEEP_INTERVAL: Duration = Duration::from_millis(500);
 const STREAM: &str = "events";
 const HOUR: i32 = 3600;
 
-/// Large enough for the WAL growth that a long read transaction causes.
+/// The size of the SQLite test disk, which must allow for the WAL growth that a long read transaction causes.
 const DISK_MIB: u32 = 64;
 
 /// A PostgreSQL server and the proxy in front of it.
@@ -40,14 +40,14 @@ pub(crate) struct TargetRelay {
 /// interrupt its safety scans.
 struct Observer {
     relay: Relay,
-    /// The address of its metrics endpoint.
+    /// The address of the relay's metrics endpoint.
     address: String,
 }
 
 pub(crate) struct System {
     pub(crate) fixture: Fixture,
     pub(crate) targets: Vec<TargetRelay>,
-    /// `None` on SQLite, which has no safety scans.
+    /// The relay that runs safety scans undisturbed by faults. `None` on SQLite, which has no safety scans.
     observer: Option<Observer>,
     pub(crate) servers: Servers,
 }
@@ -55,7 +55,7 @@ pub(crate) struct System {
 /// The database, the broker and their proxies.
 pub(crate) struct Servers {
     pub(crate) url: String,
-    /// `None` on SQLite.
+    /// The PostgreSQL server and its proxy. `None` on SQLite.
     pub(crate) store: Option<Store>,
     /// The tmpfs that holds the SQLite file, if the current user is allowed to mount one.
     pub(crate) disk: Option<SmallDisk>,
@@ -139,7 +139,8 @@ impl System {
         self.relays().map(|relay| relay.log().matches(message).count()).sum()
     }
 
-    /// Returns a counter of the observer relay, summed over all queues, or `None` if there is no observer.
+    /// Returns the value of a counter metric on the observer relay, summed over all queues. Returns `None` if
+    /// there is no observer.
     pub(crate) fn observer_counter(&self, counter: &str) -> Result<Option<f64>> {
         self.observer.as_ref().map(|observer| observer.counter(counter)).transpose()
     }

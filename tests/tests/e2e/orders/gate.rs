@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use sqlx::{Connection, PgConnection};
 use tokio::time::{Instant, sleep};
 
-/// A trigger that waits while the gate is closed.
+/// A database trigger that pauses transactions. They wait for as long as the test keeps the gate closed.
 pub(super) struct Gate {
     connection: PgConnection,
 }
@@ -15,16 +15,19 @@ pub(super) struct Gate {
 const FUNCTION: &str = "CREATE FUNCTION gate() RETURNS trigger LANGUAGE plpgsql AS
     $$ BEGIN PERFORM pg_advisory_xact_lock_shared(1); RETURN coalesce(new, old); END $$";
 
-/// Blocks a settle, after the sink has responded but before any row has changed.
+/// A trigger that pauses the relay as it starts to settle a claim. At that point, the sink has responded but
+/// no row has changed.
 pub(super) const SETTLE: &str =
     "CREATE TRIGGER gate BEFORE DELETE ON outbox_claims FOR EACH ROW EXECUTE FUNCTION gate()";
 
-/// Blocks a consumer's transaction after the client has sent COMMIT, but before the commit completes.
+/// A trigger that pauses a consumer's transaction after the client has sent COMMIT, but before the commit
+/// completes.
 pub(super) const COMMIT: &str = "CREATE CONSTRAINT TRIGGER gate AFTER INSERT OR UPDATE ON balances
     DEFERRABLE INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION gate()";
 
 impl Gate {
-    /// Installs an open gate. `trigger` is [`SETTLE`] or [`COMMIT`].
+    /// Installs the trigger with the gate open, so that no transaction waits yet. `trigger` is [`SETTLE`] or
+    /// [`COMMIT`].
     pub(super) async fn install(url: &str, trigger: &'static str) -> Result<Self> {
         let mut connection = PgConnection::connect(url).await?;
         sqlx::query(FUNCTION).execute(&mut connection).await?;
@@ -32,7 +35,7 @@ impl Gate {
         Ok(Self { connection })
     }
 
-    /// Closes the gate, after waiting for transactions that have already passed it to finish.
+    /// Waits until the transactions that already passed the gate have finished, then closes the gate.
     pub(super) async fn close(&mut self) -> Result<()> {
         sqlx::query("SELECT pg_advisory_lock(1)").execute(&mut self.connection).await?;
         Ok(())

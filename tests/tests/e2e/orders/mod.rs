@@ -54,7 +54,7 @@ impl Transport {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn exact_on_sqlite_and_a_file() -> Result<()> {
+async fn balances_stay_exact_with_sqlite_and_a_file() -> Result<()> {
     let directory = TempDir::new()?;
     let path = directory.path().join("events.jsonl");
     let transport = Transport::new(
@@ -66,7 +66,7 @@ async fn exact_on_sqlite_and_a_file() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn exact_on_postgres_and_kafka() -> Result<()> {
+async fn balances_stay_exact_with_postgres_and_kafka() -> Result<()> {
     let cluster = Cluster::shared().await?;
     let transport = Transport::new(cluster.sink(), format!("kafka://{}", cluster.brokers));
     cluster.create(&transport.topic).await?;
@@ -74,21 +74,21 @@ async fn exact_on_postgres_and_kafka() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn exact_on_postgres_and_rabbitmq() -> Result<()> {
+async fn balances_stay_exact_with_postgres_and_rabbitmq() -> Result<()> {
     let url = rabbitmq::shared().vhost().url();
     on_postgres(Transport::new(format!("type = \"rabbitmq\"\nurl = \"{url}\"\nexchange = \"orders\""), url))
         .await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn exact_on_postgres_and_redis() -> Result<()> {
+async fn balances_stay_exact_with_postgres_and_redis() -> Result<()> {
     let redis = Redis::start(&[])?;
     let url = format!("redis://127.0.0.1:{}", redis.port());
     on_postgres(Transport::new(format!("type = \"redis\"\nurl = \"{url}\""), url)).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn exact_on_postgres_and_nats() -> Result<()> {
+async fn balances_stay_exact_with_postgres_and_nats() -> Result<()> {
     let nats = Nats::start("")?;
     let url = format!("nats://127.0.0.1:{}", nats.port());
     // JetStream deduplicates by message id for two minutes, so it drops the relay's duplicates.
@@ -100,7 +100,7 @@ async fn exact_on_postgres_and_nats() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn exact_on_postgres_and_a_webhook() -> Result<()> {
+async fn balances_stay_exact_with_postgres_and_a_webhook() -> Result<()> {
     let url = format!("http://127.0.0.1:{}", free_port()?);
     let sink = format!("type = \"http\"\nurl = \"{url}/\"\nallow_private_addresses = true");
     on_postgres(Transport { has_groups: false, ..Transport::new(sink, url) }).await
@@ -162,7 +162,7 @@ impl Consumer {
             arguments.iter().chain(extra).map(|&argument| argument.to_owned()).collect();
         let log = directory.join(format!("{name}.log"));
         let process = start_orders(&arguments, &log)?;
-        // Once it logs this line, the consumer is subscribed and receives every published event.
+        // Once the consumer logs this line, it is subscribed and receives every published event.
         wait_until("the consumer is ready", TIMEOUT, || process.log().contains("keeping balances"))
             .with_context(|| process.log())?;
         let database = Database::connect(engine, &url).await?;
@@ -173,13 +173,15 @@ impl Consumer {
         Ok(Self { arguments, log, database, commit, process })
     }
 
-    /// Kills and restarts the consumer so that at least one event that it has already applied is redelivered.
+    /// Kills the consumer after it applies an event but before it acknowledges the event, then restarts it.
+    /// This forces at least one redelivery.
     async fn kill_before_acknowledgement(&mut self) -> Result<()> {
         match &mut self.commit {
             Some(commit) => {
                 commit.close().await?;
                 commit.until_blocked(TIMEOUT).await?;
-                // The server has received COMMIT, and completes it after the client has died.
+                // The server has received COMMIT, so the transaction commits even though the client is
+                // killed.
                 self.process.kill();
                 commit.open().await?;
             }
@@ -351,8 +353,8 @@ impl Shop {
         };
         self.fixture.execute(&format!("UPDATE outbox_claims SET lease_until = {past}")).await?;
         self.relay = self.fixture.relay("relay")?;
-        // The sweep also deletes claims. Wait for it, so that the gate next blocks a settle rather than the
-        // sweep.
+        // Wait until the sweep has deleted the expired claims. The gate pauses any transaction that deletes a
+        // claim, so it could otherwise catch the sweep instead of the next settle.
         let swept = format!("SELECT count(*) FROM outbox_claims WHERE lease_until = {past}");
         self.fixture.until(&swept, 0, TIMEOUT).await
     }
@@ -410,11 +412,12 @@ impl Shop {
 }
 
 /// Waits until an event is delivered but not settled. Returns with SQLite's write lock held, which prevents
-/// the relay from settling it.
+/// the relay from settling the event.
 async fn hold_settle(fixture: &mut Fixture, path: &Path) -> Result<()> {
     let end = Instant::now() + TIMEOUT;
     let file = File::options().create(true).append(true).open(path)?;
-    // The file lock stops the relay from appending, so its next claim stays unsettled.
+    // The file lock stops the relay from writing to the sink's file, so the relay's next claim stays
+    // unsettled.
     flock(&file, FlockOperation::LockExclusive)?;
     loop {
         fixture.execute("BEGIN IMMEDIATE").await?;

@@ -17,10 +17,10 @@ use super::reference::{QUEUES, Reference, State};
 
 const HOUR: Duration = Duration::from_secs(3600);
 const KEYS: [&str; 3] = ["A", "B", "C"];
-/// The maximum size of a claim's scan window, in batches.
+/// The maximum number of rows that one claim scans, as a multiple of the batch size.
 const MAX_WINDOW_BATCHES: u32 = 64;
 
-/// A claim that a relay has not settled yet. It may already have expired.
+/// A claim that a relay has not settled yet. The lease may already have expired.
 struct Batch {
     relay: usize,
     claim: Claim,
@@ -106,8 +106,8 @@ impl Case<'_> {
         }
     }
 
-    /// Picks a random key. Returns `None` if it has an open transaction, because a key's writers are
-    /// serialised.
+    /// Picks a random key. Returns `None` if an open transaction has written to that key, because writes to a
+    /// key must not overlap.
     fn pick_writable_key(&mut self) -> Option<&'static str> {
         let key = KEYS[self.rng.random_range(0..KEYS.len())];
         self.open.iter().all(|open| open.key != key).then_some(key)
@@ -142,7 +142,8 @@ impl Case<'_> {
         }
     }
 
-    /// Inserts more rows, and sometimes more keys, than fit in a claim's largest scan window.
+    /// Inserts more rows than one claim can scan. Sometimes the number of distinct keys also exceeds that
+    /// limit.
     async fn insert_backlog(&mut self) {
         let window = MAX_WINDOW_BATCHES * self.policy.batch;
         let keys = [1, 5, 2 * window][self.rng.random_range(0..3)];
@@ -161,7 +162,8 @@ impl Case<'_> {
         let share = [0.2, 0.5, 1.0][self.rng.random_range(0..3)];
         let mut rows = self.h.rows().await;
         rows.retain(|_| self.rng.random_bool(share));
-        // A copy inserts rows, so it must not overlap another writer of the same key.
+        // Copying events inserts rows, and writes to a key must not overlap. Skip the copy if any transaction
+        // is open.
         if rows.is_empty() || copies && !self.open.is_empty() {
             return;
         }
@@ -239,8 +241,8 @@ impl Case<'_> {
                 self.log_step(format!("relay {relay} claims: {other:?}"));
                 assert!(!self.paused, "expected Paused, got {other:?}");
                 let free = self.model.claimable_keys(queue);
-                // `Held` tells the relay to claim again after a settle, so it is valid only while a claim is
-                // in flight.
+                // `Held` tells the relay to try again once another claim is settled. That result is valid
+                // only if another claim is in flight.
                 let waits = matches!(other, Claimed::Held) && !self.model.active_claims.is_empty();
                 if !free.is_empty() && !waits {
                     let (rows, blocks) = (self.h.rows().await, self.h.blocks().await);
@@ -292,8 +294,8 @@ impl Case<'_> {
         self.settle(&batch, &verdicts).await;
     }
 
-    /// Moves the rows of a claim's last key to a new claim, as a relay does when their acknowledgements are
-    /// slow.
+    /// Splits a claim by moving the rows of its last key to a new claim. A relay does the same when the sink
+    /// is slow to acknowledge some events.
     async fn split_any(&mut self) {
         let Some(Batch { relay, claim }) = self.batches.last() else { return };
         let slow_key = &claim.events[claim.events.len() - 1].aggregate_id;
@@ -432,7 +434,7 @@ impl Case<'_> {
         assert_eq!(self.relays[0].expect_empty().await, None);
     }
 
-    /// Settles the remaining expired claims, which must have no effect.
+    /// Tries to settle the remaining expired claims, and checks that doing so has no effect.
     async fn settle_stale(&mut self) {
         while let Some(batch) = self.batches.pop() {
             let verdicts =

@@ -31,7 +31,8 @@ impl ManualChange {
         }
     }
 
-    /// Applies the change to a row of the model. Returns whether it applies to the row's state.
+    /// Applies the change to a row of the model. Returns `false` if the change does not affect rows in that
+    /// state.
     pub(super) fn apply(&self, entry: &mut Entry) -> bool {
         use State::{Cancelled, Discarded, Failed, InFlight, Pending, Published, Waiting};
         match (self, entry.state) {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use outbox_store::contract::{Available, Row};
 use outbox_store::{Claim, Event, OnFailed, Published, QueuePolicy, Verdict};
 
-/// Applications write to the first queue. Events reach the second by being moved.
+/// Applications write to the first queue. The second queue only receives events that an operator moves there.
 pub(super) const QUEUES: [&str; 2] = ["default", "other"];
 
 /// The expected state of a committed row.
@@ -104,8 +104,8 @@ impl Reference {
         }
     }
 
-    /// Records a claim. Asserts that its rows were claimable and in order, and that no other claim holds
-    /// their keys.
+    /// Records a claim. Asserts that the claimed rows were available and in order, and that no other claim
+    /// contains the same keys.
     pub(super) fn claimed(&mut self, queue: &str, claim: &Claim) {
         assert!(claim.events.is_sorted_by_key(|event| event.seq), "the claim is not in seq order");
         let seqs: Vec<i64> = claim.events.iter().map(|event| event.seq).collect();
@@ -142,7 +142,7 @@ impl Reference {
         }
     }
 
-    /// Records that a claim was split into `rest`, which keeps the original token, and `slow`.
+    /// Records that a claim was split into the claims `rest` and `slow`. `rest` keeps the original token.
     pub(super) fn split(&mut self, rest: &Claim, slow: &Claim) {
         for claim in [rest, slow] {
             self.active_claims.insert(claim.token, claim.events.iter().map(|event| event.seq).collect());
@@ -159,8 +159,8 @@ impl Reference {
         self.rows.get_mut(&seq).expect("the row exists in the model")
     }
 
-    /// Records that the sink received an event. On its first delivery, asserts that it did not overtake an
-    /// earlier event with the same key.
+    /// Records that the sink received an event. For a first delivery, asserts that the event did not overtake
+    /// an earlier event with the same key.
     pub(super) fn deliver(&mut self, seq: i64) {
         let entry = self.rows[&seq].clone();
         let skips = self.on_failed == OnFailed::Skip;
@@ -205,8 +205,8 @@ impl Reference {
         }
     }
 
-    /// Records that the sweep removed an expired claim. `failed` means that its only row became a dead
-    /// letter.
+    /// Records that the sweep removed an expired claim. `failed` means that the claim's only row became a
+    /// dead letter.
     pub(super) fn swept(&mut self, token: i64, recovered: u64, failed: bool) {
         let mut seqs = self.active_claims.remove(&token).expect("swept a claim that was not active");
         let (max_retries, alone) = (self.max_retries, seqs.len() == 1);
@@ -250,8 +250,8 @@ impl Reference {
         }
     }
 
-    /// Returns the keys that definitely have a claimable row. Such a key has a pending row, and no row that
-    /// is in flight, in backoff, delayed or a blocking dead letter.
+    /// Returns the keys that definitely have a claimable row. Such a key has a pending row, and is not
+    /// blocked by a dead letter. None of its rows is in flight, in backoff or delayed.
     pub(super) fn claimable_keys(&self, queue: &str) -> Vec<&str> {
         let mut keys: BTreeMap<&str, (bool, bool)> = BTreeMap::new();
         for entry in self.rows.values().filter(|entry| entry.queue == queue) {

@@ -1,4 +1,4 @@
-//! Tests marking batches of events with `first_of`.
+//! Tests `first_of`, which marks a batch of events as processed.
 
 use processed_events::Outcome::{self, Duplicate, First};
 
@@ -9,7 +9,7 @@ fn owned(ids: &[&str]) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn answers_are_in_the_order_of_the_ids() {
+async fn results_are_in_input_order() {
     for db in Database::all().await {
         for library in LIBRARIES {
             let mut client = db.connect(library).await;
@@ -28,7 +28,7 @@ async fn answers_are_in_the_order_of_the_ids() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn there_may_be_more_ids_than_go_into_a_statement() {
+async fn a_batch_can_span_several_statements() {
     for db in Database::all().await {
         for library in LIBRARIES {
             let mut client = db.connect(library).await;
@@ -54,7 +54,7 @@ async fn an_invalid_id_does_not_abort_the_transaction() {
                 assert!(error.to_string().starts_with("event id: "), "{error}");
                 assert!(!client.once(bad).await.unwrap_err().is_try_again());
             }
-            // The transaction is still usable.
+            // The previous call must not have aborted the transaction.
             assert_eq!(client.once("good").await.unwrap(), First);
             assert_eq!(client.once(&"x".repeat(1024)).await.unwrap(), First);
             client.execute("ROLLBACK").await.unwrap();

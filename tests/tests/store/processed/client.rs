@@ -27,7 +27,7 @@ pub(super) enum Database {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Library {
     Sqlx,
-    /// tokio-postgres or rusqlite.
+    /// The engine-specific driver: tokio-postgres or rusqlite.
     Native,
 }
 
@@ -109,7 +109,7 @@ impl Database {
     }
 }
 
-/// A connection through any driver. Tests control transactions with plain SQL, which works for all of them.
+/// A connection through any driver. Tests control transactions with plain SQL, which works with every driver.
 pub(super) enum Client {
     SqlxPostgres(PgConnection),
     TokioPostgres(::tokio_postgres::Client),

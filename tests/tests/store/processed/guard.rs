@@ -49,15 +49,15 @@ async fn plain_sql_advances_the_guard() {
     }
 }
 
-/// An event arrives while another event of the same aggregate is in an open transaction.
+/// `SeqGuard` waits if another open transaction is processing an event of the same aggregate.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn events_of_an_aggregate_wait_for_each_other() {
     for db in Database::all().await {
         let mut observer = db.connect(Library::Sqlx).await;
         observer.migrate_guard().await.unwrap();
         for (round, library) in LIBRARIES.into_iter().enumerate() {
-            // Columns: whether the aggregate has a row, the open transaction's seq, how that transaction
-            // ends, the waiting transaction's seq, and its expected result.
+            // `known` is whether the aggregate already has a row. The first transaction processes seq `open`
+            // and finishes with `end`. The second processes seq `waits` and must get `expected`.
             for (case, (known, open, end, waits, expected)) in [
                 (false, 5, "COMMIT", 4, OutOfOrder { last: 5 }),
                 (true, 5, "COMMIT", 4, OutOfOrder { last: 5 }),
@@ -96,7 +96,7 @@ async fn advance(mut client: Client, begin: &str, id: String, seq: i64) -> proce
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_snapshot_older_than_the_last_seq_says_try_again() {
+async fn a_snapshot_older_than_the_last_seq_causes_a_retryable_error() {
     for db in Database::all().await {
         for (round, library) in LIBRARIES.into_iter().enumerate() {
             let id = round.to_string();

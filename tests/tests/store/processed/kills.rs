@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 
 use super::client::{Database, Library};
 
-/// Number of consumers killed after applying and marking an event, but before committing.
+/// Number of consumers killed after applying an event and marking it as processed, but before committing.
 const KILLS: usize = 200;
 /// Number of consumers killed while their commit is in progress.
 const KILLS_AROUND_COMMIT: usize = 40;
@@ -51,7 +51,7 @@ impl Consumer {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_consumer_killed_between_effect_and_commit_leaves_one_effect() {
+async fn an_event_is_applied_once_if_its_consumer_is_killed_before_commit() {
     let mut all = JoinSet::new();
     for db in Database::all().await {
         all.spawn_blocking(move || {

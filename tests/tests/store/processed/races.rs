@@ -1,4 +1,4 @@
-//! Tests concurrent transactions that mark the same events.
+//! Tests concurrent transactions that mark the same events as processed.
 
 use processed_events::{Outcome, ProcessedError};
 use rand::rngs::StdRng;
@@ -9,8 +9,8 @@ use tokio::task::JoinSet;
 
 use super::client::{Client, Database, LIBRARIES};
 
-/// Spawns a task that marks the event in a new transaction. The channel fires just before the transaction
-/// begins.
+/// Spawns a task that marks the event as processed in a new transaction. The returned channel is notified
+/// just before the transaction begins.
 fn spawn_mark(db: &Database, mut client: Client, id: String) -> (oneshot::Receiver<()>, MarkTask) {
     let (notify_started, started) = oneshot::channel();
     let begin = db.begin();
@@ -27,7 +27,7 @@ fn spawn_mark(db: &Database, mut client: Client, id: String) -> (oneshot::Receiv
 type MarkTask = tokio::task::JoinHandle<Result<Outcome, ProcessedError>>;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn of_two_transactions_the_second_waits_for_the_firsts_end() {
+async fn a_concurrent_duplicate_waits_for_the_first_transaction() {
     for db in Database::all().await {
         let mut observer = db.connect(super::client::Library::Sqlx).await;
         for (round, (one, other)) in pairs().into_iter().enumerate() {
@@ -56,7 +56,7 @@ fn pairs() -> Vec<(super::client::Library, super::client::Library)> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_snapshot_older_than_the_mark_says_try_again() {
+async fn a_stale_snapshot_causes_a_retryable_error() {
     for db in Database::all().await {
         let begins: &[&str] = if db.is_postgres() {
             &["BEGIN ISOLATION LEVEL REPEATABLE READ", "BEGIN ISOLATION LEVEL SERIALIZABLE"]
@@ -105,9 +105,10 @@ async fn a_lock_timeout_is_retryable() {
     }
 }
 
-/// Two transactions deadlock by calling `once` in opposite orders. `first_of` avoids this by sorting.
+/// Two transactions deadlock by calling `once` for the same ids in opposite orders. `first_of` avoids such
+/// deadlocks by sorting the ids.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_deadlock_says_try_again() {
+async fn a_deadlock_is_retryable() {
     for db in Database::all().await.into_iter().filter(Database::is_postgres) {
         for (round, (one, other)) in pairs().into_iter().enumerate() {
             let (x, y) = (format!("x{round}"), format!("y{round}"));
@@ -139,7 +140,7 @@ const CONSUMERS: u64 = 6;
 /// Each consumer receives all events in a different order. It rolls back a third of its transactions and
 /// retries those events later.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn consumers_that_race_on_all_events_leave_one_effect_each() {
+async fn concurrent_consumers_apply_each_event_once() {
     for db in Database::all().await {
         let mut consumers = JoinSet::new();
         for consumer in 0..CONSUMERS {

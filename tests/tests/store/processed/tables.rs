@@ -10,7 +10,8 @@ use crate::guide::{CONSUMER_GUIDE, sql_blocks};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
-// Inserts that a consumer without the crate might run, with an explicit timestamp.
+// The INSERT statements that a consumer might run if it does not use the crate. Both set the timestamp
+// explicitly.
 const POSTGRES: &str = "INSERT INTO processed_events (event_id, processed_at) VALUES ('e1', NOW()) ON CONFLICT (event_id) DO NOTHING";
 const SQLITE: &str = "INSERT INTO processed_events (event_id, processed_at) \
     VALUES ('e1', CAST((julianday('now') - 2440587.5) * 86400000 AS INTEGER)) ON CONFLICT (event_id) DO NOTHING";
@@ -21,7 +22,7 @@ pub(super) fn guide_sql(part: &str) -> &'static str {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn plain_sql_and_the_helper_see_each_others_marks() {
+async fn plain_sql_and_the_crate_detect_each_others_duplicates() {
     for db in Database::all().await {
         let statement = db.dialect(POSTGRES, SQLITE);
         for library in LIBRARIES {
@@ -44,7 +45,8 @@ async fn plain_sql_and_the_helper_see_each_others_marks() {
     }
 }
 
-/// The table rejects values that would break deduplication or that a purge would never delete.
+/// The table rejects ids that would break deduplication, and timestamps that would stop a row from ever being
+/// purged.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn constraints_reject_invalid_ids_and_timestamps() {
     for db in Database::all().await {
@@ -64,7 +66,7 @@ async fn constraints_reject_invalid_ids_and_timestamps() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn many_may_migrate_at_once() {
+async fn concurrent_migrations_succeed() {
     for db in Database::all().await {
         for round in 0..10 {
             let table = format!("round_{round}");
@@ -87,7 +89,7 @@ async fn many_may_migrate_at_once() {
 
 /// Uses table and schema names that need quoting. These tables must be independent of the default table.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_consumer_has_its_table() {
+async fn custom_tables_are_independent() {
     let longest = "x".repeat(50);
     for db in Database::all().await {
         let schema = db.dialect("CREATE SCHEMA \"my \"\"schema\"", "ATTACH ':memory:' AS \"my \"\"schema\"");
@@ -176,7 +178,7 @@ async fn fill(client: &mut Client, db: &Database, name: &str, rows: u32, hours: 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_purge_takes_what_is_older_than_the_horizon_and_nothing_else() {
+async fn a_purge_deletes_only_expired_rows() {
     for db in Database::all().await {
         for library in LIBRARIES {
             let mut client = db.connect(library).await;
@@ -199,7 +201,7 @@ async fn a_purge_takes_what_is_older_than_the_horizon_and_nothing_else() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn plain_sql_purges_as_the_guide_says() {
+async fn the_documented_purge_sql_works() {
     let on_postgres = guide_sql("-- PostgreSQL\nDELETE FROM processed_events");
     let on_sqlite = guide_sql("-- SQLite\nDELETE FROM processed_events");
     for db in Database::all().await {
@@ -214,8 +216,8 @@ async fn plain_sql_purges_as_the_guide_says() {
     }
 }
 
-/// A purge skips rows that another purge has locked. A consumer that marks such an id waits, then gets
-/// `First`.
+/// A purge skips rows that another purge has locked. If a consumer processes an id that is being purged, the
+/// consumer waits for the purge and then gets `First`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn purges_share_the_work_and_consumers_wait_for_them() {
     for db in Database::all().await.into_iter().filter(Database::is_postgres) {
@@ -266,7 +268,7 @@ async fn a_purge_finds_old_rows_by_the_index() {
     }
 }
 
-/// Runs the output of `sql`, as a migration tool would.
+/// Runs the script that `ProcessedEvents::sql` returns, as a migration tool would.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_printed_migration_makes_the_same_table() {
     for db in Database::all().await {
