@@ -31,6 +31,8 @@ mod reload;
 mod report;
 pub mod secret;
 mod sink;
+#[cfg(any(feature = "kafka", feature = "nats", feature = "redis"))]
+mod text;
 
 #[cfg(feature = "file")]
 pub mod file;

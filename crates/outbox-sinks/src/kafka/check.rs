@@ -24,6 +24,7 @@ use super::NewTopicSettings;
 use super::connection::{Event, Pool, PooledProducer};
 use super::errors::{error_kind, topic_name_error};
 use crate::error::Unreachable;
+use crate::text::counted;
 use crate::{ErrorKind, SendError};
 
 /// How long a broker may take to create a topic.
@@ -214,7 +215,8 @@ pub(super) async fn check(
     let mut producer = pool.checkout("", left)?;
     let metadata = fetch_metadata(&mut producer, None, deadline).await?;
     let cluster = Cluster::new(&metadata);
-    let line = format!("{} brokers, {} topics", cluster.brokers.len(), cluster.topics.len());
+    let line =
+        format!("{}, {}", counted(cluster.brokers.len(), "broker"), counted(cluster.topics.len(), "topic"));
     let known = warnings.lock().clone();
     let found = match known {
         Some(found) => found,
@@ -323,7 +325,7 @@ async fn config_warnings(config: &ClientConfig, cluster: &Cluster, deadline: Ins
     let single: Vec<&str> =
         cluster.topics.iter().filter(|(_, replicas)| *replicas == 1).map(|(name, _)| name.as_str()).collect();
     if !single.is_empty() {
-        found.push(format!("replication factor 1: {}", abbreviate_list(&single)));
+        found.push(format!("topics with replication factor 1: {}", abbreviate_list(&single)));
     }
     let checked = cluster.topics.iter().take(MAX_CHECKED_TOPICS);
     let mut resources: Vec<_> = checked.map(|(name, _)| ResourceSpecifier::Topic(name)).collect();
@@ -359,27 +361,20 @@ async fn describe(
 }
 
 fn durability_warnings(described: &[ConfigResource]) -> Vec<String> {
-    let mut min_isr_one = Vec::new();
-    let mut unclean = Vec::new();
-    for resource in described {
-        let name = match &resource.specifier {
-            OwnedResourceSpecifier::Topic(topic) => topic.as_str(),
-            _ => "the brokers' default",
-        };
-        let value = |setting: &str| resource.get(setting).and_then(|entry| entry.value.as_deref());
-        if value("min.insync.replicas") == Some("1") {
-            min_isr_one.push(name);
-        }
-        if value("unclean.leader.election.enable") == Some("true") {
-            unclean.push(name);
-        }
-    }
     let mut found = Vec::new();
-    for (setting, names) in
-        [("min.insync.replicas is 1", min_isr_one), ("unclean.leader.election.enable", unclean)]
-    {
-        if !names.is_empty() {
-            found.push(format!("{setting}: {}", abbreviate_list(&names)));
+    for (setting, risky) in [("min.insync.replicas", "1"), ("unclean.leader.election.enable", "true")] {
+        let mut topics = Vec::new();
+        for resource in described {
+            if resource.get(setting).and_then(|entry| entry.value.as_deref()) != Some(risky) {
+                continue;
+            }
+            match &resource.specifier {
+                OwnedResourceSpecifier::Topic(topic) => topics.push(topic.as_str()),
+                _ => found.push(format!("the broker default for {setting} is {risky}")),
+            }
+        }
+        if !topics.is_empty() {
+            found.push(format!("topics where {setting} is {risky}: {}", abbreviate_list(&topics)));
         }
     }
     found

@@ -7,6 +7,7 @@ use tokio::time::timeout;
 
 use super::connection::{Connection, LOOKUP_TIMEOUT};
 use crate::error::Unreachable;
+use crate::text::counted;
 
 /// Maximum number of stream names listed in a warning.
 const MAX_LISTED_STREAMS: usize = 5;
@@ -67,8 +68,11 @@ pub(super) async fn is_no_ack(connection: &Connection, stream: &str, subject: &s
 impl ServerReport {
     /// Returns a one-line summary of the server and its durability risks.
     pub(super) fn describe(&self, address: &str) -> String {
-        let mut line =
-            format!("NATS {} at {address}, JetStream with {} streams", self.version, self.streams.total);
+        let mut line = format!(
+            "NATS {} at {address}, JetStream with {}",
+            self.version,
+            counted(self.streams.total, "stream")
+        );
         let memory = self.stream_names(|stream| stream.storage == "memory");
         let single = self.stream_names(|stream| stream.storage != "memory" && stream.num_replicas < 2);
         let no_ack = self.stream_names(|stream| stream.no_ack);

@@ -4,6 +4,7 @@ use ::redis::{Value, pipe};
 
 use super::connection::{Pooled, describe, setting_of, text_of, version};
 use crate::error::Unreachable;
+use crate::text::counted;
 
 /// The server's `INFO` output and `appendfsync` setting.
 #[derive(Debug, Default)]
@@ -66,9 +67,10 @@ impl ServerReport {
             .into());
         }
         let replicas: u32 = self.get("connected_slaves").and_then(|count| count.parse().ok()).unwrap_or(0);
+        let connected = counted(replicas, "replica");
         if replicas < wait_replicas {
             return Err(format!(
-                "{address} has {replicas} replicas but `wait_replicas` = {wait_replicas}, so no delivery \
+                "{address} has {connected} but `wait_replicas` = {wait_replicas}, so no delivery \
                  can be confirmed"
             )
             .into());
@@ -87,7 +89,7 @@ impl ServerReport {
             )
             .into());
         }
-        let mut line = format!("Redis {major}.{minor} at {address}, {role} with {replicas} replicas; ");
+        let mut line = format!("Redis {major}.{minor} at {address}, {role} with {connected}; ");
         line.push_str(self.persistence(aof, wait_aof));
         line.push_str(self.eviction());
         if self.get("cluster_enabled") == Some("1") {
@@ -169,7 +171,7 @@ mod tests {
         }
         let line = found("aof_enabled:1\r\nmaxmemory_policy:noeviction\r\n", Some("always"));
         let line = line.describe("h:1", 1, true).unwrap();
-        assert_eq!(line, "Redis 7.2 at h:1, master with 1 replicas; appendonly yes, appendfsync always");
+        assert_eq!(line, "Redis 7.2 at h:1, master with 1 replica; appendonly yes, appendfsync always");
     }
 
     #[test]

@@ -409,7 +409,7 @@ async fn check_reports_brokers_topics_and_replication() {
     assert_eq!(mock.sink.reach(after(10_000)).await, Ok(()));
     let found = mock.sink.check(after(10_000)).await.unwrap();
     assert!(
-        found.contains("1 brokers, 1 topics") && found.contains("replication factor 1: orders"),
+        found.contains("1 broker, 1 topic;") && found.contains("replication factor 1: orders"),
         "{found}"
     );
 }

@@ -336,7 +336,7 @@ async fn check_reports_durability_risks() -> Result<()> {
     let fixture = Fixture::new(Engine::Sqlite, relay_config(&cluster, &topic, "")).await?;
     let found = fixture.outbox(&["check"])?;
     let order = format!("max.message.bytes is below `batch_size` = 524288: {topic}");
-    for fragment in ["1 brokers", "replication factor 1: ", &topic, "min.insync.replicas is 1", &order] {
+    for fragment in ["1 broker, ", "replication factor 1: ", &topic, "min.insync.replicas is 1", &order] {
         ensure!(found.contains(fragment), "expected {fragment} in {found}");
     }
     Ok(())
