@@ -105,7 +105,7 @@ fn from_sqlstate(code: &str, message: &str) -> StoreError {
             "{message}; run `outbox migrate up` with the schema this relay is configured for"
         )),
         "42501" => StoreError::Unfit(format!(
-            "{message}; run `outbox check` to list the privileges that the role in store.url is missing. \
+            "{message}; run `outbox check` to list the privileges that the relay's database role is missing. \
              See \"Privileges\" in docs/databases/postgres.md"
         )),
         _ => match code.get(..2) {
@@ -133,7 +133,10 @@ pub(crate) fn connect_error(error: sqlx::Error) -> StoreError {
         return Refused(format!("{message}; {POOLER_HINT}")).into();
     }
     if code.starts_with("28") || pooler_reports("authentication failed") || pooler_reports("no such user") {
-        return Refused(format!("{message}; check user and password in store.url")).into();
+        return Refused(format!(
+            "{message}; check the user and password in the database URL (store.url or store.url_file)"
+        ))
+        .into();
     }
     store_error(error)
 }

@@ -5,7 +5,7 @@ use super::database;
 use super::failure::Failure;
 use super::out::{self, Format};
 use crate::config::ResolvedConfig;
-use crate::operate::format::{events, number, timestamp};
+use crate::operate::format::{number, timestamp};
 use crate::operate::view::{Configured, View};
 use crate::operate::{bulk, undo};
 
@@ -37,11 +37,8 @@ pub(super) async fn undo(settings: &ResolvedConfig, no: i64) -> Result<(), Failu
     let (done, summary) = undo::undo(admin(&*store)?, &view, no, &bulk::operator_name(), out::note).await?;
     store.close().await;
     out::single_line(summary)?;
-    if done.skipped > 0 {
-        out::note(format_args!(
-            "Skipped {} that had been delivered, deleted or changed again since the original action.",
-            events(done.skipped)
-        ));
+    if let Some(note) = undo::skipped_note(&done) {
+        out::note(note);
     }
     Ok(())
 }

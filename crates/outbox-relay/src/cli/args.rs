@@ -181,7 +181,8 @@ Example:
     Replay(ReplayArgs),
     /// Cancel waiting events so that they are not delivered
     #[command(after_help = "\
-Later events with the same key are still delivered. To undo, run `outbox actions undo`.
+Later events with the same key are still delivered.
+To undo, find the action's ID with `outbox actions`, then run `outbox actions undo ID`.
 
 Example:
   outbox cancel --type OrderCreated --since 14:00")]
@@ -358,7 +359,8 @@ pub(super) enum ActionsCommand {
 #[derive(Debug, Args)]
 pub(super) struct RunArgs {
     /// Deliver the events that are due or in flight, then exit. The exit code is 1 if a sink outage leaves
-    /// events undelivered
+    /// events undelivered. Events that are snoozed because their destination is missing also stay
+    /// undelivered, but the exit code is still 0
     #[arg(long)]
     pub(super) once: bool,
 }

@@ -143,7 +143,7 @@ pub(super) async fn forget(settings: &ResolvedConfig, queue: &str) -> Result<(),
         return out::single_line(format_args!("{queue} removed"));
     }
     Err(anyhow::anyhow!(
-        "cannot remove queue {queue:?}: it has waiting or failed events. Deliver, move or discard them first"
+        "cannot remove queue {queue:?}: it has waiting or failed events. First move them to another queue (`outbox move`), or cancel the waiting events (`outbox cancel`) and discard the failed events (`outbox failed discard`)"
     )
     .into())
 }

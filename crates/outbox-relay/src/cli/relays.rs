@@ -45,7 +45,7 @@ fn row(relay: &RelayView) -> [String; 7] {
         _ => relay.state_label().to_owned(),
     };
     let sinks = report.sinks.iter().map(|(name, sink)| match &sink.error {
-        Some(error) => format!("{name}: {error}"),
+        Some(error) => format!("{name} (unavailable: {error})"),
         None => name.clone(),
     });
     [

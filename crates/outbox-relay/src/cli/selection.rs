@@ -45,8 +45,8 @@ pub(super) struct FilterArgs {
     pub(super) group: Option<String>,
 
     /// Match events at or after this time, such as 2h (two hours ago), 14:00, yesterday or "2026-12-24 14:00"
-    /// (UTC). An event's time is when it was delivered or failed. For a waiting event, it is when the event
-    /// was enqueued
+    /// (UTC). A time of day that is still in the future means that time yesterday. An event's time is when it
+    /// was delivered or failed. For a waiting event, it is when the event was enqueued
     #[arg(long, value_name = "TIME", value_parser = filter::time, help_heading = FILTER_HEADING)]
     since: Option<OffsetDateTime>,
 

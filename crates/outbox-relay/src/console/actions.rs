@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use axum::extract::{Form, Query, State};
 use axum::http::StatusCode;
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::response::Response;
 use minijinja::context;
 use outbox_store::{Change, EventFilter};
 use tokio::time::timeout;
@@ -21,7 +21,7 @@ use super::home::failed_count;
 use super::render::{Banner, PageError, PageResult};
 use super::state::Console;
 use crate::command::CommandLine;
-use crate::operate::bulk::{self, BulkOptions, BulkOutcome};
+use crate::operate::bulk::{self, BulkOptions};
 use crate::operate::format::{events, number, proposed_action};
 use crate::operate::{moves, undo};
 
@@ -122,7 +122,11 @@ async fn question(
             );
             Banner::new("warn", title, "Nothing was changed. Confirm again to continue.")
         }
-        None => Banner::new("warn", format!("{proposal}?"), warning.unwrap_or(effect(&request.change))),
+        None => Banner::new(
+            "warn",
+            format!("{proposal}?"),
+            warning.unwrap_or(effect(&request.change, count as u64)),
+        ),
     };
     let mut hidden = Fields::from_filter(&request.filter, request.fields.group()).non_empty();
     hidden.retain(|(name, _)| *name != "status");
@@ -137,19 +141,30 @@ async fn question(
 }
 
 /// Returns the text that explains a change's consequences when the operator is asked to confirm.
-pub(super) fn effect(change: &Change) -> &'static str {
-    match change {
-        Change::Retry => "These events will be queued for delivery, oldest first, with the same ids.",
-        Change::Discard | Change::Cancel => {
+pub(super) fn effect(change: &Change, count: u64) -> &'static str {
+    match (change, count) {
+        (Change::Retry, 1) => "This event will be queued for delivery with the same id.",
+        (Change::Retry, _) => "These events will be queued for delivery, oldest first, with the same ids.",
+        (Change::Discard | Change::Cancel, 1) => {
+            "This event will not be delivered. Later events with the same key will still be delivered. You can undo this on the Relays page until retention deletes the event."
+        }
+        (Change::Discard | Change::Cancel, _) => {
             "These events will not be delivered. Later events with the same key will still be delivered. You can undo this on the Relays page until retention deletes the events."
         }
-        Change::Restore => {
-            "Discarded events return to the failed list. Cancelled events will be queued for delivery."
+        (Change::Restore, _) => {
+            "A discarded event returns to the failed list. A cancelled event is queued for delivery."
         }
-        Change::Replay => {
+        (Change::Replay, 1) => {
+            "This event will be queued again. It keeps its id, so consumers that deduplicate will ignore it."
+        }
+        (Change::Replay, _) => {
             "These events will be queued again, oldest first. They keep their ids, so consumers that deduplicate will ignore them."
         }
-        Change::Copy => "Copies of these events will be queued with new ids, oldest first.",
+        (Change::Copy, 1) => "A copy of this event will be queued with a new id.",
+        (Change::Copy, _) => "Copies of these events will be queued with new ids, oldest first.",
+        (_, 1) => {
+            "This event will move to the target queue. Until it is delivered, you can undo the move on the Relays page."
+        }
         _ => {
             "These events will move to the target queue in order. Until they are delivered, you can undo the move on the Relays page."
         }
@@ -200,7 +215,8 @@ async fn undo(console: &Arc<Console>, params: &Params) -> Result<Response, PageE
     in_background(async move {
         let warn = |warning| tracing::warn!(action, warning, "undoing a move changes the delivery order");
         let view = own.fresh_view().await?;
-        undo::undo(own.admin()?, &view, action, &who(), warn).await.map(|(done, _)| done)
+        let (outcome, summary) = undo::undo(own.admin()?, &view, action, &who(), warn).await?;
+        Ok(done::undo_result(&own, action, &outcome, &summary))
     })
     .await
 }
@@ -215,7 +231,8 @@ async fn change(console: &Arc<Console>, params: &Params) -> Result<Response, Pag
     in_background(async move {
         let flags = request.command().recorded();
         let options = BulkOptions { who: &who(), filter: &flags, rate: None, progress: &|_| {} };
-        bulk::change(own.admin()?, &request.change, &ids, &options).await
+        let outcome = bulk::change(own.admin()?, &request.change, &ids, &options).await?;
+        Ok(done::redirect_to_result(outcome.action))
     })
     .await
 }
@@ -223,7 +240,7 @@ async fn change(console: &Arc<Console>, params: &Params) -> Result<Response, Pag
 /// Runs an action in its own task, so that the action finishes even if the request times out or the client
 /// disconnects.
 async fn in_background(
-    work: impl Future<Output = anyhow::Result<BulkOutcome>> + Send + 'static,
+    work: impl Future<Output = anyhow::Result<Response>> + Send + 'static,
 ) -> Result<Response, PageError> {
     let task = tokio::spawn(async move {
         let done = work.await;
@@ -233,7 +250,7 @@ async fn in_background(
         done
     });
     match timeout(RESPONSE_TIMEOUT, task).await {
-        Ok(Ok(Ok(done))) => Ok(Redirect::to(&format!("/done/{}", done.action)).into_response()),
+        Ok(Ok(Ok(response))) => Ok(response),
         Err(_) => Ok(done::redirect_to_audit_log()),
         Ok(Ok(Err(error))) => Err(bad_request("The action did not complete.", &format!("{error:#}"))),
         Ok(Err(died)) => Err(bad_request("The action did not complete.", &died.to_string())),

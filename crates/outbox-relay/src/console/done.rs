@@ -11,7 +11,9 @@ use super::home::failed_count;
 use super::render::{Banner, PageResult};
 use super::state::Console;
 use crate::command::CommandLine;
+use crate::operate::bulk::BulkOutcome;
 use crate::operate::format::completed_action;
+use crate::operate::undo::skipped_note;
 
 /// How many recent audit log entries to search when looking up an action by its id.
 const MAX_SEARCHED_ACTIONS: u32 = 200;
@@ -24,6 +26,7 @@ pub(super) async fn page(State(console): State<Arc<Console>>, Path(no): Path<i64
         return Ok(redirect_to_audit_log());
     };
     let text = match action.what.as_str() {
+        "discard" | "cancel" if action.events == 1 => "This event will not be delivered.",
         "discard" | "cancel" => "These events will not be delivered.",
         "restore" => {
             "Discarded events are back in the failed list. Cancelled events are queued for delivery."
@@ -37,6 +40,26 @@ pub(super) async fn page(State(console): State<Arc<Console>>, Path(no): Path<i64
     let failed = failed_count(&console).await?;
     let values = context! { question, command };
     Ok(console.page("message.html", "", &CommandLine::new("actions"), &banner, failed, values))
+}
+
+/// Reports the outcome of undoing action `no`.
+///
+/// The usual result page is built from the audit log, which does not record skipped events. An undo that
+/// skipped events or changed nothing therefore gets its own page.
+pub(super) fn undo_result(console: &Console, no: i64, outcome: &BulkOutcome, summary: &str) -> Response {
+    let text = match skipped_note(outcome) {
+        Some(note) => note,
+        None if outcome.events == 0 => "No events were changed.".to_owned(),
+        None => return redirect_to_result(outcome.action),
+    };
+    let banner = Banner::new("warn", format!("{summary}."), text);
+    let equivalent = CommandLine::new("actions undo").operand(no);
+    console.page("message.html", "", &equivalent, &banner, 0, context! { is_result => true })
+}
+
+/// Redirects to the result page of action `no`.
+pub(super) fn redirect_to_result(no: i64) -> Response {
+    Redirect::to(&format!("/done/{no}")).into_response()
 }
 
 /// Redirects to the audit log.

@@ -179,8 +179,8 @@ fn facts(found: &EventDetails) -> Vec<(&'static str, String)> {
     ];
     facts.extend(history.destination.clone().map(|value| ("Destination", value)));
     facts.extend(event.receipt.clone().map(|value| ("Receipt", value)));
-    let actions: Vec<String> = history.actions.iter().map(ToString::to_string).collect();
-    facts.extend((!actions.is_empty()).then(|| ("Audit log", format!("action {}", actions.join(", ")))));
+    let actions: Vec<String> = history.actions.iter().map(|no| format!("Action {no}")).collect();
+    facts.extend((!actions.is_empty()).then(|| ("Audit log", actions.join(", "))));
     facts
 }
 

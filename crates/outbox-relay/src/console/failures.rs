@@ -164,8 +164,8 @@ impl GroupRow {
             command: command("retry"),
             all: selection.url("/events", &[]),
             asks: vec![
-                ask("retry", "Retry", effect(&Change::Retry)),
-                ask("discard", "Discard", effect(&Change::Discard)),
+                ask("retry", "Retry", effect(&Change::Retry, group.count)),
+                ask("discard", "Discard", effect(&Change::Discard, group.count)),
             ],
             events: group.events.iter().take(MAX_EVENTS_PER_GROUP).map(row).collect(),
         }

@@ -173,15 +173,16 @@ impl EventDetails {
         }
         let waiting = view.queue(&event.queue).map_or(0, |queue| queue.pending);
         let mut text = format!(
-            "Enqueued {} ago. {} in queue {:?}. No problem was found with this event.",
+            "Enqueued {} ago. {} in queue {:?}.",
             duration(since(view.now, event.created_at)),
             events_waiting(waiting),
             event.queue
         );
         let earlier = self.head().map(|head| CommandLine::new("why").operand(head.id).to_string());
-        if earlier.is_some() {
-            text += " An earlier event with the same key has not been delivered either.";
-        }
+        text += match earlier {
+            Some(_) => " An earlier event with the same key is also undelivered, so check that event first.",
+            None => " No problem was found with this event.",
+        };
         Explanation { title: format!("{name} is waiting to be claimed"), text, command: earlier }
     }
 

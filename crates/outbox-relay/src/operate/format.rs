@@ -41,6 +41,7 @@ pub(crate) fn events_waiting(count: u64) -> String {
 /// Describes a proposed action, such as `Cancel 50 events`. `action` is the name used in the audit log.
 pub(crate) fn proposed_action(action: &str, count: u64) -> String {
     match action {
+        "copy" if count == 1 => "Replay 1 event with a new id".to_owned(),
         "copy" => format!("Replay {} with new ids", events(count)),
         _ => format!("{} {}", capitalized(action), events(count)),
     }
@@ -51,6 +52,7 @@ pub(crate) fn completed_action(action: &str, count: u64) -> String {
     let events = events(count);
     match action {
         "retry" | "replay" => format!("Queued {events} for {action}"),
+        "copy" if count == 1 => "Queued 1 event for replay with a new id".to_owned(),
         "copy" => format!("Queued {events} for replay with new ids"),
         "discard" => format!("Discarded {events}"),
         "cancel" => format!("Cancelled {events}"),

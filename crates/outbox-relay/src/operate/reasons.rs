@@ -272,7 +272,7 @@ fn unserved(view: &View, queue: &QueueStats) -> Option<Reason> {
         None if view.relays.iter().any(RelayView::is_alive) => (
             format!("No relay serves queue {name:?}"),
             format!(
-                "{waiting} (oldest: {}). The running relays are not configured for this queue. Restart one with the current configuration.",
+                "{waiting} (oldest: {}). The running relays are not configured for this queue. Restart a relay with the current configuration.",
                 duration(age)
             ),
         ),
@@ -323,7 +323,7 @@ fn sink_down(view: &View, queue: &QueueStats, relays: &[&RelayView]) -> Option<R
     let (title, hint) = match is_auth_failure {
         true => (
             format!("Queue {name:?}: authentication to sink {sink:?} failed"),
-            "Update the credentials. The relay reloads secret files automatically. Other changes need a restart.",
+            "Update the credentials. The relay reloads secret files automatically. If the credentials are not in a secret file, restart the relay.",
         ),
         false => (
             format!("Queue {name:?}: sink {sink:?} is unavailable"),

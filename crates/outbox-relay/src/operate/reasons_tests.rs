@@ -189,3 +189,12 @@ fn severities_keep_their_released_json_values() {
     let severities = [Severity::Stopped, Severity::NeedsAttention, Severity::Notice];
     assert_eq!(serde_json::to_string(&severities).unwrap(), r#"["stopped","needs-you","can-wait"]"#);
 }
+
+#[test]
+fn a_session_is_described_with_or_without_an_application_name() {
+    let mut session = Session::new(7, Duration::from_secs(90));
+    session.user = "app".to_owned();
+    assert_eq!(describe_session(&session), "pid 7 (user app)");
+    session.application = "psql".to_owned();
+    assert_eq!(describe_session(&session), "pid 7 (psql, user app)");
+}

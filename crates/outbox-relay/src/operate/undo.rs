@@ -80,6 +80,16 @@ pub(crate) async fn undo(
     Ok((done, summary))
 }
 
+/// Explains why an undo skipped events. Returns `None` if no event was skipped.
+pub(crate) fn skipped_note(outcome: &BulkOutcome) -> Option<String> {
+    (outcome.skipped > 0).then(|| {
+        format!(
+            "Skipped {} that had been delivered, deleted or changed again since the original action.",
+            format::events(outcome.skipped)
+        )
+    })
+}
+
 /// Returns the text that identifies the undo of an action in the audit log.
 fn recorded_filter(no: i64) -> String {
     format!("undo {no}")

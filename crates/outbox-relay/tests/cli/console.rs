@@ -103,6 +103,28 @@ fn a_queue_is_paused_and_resumed_on_its_page() {
 }
 
 #[test]
+fn undo_reports_skipped_events() {
+    let console = Console::serve(&["--actions"]);
+    let (token, here) = (console.page_token(), format!("Origin: http://{}", console.address));
+    let undo =
+        |no: u32| console.request("POST /do", &[&here], &format!("page_token={token}&what=undo&action={no}"));
+    console.sandbox.enqueue("1");
+    console.sandbox.enqueue("2");
+    for command in ["cancel --all", "failed restore --key Order/1", "cancel --all"] {
+        console.sandbox.run(&command.split(' ').collect::<Vec<_>>()).success();
+    }
+    // The first undo restores Order/2. The second has only Order/1 left, which action 3 cancelled again.
+    for title in ["Partly undid action 1: restored 1 event.", "Action 1 was not undone."] {
+        let (status, page) = undo(1);
+        assert!(status == 200 && page.contains(title) && page.contains("Skipped 1 event "), "{page}");
+    }
+    let (status, response) = undo(3);
+    assert_eq!(status, 303, "{response}");
+    let page = console.get(&between(&response, "location: ", "\r\n")[0]);
+    assert!(page.contains("Restored 1 event."), "{page}");
+}
+
+#[test]
 fn a_read_only_console_shows_commands_instead_of_buttons() {
     let console = Console::serve(&[]);
     let page = console.get("/failures");
