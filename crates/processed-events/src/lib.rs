@@ -67,13 +67,12 @@ mod validate;
 pub use connection::Connection;
 pub use error::ProcessedError;
 pub use guard::{Arrival, SeqGuard};
-pub use mark::{EventId, MAX_EVENT_ID_BYTES, MAX_HORIZON, MAX_PURGE_BATCH, Outcome};
+pub use mark::{EventId, MAX_EVENT_ID_BYTES, MAX_HORIZON, MAX_KEY_BYTES, MAX_PURGE_BATCH, Outcome};
 pub use meta::{EventMeta, MetaError};
 pub use processed::ProcessedEvents;
 #[cfg(any(feature = "postgres", feature = "_sqlite"))]
 pub use processed::{first_of, once};
 pub use table::{Engine, MAX_SCHEMA_BYTES, MAX_TABLE_BYTES};
-pub use validate::MAX_KEY_BYTES;
 
 /// Compiles the Rust examples in the consumer guide as doctests.
 #[cfg(all(

@@ -4,11 +4,9 @@ use std::borrow::Cow;
 use std::collections::HashSet;
 use std::time::Duration;
 
-use crate::{EventId, MAX_EVENT_ID_BYTES, MAX_HORIZON, MAX_PURGE_BATCH, Outcome, ProcessedError};
-
-/// Maximum combined length of the aggregate type and id, in bytes. This matches the limits of
-/// `outbox-schema`.
-pub const MAX_KEY_BYTES: usize = 255 + 1024;
+use crate::{
+    EventId, MAX_EVENT_ID_BYTES, MAX_HORIZON, MAX_KEY_BYTES, MAX_PURGE_BATCH, Outcome, ProcessedError,
+};
 
 /// Maximum number of ids per statement.
 const MAX_CHUNK_IDS: usize = 1000;
