@@ -90,9 +90,11 @@ fn banner(view: &View, active: &[Reason], queues: &[QueueRow]) -> Banner {
         .collect();
     let others = match healthy.as_slice() {
         [] => String::new(),
-        [one] => format!(" Queue {one} has no problems of its own."),
+        // A problem that names no queue may affect all of them.
+        _ if waits.contains_key(&None) => String::new(),
+        [one] => format!(" No delays were found in queue {one}."),
         [first @ .., last] => {
-            format!(" Queues {} and {last} have no problems of their own.", first.join(", "))
+            format!(" No delays were found in queues {} and {last}.", first.join(", "))
         }
     };
     Banner::new(
@@ -199,7 +201,7 @@ impl QueueRow {
         let (state, means, note, cls) = match () {
             () if stats.paused => ("paused", "delivery paused to", "paused", "warn"),
             () if has(&["sink-down"]) => ("refused", "cannot deliver to", "sink unavailable", "bad"),
-            () if served.is_none() && !has(&[]) => (
+            () if served.is_none() => (
                 "nobody",
                 "is served by",
                 if stats.pending > 0 { "no relay serves this queue" } else { "" },
