@@ -52,8 +52,9 @@ def consume(channel, *queues):
         for method, properties, body in channel.consume(queue, inactivity_timeout=30):
             assert method is not None, f"{left} messages of {queue} do not come"
             print(line(method, properties, body))
-            channel.basic_ack(method.delivery_tag)
             left -= 1
+            if left % 500 == 0:
+                channel.basic_ack(method.delivery_tag, multiple=True)
             if left == 0:
                 break
         channel.cancel()

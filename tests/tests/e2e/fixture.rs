@@ -255,6 +255,7 @@ impl Fixture {
     pub(crate) async fn until(&mut self, sql: &str, expected: i64, timeout: Duration) -> Result<()> {
         let end = tokio::time::Instant::now() + timeout;
         loop {
+            let started = tokio::time::Instant::now();
             let found = self.number(sql).await?;
             if found == expected {
                 return Ok(());
@@ -263,7 +264,9 @@ impl Fixture {
                 tokio::time::Instant::now() < end,
                 "{sql} still returned {found} instead of {expected} after {timeout:?}"
             );
-            tokio::time::sleep(Duration::from_millis(20)).await;
+            // Poll less often when the query is slow, so that counting a large table does not starve the relay.
+            let pause = (started.elapsed() * 4).clamp(Duration::from_millis(20), Duration::from_millis(200));
+            tokio::time::sleep(pause).await;
         }
     }
 }
