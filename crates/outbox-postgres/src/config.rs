@@ -19,7 +19,7 @@ use crate::url;
 /// The `[store.postgres]` section of the configuration.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
-#[expect(clippy::exhaustive_structs, reason = "released")]
+#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct Config {
     /// The schema that holds the outbox tables.
     pub schema: String,
@@ -35,7 +35,7 @@ pub struct Config {
 /// A connection pooler between the relay and a PostgreSQL server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "lowercase")]
-#[expect(clippy::exhaustive_enums, reason = "released")]
+#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
 pub enum Pooler {
     /// No pooler, or one that forwards startup parameters and gives each session its own server connection.
     #[default]
@@ -48,7 +48,7 @@ pub enum Pooler {
 /// How an idle relay detects new events on PostgreSQL.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "lowercase")]
-#[expect(clippy::exhaustive_enums, reason = "released")]
+#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
 pub enum WakeUp {
     /// Producers send a notification while the relay is idle.
     #[default]

@@ -2,7 +2,7 @@
 //!
 //! Programs construct and match these types exhaustively, so they can never gain a field or variant. A
 //! setting that these types cannot represent causes an error, so that it is not silently ignored.
-#![expect(clippy::exhaustive_enums, clippy::exhaustive_structs, reason = "released")]
+#![expect(clippy::exhaustive_enums, clippy::exhaustive_structs, reason = "part of the released API")]
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -49,7 +49,7 @@ struct SinkState {
 
 /// The relay's health at one point in time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[expect(clippy::exhaustive_structs, reason = "released")]
+#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct Snapshot {
     /// The liveness of each background loop, by name.
     pub loops: BTreeMap<String, LoopHealth>,
@@ -61,7 +61,7 @@ pub struct Snapshot {
 
 /// The liveness of one background loop.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[expect(clippy::exhaustive_structs, reason = "released")]
+#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct LoopHealth {
     /// Whether the loop has made progress within the last `allowance_seconds`.
     pub alive: bool,
@@ -73,7 +73,7 @@ pub struct LoopHealth {
 
 /// The availability of the database or a sink.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[expect(clippy::exhaustive_structs, reason = "released")]
+#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct ComponentHealth {
     /// Whether the last operation or health check succeeded.
     pub up: bool,

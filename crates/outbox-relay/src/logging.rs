@@ -14,7 +14,7 @@ use crate::terminal;
 
 /// The format of log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-#[expect(clippy::exhaustive_enums, reason = "released")]
+#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
 pub enum LogFormat {
     /// Human-readable text, with colours on a terminal.
     Human,

@@ -13,7 +13,7 @@ pub(crate) const DEFAULT_SHUTDOWN_GRACE: Duration = Duration::from_secs(10);
 /// jitter.
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
-#[expect(clippy::exhaustive_structs, reason = "released")]
+#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct Backoff {
     /// The delay before the first retry, and before the first probe of an unavailable destination.
     #[serde(with = "humantime_serde")]
@@ -41,7 +41,7 @@ impl Default for Backoff {
 /// The format in which an event's payload and metadata are placed in a message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "kebab-case")]
-#[expect(clippy::exhaustive_enums, reason = "released")]
+#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
 pub enum Envelope {
     /// The payload is the message body, and the metadata is in headers.
     #[default]
@@ -54,7 +54,7 @@ pub enum Envelope {
 
 /// The settings of one queue.
 #[derive(Clone, Debug)]
-#[expect(clippy::exhaustive_structs, reason = "released")]
+#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct QueueSettings {
     /// The queue's name and the settings that the store applies, such as batch size and retention.
     pub policy: Arc<QueuePolicy>,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 /// The cause of a failed send, which determines how the event is retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[expect(clippy::exhaustive_enums, reason = "released")]
+#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
 pub enum Cause {
     /// The message can never be delivered. The event becomes a dead letter immediately.
     Message,
@@ -33,7 +33,7 @@ impl Cause {
 
 /// The details of a failed send.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_structs, reason = "released")]
+#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct Refusal {
     /// The cause of the failure.
     pub cause: Cause,
@@ -55,7 +55,7 @@ impl Refusal {
 
 /// The result of [`Sink::publish`](crate::Sink::publish) for one message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_enums, reason = "released")]
+#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
 pub enum Answer {
     /// The sink durably accepted the message.
     Acked {

@@ -19,7 +19,7 @@ macro_rules! released_sinks {
         #[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
         #[serde(tag = "type")]
         #[allow(clippy::large_enum_variant, reason = "only a few values are created, at startup")]
-        #[expect(clippy::exhaustive_enums, reason = "released")]
+        #[expect(clippy::exhaustive_enums, reason = "part of the released API")]
         pub enum SinkConfig {
             $(
                 #[doc = concat!("`type = \"", $feature, "\"`")]

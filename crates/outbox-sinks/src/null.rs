@@ -11,7 +11,7 @@ use crate::{Answer, Message, Sink};
 /// The configuration of the null sink, which has no options.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
-#[expect(clippy::exhaustive_structs, reason = "released")]
+#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct Config {}
 
 impl Config {
@@ -26,7 +26,7 @@ impl Config {
 
 /// A sink that acknowledges and discards every event.
 #[derive(Debug)]
-#[expect(clippy::exhaustive_structs, reason = "released")]
+#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct Null;
 
 #[async_trait]

@@ -18,7 +18,7 @@ pub struct SinkSpec(pub(crate) Kind);
 ///
 /// It accepts any options, so that the error names the missing feature instead of an unknown field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[expect(clippy::exhaustive_structs, reason = "released")]
+#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct NotInThisBuild {}
 
 impl<'de> Deserialize<'de> for NotInThisBuild {

@@ -25,7 +25,7 @@ const CHUNK_BYTES: usize = 4096;
 /// The configuration of the stdout sink, which has no options.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
-#[expect(clippy::exhaustive_structs, reason = "released")]
+#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct Config {}
 
 impl Config {

@@ -19,7 +19,7 @@ use crate::writer::spawn;
 /// The `[store.sqlite]` section of the configuration.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
-#[expect(clippy::exhaustive_structs, reason = "released")]
+#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct Config {
     /// Which of the relay's commits are flushed to disk.
     pub synchronous: Synchronous,

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 /// Controls which of the relay's commits are flushed to disk. Claims are always flushed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "lowercase")]
-#[expect(clippy::exhaustive_enums, reason = "released")]
+#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
 pub enum Synchronous {
     /// Only claims are flushed. A power failure may roll back the latest settles, in which case their events
     /// are delivered again.
@@ -21,7 +21,7 @@ pub enum Synchronous {
 
 /// Options for [`crate::SqliteStore::open`].
 #[derive(Clone, Debug)]
-#[expect(clippy::exhaustive_structs, reason = "released")]
+#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct SqliteOptions {
     /// The database file.
     pub path: PathBuf,

@@ -8,7 +8,7 @@ use crate::{Event, QueuePolicy, StoreError};
 
 /// A batch of events that one relay owns until it settles them or its lease expires.
 #[derive(Debug)]
-#[expect(clippy::exhaustive_structs, reason = "released")]
+#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct Claim {
     /// A random number that identifies the claim. The transaction that records the outcomes must also delete
     /// the claim record with this token. If the record is already gone, the relay no longer owns the events.
@@ -63,7 +63,7 @@ impl Claim {
 
 /// The result of trying to claim events.
 #[derive(Debug)]
-#[expect(clippy::exhaustive_enums, reason = "released")]
+#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
 pub enum Claimed {
     /// Events were claimed and can be delivered.
     Rows(Claim),
@@ -86,7 +86,7 @@ pub enum Claimed {
 
 /// The outcome to record for one claimed event.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_enums, reason = "released")]
+#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
 pub enum Verdict {
     /// The sink acknowledged that it stored the event durably.
     Published {
@@ -132,7 +132,7 @@ impl Verdict {
 
 /// The result of settling a claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_enums, reason = "released")]
+#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
 pub enum Settled {
     /// The verdict of every event was recorded.
     Done,

@@ -15,7 +15,7 @@ pub type ReadAgain = Arc<dyn Fn() -> Result<String, String> + Send + Sync>;
 
 /// A database connection URL, with an optional callback that rereads the URL after a password change.
 #[derive(Clone)]
-#[expect(clippy::exhaustive_structs, reason = "released")]
+#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct Address {
     /// The connection URL, including any password.
     pub url: String,

@@ -8,12 +8,12 @@ use uuid::Uuid;
 ///
 /// Only the store that created the value can interpret it. It is valid only for the claim that returned it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[expect(clippy::exhaustive_structs, reason = "released")]
+#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct RowRef(pub u64);
 
 /// The body of an event, byte for byte as the application wrote it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_enums, reason = "released")]
+#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
 pub enum Payload {
     /// JSON text. On SQLite, this is any text payload that is valid JSON.
     Json(Bytes),
@@ -61,7 +61,7 @@ impl Payload {
 
 /// A claimed row of `outbox_tasks`.
 #[derive(Clone, Debug)]
-#[expect(clippy::exhaustive_structs, reason = "released")]
+#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct Event {
     /// The event's unique id, which consumers use for deduplication.
     pub id: Uuid,

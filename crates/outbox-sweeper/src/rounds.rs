@@ -36,7 +36,7 @@ const MAX_CONFLICT_ATTEMPTS: u32 = 3;
 
 /// The sweeper's schedule.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_structs, reason = "released")]
+#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct SweeperSettings {
     /// The interval between rounds. It varies randomly by ±20%, so that relays do not all sweep at the same
     /// time.

@@ -13,7 +13,7 @@ const INDEX_SUFFIX: &str = "_processed_at";
 
 /// The database engine to generate SQL for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_enums, reason = "released")]
+#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
 pub enum Engine {
     /// PostgreSQL.
     Postgres,

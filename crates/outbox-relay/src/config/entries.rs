@@ -8,7 +8,7 @@ use super::load::LoadedConfig;
 
 /// One effective setting, in a form that is safe to display.
 #[derive(Debug, Serialize)]
-#[expect(clippy::exhaustive_structs, reason = "released")]
+#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct Entry {
     /// The dotted key, such as `store.url`.
     pub key: String,

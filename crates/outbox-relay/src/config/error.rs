@@ -4,7 +4,7 @@ use std::fmt;
 
 /// All problems found in a configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_structs, reason = "released")]
+#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct ConfigError {
     /// One line per problem, with a hint on how to fix it.
     pub problems: Vec<String>,

@@ -23,7 +23,7 @@ const MAX_CONCURRENCY: u32 = 1024;
 /// The configuration of the HTTP sink.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
-#[expect(clippy::exhaustive_structs, reason = "released")]
+#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct Config {
     /// The `https://` or `http://` URL to post events to. Credentials in it are sent as basic authentication.
     pub url: SecretUrl,

@@ -30,7 +30,7 @@ const MAX_SOCKET_TIMEOUT: Duration = Duration::from_secs(300);
 /// Options for the Kafka sink.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
-#[expect(clippy::exhaustive_structs, reason = "released")]
+#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct Config {
     /// The bootstrap brokers, as a comma-separated list of `host:port`.
     pub brokers: String,
@@ -133,7 +133,7 @@ fn default_connect_timeout() -> Duration {
 /// The compression codec for producer batches.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "lowercase")]
-#[expect(clippy::exhaustive_enums, reason = "released")]
+#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
 pub enum Compression {
     /// No compression.
     #[default]
@@ -165,7 +165,7 @@ impl Compression {
 /// Partitioners that spread one key over several partitions are not supported, because they break ordering.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "snake_case")]
-#[expect(clippy::exhaustive_enums, reason = "released")]
+#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
 pub enum Partitioner {
     /// MurmurHash2. Assigns each key to the same partition as the Java client does.
     #[default]
@@ -188,7 +188,7 @@ impl Partitioner {
 
 /// A SASL mechanism that authenticates with a username and password.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
-#[expect(clippy::exhaustive_enums, reason = "released")]
+#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
 pub enum SaslMechanism {
     /// Sends the username and password without hashing them.
     #[serde(rename = "PLAIN")]

@@ -31,7 +31,7 @@ const NO_CREDENTIALS_HINT: &str = "set one of: `username` with `password`, `toke
 /// Options for the NATS sink.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
-#[expect(clippy::exhaustive_structs, reason = "released")]
+#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct Config {
     /// Comma-separated server URLs: `nats://host:port` or `tls://host:port`.
     ///

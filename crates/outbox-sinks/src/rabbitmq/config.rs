@@ -23,7 +23,7 @@ use crate::secret::{Secret, SecretUrl};
 /// Options for the RabbitMQ sink.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
-#[expect(clippy::exhaustive_structs, reason = "released")]
+#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct Config {
     /// `amqp://user:password@host:5672/vhost`, or `amqps://` with TLS.
     pub url: SecretUrl,

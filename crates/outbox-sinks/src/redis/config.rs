@@ -25,7 +25,7 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Options for the Redis sink.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
-#[expect(clippy::exhaustive_structs, reason = "released")]
+#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct Config {
     /// The server URL: `redis://host:port/db`, `rediss://host:port/db` for TLS, or `unix:///path?db=0`.
     pub url: SecretUrl,

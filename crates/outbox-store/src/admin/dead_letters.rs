@@ -14,7 +14,7 @@ const CHANGE_BATCH_SIZE: usize = 500;
 
 /// The metadata of a dead letter. It never includes the payload.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-#[expect(clippy::exhaustive_structs, reason = "released")]
+#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct FailedEvent {
     /// The event's id.
     pub id: Uuid,
@@ -41,7 +41,7 @@ pub struct FailedEvent {
 
 /// Selects the dead letters to list, retry or discard.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_enums, reason = "released")]
+#[expect(clippy::exhaustive_enums, reason = "part of the released API")]
 pub enum Selection {
     /// The dead letters with these ids. An empty list selects nothing.
     Ids(Vec<Uuid>),

@@ -49,7 +49,7 @@ impl EventHistory {
 
 /// A failed delivery attempt that counted toward `max_retries`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[expect(clippy::exhaustive_structs, reason = "released")]
+#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct EventTry {
     /// When the attempt failed.
     #[serde(with = "time::serde::rfc3339")]

@@ -10,7 +10,7 @@ use crate::pipeline::state::{Queue, Shared};
 
 /// The result of [`Relay::run_once`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[expect(clippy::exhaustive_structs, reason = "released")]
+#[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct Drained {
     /// The `(queue, sink)` names of the queues that could not be drained because their sink is unavailable.
     pub blocked: Vec<(String, String)>,
