@@ -36,8 +36,8 @@ pub(crate) async fn insert(engine: Engine, url: &str, work: &Workload) -> Result
     load(engine, url, work, INSERT_PENDING_POSTGRES, INSERT_PENDING_SQLITE).await
 }
 
-/// Inserts the workload's events, then runs a vacuum on PostgreSQL or a checkpoint on SQLite. Otherwise that
-/// maintenance could run during the measurement.
+/// Inserts the workload's events, then runs a vacuum on PostgreSQL or a checkpoint on SQLite. Doing this
+/// maintenance now keeps it out of the measurement.
 pub(crate) async fn fill(engine: Engine, url: &str, work: &Workload) -> Result<()> {
     insert(engine, url, work).await?;
     match engine {

@@ -220,8 +220,8 @@ async fn drain_everything(
     Ok(gate.hot())
 }
 
-/// Runs a relay until the remaining events that wait behind the rejected event are parked (skipped by
-/// claims).
+/// Runs a relay until every event waiting behind the rejected event is parked, which means marked so that
+/// claims skip it.
 async fn park_remaining_followers(
     store: &Arc<dyn Store>,
     engine: Engine,

@@ -15,11 +15,12 @@ use crate::report::Report;
 pub(crate) struct Cost {
     /// Events per second.
     pub(crate) rate: f64,
-    /// CPU microseconds per event used by this process and its finished child processes, such as the relay.
+    /// The CPU time of this process and its finished child processes (such as the relay), in microseconds per
+    /// event.
     client_cpu: f64,
     /// The PostgreSQL server's resource usage, or `None` on SQLite.
     server: Option<ServerCost>,
-    /// CPU microseconds per event used by the broker.
+    /// The broker's CPU time, in microseconds per event.
     broker_cpu: Option<f64>,
 }
 

@@ -227,8 +227,8 @@ fn title(engine: Engine, work: &Workload, options: &Options) -> String {
 }
 
 impl Fixture {
-    /// Measures draining the backlog once. For a single relay, also returns the database so that the caller
-    /// can read its table statistics.
+    /// Drains the backlog once and measures the cost. For a single relay, also returns the database so that
+    /// the caller can read its table statistics.
     async fn round(&self, variant: &Variant) -> Result<(Cost, Option<Database>)> {
         let Self { server, work, .. } = self;
         let cost = match variant {

@@ -11,7 +11,7 @@ use crate::cost::{Cost, Meter};
 use crate::engine::Server;
 use crate::workload::Workload;
 
-/// A built benchmark program for one third-party library.
+/// A ready-to-run benchmark program for one third-party library.
 #[derive(Clone, Debug)]
 pub(crate) struct Peer {
     name: String,
@@ -40,8 +40,8 @@ impl Peer {
         &self.name
     }
 
-    /// Measures draining the backlog once. The program reports its own throughput, timed from its first poll
-    /// to its last acknowledgement, so startup is excluded.
+    /// Drains the backlog once and measures the cost. The peer program reports its own throughput, timed from
+    /// its first poll to its last acknowledgement, so startup is excluded.
     pub(crate) async fn round(&self, server: &Server, work: &Workload) -> Result<Cost> {
         let database = server.fresh_database().await?;
         self.run(&database.url, work, "fill")?;

@@ -38,8 +38,8 @@ impl Report {
         }
     }
 
-    /// Adds the ratio of two measurements. It is computed per run, so that drift in the machine's speed
-    /// affects both values equally.
+    /// Adds the ratio of two measurements. The ratio is computed per run, so that drift in the machine's
+    /// speed affects both values equally.
     pub(crate) fn ratio(&mut self, name: impl Into<String>, of: &[f64], to: &[f64]) {
         self.line(name, "ratio", of.iter().zip(to).map(|(of, to)| of / to).collect());
     }

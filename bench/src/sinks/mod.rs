@@ -80,7 +80,7 @@ impl Broker {
         }
     }
 
-    /// Creates a topic, queue or stream, and publishes one event to warm it up.
+    /// Creates a topic, queue or stream, and warms it up by publishing one event.
     async fn create_destination(&self, sink: &dyn Sink, work: &Workload, destination: &str) -> Result<()> {
         if let Self::Nats(server) = self {
             server.create_stream(destination, serde_json::Value::Null)?;

@@ -27,8 +27,8 @@ pub(crate) const MARKERS: &[(i64, &str)] = &[
 /// [`MARKERS`] lists up to this version.
 const FIRST_RELEASE_VERSION: i64 = 8;
 
-/// Returns the versions of the migrations that appear to be applied, because the schema contains the object
-/// that [`MARKERS`] lists for them.
+/// Returns the versions of the migrations that appear to be applied. A migration counts as applied if the
+/// schema contains its object from [`MARKERS`].
 ///
 /// # Errors
 /// Returns an error if the tables were copied without their functions.
@@ -47,8 +47,8 @@ pub(crate) async fn versions(
         MARKERS.iter().find(|(version, marker)| *version <= FIRST_RELEASE_VERSION && !exists(marker))
     {
         let text = format!(
-            "the outbox tables exist, but the function {missing} is missing (Rails' schema.rb creates such \
-             copies): copy the schema with its functions and triggers (pg_dump --schema-only; Rails: \
+            "the outbox tables exist, but the function {missing} is missing (as in a copy made from \
+             Rails' schema.rb): copy the schema with its functions and triggers (pg_dump --schema-only; Rails: \
              schema_format = :sql), or set store.postgres.schema to install the outbox in a separate \
              schema"
         );

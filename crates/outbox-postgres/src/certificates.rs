@@ -51,7 +51,7 @@ impl PostgresOptions {
             PgSslMode::Require => parameter != "sslrootcert",
             _ => true,
         };
-        // sqlx exposes these settings only through the URL. It prefixes paths with "file: ", which
+        // sqlx exposes these settings only through the URL. In that URL, paths start with "file: ", which
         // distinguishes them from inline certificates.
         let url = self.url_safe_options().to_url_lossy();
         for (parameter, value) in url.query_pairs() {

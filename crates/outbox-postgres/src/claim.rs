@@ -42,8 +42,8 @@ const SLEEP_THRESHOLD: Duration = Duration::from_millis(8);
 /// attempt is repeated because the other relay may have stopped.
 const ARM_RETRY_INTERVAL: std::ops::Range<Duration> = Duration::from_secs(4)..Duration::from_secs(8);
 
-/// Notifications are turned off once the queue is busy, which means that this many claims have returned rows
-/// since the last empty claim.
+/// After this many claims return rows with no empty claim in between, the queue counts as busy and
+/// notifications are turned off.
 const CLAIMS_BEFORE_DISARM: u32 = 3;
 
 /// Claims batches from one queue and keeps the queue's scan cursor between claims.
@@ -56,7 +56,8 @@ pub(crate) struct PostgresClaimer {
     /// another one, the cursor must be reset again.
     disconnects: u64,
     safety_scan_at: Instant,
-    /// The running background task, if any, that looks for rows that the scan cursor has skipped.
+    /// The background task that checks whether the scan cursor has skipped any rows. `None` if no check is in
+    /// progress.
     look_back_task: Option<JoinHandle<Result<LookBackResult, StoreError>>>,
     /// Whether a safety scan failure has been logged since the last successful scan.
     scan_failure_logged: bool,
@@ -125,8 +126,8 @@ impl PostgresClaimer {
 
     /// Acquires a connection, and resets the cursor if any connection has been lost since the last claim.
     ///
-    /// The server may have crashed and rolled back settles that were not yet flushed. The affected rows would
-    /// then be unsettled again, and the old cursor would skip them.
+    /// The server may have crashed and lost delivery results that were not yet flushed to disk. The affected
+    /// rows would then be unsettled again, and the old cursor would skip them.
     async fn connection<'a>(
         &mut self,
         inner: &'a Inner,
@@ -272,8 +273,8 @@ impl PostgresClaimer {
         metrics::counter!("outbox_safety_scans_total", "queue" => self.policy.name.clone()).increment(1);
     }
 
-    /// Records a claim that returned rows. Turns notifications off if the queue stays busy, because notifying
-    /// a busy relay would only slow producers down.
+    /// Updates the polling state after a claim has returned rows. Turns notifications off if the queue stays
+    /// busy, because notifying a busy relay would only slow producers down.
     fn stay_awake(&mut self) {
         self.poll_interval = MIN_POLL_INTERVAL;
         self.nonempty_claims = self.nonempty_claims.saturating_add(1);
@@ -307,8 +308,8 @@ impl Claimer for PostgresClaimer {
             }
             Ok(response) => self.apply_response(response, full),
             Err(error) => {
-                // The state of the database is unknown, so scan from the beginning next time. A conflict is
-                // the exception, because it rolls the claim back cleanly.
+                // A conflict rolls the claim back cleanly. After any other error, the state of the database
+                // is unknown, so scan from the beginning next time.
                 if !matches!(error, StoreError::Conflict(_)) {
                     self.cursor = ScanCursor::empty();
                 }

@@ -1,9 +1,9 @@
 //! Support for databases whose encoding is not UTF8.
 //!
 //! The server fails a whole statement if one value cannot be converted to or from UTF-8. Statements therefore
-//! mark stored text as `/*escape*/(column)`, and parameters that pass such text back as `/*unescape*/($1)` or
-//! `/*unescape_each*/($1)`. In a UTF8 database these markers remain SQL comments and have no effect. In other
-//! databases, the markers are replaced with function calls.
+//! mark stored text as `/*escape*/(column)`. Parameters that send such text back to the server are marked as
+//! `/*unescape*/($1)` or `/*unescape_each*/($1)`. In a UTF8 database these markers remain SQL comments and
+//! have no effect. In other databases, the markers are replaced with function calls.
 
 use std::fmt::Write;
 

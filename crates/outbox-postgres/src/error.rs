@@ -53,7 +53,8 @@ fn code(error: &dyn DatabaseError) -> String {
 #[must_use]
 pub fn store_error(error: sqlx::Error) -> StoreError {
     match error {
-        // Use only the message. sqlx's own text appends a line number in the PostgreSQL source code.
+        // Use only the server's message, because sqlx's error text also includes a line number from the
+        // PostgreSQL source code.
         sqlx::Error::Database(error) => {
             let context = error.try_downcast_ref::<PgDatabaseError>().and_then(PgDatabaseError::r#where);
             match context.and_then(application_function) {

@@ -85,7 +85,7 @@ impl IdlePoller {
         queues.idle.iter().filter_map(Weak::upgrade).collect()
     }
 
-    /// Polls this queue until the returned handle is dropped.
+    /// Registers a queue for background polling, which lasts until the returned handle is dropped.
     pub(crate) fn register(self: &Arc<Self>, queue: IdleQueue) -> Arc<IdleQueue> {
         let queue = Arc::new(queue);
         let mut queues = self.queues();

@@ -1,8 +1,8 @@
 //! The PostgreSQL implementation of the outbox relay's [`Store`](outbox_store::Store).
 //!
-//! A claim and a settle are each one autocommit statement that calls a database function. The migrations
-//! install these functions. The function names include a version, so that old and new relays can run side by
-//! side. `docs/state-machine.md` describes the protocol.
+//! Claiming a batch takes one autocommit statement, and settling it takes another. Each statement calls a
+//! database function. The migrations install these functions. The function names include a version, so that
+//! old and new relays can run side by side. `docs/state-machine.md` describes the protocol.
 
 mod admin;
 mod adopt_schema;

@@ -17,11 +17,11 @@ pub struct PostgresOptions {
     pub schema: String,
     /// Name of the relay, written into its claims.
     pub relay: String,
-    /// The maximum number of connections for claims, settles and other short statements. The store opens up
-    /// to two more for slow statements.
+    /// The maximum number of connections for short statements, such as those that claim or settle a batch.
+    /// The store opens up to two more for slow statements.
     pub max_connections: u32,
-    /// The timeout for a claim or a settle, which is also set as the server's `statement_timeout`. Full
-    /// scans, statistics and operator commands may take ten times as long.
+    /// The timeout for claiming or settling a batch. This value is also used as the server's
+    /// `statement_timeout`. Full scans, statistics and operator commands may take ten times as long.
     pub statement_timeout: Duration,
     /// Whether connections go through a transaction pooler. If so, the store sets no session parameters, and
     /// you should set `statement_timeout` on the role. The pooler must support prepared statements (PgBouncer
@@ -31,8 +31,8 @@ pub struct PostgresOptions {
     /// per second. Disable this for applications that use two-phase commit, because PostgreSQL cannot prepare
     /// a transaction that has sent a notification.
     pub wake_up: bool,
-    /// The interval between safety scans, which check from the first row for events that regular claims have
-    /// missed. The interval is extended if the scans would take more than 1% of the time.
+    /// The interval between safety scans, which start at the first row and look for events that regular
+    /// claims have missed. The interval is extended if the scans would take more than 1% of the time.
     pub safety_scan: Duration,
 }
 
@@ -74,8 +74,9 @@ impl PostgresOptions {
 
     /// Returns options that sqlx can convert to a URL without panicking.
     ///
-    /// sqlx panics on the default socket directory that it picks when no host is given, on an IPv6 address
-    /// without brackets, and on some user names. The user name is therefore replaced with a placeholder.
+    /// sqlx panics if the host is an IPv6 address without brackets, or a socket directory (the default when
+    /// no host is given). Such hosts are rewritten. Some user names also cause a panic, so the user name is
+    /// always replaced with a placeholder.
     pub(crate) fn url_safe_options(&self) -> PgConnectOptions {
         let host = self.connect.get_host();
         if host.starts_with('/') && self.connect.get_socket().is_none() {
@@ -99,7 +100,7 @@ impl PostgresOptions {
         // The timeout and the keepalives stop a half-open connection from holding a queue lock indefinitely.
         connect.options([
             ("statement_timeout", millis.to_string()),
-            // JIT compilation takes seconds for statements that run in milliseconds.
+            // JIT compilation can add seconds to a statement that otherwise takes milliseconds.
             ("jit", "off".to_owned()),
             ("tcp_keepalives_idle", "10".to_owned()),
             ("tcp_keepalives_interval", "5".to_owned()),

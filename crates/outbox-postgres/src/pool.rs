@@ -66,7 +66,8 @@ impl Pool {
 
     /// Records a lost connection and drops the idle ones, which are probably broken too.
     fn record_disconnect(&self) {
-        // Increment first, so that a caller that finds the pool empty also sees the new count.
+        // Increment the count before clearing the pool, so that a caller that finds the pool empty also sees
+        // the new count.
         self.disconnects.fetch_add(1, Ordering::Release);
         self.idle().clear();
     }
@@ -137,7 +138,8 @@ impl PooledConnection<'_> {
         response: Result<Result<T, sqlx::Error>, Elapsed>,
     ) -> Result<T, StoreError> {
         let Ok(response) = response else {
-            // The server's shorter timeout should have produced an error by now, so the connection is dead.
+            // The server's timeout is shorter than the client's, so a working connection would have returned
+            // an error by now. Treat this connection as lost.
             self.pool.record_disconnect();
             return Err(timed_out("a statement"));
         };

@@ -16,7 +16,7 @@ pub(crate) struct ScanCursor {
     pub(crate) block_from: i64,
     /// The `available_at` at which the scan of due rows starts.
     pub(crate) due_from: Timestamp,
-    /// The open transactions that may still commit rows that the cursor has already moved past.
+    /// The open transactions that may still commit rows at positions before the cursor.
     pub(crate) watch: Xids,
     /// For each transaction in `watch`, the `seq` to rescan from after that transaction ends.
     pub(crate) watch_from: Seqs,

@@ -158,8 +158,8 @@ struct ServerInfo {
 }
 
 async fn check(connection: &mut PgConnection) -> Result<ServerInfo, StoreError> {
-    // An unprepared query needs only one round trip. It also works through a pooler that lacks prepared
-    // statements. A prepared query would fail there, and make the server look unsupported.
+    // An unprepared query needs only one round trip. It also works through a pooler that does not support
+    // prepared statements. A prepared query would fail there and make the server look unsupported.
     let row = match raw_sql(include_str!("sql/check_server.sql")).fetch_one(&mut *connection).await {
         Ok(row) => row,
         Err(error) => {

@@ -1,4 +1,4 @@
-//! Settles a claim by storing the verdict of each event, and splits slow events off into a separate claim.
+//! Settles a claim by storing the verdict of each event. Also moves slow events to a separate claim.
 
 use std::collections::HashMap;
 
@@ -15,8 +15,9 @@ use crate::error::store_error;
 use crate::shared::Inner;
 use crate::wire::{Tid, millis};
 
-/// The maximum number of attempts to settle a claim. A settle is retried when another transaction has changed
-/// the physical location of a claimed row. A claim that is never settled is recovered when its lease expires.
+/// The maximum number of attempts to settle a claim. The statement is retried if another transaction has
+/// changed the physical location of a claimed row. A claim that is never settled is recovered when its lease
+/// expires.
 const MAX_ATTEMPTS: u32 = 4;
 
 /// The maximum stored length of `last_error` and `receipt`.
@@ -50,7 +51,7 @@ struct GroupedVerdicts<'a> {
     kinds: Vec<&'static str>,
     delays_ms: Vec<i64>,
     errors: Vec<String>,
-    /// The keys that this settle unblocks, and the `seq` of the event that was blocking each key.
+    /// The keys that these verdicts unblock, and the `seq` of the event that was blocking each key.
     unblocked_types: Vec<&'a str>,
     unblocked_ids: Vec<&'a str>,
     unblocked_seqs: Vec<i64>,
@@ -69,8 +70,8 @@ impl<'a> GroupedVerdicts<'a> {
         let mut grouped = Self::default();
         for (event, verdict) in claim.events.iter().zip(verdicts) {
             let row = locate(event).map(Tid);
-            // Also unblock the key if manual SQL has deleted its blocking event or removed that event from
-            // the claim.
+            // `row` is `None` if manual SQL has deleted the event or removed it from the claim. If the event
+            // was blocking its key, unblock the key in that case too.
             if event.is_hold && (row.is_none() || verdict.unblocks_key(policy)) {
                 grouped.unblocked_types.push(&event.aggregate_type);
                 grouped.unblocked_ids.push(&event.aggregate_id);
@@ -94,7 +95,7 @@ impl<'a> GroupedVerdicts<'a> {
         grouped
     }
 
-    /// Returns the error messages and receipts that the settle will store.
+    /// Returns the error messages and receipts to store when the claim is settled.
     fn texts(&mut self) -> impl Iterator<Item = &mut String> {
         self.errors.iter_mut().chain(self.receipts.iter_mut().flatten())
     }
@@ -113,7 +114,7 @@ fn storable_text(text: &str) -> String {
 
 impl Inner {
     /// Stores the verdicts of a claim. Rows are addressed by the location that the claim returned. If another
-    /// transaction has moved a row, the rows are looked up by id and the settle is retried.
+    /// transaction has moved a row, the rows are looked up by id and the statement is retried.
     pub(crate) async fn settle(
         &self,
         policy: &QueuePolicy,
@@ -204,7 +205,8 @@ impl Inner {
             Err(error) => return Err(error),
         };
         for event in &mut split.1.events {
-            // If a row was not found, keep its old location. The settle will look the row up by id.
+            // If a row was not found, keep its old location. The row will be looked up by id when the claim
+            // is settled.
             event.row = tids.get(&event.id).copied().unwrap_or(event.row);
             // After the split, later events with the same key must wait for this event.
             event.is_hold = true;

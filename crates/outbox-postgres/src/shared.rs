@@ -17,15 +17,15 @@ use crate::pool::Pool;
 use crate::sql::{Schema, Statements};
 use crate::wake_up::Waker;
 
-/// How long statistics may assume that a queue has no ready rows below the `seq` that its last claim
-/// recorded. The time is limited because a late commit can add rows below that `seq`.
+/// How long an entry in [`ScanStarts`] stays valid. The statistics query assumes that there are no ready rows
+/// below the entry's `seq`, but a late commit can add some.
 const MAX_SCAN_START_AGE: Duration = Duration::from_secs(5);
 
 /// The connection pools, statements and settings of one store.
 pub(crate) struct Inner {
     pub(crate) statements: Statements,
     pub(crate) relay: String,
-    /// The pool for claims, settles and other short statements.
+    /// The pool for short statements, such as those that claim or settle a batch.
     pub(crate) quick: Pool,
     /// The pool for full scans, sweeps, statistics and operator commands. It has a longer timeout.
     pub(crate) slow: Pool,
@@ -36,7 +36,8 @@ pub(crate) struct Inner {
     pub(crate) schema: Schema,
 }
 
-/// The `seq` at which each queue's claims start scanning. Statistics use it to skip dead index entries.
+/// For each queue, the `seq` at which the next claim starts scanning. The statistics query starts there too,
+/// to skip dead index entries.
 #[derive(Default)]
 pub(crate) struct ScanStarts(Mutex<HashMap<String, ScanStart>>);
 

@@ -43,8 +43,8 @@ impl Schema {
     }
 }
 
-// All of these queries run as named prepared statements. sqlx queries the catalog for the `tid` and `xid8`
-// types, and that query would destroy an unnamed statement.
+// All of these queries run as named prepared statements. An unnamed statement would be destroyed when sqlx
+// runs its own query to look up the `tid` and `xid8` types.
 macro_rules! statements {
     ($($name:ident),* $(,)?) => {
         /// Every statement, with the schema's name filled in once.

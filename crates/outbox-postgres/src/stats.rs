@@ -10,14 +10,15 @@ use crate::diagnostics;
 use crate::shared::Inner;
 use crate::wire::{big_count, millis, read};
 
-/// The maximum number of rows that statistics count per queue and state. Counting 200,000 rows took seconds.
+/// The statistics query counts at most this many rows per queue and state, because counting 200,000 rows can
+/// take seconds.
 const COUNT_LIMIT: i64 = 10_000;
 
 impl Inner {
     /// Returns the statistics of every queue, including queues that have rows but are not registered.
     pub(crate) async fn stats(&self) -> Result<Vec<QueueStats>, StoreError> {
-        // Row-level security can make the outbox look empty. Statistics are read often enough to detect that
-        // problem, so claims do not need to check for it.
+        // Row-level security can make the outbox look empty. This method runs often enough to detect that
+        // problem, so the check is not repeated for every claim.
         diagnostics::require_visible_tables(self).await?;
         let (queues, starts) = self.scan_starts.recent();
         let query = self.query(&self.statements.stats).bind(COUNT_LIMIT).bind(queues).bind(starts);

@@ -8,7 +8,7 @@ use uuid::Uuid;
 use crate::shared::Inner;
 use crate::wire::{big_count, count, millis, read};
 
-/// The number of rows checked for orphans per statement, which takes about 0.1 s.
+/// How many rows one statement checks for orphans. A batch of this size takes about 0.1 s.
 const ORPHAN_BATCH_SIZE: i32 = 10_000;
 
 impl Inner {
@@ -44,7 +44,7 @@ impl Inner {
         Ok(read(&rows, read_orphans)?.pop().unwrap_or_default())
     }
 
-    /// Deletes one batch of rows whose retention period has passed, and returns their number.
+    /// Deletes one batch of rows whose retention period has passed, and returns how many were deleted.
     pub(crate) async fn purge(&self, policy: &QueuePolicy, limit: u32) -> Result<u64, StoreError> {
         let query = self
             .query(&self.statements.purge)

@@ -30,7 +30,8 @@ const KNOWN_PARAMETERS: [&str; 18] = [
     "options",
 ];
 
-/// Unsupported parameters that need no warning, because the relay always requires a primary anyway.
+/// Parameter values that are ignored without a warning. The relay always requires a primary server, which
+/// satisfies each of these values.
 const IMPLIED_PARAMETERS: [(&str, &[&str]); 1] =
     [("target_session_attrs", &["any", "read-write", "primary"])];
 
@@ -72,7 +73,7 @@ pub(crate) fn read(url: &str) -> Result<(PgConnectOptions, Vec<String>), Refused
             ));
         }
         if is_known(key) {
-            // The system's certificate authorities are always trusted.
+            // Drop `sslrootcert=system`, because the system's certificate authorities are always trusted.
             if (key, value) != ("sslrootcert", "system") {
                 kept.push(*pair);
             }
@@ -121,8 +122,8 @@ pub(crate) fn normalize(url: &str) -> Result<String, Refused> {
 
 /// Returns whether the password appears to contain an unescaped `/` or `?`.
 ///
-/// The rest of the password is then parsed as the database or a parameter. The symptom is an `@` in an
-/// unexpected position, or an invalid port before the `@`.
+/// The text after such a character would be parsed as the database name or a query parameter. The symptom is
+/// an `@` in an unexpected position, or an invalid port before the `@`.
 fn splits_password(rest: &str) -> bool {
     let rest = rest.trim_start_matches('/');
     let (location, query) = rest.split_once('?').unwrap_or((rest, ""));

@@ -1,7 +1,7 @@
 //! Wakes idle claimers with `LISTEN` and `NOTIFY`.
 //!
-//! Each queue has an advisory lock, the wake-up lock. Producers notify only while a relay holds it (see the
-//! trigger function `outbox_on_insert`). A claimer that holds its queue's lock is *armed*.
+//! Each queue has an advisory lock, the wake-up lock. Producers send notifications only while a relay holds
+//! that lock (see the trigger function `outbox_on_insert`). A claimer that holds its queue's lock is *armed*.
 //!
 //! One background session per store listens for all queues and holds the locks on behalf of the claimers. A
 //! claimer requests its lock from that session, and then waits for its [`WakeSignal`].
@@ -45,7 +45,7 @@ impl WakeSignal {
 pub(crate) enum ArmResult {
     /// The lock was acquired, and producers will now notify this claimer.
     Armed,
-    /// Another relay holds the lock and is woken for this queue.
+    /// Another relay holds the lock, so notifications for this queue wake that relay.
     HeldByOtherRelay,
     /// An open producer transaction holds the lock in shared mode, or the listener is not connected.
     Unavailable,
@@ -128,7 +128,7 @@ impl Sleeper {
         }
     }
 
-    /// Waits until a producer notifies or the lock is lost.
+    /// Waits until a producer sends a notification or the wake-up lock is lost.
     pub(crate) async fn woken(&self) {
         self.signal.notify.notified().await;
     }

@@ -57,8 +57,8 @@ impl Decode<'_, Postgres> for Tid {
     }
 }
 
-/// A value of the type `OID`, kept in its wire format so that it can be sent back unchanged. This preserves
-/// values such as infinite timestamps.
+/// A value of the PostgreSQL type that `OID` identifies. The value is kept in its wire format so that it can
+/// be sent back unchanged. This preserves values such as infinite timestamps.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Opaque<const OID: u32>(Box<[u8]>);
 
@@ -172,7 +172,8 @@ pub(crate) fn big_count(row: &PgRow, column: &str) -> Result<u64, sqlx::Error> {
     row.try_get::<i64, _>(column).map(|count| u64::try_from(count).unwrap_or(0))
 }
 
-/// Returns a column's raw bytes, or `None` for NULL. For `json` and `bytea`, these are the stored content.
+/// Returns a column's raw bytes, or `None` for NULL. For `json` and `bytea` columns, the bytes are exactly
+/// the stored content.
 pub(crate) fn bytes_at<I: ColumnIndex<PgRow>>(row: &PgRow, column: I) -> Result<Option<&[u8]>, sqlx::Error> {
     let raw = row.try_get_raw(column)?;
     if raw.is_null() {
@@ -183,7 +184,7 @@ pub(crate) fn bytes_at<I: ColumnIndex<PgRow>>(row: &PgRow, column: I) -> Result<
 
 fn from_micros(since_2000: i64) -> OffsetDateTime {
     const Y2000: OffsetDateTime = time::macros::datetime!(2000-01-01 00:00 UTC);
-    // RFC 3339 has no negative years.
+    // Clamp to year 0, because RFC 3339 cannot represent negative years.
     Y2000
         .saturating_add(Duration::microseconds(since_2000))
         .max(time::macros::datetime!(0000-01-01 00:00 UTC))

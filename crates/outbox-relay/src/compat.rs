@@ -181,11 +181,12 @@ pub fn load(
 ) -> Result<Loaded, ConfigError> {
     let original = LoadedConfig::load(path, environment, sets)?;
     let mut values = original.explicit_values()?;
-    // `Config` has no field for `[console]`. Earlier versions accepted that table here, so skip it.
+    // `Config` has no field for `[console]`. Ignore that table instead of rejecting it, because earlier
+    // versions of this function accepted it.
     values.remove("console");
     let mut config: Config =
         Value::from(values).deserialize().map_err(|error| unsupported(&error.path.join(".")))?;
-    // Use the URL from `original`, which also stores the path of `url_file`.
+    // Copy the URL value from `original`, because that value also stores the path of `url_file`.
     config.store.url = original.config.store.url.clone();
     Ok(Loaded { config, warnings: original.warnings.clone(), file: original.file.clone(), original })
 }

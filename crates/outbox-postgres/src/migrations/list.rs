@@ -42,9 +42,9 @@ impl Change {
     }
 }
 
-/// The tables that relays use, in locking order. A claim uses `outbox_queues` first, and a settle uses
-/// `outbox_claims` first. Locking those two tables first lets the relays' running statements finish before
-/// any producer has to wait.
+/// The tables that relays use, in locking order. Claiming starts with `outbox_queues`, and settling starts
+/// with `outbox_claims`. A migration locks those two tables first, so that the relays' running statements
+/// finish before any producer has to wait.
 pub(super) const TABLES: &[&str] = &[
     "outbox_queues",
     "outbox_claims",
@@ -112,8 +112,9 @@ macro_rules! functions {
 
 /// The current function definitions.
 ///
-/// Older relays call the functions whose names end in a version, so their arguments, result columns and
-/// behaviour must stay compatible. For an incompatible change, add a new version and keep the old one.
+/// Older relays call the functions whose names end in a version. The arguments, result columns and behaviour
+/// of those functions must stay compatible. For an incompatible change, add a new version and keep the old
+/// one.
 pub(super) const FUNCTIONS: &[&str] = functions![
     "affects_block_v1",
     "claim_followers_v2",

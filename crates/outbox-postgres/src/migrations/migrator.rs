@@ -22,7 +22,7 @@ const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The interval between log messages while waiting for the migration lock or an index build.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How much longer than the server's `statement_timeout` the client waits for a response.
+/// The extra time that the client waits for a response, beyond the server's `statement_timeout`.
 const RESPONSE_GRACE: Duration = Duration::from_secs(5);
 
 /// Runs migrations on dedicated connections. After an error, the connection is dropped, which rolls back its
@@ -160,8 +160,8 @@ impl Migrator {
         raw_sql(AssertSqlSafe(self.schema.render(sql))).execute(connection).await.map(drop)
     }
 
-    /// Returns the first value of a query. The query runs unprepared, because a prepared query would keep a
-    /// snapshot open, and a concurrent index build waits for open snapshots.
+    /// Runs a query and returns the first column of its first row. The query runs unprepared, because a
+    /// prepared query would keep a snapshot open, and a concurrent index build waits for open snapshots.
     async fn value<T>(&self, connection: &mut PgConnection, sql: &str) -> Result<T, StoreError>
     where
         T: for<'r> sqlx::Decode<'r, Postgres> + sqlx::Type<Postgres>,

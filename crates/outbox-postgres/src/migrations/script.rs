@@ -61,7 +61,8 @@ pub(super) fn standalone(pending: &[&Migration]) -> String {
     script
 }
 
-/// Separates the migrations that share one transaction from the indexes that are built after it.
+/// Separates the migrations that share one transaction from the indexes that are built after that transaction
+/// commits.
 pub(super) fn split<'a>(pending: &[&'a Migration]) -> (Vec<&'a Migration>, Vec<(&'a Migration, &'a Index)>) {
     let (mut transactional, mut indexes) = (Vec::new(), Vec::new());
     for &migration in pending {

@@ -112,8 +112,8 @@ fn is_zero(count: &u64) -> bool {
 /// How often a slow command checks whether it is waiting for a table lock.
 const LOCK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Waits for the query `result`. If an outbox table is locked, stops waiting and returns an error that names
-/// the session holding the lock.
+/// Awaits `result`, a future that queries the database. If an outbox table is locked, stops waiting and
+/// returns an error that names the session holding the lock.
 pub(super) async fn unless_locked<T>(
     admin: &dyn AdminStore,
     result: impl Future<Output = Result<T, Failure>>,
@@ -177,8 +177,8 @@ fn print_summary(format: Format, result: &ChangeSummary<'_>, summary: &str) -> R
     Ok(())
 }
 
-/// Returns an error message if an event selected with `--id` was not changed. Otherwise a mistyped id would
-/// go unnoticed.
+/// Returns an error message if an event selected with `--id` was not changed. Without this check, a mistyped
+/// id would go unnoticed.
 fn missing(kind: &Change, filter: &EventFilter, count: u64) -> Option<String> {
     let named = filter.ids.len() as u64;
     if count >= named {
@@ -193,12 +193,12 @@ fn missing(kind: &Change, filter: &EventFilter, count: u64) -> Option<String> {
     };
     let (skipped, named) = (number(named - count), number(named));
     Some(format!(
-        "skipped {skipped} of {named} given ids: an event must be {state} and match the other filters. Check its state with `{}`",
+        "skipped {skipped} of {named} given ids: the event's state must be {state}, and the event must match any other filters. Check its state with `{}`",
         CommandLine::new("show ID")
     ))
 }
 
-/// Warns if some delivered events in the requested time range may already be deleted and cannot be replayed.
+/// Warns if a replay may be incomplete because delivered events in its time range may have been deleted.
 fn warn_about_retention(settings: &ResolvedConfig, kind: &Change, filter: &EventFilter) {
     if !matches!(kind, Change::Replay | Change::Copy) || !filter.ids.is_empty() {
         return;

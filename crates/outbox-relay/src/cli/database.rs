@@ -24,7 +24,7 @@ pub(super) async fn open(settings: &ResolvedConfig) -> anyhow::Result<Arc<dyn St
     connect(settings, false).await.with_context(|| format!("cannot use {}", settings.store.url))
 }
 
-/// Opens the database like [`open`], but creates a missing SQLite file.
+/// Opens the database like [`open`], but creates the SQLite file if it does not exist.
 pub(super) async fn create(settings: &ResolvedConfig) -> anyhow::Result<Arc<dyn Store>> {
     connect(settings, true).await.with_context(|| format!("cannot use {}", settings.store.url))
 }

@@ -155,8 +155,8 @@ fn print(found: &EventDetails, view: &View, with_payload: bool) -> Result<(), Fa
         let payload = history.payload.bytes().map_or(&[][..], |bytes| &bytes[..]);
         let text = String::from_utf8_lossy(payload);
         match history.payload {
-            // Keep line breaks in JSON, where they are only whitespace. Escape them in other payloads, which
-            // could otherwise fake a line of this command's output.
+            // Keep line breaks in JSON, where they are only whitespace. In other payloads, escape line breaks
+            // so that the payload cannot imitate a line of this command's output.
             Payload::Json(_) => text.lines().try_for_each(out::line)?,
             _ => out::single_line(text)?,
         }

@@ -112,8 +112,8 @@ async fn deliver(relay: Relay, shutdown: &CancellationToken, once: bool) -> anyh
 
 /// Waits for the database and verifies its schema. Returns false if shutdown is requested first.
 ///
-/// Keeps retrying if the server is unreachable. With `--once`, the number of attempts is limited. Other
-/// errors, such as an authentication failure, are returned immediately because waiting would not fix them.
+/// Retries while the server is unreachable (a limited number of times with `--once`). Other errors, such as
+/// an authentication failure, are returned immediately because waiting would not fix them.
 async fn wait_for_database(
     settings: &ResolvedConfig,
     store: &Arc<dyn Store>,

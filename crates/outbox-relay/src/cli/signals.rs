@@ -7,7 +7,7 @@ use tokio_util::sync::CancellationToken;
 use super::failure::{EXIT_RUNTIME, Failure};
 
 /// Returns a token that is cancelled on the first shutdown signal. On a second signal, the process exits
-/// immediately. Its in-flight events are then recovered when their lease expires.
+/// immediately. Any in-flight events are then recovered when their lease expires.
 pub(super) fn shutdown() -> Result<CancellationToken, Failure> {
     let token = CancellationToken::new();
     let terminate = signal(SignalKind::terminate()).map_err(anyhow::Error::from)?;

@@ -40,8 +40,8 @@ fn repeated(assignment: &str) -> Option<String> {
     Some(format!("{key}={value}"))
 }
 
-/// Rejects a `--set` value for a sink that was copied from redacted output and still contains the
-/// placeholder. Otherwise the relay would use the placeholder as the secret.
+/// Rejects a sink's `--set` value if the value was copied from redacted output and still contains the
+/// placeholder. Without this check, the relay would use the placeholder as the secret.
 pub(crate) fn reject_masked(sets: &[String]) -> Result<(), ConfigError> {
     for (key, value) in sets.iter().filter_map(|set| set.split_once('=')) {
         if key.starts_with("sinks.") && value.rsplit('/').next() == Some(HIDDEN) {

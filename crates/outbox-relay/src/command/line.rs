@@ -81,7 +81,7 @@ impl CommandLine {
         let mut words = words.into_iter().skip_while(|word| word == ENCODED_FLAG);
         while let Some(word) = words.next() {
             match word.to_str() {
-                // Older versions recorded `--type -x`, where `-x` would be parsed as a flag. `options`
+                // Older versions recorded `--type -x`, where `-x` would be parsed as a flag. `Self::options`
                 // rewrites the pair as `--type=-x`.
                 Some(flag @ ("--queue" | "--type" | "--key" | "--error" | "--to")) => {
                     self = self.options(&flag[2..], words.next());

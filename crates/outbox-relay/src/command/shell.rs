@@ -12,7 +12,7 @@ pub(crate) fn quote(text: &str) -> String {
     let (mut quoted, mut is_open) = (String::new(), false);
     for c in text.chars() {
         // Write `'` and `\` outside the quotes, where all shells treat a backslash as an escape. Inside
-        // single quotes, only fish does.
+        // single quotes, a backslash is an escape only in fish.
         let needs_backslash = matches!(c, '\'' | '\\');
         if needs_backslash == is_open {
             quoted.push('\'');

@@ -30,7 +30,7 @@ impl Committed {
     }
 }
 
-/// Which of the demo's events the sink rejects once, counting from 1.
+/// The position (counting from 1) of the demo event whose first delivery attempt is rejected.
 const REJECTED_POSITION: u64 = 3;
 
 pub(super) struct DevSink {
@@ -62,8 +62,8 @@ impl DevSink {
 
     fn show(&self, message: &Message<'_>, committed: Option<Instant>) -> io::Result<()> {
         let event = message.event;
-        // Events that the user enqueued have no recorded commit time, so use `created_at`. It is accurate
-        // enough, because SQLite uses this machine's clock.
+        // Events that the user enqueued have no recorded commit time, so use `created_at`. That timestamp is
+        // accurate enough, because SQLite uses this machine's clock.
         let latency = match committed {
             Some(at) => at.elapsed(),
             None => (OffsetDateTime::now_utc() - event.created_at).try_into().unwrap_or_default(),
