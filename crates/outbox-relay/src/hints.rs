@@ -10,7 +10,7 @@ pub(crate) fn closest<'a>(word: &str, allowed: &[&'a str]) -> Option<&'a str> {
         .map(|(_, candidate)| candidate)
 }
 
-/// Returns a hint that suggests a similar word, or otherwise lists the allowed words.
+/// Returns a hint that suggests a similar word, or lists the allowed words if none is similar.
 pub(crate) fn suggestion(word: &str, allowed: &[&str]) -> String {
     match closest(word, allowed) {
         Some(candidate) => format!("did you mean {candidate:?}?"),

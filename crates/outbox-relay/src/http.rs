@@ -27,7 +27,7 @@ const EVENT_BUCKETS: [f64; 21] = [
     300.0, 900.0, 3600.0, 86_400.0,
 ];
 
-/// Histogram buckets for database round trips and sends, in seconds.
+/// Histogram buckets for the duration of sends and of database round trips, in seconds.
 const STATEMENT_BUCKETS: [f64; 15] =
     [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0];
 

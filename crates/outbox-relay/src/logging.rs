@@ -78,7 +78,7 @@ impl Write for EscapedJson {
 /// names the library.
 const NOISY_TARGETS: &[&str] = &["async_nats", "lapin", "rustls_platform_verifier"];
 
-/// Log targets that are always off, because they print payloads.
+/// These log targets are always disabled, because they print payloads.
 const SENSITIVE_TARGETS: &[&str] = &["lapin::returned_messages"];
 
 fn silence_clients(filter: EnvFilter) -> EnvFilter {

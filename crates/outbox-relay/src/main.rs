@@ -14,8 +14,8 @@ const MMAP_THRESHOLD_BYTES: libc::c_int = 1024 * 1024;
 
 /// Stops glibc from raising its `mmap` threshold whenever a large block is freed.
 ///
-/// Otherwise the relay retains twice the memory that it needs after a few multi-megabyte events. A custom
-/// Rust allocator would not help, because the Kafka client is written in C.
+/// If the threshold rises, a few multi-megabyte events leave the relay holding twice the memory that it
+/// needs. A custom Rust allocator would not help, because the Kafka client is written in C.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 #[allow(unsafe_code)]
 fn pin_mmap_threshold() {

@@ -29,7 +29,7 @@ impl Default for StoreOptions {
 /// The reason why `[store]` does not select an engine.
 pub(crate) enum EngineError {
     UnknownScheme,
-    /// The named `[store.ENGINE]` table is set, but the URL selects a different engine.
+    /// The configuration has a `[store.ENGINE]` table for this engine, but the URL selects a different one.
     ForeignTable(&'static str),
 }
 

@@ -17,8 +17,8 @@ pub(crate) fn escape_multiline(text: &str) -> Cow<'_, str> {
     replace(text, &['\n', '\t'], |c| c.escape_default().to_string())
 }
 
-/// Escapes the control characters that JSON serializers leave unescaped. If `json` is not pretty-printed, the
-/// result parses to the same value.
+/// Escapes the control characters that JSON serializers leave unescaped. The result parses to the same value,
+/// provided that the only whitespace between JSON tokens is spaces and `\n`.
 pub(crate) fn escape_json(json: &str) -> Cow<'_, str> {
     replace(json, &['\n'], |c| format!("\\u{:04x}", u32::from(c)))
 }

@@ -14,7 +14,7 @@ pub(crate) const DEFAULT_LISTEN: &str = "127.0.0.1:9465";
 pub(crate) struct ConsoleConfig {
     /// The address at which `outbox run` serves the console, or `"off"`.
     pub(crate) listen: String,
-    /// Whether users can change events. Otherwise the console is read-only.
+    /// Whether users can change events. If false, the console is read-only.
     pub(crate) actions: bool,
     /// Whether the console shows event payloads.
     pub(crate) payloads: bool,

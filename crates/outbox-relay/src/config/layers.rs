@@ -18,8 +18,8 @@ const PREFIX: &str = "OUTBOX_";
 /// Environment variables that set command-line flags rather than configuration keys.
 const FLAG_VARIABLES: [&str; 2] = ["OUTBOX_CONFIG", "OUTBOX_LOG"];
 
-/// Variables that count as set even when empty. An empty database URL must cause an error, because falling
-/// back to the default could create a new SQLite file.
+/// Environment variables that are used even when their value is empty. An empty database URL must cause an
+/// error, because falling back to the default could create a new SQLite file.
 const KEPT_WHEN_EMPTY: [&str; 1] = ["STORE__URL"];
 
 /// The paths to try if `--config` is not given.

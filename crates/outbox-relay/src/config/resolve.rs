@@ -80,7 +80,7 @@ impl LoadedConfig {
         }
         ConfigError::unless_empty(problems)?;
         let (Ok(store), Ok(listen)) = (store, listen) else {
-            unreachable!("problems would have been reported")
+            unreachable!("an invalid store or listen address already returned an error above")
         };
         Ok(ResolvedConfig {
             store,
@@ -211,7 +211,7 @@ impl LoadedConfig {
             ErrorKind::MissingField(field) => format!("sinks.{name} has no {field}: add {field} = …"),
             ErrorKind::InvalidType(actual, expected) | ErrorKind::InvalidValue(actual, expected) => {
                 let origin = origin_of(&self.layers, &path);
-                format!("{key} ({origin}) has {} where it must be {expected}", type_of(actual))
+                format!("{key} ({origin}) is set to {}, but it must be {expected}", type_of(actual))
             }
             other => format!("{key}: {other}"),
         }
@@ -315,7 +315,7 @@ fn sink_of(
         }
         None => {
             let hint = match defined.as_slice() {
-                [] => "add one under [sinks] and name it here".to_owned(),
+                [] => "add one under [sinks], then set the queue's `sink` to that name".to_owned(),
                 names => format!("add sink = …, one of {}", quoted(names)),
             };
             problems.push(format!("queues.{name} has no sink: {hint}"));

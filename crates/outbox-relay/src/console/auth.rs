@@ -26,8 +26,8 @@ pub(super) struct Auth {
     secret: [u8; 32],
     token_file: Option<PathBuf>,
     hosts: Vec<String>,
-    /// Held during the delay that follows a wrong token, so that concurrent failed requests wait one after
-    /// another.
+    /// A request with a wrong token is delayed while it holds this lock, so the delays of concurrent requests
+    /// cannot overlap.
     failure_lock: Mutex<()>,
 }
 

@@ -228,7 +228,7 @@ impl QueueRow {
             ages: Value::from_safe_string(spark(
                 &ages,
                 60.0,
-                "Age of the oldest waiting event in the last hour",
+                "Age of the oldest waiting event, plotted over the last hour",
                 age_class,
             )),
             fails: Value::from_safe_string(spark(&failed, 5.0, "Failures in the last hour", "bad")),

@@ -59,7 +59,7 @@ pub(super) async fn page(
         (_, true) => Banner::new("look", format!("{} found.", events(count)), "Newest first."),
         (_, false) if count < MAX_EVENTS.into() => Banner::new(
             "look",
-            format!("{} found among the latest {window} of each queue.", events(count)),
+            format!("{} found among the latest {window} events of each queue.", events(count)),
             "Set Since and Until to search older events.",
         ),
         _ => Banner::new(

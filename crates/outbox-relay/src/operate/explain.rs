@@ -11,14 +11,14 @@ use crate::command::CommandLine;
 
 /// Maximum number of rows to scan when a search for events with the same key cannot use an index.
 const KEY_SEARCH_WINDOW: u32 = 5_000;
-/// Maximum number of events with the same key that are shown.
+/// Maximum number of events shown for one key.
 const MAX_KEY_EVENTS: u32 = 200;
 
 /// An event's history and the other events with the same key.
 #[derive(Debug)]
 pub(crate) struct EventDetails {
     pub(crate) history: EventHistory,
-    /// The latest events with the same key in `seq` order, including this event.
+    /// The latest events with the same key, including this event. They are sorted by `seq`.
     pub(crate) key: Vec<StoredEvent>,
 }
 
@@ -100,7 +100,7 @@ impl EventDetails {
                     |(relay, until)| {
                         if *until < view.now {
                             return format!(
-                                "The claim of relay {relay} has expired, so that relay may have crashed or hung. The next sweep will requeue the event."
+                                "Relay {relay} claimed the event, but the claim has expired. The relay may have crashed or hung. The next sweep will requeue the event."
                             );
                         }
                         format!(

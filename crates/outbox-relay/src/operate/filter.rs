@@ -94,8 +94,8 @@ pub(crate) fn state(text: &str) -> Result<EventState, String> {
 }
 
 impl CommandLine {
-    /// Adds `filter` as command-line options. `--status` is omitted, because most commands apply to fixed
-    /// event states.
+    /// Adds `filter` as command-line options. `--status` is omitted, because most commands already imply
+    /// which event states they apply to.
     pub(crate) fn filter(self, filter: &EventFilter, group: Option<&str>) -> Self {
         let exact = |time: OffsetDateTime| time.format(&Rfc3339).unwrap_or_else(|_| time.to_string());
         self.options("id", filter.ids.iter().map(ToString::to_string))

@@ -14,7 +14,7 @@ use crate::command::is_copyable;
 /// Maximum number of dead letters that are read for grouping.
 const MAX_GROUPED_EVENTS: u32 = 10_000;
 
-/// Events read per query when searching for the members of a group.
+/// The number of events to read per query when searching for the members of a group.
 const PAGE_SIZE: u32 = 1000;
 
 /// Filter values longer than this are omitted from the command suggested for a group.
@@ -78,8 +78,8 @@ pub(crate) fn parse_id(text: &str) -> Result<String, &'static str> {
     is_valid.then(|| text.to_ascii_lowercase()).ok_or("copy the group's id from `outbox failed groups`")
 }
 
-/// Returns the ids of a group's dead letters that match the filter, in `seq` order. Discarded events are
-/// included only if `filter.states` contains `Discarded`.
+/// Returns the ids of the dead letters that belong to the group and match the filter, in `seq` order.
+/// Discarded events are included only if `filter.states` contains `Discarded`.
 pub(crate) async fn members(
     admin: &dyn AdminStore,
     filter: &EventFilter,

@@ -29,8 +29,8 @@ pub(crate) fn require_known_target(view: &View, to: &str) -> anyhow::Result<()> 
 /// already sent a later event with the same key. Only recently sent events are checked.
 ///
 /// # Errors
-/// Fails if a source queue is still active, because the moved events could overtake events that are in flight
-/// from that queue.
+/// Fails if a source queue has events in flight, because the moved events could overtake them. For the same
+/// reason, fails if a source queue has a running relay and is not paused.
 pub(crate) async fn check_order(
     admin: &dyn AdminStore,
     view: &View,
@@ -70,7 +70,7 @@ fn require_idle(view: &View, name: &str) -> anyhow::Result<()> {
     let Some(queue) = view.queue(name) else { return Ok(()) };
     ensure!(
         queue.paused || view.serving(name).next().is_none(),
-        "cannot move events out of queue {name:?} while the queue is still active, because the events could arrive out of order: \
+        "cannot move events out of queue {name:?} until the queue is paused, because the events could arrive out of order: \
          run `{}` first",
         CommandLine::new("pause").operand(name)
     );

@@ -20,11 +20,11 @@ const NO_RELAY_THRESHOLD: Duration = Duration::from_secs(30);
 /// this old.
 const OPEN_TRANSACTION_THRESHOLD: Duration = Duration::from_secs(10);
 
-/// How long events must wait before a backlog is reported. The same delay applies to events that wait behind
-/// a deleted event.
+/// How long events must wait before a backlog is reported. A key that is still blocked by a deleted event is
+/// reported after the same delay.
 const BACKLOG_THRESHOLD: Duration = Duration::from_secs(60);
 
-/// How long an event must be retried before the retries are reported as a problem.
+/// An event that is still being retried after this long is reported as a problem.
 const RETRY_THRESHOLD: Duration = Duration::from_secs(5 * 60);
 
 /// Maximum number of blocked keys that are reported individually. The rest are summarized.
@@ -149,8 +149,8 @@ impl View {
     }
 }
 
-/// Advises the operator to move events into a paused queue before resuming that queue. Otherwise its newer
-/// events would be delivered before the moved events.
+/// Advises the operator to move events into a paused queue before resuming that queue. Resuming first would
+/// let the queue's newer events overtake the moved events.
 fn advise_move_before_resume(reasons: &mut [Reason]) {
     let remedies: Vec<Remedy> = reasons.iter().filter_map(|reason| reason.remedy.clone()).collect();
     for remedy in remedies {
@@ -160,15 +160,15 @@ fn advise_move_before_resume(reasons: &mut [Reason]) {
                 .find(|reason| reason.code == "paused" && reason.queue.as_ref() == Some(&to))
         {
             paused.text = format!(
-                "{} If the events in queue {queue:?} belong in the paused queue, move them before you resume.",
+                "{} If the events in queue {queue:?} belong in the paused queue, move them before you resume the paused queue.",
                 paused.text
             );
         }
     }
 }
 
-/// Returns whether any running relay is too old to send heartbeats. Its queues are unknown, so it could be
-/// serving any queue.
+/// Returns whether any running relay has a version that predates heartbeats. The queues of such a relay are
+/// unknown, so it could be serving any queue.
 fn has_legacy_relay(view: &View) -> bool {
     view.relays.iter().any(|relay| relay.heartbeat.version.is_none() && relay.is_alive())
 }
@@ -227,7 +227,7 @@ fn unserved(view: &View, queue: &QueueStats) -> Option<Reason> {
         if let Some(intended) = similar_queue(name, &served) {
             let title = format!("No relay serves queue {name:?}. Did you mean {intended:?}?");
             let text = format!(
-                "{waiting}. To keep each key's events in order: (1) pause the target queue with `{}`, (2) correct the name in \
+                "{waiting}. To keep each key's events in order: (1) pause the target queue with `{}`, (2) correct the queue name in \
                  the application, (3) move the events with the command shown, (4) resume the target queue with `{}`.",
                 CommandLine::new("pause").operand(intended),
                 CommandLine::new("resume").operand(intended)
@@ -495,7 +495,7 @@ pub(crate) fn table_lock(session: &Session) -> Option<Reason> {
 fn open_transaction(queue: &QueueStats, session: &Session) -> Reason {
     let (query, end) = session_statements(session);
     let text = format!(
-        "The transaction of {} has been open for {} and has written or locked outbox rows. Locked events, and later events with the same keys, must wait for it. Its last statement was `{query}`. Commit or roll back the transaction, or terminate the session with `{end}`.",
+        "The session with {} has a transaction that has been open for {} and has written or locked outbox rows. The transaction blocks any events that it has locked, and later events with the same keys. Its last statement was `{query}`. Commit or roll back the transaction, or terminate the session with `{end}`.",
         describe_session(session),
         duration(session.open_for)
     );

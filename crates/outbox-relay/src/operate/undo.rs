@@ -95,8 +95,8 @@ fn recorded_filter(no: i64) -> String {
     format!("undo {no}")
 }
 
-/// Maps each event to the ids of the actions that changed it and have not been undone. Actions older than
-/// `first` are ignored. `all` must be sorted newest first.
+/// Maps each event to the ids of the actions that changed it. Ignores actions that have been undone or are
+/// older than `first`. `all` must be sorted newest first.
 async fn actions_in_effect(
     admin: &dyn AdminStore,
     first: &Action,

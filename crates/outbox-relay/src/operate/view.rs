@@ -82,7 +82,7 @@ impl RelayView {
         }
     }
 
-    /// Returns the state as tables and the web console show it.
+    /// Returns the relay's state as a label for CLI tables and the web console.
     pub(crate) fn state_label(&self) -> &'static str {
         match self.state() {
             "runs" => "running",

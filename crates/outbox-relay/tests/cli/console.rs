@@ -113,7 +113,8 @@ fn undo_reports_skipped_events() {
     for command in ["cancel --all", "failed restore --key Order/1", "cancel --all"] {
         console.sandbox.run(&command.split(' ').collect::<Vec<_>>()).success();
     }
-    // The first undo restores Order/2. The second has only Order/1 left, which action 3 cancelled again.
+    // Undo action 1 twice. The first undo restores Order/2. Both undos skip Order/1, because action 3
+    // cancelled that event again.
     for title in ["Partly undid action 1: restored 1 event.", "Action 1 was not undone."] {
         let (status, page) = undo(1);
         assert!(status == 200 && page.contains(title) && page.contains("Skipped 1 event "), "{page}");

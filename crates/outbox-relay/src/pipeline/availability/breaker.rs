@@ -33,7 +33,7 @@ pub(crate) enum SinkHealth {
     Up,
     /// At least one failure was classified as a sink outage.
     Down {
-        /// The batch's first error that indicated an outage.
+        /// The first outage error in the batch.
         error: String,
         /// The longest delay that the sink requested.
         retry_after: Option<Duration>,
@@ -108,7 +108,7 @@ impl Breaker {
 
     /// Waits until `queue` may claim a batch. This method is cancel-safe.
     ///
-    /// Queues take turns probing, because the sink may be rejecting the events of only one queue.
+    /// Queues take turns probing, because the sink may reject one queue's events but accept another's.
     pub(crate) async fn permit(self: &Arc<Self>, queue: &str) -> Permit {
         if self.is_closed() {
             return Permit { breaker: Arc::clone(self), probe: false };

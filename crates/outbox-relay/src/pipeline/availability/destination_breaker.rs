@@ -104,7 +104,8 @@ impl DestinationBreakers {
     ) -> Duration {
         let now = Instant::now();
         // Probe at least once per `backoff.max`, because rejected events are postponed only slightly longer
-        // than that. Otherwise every probe could pick the same rejected events and never try the others.
+        // than `backoff.max`. With a longer interval, they would be due again for every probe, and other
+        // events might never be tried.
         let longest = MAX_PROBE_INTERVAL.min(backoff.max);
         if self.0.len() >= MAX_OPEN_BREAKERS {
             self.0.retain(|_, breaker| breaker.until > now);

@@ -15,7 +15,7 @@ use crate::health::Health;
 use crate::metrics;
 use crate::settings::ResolvedQueue;
 
-/// Extra time after the deadline, so that the sink can return its own, more specific error.
+/// Extra time after the deadline, so that the sink can return an error that is more specific than a timeout.
 const DEADLINE_SLACK: Duration = Duration::from_millis(500);
 
 impl BoundSink {

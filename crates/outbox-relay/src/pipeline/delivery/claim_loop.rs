@@ -20,8 +20,9 @@ use crate::pipeline::state::{Queue, Shared};
 use crate::pipeline::store_backoff::StoreBackoff;
 
 /// The number of concurrency slots per queue. Each batch needs one slot, so two slots let the relay claim one
-/// batch while it publishes another. More slots slow claims down, because each claim scans past all rows in
-/// flight. In benchmarks, a third slot used 1.3 times the database CPU time without improving throughput.
+/// batch while it publishes another. Adding slots would make claims slower, because each claim scans past all
+/// rows in flight. In benchmarks, a third slot used 1.3 times the database CPU time without improving
+/// throughput.
 const MAX_IN_FLIGHT: usize = 2;
 
 /// The maximum number of unfinished batches per queue. This includes stalled batches, which no longer count
@@ -134,7 +135,9 @@ impl QueueLoop {
                 let next_claim_at = began + self.pacing.after_rows(began, is_small);
                 self.pause_until(next_claim_at).await;
             }
-            (Ok(Claimed::Rows(_)), None) => unreachable!("a non-empty claim keeps its permits"),
+            (Ok(Claimed::Rows(_)), None) => {
+                unreachable!("permits are dropped only if no events were claimed")
+            }
             (Ok(Claimed::Empty { next_due }), _) => {
                 if self.mode == Mode::Once && next_due.is_none_or(|due| !due.is_zero()) {
                     return self.drained().await;
@@ -168,7 +171,7 @@ impl QueueLoop {
     }
 
     /// Returns [`QueueEnd::Drained`] if no batch is in flight. Otherwise waits for one batch to finish and
-    /// returns `None`, because that batch may have requeued events.
+    /// returns `None`. The caller must then claim again, in case that batch put events back in the queue.
     async fn drained(&mut self) -> anyhow::Result<Option<QueueEnd>> {
         if self.in_flight.is_empty() {
             return Ok(Some(QueueEnd::Drained));
@@ -177,8 +180,8 @@ impl QueueLoop {
         Ok(None)
     }
 
-    /// Waits until the concurrency limit allows another batch. Returns `None` if a batch finishes or shutdown
-    /// begins first.
+    /// Waits until the concurrency limit allows another batch. Returns `None` if the wait is interrupted by
+    /// shutdown or by a batch finishing.
     async fn acquire_slot(&mut self) -> anyhow::Result<Option<OwnedSemaphorePermit>> {
         let has_room = self.in_flight.len() < MAX_BATCHES;
         let joined = tokio::select! {
@@ -219,7 +222,8 @@ impl QueueLoop {
         // finishes a batch, or when events with other keys are written.
         let more = async {
             sleep(shortest).await;
-            // Prefer a notification to polling, because every claim takes the queue lock.
+            // Wait for a notification instead of polling if possible, because every claim takes the queue
+            // lock.
             if claimer.hears_settles() {
                 claimer.wait(IDLE_POLL_INTERVAL).await;
             }

@@ -162,7 +162,7 @@ fn delay(backoff: &Backoff, retry_count: u32, random: f64, floor: Duration) -> D
 }
 
 /// Derives the sink's availability from a batch. The sink is down if any failure was classified as a sink
-/// outage. Otherwise, any conclusive response shows that it is up.
+/// outage. If there is no such failure, any conclusive response shows that the sink is up.
 pub(crate) fn sink_health(outcomes: &[Outcome]) -> SinkHealth {
     let mut health = SinkHealth::Unknown;
     for outcome in outcomes {

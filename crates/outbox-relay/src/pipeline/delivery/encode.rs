@@ -115,7 +115,7 @@ fn custom_headers(envelope: EnvelopeFormat, event: &Event) -> Result<Headers<'_>
         }
         if envelope != EnvelopeFormat::Raw && begins_with(name, CLOUDEVENTS_PREFIX) {
             return Err(Unsendable(format!(
-                "headers: `{name}` begins with `{CLOUDEVENTS_PREFIX}`, which CloudEvents attributes use; rename it"
+                "headers: `{name}` begins with `{CLOUDEVENTS_PREFIX}`, which is reserved for CloudEvents attributes; rename it"
             )));
         }
     }

@@ -1,4 +1,4 @@
-//! Converts claimed events to messages, and filters out those that an open circuit breaker does not allow.
+//! Converts claimed events to messages, and removes any messages that are blocked by an open circuit breaker.
 
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};

@@ -14,7 +14,7 @@ use super::decide::{Outcome, RetryContext, decide, sink_health};
 const RETRY_BACKOFF: ExponentialBackoff =
     ExponentialBackoff { first: Duration::from_millis(20), longest: Duration::from_secs(2) };
 
-/// How long an event waits for its next retry if the database rejects setting its status to FAILED.
+/// How long an event waits for its next retry if the database refuses to mark the event as FAILED.
 const DEAD_LETTER_RETRY_DELAY: Duration = Duration::from_secs(600);
 
 /// Replaces each `Failed` verdict with a delayed retry. Returns `None` if there are no such verdicts.
@@ -42,8 +42,8 @@ impl Delivery {
             self.queue.sink.report(self.queue.name(), &self.shared.health, permit, &sink_health(&outcomes));
             slot
         });
-        // With `--once`, the relay does not wait for an unavailable sink. Do not postpone the failed events,
-        // so that the next run can send them immediately.
+        // With `--once`, the relay does not wait for an unavailable sink. The next run should be able to send
+        // the failed events immediately, so do not postpone them.
         let next_probe = self.queue.sink.breaker.next_probe().filter(|_| !self.is_drain);
         let settings = &self.queue.settings;
         let context =

@@ -17,8 +17,8 @@ use super::prepare::destination_of;
 /// A batch is stalled after this much time without a new acknowledgement.
 const STALL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Extends the stall timeout for slow sinks. The timeout is at least this factor times the latency of the
-/// batch's first acknowledgement.
+/// Extends the stall timeout for slow sinks. The timeout is at least the latency of the batch's first
+/// acknowledgement multiplied by this factor.
 const STALL_TIMEOUT_FACTOR: u32 = 3;
 
 /// The part of a split claim that has not been settled yet.
@@ -28,8 +28,9 @@ pub(super) struct Remainder {
     pub(super) in_remainder: Vec<bool>,
 }
 
-/// Settles a batch's acknowledged events early if its other sends stall. Later events with the same keys can
-/// then be claimed. The batch also returns its permits, so that another batch can start.
+/// If some of a batch's sends stall, settles the events that are already acknowledged. Later events that
+/// share a key with the settled events can then be claimed. The batch also returns its permits, so that
+/// another batch can start.
 ///
 /// Returns `None` if the claim was not split, for example because `finished` was cancelled first.
 pub(super) async fn split_when_stalled(

@@ -12,7 +12,7 @@ use crate::pipeline::state::{Queue, Shared};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct Drained {
-    /// The `(queue, sink)` names of the queues that could not be drained because their sink is unavailable.
+    /// The queues that could not be drained because their sink is unavailable, as `(queue, sink)` name pairs.
     pub blocked: Vec<(String, String)>,
 }
 
