@@ -133,7 +133,7 @@ fn idempotent_ids_are_as_documented() {
     assert_eq!(id.to_string(), "16eaf48c-094e-86b1-943e-b7ee0b31fd8c");
     assert_eq!(id.get_version_num(), 8);
     assert_eq!(event().idempotency_key("invoice:123:send-email").event_id(), id);
-    // The id depends on the queue, whether the queue is set before or after the key.
+    // The queue affects the id even if it is set after the idempotency key.
     let mail = event().idempotency_key("invoice:123:send-email").queue("mail");
     assert_ne!(mail.event_id(), id);
     assert_eq!(mail.event_id(), event().queue("mail").idempotency_key("invoice:123:send-email").event_id());

@@ -240,7 +240,7 @@ where
             }
         }
     };
-    // A timeout needs no handling here, because pending sends are already recorded without a result.
+    // A timeout needs no handling here, because each unfinished send is already recorded with `result: None`.
     let _ = timeout_at(progress.deadline(), sending).await;
     state.into_inner().sends
 }
@@ -339,11 +339,11 @@ impl<'p, P: Eq + Hash> Scheduler<'p, P> {
     }
 }
 
-/// Sends the messages in `run`, which share a key, in order. If one of them has a different target, that
-/// message and those after it go back to the scheduler.
+/// Sends one key's messages (`run`) in order. If the target changes partway through, the remaining messages
+/// go back to the scheduler.
 ///
-/// If no other slot is free afterwards, this function reuses its slot for the next group of messages.
-/// Otherwise it returns the last target that it sent to, so that the caller can fill all free slots.
+/// Continues with further groups of messages as long as all other concurrency slots are busy. Then returns
+/// the last target used, and leaves the caller to fill the free slots.
 async fn send_runs<'m, 'p, T, P, F, Fut>(
     batch: &'m [Message<'m>],
     targets: &'p [P],

@@ -1,8 +1,8 @@
 //! Determines the cause of failed sends, in the same way for all sinks.
 //!
-//! An error alone is often ambiguous: a wrong signing secret and a malformed event both produce HTTP 400. The
-//! classifier therefore compares each failure with other sends from around the same time. It groups sends by
-//! *target*: a destination, one of its partitions, or the whole sink (see [`Scope`]).
+//! One error can have several causes: a wrong signing secret and a malformed event both produce HTTP 400.
+//! The classifier therefore compares each failure with other sends from around the same time. It groups
+//! sends by *target*: a destination, one of its partitions, or the whole sink (see [`Scope`]).
 //!
 //! The table gives the [`FailureClass`] for each [`ErrorKind`] in four situations:
 //!
@@ -149,8 +149,8 @@ struct Evidence {
     target_accepts: bool,
     /// The number of consecutive failures, including this one.
     streak: usize,
-    /// Only a few sends failed in a row, and nearby successes show that the failures are not part of an
-    /// outage.
+    /// Only a few sends failed in a row, and successful sends from around the same time show that the
+    /// failures are not part of an outage.
     isolated: bool,
     /// The sink has accepted a message before, or has requested a retry delay for this one.
     sink_has_worked: bool,
@@ -223,9 +223,9 @@ impl Classifier {
         // messages had been accepted.
         let cut_off =
             matches!(report.seen, SendResult::Silent { .. }) && in_batch.is_some() && timelines.is_late(sent);
-        // Look for a success that rules out an outage. A later success counts only if no outage was in
-        // progress, because the sink may simply have recovered. An earlier success counts only if it is in
-        // this batch, because an outage may have begun since the previous batch.
+        // Look for a successful send that shows this failure was not part of an outage. During a known
+        // outage, ignore later successes, because they may only mean that the sink has recovered. Also ignore
+        // successes from earlier batches, because an outage may have begun since then.
         let is_stable = (!self.in_outage && after) || is_simultaneous(in_batch);
         Evidence {
             target_accepts: after || (is_short_streak && is_simultaneous(last_before)) || cut_off,
@@ -297,7 +297,7 @@ impl Classifier {
             SendResult::Silent { error } => (None, true, SendError::new(ErrorKind::Unclear, error)),
             SendResult::Refused(send_error) => (Some(send_error.about), false, send_error),
         };
-        // A sink that requests a retry delay is running, and may be throttling only this message.
+        // A requested retry delay shows that the sink is up. The sink may be throttling only this message.
         let sink_has_worked = evidence.sink_has_worked || send_error.retry_after.is_some();
         let evidence = Evidence { sink_has_worked, ..evidence };
         let others_accepted = evidence.target_accepts || evidence.accepted_since;
@@ -340,7 +340,8 @@ impl Classifier {
     }
 }
 
-/// Returns whether this kind of error can be caused by either the message or the sink's configuration.
+/// Returns whether this kind of error is ambiguous: the cause could be the message or the sink's
+/// configuration.
 fn may_be_message_specific(about: Option<ErrorKind>) -> bool {
     matches!(about, Some(ErrorKind::Content | ErrorKind::Access))
 }
@@ -386,8 +387,8 @@ fn failure_class(about: Option<ErrorKind>, evidence: Evidence) -> FailureClass {
         Some(ErrorKind::Sink) if accepted_later => FailureClass::Nobody,
         Some(ErrorKind::Sink) if accepted_later_elsewhere => FailureClass::Place,
         Some(ErrorKind::Sink) => FailureClass::Sink,
-        // The message has failed again, but so have many others in a row. The cause may be a new outage, so
-        // do not make the event a dead letter yet.
+        // The message has failed again, but as one of many consecutive failures. The cause may be a new
+        // outage, so do not make the event a dead letter yet.
         Some(ErrorKind::Content) if accepted_since && !target_accepts && streak >= OUTAGE_THRESHOLD => {
             FailureClass::Attempt
         }
@@ -398,8 +399,8 @@ fn failure_class(about: Option<ErrorKind>, evidence: Evidence) -> FailureClass {
         Some(ErrorKind::Load) if accepted_since && (target_accepts || streak < OUTAGE_THRESHOLD) => {
             FailureClass::Attempt
         }
-        // Count a repeated timeout as an attempt only if few sends failed in a row. Many timeouts suggest a
-        // slow connection, even if messages succeeded on another connection.
+        // Count a repeated timeout as an attempt only if the number of consecutive failures is low. Many
+        // timeouts suggest a slow connection, even if messages succeeded on another connection.
         None if accepted_since && streak < OUTAGE_THRESHOLD => FailureClass::Attempt,
         _ if target_accepts => FailureClass::Nobody,
         _ if elsewhere => FailureClass::Place,

@@ -92,7 +92,7 @@ impl Simulation {
         }
         let due =
             (0..EVENTS).filter(|row| self.rows[*row].settled.is_none() && self.rows[*row].due <= self.now);
-        // Like a real claim, take the events that have been due the longest.
+        // Take the most overdue events first, as the real relay does.
         let mut batch: Vec<usize> = due.collect();
         batch.sort_by(|one, other| self.rows[*one].due.total_cmp(&self.rows[*other].due));
         batch.truncate(BATCH);

@@ -12,8 +12,8 @@ use crate::Message;
 /// The prefix of attribute headers in CloudEvents binary mode.
 const ATTRIBUTE_PREFIX: &str = "ce-";
 
-/// The header that identifies CloudEvents binary mode. An application header with this name cannot cause
-/// confusion, because the relay writes its own headers first and rejects conflicting ones.
+/// The header that identifies CloudEvents binary mode. An application header with the same name is never
+/// mistaken for this marker, because the relay writes its own headers first and rejects conflicting ones.
 const CLOUDEVENT_MARKER: &str = "ce-specversion";
 /// The header that identifies the `raw` envelope, the message format that does not use CloudEvents.
 const RAW_ENVELOPE_MARKER: &str = "outbox-id";

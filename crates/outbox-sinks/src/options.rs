@@ -102,7 +102,7 @@ impl TlsPem {
 }
 
 impl<'a> TlsFiles<'a> {
-    /// Borrows the three TLS options of a sink.
+    /// Groups references to a sink's three TLS file paths.
     pub(crate) fn new(
         ca_file: &'a Option<PathBuf>,
         cert_file: &'a Option<PathBuf>,
@@ -210,7 +210,8 @@ const TLS_HINTS: &[(&[&str], &str)] = &[
     // certificate appears as "invalid peer certificate" instead.
     (
         &["alert: CertificateExpired", "alert certificate expired"],
-        "; the client certificate has expired: replace the files in `cert_file` and `key_file` (no restart needed)",
+        "; the client certificate has expired: replace the files that `cert_file` and `key_file` \
+         point to (no restart needed)",
     ),
     (
         &[

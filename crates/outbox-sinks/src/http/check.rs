@@ -26,7 +26,8 @@ pub(super) async fn health(endpoint: &Endpoint, deadline: Instant) -> Result<Str
     }
 }
 
-/// Checks that a connection can be opened. Ignores the response, because a POST may succeed where HEAD fails.
+/// Sends a HEAD request to check that a connection can be opened. Ignores the response, because a receiver
+/// that rejects HEAD may still accept POST.
 ///
 /// # Errors
 /// Returns an error if connecting fails.
@@ -58,7 +59,7 @@ fn security_warnings(endpoint: &Endpoint) -> String {
         found.push_str("; not encrypted");
     }
     if !endpoint.template.is_signed() {
-        found.push_str("; not signed: set `signing_secret`");
+        found.push_str("; requests are not signed: set `signing_secret`");
     }
     found
 }

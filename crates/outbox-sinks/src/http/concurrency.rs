@@ -76,7 +76,8 @@ impl ConcurrencyLimiter {
         let mut state = self.state();
         let refused = std::mem::take(&mut state.consecutive_failures);
         if refused > 0 {
-            // A complete outage reveals nothing about capacity, so aim for the limit from before the outage.
+            // A complete outage reveals nothing about capacity, so let the limit grow back to its value
+            // before the outage.
             state.capacity =
                 if refused >= self.outage_threshold() { state.previous_limit } else { state.limit };
         }

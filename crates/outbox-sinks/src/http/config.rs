@@ -1,4 +1,4 @@
-//! The configuration of the HTTP sink and its validation.
+//! Defines and validates the HTTP sink's configuration.
 
 use std::collections::BTreeMap;
 use std::iter;
@@ -57,8 +57,9 @@ pub struct Config {
     /// Whether to allow connections to loopback, private, link-local and other non-public addresses.
     #[serde(default, deserialize_with = "options::lenient")]
     pub allow_private_addresses: bool,
-    /// A proxy for all requests, as `http://host:port`. The proxy resolves host names, so it must block
-    /// private addresses itself. Environment variables such as `HTTP_PROXY` are ignored.
+    /// A proxy for all requests, as `http://host:port`. The relay cannot see which address the proxy resolves
+    /// a host name to, so configure the proxy to block private addresses. Environment variables such as
+    /// `HTTP_PROXY` are ignored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proxy: Option<SecretUrl>,
     /// A PEM file with the CA certificates to trust instead of the system's trust store.

@@ -89,7 +89,7 @@ fn with_tls(
     let via_tls = config.proxy.as_ref().is_some_and(|proxy| proxy.expose().starts_with("https://"));
     if url.scheme() == "http" && !via_tls {
         files.require_tls(name, false, "https://")?;
-        // Plain HTTP must work on systems without a trust store, so do not load one.
+        // Skip loading the trust store, so that plain HTTP works on systems that have none.
         return Ok(builder.tls_certs_only([]));
     }
     let builder = match &pem.ca {

@@ -16,7 +16,7 @@ use crate::{ErrorKind, SendError, SendResult};
 fn error_kind(status: StatusCode) -> Option<ErrorKind> {
     match status.as_u16() {
         413 | 431 => Some(ErrorKind::Message),
-        // Receivers also return these statuses when they cannot verify the signature.
+        // These statuses can mean an invalid event, or a signature that the receiver cannot verify.
         400 | 415 | 422 => Some(ErrorKind::Content),
         // A web application firewall may block a single event, so these statuses do not prove that all events
         // will fail.
@@ -158,8 +158,8 @@ pub(super) fn hint(status: StatusCode) -> &'static str {
     }
 }
 
-/// Parses `Retry-After` as seconds or as a date. A date is converted to a delay by subtracting the response's
-/// `Date` header, or `now` if there is no valid `Date`.
+/// Parses `Retry-After` as seconds or as a date. For a date, the delay is measured from the response's `Date`
+/// header, or from `now` if that header is missing or invalid.
 fn retry_after(headers: &HeaderMap, now: OffsetDateTime) -> Option<Duration> {
     let text = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
     if let Ok(seconds) = text.parse() {

@@ -34,8 +34,8 @@ struct BatchContext<'u> {
     progress: &'u Progress,
     /// The receiver's number of consecutive failures when the batch started.
     failures_at_start: usize,
-    /// Whether a lost connection needs a HEAD request to test the receiver. Set if the batch is very small or
-    /// has only one key, because there are then too few other results to compare with.
+    /// Whether to test the receiver with a HEAD request after a connection is lost. Set if the batch is very
+    /// small or has only one key, because there are then too few other results to compare with.
     needs_probe: bool,
 }
 
@@ -121,8 +121,9 @@ impl Http {
             Ok(request) => self.execute(client, request, batch).await,
             Err(error) => return SendResult::Refused(error.into()),
         };
-        // Retry a lost connection once without counting an attempt. The receiver may have closed an idle
-        // connection or restarted. Use a new connection, because other idle ones may be closed too.
+        // If the connection was lost, resend the request once without counting an attempt. The receiver may
+        // have closed an idle connection or restarted. Use a new connection, because other idle ones may be
+        // closed too.
         if matches!(&response, Ok(Err(error)) if errors::is_connection_lost(error))
             && !batch.is_over()
             && let Ok(again) = request()
@@ -198,7 +199,8 @@ impl Http {
 
 /// Reads and discards the response body, so that the connection can be reused.
 ///
-/// Does nothing close to the deadline, where waiting could turn a received response into a timeout.
+/// Skips the body if the deadline is near. Waiting for the body could make the request time out even though
+/// its status has already arrived.
 async fn drain(mut response: Response, deadline: Instant) {
     let until = Instant::now() + DRAIN_TIMEOUT;
     if until >= deadline {

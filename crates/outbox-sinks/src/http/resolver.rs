@@ -54,7 +54,7 @@ impl Resolve for Resolver {
 
 /// Returns whether a URL's host is a private IP address or a localhost name.
 ///
-/// IP addresses never reach the resolver, so they need this separate check.
+/// This separate check is needed because the client skips the DNS resolver when the host is an IP address.
 pub(super) fn is_private_host(host: &str) -> bool {
     let bare = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host);
     match bare.parse::<IpAddr>() {
@@ -92,8 +92,8 @@ fn is_private_v6(address: Ipv6Addr) -> bool {
         return is_private_v4(inner);
     }
     let [first, second, ..] = address.segments();
-    // Only 2000::/3 is global unicast. Within it, block protocol assignments (such as Teredo) and the
-    // documentation ranges.
+    // Only 2000::/3 is global unicast. Within that prefix, reject the ranges reserved for special protocols
+    // (such as Teredo) and for documentation.
     first & 0xe000 != 0x2000
         || (first == 0x2001 && second < 0x200)
         || (first == 0x2001 && second == 0xdb8)

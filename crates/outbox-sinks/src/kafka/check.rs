@@ -155,7 +155,7 @@ impl Admin {
     }
 
     fn client(&self) -> &AdminClient<QuietContext> {
-        self.0.as_ref().expect("the client is only taken on drop")
+        self.0.as_ref().expect("the client should be present until `Admin` is dropped")
     }
 }
 

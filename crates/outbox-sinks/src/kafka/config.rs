@@ -110,8 +110,8 @@ fn default_linger() -> Duration {
 
 /// Returns about half of Kafka's default `max.message.bytes`.
 ///
-/// At this size, a batch of events fits in one request per partition. When more requests are needed,
-/// librdkafka busy-polls until the previous response arrives, which uses a third of a CPU core.
+/// At this size, a batch of events fits in one request per partition. If a partition needs several requests,
+/// librdkafka busy-polls while it waits for the previous response. This polling uses a third of a CPU core.
 fn default_batch_size() -> u32 {
     512 * 1024
 }
@@ -121,7 +121,8 @@ fn default_max_message_bytes() -> u32 {
     1_048_588
 }
 
-/// Returns a timeout below the default `publish_timeout`, which leaves time to fail over from a hung broker.
+/// Returns a timeout below the default `publish_timeout`, so that there is time to fail over from a hung
+/// broker.
 fn default_request_timeout() -> Duration {
     Duration::from_secs(10)
 }

@@ -32,9 +32,8 @@ use crate::reload::Reloading;
 /// Maximum idle producers per queue. A queue normally has two batches in flight.
 const MAX_IDLE: usize = 2;
 
-/// Makes librdkafka's delivery timeout 5% longer than `publish_timeout`, but at most 2.5 s longer. The
-/// timeout still ends within the lease, because the relay requires twice this margin between
-/// `publish_timeout` and `lease`.
+/// librdkafka's delivery timeout is `publish_timeout` plus a margin of 5% (at most 2.5 s). The timeout still
+/// ends within the lease, because `lease` must exceed `publish_timeout` by at least twice this margin.
 const TIMEOUT_MARGIN_DIVISOR: u32 = 20;
 const MAX_TIMEOUT_MARGIN: Duration = Duration::from_millis(2500);
 
@@ -269,7 +268,7 @@ impl Pool {
         let idle = self.idle().as_mut().and_then(|idle| idle.get_mut(queue)?.pop());
         let producer = match idle {
             Some(mut producer) if producer.is_usable_for(left) && Arc::ptr_eq(&producer.config, &config) => {
-                // Discard events and errors that occurred while the producer was idle.
+                // Discard librdkafka notifications and errors that arrived while the producer was idle.
                 while producer.try_event().is_some() {}
                 *producer.client.client().context().last_error() = None;
                 producer
@@ -342,13 +341,13 @@ impl Deref for PooledProducer<'_> {
     type Target = Producer;
 
     fn deref(&self) -> &Producer {
-        self.producer.as_ref().expect("the producer is only taken on drop")
+        self.producer.as_ref().expect("the producer should be present until `PooledProducer` is dropped")
     }
 }
 
 impl DerefMut for PooledProducer<'_> {
     fn deref_mut(&mut self) -> &mut Producer {
-        self.producer.as_mut().expect("the producer is only taken on drop")
+        self.producer.as_mut().expect("the producer should be present until `PooledProducer` is dropped")
     }
 }
 

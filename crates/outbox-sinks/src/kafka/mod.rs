@@ -130,8 +130,8 @@ impl Sink for Kafka {
         found.map_err(|send_error| send_error.error)?;
         let warning = match check::is_compacted(&config, destination, deadline).await {
             true => {
-                "; it is compacted, so events of different aggregate types with the same ID overwrite each \
-                 other: use a separate topic for each type"
+                "; it is compacted, so events with the same aggregate ID overwrite each other even if their \
+                 aggregate types differ: use a separate topic for each type"
             }
             false => "",
         };

@@ -160,8 +160,8 @@ fn enqueue_ready(
     }
 }
 
-/// Removes unacknowledged messages from the producer and waits for their delivery reports. Otherwise these
-/// messages could reach the broker after those of a later batch.
+/// Removes unacknowledged messages from the producer and waits for their delivery reports. If left in the
+/// producer, these messages could reach the broker after a later batch.
 async fn purge(schedule: &mut Schedule<'_>, producer: &mut PooledProducer<'_>) {
     if producer.outstanding() == 0 {
         return;

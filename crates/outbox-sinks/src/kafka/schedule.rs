@@ -30,9 +30,9 @@ pub(super) struct Schedule<'m> {
     batch: &'m [Message<'m>],
     records: RecordSettings,
     key_of: Vec<usize>,
-    /// For each message, whether the next one with the same key goes to a different topic. Two such messages
-    /// are not sent together. Otherwise, each rejection of the first message would cause both to be resent,
-    /// duplicating the second.
+    /// For each message, whether the next one with the same key goes to a different topic. If so, the second
+    /// message waits until the first is acknowledged. Without this wait, the second would be duplicated every
+    /// time the first is rejected and both are resent.
     next_changes_topic: Vec<bool>,
     keys: Vec<KeyState>,
     ready: VecDeque<usize>,
@@ -289,8 +289,7 @@ impl<'m> Schedule<'m> {
         None
     }
 
-    /// Fails the messages that are waiting to be resent to one topic. The message at `index` identifies the
-    /// topic.
+    /// Marks the messages awaiting a resend as failed if they have the same topic as the message at `index`.
     fn refuse_suspects(&mut self, index: usize, send_error: &SendError) {
         let batch = self.batch;
         for suspect in std::mem::take(&mut self.suspects) {
@@ -453,15 +452,15 @@ impl<'m> AcceptedRecords<'m> {
 
     /// Returns whether a message that was acknowledged without an offset may never have been written.
     ///
-    /// When a request succeeds, librdkafka also reports earlier messages that are awaiting a retry as
-    /// delivered. That assumes that the broker rejects out-of-order requests. However, a partition accepts
-    /// any sequence number from a new producer, so the earlier messages may be missing.
+    /// librdkafka assumes that brokers reject out-of-order requests. When a request succeeds, it therefore
+    /// reports earlier messages as delivered too, even those still awaiting a retry. However, a partition
+    /// accepts any sequence number from a new producer, so the earlier messages may be missing.
     fn may_be_lost(&self, topic: &str, partition: i32, sent: Instant) -> bool {
         self.written.get(&(topic, partition)).is_some_and(|written| *written >= sent)
     }
 
-    /// Decides whether an "invalid record" error was caused by the record or by the topic. If the topic
-    /// accepted no record with a payload in this batch, its configuration is the likely cause.
+    /// Decides whether an "invalid record" error was caused by the record or by the topic. The topic's
+    /// configuration is the likely cause if the topic accepted nothing from this batch, or only tombstones.
     fn reclassify(&self, topic: &str, refused: SendError) -> SendError {
         if refused.about != ErrorKind::Content || self.topics_with_payloads.contains(topic) {
             return refused;

@@ -85,7 +85,7 @@ impl ServerReport {
         if !single.is_empty() {
             line += &format!(
                 "; streams with one replica (a power failure can lose acknowledged events from the last \
-                 sync_interval): {single}"
+                 `sync_interval`): {single}"
             );
         }
         line

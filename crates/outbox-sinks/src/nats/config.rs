@@ -25,7 +25,7 @@ use crate::{Sink, install_crypto_provider};
 const ACK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The advice shown when the server requires authentication and no credentials are configured.
-const NO_CREDENTIALS_HINT: &str = "set one of: `username` with `password`, `token`, `credentials_file`, or \
+const NO_CREDENTIALS_HINT: &str = "set one of: `username` (with `password`), `token`, `credentials_file`, or \
      a `cert_file` that the server maps to a user";
 
 /// Options for the NATS sink.

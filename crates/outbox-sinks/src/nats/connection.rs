@@ -143,8 +143,8 @@ impl Connector for Servers {
     }
 }
 
-/// Disables the client's reconnection, server discovery and request timeout, and forwards its events to
-/// `events_sender`.
+/// Disables reconnection, server discovery and the request timeout. Forwards the client's errors and
+/// disconnect notifications to `events_sender`.
 fn with_sink_options(
     options: ConnectOptions,
     was_connected: Arc<AtomicBool>,
@@ -246,7 +246,7 @@ impl Connection {
         }
     }
 
-    /// Waits until the connection is lost or the server denies publishing to `subject`.
+    /// Waits until the connection is lost or the server denies permission to publish to `subject`.
     async fn wait_for_failure(&self, subject: &str) -> RequestError {
         let mut events = self.events.clone();
         let changed = events.wait_for(|events| events.lost || events.denied.contains(subject)).await;

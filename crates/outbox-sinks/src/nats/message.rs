@@ -15,7 +15,7 @@ const MESSAGE_ID: &str = "Nats-Msg-Id";
 /// Headers with this prefix control server behaviour.
 const RESERVED_PREFIX: &str = "nats-";
 
-/// Header names that most messages have. Predefining them avoids validation and allocation.
+/// The most common header names, predefined to avoid validating and allocating them for each message.
 static COMMON_HEADERS: [HeaderName; 8] = [
     HeaderName::from_static("outbox-id"),
     HeaderName::from_static("outbox-seq"),

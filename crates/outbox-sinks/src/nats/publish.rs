@@ -149,15 +149,16 @@ impl Publisher<'_> {
         }
     }
 
-    /// Sends a request and waits for the response. If `ack_timeout` passes, looks up the stream, and gives up
-    /// if the stream is missing or has `no_ack` set.
+    /// Sends a request and waits for the response. Looks up the stream if no response arrives within
+    /// `ack_timeout`. Stops waiting if the stream turns out to be missing or to have `no_ack` set.
     async fn send_and_wait(
         &self,
         subject: &str,
         headers: HeaderMap,
         body: Bytes,
     ) -> Result<Answer, RequestError> {
-        // Do not send to a `no_ack` stream, which would store another copy on every attempt.
+        // Do not send to a `no_ack` stream. It never confirms delivery, so every retry would store another
+        // copy.
         if self.is_no_ack(subject)
             && let found @ Lookup::NoAck(_) = Box::pin(self.look_up_with_ack_check(subject)).await
         {

@@ -110,7 +110,7 @@ async fn cancelling_a_publish_discards_buffered_messages() {
         server = accept_client(&listener) => server,
         _ = &mut publish => panic!("publish returned before the handshake finished"),
     };
-    // Let the publish run until the socket buffers are full.
+    // Keep publishing until the socket buffers are full.
     let _ = timeout_at(Instant::now() + Duration::from_millis(500), &mut publish).await;
     drop(publish);
     let bytes = rest(server).await;
