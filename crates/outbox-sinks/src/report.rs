@@ -107,8 +107,8 @@ impl Report {
         let seen = match answer {
             Answer::Acked { receipt } => SendResult::Accepted { receipt },
             Answer::Unsent => SendResult::Unsent,
-            // Ignore the cause that the sink chose for a timeout, because the sink saw only one batch.
-            // Keeping that cause could make a response that is merely late count toward `max_retries`.
+            // Ignore the cause that the sink chose for a timeout, because the sink saw only one batch. If
+            // that cause were kept, a slow response could count toward `max_retries`.
             Answer::Refused(Refusal { cause: Cause::Sink | Cause::Unclear, error, silent: true, .. }) => {
                 SendResult::Silent { error }
             }

@@ -202,7 +202,8 @@ pub fn redact(key: &str, value: &str) -> String {
 /// contain credentials.
 ///
 /// The credentials are assumed to end at the last `@`. This covers passwords with an unescaped `/`, `?` or
-/// `@`. Such a URL is invalid, so it is likely to appear in an error message.
+/// `@`. A URL with such a password is invalid, but still needs redacting because an error message may quote
+/// it.
 #[must_use]
 pub fn redact_url(text: &str) -> String {
     let Some((scheme, rest)) = text.split_once("://") else {

@@ -57,8 +57,8 @@ struct LastSeen {
     data_version: i64,
     /// The number of this store's commits that may have made rows claimable.
     claimable: u64,
-    /// The number of settles by this store. A new settle wakes the claimer only if the claimer is waiting for
-    /// rows in flight (`held`).
+    /// The number of claims that this store has settled. An increase wakes the claimer only if the claimer is
+    /// waiting for rows in flight (`held`).
     settles: u64,
     /// Whether the claim returned no rows because it has to wait for rows in flight.
     held: bool,
@@ -87,7 +87,7 @@ impl LastSeen {
         match shared.writer.data_version() {
             // The write connection is in use. Check again on the next poll.
             None => false,
-            // On an error, stop waiting so that the next claim reports it.
+            // If reading `data_version` failed, stop waiting. The next claim will report the error.
             Some(version) => version.map_or(true, |version| version != self.data_version),
         }
     }
@@ -211,7 +211,7 @@ struct SelectedRows {
     picked: Vec<(i64, bool)>,
     /// The lowest and highest seq of the selected ready rows.
     ready_range: Option<(i64, i64)>,
-    /// Whether claiming again immediately may find rows. Only used if `picked` is empty.
+    /// Whether another claim might find rows right away. Only used if `picked` is empty.
     claim_again: bool,
     /// Whether the queue has to wait for rows in flight. Only used if `picked` is empty.
     held: bool,
@@ -297,8 +297,8 @@ fn select_ordered(conn: &Connection, policy: &QueuePolicy, now: i64) -> Result<S
         return Ok(SelectedRows {
             picked: rows().map(|row| (row.seq, is_hold(row))).collect(),
             ready_range: ready().min().zip(ready().max()),
-            // The scan may have used up its row limits on rows and keys that had nothing to deliver. If this
-            // claim parked such rows or updated such keys, the next claim skips them and may find more.
+            // Parking rows or updating blocked keys lets the next scan skip them. That scan may then reach
+            // claimable rows that were beyond this scan's limits.
             claim_again: !plan.park.is_empty() || scan.cleared,
             held: in_flight,
             more: scan.ready >= windows.rows
@@ -395,8 +395,8 @@ impl<'c> Scan<'c> {
     fn read_due(&mut self) -> Result<(), Error> {
         let mut statement = self.conn.prepare_cached(include_str!("sql/due.sql"))?;
         let mut found = statement.query(params![self.policy.name, self.windows.rows, self.now])?;
-        // After the first half batch of due rows, the remaining ones get low priority, so that a backlog of
-        // retries cannot starve new rows.
+        // Due rows get normal priority until they fill half of the batch. The rest get low priority, so that
+        // a backlog of retries cannot starve new rows.
         let mut due_quota = (self.policy.batch / 2).max(1);
         while let Some(row) = found.next()? {
             let mut candidate = candidate(row, CandidateKind::Due, &mut self.keys)?;
@@ -476,7 +476,8 @@ impl<'c> Scan<'c> {
     }
 
     fn follow(&mut self, index: usize, followers: &[ParkedRow]) {
-        // Parked rows are read before any others, so every candidate so far counts toward their limit.
+        // The scan reads parked rows first, so every candidate so far is a parked row and counts toward the
+        // `all_followers` limit.
         let room = self.windows.all_followers - self.candidates.len() as u64;
         let taken = usize::try_from(room).unwrap_or(usize::MAX).min(followers.len());
         self.candidates.extend(followers[..taken].iter().map(|row| Candidate {
@@ -566,9 +567,9 @@ impl<'c> Scan<'c> {
         let mut lowered = HashSet::new();
         for row in park.iter().map(|&index| &self.candidates[index]) {
             statement.execute([row.seq, self.now])?;
-            // Claims search for parked rows starting at `follow_from`, so lower that value if this row's seq
-            // is smaller. This can happen if the row was delayed, or if a manual change parked a later row
-            // first. `park` is in seq order, so one update per key is enough.
+            // Claims search for parked rows starting at `follow_from`. Lower `follow_from` if the search
+            // would miss this row. That is possible if the row was delayed, or if a manual change parked a
+            // later row first. `park` is in seq order, so one update per key is enough.
             let follow_from = self.states[row.key].block.map_or(i64::MIN, |block| block.follow_from);
             if row.seq <= follow_from && lowered.insert(row.key) {
                 self.update_block_at(include_str!("sql/block_lower.sql"), row.key, row.seq)?;

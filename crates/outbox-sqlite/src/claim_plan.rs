@@ -62,8 +62,8 @@ pub(crate) struct FollowerState {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct KeyState {
     pub(crate) block: Option<Block>,
-    /// `None` if the scan did not read this key's parked rows. If the scan skipped an unblocked key because
-    /// of its row limits, none of that key's rows are claimed.
+    /// The state of this key's parked rows, or `None` if the scan did not read them. No rows are claimed for
+    /// an unblocked key that the scan did not reach.
     pub(crate) walked: Option<FollowerState>,
 }
 
@@ -121,7 +121,7 @@ const MAX_WINDOW_BATCHES: u64 = 64;
 
 impl ScanWindows {
     /// Returns the row limits of the first scan for a batch size of `limit`. The scan has to read past the
-    /// rows in flight, so their number is added to the batch size.
+    /// rows in flight, so it reads up to `limit + in_flight` rows.
     pub(crate) fn first(limit: u64, in_flight: u64) -> Self {
         let rows = limit.saturating_add(in_flight).min(MAX_WINDOW_BATCHES * limit);
         let half = (limit / 2).max(1);
@@ -137,8 +137,9 @@ impl ScanWindows {
     /// Returns higher row limits for another scan. Returns `None` if the last scan found enough claimable
     /// rows, read all rows, or already used the highest limits.
     pub(crate) fn grown(self, limit: u64, seen: ScanSummary) -> Option<Self> {
-        // Stop once a quarter of a batch can be claimed. Requiring half a batch would cause frequent rescans
-        // whenever every second row belongs to one key that has an event in flight.
+        // Stop once a quarter of a batch can be claimed. One hot key can own half of the rows, and those rows
+        // cannot be claimed while the key has an event in flight. Requiring half a batch would then cause
+        // frequent rescans.
         let enough = seen.claimable * 4 >= limit;
         let more_followers = seen.more_followers && self.followers < limit;
         let all_seen = seen.ready < self.rows && seen.due < self.rows && !more_followers;
@@ -240,12 +241,12 @@ pub(crate) struct ParkedRow {
 pub(crate) enum WalkOutcome {
     /// No rows are waiting, so the key can be deleted from `outbox_blocked_keys`.
     Unblock,
-    /// The key's first row is being retried or is FAILED. That row, given by its seq, becomes the blocking
-    /// event.
+    /// The key's first row is being retried or is FAILED. That row becomes the blocking event. The value is
+    /// the row's seq.
     Hold(i64),
     /// A row of the key is in flight.
     Busy,
-    /// The number of the key's parked rows that can be claimed, counted from the first one.
+    /// This many of the key's parked rows can be claimed, starting with the first.
     Follow(usize),
 }
 

@@ -21,7 +21,7 @@ pub(crate) fn check_library() -> Result<(), Error> {
         return Ok(());
     }
     Err(Error::unfit(format!(
-        "this binary was built with SQLite {}, which can corrupt a WAL database: build it with 3.51.3 or newer",
+        "this binary was built with SQLite {}, which can corrupt a WAL database: rebuild with SQLite 3.51.3 or newer",
         rusqlite::version()
     )))
 }
@@ -89,17 +89,18 @@ fn configure(conn: &Connection, options: &SqliteOptions) -> Result<(), Error> {
     Ok(conn.pragma_update(None, "synchronous", "normal")?)
 }
 
-/// Checks that the path is usable. SQLite reports every such problem as "unable to open database file".
+/// Checks that the path is usable. SQLite itself would report any problem with the path as "unable to open
+/// database file".
 ///
-/// While a process has the database open, only SQLite may open the file, so this function must not. POSIX
-/// locks belong to the process, so closing any descriptor of the file drops SQLite's locks too. Without those
-/// locks, an application would assume that it is the last user of the database. On closing, it would delete a
-/// WAL that the relay is still writing to.
+/// This function must not open the file, because SQLite may already have it open in this process. POSIX locks
+/// belong to the process, so closing any descriptor of the file drops SQLite's locks too. Without those
+/// locks, an application would assume that it is the last user of the database. When closing the database,
+/// the application would then delete a WAL that the relay is still writing to.
 fn check_path(path: &Path, create: bool) -> Result<(), Error> {
     let file = path.display();
     match std::fs::metadata(path) {
         Ok(meta) if meta.is_dir() => {
-            Err(Error::unfit(format!("{file} is a directory: store.url must name a file in it")))
+            Err(Error::unfit(format!("{file} is a directory: `store.url` must name a file in it")))
         }
         Ok(_) => check_readable(path).map_err(|error| {
             Error::unfit(format!(
@@ -108,7 +109,7 @@ fn check_path(path: &Path, create: bool) -> Result<(), Error> {
         }),
         Err(error) if error.kind() == ErrorKind::NotFound => check_missing(path, create),
         Err(error) => {
-            Err(Error::unfit(format!("cannot access {file} ({error}): check the path in store.url")))
+            Err(Error::unfit(format!("cannot access {file} ({error}): check the path in `store.url`")))
         }
     }
 }
@@ -129,14 +130,14 @@ fn check_missing(path: &Path, create: bool) -> Result<(), Error> {
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     if parent.is_some_and(|parent| !parent.is_dir()) {
         return Err(Error::unfit(format!(
-            "{file} does not exist, nor does its directory: create the directory or check the path in store.url"
+            "{file} does not exist, nor does its directory: create the directory or check the path in `store.url`"
         )));
     }
     if create {
         return Ok(());
     }
     Err(Error::unfit(format!(
-        "{file} does not exist: check the path in store.url, or create the database with `outbox migrate up`"
+        "{file} does not exist: check the path in `store.url`, or create the database with `outbox migrate up`"
     )))
 }
 

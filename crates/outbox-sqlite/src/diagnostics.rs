@@ -4,8 +4,9 @@ use rusqlite::Connection;
 
 use crate::error::Error;
 
-/// Returns a message with the fix if the `seq` counter is lower than the highest existing `seq`. Values must
-/// not be reused, because they define the delivery order and consumers may track them.
+/// If the `seq` counter is lower than the highest existing `seq`, returns a message that explains how to fix
+/// the counter. Sequence numbers must not be reused, because they define the delivery order and consumers may
+/// track them.
 pub(crate) fn sequence_set_back(conn: &Connection) -> Result<Option<String>, Error> {
     let sql = include_str!("sql/sequence.sql");
     let (newest, counter): (i64, i64) = conn.query_row(sql, [], |row| Ok((row.get(0)?, row.get(1)?)))?;

@@ -29,20 +29,20 @@ impl From<rusqlite::Error> for Error {
     fn from(error: rusqlite::Error) -> Self {
         match error.sqlite_error_code() {
             Some(ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked) => Self::conflict(format!(
-                "{error}: another connection has held the write lock for longer than store.sqlite.busy_timeout; \
+                "{error}: another connection has held the write lock for longer than `store.sqlite.busy_timeout`; \
                  keep write transactions short"
             )),
             Some(ErrorCode::CannotOpen | ErrorCode::SystemIoFailure | ErrorCode::DiskFull) => {
                 Self::unavailable(error)
             }
-            Some(ErrorCode::NotADatabase) => {
-                Self::unfit("not a SQLite database: the file header is invalid; check the path in store.url")
-            }
+            Some(ErrorCode::NotADatabase) => Self::unfit(
+                "not a SQLite database: the file header is invalid; check the path in `store.url`",
+            ),
             Some(ErrorCode::DatabaseCorrupt) => Self::unfit(format!(
                 "the SQLite file is damaged ({error}): run `PRAGMA integrity_check` in the sqlite3 tool and restore a backup"
             )),
             Some(ErrorCode::ReadOnly) => Self::unfit(format!(
-                "the SQLite file cannot be written ({error}): give the relay's user write access to it and its directory"
+                "the SQLite file cannot be written ({error}): give the relay's user write access to the file and its directory"
             )),
             _ if error.to_string().contains("no such table: outbox_") => {
                 Self::unfit(format!("{error}: the outbox tables are missing; run `outbox migrate up`"))

@@ -115,12 +115,13 @@ pub(crate) fn check_wal(mode: &str) -> Result<(), Error> {
     )))
 }
 
-/// Fails if `outbox_tasks` is an application's own table.
+/// Fails if the database already has an unrelated table named `outbox_tasks`.
 pub(crate) fn reject_foreign_table(conn: &Connection) -> Result<(), Error> {
     if conn.query_row(include_str!("sql/foreign_table.sql"), [], |row| row.get(0))? {
         return Err(Error::unfit(
             "the table outbox_tasks was not created by outbox (its columns differ) and was left unchanged. SQLite has no \
-             equivalent of store.postgres.schema, so rename the table, here and in your application, before you migrate: \
+             equivalent of `store.postgres.schema`, so the table must be renamed before you migrate. Update your \
+             application to use the new name, and run: \
              ALTER TABLE outbox_tasks RENAME TO app_outbox_tasks",
         ));
     }

@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 #[serde(rename_all = "lowercase")]
 #[expect(clippy::exhaustive_enums, reason = "part of the released API")]
 pub enum Synchronous {
-    /// Only claims are flushed. A power failure may roll back the latest settles, in which case their events
-    /// are delivered again.
+    /// Only claims are flushed. A power failure may roll back the most recently recorded delivery results, in
+    /// which case the affected events are delivered again.
     #[default]
     Normal,
     /// Every commit is flushed.

@@ -8,11 +8,11 @@ use crate::blocks;
 use crate::error::Error;
 use crate::rows;
 
-/// The reason that is stored when a row is moved to a separate claim to keep waiting for the sink's response.
-/// The PostgreSQL store uses the same text.
+/// The reason that [`split`] records for rows that are still waiting for the sink's response. The PostgreSQL
+/// store uses the same text.
 const AWAITING_RESPONSE: &str = "no answer yet";
 
-/// The result of a settle, and whether it may have made rows claimable.
+/// The result of settling a claim, and whether any rows may have become claimable.
 pub(crate) struct SettleOutcome {
     pub(crate) settled: Settled,
     pub(crate) claimable: bool,
@@ -104,8 +104,9 @@ fn settle_blocks(
     for row in verdicts.iter().filter(|row| row.verdict.unblocks_key(policy) && may_be_blocking(row.seq)) {
         released |= release_key(conn, row.seq)?;
     }
-    // Unblock keys before blocking any. One batch can deliver a key's blocking event and fail on a later row
-    // of that key. The key must then stay unblocked, so that the rows between the two can be claimed.
+    // This loop must run after the keys are unblocked above. One batch can deliver a key's blocking event and
+    // fail on a later row of that key. In that case `block_key` leaves the key unblocked, so that the rows
+    // before the failed row can be claimed.
     for row in verdicts {
         if let Some(reason) = block_reason(policy, &row.verdict) {
             block_key(conn, row.seq, token, reason)?;

@@ -29,7 +29,7 @@ impl Signals {
         self.claimable.load(Ordering::Acquire)
     }
 
-    /// Returns a counter that increases with each settle.
+    /// Returns a counter that increases each time a claim is settled.
     pub(crate) fn settles(&self) -> u64 {
         self.settles.load(Ordering::Acquire)
     }

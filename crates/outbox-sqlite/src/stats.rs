@@ -55,8 +55,8 @@ fn queue_stats(conn: &Connection, queue: &RawText) -> Result<QueueStats, Error> 
     })?)
 }
 
-/// Returns an alarm for each queue that has snoozed events, or a claim whose lease expired more than
-/// `overdue` ago.
+/// Returns an alarm for each queue that has snoozed events or overdue claims. An event is snoozed if it was
+/// postponed without counting an attempt. A claim is overdue if its lease expired more than `overdue` ago.
 pub(crate) fn alarms(conn: &Connection, overdue: Duration) -> Result<Vec<QueueAlarm>, Error> {
     let mut statement = conn.prepare_cached(include_str!("sql/alarms.sql"))?;
     let mut found = statement.query(params![rows::milliseconds(overdue), SINK_IS_DOWN])?;

@@ -21,7 +21,8 @@ impl Wal {
         let flushed = match &self.file {
             Some(file) => file.sync_data(),
             // Closing a file drops the process's locks on that file. Opening the WAL here is still safe,
-            // because SQLite does not lock the WAL file. Some systems require write access to flush a file.
+            // because SQLite does not lock the WAL file. The file is opened for writing because some systems
+            // cannot flush a read-only handle.
             None => OpenOptions::new().read(true).write(true).open(identity.wal()).and_then(|file| {
                 file.sync_data()?;
                 self.file = Some(file);

@@ -21,17 +21,17 @@ const LOCK_BACKOFF: ExponentialBackoff =
 
 /// The minimum pause between two write transactions while an application is also writing.
 ///
-/// A pause normally lasts one to two times as long as the previous transaction. An application that finds the
-/// database locked backs off, so it would keep missing short pauses between long transactions. The length of
-/// each pause is random to avoid synchronizing with SQLite's busy handler, which retries at intervals of 25
-/// and 100 ms.
+/// A pause normally lasts one to two times as long as the previous transaction. The longer an application
+/// waits for the lock, the less often it retries, so it would miss a short pause after a long transaction.
+/// The length of each pause is random to avoid synchronizing with SQLite's busy handler, which retries at
+/// intervals of 25 and 100 ms.
 const MIN_PAUSE: Duration = Duration::from_millis(3);
 /// Multiplies the pause if the relay itself had to wait for the lock. Such a wait suggests that other
 /// connections are writing continuously, so several of them need the lock after each relay transaction.
 const CONTENTION_FACTOR: f64 = 2.5;
 /// The maximum pause between two write transactions.
 const MAX_PAUSE: Duration = Duration::from_millis(50);
-/// The relay stops pausing when no other connection has committed for this long.
+/// If no other connection has committed for this long, the relay no longer pauses between transactions.
 const OTHER_WRITERS_IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A shared handle to the store's only write connection.

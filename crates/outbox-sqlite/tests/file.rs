@@ -166,7 +166,7 @@ async fn invalid_rows_are_rejected_on_insert() {
         .expect_err("ids are compared case-insensitively");
 }
 
-/// ORMs use `INSERT OR IGNORE` to skip duplicates. It must not silently skip invalid rows too.
+/// ORMs use `INSERT OR IGNORE` to skip duplicates. Such an insert must not silently skip invalid rows too.
 #[tokio::test]
 async fn insert_or_ignore_ignores_duplicates_only() {
     let database = Database::new();
@@ -484,7 +484,7 @@ async fn a_cancelled_call_leaves_no_transaction_open() {
         }
         drop(claim);
         // The application can write as soon as the store is idle again.
-        store.register_queues(&["default"]).await.expect("the writer is free");
+        store.register_queues(&["default"]).await.expect("the write connection should be available");
         insert(&conn, "more", "{}");
     }
 }

@@ -85,7 +85,7 @@ impl Outgoing {
         }
         if size > frame_max {
             return Err(format!(
-                "the headers are about {size} bytes, but RabbitMQ's frame_max is {frame_max}; make them \
+                "the headers are about {size} bytes, but RabbitMQ's `frame_max` is {frame_max}; make the headers \
                  smaller"
             )
             .into());

@@ -14,8 +14,8 @@ use super::{BLOCKED, RabbitMq, errors};
 use crate::batch::{Published, publish_with_progress};
 use crate::{Answer, Cause, Message, Progress, Refusal};
 
-/// The time reserved before the deadline for reporting confirmed messages. Until then, the sink waits for all
-/// confirms on a channel before it reports any result for that channel.
+/// The sink normally waits for all confirms on a channel before it reports any result. When only this much
+/// time is left before the deadline, it reports the results that are already certain.
 const RESOLVE_MARGIN: Duration = Duration::from_millis(50);
 
 impl RabbitMq {
@@ -127,7 +127,7 @@ fn answer(outgoing: &Outgoing, outcome: Outcome) -> Answer {
     }
 }
 
-/// Records which exchanges routed messages in a batch, and which returned messages as unroutable.
+/// Records which exchanges routed messages in a batch, and which messages came back as unroutable.
 ///
 /// If an exchange routed no messages at all, the failures are attributed to the exchange instead of to the
 /// individual messages.

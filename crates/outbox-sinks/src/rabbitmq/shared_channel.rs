@@ -68,8 +68,8 @@ impl SharedChannel {
     pub(super) fn join(&self) -> bool {
         let mut joined = false;
         self.confirms.send_if_modified(|confirms| {
-            // Accept no new message once all confirms have arrived, because the senders are already reading
-            // their outcomes.
+            // Once all confirms have arrived, the sending tasks start to read their outcomes. No new message
+            // may join the channel after that.
             joined = confirms.unconfirmed > 0 && confirms.joined < MAX_MESSAGES_PER_CHANNEL;
             if joined {
                 confirms.reserve_slot();

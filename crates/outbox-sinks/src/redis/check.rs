@@ -56,7 +56,7 @@ impl ServerReport {
     ) -> Result<String, Unreachable> {
         let Some((major, minor)) = version(&self.info) else {
             return Ok(format!(
-                "connected to {address}; durability is unknown because this user may not run INFO"
+                "connected to {address}; durability is unknown because this user is not allowed to run INFO"
             ));
         };
         let role = self.get("role").unwrap_or("unknown");

@@ -17,7 +17,7 @@ pub(super) struct Trim {
     pub(super) exact: bool,
 }
 
-/// Returns an error message if the message cannot be stored as a stream entry.
+/// Returns the reason why `message` cannot be stored as a stream entry, or `None` if it is valid.
 ///
 /// Values longer than `max_value_bytes` must be rejected before sending. Otherwise the server closes the
 /// connection and does not report which message was too large.
@@ -34,14 +34,14 @@ pub(super) fn unsendable(message: &Message<'_>, max_value_bytes: u64) -> Option<
         }
         if too_long(name.len().max(value.len())) {
             return Some(format!(
-                "header `{name:.100}` is longer than the server's proto-max-bulk-len of {max_value_bytes} bytes"
+                "header `{name:.100}` is longer than the server's `proto-max-bulk-len` of {max_value_bytes} bytes"
             ));
         }
     }
     let length = message.body.as_ref().map_or(0, bytes::Bytes::len);
     too_long(length).then(|| {
         format!(
-            "too large: the payload is {length} bytes, but the server's proto-max-bulk-len is \
+            "too large: the payload is {length} bytes, but the server's `proto-max-bulk-len` is \
              {max_value_bytes}"
         )
     })

@@ -109,8 +109,8 @@ pub(super) struct BatchResult {
 /// One ordered list of segments per ordering key.
 pub(super) type SegmentsByKey = Vec<Vec<Segment>>;
 
-/// Consecutive messages with the same key and stream that are added atomically. An invalid message gets its
-/// own segment, with the reason in `unsendable`.
+/// Consecutive messages that have the same key and stream. They are appended to the stream atomically. An
+/// invalid message gets its own segment, with the reason in `unsendable`.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Segment {
     messages: Vec<usize>,

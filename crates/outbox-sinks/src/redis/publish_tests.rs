@@ -295,7 +295,7 @@ async fn bytes_after_cancel(mut fake: FakeServer, given_up: impl Future<Output =
     let mut rest = Vec::new();
     // An aborted connection may end with an error. Ignore the error and count the bytes that arrived.
     let end = Instant::now() + Duration::from_secs(20);
-    let _ = timeout_at(end, fake.0.read_to_end(&mut rest)).await.expect("the connection is still open");
+    let _ = timeout_at(end, fake.0.read_to_end(&mut rest)).await.expect("the client should disconnect");
     rest.len()
 }
 

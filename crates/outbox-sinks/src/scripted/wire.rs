@@ -31,7 +31,7 @@ pub struct Delivery {
     pub event_type: Option<String>,
     /// The number of failed attempts before this one.
     pub retry_count: u32,
-    /// The number of earlier claims of this event whose lease expired.
+    /// The number of times a lease expired while this event was in flight.
     pub lost_count: u32,
     /// The message's destination.
     pub destination: Option<String>,

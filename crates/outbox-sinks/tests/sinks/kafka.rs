@@ -279,8 +279,8 @@ fn rejecting_broker() -> (String, u16) {
     const SASL_AUTHENTICATE: u16 = 36;
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    // Get a port that refuses connections. No other process can listen on the local port of this connection
-    // as long as it stays open.
+    // To get a port that refuses connections, open a client socket and use its local port. No other process
+    // can listen on that port while the socket is open.
     let reserved = TcpStream::connect(&address).unwrap();
     let port = reserved.local_addr().unwrap().port();
     let serve = move |mut stream: TcpStream| -> std::io::Result<()> {

@@ -9,7 +9,8 @@ use rusqlite::types::ValueRef;
 use crate::error::Error;
 use crate::rows::{self, query_all};
 
-/// Unregisters a queue unless it has unsettled events or dead letters. Returns whether it was removed.
+/// Unregisters a queue unless it has unsettled events or dead letters. Returns whether the queue was
+/// unregistered.
 pub(crate) fn forget(conn: &Connection, queue: &str) -> Result<bool, Error> {
     Ok(conn.prepare_cached(include_str!("../sql/queue_forget.sql"))?.execute([queue])? > 0)
 }

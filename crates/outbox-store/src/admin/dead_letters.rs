@@ -59,7 +59,8 @@ pub(crate) async fn list(
 ) -> Result<Vec<FailedEvent>, StoreError> {
     let admin = admin.ok_or_else(|| unsupported("list"))?;
     let Some(filter) = to_filter(selection) else { return Ok(Vec::new()) };
-    // Scan all dead letters. Their index is sorted by ordering key, so a partial scan could miss the newest.
+    // Scan all dead letters. The index is sorted by key rather than by time, so a partial scan could miss the
+    // newest ones.
     let found = admin.find(&filter, u32::MAX, limit).await?;
     Ok(found.events.into_iter().map(to_failed_event).collect())
 }

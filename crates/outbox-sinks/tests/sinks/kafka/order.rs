@@ -46,7 +46,7 @@ async fn timed_out_messages_are_written_only_when_resent() {
         mock.fail(RDKafkaApiKey::Produce, &REFUSALS);
         let answers = mock.publish(&given_up, after(300)).await;
         assert_eq!(causes(&answers), [Some(Cause::Sink); 5], "{answers:?}");
-        // Reading the log also gives the broker time to reject requests that are still in flight.
+        // Reading the topic's records also gives the broker time to reject requests that are still in flight.
         assert_eq!(first_deliveries(&mock.log()), expected);
         mock.cluster.clear_request_errors(RDKafkaApiKey::Produce);
         for events in [&later, &given_up] {
