@@ -13,7 +13,8 @@ pub struct Claim {
     /// A random number that identifies the claim. The transaction that records the outcomes must also delete
     /// the claim record with this token. If the record is already gone, the relay no longer owns the events.
     pub token: i64,
-    /// The claimed events, sorted by `seq`. An unordered queue sorts by priority first. Never empty.
+    /// The claimed events (at least one). They are sorted by `seq`, or by priority and then `seq` if the
+    /// queue has `ordering = "none"`.
     pub events: Vec<Event>,
     /// The database time at which the claim was made. Adding `sent_at.elapsed()` to this value estimates the
     /// current database time without using the relay's wall clock.
@@ -73,9 +74,9 @@ pub enum Claimed {
         /// is scheduled.
         next_due: Option<Duration>,
     },
-    /// Nothing was claimed, but the caller should try again within milliseconds. Either another transaction
-    /// has locked the queue or a candidate row, or this call only set aside events that must wait for an
-    /// earlier event.
+    /// Nothing was claimed, but the caller should try again within milliseconds. This happens if another
+    /// transaction has locked the queue or a candidate row. It also happens if all the call did was mark
+    /// events as waiting for an earlier event.
     Busy,
     /// Nothing was claimed, because every remaining event is already in flight or must wait for one that is.
     /// Try again after an in-flight batch finishes.
@@ -101,8 +102,8 @@ pub enum Verdict {
         /// The error message to store in `last_error`.
         error: String,
     },
-    /// Works like `Retry`, but does not count an attempt (a snooze). Used when the sink or the
-    /// destination caused the failure, or when the cause is not known yet.
+    /// Snoozes the event: it is retried as with `Retry`, but the failure does not count as an attempt. Used
+    /// when the sink or the destination caused the failure, or when the cause is not known yet.
     Hold {
         /// The delay until the event is due again, by the database clock.
         after: Duration,

@@ -2,9 +2,9 @@
 
 /// An error from a store operation.
 ///
-/// A failed transaction changes nothing, with one exception: after `Unavailable`, the commit may have
-/// succeeded even though its response was lost. If that happens while claiming or settling, lease expiry
-/// recovers any events that remain in flight.
+/// An error means that the transaction changed nothing, with one exception: after `Unavailable`, the commit
+/// may have succeeded even though its response was lost. If that happens while claiming or settling, lease
+/// expiry recovers any events that remain in flight.
 #[derive(Debug, thiserror::Error)]
 #[expect(clippy::exhaustive_enums, reason = "part of the released API")]
 pub enum StoreError {

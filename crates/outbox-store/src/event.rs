@@ -17,7 +17,7 @@ pub struct RowRef(pub u64);
 pub enum Payload {
     /// JSON text. On SQLite, this is any text payload that is valid JSON.
     Json(Bytes),
-    /// Text that is not JSON, which only SQLite can store. Its default content type is `text/plain`.
+    /// Non-JSON text, with the default content type `text/plain`. This variant occurs only on SQLite.
     Text(Bytes),
     /// Arbitrary bytes.
     Binary(Bytes),
@@ -103,20 +103,21 @@ pub struct Event {
 /// message) ends up alone in its batch, and the other events can be delivered.
 const LOST_CLAIM_WEIGHT_FACTOR: u64 = 8;
 
-/// Returns how many slots in a batch an event takes up, given how often its lease has expired.
+/// Returns how many slots in a batch an event takes up, given how many times its lease has expired.
 #[must_use]
 pub fn weight(lost_count: u32) -> u64 {
     LOST_CLAIM_WEIGHT_FACTOR.pow(lost_count.min(7))
 }
 
-/// The prefix of `headers` that marks an event as unreadable. Valid JSON never starts with it.
+/// An event is marked as unreadable if its `headers` field starts with this prefix, which valid JSON never
+/// does.
 const UNREADABLE_PREFIX: &str = "\0unreadable ";
 
 impl Event {
     /// Records that a column cannot be converted to UTF-8, so the event must become a dead letter.
     ///
-    /// The marker overwrites `headers` with invalid JSON. Code that does not check for the marker therefore
-    /// still rejects the event.
+    /// This replaces `headers` with a marker. The marker is invalid JSON, so even code that does not check
+    /// for it rejects the event.
     #[doc(hidden)]
     pub fn mark_unreadable(&mut self, column: &str) {
         self.headers = Some(format!("{UNREADABLE_PREFIX}{column}"));

@@ -52,7 +52,8 @@ pub struct QueuePolicy {
     pub ordering: Ordering,
     /// The maximum number of events per claim. Must be at least 1.
     pub batch: u32,
-    /// The maximum total payload size of a claim, in bytes. A larger event is claimed on its own.
+    /// The maximum total payload size of a claim, in bytes. An event that exceeds this limit is claimed on
+    /// its own.
     pub batch_bytes: u64,
     /// How long a claim owns its rows, by the database's clock.
     pub lease: Duration,
@@ -64,8 +65,8 @@ pub struct QueuePolicy {
     pub failed_keep_for: Option<Duration>,
     /// How a dead letter affects later events with the same ordering key.
     pub on_failed: OnFailed,
-    /// The retry limit for events that do not set their own. It also limits how often an event's lease may
-    /// expire (`lost_count`).
+    /// The retry limit for events that do not set their own. It also limits how many times an event's lease
+    /// may expire (`lost_count`).
     pub max_retries: u32,
 }
 

@@ -17,8 +17,8 @@ pub struct QueueStats {
     pub processing: u64,
     /// The number of dead letters, excluding discarded ones.
     pub failed: u64,
-    /// The number of ordering keys that are held up by an undelivered event. A key is still counted until the
-    /// backlog that built up behind that event has been delivered.
+    /// The number of ordering keys that are held up by an undelivered event. The count includes keys that
+    /// were unblocked but still have a backlog to deliver.
     pub blocked_keys: u64,
     /// How long the oldest event has been waiting, by the database clock.
     ///

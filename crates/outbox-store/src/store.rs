@@ -84,7 +84,7 @@ pub trait Store: Send + Sync {
     /// Returns `None` if the queue has no expired claim. Several relays can safely call this concurrently.
     async fn sweep(&self, policy: &QueuePolicy) -> Result<Option<Swept>, StoreError>;
 
-    /// Resets orphaned rows to PENDING and returns their number.
+    /// Resets orphaned rows to PENDING and returns the number affected.
     ///
     /// An orphan is a PROCESSING row that has no claim and has not been updated for one lease period.
     /// Restoring a backup or running manual SQL can leave such rows. This method also unblocks keys that are
@@ -110,7 +110,7 @@ pub trait Store: Send + Sync {
         Ok((recovered, None))
     }
 
-    /// Deletes up to `limit` rows whose retention period has ended, and returns their number.
+    /// Deletes up to `limit` rows whose retention period has ended, and returns the number affected.
     ///
     /// Delivered and discarded events expire after `keep_for`. Dead letters expire after `failed_keep_for`,
     /// if it is set. A result below `limit` means that the purge is complete.
@@ -139,11 +139,11 @@ pub trait Store: Send + Sync {
         dead_letters::list(self.operate(), selection, limit).await
     }
 
-    /// Queues the selected dead letters for delivery again, and returns their number.
+    /// Queues the selected dead letters for delivery again, and returns the number affected.
     ///
     /// Each event returns to PENDING with `retry_count` and `lost_count` reset to 0. With
-    /// [`crate::OnFailed::Block`], it is still delivered before the later events of its key. Otherwise those
-    /// events may already have been delivered.
+    /// [`crate::OnFailed::Block`], the event is still delivered before the later events of its key. With
+    /// [`crate::OnFailed::Skip`], those later events may already have been delivered.
     ///
     /// The default implementation calls [`AdminStore::change`] in batches, without pausing between them or
     /// writing to the audit log. If a batch fails, earlier batches remain committed.
@@ -176,7 +176,8 @@ pub trait Store: Send + Sync {
         Ok(Vec::new())
     }
 
-    /// Returns the queues that have snoozed events, or claims that expired more than `overdue` ago.
+    /// Returns an alarm for each queue that has a snoozed event or has a claim that expired more than
+    /// `overdue` ago.
     ///
     /// This reads every PENDING and PROCESSING row, so call it only on an operator's request.
     async fn alarms(&self, overdue: Duration) -> Result<Vec<QueueAlarm>, StoreError> {

@@ -26,10 +26,10 @@ pub struct Swept {
     pub recovered: u64,
     /// The distinct types of the recovered events, for logging.
     pub event_types: Vec<String>,
-    /// The highest `lost_count` among the recovered events, including this expiry.
+    /// The highest `lost_count` among the recovered events, after this sweep incremented their counts.
     pub most_lost: u32,
-    /// The event that became a dead letter, if any. This happens only to an event that was alone in its
-    /// claim.
+    /// The event that became a dead letter, if any. A sweep creates a dead letter only if the expired claim
+    /// had exactly one event.
     pub failed: Option<SweptRow>,
 }
 
@@ -46,9 +46,9 @@ pub const HEADLESS_KEYS: i32 = 2;
 pub struct OrphansFrom {
     /// The current step of the scan. Each step reads a different category of rows.
     pub step: i32,
-    /// The aggregate type of the last row scanned, in steps that scan by ordering key.
+    /// The aggregate type of the last row scanned. Used only if the current `step` scans by ordering key.
     pub aggregate_type: String,
-    /// The aggregate id of the last row scanned, in steps that scan by ordering key.
+    /// The aggregate id of the last row scanned. Used only if the current `step` scans by ordering key.
     pub aggregate_id: String,
     /// The `seq` of the last row scanned.
     pub seq: i64,

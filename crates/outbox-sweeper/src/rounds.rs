@@ -16,8 +16,8 @@ use crate::report::SweepReport;
 /// The interval is long because a scan reads every unsettled row.
 const ORPHAN_SCAN_INTERVAL: Duration = Duration::from_secs(60 * 60);
 
-/// How often to scan for ordering keys that are still waiting for an event that was deleted manually. The
-/// scan is cheap, because it reads only blocked keys.
+/// How often to scan for ordering keys that are blocked by a manually deleted event. The scan is cheap,
+/// because it reads only blocked keys.
 const BLOCKED_KEY_SCAN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The maximum number of rows deleted per transaction. It is small so that locks are held only briefly.
@@ -27,8 +27,9 @@ const PURGE_BATCH_SIZE: u32 = 1000;
 /// events from delaying the recovery of expired claims.
 const MAX_PURGE_BATCHES_PER_ROUND: u32 = 20;
 
-/// Limits the scan for PROCESSING rows without a claim to a few seconds per queue in each round. A longer
-/// scan would delay the recovery of expired claims.
+/// The maximum number of orphan scan batches for one queue in one round. (Orphans are PROCESSING rows without
+/// a claim.) The limit keeps the scan to a few seconds, so that it does not delay the recovery of expired
+/// claims.
 const MAX_ORPHAN_BATCHES_PER_ROUND: u32 = 20;
 
 /// The maximum number of attempts for a store call that conflicts with concurrent changes.
@@ -72,9 +73,10 @@ pub struct Sweeper {
 #[derive(Debug, Default)]
 struct CheckpointState {
     last_run: Option<Instant>,
-    /// When a checkpoint last copied the entire WAL into the database. Starts as the time of the first round.
+    /// The last time that a checkpoint copied the entire WAL into the database. The initial value is the time
+    /// of the first sweep round.
     last_complete: Option<Instant>,
-    /// Set once the store has reported that it does not support checkpoints.
+    /// Whether the store has reported that it does not support checkpoints.
     unsupported: bool,
 }
 
@@ -198,8 +200,8 @@ impl Sweeper {
         if is_store_unusable(&swept) {
             return swept;
         }
-        // The database is usable, so continue even if the previous step failed. A row that is locked or
-        // cannot be updated must not prevent the remaining steps.
+        // Continue even if recovering expired claims failed, because the database is still usable. One row
+        // that is locked or cannot be updated must not stop the remaining maintenance.
         let recovered = self.recover_orphans(policy, orphan_cursor, stop, report).await;
         if is_store_unusable(&recovered) {
             return recovered;

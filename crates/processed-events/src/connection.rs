@@ -2,8 +2,9 @@
 
 /// A sqlx transaction, connection or pooled connection that can mark events as processed.
 ///
-/// Pass the transaction that applies the event. Outside a transaction, the event is marked as processed
-/// immediately. If the consumer then crashes before applying the event, the event is lost.
+/// Pass the transaction that applies the event. If you pass a connection with no open transaction, the event
+/// is marked as processed immediately. If the consumer then crashes before applying the event, the event is
+/// lost.
 ///
 /// This trait is sealed. It is implemented for each database whose Cargo feature is enabled.
 pub trait Connection: sealed::Sealed {}

@@ -7,7 +7,7 @@ use crate::{Connection, Engine, ProcessedError, connection::sealed::Handle, vali
 
 /// Whether an event arrived in order relative to other events of its aggregate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[must_use = "an out-of-order event may need to be skipped"]
+#[must_use = "check whether the event is in order before applying it"]
 #[expect(clippy::exhaustive_enums, reason = "part of the released API")]
 pub enum Arrival {
     /// The event has the highest `seq` seen for its aggregate, and that `seq` has been recorded.

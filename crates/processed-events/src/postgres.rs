@@ -26,7 +26,7 @@ pub(crate) async fn once(
     Ok(query.execute(connection).await.map_err(|error| explain(error, table))?.rows_affected() == 1)
 }
 
-/// Inserts `ids` and adds the new ones to `inserted`.
+/// Inserts `ids` into the table. Each id that was not already there is added to `inserted`.
 pub(crate) async fn first_of(
     connection: &mut PgConnection,
     table: &Table,

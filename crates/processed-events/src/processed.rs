@@ -91,8 +91,8 @@ impl ProcessedEvents {
         Ok(batch.outcomes(inserted))
     }
 
-    /// Deletes the ids of events processed more than `older_than` ago, and returns the number deleted. Each
-    /// statement deletes at most `batch` rows. Age is measured by the database's clock.
+    /// Deletes the ids of events that were processed more than `older_than` ago, and returns the number
+    /// deleted. Each statement deletes at most `batch` rows. Age is measured by the database's clock.
     ///
     /// `older_than` must exceed the longest possible redelivery delay. Otherwise an event could arrive again
     /// after its id was deleted, and be applied twice. `docs/consuming.md` explains how to choose the value.

@@ -73,8 +73,8 @@ impl ProcessedEvents {
         Ok(batch.outcomes(inserted))
     }
 
-    /// Deletes the ids of events processed more than `older_than` ago, and returns the number deleted. Each
-    /// statement deletes at most `batch` rows.
+    /// Deletes the ids of events that were processed more than `older_than` ago, and returns the number
+    /// deleted. Each statement deletes at most `batch` rows.
     ///
     /// Call this outside a transaction. See `purge` on [`crate::ProcessedEvents`] for details.
     ///

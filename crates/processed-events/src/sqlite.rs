@@ -22,7 +22,7 @@ pub(crate) async fn once(
     Ok(query.execute(connection).await?.rows_affected() == 1)
 }
 
-/// Inserts `ids` and adds the new ones to `inserted`.
+/// Inserts `ids` into the table. Each id that was not already there is added to `inserted`.
 pub(crate) async fn first_of(
     connection: &mut SqliteConnection,
     table: &Table,

@@ -41,7 +41,7 @@ impl Database {
     pub(crate) async fn open(url: &str, tables: &'static str) -> Result<Self> {
         let database = if url.starts_with("sqlite:") {
             let options: SqliteConnectOptions = url.parse()?;
-            // In WAL mode, readers and the writer do not block each other. The relay also requires this mode.
+            // In WAL mode, readers and the writer do not block each other. The relay requires WAL mode too.
             let options = options.create_if_missing(true).journal_mode(SqliteJournalMode::Wal);
             Self::Sqlite(
                 SqlitePool::connect_with(options.busy_timeout(WAIT_TIMEOUT)).await.context(CANNOT_OPEN)?,

@@ -39,7 +39,7 @@ pub(crate) struct Demo {
     outbox: Option<PathBuf>,
 }
 
-/// The number of orders placed in this run and their total in cents, by account.
+/// Maps each account to its order count and total amount in cents for this run.
 type OrderTotals = BTreeMap<String, (i64, i64)>;
 
 impl Demo {
@@ -175,7 +175,7 @@ fn sink(address: &Address) -> String {
     }
 }
 
-/// Quotes `text` for TOML, using JSON's compatible string syntax.
+/// Quotes `text` as a JSON string, which TOML also accepts.
 fn quoted(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }

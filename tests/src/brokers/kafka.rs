@@ -11,7 +11,7 @@ use super::{Directory, free_port, kill, wait_for_port};
 use crate::kerberos::Realm;
 use crate::process::{STARTUP_TIMEOUT, child_command, spawn, wait_until};
 
-/// An arbitrary 16-byte ID, encoded as base64 as Kafka requires.
+/// An arbitrary cluster ID. Kafka requires 16 bytes, encoded as base64.
 const CLUSTER_ID: &str = "b3V0Ym94LXRlc3RzLTAwMQ";
 
 /// The message that a node logs when it is ready to serve requests.

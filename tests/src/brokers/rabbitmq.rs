@@ -59,7 +59,8 @@ impl RabbitMq {
     /// Starts a node and waits until it accepts connections.
     ///
     /// # Errors
-    /// Returns an error if RabbitMQ is not installed or the node does not start. The error includes its log.
+    /// Returns an error if RabbitMQ is not installed or the node does not start. The error includes the
+    /// node's log.
     pub fn start() -> Result<Self> {
         Self::with_vhosts(PRIVATE_VHOSTS)
     }
@@ -71,8 +72,8 @@ impl RabbitMq {
         );
         let directory = Directory::new("outbox-rabbitmq")?;
         let mapper_port = free_port()?;
-        // Start epmd explicitly. If RabbitMQ started epmd automatically, epmd would outlive the tests and be
-        // shared with unrelated Erlang nodes.
+        // Start the Erlang port mapper (`epmd`) here. A port mapper started by RabbitMQ would outlive the
+        // tests and be shared with unrelated Erlang nodes.
         let mut mapper = child_command("epmd");
         mapper.args(["-port", &mapper_port.to_string()]).env("ERL_EPMD_ADDRESS", "127.0.0.1");
         let mapper =
@@ -140,7 +141,7 @@ impl RabbitMq {
     /// Restarts a killed node with the same port and data, and waits until it accepts connections.
     ///
     /// # Errors
-    /// Returns an error if the node does not start. The error includes its log.
+    /// Returns an error if the node does not start. The error includes the node's log.
     pub fn restart(&self) -> Result<()> {
         let command = server(self.directory.path(), self.port, self.dist_port, self.mapper_port)?;
         *self.server.lock().unwrap_or_else(PoisonError::into_inner) = spawn(command)?;
@@ -178,7 +179,7 @@ impl RabbitMq {
     /// Runs `rabbitmqctl ARGUMENTS…` against this node.
     ///
     /// # Errors
-    /// Returns an error if the command fails. The error includes its output.
+    /// Returns an error if the command fails. The error includes the command's output.
     pub fn control(&self, arguments: &[&str]) -> Result<()> {
         let mut command = child_command(RABBITMQCTL);
         environment(&mut command, self.directory.path(), self.port, self.dist_port, self.mapper_port);

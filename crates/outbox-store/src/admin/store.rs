@@ -31,8 +31,8 @@ pub trait AdminStore: Send + Sync {
     /// ids at a time, in `seq` order.
     async fn change(&self, change: &Change, ids: &[Uuid], action: Option<i64>) -> Result<u64, StoreError>;
 
-    /// Adds an entry to the audit log and returns its number. The arguments become the [`Action`] fields of
-    /// the same names.
+    /// Adds an entry to the audit log and returns the entry's number. The arguments become the [`Action`]
+    /// fields of the same names.
     async fn begin_action(&self, who: &str, what: &str, filter: &str) -> Result<i64, StoreError>;
 
     /// Returns up to `limit` audit log entries, newest first.

@@ -188,8 +188,8 @@ pub async fn many_followers_through_several_retries(h: &dyn Harness) {
     assert_eq!(h.blocks().await, []);
 }
 
-/// Sets up key A with a backlog of 199 events that waited for a retry, which has just succeeded. During the
-/// wait, 1,100 newer events with key B were delivered.
+/// Leaves key A unblocked with a backlog of 199 events. Key A's first event fails, 1,100 newer events with
+/// key B are delivered, and then the failed event is retried successfully.
 async fn unblocked_key_with_backlog(h: &dyn Harness) -> Relay {
     insert(h, &[numbered("A", 200), numbered("B", 1100)].concat()).await;
     let mut relay = Relay::new(h, 16).await;
@@ -214,20 +214,21 @@ pub async fn key_far_behind_has_its_turns(h: &dyn Harness) {
     let followers: Vec<_> = delivered.iter().filter(|label| label.starts_with('A')).collect();
     assert_eq!(followers.len(), 199);
     assert!(followers.is_sorted(), "{followers:?}");
-    // Check the second event of key A's backlog. The first proves nothing, because its batch had spare room.
+    // Check the second event of key A's backlog. The first event fits into a batch with spare room, so it
+    // does not compete with other keys.
     let second = delivered.iter().position(|label| label == followers[1]);
     assert!(second < Some(1500), "other keys delayed key A's backlog until position {second:?}");
     assert_eq!(h.blocks().await, []);
 }
 
-/// Checks that the relay returns to an unblocked key's backlog after a batch that held only other keys. That
-/// batch is exactly full, and no events of the other keys remain after it.
+/// Checks that the relay keeps delivering key A's backlog after key C runs out of events. Covers the edge
+/// case in which key C's last events fill a batch exactly.
 pub async fn key_far_behind_is_not_forgotten(h: &dyn Harness) {
     let mut relay = unblocked_key_with_backlog(h).await;
     let mut followers = 199;
     while followers > 0 {
-        // Inserting 31 events with key C produces three batches of 16. The first includes one event with key
-        // A, the second has only key C, and the third has only key A.
+        // A batch holds 16 events. The first batch takes one event from key A's backlog and 15 of these 31
+        // new events. The second takes the other 16, and the third must return to key A.
         insert(h, &numbered("C", 31)).await;
         for _ in 0..3 {
             match relay.claim().await {
@@ -371,8 +372,8 @@ pub async fn exhausted_keys_hide_no_followers(h: &dyn Harness) {
     assert_eq!(h.blocks().await, []);
 }
 
-/// Checks that an event that is already in flight does not become the blocking event of its key. The event
-/// was claimed before it blocked anything, so recording its delivery would not unblock the key.
+/// Checks that the store does not mark a key as blocked by an event that is already in flight. The relay that
+/// claimed the event would not know about the mark, and would leave the key blocked after delivery.
 pub async fn next_head_in_flight_keeps_the_key_busy(h: &dyn Harness) {
     let seqs = insert(h, &[row("A", "A1"), row("A", "A2"), row("A", "A3")]).await;
     let mut first = Relay::new(h, 1).await;
@@ -390,8 +391,8 @@ pub async fn next_head_in_flight_keeps_the_key_busy(h: &dyn Harness) {
     assert_eq!(h.blocks().await, []);
 }
 
-/// Checks that other events with the same key never wait for a delayed event, even after a retry has held
-/// them up.
+/// Checks that a delayed event (A3) does not hold up a later event with the same key (A4). This must remain
+/// true after A4 has waited for a retry of A1.
 pub async fn delayed_row_holds_nothing_back(h: &dyn Harness) {
     let seqs =
         insert(h, &[row("A", "A1"), row("A", "A2"), row("A", "A3").when(When::In(HOUR)), row("A", "A4")])
@@ -426,7 +427,7 @@ pub async fn delayed_row_takes_its_place_when_due(h: &dyn Harness) {
     relay.publish(&claim).await;
 }
 
-/// Checks that a relay with a delayed event in flight does not claim later events with the same key.
+/// Checks that once a delayed event is in flight, later events with the same key wait for it.
 pub async fn delayed_row_in_flight_keeps_its_place(h: &dyn Harness) {
     let delayed = insert(h, &[row("B", "B1"), row("A", "A1").when(When::In(HOUR))]).await;
     let mut relay = Relay::new(h, 10).await;
@@ -441,7 +442,8 @@ pub async fn delayed_row_in_flight_keeps_its_place(h: &dyn Harness) {
     assert_eq!(relay.drain().await, ["A2"]);
 }
 
-/// Checks that new events get up to half of each batch, however many retries are due.
+/// Checks that retries do not starve new events. Even when many retries are due, half of each batch is
+/// available to new events.
 pub async fn new_rows_go_out_beside_many_retries(h: &dyn Harness) {
     for ordering in [Ordering::Key, Ordering::None] {
         let queue = format!("{ordering:?}");
@@ -470,8 +472,8 @@ pub async fn new_rows_go_out_beside_many_retries(h: &dyn Harness) {
     }
 }
 
-/// Checks that a new event never overtakes a delayed event that has the same key and is now due. This must
-/// hold even if the delayed event was left out of a batch to make room for new events.
+/// Checks that a new event never overtakes a delayed event that has the same key and is now due. This applies
+/// even if the delayed event was left out of a batch to make room for new events.
 pub async fn due_rows_that_yield_keep_their_keys_order(h: &dyn Harness) {
     let delayed: Vec<_> =
         (0..10).map(|n| row(&format!("K{n}"), &format!("K{n}-1")).when(When::In(HOUR))).collect();
@@ -521,8 +523,8 @@ pub async fn hold_charges_nothing(h: &dyn Harness) {
     assert_eq!(relay.drain().await, ["A1", "A2"]);
 }
 
-/// Checks that with `on_failed = "skip"`, later events stop waiting for a retried event once it becomes a
-/// dead letter.
+/// Checks that with `on_failed = "skip"`, a key is unblocked when the event being retried becomes a dead
+/// letter.
 pub async fn skipped_head_lets_followers_out(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("A", "A2"), row("A", "A3")]).await;
     let mut relay = Relay::new(h, 1).await;

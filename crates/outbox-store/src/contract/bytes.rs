@@ -44,8 +44,8 @@ fn json(text: &'static str) -> Payload {
     Payload::Json(Bytes::from_static(text.as_bytes()))
 }
 
-/// Checks that a claim returns every delivered column unchanged. This covers JSON whitespace, key order and
-/// duplicate keys, as well as Unicode text and arbitrary bytes.
+/// Checks that a claim returns an event's data exactly as it was inserted. This covers JSON whitespace, key
+/// order and duplicate keys, as well as Unicode text and arbitrary bytes.
 pub async fn every_byte_comes_out_as_it_went_in(h: &dyn Harness) {
     let payloads = [
         json("{\"b\":1,\"a\":2}"),

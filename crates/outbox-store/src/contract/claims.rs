@@ -61,8 +61,8 @@ pub async fn key_in_flight_is_taken(h: &dyn Harness) {
     assert_eq!(second.drain().await, ["A2"]);
 }
 
-/// Checks that an event in flight does not block the same aggregate id under another aggregate type or in
-/// another queue.
+/// Checks that events with the same aggregate id do not wait for each other if their aggregate types or
+/// queues differ.
 pub async fn key_is_type_and_id_within_a_queue(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("A", "elsewhere").queue("other")]).await;
     let mut relay = Relay::new(h, 10).await;
@@ -92,8 +92,8 @@ pub async fn hot_key_in_flight_with_free_keys_behind(h: &dyn Harness) {
     assert_eq!(second.drain().await, rest);
 }
 
-/// Checks that a delayed event that is now due is not claimed until the scan has reached its `seq`. Otherwise
-/// the event could overtake earlier events with the same key that have not been scanned yet.
+/// Checks that a delayed event is not claimed until the queue scan reaches its `seq`, even if the event is
+/// due. If claimed sooner, it could overtake earlier events with the same key.
 pub async fn due_row_beyond_a_cut_off_window_waits(h: &dyn Harness) {
     insert(h, &[row("H", "H1"), row("H", "H2")]).await;
     let (mut first, mut second) = (Relay::new(h, 4).await, Relay::new(h, 4).await);
@@ -113,8 +113,8 @@ pub async fn due_row_beyond_a_cut_off_window_waits(h: &dyn Harness) {
     assert_eq!(all, ["A1", "A2"]);
 }
 
-/// Repeats [`due_row_beyond_a_cut_off_window_waits`] with a blocked key. The delayed event A3 must not join
-/// the key's waiting events before A2 does. Otherwise A3 would overtake A2 when the key is unblocked.
+/// Repeats [`due_row_beyond_a_cut_off_window_waits`] with a blocked key. The delayed event A3 must not be
+/// added to the key's backlog before A2. Otherwise A3 would overtake A2 when the key is unblocked.
 pub async fn due_row_of_a_held_key_beyond_a_cut_off_window_waits(h: &dyn Harness) {
     insert(h, &[row("A", "A1")]).await;
     let mut relay = Relay::new(h, 4).await;
@@ -191,8 +191,8 @@ pub async fn row_locked_by_a_stranger(h: &dyn Harness) {
     assert_eq!(relay.expect_empty().await, None);
 }
 
-/// Checks that a claim skips a locked row that is waiting behind a retried event. Another transaction locks
-/// the row twice: before the retry, and after the retry succeeds.
+/// Checks that neither A2 nor A3 is claimed while another transaction holds a lock on A2. The test locks A2
+/// twice: while A1 awaits a retry, and again after A1 is delivered.
 pub async fn follower_locked_by_a_stranger(h: &dyn Harness) {
     if !h.concurrent_writers() {
         return;
@@ -222,8 +222,8 @@ pub async fn follower_locked_by_a_stranger(h: &dyn Harness) {
     assert_eq!(relay.drain().await, ["A2", "A3"]);
 }
 
-/// Checks that A3 does not overtake A2 if another transaction has A2 locked when the retry of A1 succeeds. In
-/// production, a foreign key check can take such a lock.
+/// Checks that A3 does not overtake a locked A2. Another transaction holds the row lock at the moment when
+/// A1's retry succeeds. In production, a foreign key check can take such a lock.
 pub async fn follower_locked_while_its_head_is_delivered(h: &dyn Harness) {
     if !h.concurrent_writers() {
         return;

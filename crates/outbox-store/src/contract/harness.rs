@@ -61,8 +61,8 @@ pub trait Harness: Send + Sync {
     /// simulate an event that waits behind an earlier one, pass [`When::Parked`] and no error.
     async fn park(&self, seq: i64, when: When, error: Option<&str>);
 
-    /// Records `key` as blocked by the event whose `seq` is `hold_after`. Set `released` to simulate that
-    /// this event has been delivered.
+    /// Records `key` as blocked by the event whose `seq` is `hold_after`. If `released` is `true`, the record
+    /// says that the blocking event has since been delivered.
     async fn put_block(&self, key: &str, hold_after: i64, released: bool);
 }
 

@@ -42,8 +42,8 @@ pub async fn late_commit_keeps_its_place(h: &dyn Harness) {
     assert_eq!(relay.drain().await, ["A1", "A2", "B30"]);
 }
 
-/// Checks that an event that commits late is found even though every relay has already scanned past its
-/// `seq`.
+/// Checks that an event is still found if its transaction commits after every relay has scanned past the
+/// event's `seq`.
 pub async fn late_commit_is_found(h: &dyn Harness) {
     if !h.concurrent_writers() {
         return;
@@ -88,8 +88,8 @@ pub async fn late_commits_in_any_order(h: &dyn Harness) {
 
 /// Checks that a late commit is found even if the claim's snapshot did not list its transaction as running.
 ///
-/// A PostgreSQL snapshot omits transactions that are newer than the newest completed one. Such a transaction
-/// may still have inserted a row whose `seq` is lower than that of a visible row.
+/// A PostgreSQL snapshot does not list running transactions whose id is at or above the snapshot's `xmax`.
+/// Such a transaction may still have inserted a row whose `seq` is lower than that of a visible row.
 pub async fn younger_transaction_draws_an_earlier_seq(h: &dyn Harness) {
     if !h.concurrent_writers() {
         return;
@@ -97,8 +97,8 @@ pub async fn younger_transaction_draws_an_earlier_seq(h: &dyn Harness) {
     let mut relay = Relay::new(h, 10).await;
     for _ in 0..20 {
         let mut older = h.begin().await;
-        // This insert assigns the transaction id. The row goes to another queue, so that the scan position of
-        // the queue under test is unaffected.
+        // Insert a row now, so that `older` gets the lower transaction id. The row goes to another queue, so
+        // that the scan position of the queue under test is unaffected.
         older.insert(&row("C", "C1").queue("other")).await;
         let mut younger = h.begin().await;
         younger.insert(&row("A", "A1")).await;
@@ -111,8 +111,8 @@ pub async fn younger_transaction_draws_an_earlier_seq(h: &dyn Harness) {
     }
 }
 
-/// Checks that a delayed event that commits late is found even though the relay has already scanned past its
-/// due time.
+/// Checks that the relay finds a delayed event whose transaction commits late. By the time of the commit, the
+/// relay has already scanned past the event's due time.
 pub async fn late_commit_of_a_due_row(h: &dyn Harness) {
     if !h.concurrent_writers() {
         return;
@@ -120,7 +120,7 @@ pub async fn late_commit_of_a_due_row(h: &dyn Harness) {
     let hour = std::time::Duration::from_secs(3600);
     let mut relay = Relay::new(h, 10).await;
     let mut late = h.begin().await;
-    // The due time is in the future at the insert, but passes before the next scan for due events.
+    // A1 is not yet due when it is inserted, but becomes due before the next scan for due events.
     late.insert(&row("A", "A1").when(super::When::In(std::time::Duration::from_millis(20)))).await;
     insert(h, &[row("D", "D1").when(super::When::In(hour))]).await;
     tokio::time::sleep(std::time::Duration::from_millis(40)).await;

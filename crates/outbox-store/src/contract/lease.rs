@@ -9,7 +9,7 @@ use crate::{Claimed, MAX_RETRIES_EXCEEDED, OnFailed, Ordering, Settled, StoreErr
 /// before and after another relay claims the same events.
 pub async fn stale_settle_changes_nothing(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("A", "A2"), row("B", "B1")]).await;
-    // Use a large batch size. After its claim expires once, each event takes up eight slots in a batch.
+    // Use a large batch size, because an event counts as eight events once its claim has expired.
     let (mut first, mut second) = (Relay::new(h, 64).await, Relay::new(h, 64).await);
     let stale = first.expect(&["A1", "A2", "B1"]).await;
     h.expire_claims().await;
@@ -79,8 +79,8 @@ pub async fn claim_is_settled_in_two_parts(h: &dyn Harness) {
         let next = relay.expect(&["C2"]).await;
         relay.publish(&next).await;
         relay.expect_held().await;
-        // A3 and B2 are waiting for the second part of the claim. They must be marked `Parked`, or every new
-        // claim would scan them again.
+        // A3 and B2 are waiting behind events in the second part of the split claim. They must be marked
+        // `Parked`, or every new claim would scan them again.
         let behind = |row: &Row| followers[..2].contains(&row.seq);
         let rows = h.rows().await;
         assert!(
@@ -259,8 +259,8 @@ pub async fn row_that_kills_relays_ends_failed(h: &dyn Harness) {
     assert!(poison[0].failed && poison[0].settled && poison[0].claim_token.is_none());
 }
 
-/// Checks that an expired claim with several events produces no dead letter, however high their `lost_count`
-/// is. The store cannot tell which of the events caused the crash.
+/// Checks that an expired claim with several events produces no dead letter, regardless of `lost_count`. The
+/// store cannot tell which of the events caused the crash.
 pub async fn row_in_company_is_not_given_up(h: &dyn Harness) {
     let seqs = insert(h, &[row("A", "A1"), row("B", "B1")]).await;
     let mut relay = Relay::new(h, 10).await;
@@ -274,8 +274,8 @@ pub async fn row_in_company_is_not_given_up(h: &dyn Harness) {
     assert!(h.rows().await.iter().all(|row| row.status == "PENDING" && row.lost_count == 6));
 }
 
-/// Checks that an event's own `max_retries` limits how often its lease may expire. The event becomes a dead
-/// letter only when `lost_count` exceeds the limit.
+/// Checks that an event's own `max_retries` limits how many times its lease may expire. The event becomes a
+/// dead letter only when `lost_count` exceeds the limit.
 pub async fn own_max_retries_bounds_lost_claims(h: &dyn Harness) {
     insert(h, &[row("A", "A1").max_retries(1)]).await;
     let mut relay = Relay::new(h, 10).await;
@@ -353,8 +353,8 @@ pub async fn concurrent_sweeps(h: &dyn Harness) {
     assert!(h.rows().await.iter().all(|row| row.status == "PENDING" && row.lost_count == 1));
 }
 
-/// Checks that a PROCESSING row without a claim returns to PENDING only after a full lease period without
-/// updates.
+/// Checks that an orphan (a PROCESSING row without a claim) returns to PENDING only after it has been
+/// unchanged for a full lease period.
 pub async fn processing_row_without_a_claim(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("B", "B1")]).await;
     let mut relay = Relay::new(h, 1).await;
@@ -391,8 +391,7 @@ pub async fn orphaned_head_of_a_held_key(h: &dyn Harness) {
     assert_eq!(h.blocks().await, []);
 }
 
-/// Checks that `recover_orphans` unblocks a key if the event that the key was waiting for was deleted
-/// manually.
+/// Checks that `recover_orphans` unblocks a key that is waiting for a manually deleted event.
 pub async fn deleted_head_of_a_held_key(h: &dyn Harness) {
     let seqs = insert(h, &[row("A", "A1"), row("A", "A2"), row("B", "B1"), row("B", "B2")]).await;
     let mut relay = Relay::new(h, 4).await;

@@ -225,8 +225,8 @@ pub async fn failed_rows_are_discarded(h: &dyn Harness) {
     assert_eq!(relay.store.purge(&relay.policy, 100).await.expect("purge"), 3);
 }
 
-/// Checks that the retention period starts when an event is discarded, not when it failed, so that operators
-/// have time to inspect it.
+/// Checks that the retention period starts when an event is discarded, not when it failed. This gives
+/// operators time to inspect the event.
 pub async fn retention_of_a_discarded_row_begins_anew(h: &dyn Harness) {
     insert(h, &[row("A", "A1")]).await;
     let mut relay = Relay::new(h, 10).await;
@@ -239,7 +239,8 @@ pub async fn retention_of_a_discarded_row_begins_anew(h: &dyn Harness) {
     assert_eq!(relay.store.purge(&relay.policy, 100).await.expect("purge"), 1);
 }
 
-/// Checks that retention deletes expired delivered events in limited batches, and keeps dead letters.
+/// Checks that delivered events are deleted in limited batches after their retention period, and that dead
+/// letters are kept.
 pub async fn retention_takes_delivered_rows(h: &dyn Harness) {
     let rows: Vec<_> = (0..10).map(|n| row(&format!("K{n}"), "x")).collect();
     insert(h, &rows).await;

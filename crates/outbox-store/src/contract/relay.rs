@@ -78,7 +78,7 @@ impl Relay {
     ///
     /// Returns any error from the store.
     pub async fn try_claim(&mut self) -> Result<Claimed, StoreError> {
-        self.claimer.get_mut().expect("never locked").claim().await
+        self.claimer.get_mut().expect("the mutex is never locked, so it cannot be poisoned").claim().await
     }
 
     /// Claims events, retrying while the store is busy or reports a conflict.
@@ -137,8 +137,8 @@ impl Relay {
         }
     }
 
-    /// Asserts that a claim returns [`Claimed::Held`] or [`Claimed::Empty`]. Use this if an event is in
-    /// flight, but this relay's scan might not notice it.
+    /// Asserts that a claim returns [`Claimed::Held`] or [`Claimed::Empty`]. Use this when both are valid,
+    /// because the result depends on whether the relay's scan sees an in-flight event.
     pub async fn expect_held_or_empty(&mut self) {
         let claimed = self.expect_nothing().await;
         assert!(

@@ -16,7 +16,7 @@ pub enum When {
     In(Duration),
     /// In the past: the given duration before the inserting transaction began.
     Ago(Duration),
-    /// After the earlier events with the same key: `available_at` is infinity.
+    /// The row waits for earlier events with the same key. Its `available_at` is infinity.
     Parked,
 }
 
@@ -106,7 +106,7 @@ pub enum Available {
     Due,
     /// The row is due in this many seconds.
     Later(u64),
-    /// The column is infinity, so the row waits for an earlier event with the same key.
+    /// The column is infinity, which marks the row as waiting for an earlier event with the same key.
     Parked,
 }
 

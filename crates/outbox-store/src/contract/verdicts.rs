@@ -100,7 +100,7 @@ pub async fn blocked_keys_go_on_under_skip(h: &dyn Harness) {
     assert_eq!(h.blocks().await, []);
 }
 
-/// Checks that a key stays blocked with `on_failed = "block"` if its dead letter is retried and fails again.
+/// Checks that with `on_failed = "block"`, a key stays blocked if its dead letter is retried and fails again.
 pub async fn failed_row_blocks_again(h: &dyn Harness) {
     insert(h, &[row("A", "A1"), row("A", "A2")]).await;
     let mut relay = Relay::with(h, |policy| policy.on_failed = OnFailed::Block).await;
@@ -202,7 +202,7 @@ pub async fn all_verdicts_in_one_settle(h: &dyn Harness) {
     assert_eq!(relay.drain().await, ["E1"]);
 }
 
-/// Checks that deleting an event in flight does not prevent the rest of its claim from being settled.
+/// Checks that deleting an in-flight event does not prevent the rest of its claim from being settled.
 pub async fn row_deleted_in_flight(h: &dyn Harness) {
     for keep in [Published::Keep, Published::Delete] {
         let rows = ["gone", "kept", "gone too", "retried", "released"].map(|label| row(label, label));
@@ -249,7 +249,7 @@ pub async fn backoff_saturates(h: &dyn Harness) {
 }
 
 /// Checks that each retry increments `retry_count`, and that claimed events include `retry_count` and
-/// `max_retries`. The store does not enforce the limit, because the relay's pipeline does.
+/// `max_retries`. The limit is enforced by the relay's pipeline, not by the store.
 pub async fn retries_are_counted_until_given_up(h: &dyn Harness) {
     insert(h, &[row("A", "A1").max_retries(2), row("A", "A2")]).await;
     let mut relay = Relay::new(h, 1).await;

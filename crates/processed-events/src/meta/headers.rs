@@ -90,7 +90,8 @@ impl Headers {
     fn insert(&mut self, binding: Binding, name: &str, value: &[u8]) {
         let is_attribute = binding.attribute(name).is_some();
         let Some(slot) = self.slot(binding, name) else { return };
-        // Keep the first of two headers with the same name, because the relay writes its headers first.
+        // If a header name occurs twice, keep the first value. The relay writes its own headers before the
+        // application's.
         if slot.is_some() {
             return;
         }
@@ -127,8 +128,8 @@ impl Headers {
         }
     }
 
-    /// Builds the metadata. The `outbox-*` headers take precedence, because an application may add its own
-    /// CloudEvents headers to a raw event.
+    /// Builds the metadata. If a message has both `outbox-*` and CloudEvents headers, the `outbox-*` headers
+    /// are used, because the application may have added the CloudEvents headers itself.
     pub(super) fn meta(self) -> Result<EventMeta, MetaError> {
         let meta = match (self.outbox.id.is_some(), self.attributes.id.is_some()) {
             (true, _) => self.outbox.meta()?,
@@ -166,7 +167,8 @@ impl Attributes {
             seq: seq("outboxseq", self.outboxseq)?,
             queue: None,
             aggregate_type: percent_decoded(path).into_owned(),
-            // CloudEvents forbids an empty subject, so the relay omits it when the aggregate id is empty.
+            // CloudEvents forbids an empty subject, so the relay omits `subject` when the aggregate id is
+            // empty.
             aggregate_id: self.subject.unwrap_or_default(),
             event_type: Some(required("type", self.kind)?),
             created_at: created_at("time", self.time)?,

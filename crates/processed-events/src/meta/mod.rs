@@ -14,7 +14,7 @@ use headers::{Binding, Headers};
 pub enum MetaError {
     /// The message has neither an `outbox-id` header nor a binary-mode CloudEvents `id` attribute.
     #[error(
-        "the message has neither an `outbox-id` header nor a CloudEvents `id` attribute; check that it came from the relay, or use from_cloudevent for a structured-mode CloudEvent"
+        "the message has neither an `outbox-id` header nor a CloudEvents `id` attribute; check that it came from the relay, or use `from_cloudevent` for a structured-mode CloudEvent"
     )]
     NotAnEvent,
     /// A required header or attribute is missing.

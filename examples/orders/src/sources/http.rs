@@ -1,7 +1,7 @@
 //! Receives events as webhooks from the relay's HTTP sink.
 //!
-//! The endpoint acknowledges an event with status 204 after the transaction commits. After a 503 response or
-//! a lost connection, the relay sends the event again.
+//! The endpoint acknowledges an event with status 204 after the consumer's transaction commits. After a 503
+//! response or a lost connection, the relay sends the event again.
 
 use anyhow::{Context, Result};
 use async_trait::async_trait;
@@ -60,7 +60,7 @@ impl Source for Webhook {
     }
 
     async fn acknowledge(&mut self) -> Result<()> {
-        // Sending fails if the relay has disconnected, which is safe to ignore because the relay will
+        // Sending fails if the relay has disconnected. The error is safe to ignore, because the relay will
         // redeliver the event.
         let _ = self.waiting.take().map(|done| done.send(()));
         Ok(())
