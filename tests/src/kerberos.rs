@@ -93,8 +93,8 @@ impl Drop for Realm {
     }
 }
 
-/// Returns a command for a Kerberos server tool. Adds the `sbin` directories to `PATH`, because usually only
-/// root has them.
+/// Returns a command for a Kerberos server tool. Adds the `sbin` directories to `PATH`, because they are
+/// usually only on root's `PATH`.
 fn program(name: &str) -> Command {
     let mut command = child_command(name);
     let path = std::env::var("PATH").unwrap_or_default();

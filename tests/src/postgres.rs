@@ -321,8 +321,8 @@ fn describe_running(pids: &[Pid]) -> String {
         .join("\n")
 }
 
-/// Returns the UID and GID of the `postgres` user if the tests run as root, because PostgreSQL cannot run as
-/// root. Returns `None` otherwise.
+/// Returns the UID and GID of the `postgres` user, or `None` if the tests are not running as root. PostgreSQL
+/// refuses to run as root.
 pub(crate) fn server_user() -> anyhow::Result<Option<(u32, u32)>> {
     if !rustix::process::geteuid().is_root() {
         return Ok(None);

@@ -113,7 +113,8 @@ impl Crate {
         let mut module = scope.to_vec();
         for (index, name) in path.iter().enumerate() {
             let child = [&module[..], std::slice::from_ref(name)].concat();
-            // In `use name::name`, a module and a function share a name. Only the last segment is the function.
+            // A module and a function can share a name, as in `use foo::foo`. Treat that name as the function
+            // only when it is the last segment of a longer path.
             let import = self.0[&module]
                 .imports
                 .get(name)

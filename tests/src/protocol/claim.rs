@@ -94,7 +94,8 @@ fn select(config: &ModelConfig, scan: &Scan, due: &[u8], rows: &mut [Row; MAX_RO
     for i in candidates.into_iter().filter(|i| !in_flight(i)) {
         let blocked_by = scan.walk.block.filter(|block| i > block.hold_after && !followers.contains(&i));
         if let Some(block) = blocked_by.filter(|_| config.rules.park_all) {
-            // Park the row, unless its key is unblocked and no parked rows are left to claim.
+            // Park the row if its key is still blocked, or if other parked rows are still waiting to be
+            // claimed.
             if !block.released || waiting {
                 parked.push(i);
             }

@@ -8,7 +8,8 @@
 //! - Relays that keep publishing after their claim expires, or crash and lose their scan cursor.
 //! - Acknowledgements that are lost after delivery.
 //! - Dead letters, which are either skipped or block the key until an operator acts.
-//! - An application that locks one row at a time. Claims skip the row, but settles and sweeps wait.
+//! - An application that locks one row at a time. Claiming skips the row, but settling and sweeping wait for
+//!   the lock.
 //!
 //! A claim is a single atomic step, and delayed events are not modelled. The search checks two properties:
 //!

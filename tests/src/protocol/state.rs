@@ -20,7 +20,7 @@ pub(super) enum Status {
     Failed,
 }
 
-/// The meaning of a row's `available_at` column.
+/// When a row can be claimed. The real table stores this in `available_at`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) enum Availability {
     #[default]
@@ -197,9 +197,9 @@ impl State {
     }
 }
 
-/// Blocks the key because the sink did not acknowledge `row`. Changes nothing if the key is still catching up
-/// after an earlier blocking event was resolved. In that case, a later claim reaches `row` and blocks the key
-/// again.
+/// Blocks the key because the sink did not acknowledge `row`. Does nothing if the key was unblocked at an
+/// earlier row and its waiting rows are still being delivered. In that case, a later claim blocks the key
+/// again on reaching `row`.
 pub(super) fn block_at(block: Option<Block>, row: u8) -> Option<Block> {
     match block {
         Some(block) if block.released && block.hold_after < row => Some(block),

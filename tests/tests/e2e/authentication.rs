@@ -82,8 +82,8 @@ async fn an_authentication_failure_at_startup_is_fatal() -> Result<()> {
     Ok(())
 }
 
-/// The relay reports an error if its database role is read-only. It overrides any session timeouts that are
-/// set on the role.
+/// The relay reports an error if its database role is read-only. The relay also overrides any session
+/// timeouts that are set on the role.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn role_settings_are_reported_or_overridden() -> Result<()> {
     for server in shared() {

@@ -102,8 +102,8 @@ impl Fixture {
         Ok(Self { relays_url, url, directory, database, template, environment })
     }
 
-    /// Routes new relays through the proxy on `port`. `server` is the database's own port. Running relays are
-    /// not affected.
+    /// Makes relays started after this call connect through the proxy on `port`. `server` is the database's
+    /// own port. Running relays are not affected.
     pub(crate) fn relays_through(&mut self, server: u16, port: u16) {
         self.relays_url = self.url.replace(&format!(":{server}/"), &format!(":{port}/"));
     }

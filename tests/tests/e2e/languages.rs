@@ -25,8 +25,8 @@ const INSERT_AND_READ: &str = "INSERT, SELECT";
 struct Writer {
     engine: Engine,
     command: Vec<PathBuf>,
-    /// The null value that the program prints for a repeated idempotency key, or `None` if the program does
-    /// not use idempotency keys.
+    /// What the program prints for a repeated idempotency key, such as `null` or `nil`. This field is `None`
+    /// if the program does not use idempotency keys.
     null_literal: Option<&'static str>,
     url: fn(&str) -> String,
     privileges: &'static str,
@@ -194,7 +194,8 @@ fn compiled_better_sqlite3(build_dir: &Path) -> bool {
     compiled
 }
 
-/// Returns the Hibernate command. Its JVM flags suit a short-lived program, and halve the run time.
+/// Returns the command that runs the Hibernate example. The JVM flags are tuned for a short-lived program and
+/// halve the run time.
 fn hibernate() -> Option<Vec<PathBuf>> {
     let path = format!("{0}/classes:{0}/libs/*", build_dir("orm/java")?.display());
     let command = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", &path, "HibernateWriter"];

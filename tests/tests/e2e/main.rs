@@ -1,4 +1,5 @@
-//! End-to-end tests that run relay processes against real databases, and real brokers or a scripted sink.
+//! End-to-end tests that run relay processes against real databases. The relays deliver to real brokers or a
+//! scripted sink.
 
 mod authentication;
 mod chaos;

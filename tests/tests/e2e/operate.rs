@@ -162,7 +162,7 @@ async fn delivery_resumes_after_a_database_crash() -> Result<()> {
     fixture.reconnect().await?;
     fixture.insert("a", 3).await?;
     fixture.until(UNSETTLED, 0, TIMEOUT).await.with_context(|| relay.log())?;
-    // If the crash lost the record of a delivery, the event is sent again. `delivered` ignores such
+    // If the crash undid an event's status update, the relay sends the event again. `delivered` ignores such
     // duplicates.
     let order = delivered(&sink, "a");
     ensure!(order == [0, 1, 2, 0, 1, 2], "first deliveries {order:?}");
@@ -189,8 +189,9 @@ async fn check_reports_snoozed_events_on_sqlite() -> Result<()> {
     missing_destination(Engine::Sqlite).await
 }
 
-/// Verifies that `outbox check` reports snoozed events in ordered and unordered queues, even if they have
-/// earlier failed attempts. A dead letter that an operator has retried must not be counted as snoozed.
+/// Verifies that `outbox check` reports events that are postponed because their destination is missing.
+/// Covers ordered and unordered queues, and events with earlier failed attempts. A dead letter that an
+/// operator has retried must not be reported as postponed.
 async fn missing_destination(engine: Engine) -> Result<()> {
     let script = |delivery: &outbox_sinks::scripted::Delivery| match delivery.aggregate_id.as_str() {
         "nacked-before" if delivery.retry_count == 0 => Reply::Nack("busy".to_owned()),
@@ -210,8 +211,8 @@ async fn missing_destination(engine: Engine) -> Result<()> {
         )
         .await?;
     let mut relay = fixture.relay("relay")?;
-    // Also wait until `nacked-before` has a failed attempt, which can take longer. If another event is the
-    // first to fail on the missing destination, the relay postpones `nacked-before` without sending it.
+    // Wait until the `nacked-before` event has a failed attempt too. `held_since` alone does not prove that
+    // the event was sent: the relay postpones it unsent if another event finds the destination missing first.
     let held = "held_since IS NOT NULL AND (aggregate_id <> 'nacked-before' OR retry_count = 1)";
     for (rows, expected) in [("status = 'FAILED'", 1), (held, 3)] {
         let count = format!("SELECT count(*) FROM outbox_tasks WHERE {rows}");

@@ -39,9 +39,9 @@ async fn rejected_startup_parameters_suggest_the_pooler_setting() -> Result<()> 
     Ok(())
 }
 
-/// PgBouncer switches server connections between transactions, as it would under load. If this PgBouncer
-/// version supports prepared statements, events must be delivered. Otherwise the relay must name the missing
-/// PgBouncer setting.
+/// The test makes PgBouncer use a different server connection from one transaction to the next, as happens
+/// under load. If this PgBouncer version supports prepared statements, events must be delivered. Otherwise
+/// the relay must name the missing PgBouncer setting.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_transaction_pooler_needs_prepared_statement_support() -> Result<()> {
     let server = &shared()[0];

@@ -131,8 +131,8 @@ fn shown_value(key: &str, value: Option<&str>) -> Result<Option<String>> {
 
 /// Returns whether the sink type `kind` accepts `option`, which is a name and optionally a value.
 ///
-/// The check deliberately adds the unknown option `~`. The resulting error lists all valid options, and is
-/// only reported if the other values are valid.
+/// Adds the unknown option `~` to provoke an error that lists all valid options. If the value under test is
+/// invalid, the relay reports a different error instead.
 fn is_option(kind: &str, option: &[&str]) -> Result<bool> {
     let mut sets = vec![format!("sinks.s.type={kind}"), "sinks.s.~=1".to_owned()];
     if let [name, value] = option {
@@ -201,8 +201,8 @@ pub(crate) async fn restore(release: &str, engine: Engine, directory: &Path) -> 
     Ok(url)
 }
 
-/// The stored data that an upgrade must preserve, as `SELECT` lists. The first release has only the first
-/// three tables.
+/// The data that an upgrade must preserve. Each entry is a query without its `SELECT` keyword. Only the first
+/// three tables exist in the oldest release.
 const PRESERVED: [&str; 7] = [
     "seq, id, queue, aggregate_type, aggregate_id, event_type, CAST(payload AS TEXT) AS payload, payload_bytes, content_type, \
      CAST(headers AS TEXT) AS headers, destination, CAST(status AS TEXT) AS status, retry_count, max_retries, lost_count, \
@@ -304,7 +304,8 @@ async fn recorded_actions_can_be_undone() -> Result<()> {
 const DEAD_LETTER: &str =
     "SELECT CAST(id AS TEXT) FROM outbox_tasks WHERE event_type = 'failed-after-retries'";
 
-/// Returns whether `value` contains a key path from `json.txt`, given as a list of segments.
+/// Returns whether `value` has a field at `path`. `path` holds the segments of a JSON path listed in
+/// `json.txt`.
 fn has_path(value: &Value, path: &[&str]) -> bool {
     match (path, value) {
         ([], _) => true,

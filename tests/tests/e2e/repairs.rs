@@ -1,6 +1,6 @@
 //! Runs operator commands and plain SQL updates in random order, while the sink fails at random and relays
-//! are killed. Every change that withholds events is reverted before the queue resumes, so the sink must
-//! receive all events, in order.
+//! are killed. Changes that prevent delivery, such as cancelling events, are reverted before the queue
+//! resumes. The sink must therefore receive all events, in order.
 
 use std::time::Duration;
 

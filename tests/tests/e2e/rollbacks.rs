@@ -54,7 +54,7 @@ fn orders(writer: u64) -> impl Iterator<Item = Order> {
         event_id: Uuid::now_v7(),
         key: format!("{writer}/{}", n % KEYS_OF_A_WRITER),
         position: n,
-        // Vary which keys are rolled back.
+        // Spread the rollbacks across different keys.
         end: match (n * 7 + n / 20) % 20 {
             0..3 => End::Rollback,
             3..6 => End::Failure,

@@ -1,8 +1,8 @@
 //! Tests applications that reopen the SQLite file for every event, as a script that calls `sqlite3` does.
 //!
 //! When a connection closes, SQLite deletes the WAL unless file locks show that another process has the
-//! database open. The relay must therefore keep its locks. SQLite 3.51 and later check more carefully, so
-//! these tests are more likely to catch a lost lock with an older `sqlite3`.
+//! database open. The relay must therefore keep its locks. These tests are more likely to detect a lost lock
+//! if `sqlite3` is older than 3.51, because newer versions check more carefully before deleting the WAL.
 
 use std::fs;
 use std::path::Path;

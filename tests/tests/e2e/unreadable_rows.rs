@@ -164,7 +164,8 @@ async fn unconvertible_names_can_be_swept_and_selected() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_error_that_the_encoding_cannot_store_is_escaped() -> Result<()> {
     let mut fixture = postgres("LATIN1").await?;
-    // The error quotes the name of the reserved header.
+    // The `outbox-` prefix is reserved, so this event fails. The error message includes the header name,
+    // whose euro sign does not exist in LATIN1.
     insert(&mut fixture, "skip", "a", "headers", r#"'{"outbox-\u20ac": "1"}'"#).await?;
     run_until_left(&mut fixture, 0).await?;
     ensure!(fixture.texts("SELECT last_error FROM outbox_tasks").await?.concat().contains(r"outbox-\u20ac"));

@@ -24,8 +24,8 @@ async fn wait_for_reason(fixture: &Fixture, code: &str) -> Result<Value> {
         let mut found = String::new();
         if reasons[0]["code"] == code {
             found = fixture.outbox_fails(&["check"])?;
-            // The title can change between the two commands if more events are affected, so retry on a
-            // mismatch.
+            // Retry if `why` and `check` print different titles. The problem may have spread to more events
+            // between the two commands.
             if found.contains(reasons[0]["title"].as_str().context("the reason has no title")?) {
                 return Ok(reasons[0].clone());
             }
@@ -123,7 +123,7 @@ async fn faults(engine: Engine) -> Result<()> {
     Ok(())
 }
 
-/// Checks the diagnosis of a row lock and a table lock that another session holds.
+/// Checks the diagnosis when another session holds a row lock or a table lock.
 async fn locks(fixture: &mut Fixture, console: &str) -> Result<()> {
     fixture.outbox(&["pause", "default"])?;
     fixture.insert("locked", 1).await?;

@@ -17,9 +17,9 @@ const TABLES: &[&str] = &["outbox_tasks", "outbox_claims", "outbox_queues", "out
 
 const HOT_KEY: &str = "hot";
 
-/// The test's phases and their limits on page accesses, as multiples of a run with no blocked key. The first
-/// phase has a higher limit because it parks the waiting events. Parking an event writes to two indexes, but
-/// claiming and settling an event writes to none.
+/// The test's phases and their limits on page accesses. Each limit is a multiple of the count measured with
+/// no blocked key. The first phase has a higher limit because it parks the waiting events. Parking an event
+/// writes to two indexes, but claiming and settling an event writes to none.
 const PHASES: [(&str, f64); 3] = [("parking", 1.35), ("blocked", 1.1), ("released", 1.1)];
 
 /// Returns the number of events that wait on the blocked key. Each phase delivers the same number of events
@@ -95,7 +95,7 @@ async fn deliver(url: &str, blocked: bool) {
                 assert_eq!(store.settle(&policy, &claim, &verdicts).await.expect("settle"), Settled::Done);
                 delivered += claim.events.iter().filter(|event| event.aggregate_id != HOT_KEY).count();
             }
-            // The claim returned no events, because it only parked rows of the blocked key.
+            // The claim found only rows of the blocked key, so it parked them and returned no events.
             Claimed::Busy => {}
             other => panic!("{other:?} after {delivered} rows"),
         }
@@ -104,8 +104,8 @@ async fn deliver(url: &str, blocked: bool) {
     store.close().await;
 }
 
-/// Returns the verdicts for a claim. If `blocked` is set, the hot key's first event is retried twice
-/// immediately and then after an hour.
+/// Returns the verdicts for a claim. If `blocked` is set, the first event of `HOT_KEY` keeps failing. Its
+/// first two retries are immediate, and the next is delayed by an hour.
 fn verdicts(claim: &Claim, blocked: bool) -> Vec<Verdict> {
     let mut is_first = true;
     let verdict = |event: &outbox_store::Event| {

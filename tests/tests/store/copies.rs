@@ -54,7 +54,8 @@ async fn a_copy_of_the_schema_is_migrated_and_delivers() {
     assert!(matches!(&claimed, Claimed::Rows(claim) if claim.events.len() == 1), "{claimed:?}");
 }
 
-/// Without the functions and triggers, ordering and wake-up notifications would silently stop working.
+/// If a copied database lacked the functions and triggers, the relay would silently lose its ordering
+/// guarantee and its wake-up notifications.
 #[tokio::test]
 async fn a_copy_without_functions_is_rejected() {
     let h = PostgresHarness::new(&shared()[0]).await;

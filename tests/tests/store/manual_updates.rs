@@ -48,7 +48,8 @@ async fn events_set_to_pending_are_delivered_again() {
     }
 }
 
-/// Some operators reset the bookkeeping columns along with `status`.
+/// When operators reset `status` with SQL, they may also reset columns such as `settled_at` and
+/// `retry_count`.
 #[tokio::test]
 async fn resetting_bookkeeping_columns_is_harmless() {
     const RESET_COLUMNS: &str =

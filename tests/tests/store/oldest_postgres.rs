@@ -21,9 +21,9 @@ macro_rules! case {
 
 for_each_case!(case);
 
-/// Catches incompatible SQL that the contract tests miss, either because they never run it or because its
-/// errors are only logged. Templates and scripts cannot be prepared on any version, so the test checks only
-/// files that a newer server can prepare.
+/// Catches incompatible SQL that the contract tests miss, because they do not run every statement and some
+/// SQL errors are only logged. No PostgreSQL version can prepare templates or scripts, so the test checks
+/// only files that a newer server can prepare.
 #[tokio::test]
 async fn every_statement_can_be_prepared() {
     let Some(server) = oldest() else { return };

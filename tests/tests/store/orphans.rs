@@ -69,7 +69,8 @@ async fn bounded_batches_recover_every_orphan() {
     }
 }
 
-/// The sweep must find an orphan at the end of a queue that is too long to scan in one round of batches.
+/// The sweep must find an orphan at the end of a queue, even if scanning the queue takes several rounds of
+/// batches.
 #[tokio::test]
 async fn a_sweep_continues_to_the_last_row() {
     let h = PostgresHarness::new(&shared()[0]).await;

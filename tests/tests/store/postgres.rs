@@ -147,9 +147,9 @@ async fn rows_that_swap_ctids_keep_their_verdicts() {
                 run(&mut db, "CLUSTER outbox_tasks USING outbox_tasks_pkey").await;
                 let after: Vec<String> =
                     sqlx::query_scalar(SELECT_CTIDS).fetch_all(&mut db).await.expect("read ctids");
-                // The IDs descend as seq ascends, so clustering reverses the rows. An exact reversal may take
-                // several attempts, because row versions that an old snapshot can still see also occupy
-                // slots.
+                // Rows with a higher `seq` have lower IDs, so clustering by ID reverses the rows. An exact
+                // reversal may take several attempts, because `CLUSTER` also copies old row versions that are
+                // still visible to a snapshot.
                 if after.iter().rev().eq(&before) {
                     return;
                 }
@@ -322,8 +322,8 @@ async fn a_row_locked_by_another_session_does_not_stop_its_queue() {
     }
 }
 
-/// If an idle connection becomes half-open, the next slow operation must detect the dead connection within
-/// seconds, instead of waiting for its own much longer timeout.
+/// If an idle connection becomes half-open, the next operation must detect the problem within seconds, even
+/// if that operation has a much longer timeout.
 #[tokio::test]
 async fn slow_operations_detect_half_open_connections() {
     let server = &shared()[0];
@@ -420,8 +420,8 @@ async fn claims_are_hot_updates() {
     }
 }
 
-/// A safety scan also claims rows that the scan cursor has already passed. Only those rows count as missed
-/// events.
+/// A safety scan claims rows on both sides of the scan cursor. Only the rows that the cursor has already
+/// passed count as missed events.
 #[tokio::test]
 async fn a_safety_scan_counts_only_missed_rows() {
     for server in shared() {
@@ -462,8 +462,8 @@ async fn big_backlogs_are_estimated() {
         )
         .await;
         let stats = store.stats().await.expect("stats");
-        // The total is 10,000 counted ready rows, an estimated 35,000 later rows (20,000 ready and 15,000
-        // delayed), and 10,000 counted delayed rows.
+        // Counting stops at 10,000 ready rows and 10,000 delayed rows. The estimate adds the remaining `seq`
+        // range of 35,000, which spans the other 20,000 ready rows and all 15,000 delayed rows.
         assert_eq!(stats[0].pending, 10_000 + 35_000 + 10_000, "{stats:?}");
         h.edit("DELETE FROM outbox_tasks WHERE seq > 9000").await;
         assert_eq!(store.stats().await.expect("stats")[0].pending, 9000);

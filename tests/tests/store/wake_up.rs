@@ -168,9 +168,9 @@ async fn producers_do_not_notify_while_claimers_are_awake() {
     }
 }
 
-/// A transaction sends no notification if all claimers were awake when it inserted. Claimers must therefore
-/// stay awake until that transaction ends. Each claimer claims once more before sleeping, to find events that
-/// were just committed.
+/// A transaction sends no notification if it inserts an event while all claimers are awake. Claimers must
+/// therefore stay awake until that transaction ends. Before sleeping, each claimer checks once more for
+/// events that were just committed.
 #[tokio::test]
 async fn a_transaction_that_did_not_notify_is_not_missed() {
     for server in shared() {

@@ -24,8 +24,8 @@ async fn delivery_resumes_after_a_full_disk_on_sqlite() -> Result<()> {
         sink.address()
     );
     let mut fixture = Fixture::with_url(Engine::Sqlite, disk.url(), config).await?;
-    // Run the relay once to register the queue. When the disk is full, the first write to fail is then a
-    // claim.
+    // Run the relay once to register the queue before the disk fills up. This makes a claim the first write
+    // to fail.
     fixture.outbox(&["run", "--once"])?;
     fixture.insert("k", ROWS).await?;
     disk.fill()?;

@@ -53,8 +53,8 @@ fn soak_duration() -> Duration {
     Duration::from_secs(number("OUTBOX_TEST_SOAK").unwrap_or(usual))
 }
 
-/// Returns two workloads. The first commits immediately. The second commits some transactions long after
-/// `seq` was assigned, and then immediately writes to the same keys again.
+/// Returns two workloads. The first workload commits immediately. The second workload commits some
+/// transactions long after `seq` was assigned, and then immediately writes to the same keys again.
 fn loads(engine: Engine, seed: u64) -> [Load; 2] {
     let (writers, late) = match engine {
         Engine::Postgres => (8, 0.5),
@@ -155,8 +155,8 @@ async fn wait_for_safety_scans(system: &System) -> Result<()> {
     Ok(())
 }
 
-/// Checks that regular claims missed no events. The safety scans would have found such events, because they
-/// read the queue from its first row.
+/// Checks that regular claims missed no events. A safety scan would find any missed event, because it reads
+/// the queue from its first row.
 fn check_scans(system: &System) -> Result<()> {
     let Some(scans) = system.observer_counter("outbox_safety_scans_total")? else { return Ok(()) };
     let misses = system.observer_counter("outbox_scan_misses_total")?.unwrap_or_default();
@@ -167,7 +167,8 @@ fn check_scans(system: &System) -> Result<()> {
 }
 
 /// Checks that the faults had an effect. Every soak test suspends relays with events in flight and drops
-/// broker responses, so a run without duplicates or expired claims is inconclusive.
+/// broker responses, so a run should produce duplicates and expired claims. A run that does not is
+/// inconclusive.
 fn check_faults_had_effect(system: &System, duplicates: usize) -> Result<()> {
     let expired = system.logged("claim expired; its events were requeued");
     let full = system.logged("disk is full");

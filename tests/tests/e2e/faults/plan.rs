@@ -22,7 +22,7 @@ pub(crate) enum Fault {
     BrokerLink(Condition),
     /// A network fault between the relays and the database.
     StoreLink(Condition),
-    /// The database server is stopped as by `pg_ctl stop -m immediate`, and then restarted.
+    /// The database server is shut down in immediate mode (like `pg_ctl stop -m immediate`), then restarted.
     StopStore,
     /// All processes of the database server are killed, and the server is restarted.
     KillStore,

@@ -12,7 +12,8 @@ use tokio_util::sync::CancellationToken;
 
 const CUSTOMERS: usize = 4;
 
-/// The minimum number of orders per customer, so that the load continues after the last kill.
+/// The minimum number of orders per customer. This keeps orders arriving after the test has stopped killing
+/// processes.
 const MIN_ORDERS: i64 = 50;
 
 const ACCOUNTS: u32 = 8;

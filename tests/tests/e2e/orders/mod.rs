@@ -40,7 +40,7 @@ struct Transport {
     /// The value of the consumers' `--from` flag.
     from: String,
     topic: String,
-    /// Whether a second consumer gets the same events.
+    /// Whether two consumers can each receive every event, as with separate consumer groups.
     has_groups: bool,
     /// Whether an event that the relay sends twice also reaches the consumer twice.
     delivers_duplicates: bool,
@@ -251,7 +251,7 @@ struct Shop {
     relay: Relay,
     consumer: Consumer,
     control: Option<Consumer>,
-    /// The minimum number of duplicates that killing the relay causes.
+    /// The minimum number of duplicates that a consumer receives because the relay is killed.
     relay_duplicates: i64,
     _directory: TempDir,
 }
@@ -317,8 +317,8 @@ impl Shop {
         for _ in 0..KILLS {
             self.kill_relay_before_settle().await?;
             self.consumer.kill_before_acknowledgement().await?;
-            // On SQLite the control consumer is not killed. The relay's duplicates are enough to corrupt its
-            // balances.
+            // On SQLite the control consumer is not killed. The duplicates sent by the relay are enough to
+            // corrupt that consumer's balances.
             if let Some(control) = self.control.as_mut().filter(|control| control.commit.is_some()) {
                 control.kill_before_acknowledgement().await?;
             }
@@ -346,7 +346,7 @@ impl Shop {
                 self.fixture.execute("ROLLBACK").await?;
             }
         }
-        // Expire the leases now instead of waiting for them.
+        // Expire the leases now instead of waiting for them to run out.
         let past = match &self.settle {
             SettleBlocker::Postgres(_) => "'-infinity'",
             SettleBlocker::Sqlite(_) => "0",
@@ -354,12 +354,13 @@ impl Shop {
         self.fixture.execute(&format!("UPDATE outbox_claims SET lease_until = {past}")).await?;
         self.relay = self.fixture.relay("relay")?;
         // Wait until the sweep has deleted the expired claims. The gate pauses any transaction that deletes a
-        // claim, so it could otherwise catch the sweep instead of the next settle.
+        // claim, so closing the gate too early could pause the sweep instead of the transaction that settles
+        // the next claim.
         let swept = format!("SELECT count(*) FROM outbox_claims WHERE lease_until = {past}");
         self.fixture.until(&swept, 0, TIMEOUT).await
     }
 
-    /// Waits until all events are settled and the consumers have processed all events and expected
+    /// Waits until every event is settled and consumed. Also waits for the consumers to process the expected
     /// duplicates.
     async fn settle_all(&mut self) -> Result<()> {
         let unsettled = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";

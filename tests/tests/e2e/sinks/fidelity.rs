@@ -16,7 +16,7 @@ use crate::fixture::{Engine, Fixture};
 pub(crate) const EVENTS: usize = 20_000;
 const KEYS: usize = 200;
 
-/// Broker limitations to tolerate when comparing sent and received messages.
+/// Broker limitations that the test allows for when comparing sent and received messages.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Limits {
     /// Whether an event without a payload (a tombstone) arrives as a message with an empty body.

@@ -531,8 +531,9 @@ async fn tls_with_a_private_ca_and_a_client_certificate() -> Result<()> {
     tls::run(&receiver, &sink, receiver.directory.path()).await
 }
 
-/// Simulates a client certificate that expires under load. One existing connection still works. The receiver
-/// rejects new connections, but only after the relay has finished its side of the TLS handshake.
+/// Simulates a client certificate that expires while the relay is delivering events. One existing connection
+/// still works. The receiver rejects new connections, but only after the relay has finished its side of the
+/// TLS handshake.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rejected_client_certificate_counts_no_attempts() -> Result<()> {
     let directory = TempDir::new()?;

@@ -156,8 +156,8 @@ async fn only_oversized_messages_fail_and_errors_name_the_limit() -> Result<()> 
     Ok(())
 }
 
-/// If a topic's size limit is below `batch_size`, the broker rejects whole batches. Only the oversized
-/// message may become a dead letter.
+/// If a topic's size limit is below `batch_size`, the broker can reject a whole batch. A message must become
+/// a dead letter only if it exceeds the limit by itself.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejected_batches_are_resent_one_message_at_a_time() -> Result<()> {
     let cluster = Cluster::shared().await?;
@@ -342,7 +342,8 @@ async fn check_reports_durability_risks() -> Result<()> {
     Ok(())
 }
 
-/// Aggregate types that share a compacted topic can overwrite each other's records.
+/// On a compacted topic, events of different aggregate types can overwrite each other if their record keys
+/// match.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn check_warns_of_a_compacted_topic() -> Result<()> {
     let cluster = Cluster::shared().await?;

@@ -53,8 +53,8 @@ pub(crate) trait Broker: Send + Sync {
 /// A message as read by an independent client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Received {
-    /// The message's position in the broker, which must match the receipt that the relay stored. Empty if a
-    /// consumer cannot determine the position.
+    /// The message's position in the broker. The position must match the receipt that the relay stored. Empty
+    /// if a consumer cannot determine the position.
     pub(crate) position: String,
     /// The ordering key, if the broker supports one.
     pub(crate) key: Option<String>,

@@ -131,8 +131,9 @@ fn event(key: &str, n: i64) -> NewEvent {
     NewEvent::new("Order", key).json_text(format!("{{\"n\": {n}}}"))
 }
 
-/// Only invalid events become dead letters. The cases are a line break in a header, a server control header,
-/// an invalid subject, and a message that exceeds the server's or the stream's size limit.
+/// Only invalid events become dead letters. The cases are a line break in a header, a header that controls
+/// the server (`Nats-Rollup`), an invalid subject, and a message that exceeds the server's or the stream's
+/// size limit.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_invalid_events_become_dead_letters() -> Result<()> {
     let server = Server::start("max_payload: 65536")?;
@@ -272,7 +273,8 @@ async fn the_create_option_creates_a_missing_stream() -> Result<()> {
     let mut server = Server::start("")?;
     server.options = "create = true\nstream = \"ORDERS\"\nsubjects = \"orders.>, returns\"\nmax_age = \"1h\"";
     let mut fixture = Fixture::new(Engine::Sqlite, relay_config(&server, "orders.created", "")).await?;
-    // Many concurrent sends find the stream missing. All of them must succeed once the stream is created.
+    // Many events are published concurrently while the stream does not exist. All of them must be delivered
+    // once the stream is created.
     fixture.enqueue((0..300).map(|n| event(&format!("k{n}"), n)).collect()).await?;
     fixture.outbox(&["run", "--once"])?;
     ensure!(fixture.count("PUBLISHED").await? == 300, "{} are PUBLISHED", fixture.count("PUBLISHED").await?);

@@ -97,7 +97,7 @@ pub(crate) async fn run(broker: &dyn Broker, engine: Engine) -> Result<()> {
 }
 
 /// Checks that a queue resumes after an outage when it shares its sink with idle queues. The idle queues must
-/// not prevent the active queue from sending the trial delivery that closes the circuit breaker.
+/// not prevent the queue that has events from sending the trial delivery that closes the circuit breaker.
 pub(crate) async fn with_idle_queues(broker: &dyn Broker, engine: Engine, idle: usize) -> Result<()> {
     let destination = format!("idle-{}", Uuid::now_v7().simple());
     broker.create(&destination).await?;

@@ -459,8 +459,8 @@ async fn events_wait_for_a_queue_whose_node_is_down() -> Result<()> {
     Ok(())
 }
 
-/// An error closes the channel for every message on it. The sink therefore uses a separate channel for any
-/// message that is larger than all earlier ones.
+/// An error caused by one message closes the channel, which fails every unconfirmed message on that channel.
+/// The sink therefore uses a separate channel for any message that is larger than all earlier ones.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_channel_error_fails_only_the_message_that_caused_it() -> Result<()> {
     const LIMIT: usize = 50_000;

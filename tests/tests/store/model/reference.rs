@@ -36,7 +36,7 @@ pub(super) struct Entry {
     pub(super) state: State,
     /// Whether the row was inserted with a delay, which exempts it from per-key ordering.
     delayed: bool,
-    /// Whether the initial delay has yet to elapse. Manual changes preserve this delay.
+    /// Whether the row is still waiting for its initial delay to end. Manual changes preserve this delay.
     delay_left: bool,
     /// Whether later events with the same key may be delivered first. Set for delayed and manually changed
     /// rows.

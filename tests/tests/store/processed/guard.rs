@@ -56,8 +56,9 @@ async fn events_of_an_aggregate_wait_for_each_other() {
         let mut observer = db.connect(Library::Sqlx).await;
         observer.migrate_guard().await.unwrap();
         for (round, library) in LIBRARIES.into_iter().enumerate() {
-            // `known` is whether the aggregate already has a row. The first transaction processes seq `open`
-            // and finishes with `end`. The second processes seq `waits` and must get `expected`.
+            // `known` is true if the aggregate already has a row. `open` and `waits` are the sequence numbers
+            // that the first and second transactions process. `end` is the first transaction's final
+            // statement, and `expected` is the second transaction's result.
             for (case, (known, open, end, waits, expected)) in [
                 (false, 5, "COMMIT", 4, OutOfOrder { last: 5 }),
                 (true, 5, "COMMIT", 4, OutOfOrder { last: 5 }),

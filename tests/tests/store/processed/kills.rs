@@ -35,7 +35,8 @@ impl Consumer {
         self.stdout.next().expect("the consumer exited without responding").unwrap()
     }
 
-    /// Delivers an event, has the consumer commit, and returns its outcome: `first` or `duplicate`.
+    /// Sends an event to the consumer and tells the consumer to commit. Returns the reported outcome: `first`
+    /// or `duplicate`.
     fn process(&mut self, id: &str) -> String {
         self.send_line(id);
         let outcome = self.read_line();

@@ -238,7 +238,7 @@ async fn purges_share_the_work_and_consumers_wait_for_them() {
 const PURGE_POSTGRES: &str = include_str!("../../../../crates/processed-events/src/sql/postgres_purge.sql");
 const PURGE_SQLITE: &str = include_str!("../../../../crates/processed-events/src/sql/sqlite_purge.sql");
 
-/// A purge must not scan a large table in which few rows have expired.
+/// If only a few rows of a large table have expired, a purge must find them without scanning the whole table.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_purge_finds_old_rows_by_the_index() {
     for db in Database::all().await {
