@@ -137,7 +137,7 @@ fn check_missing(path: &Path, create: bool) -> Result<(), Error> {
         return Ok(());
     }
     Err(Error::unfit(format!(
-        "{file} does not exist: check the path in `store.url`, or create the database with `outbox migrate up`"
+        "{file} does not exist: check the path in store.url, or create the database with `outbox migrate up`"
     )))
 }
 
