@@ -59,12 +59,18 @@ fn installed_bin() -> anyhow::Result<PathBuf> {
 /// # Panics
 /// Panics if a server cannot be started.
 pub fn shared() -> &'static [Postgres] {
-    static SERVERS: LazyLock<Vec<Postgres>> = LazyLock::new(|| {
-        let mut bins = vec![installed_bin().expect("cannot find PostgreSQL")];
-        bins.extend(std::env::var_os("OUTBOX_TEST_POSTGRES18_BIN").map(PathBuf::from));
-        bins.into_iter().map(start_shared).collect()
-    });
+    static SERVERS: LazyLock<Vec<Postgres>> = LazyLock::new(start_each_version);
     &SERVERS
+}
+
+/// Starts new servers with the same versions and settings as [`shared`].
+///
+/// # Panics
+/// Panics if a server cannot be started.
+pub fn start_each_version() -> Vec<Postgres> {
+    let mut bins = vec![installed_bin().expect("cannot find PostgreSQL")];
+    bins.extend(std::env::var_os("OUTBOX_TEST_POSTGRES18_BIN").map(PathBuf::from));
+    bins.into_iter().map(start_shared).collect()
 }
 
 /// Returns a server running the oldest supported version. It starts once per test binary.

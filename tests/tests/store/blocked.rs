@@ -8,10 +8,10 @@ use std::time::Duration;
 use outbox_postgres::{PostgresOptions, PostgresStore};
 use outbox_store::{Claim, Claimed, Published, QueuePolicy, Settled, Store, Verdict};
 use outbox_tests::harness::PostgresHarness;
-use outbox_tests::postgres::{Postgres, shared};
+use outbox_tests::postgres::Postgres;
 use sqlx::{Connection, PgConnection};
 
-use super::pages::{PageCounter, lock_measurements};
+use super::pages::{PageCounter, exclusive_servers};
 
 const TABLES: &[&str] = &["outbox_tasks", "outbox_claims", "outbox_queues", "outbox_blocked_keys"];
 
@@ -31,8 +31,8 @@ fn rows() -> usize {
 /// Delivering a backlog accesses about as many pages whether or not one of its keys is blocked.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_blocked_key_does_not_increase_page_reads_for_other_keys() {
-    let _guard = lock_measurements().await;
-    for server in shared() {
+    let (servers, _guard) = exclusive_servers().await;
+    for server in servers {
         let (baseline, blocked) = (pages_per_row(server, false).await, pages_per_row(server, true).await);
         // Without a blocked key, the last two phases do the same work. Use the higher count for both, because
         // a late vacuum can lower either count.

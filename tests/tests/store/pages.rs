@@ -1,9 +1,11 @@
 //! Counts the pages that PostgreSQL accesses. Unlike timing, this measure of cost does not depend on machine
 //! load.
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use outbox_tests::harness::PostgresHarness;
+use outbox_tests::postgres::{Postgres, start_each_version};
 use sqlx::{Connection, PgConnection};
 use tokio::sync::{Mutex, MutexGuard};
 
@@ -13,13 +15,14 @@ const COUNT_PAGE_ACCESSES: &str = "SELECT sum(heap_blks_read + heap_blks_hit + i
 const COUNT_OTHER_SESSIONS: &str = "SELECT count(*) FROM pg_stat_activity \
     WHERE datname = current_database() AND backend_type = 'client backend' AND pid <> pg_backend_pid()";
 
-static MEASUREMENT_LOCK: Mutex<()> = Mutex::const_new(());
-
-/// Prevents other page-counting tests from running until the guard is dropped. Those tests use long
-/// transactions. When such a transaction ends, claims in every database on the server rescan older rows,
-/// which would distort the counts.
-pub(super) async fn lock_measurements() -> MutexGuard<'static, ()> {
-    MEASUREMENT_LOCK.lock().await
+/// Returns servers that no other test uses until the guard is dropped.
+///
+/// When a long transaction ends, claims in every database on that server rescan older rows. Transactions of
+/// other tests would therefore distort the page counts.
+pub(super) async fn exclusive_servers() -> (&'static [Postgres], MutexGuard<'static, ()>) {
+    static SERVERS: LazyLock<Vec<Postgres>> = LazyLock::new(start_each_version);
+    static IN_USE: Mutex<()> = Mutex::const_new(());
+    (&SERVERS, IN_USE.lock().await)
 }
 
 /// Counts page accesses for a set of tables and their indexes.

@@ -8,10 +8,10 @@ use std::time::Duration;
 use outbox_postgres::{PostgresOptions, PostgresStore};
 use outbox_store::{Claimed, Claimer, Event, Published, QueuePolicy, Settled, Store, Verdict};
 use outbox_tests::harness::PostgresHarness;
-use outbox_tests::postgres::{Postgres, shared};
+use outbox_tests::postgres::Postgres;
 use sqlx::{Connection, PgConnection};
 
-use super::pages::{PageCounter, lock_measurements};
+use super::pages::{PageCounter, exclusive_servers};
 
 const BATCH_SIZE: i64 = 50;
 
@@ -26,8 +26,8 @@ const TABLES: &[&str] = &["outbox_tasks", "outbox_claims", "outbox_queues", "out
 /// rows.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_pinned_snapshot_does_not_make_claims_read_more() {
-    let _guard = lock_measurements().await;
-    for server in shared() {
+    let (servers, _guard) = exclusive_servers().await;
+    for server in servers {
         let early = pages_per_row(server, 20).await;
         let late = pages_per_row(server, 200).await;
         eprintln!("pages per row: {early:.1} after 20 batches, {late:.1} after 200");
@@ -41,10 +41,10 @@ async fn a_pinned_snapshot_does_not_make_claims_read_more() {
 /// The statistics query skips delivered rows. It reads only the few dead index entries of retried rows.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_pinned_snapshot_does_not_make_statistics_read_everything() {
-    let _guard = lock_measurements().await;
+    let (servers, _guard) = exclusive_servers().await;
     const BATCHES: i64 = 200;
     const STATS_CALLS: u32 = 10;
-    for server in shared() {
+    for server in servers {
         let all = pages(server, BATCHES, STATS_CALLS).await - pages(server, BATCHES, 0).await;
         let (per_call, rows) = (all / i64::from(STATS_CALLS), BATCHES * BATCH_SIZE);
         eprintln!("{per_call} pages per statistics query after {rows} rows");
