@@ -37,7 +37,7 @@ pub(crate) fn connection_state(error: &sqlx::Error) -> ConnectionState {
             }
         }
         sqlx::Error::Io(_) | sqlx::Error::Tls(_) | sqlx::Error::Protocol(_) => ConnectionState::Lost,
-        // The server may still be sending rows that were not read.
+        // Close the connection, because it may still hold unread results from the failed query.
         _ => ConnectionState::Broken,
     }
 }
@@ -46,8 +46,8 @@ fn code(error: &dyn DatabaseError) -> String {
     error.code().unwrap_or_default().into_owned()
 }
 
-/// Converts a sqlx error to a [`StoreError`]. You can also use it for statements on a connection from
-/// [`PostgresOptions::open`].
+/// Converts a sqlx error to a [`StoreError`]. This function is public so that you can convert errors from
+/// your own queries on a connection opened with [`PostgresOptions::open`].
 ///
 /// [`PostgresOptions::open`]: crate::PostgresOptions::open
 #[must_use]
@@ -70,8 +70,8 @@ pub fn store_error(error: sqlx::Error) -> StoreError {
     }
 }
 
-/// Returns the name of the SQL function that raised an error, or `None` for an outbox function. A function
-/// that is not part of the outbox must have been called by one of the application's triggers.
+/// Returns the name of the user-defined SQL function, such as a trigger, that raised an error. Returns `None`
+/// if one of the outbox's own functions raised the error.
 fn application_function(context: &str) -> Option<&str> {
     let called = |line: &'_ str| -> Option<(usize, usize)> {
         let start = line.find("function ")? + "function ".len();
@@ -110,7 +110,8 @@ fn from_sqlstate(code: &str, message: &str) -> StoreError {
              See \"Privileges\" in docs/databases/postgres.md"
         )),
         _ => match code.get(..2) {
-            // Error classes: connection, authorization, insufficient resources, and shutdown.
+            // These SQLSTATE classes cover connection errors, authorization, insufficient resources, and
+            // shutdown.
             Some("08" | "28" | "53" | "57") => StoreError::Unavailable(message.into()),
             _ => StoreError::Failed(message.into()),
         },
@@ -128,7 +129,7 @@ pub(crate) fn connect_error(error: sqlx::Error) -> StoreError {
     }
     let sqlx::Error::Database(database) = &error else { return store_error(error) };
     let (code, message) = (code(&**database), database.message());
-    // PgBouncer uses 08P01 for all its own errors, including an unreachable server, so check the message too.
+    // PgBouncer reports all its errors as SQLSTATE 08P01, so only the message text identifies the cause.
     let pooler_reports = |fragment: &str| code == "08P01" && message.contains(fragment);
     if code == "0A000" || pooler_reports("startup parameter") {
         return Refused(format!("{message}; {POOLER_HINT}")).into();

@@ -99,9 +99,9 @@ fn configure(conn: &Connection, options: &SqliteOptions) -> Result<(), Error> {
 fn check_path(path: &Path, create: bool) -> Result<(), Error> {
     let file = path.display();
     match std::fs::metadata(path) {
-        Ok(meta) if meta.is_dir() => {
-            Err(Error::unfit(format!("{file} is a directory: `store.url` must name a file in it")))
-        }
+        Ok(meta) if meta.is_dir() => Err(Error::unfit(format!(
+            "{file} is a directory: set `store.url` to the path of the SQLite database file"
+        ))),
         Ok(_) => check_readable(path).map_err(|error| {
             Error::unfit(format!(
                 "{file} cannot be read ({error}): give the relay's user read and write access"

@@ -112,8 +112,8 @@ pub(super) struct Batch {
 pub(super) struct Relay {
     /// The position at which the relay's next scan starts.
     pub(super) start: u8,
-    /// For each uncommitted row, the position of the scan cursor when the relay first noticed the row's open
-    /// transaction.
+    /// For each uncommitted row, the position to rescan from after its transaction ends. This is the value
+    /// that `start` had when the relay first saw the transaction.
     pub(super) watch: [Option<u8>; MAX_ROWS],
     pub(super) batch: Option<Batch>,
 }
@@ -127,7 +127,8 @@ pub(super) struct State {
     pub(super) relays: [Relay; MAX_RELAYS],
     /// Rows in the order of their first delivery.
     pub(super) delivered: List,
-    /// Rows in commit order. Empty with serialised writers, which always commit in `seq` order.
+    /// The rows in the order in which they were committed. Left empty if the model allows only one writer at
+    /// a time, because commit order then equals `seq` order.
     pub(super) committed: List,
 }
 
@@ -174,7 +175,8 @@ impl State {
         self.tokens().max().unwrap_or(0) + 1
     }
 
-    /// Returns whether a row was delivered ahead of one that precedes it in both `seq` and commit order.
+    /// Returns whether delivery was out of order: a row overtook another row that had a lower `seq` and was
+    /// committed first.
     pub(super) fn inverted(&self, config: &ModelConfig) -> bool {
         let delivered = self.delivered.as_slice();
         let commit_position = |row: u8| match config.serial {
@@ -197,9 +199,9 @@ impl State {
     }
 }
 
-/// Blocks the key because the sink did not acknowledge `row`. Does nothing if the key was unblocked at an
-/// earlier row and its waiting rows are still being delivered. In that case, a later claim blocks the key
-/// again on reaching `row`.
+/// Blocks the ordering key after the delivery of `row` fails, so that later rows wait. If the key is still
+/// catching up after an earlier row's failure, nothing changes yet: a later claim finds `row` and blocks the
+/// key.
 pub(super) fn block_at(block: Option<Block>, row: u8) -> Option<Block> {
     match block {
         Some(block) if block.released && block.hold_after < row => Some(block),

@@ -19,7 +19,7 @@ pub(crate) fn init(config: Option<&Path>, sets: &[String]) {
 }
 
 /// Prepares a `--set` assignment for a suggested command by replacing secrets with a placeholder. Returns
-/// `None` for settings that apply only to this process.
+/// `None` if the suggested command does not need the setting.
 ///
 /// An assignment that contains a secret is redacted rather than omitted. Without the assignment, the
 /// suggested command could silently use a different database or sink.
@@ -40,8 +40,8 @@ fn repeated(assignment: &str) -> Option<String> {
     Some(format!("{key}={value}"))
 }
 
-/// Rejects a sink's `--set` value if the value was copied from redacted output and still contains the
-/// placeholder. Without this check, the relay would use the placeholder as the secret.
+/// Rejects a `--set` option for a sink if its value contains the placeholder that hides secrets in our
+/// output. This happens when a user pastes a suggested command without filling in the real secret.
 pub(crate) fn reject_masked(sets: &[String]) -> Result<(), ConfigError> {
     for (key, value) in sets.iter().filter_map(|set| set.split_once('=')) {
         if key.starts_with("sinks.") && value.rsplit('/').next() == Some(HIDDEN) {
@@ -54,8 +54,9 @@ pub(crate) fn reject_masked(sets: &[String]) -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// Appends this process's `--config` and `--set` options to the commands that `message` quotes in backticks.
-/// Only commands made of plain words, such as `outbox migrate up`, are changed.
+/// Finds suggested commands in `message`, such as `outbox migrate up`, and appends the `--config` and `--set`
+/// options that this process was started with. A command is recognised only if it is in backticks and
+/// consists of letters, digits, spaces and hyphens.
 pub(crate) fn add_to_message(message: &str) -> String {
     let is_fixed = |words: &&str| words.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, ' ' | '-'));
     let mut parts: Vec<String> = message.split('`').map(str::to_owned).collect();

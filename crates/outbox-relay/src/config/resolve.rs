@@ -368,7 +368,8 @@ fn check_lease(name: &str, queue: &ResolvedQueue, problems: &mut Vec<String>) {
     }
     let show = humantime::format_duration;
     problems.push(format!(
-        "queues.{name}.lease = \"{}\" is too short: it must be longer than publish_timeout (\"{}\") + settle margin (\"{}\"); \
+        "queues.{name}.lease = \"{}\" is too short: it must be longer than publish_timeout (\"{}\") \
+         plus {} for saving delivery results to the database (the settle margin); \
          raise lease or lower publish_timeout",
         show(queue.policy.lease),
         show(queue.publish_timeout),

@@ -148,9 +148,9 @@ impl EventDetails {
             .unwrap_or_default();
         if let (Some(_), Some(error)) = (due, &event.last_error) {
             let text = format!(
-                "Last error: {} Failed attempts: {}.",
-                sentence(error),
-                number(event.retry_count.into())
+                "Failed attempts so far: {}. Last error: {}",
+                number(event.retry_count.into()),
+                sentence(error)
             );
             return Explanation {
                 title: format!("{name} is waiting for a retry at {due_time}"),

@@ -26,12 +26,13 @@ pub(super) struct ConcurrencyLimiter {
 struct State {
     /// The current limit on requests in flight.
     limit: usize,
-    /// The number of excess permits left after the limit was lowered. They are discarded as requests finish.
+    /// How many semaphore permits must still be removed after `limit` was lowered. While this is above zero,
+    /// a finished request discards its permit instead of returning it.
     surplus: usize,
     /// The estimated number of concurrent requests that the receiver can handle. Every success raises `limit`
     /// until it reaches this value.
     capacity: usize,
-    /// The limit before the current series of failures began.
+    /// The value of `limit` before requests started failing.
     previous_limit: usize,
     /// The number of successful requests since the limit last changed.
     accepted: usize,
@@ -76,8 +77,8 @@ impl ConcurrencyLimiter {
         let mut state = self.state();
         let refused = std::mem::take(&mut state.consecutive_failures);
         if refused > 0 {
-            // A complete outage reveals nothing about capacity, so let the limit grow back to its value
-            // before the outage.
+            // If the receiver was down rather than overloaded, assume that it can handle as many concurrent
+            // requests as before the outage.
             state.capacity =
                 if refused >= self.outage_threshold() { state.previous_limit } else { state.limit };
         }
@@ -144,15 +145,15 @@ impl ConcurrencyLimiter {
         self.max_limit.max(OUTAGE_THRESHOLD)
     }
 
-    /// Returns the number of consecutive failures, as the baseline for [`ConcurrencyLimiter::is_unavailable`].
+    /// Returns the number of failures since the last successful request.
     pub(super) fn consecutive_failures(&self) -> usize {
         self.state().consecutive_failures
     }
 
     /// Returns whether a batch should stop sending because the receiver is unavailable.
     ///
-    /// `baseline` is the failure count at the start of the batch. The result is `false` until the count
-    /// exceeds `baseline`, so that a new batch can test whether the receiver has recovered.
+    /// `baseline` is the failure count at the start of the batch. A new batch keeps sending until at least
+    /// one more request fails, because the receiver may have recovered.
     pub(super) fn is_unavailable(&self, baseline: usize) -> bool {
         let consecutive_failures = self.consecutive_failures();
         consecutive_failures >= self.outage_threshold() && consecutive_failures > baseline

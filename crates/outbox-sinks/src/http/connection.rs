@@ -14,7 +14,7 @@ use crate::error::OptionError;
 /// that moment is lost. A shorter timeout makes the client close the connection first.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// The clients and the request template for one receiver.
+/// The HTTP clients and request settings for one webhook URL.
 pub(super) struct Endpoint {
     pub(super) client: Client,
     /// A client that opens a new connection for each request.
@@ -43,7 +43,7 @@ impl Endpoint {
     }
 }
 
-/// Builds a client that keeps up to `idle` idle connections.
+/// Builds an HTTP client. `idle` is the maximum number of unused connections in its pool.
 fn client(config: &Config, name: &str, url: &Url, idle: usize) -> Result<Client, OptionError> {
     // reqwest panics if the process has no default crypto provider.
     crate::install_crypto_provider();
@@ -55,8 +55,8 @@ fn client(config: &Config, name: &str, url: &Url, idle: usize) -> Result<Client,
         .connect_timeout(config.connect_timeout)
         .pool_idle_timeout(IDLE_TIMEOUT)
         .pool_max_idle_per_host(idle)
-        // With a proxy, only the proxy's name is resolved here. The operator configured the proxy, so it is
-        // allowed to have a private address.
+        // Allow private IP addresses when a proxy is configured. The client then connects only to the proxy,
+        // which is trusted and may be on a private network.
         .dns_resolver(Resolver { allow_private: config.allow_private_addresses || config.proxy.is_some() });
     let builder = with_proxy(name, builder, config)?;
     let builder = with_tls(name, builder, config, url)?;
@@ -89,7 +89,7 @@ fn with_tls(
     let via_tls = config.proxy.as_ref().is_some_and(|proxy| proxy.expose().starts_with("https://"));
     if url.scheme() == "http" && !via_tls {
         files.require_tls(name, false, "https://")?;
-        // Skip loading the trust store, so that plain HTTP works on systems that have none.
+        // Plain HTTP needs no CA certificates. Loading them would fail on a system that has none installed.
         return Ok(builder.tls_certs_only([]));
     }
     let builder = match &pem.ca {

@@ -32,7 +32,9 @@ impl RabbitMq {
             return Err(BLOCKED.into());
         }
         if exchange.is_empty() {
-            return Ok("connected; publishes to queues by name, through the default exchange".to_owned());
+            return Ok(
+                "connected; using the default exchange, so destinations are RabbitMQ queue names".to_owned()
+            );
         }
         let target = Target::Exchange(exchange);
         let found = target.find(link, self.config.create).await?;

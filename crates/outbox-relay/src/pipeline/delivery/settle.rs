@@ -17,7 +17,8 @@ const RETRY_BACKOFF: ExponentialBackoff =
 /// How long an event waits for its next retry if the database refuses to mark the event as FAILED.
 const DEAD_LETTER_RETRY_DELAY: Duration = Duration::from_secs(600);
 
-/// Replaces each `Failed` verdict with a delayed retry. Returns `None` if there are no such verdicts.
+/// Schedules a later retry for each event that was about to become a dead letter. Returns `None` if the batch
+/// has no dead letters.
 ///
 /// An application's trigger may reject the status FAILED. Without this fallback, none of the batch's results
 /// would be saved, and the batch's other events would be delivered again.
@@ -70,7 +71,7 @@ impl Delivery {
         }
     }
 
-    /// Writes each event's verdict to the database, and updates logs and metrics.
+    /// Writes each event's delivery result to the database, and updates logs and metrics.
     async fn settle(&self, outcomes: &[Outcome], mut verdicts: Vec<Verdict>) {
         let mut settled = self.settle_in_lease(&verdicts).await;
         if let Err(error) = &settled
@@ -92,7 +93,7 @@ impl Delivery {
     /// Settles the claim, retrying transient errors until the lease expires. Retrying is safe, because the
     /// store never settles the same claim twice.
     ///
-    /// Returns whether the verdicts were stored, or an error if the database rejects them.
+    /// Returns whether the delivery results were stored, or an error if the database rejects them.
     async fn settle_in_lease(&self, verdicts: &[Verdict]) -> Result<bool, StoreError> {
         let policy = &self.queue.settings.policy;
         let lease_ends = Instant::from_std(self.claim.sent_at) + policy.lease;
@@ -125,7 +126,8 @@ impl Delivery {
         }
     }
 
-    /// Logs that the claim was already gone when the relay tried to settle it.
+    /// Logs that the batch's claim no longer existed in the database when the relay tried to save the
+    /// results.
     ///
     /// `response_lost` means that an earlier `settle` call got no response from the database. That call most
     /// likely succeeded, so `outbox_lease_lost_total` is not incremented.
@@ -155,8 +157,8 @@ impl Delivery {
             match verdict {
                 Verdict::Published { .. } => published += 1,
                 Verdict::Retry { error, .. } => retried.push((event, error)),
-                // Count a postponed event only if it was sent and its destination turned out to be
-                // unavailable.
+                // Report events that were sent to an unavailable destination. Events that were postponed
+                // without being sent are not reported here.
                 Verdict::Hold { error, .. } if outcome.failure_class() == Some(FailureClass::Place) => {
                     held.push((event, error));
                 }
