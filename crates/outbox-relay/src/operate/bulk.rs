@@ -96,7 +96,7 @@ pub(crate) async fn change(
         let started = Instant::now();
         events += change_batch(admin, change, ids, action).await.with_context(|| match change {
             Change::Replay | Change::Copy => {
-format!("replay stopped after queuing {} (repeating the command also replays the events that were already queued)", format::events(events))
+format!("replay stopped after queuing {} (if you repeat the command, those events are replayed a second time)", format::events(events))
             }
 _ => format!("stopped after changing {} (repeat the command to change the rest)", format::events(events)),
         })?;
