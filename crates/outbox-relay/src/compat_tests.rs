@@ -131,7 +131,9 @@ fn validate_and_entries_see_changes_to_the_config() {
         assert_eq!(entries.get(&key), Some(&value), "{key}");
     }
 
+    loaded.config.queues.get_mut("default").unwrap().destination = Some("orders".to_owned());
     let settings = loaded.validate().unwrap();
+    assert_eq!(settings.queues[0].destination.as_deref(), Some("orders"));
     assert!(settings.store.url.expose().ends_with("other.db"));
     assert!(matches!(settings.store.engine, Engine::Sqlite(SqliteConfig { checkpoint: None, .. })));
     assert_eq!(settings.queues[0].policy.batch, 100);
