@@ -7,20 +7,19 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use futures_util::TryStreamExt;
 use outbox_store::{Claim, Claimed, Claimer, Ordering, QueuePolicy, StoreError};
-use sqlx::postgres::PgArguments;
-use sqlx::query::Query;
-use sqlx::{PgConnection, Postgres, Row};
+use sqlx::postgres::PgRow;
+use sqlx::{Row, SqlStr};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use crate::encoding::reject_escaped;
+use crate::error::{decode_error, store_error};
 use crate::event::read_event;
 use crate::idle_poller::{IdlePoller, IdleQueue};
 use crate::pool::PooledConnection;
 use crate::scan_cursor::ScanCursor;
-use crate::shared::Inner;
+use crate::shared::{Inner, PgQuery};
 use crate::wake_up::{ArmResult, Sleeper};
 use crate::wire::{self, Timestamp, millis};
 
@@ -48,9 +47,9 @@ const CLAIMS_BEFORE_DISARM: u32 = 3;
 
 /// Claims batches from one queue and keeps the queue's scan cursor between claims.
 pub(crate) struct PostgresClaimer {
-    inner: Arc<Inner>,
+    pub(crate) inner: Arc<Inner>,
     idle_poller: Arc<IdlePoller>,
-    policy: Arc<QueuePolicy>,
+    pub(crate) policy: Arc<QueuePolicy>,
     cursor: ScanCursor,
     /// How many connections the store had lost when the scan cursor was last reset. If the store loses
     /// another one, the cursor must be reset again.
@@ -77,14 +76,14 @@ pub(crate) struct PostgresClaimer {
     known_empty: bool,
 }
 
-/// The decoded result of the claim statement.
-struct ClaimResponse {
-    outcome: String,
-    cursor: Option<ScanCursor>,
-    next_due: Option<Duration>,
-    missed: i64,
-    elapsed: Duration,
-    claim: Option<Claim>,
+/// The result of a claim statement.
+pub(crate) struct ClaimResponse {
+    /// Why nothing was claimed, or `None` if rows were claimed.
+    pub(crate) nothing: Option<Claimed>,
+    /// All result rows, starting with the one that has the outcome.
+    pub(crate) rows: Vec<PgRow>,
+    token: i64,
+    sent_at: Instant,
 }
 
 impl PostgresClaimer {
@@ -108,20 +107,41 @@ impl PostgresClaimer {
         }
     }
 
-    async fn send_claim(&mut self, full: bool) -> Result<ClaimResponse, StoreError> {
+    /// Runs a claim statement for up to `batch` rows, and advances the cursor. `bind` adds the parameters that
+    /// follow those of `claim.sql`. Returns `None` if the statement returned no outcome.
+    pub(crate) async fn run(
+        &mut self,
+        sql: SqlStr,
+        batch: u32,
+        bind: impl FnOnce(PgQuery) -> PgQuery,
+    ) -> Result<Option<ClaimResponse>, StoreError> {
+        self.idle = None;
+        let full = self.is_safety_scan().await;
         let inner = Arc::clone(&self.inner);
-        let mut pooled = self.connection(&inner, full).await?;
-        // The token is random because a counter could repeat after a failover.
-        let token = i64::try_from(rand::random::<u64>() >> 1).unwrap_or(1);
-        let sent_at = Instant::now();
-        let query = inner.for_encoding(self.query(token, full))?;
-        let response =
-            timeout(pooled.deadline(), read_response(query, pooled.connection(), token, sent_at)).await;
-        let mut response = pooled.finish(response)?;
-        if let Some(claim) = response.claim.as_mut().filter(|_| !inner.quick.is_utf8()) {
-            claim.events.iter_mut().for_each(reject_escaped);
+        // The token is random because a counter could repeat after a failover. Jobs use the numbers after it.
+        let token = rand::random_range(1..1 << 62);
+        let sent = async {
+            let mut pooled = self.connection(&inner, full).await?;
+            let sent_at = Instant::now();
+            let query = inner.for_encoding(bind(self.query(sql, token, batch, full)))?;
+            let response = timeout(pooled.deadline(), query.fetch_all(pooled.connection())).await;
+            Ok((pooled.finish(response)?, sent_at))
+        };
+        let (rows, sent_at) = sent.await.inspect_err(|error| {
+            // A conflict rolls the claim back cleanly. After any other error, the state of the database is
+            // unknown, so scan from the beginning next time.
+            if !matches!(error, StoreError::Conflict(_)) {
+                self.cursor = ScanCursor::empty();
+            }
+        })?;
+        let Some(outcome) = rows.first() else { return Ok(None) };
+        if matches!(outcome.try_get("outcome"), Ok("Unknown")) {
+            // The queue's row was deleted while the relay was running, for example by `TRUNCATE`.
+            tracing::warn!(queue = self.policy.name, "queue is no longer registered; registering it again");
+            inner.register_queues(&[&self.policy.name]).await?;
         }
-        Ok(response)
+        let nothing = self.apply_outcome(outcome, full, sent_at.elapsed()).map_err(store_error)?;
+        Ok(Some(ClaimResponse { nothing, rows, token, sent_at }))
     }
 
     /// Acquires a connection, and resets the cursor if any connection has been lost since the last claim.
@@ -153,15 +173,10 @@ impl PostgresClaimer {
         i32::try_from(self.cursor.held_rows.saturating_add(batch.into())).unwrap_or(i32::MAX)
     }
 
-    fn query(&self, token: i64, full: bool) -> Query<'_, Postgres, PgArguments> {
+    fn query(&self, sql: SqlStr, token: i64, batch: u32, full: bool) -> PgQuery {
         let policy = &self.policy;
-        let statements = &self.inner.statements;
-        let sql = match policy.ordering {
-            Ordering::Key => &statements.claim,
-            Ordering::None => &statements.claim_unordered,
-        };
-        let batch = i32::try_from(policy.batch.max(1)).unwrap_or(i32::MAX / 64).min(i32::MAX / 64);
-        let query = sqlx::query(sql.clone())
+        let batch = i32::try_from(batch.max(1)).unwrap_or(i32::MAX).min(i32::MAX / 64);
+        sqlx::query(sql)
             .bind(&policy.name)
             .bind(token)
             .bind(&self.inner.relay)
@@ -173,27 +188,32 @@ impl PostgresClaimer {
             .bind(&self.cursor.due_from)
             .bind(&self.cursor.watch)
             .bind(&self.cursor.watch_from)
-            .bind(&self.cursor.watch_due_from);
-        match policy.ordering {
-            Ordering::Key => {
-                query.bind(self.cursor.block_from).bind(policy.failed_blocks_key()).bind(self.window(batch))
-            }
-            Ordering::None => query,
-        }
-        .bind(&self.cursor.server_started)
-        .bind(self.cursor.table_file)
+            .bind(&self.cursor.watch_due_from)
+            .bind(self.cursor.block_from)
+            .bind(policy.failed_blocks_key())
+            .bind(self.window(batch))
+            .bind(&self.cursor.server_started)
+            .bind(self.cursor.table_file)
     }
 
-    fn apply_response(&mut self, response: ClaimResponse, full: bool) -> Result<Claimed, StoreError> {
-        if response.cursor.is_some() && full {
-            self.record_scan(response.elapsed);
-        }
-        if let Some(cursor) = response.cursor {
+    /// Updates the cursor and the polling state from a claim's outcome row. Returns why nothing was claimed, or
+    /// `None` if rows were claimed.
+    fn apply_outcome(
+        &mut self,
+        outcome: &PgRow,
+        full: bool,
+        elapsed: Duration,
+    ) -> Result<Option<Claimed>, sqlx::Error> {
+        let number =
+            |column| outcome.try_get::<Option<i64>, _>(column).map(|n| n.map(|n| n.max(0).cast_unsigned()));
+        if let Some(cursor) = ScanCursor::read(outcome)? {
+            if full {
+                self.record_scan(elapsed);
+            }
             self.cursor = cursor;
             self.inner.scan_starts.record(&self.policy.name, self.cursor.from);
         }
-        if response.missed > 0 {
-            let rows = u64::try_from(response.missed).unwrap_or(0);
+        if let Some(rows @ 1..) = number("missed")? {
             tracing::error!(
                 queue = self.policy.name,
                 rows,
@@ -202,21 +222,21 @@ impl PostgresClaimer {
             metrics::counter!("outbox_scan_misses_total", "queue" => self.policy.name.clone())
                 .increment(rows);
         }
-        match (response.outcome.as_str(), response.claim) {
-            ("Rows", Some(claim)) => {
+        match outcome.try_get("outcome")? {
+            "Rows" => {
                 self.stay_awake();
-                Ok(Claimed::Rows(claim))
+                Ok(None)
             }
-            ("Empty", _) => {
+            "Empty" => {
                 self.nonempty_claims = 0;
-                Ok(Claimed::Empty { next_due: response.next_due })
+                Ok(Some(Claimed::Empty { next_due: number("next_due_us")?.map(Duration::from_micros) }))
             }
-            ("Busy", _) => Ok(Claimed::Busy),
-            ("Held", _) => Ok(Claimed::Held),
-            ("Paused", _) => Ok(Claimed::Paused),
-            (other, _) => Err(StoreError::Failed(
-                format!("the claim function returned an unexpected outcome: {other:?}").into(),
-            )),
+            "Busy" | "Unknown" => Ok(Some(Claimed::Busy)),
+            "Held" => Ok(Some(Claimed::Held)),
+            "Paused" => Ok(Some(Claimed::Paused)),
+            other => {
+                Err(decode_error(format!("the claim function returned an unexpected outcome: {other:?}")))
+            }
         }
     }
 
@@ -295,27 +315,20 @@ impl Claimer for PostgresClaimer {
         {
             return Ok(Claimed::Empty { next_due: None });
         }
-        self.idle = None;
-        let full = self.is_safety_scan().await;
-        match self.send_claim(full).await {
-            Ok(response) if response.outcome == "Unknown" => {
-                // The queue's row was deleted while the relay was running, for example by `TRUNCATE`.
-                tracing::warn!(
-                    queue = self.policy.name,
-                    "queue is no longer registered; registering it again"
-                );
-                self.inner.register_queues(&[&self.policy.name]).await.map(|()| Claimed::Busy)
-            }
-            Ok(response) => self.apply_response(response, full),
-            Err(error) => {
-                // A conflict rolls the claim back cleanly. After any other error, the state of the database
-                // is unknown, so scan from the beginning next time.
-                if !matches!(error, StoreError::Conflict(_)) {
-                    self.cursor = ScanCursor::empty();
-                }
-                Err(error)
-            }
+        let sql = match self.policy.ordering {
+            Ordering::Key => &self.inner.statements.claim,
+            Ordering::None => &self.inner.statements.claim_unordered,
+        };
+        let response = self.run(sql.clone(), self.policy.batch, |query| query).await?;
+        let response = response.ok_or_else(|| store_error(sqlx::Error::RowNotFound))?;
+        if let Some(reason) = response.nothing {
+            return Ok(reason);
         }
+        let mut claim = read_claim(response).map_err(store_error)?;
+        if !self.inner.quick.is_utf8() {
+            claim.events.iter_mut().for_each(reject_escaped);
+        }
+        Ok(Claimed::Rows(claim))
     }
 
     async fn wait(&mut self, at_most: Duration) {
@@ -402,40 +415,19 @@ async fn look_back(
     Ok(LookBackResult { found, elapsed: started_at.elapsed() })
 }
 
-async fn read_response(
-    query: Query<'_, Postgres, PgArguments>,
-    connection: &mut PgConnection,
-    token: i64,
-    sent_at: Instant,
-) -> Result<ClaimResponse, sqlx::Error> {
-    let mut rows = query.fetch(connection);
-    let first = rows.try_next().await?.ok_or(sqlx::Error::RowNotFound)?;
-    let mut response = ClaimResponse {
-        outcome: first.try_get("outcome")?,
-        cursor: ScanCursor::read(&first)?,
-        next_due: first
-            .try_get::<Option<i64>, _>("next_due_us")?
-            .map(|micros| Duration::from_micros(u64::try_from(micros).unwrap_or(0))),
-        missed: first.try_get::<Option<i64>, _>("missed")?.unwrap_or(0),
-        elapsed: Duration::ZERO,
-        claim: None,
-    };
-    let mut events = Vec::new();
-    while let Some(row) = rows.try_next().await? {
-        events.push(read_event(&row)?);
-    }
-    if !events.is_empty() {
-        // Sort on the client, because sorting on the server would copy every payload again.
-        events.sort_unstable_by_key(|(priority, event)| (Reverse(*priority), event.seq));
-        response.claim = Some(Claim {
-            token,
-            events: events.into_iter().map(|(_, event)| event).collect(),
-            claimed_at: wire::time_at(&first, "made_at")?,
-            sent_at,
-            more: first.try_get::<Option<bool>, _>("more")?.unwrap_or(false),
-            block_from: first.try_get::<Option<i64>, _>("next_block_from")?.unwrap_or(0),
-        });
-    }
-    response.elapsed = sent_at.elapsed();
-    Ok(response)
+fn read_claim(ClaimResponse { rows, token, sent_at, .. }: ClaimResponse) -> Result<Claim, sqlx::Error> {
+    // Each row is freed as soon as it is decoded, so that the payloads are not held twice.
+    let mut rows = rows.into_iter();
+    let outcome = rows.next().ok_or(sqlx::Error::RowNotFound)?;
+    let mut events = rows.map(|row| read_event(&row)).collect::<Result<Vec<_>, _>>()?;
+    // Sort on the client, because sorting on the server would copy every payload again.
+    events.sort_unstable_by_key(|(priority, event)| (Reverse(*priority), event.seq));
+    Ok(Claim {
+        token,
+        events: events.into_iter().map(|(_, event)| event).collect(),
+        claimed_at: wire::time_at(&outcome, "made_at")?,
+        sent_at,
+        more: outcome.try_get::<Option<bool>, _>("more")?.unwrap_or(false),
+        block_from: outcome.try_get::<Option<i64>, _>("next_block_from")?.unwrap_or(0),
+    })
 }

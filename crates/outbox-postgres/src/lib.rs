@@ -14,6 +14,7 @@ mod encoding;
 mod error;
 mod event;
 mod idle_poller;
+mod jobs;
 mod migrations;
 mod options;
 mod pool;

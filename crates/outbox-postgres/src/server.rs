@@ -37,6 +37,11 @@ impl Server {
         self.is_utf8.load(Ordering::Relaxed)
     }
 
+    /// Returns the arguments for [`Self::new`] that connect to the same server with the current credentials.
+    pub(crate) fn settings(&self) -> (PostgresOptions, Option<ReadAgain>) {
+        (self.options().clone(), self.url.clone())
+    }
+
     fn options(&self) -> MutexGuard<'_, PostgresOptions> {
         self.options.lock()
     }

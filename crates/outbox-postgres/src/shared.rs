@@ -21,6 +21,8 @@ use crate::wake_up::Waker;
 /// below the entry's `seq`, but a late commit can add some.
 const MAX_SCAN_START_AGE: Duration = Duration::from_secs(5);
 
+pub(crate) type PgQuery = Query<'static, Postgres, PgArguments>;
+
 /// The connection pools, statements and settings of one store.
 pub(crate) struct Inner {
     pub(crate) statements: Statements,
@@ -74,7 +76,7 @@ impl Inner {
         self.quick.disconnects() + self.slow.disconnects()
     }
 
-    pub(crate) fn query(&self, sql: &SqlStr) -> Query<'static, Postgres, PgArguments> {
+    pub(crate) fn query(&self, sql: &SqlStr) -> PgQuery {
         sqlx::query(sql.clone())
     }
 

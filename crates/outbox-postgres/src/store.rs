@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use outbox_store::jobs::JobStore;
 use outbox_store::{
     AdminStore, Change, Claim, Claimer, FailedEvent, OrphansFrom, QueueAlarm, QueuePolicy, QueueStats,
     ReadAgain, SchemaState, Selection, Settled, Store, StoreError, Swept, Verdict, WalCheckpoint,
@@ -14,6 +15,7 @@ use tokio::time::timeout;
 use crate::claim::PostgresClaimer;
 use crate::diagnostics;
 use crate::idle_poller::IdlePoller;
+use crate::jobs::Jobs;
 use crate::migrations::{self, Migrator};
 use crate::options::PostgresOptions;
 use crate::pool::Pool;
@@ -35,7 +37,9 @@ const SLOW_CONNECTIONS: u32 = 2;
 pub struct PostgresStore {
     pub(crate) inner: Arc<Inner>,
     idle_poller: Arc<IdlePoller>,
+    jobs: Jobs,
     migrator: Migrator,
+    server: Arc<Server>,
 }
 
 impl PostgresStore {
@@ -90,7 +94,7 @@ impl PostgresStore {
             statements,
             wake_up,
             quick: Pool::new(Arc::clone(&server), options.max_connections, quick_timeout),
-            slow: Pool::new(server, SLOW_CONNECTIONS, slow_timeout).probed(),
+            slow: Pool::new(Arc::clone(&server), SLOW_CONNECTIONS, slow_timeout).probed(),
             relay: options.relay,
             safety_scan: options.safety_scan,
             scan_starts: ScanStarts::default(),
@@ -98,7 +102,8 @@ impl PostgresStore {
         };
         let inner = Arc::new(inner);
         let idle_poller = Arc::new(IdlePoller::new(Arc::clone(&inner)));
-        Ok(Self { inner, idle_poller, migrator })
+        let jobs = Jobs { inner: Arc::clone(&inner), idle_poller: Arc::clone(&idle_poller) };
+        Ok(Self { inner, idle_poller, jobs, migrator, server })
     }
 }
 
@@ -203,6 +208,15 @@ impl Store for PostgresStore {
 
     fn operate(&self) -> Option<&dyn AdminStore> {
         Some(self)
+    }
+
+    fn jobs(&self) -> Option<&dyn JobStore> {
+        Some(&self.jobs)
+    }
+
+    async fn reopen(&self, relay: &str) -> Result<Arc<dyn Store>, StoreError> {
+        let (options, url) = self.server.settings();
+        Ok(Arc::new(Self::build(PostgresOptions { relay: relay.to_owned(), ..options }, url)?))
     }
 
     async fn ping(&self) -> Result<(), StoreError> {

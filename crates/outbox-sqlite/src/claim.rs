@@ -1,27 +1,21 @@
 //! Claims batches of events, and waits for new events when a queue is idle.
 //!
-//! A claim is one write transaction. It reads candidate rows, lets [`crate::claim_plan`] choose among them,
-//! and marks the chosen rows as PROCESSING. `claim_plan` also defines the terms used here.
+//! A claim is one write transaction, which marks the rows from [`crate::select`] as PROCESSING.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use outbox_store::{Claim, Claimed, Claimer, Event, OnFailed, Ordering, QueuePolicy, StoreError};
+use outbox_store::{Claim, Claimed, Claimer, Event, QueuePolicy, StoreError};
 use rand::Rng;
-use rusqlite::{Connection, OptionalExtension, Row, params};
+use rusqlite::{Connection, params};
 use serde_json::Value;
 
-use crate::blocks;
-use crate::claim_plan::{
-    BatchLimits, Candidate, CandidateKind, FollowerState, KeyState, ParkedRow, ScanSummary, ScanWindows,
-    UnorderedCandidate, WalkOutcome, pick_unordered, plan_claim, walk,
-};
+use crate::claim_plan::BatchLimits;
 use crate::error::Error;
-use crate::keys::{Key, Keys};
 use crate::options::Synchronous;
 use crate::rows;
+use crate::select::{Selection, next_due, select};
 use crate::shared::Shared;
 use crate::watch::WalWatcher;
 use crate::writer::{WriteConnection, data_version};
@@ -71,6 +65,34 @@ impl SqliteClaimer {
     pub(crate) fn new(shared: Arc<Shared>, policy: Arc<QueuePolicy>) -> Self {
         Self { shared, policy, seen: None, watch: None }
     }
+
+    /// Runs `claim` in a write transaction, and records the database's state for the next wait.
+    ///
+    /// `finish` runs after the write lock is released. It returns whether the claim found nothing because of
+    /// rows in flight.
+    pub(crate) async fn run<T: Send + 'static>(
+        &mut self,
+        claim: impl FnOnce(&Connection, &QueuePolicy, &str) -> Result<T, Error> + Send + 'static,
+        finish: fn(&mut T) -> bool,
+    ) -> Result<T, StoreError> {
+        self.seen = None;
+        let (claimable, settles) = (self.shared.signals.claimable(), self.shared.signals.settles());
+        let (policy, relay) = (Arc::clone(&self.policy), self.shared.options.relay.clone());
+        let work = move |writer: &mut WriteConnection| {
+            // Always flush a claim to disk, regardless of the `synchronous` setting. This also flushes the
+            // application's earlier commits, so a power failure cannot roll back an event that we published.
+            let (mut claimed, data_version) = writer.transaction(Synchronous::Full, |conn| {
+                Ok((claim(conn, &policy, &relay)?, data_version(conn)?))
+            })?;
+            let (held, conn) = (finish(&mut claimed), writer.conn()?);
+            let due = if held { next_due(conn, &policy, rows::now(conn)?)? } else { None };
+            let due = due.map(|due| Instant::now() + due + MAX_CLOCK_LAG);
+            Ok((claimed, LastSeen { data_version, claimable, settles, held, due }))
+        };
+        let (claimed, seen) = self.shared.writer.run(work).await?;
+        self.seen = Some(seen);
+        Ok(claimed)
+    }
 }
 
 impl LastSeen {
@@ -117,31 +139,14 @@ impl LastSeen {
 #[async_trait]
 impl Claimer for SqliteClaimer {
     async fn claim(&mut self) -> Result<Claimed, StoreError> {
-        self.seen = None;
-        let (claimable, settles) = (self.shared.signals.claimable(), self.shared.signals.settles());
-        let (policy, relay) = (Arc::clone(&self.policy), self.shared.options.relay.clone());
         let sent_at = Instant::now();
-        let work = move |writer: &mut WriteConnection| {
-            // Always flush a claim to disk, regardless of the `synchronous` setting. This also flushes the
-            // application's earlier commits, so a power failure cannot roll back an event that we published.
-            let (version, mut claimed, due) = writer.transaction(Synchronous::Full, |conn| {
-                let claimed = claim(conn, &policy, &relay, sent_at)?;
-                let due = match claimed {
-                    Claimed::Held => next_due(conn, &policy, rows::now(conn)?)?,
-                    _ => None,
-                };
-                Ok((data_version(conn)?, claimed, due))
-            })?;
-            if let Claimed::Rows(claim) = &mut claimed {
+        let finish = |claimed: &mut Claimed| {
+            if let Claimed::Rows(claim) = claimed {
                 claim.events.iter_mut().for_each(rows::classify);
             }
-            Ok((version, claimed, due))
+            matches!(claimed, Claimed::Held)
         };
-        let (data_version, claimed, due) = self.shared.writer.run(work).await?;
-        let held = matches!(claimed, Claimed::Held);
-        let due = due.map(|due| Instant::now() + due + MAX_CLOCK_LAG);
-        self.seen = Some(LastSeen { data_version, claimable, settles, held, due });
-        Ok(claimed)
+        self.run(move |conn, policy, relay| claim(conn, policy, relay, sent_at), finish).await
     }
 
     async fn wait(&mut self, at_most: Duration) {
@@ -156,25 +161,12 @@ impl Claimer for SqliteClaimer {
 }
 
 fn claim(conn: &Connection, policy: &QueuePolicy, relay: &str, sent_at: Instant) -> Result<Claimed, Error> {
-    let (paused, was_ordered): (bool, Option<bool>) = conn
-        .prepare_cached(include_str!("sql/queue_state.sql"))?
-        .query_row([&policy.name], |row| row.try_into())
-        .optional()?
-        .unwrap_or_default();
-    record_ordering(conn, policy, was_ordered)?;
-    if paused {
-        return Ok(Claimed::Paused);
-    }
-    conn.prepare_cached(include_str!("sql/requeue_inserted.sql"))?
-        .execute(params![policy.name, policy.batch])?;
-    let now = rows::now(conn)?;
-    let found = match policy.ordering {
-        Ordering::Key => select_ordered(conn, policy, now)?,
-        Ordering::None => select_unordered(conn, policy, now)?,
+    let limits = BatchLimits { rows: u64::from(policy.batch.max(1)), bytes: policy.batch_bytes, jobs: false };
+    let found = match select(conn, policy, limits)? {
+        Selection::Rows(found) => found,
+        Selection::Nothing(reason) => return Ok(reason),
     };
-    if found.picked.is_empty() {
-        return empty_result(conn, policy, now, &found);
-    }
+    let now = rows::now(conn)?;
     let token = rand::rng().random_range(1..=i64::MAX);
     let claimed_at = rows::date(now);
     conn.prepare_cached(include_str!("sql/claim_insert.sql"))?.execute(params![
@@ -189,57 +181,6 @@ fn claim(conn: &Connection, policy: &QueuePolicy, relay: &str, sent_at: Instant)
     ])?;
     let events = claim_rows(conn, token, now, &found.picked)?;
     Ok(Claimed::Rows(Claim { token, events, claimed_at, sent_at, more: found.more, block_from: 0 }))
-}
-
-/// Records the queue's ordering mode. The trigger `outbox_changed` reads the mode to decide whether a
-/// manually changed row must wait for earlier rows with the same key.
-fn record_ordering(conn: &Connection, policy: &QueuePolicy, was_ordered: Option<bool>) -> Result<(), Error> {
-    let is_ordered = policy.ordering == Ordering::Key;
-    if was_ordered != Some(is_ordered) {
-        conn.execute(include_str!("sql/queue_set_ordered.sql"), params![policy.name, is_ordered])?;
-        if is_ordered {
-            conn.execute(include_str!("sql/block_retried.sql"), [&policy.name])?;
-        }
-    }
-    Ok(())
-}
-
-/// The rows selected for a claim, or the reason why there are none.
-struct SelectedRows {
-    /// The selected rows in delivery order. Each pair holds a row's seq, and whether that row is blocking its
-    /// key.
-    picked: Vec<(i64, bool)>,
-    /// The lowest and highest seq of the selected ready rows.
-    ready_range: Option<(i64, i64)>,
-    /// Whether another claim might find rows right away. Only used if `picked` is empty.
-    claim_again: bool,
-    /// Whether the queue has to wait for rows in flight. Only used if `picked` is empty.
-    held: bool,
-    /// Whether more rows may be claimable than were selected.
-    more: bool,
-}
-
-fn empty_result(
-    conn: &Connection,
-    policy: &QueuePolicy,
-    now: i64,
-    found: &SelectedRows,
-) -> Result<Claimed, Error> {
-    if found.claim_again {
-        return Ok(Claimed::Busy);
-    }
-    if found.held {
-        return Ok(Claimed::Held);
-    }
-    Ok(Claimed::Empty { next_due: next_due(conn, policy, now)? })
-}
-
-fn next_due(conn: &Connection, policy: &QueuePolicy, now: i64) -> Result<Option<Duration>, Error> {
-    let due: Option<i64> = conn
-        .prepare_cached(include_str!("sql/next_due.sql"))?
-        .query_row(params![policy.name, now], |row| row.get(0))
-        .optional()?;
-    Ok(due.map(|due| Duration::from_millis(due.saturating_sub(now).max(0).cast_unsigned())))
 }
 
 fn claim_rows(conn: &Connection, token: i64, now: i64, picked: &[(i64, bool)]) -> Result<Vec<Event>, Error> {
@@ -262,379 +203,4 @@ fn claim_rows(conn: &Connection, token: i64, now: i64, picked: &[(i64, bool)]) -
         return Err(Error::conflict(format!("only {marked} of {} rows are still PENDING", picked.len())));
     }
     Ok(events)
-}
-
-fn limits(policy: &QueuePolicy) -> BatchLimits {
-    BatchLimits { rows: u64::from(policy.batch.max(1)), bytes: policy.batch_bytes }
-}
-
-fn select_ordered(conn: &Connection, policy: &QueuePolicy, now: i64) -> Result<SelectedRows, Error> {
-    let limits = limits(policy);
-    let in_claims: u64 = conn
-        .prepare_cached(include_str!("sql/rows_in_claims.sql"))?
-        .query_row([&policy.name], |row| row.get(0))?;
-    let mut windows = ScanWindows::first(limits.rows, in_claims);
-    loop {
-        let scan = Scan::new(conn, policy, now, windows)?;
-        let ready_end = if scan.ready < windows.rows { i64::MAX } else { scan.last_ready };
-        let plan = plan_claim(&scan.candidates, &scan.states, ready_end, limits, windows.parked);
-        let seen = ScanSummary {
-            ready: scan.ready,
-            due: scan.due,
-            more_followers: scan.more_followers,
-            claimable: plan.claimable,
-        };
-        if let Some(larger) = windows.grown(limits.rows, seen) {
-            windows = larger;
-            continue;
-        }
-        scan.park(&plan.park)?;
-        let rows = || plan.pick.iter().map(|&index| &scan.candidates[index]);
-        let ready = || rows().filter(|row| row.kind == CandidateKind::Ready).map(|row| row.seq);
-        let in_flight = plan.in_flight || scan.walked_any;
-        let is_hold =
-            |row: &Candidate| scan.states[row.key].block.is_some_and(|block| block.hold_after == row.seq);
-        return Ok(SelectedRows {
-            picked: rows().map(|row| (row.seq, is_hold(row))).collect(),
-            ready_range: ready().min().zip(ready().max()),
-            // Parking rows or updating blocked keys lets the next scan skip them. That scan may then reach
-            // claimable rows that were beyond this scan's limits.
-            claim_again: !plan.park.is_empty() || scan.cleared,
-            held: in_flight,
-            more: scan.ready >= windows.rows
-                || scan.more_followers
-                || plan.claimable > plan.pick.len() as u64,
-        });
-    }
-}
-
-/// One scan of an ordered queue. It collects the candidates and key states that [`plan_claim`] needs.
-struct Scan<'c> {
-    conn: &'c Connection,
-    policy: &'c QueuePolicy,
-    now: i64,
-    windows: ScanWindows,
-    keys: Keys,
-    /// The state of each key, at the same index as in `keys`.
-    states: Vec<KeyState>,
-    /// Sorted by seq, with low-priority candidates last.
-    candidates: Vec<Candidate>,
-    ready: u64,
-    last_ready: i64,
-    due: u64,
-    more_followers: bool,
-    /// Whether any unblocked key has rows in flight, or parked rows that can now be claimed.
-    walked_any: bool,
-    /// Whether the scan deleted a key from `outbox_blocked_keys`, or found a new blocking event for a key.
-    cleared: bool,
-}
-
-impl<'c> Scan<'c> {
-    fn new(
-        conn: &'c Connection,
-        policy: &'c QueuePolicy,
-        now: i64,
-        windows: ScanWindows,
-    ) -> Result<Self, Error> {
-        let mut scan = Self {
-            conn,
-            policy,
-            now,
-            windows,
-            keys: Keys::default(),
-            states: Vec::new(),
-            candidates: Vec::new(),
-            ready: 0,
-            last_ready: i64::MAX,
-            due: 0,
-            more_followers: false,
-            walked_any: false,
-            cleared: false,
-        };
-        let blocks: bool = conn
-            .prepare_cached(include_str!("sql/queue_has_blocks.sql"))?
-            .query_row([&policy.name], |row| row.get(0))?;
-        if blocks {
-            scan.walk_released_keys()?;
-        }
-        scan.read_ready()?;
-        scan.read_due()?;
-        scan.sort_candidates();
-        scan.states.resize(scan.keys.len(), KeyState::default());
-        if blocks {
-            scan.read_blocks()?;
-        }
-        Ok(scan)
-    }
-
-    /// Sorts the candidates by seq, with low-priority ones last. If one row of a key has low priority, all
-    /// rows of that key get low priority, so that they stay in order.
-    fn sort_candidates(&mut self) {
-        let mut low_priority = vec![false; self.keys.len()];
-        for row in self.candidates.iter().filter(|row| row.low_priority) {
-            low_priority[row.key] = true;
-        }
-        for row in &mut self.candidates {
-            row.low_priority = low_priority[row.key];
-        }
-        self.candidates.sort_unstable_by_key(|row| (row.low_priority, row.seq));
-    }
-
-    fn read_ready(&mut self) -> Result<(), Error> {
-        let mut statement = self.conn.prepare_cached(include_str!("sql/ready.sql"))?;
-        let mut found = statement.query(params![self.policy.name, self.windows.rows])?;
-        while let Some(row) = found.next()? {
-            let candidate = candidate(row, CandidateKind::Ready, &mut self.keys)?;
-            self.ready += 1;
-            self.last_ready = candidate.seq;
-            self.candidates.push(candidate);
-        }
-        Ok(())
-    }
-
-    fn read_due(&mut self) -> Result<(), Error> {
-        let mut statement = self.conn.prepare_cached(include_str!("sql/due.sql"))?;
-        let mut found = statement.query(params![self.policy.name, self.windows.rows, self.now])?;
-        // Due rows get normal priority until they fill half of the batch. The rest get low priority, so that
-        // a backlog of retries cannot starve new rows.
-        let mut due_quota = (self.policy.batch / 2).max(1);
-        while let Some(row) = found.next()? {
-            let mut candidate = candidate(row, CandidateKind::Due, &mut self.keys)?;
-            candidate.low_priority = due_quota == 0;
-            due_quota = due_quota.saturating_sub(u32::from(!candidate.in_flight));
-            self.candidates.push(candidate);
-            self.due += 1;
-        }
-        Ok(())
-    }
-
-    fn read_blocks(&mut self) -> Result<(), Error> {
-        if let Some(blocks) = blocks::read_all(self.conn, &self.policy.name)? {
-            for (key, block) in blocks {
-                if let Some(index) = self.keys.find(&key.aggregate_type.0, &key.aggregate_id.0) {
-                    self.states[index].block = Some(block);
-                }
-            }
-            return Ok(());
-        }
-        for (index, state) in self.states.iter_mut().enumerate() {
-            state.block = blocks::read_one(self.conn, &self.policy.name, self.keys.get(index))?;
-        }
-        Ok(())
-    }
-
-    /// Adds the parked rows of unblocked keys to the candidates, until the scan reaches its row limits. The
-    /// remaining keys get no [`FollowerState`], so none of their rows are claimed this time.
-    fn walk_released_keys(&mut self) -> Result<(), Error> {
-        let mut room = 2 * self.windows.all_followers;
-        for (index, follow_from) in self.released_keys()? {
-            if room == 0 {
-                break;
-            }
-            let parked = self.parked(index, follow_from, room.min(self.windows.followers))?;
-            room -= parked.len() as u64;
-            self.walk_key(index, follow_from, &parked)?;
-        }
-        Ok(())
-    }
-
-    fn walk_key(&mut self, index: usize, follow_from: i64, parked: &[ParkedRow]) -> Result<(), Error> {
-        let failed = match self.policy.on_failed {
-            OnFailed::Block => self.first_failed(index, follow_from)?,
-            OnFailed::Skip => None,
-        };
-        match walk(parked, failed) {
-            WalkOutcome::Unblock => {
-                self.cleared = true;
-                self.update_block(include_str!("sql/block_delete.sql"), index)?;
-            }
-            WalkOutcome::Hold(head) => {
-                self.cleared = true;
-                self.update_block_at(include_str!("sql/block_hold_at.sql"), index, head)?;
-            }
-            WalkOutcome::Busy => {
-                let waits = self.follower_waits(index, follow_from)?;
-                self.walked(index, FollowerState { busy: true, waits });
-            }
-            WalkOutcome::Follow(followers) => {
-                self.walked(index, FollowerState { busy: false, waits: true });
-                self.follow(index, &parked[..followers]);
-                // `follow_from` is where the search for this key's parked rows starts. To avoid a write on
-                // every claim, advance it only when it is a full batch behind.
-                if parked[0].seq - follow_from >= i64::from(self.policy.batch) {
-                    self.update_block_at(include_str!("sql/block_follow_from.sql"), index, parked[0].seq)?;
-                }
-            }
-        }
-        Ok(())
-    }
-
-    fn walked(&mut self, index: usize, walked: FollowerState) {
-        self.states.resize(self.keys.len(), KeyState::default());
-        self.states[index].walked = Some(walked);
-        self.walked_any = true;
-    }
-
-    fn follow(&mut self, index: usize, followers: &[ParkedRow]) {
-        // The scan reads parked rows first, so every candidate so far is a parked row and counts toward the
-        // `all_followers` limit.
-        let room = self.windows.all_followers - self.candidates.len() as u64;
-        let taken = usize::try_from(room).unwrap_or(usize::MAX).min(followers.len());
-        self.candidates.extend(followers[..taken].iter().map(|row| Candidate {
-            seq: row.seq,
-            key: index,
-            kind: CandidateKind::Follower,
-            in_flight: row.in_flight,
-            lost_count: row.lost_count,
-            bytes: row.bytes,
-            low_priority: self.windows.followers_last,
-        }));
-        self.more_followers |= followers.len() as u64 == self.windows.followers
-            || self.candidates.len() as u64 == self.windows.all_followers;
-    }
-
-    fn released_keys(&mut self) -> Result<Vec<(usize, i64)>, Error> {
-        let mut statement = self.conn.prepare_cached(include_str!("sql/released_keys.sql"))?;
-        let mut found =
-            statement.query(params![self.policy.name, self.policy.batch.max(1), self.windows.rows])?;
-        let mut keys = Vec::new();
-        while let Some(row) = found.next()? {
-            keys.push((self.keys.index(rows::bytes(row, 0)?, rows::bytes(row, 1)?), row.get(2)?));
-        }
-        Ok(keys)
-    }
-
-    fn parked(&self, index: usize, follow_from: i64, limit: u64) -> Result<Vec<ParkedRow>, Error> {
-        let Key { aggregate_type, aggregate_id } = self.keys.get(index);
-        let mut statement = self.conn.prepare_cached(include_str!("sql/walk.sql"))?;
-        let found = statement.query_map(
-            params![self.policy.name, aggregate_type, aggregate_id, follow_from, limit],
-            |row| {
-                Ok(ParkedRow {
-                    seq: row.get(0)?,
-                    in_flight: row.get(1)?,
-                    retried: row.get(2)?,
-                    lost_count: rows::count(row.get(3)?),
-                    bytes: row.get(4)?,
-                })
-            },
-        )?;
-        Ok(found.collect::<Result<_, _>>()?)
-    }
-
-    fn first_failed(&self, index: usize, follow_from: i64) -> Result<Option<i64>, Error> {
-        let Key { aggregate_type, aggregate_id } = self.keys.get(index);
-        Ok(self
-            .conn
-            .prepare_cached(include_str!("sql/walk_failed.sql"))?
-            .query_row(params![self.policy.name, aggregate_type, aggregate_id, follow_from], |row| row.get(0))
-            .optional()?)
-    }
-
-    fn follower_waits(&self, index: usize, follow_from: i64) -> Result<bool, Error> {
-        let Key { aggregate_type, aggregate_id } = self.keys.get(index);
-        Ok(self
-            .conn
-            .prepare_cached(include_str!("sql/walk_waits.sql"))?
-            .query_row(params![self.policy.name, aggregate_type, aggregate_id, follow_from], |row| {
-                row.get(0)
-            })?)
-    }
-
-    fn update_block(&self, statement: &str, index: usize) -> Result<(), Error> {
-        let Key { aggregate_type, aggregate_id } = self.keys.get(index);
-        self.conn.prepare_cached(statement)?.execute(params![
-            self.policy.name,
-            aggregate_type,
-            aggregate_id
-        ])?;
-        Ok(())
-    }
-
-    fn update_block_at(&self, statement: &str, index: usize, seq: i64) -> Result<(), Error> {
-        let Key { aggregate_type, aggregate_id } = self.keys.get(index);
-        self.conn.prepare_cached(statement)?.execute(params![
-            self.policy.name,
-            aggregate_type,
-            aggregate_id,
-            seq
-        ])?;
-        Ok(())
-    }
-
-    fn park(&self, park: &[usize]) -> Result<(), Error> {
-        let mut statement = self.conn.prepare_cached(include_str!("sql/park.sql"))?;
-        let mut lowered = HashSet::new();
-        for row in park.iter().map(|&index| &self.candidates[index]) {
-            statement.execute([row.seq, self.now])?;
-            // Claims search for parked rows starting at `follow_from`. Lower `follow_from` if the search
-            // would miss this row. That is possible if the row was delayed, or if a manual change parked a
-            // later row first. `park` is in seq order, so one update per key is enough.
-            let follow_from = self.states[row.key].block.map_or(i64::MIN, |block| block.follow_from);
-            if row.seq <= follow_from && lowered.insert(row.key) {
-                self.update_block_at(include_str!("sql/block_lower.sql"), row.key, row.seq)?;
-            }
-        }
-        Ok(())
-    }
-}
-
-fn candidate(row: &Row<'_>, kind: CandidateKind, keys: &mut Keys) -> Result<Candidate, Error> {
-    Ok(Candidate {
-        seq: row.get(0)?,
-        key: keys.index(rows::bytes(row, 1)?, rows::bytes(row, 2)?),
-        kind,
-        in_flight: row.get(3)?,
-        lost_count: rows::count(row.get(4)?),
-        bytes: row.get(5)?,
-        low_priority: false,
-    })
-}
-
-fn select_unordered(conn: &Connection, policy: &QueuePolicy, now: i64) -> Result<SelectedRows, Error> {
-    let limits = limits(policy);
-    let blocks: bool = conn
-        .prepare_cached(include_str!("sql/queue_has_blocks.sql"))?
-        .query_row([&policy.name], |row| row.get(0))?;
-    if blocks {
-        conn.prepare_cached(include_str!("sql/unordered_unpark.sql"))?
-            .execute(params![policy.name, limits.rows])?;
-        conn.prepare_cached(include_str!("sql/unordered_unblock.sql"))?.execute([&policy.name])?;
-    }
-    let mut found = Vec::new();
-    for statement in [include_str!("sql/unordered_urgent.sql"), include_str!("sql/unordered_ready.sql")] {
-        let mut statement = conn.prepare_cached(statement)?;
-        for row in statement.query_map(params![policy.name, limits.rows], unordered_candidate)? {
-            found.push(row?);
-        }
-    }
-    let ready_seqs: HashSet<i64> = found.iter().map(|row| row.seq).collect();
-    let mut statement = conn.prepare_cached(include_str!("sql/unordered_due.sql"))?;
-    // Reserve up to half of the batch for new rows, so that a backlog of retries cannot starve them.
-    let due = limits.rows - (ready_seqs.len() as u64).min(limits.rows / 2);
-    for row in statement.query_map(params![policy.name, due, now], unordered_candidate)? {
-        found.push(row?);
-    }
-    let picked = pick_unordered(found, limits);
-    let ready = || picked.iter().copied().filter(|seq| ready_seqs.contains(seq));
-    let held = picked.is_empty()
-        && conn
-            .prepare_cached(include_str!("sql/in_flight.sql"))?
-            .query_row([&policy.name], |row| row.get(0))?;
-    Ok(SelectedRows {
-        ready_range: ready().min().zip(ready().max()),
-        picked: picked.iter().map(|&seq| (seq, false)).collect(),
-        claim_again: false,
-        held,
-        more: false,
-    })
-}
-
-fn unordered_candidate(row: &Row<'_>) -> rusqlite::Result<UnorderedCandidate> {
-    Ok(UnorderedCandidate {
-        seq: row.get(0)?,
-        priority: row.get(1)?,
-        lost_count: rows::count(row.get(2)?),
-        bytes: row.get(3)?,
-    })
 }

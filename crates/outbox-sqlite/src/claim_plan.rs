@@ -65,6 +65,8 @@ pub(crate) struct KeyState {
     /// The state of this key's parked rows, or `None` if the scan did not read them. No rows are claimed for
     /// an unblocked key that the scan did not reach.
     pub(crate) walked: Option<FollowerState>,
+    /// Whether a worker is running a job with this key.
+    pub(crate) running: bool,
 }
 
 /// Limits on how many rows one scan reads and parks.
@@ -101,6 +103,16 @@ pub(crate) struct ScanSummary {
 pub(crate) struct BatchLimits {
     pub(crate) rows: u64,
     pub(crate) bytes: u64,
+    /// Whether the batch is for workers, which take at most one row per key.
+    pub(crate) jobs: bool,
+}
+
+impl BatchLimits {
+    /// Returns the batch size from which the scan limits are derived. They must not shrink to nothing when a
+    /// worker wants a single job.
+    pub(crate) fn scan_rows(self) -> u64 {
+        if self.jobs { self.rows.max(MIN_JOB_SCAN_ROWS) } else { self.rows }
+    }
 }
 
 /// The candidates to claim and to park, as indices into the candidate list.
@@ -119,6 +131,8 @@ pub(crate) struct ClaimPlan {
 /// The upper bound on a scan's row limit, as a multiple of the batch size.
 const MAX_WINDOW_BATCHES: u64 = 64;
 
+const MIN_JOB_SCAN_ROWS: u64 = 16;
+
 impl ScanWindows {
     /// Returns the row limits of the first scan for a batch size of `limit`. The scan has to read past the
     /// rows in flight, so it reads up to `limit + in_flight` rows.
@@ -134,14 +148,27 @@ impl ScanWindows {
         }
     }
 
+    /// Returns the row limits of the first scan for jobs. Scans do not see running jobs.
+    pub(crate) fn for_jobs(limit: u64) -> Self {
+        Self {
+            rows: limit,
+            followers: 1,
+            all_followers: limit,
+            followers_last: false,
+            parked: MAX_WINDOW_BATCHES * limit,
+        }
+    }
+
     /// Returns higher row limits for another scan. Returns `None` if the last scan found enough claimable
     /// rows, read all rows, or already used the highest limits.
-    pub(crate) fn grown(self, limit: u64, seen: ScanSummary) -> Option<Self> {
+    pub(crate) fn grown(self, limits: BatchLimits, seen: ScanSummary) -> Option<Self> {
+        let limit = limits.scan_rows();
+        let followers = if limits.jobs { 1 } else { limit };
         // Stop once a quarter of a batch can be claimed. One hot key can own half of the rows, and those rows
         // cannot be claimed while the key has an event in flight. Requiring half a batch would then cause
         // frequent rescans.
-        let enough = seen.claimable * 4 >= limit;
-        let more_followers = seen.more_followers && self.followers < limit;
+        let enough = seen.claimable * 4 >= limits.rows;
+        let more_followers = seen.more_followers && self.followers < followers;
         let all_seen = seen.ready < self.rows && seen.due < self.rows && !more_followers;
         if enough || self.rows >= MAX_WINDOW_BATCHES * limit || all_seen {
             return None;
@@ -149,7 +176,13 @@ impl ScanWindows {
         // Also allow more rows to be parked. A longer scan finds more rows of blocked keys, and later claims
         // would have to read those rows again unless they are parked now.
         let rows = (self.rows * 4).min(MAX_WINDOW_BATCHES * limit);
-        Some(Self { rows, followers: limit, all_followers: limit, followers_last: true, parked: 4 * limit })
+        Some(Self {
+            rows,
+            followers,
+            all_followers: limit,
+            followers_last: true,
+            parked: self.parked.max(4 * limit),
+        })
     }
 }
 
@@ -165,7 +198,7 @@ pub(crate) fn plan_claim(
     limits: BatchLimits,
     max_parked: u64,
 ) -> ClaimPlan {
-    let mut key_in_flight = vec![false; keys.len()];
+    let mut key_in_flight: Vec<bool> = keys.iter().map(|key| key.running).collect();
     for row in candidates.iter().filter(|row| row.in_flight) {
         key_in_flight[row.key] = true;
     }
@@ -192,12 +225,15 @@ pub(crate) fn plan_claim(
         if row.in_flight || key_in_flight[row.key] || !passes_block(row, key) {
             continue;
         }
+        key_in_flight[row.key] = limits.jobs;
         plan.claimable += 1;
         // The totals only grow, so once a row does not fit, no later row fits. A small row therefore cannot
         // overtake a larger one with the same key.
         taken += weight(row.lost_count);
         bytes += row.bytes;
-        if plan.claimable == 1 || taken <= limits.rows && bytes <= limits.bytes {
+        if plan.claimable == 1
+            || plan.claimable <= limits.rows && taken <= limits.scan_rows() && bytes <= limits.bytes
+        {
             plan.pick.push(index);
         }
     }
@@ -214,7 +250,7 @@ fn should_park(row: &Candidate, key: &KeyState) -> bool {
     let followers_wait = key.walked.is_none_or(|walked| walked.waits);
     !row.in_flight
         && row.kind != CandidateKind::Follower
-        && if block.released { followers_wait } else { row.seq > block.hold_after }
+        && if block.released { followers_wait } else { row.seq > block.hold_after || key.running }
 }
 
 fn passes_block(row: &Candidate, key: &KeyState) -> bool {
@@ -300,7 +336,7 @@ pub(crate) fn pick_unordered(mut rows: Vec<UnorderedCandidate>, limits: BatchLim
 mod tests {
     use super::*;
 
-    const LIMITS: BatchLimits = BatchLimits { rows: 500, bytes: 1 << 20 };
+    const LIMITS: BatchLimits = BatchLimits { rows: 500, bytes: 1 << 20, jobs: false };
 
     fn row(seq: i64, key: usize, kind: CandidateKind) -> Candidate {
         Candidate { seq, key, kind, in_flight: false, lost_count: 0, bytes: 10, low_priority: false }
@@ -311,11 +347,19 @@ mod tests {
     }
 
     fn held(hold_after: i64) -> KeyState {
-        KeyState { block: Some(Block { hold_after, released: false, follow_from: hold_after }), walked: None }
+        KeyState {
+            block: Some(Block { hold_after, released: false, follow_from: hold_after }),
+            walked: None,
+            running: false,
+        }
     }
 
     fn released(hold_after: i64, walked: Option<FollowerState>) -> KeyState {
-        KeyState { block: Some(Block { hold_after, released: true, follow_from: hold_after }), walked }
+        KeyState {
+            block: Some(Block { hold_after, released: true, follow_from: hold_after }),
+            walked,
+            running: false,
+        }
     }
 
     fn plan(candidates: &[Candidate], keys: &[KeyState]) -> ClaimPlan {
@@ -416,15 +460,15 @@ mod tests {
             parked: 2000,
         };
         let full = ScanSummary { ready: 500, due: 0, more_followers: false, claimable: 124 };
-        assert_eq!(first.grown(500, full), Some(grown));
-        assert_eq!(first.grown(500, ScanSummary { claimable: 125, ..full }), None);
-        assert_eq!(first.grown(500, ScanSummary { ready: 499, ..full }), None);
+        assert_eq!(first.grown(LIMITS, full), Some(grown));
+        assert_eq!(first.grown(LIMITS, ScanSummary { claimable: 125, ..full }), None);
+        assert_eq!(first.grown(LIMITS, ScanSummary { ready: 499, ..full }), None);
         let followers = ScanSummary { ready: 0, more_followers: true, ..full };
-        assert_eq!(first.grown(500, followers), Some(grown));
-        assert_eq!(grown.grown(500, followers), None);
+        assert_eq!(first.grown(LIMITS, followers), Some(grown));
+        assert_eq!(grown.grown(LIMITS, followers), None);
         let mut windows = first;
-        while let Some(larger) =
-            windows.grown(500, ScanSummary { ready: u64::MAX, due: 0, more_followers: false, claimable: 0 })
+        while let Some(larger) = windows
+            .grown(LIMITS, ScanSummary { ready: u64::MAX, due: 0, more_followers: false, claimable: 0 })
         {
             windows = larger;
         }
@@ -472,11 +516,11 @@ mod tests {
             unordered_candidate(9, 5, 0),
             unordered_candidate(7, 1, 0),
         ];
-        assert_eq!(pick_unordered(rows, BatchLimits { rows: 3, bytes: 100 }), vec![9, 7, 1]);
+        assert_eq!(pick_unordered(rows, BatchLimits { rows: 3, bytes: 100, jobs: false }), vec![9, 7, 1]);
         assert_eq!(
             pick_unordered(
                 vec![unordered_candidate(1, 0, 9), unordered_candidate(2, 0, 0)],
-                BatchLimits { rows: 3, bytes: 100 }
+                BatchLimits { rows: 3, bytes: 100, jobs: false }
             ),
             vec![1]
         );

@@ -14,7 +14,7 @@ use crate::options::SqliteOptions;
 const MIN_SQLITE_VERSION: i32 = 3_051_003;
 
 /// The number of prepared statements cached per connection. This is enough for all statements in this crate.
-const STATEMENT_CACHE_CAPACITY: usize = 100;
+const STATEMENT_CACHE_CAPACITY: usize = 128;
 
 pub(crate) fn check_library() -> Result<(), Error> {
     if rusqlite::version_number() >= MIN_SQLITE_VERSION {

@@ -5,9 +5,12 @@
 //! with synchronous calls. rusqlite can also read rows without copying each value. rusqlite and sqlx link the
 //! same SQLite library, so an application can use both crates.
 //!
-//! `claim`, `settle` and `sweep` implement the delivery protocol, and `claim_plan` holds the claim's decision
-//! logic. `admin`, `stats` and `diagnostics` serve operator commands and monitoring. All of the store's write
-//! transactions go through `writer`.
+//! `claim`, `settle`, `sweep` and `jobs` implement the delivery protocol. `select` reads a claim's candidates,
+//! and `claim_plan` chooses among them. `admin`, `stats` and `diagnostics` serve operator commands and
+//! monitoring. All of the store's write transactions go through `writer`.
+//!
+//! Frequent statements use `LIMIT ?n + 0`. With a bare parameter, SQLite recompiles a statement each time the
+//! limit is bound.
 
 mod admin;
 mod blocks;
@@ -18,10 +21,12 @@ mod connection;
 mod diagnostics;
 mod error;
 mod file_identity;
+mod jobs;
 mod keys;
 mod migrations;
 mod options;
 mod rows;
+mod select;
 mod settle;
 mod shared;
 mod stats;

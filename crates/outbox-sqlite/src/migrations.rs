@@ -46,6 +46,12 @@ const MIGRATIONS: &[Migration] = &[
         breaking: false,
         sql: include_str!("../../../migrations/sqlite/0005_manual_changes.sql"),
     },
+    Migration {
+        version: 6,
+        name: "jobs",
+        breaking: false,
+        sql: include_str!("../../../migrations/sqlite/0006_jobs.sql"),
+    },
 ];
 
 const TABLE: &str = include_str!("sql/migrations_table.sql");

@@ -5,9 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use outbox_store::jobs::{
+    FinishedJob, JobClaimer, JobQueue, JobStore, JobToken, PolicyChange, Reply, Report,
+};
 use outbox_store::{
     Action, AdminStore, BlockedKey, Change, Claim, Claimer, EventFilter, EventHistory, FailedEvent,
-    FoundEvents, HEADLESS_KEYS, OrphansFrom, QueueAlarm, QueuePolicy, QueueStats, RelayHeartbeat,
+    FoundEvents, HEADLESS_KEYS, JobPolicy, OrphansFrom, QueueAlarm, QueuePolicy, QueueStats, RelayHeartbeat,
     SchemaState, Selection, Session, Settled, Store, StoreError, Swept, Verdict, WalCheckpoint,
 };
 use rusqlite::{Connection, Transaction};
@@ -20,11 +23,12 @@ use crate::admin::{audit_log, dead_letters, events, heartbeats, queues};
 use crate::claim::SqliteClaimer;
 use crate::error::Error;
 use crate::file_identity::FileIdentity;
+use crate::jobs::claim::SqliteJobClaimer;
 use crate::options::SqliteOptions;
 use crate::settle::RowVerdict;
 use crate::shared::{Shared, Signals};
 use crate::writer::{Writer, retry_while_busy, spawn};
-use crate::{connection, diagnostics, migrations, settle, stats, sweep};
+use crate::{connection, diagnostics, jobs, migrations, settle, stats, sweep};
 
 /// The maximum number of rows per transaction in operator changes, orphan recovery and retention. It limits
 /// how long an application waits for the write lock.
@@ -316,6 +320,15 @@ impl Store for SqliteStore {
         Some(self)
     }
 
+    fn jobs(&self) -> Option<&dyn JobStore> {
+        Some(self)
+    }
+
+    async fn reopen(&self, relay: &str) -> Result<Arc<dyn Store>, StoreError> {
+        let options = SqliteOptions { relay: relay.to_owned(), create: false, ..self.shared.options.clone() };
+        Ok(Arc::new(Self::open(options).await?))
+    }
+
     async fn ping(&self) -> Result<(), StoreError> {
         self.read(|conn| Ok(conn.query_row("SELECT count(*) FROM sqlite_master", [], |_| Ok(()))?)).await
     }
@@ -334,6 +347,44 @@ impl Store for SqliteStore {
         if let Some(reader) = self.reader.lock().await.take() {
             connection::close(reader, &self.shared.identity);
         }
+    }
+}
+
+#[async_trait]
+impl JobStore for SqliteStore {
+    async fn job_queues(&self) -> Result<Vec<JobQueue>, StoreError> {
+        self.read(jobs::policy::list).await
+    }
+
+    async fn replace_policy(
+        &self,
+        queue: &str,
+        expected: Option<&str>,
+        policy: Option<&JobPolicy>,
+    ) -> Result<PolicyChange, StoreError> {
+        let (queue, expected, policy) = (queue.to_owned(), expected.map(str::to_owned), policy.cloned());
+        self.write(move |conn| jobs::policy::replace(conn, &queue, expected.as_deref(), policy.as_ref()))
+            .await
+    }
+
+    fn job_claimer(&self, queue: &JobQueue) -> Result<Box<dyn JobClaimer>, StoreError> {
+        let claimer =
+            SqliteClaimer::new(Arc::clone(&self.shared), Arc::new(queue.policy()?.for_queue(&queue.name)));
+        Ok(Box::new(SqliteJobClaimer { claimer, policy_json: queue.policy_json.as_str().into() }))
+    }
+
+    async fn report(&self, reports: &[(JobToken, Report)]) -> Result<Vec<Reply>, StoreError> {
+        let reports = reports.to_vec();
+        self.write(move |conn| jobs::report::record(conn, &reports)).await
+    }
+
+    async fn take_sql_acks(&self, queue: &str, limit: u32) -> Result<Vec<FinishedJob>, StoreError> {
+        let (name, queue) = (queue.to_owned(), queue.to_owned());
+        // Usually there are none, so avoid taking the write lock.
+        if !self.read(move |conn| jobs::report::has_sql_acks(conn, &name)).await? {
+            return Ok(Vec::new());
+        }
+        self.write(move |conn| jobs::report::take_sql_acks(conn, &queue, limit)).await
     }
 }
 

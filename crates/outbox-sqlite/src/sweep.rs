@@ -19,6 +19,7 @@ struct ExpiredClaim {
     task_count: u64,
     seq_from: Option<i64>,
     seq_to: Option<i64>,
+    is_job: bool,
 }
 
 /// Recovers the rows of the queue's oldest expired claim. Returns `None` if no claim has expired.
@@ -73,6 +74,7 @@ fn expired(conn: &Connection, policy: &QueuePolicy, now: i64) -> Result<Option<E
                 task_count: row.get(2)?,
                 seq_from: row.get(3)?,
                 seq_to: row.get(4)?,
+                is_job: row.get(5)?,
             })
         })
         .optional()?)
@@ -97,6 +99,12 @@ fn lost_rows(
     expired: &ExpiredClaim,
     now: i64,
 ) -> Result<Vec<LostRow>, Error> {
+    if expired.is_job {
+        let arguments = params![expired.seq_from, expired.token];
+        return rows::query_all(conn, include_str!("sql/lost_job.sql"), arguments, |row| {
+            lost_row(conn, row.get(0)?)
+        });
+    }
     let queue = &policy.name;
     let mut seqs: Vec<i64> = Vec::new();
     let left = |found: usize| expired.task_count.saturating_sub(found as u64);

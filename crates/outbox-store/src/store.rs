@@ -6,6 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use crate::admin::dead_letters;
+use crate::jobs::JobStore;
 use crate::{
     AdminStore, Change, Claim, Claimed, FailedEvent, OrphansFrom, QueueAlarm, QueuePolicy, QueueStats,
     SchemaState, Selection, Settled, StoreError, Swept, Verdict, WalCheckpoint,
@@ -188,6 +189,20 @@ pub trait Store: Send + Sync {
     /// Returns the store's administrative interface, or `None` if it has none.
     fn operate(&self) -> Option<&dyn AdminStore> {
         None
+    }
+
+    /// Returns the store's interface for job queues, or `None` if it has none.
+    #[doc(hidden)]
+    fn jobs(&self) -> Option<&dyn JobStore> {
+        None
+    }
+
+    /// Opens the same database with separate connections, for use on another runtime. The new store's claims
+    /// carry the name `relay`.
+    #[doc(hidden)]
+    async fn reopen(&self, relay: &str) -> Result<Arc<dyn Store>, StoreError> {
+        let _ = relay;
+        Err(StoreError::Unfit("this store does not support job queues; use SQLite or PostgreSQL".to_owned()))
     }
 
     /// Checks that the database is reachable, with one cheap round trip.

@@ -1,6 +1,7 @@
 -- The walk over the followers of unblocked keys, for a claim, which holds the queue's lock: those that may be claimed, up to
 -- p_followers of a key and p_share in all, and of each key whether one of it is in flight (busy) and whether others wait. Ends
--- the blocks behind which nothing is left. Skips keys whose followers start beyond the seq p_horizon.
+-- the blocks behind which nothing is left. Skips keys whose followers start beyond the seq p_horizon, and keys with a
+-- running job.
 create or replace function {schema}.outbox_claim_followers_v2(
     p_queue text, p_block_from bigint, p_failed_blocks boolean, p_limit int, p_followers int, p_share int, p_horizon bigint,
     out followers tid[], out key_types text[], out key_ids text[], out key_busy boolean[], out key_waits boolean[],
@@ -18,7 +19,10 @@ begin
           and aggregate_type = b.aggregate_type and aggregate_id = b.aggregate_id and seq >= b.follow_from
         order by seq limit 1) failed
       from {schema}.outbox_blocked_keys b
-      where queue = p_queue and no >= p_block_from and released and follow_from <= p_horizon order by no limit p_share),
+      where queue = p_queue and no >= p_block_from and released and follow_from <= p_horizon
+        and (select token from {schema}.outbox_claims
+          where queue = p_queue and key_type = b.aggregate_type and key_id = b.aggregate_id) is null
+      order by no limit p_share),
     walk as (
       select key.*, x.*, coalesce(
         least(min(seq) filter (where retried) over (partition by no), failed), 9223372036854775807) head

@@ -7,8 +7,10 @@ as $outbox$
 declare v_wanted int := cardinality(p_park); v_n int;
 begin
   -- They committed late, or a manual change parked a later row first. No parked row may lie at or below hold_after.
+  -- A row that precedes its key's running job releases the block. The job's claim still makes the key wait.
   if p_below is not null then
-    update {schema}.outbox_blocked_keys b set follow_from = x.seq, hold_after = least(hold_after, x.seq - 1)
+    update {schema}.outbox_blocked_keys b set follow_from = x.seq, hold_after = least(hold_after, x.seq - 1),
+      released = released or x.seq <= hold_after
     from (select aggregate_type a, aggregate_id i, min(seq) seq from {schema}.outbox_tasks
       where ctid = any(p_below) group by 1, 2) x
     where b.queue = p_queue and b.aggregate_type = x.a and b.aggregate_id = x.i and x.seq <= b.follow_from;

@@ -1,5 +1,6 @@
 -- Claims of a queue without order: no queue lock, any number at once, a retried row holds nothing back. The memory is that
 -- of outbox_claim_v1: transactions that commit late are found, and the entries of rows long settled are not walked.
+-- As there, a NULL p_lease_ms only selects the rows, for outbox_lease_jobs_v1.
 create or replace function {schema}.outbox_claim_unordered_v1(
     p_queue text, p_token bigint, p_relay text, p_lease_ms bigint, p_limit int, p_bytes bigint,
     p_full boolean, p_from bigint, p_due_from timestamptz,
@@ -118,7 +119,7 @@ begin
         where queue = p_queue and seq >= v_start and settled_at is null and available_at is null
           and status = 'PENDING') then
       outcome := 'Busy'; next_from := null; next_due_from := null; -- others are taking them, or a stranger has them
-    elsif exists (select from {schema}.outbox_claims where queue = p_queue) then
+    elsif exists (select from {schema}.outbox_claims where queue = p_queue and job_id is null) then
       outcome := 'Held';
     else
       outcome := 'Empty';
@@ -127,10 +128,16 @@ begin
     return next; return;
   end if;
 
-  insert into {schema}.outbox_claims (token, queue, relay, lease_until, task_count, seq_from, seq_to)
-  values (p_token, p_queue, p_relay, now() + p_lease_ms * interval '1 ms', cardinality(v_pick), v_lo, v_hi);
   outcome := 'Rows'; made_at := clock_timestamp(); missed := v_missed;
   return next;
+  if p_lease_ms is null then
+    outcome := null;
+    foreach event_ctid in array v_pick loop return next; end loop;
+    return;
+  end if;
+
+  insert into {schema}.outbox_claims (token, queue, relay, lease_until, task_count, seq_from, seq_to)
+  values (p_token, p_queue, p_relay, now() + p_lease_ms * interval '1 ms', cardinality(v_pick), v_lo, v_hi);
   return query
     update {schema}.outbox_tasks t set status = 'PROCESSING', claim_token = p_token, updated_at = now()
     where ctid = any(v_pick) and status = 'PENDING'

@@ -5,6 +5,9 @@
 -- p_full scans from the beginning whatever the memory says; missed counts what only that found. p_window is how many ready
 -- rows to look at first: those that the last claim saw or put in flight still lie where the scan starts, and a window
 -- full of them would be read in vain before it grows.
+--
+-- If p_lease_ms is NULL, the function selects jobs: at most one row per key, and none for a key with a running job. It returns
+-- only their event_ctid, and the caller passes those to outbox_lease_jobs_v1 in the same transaction.
 create or replace function {schema}.outbox_claim_v1(
     p_queue text, p_token bigint, p_relay text, p_lease_ms bigint, p_limit int, p_bytes bigint,
     p_full boolean, p_from bigint, p_due_from timestamptz,
@@ -47,6 +50,7 @@ declare
   v_lo bigint; v_hi bigint; v_n int; v_wanted int;
   v_ordered boolean; v_changed_since timestamptz; v_changes {schema}.outbox_changed_keys[];
   v_horizon bigint; v_followers_seen int;
+  v_jobs boolean := p_lease_ms is null; v_batch int := p_limit; v_most_followers int := p_limit; v_later tid[];
   c_max_changes constant int := 2000;
 begin
   -- The last seq, read before the lock below gives this transaction its own id: every one up to here was drawn by a
@@ -63,6 +67,11 @@ begin
   end if;
   if v_ordered is not true then perform {schema}.outbox_set_ordering_v1(p_queue, true); end if;
   if v_paused then outcome := 'Paused'; return next; return; end if;
+  if v_jobs then
+    -- The scan limits derive from p_limit, and must not shrink to nothing when a worker wants a single job.
+    p_limit := greatest(p_limit, 16); v_window := p_limit; v_most_parked := 64 * p_limit;
+    v_followers := 1; v_most_followers := 1; v_share := p_limit;
+  end if;
   -- Somebody has emptied the table and restarted its seqs.
   if p_from > v_drawn + 1 then p_from := 0; p_due_from := '-infinity'; p_block_from := 0; end if;
 
@@ -70,15 +79,16 @@ begin
   if p_full then p_block_from := 0; end if;
   select case when is_called then last_value else 0 end, array(
     select b from {schema}.outbox_blocked_keys b
-    where queue = p_queue and no > 0 and no >= p_block_from order by no limit 2001)
+    where queue = p_queue and no > 0 and no >= p_block_from order by no limit case when v_jobs then 1 else 2001 end)
   into v_block_end, v_blocks from {schema}.outbox_blocked_keys_no_seq;
-  v_many_blocks := cardinality(v_blocks) > 2000;
+  -- Every running job with a key has a block, so a job queue usually has more blocks than a claim has candidates.
+  v_many_blocks := cardinality(v_blocks) > case when v_jobs then 0 else 2000 end;
   next_block_from := coalesce(v_blocks[1].no, v_block_end + 1);
   -- A few new rows and nothing else, as in a queue that keeps up. A statement of its own: the one that judges everything
   -- takes three times as long to set up as to look at one row. It starts where the earliest watched transaction may have
   -- rows, ended or not, and its answer counts when it has seen all there is and all of it can go. Not where the last claim
   -- has left many in flight, or there was none.
-  if v_blocks = '{}' and p_from > 0 and not p_full and p_window <= p_limit + v_few then
+  if v_blocks = '{}' and p_from > 0 and not p_full and not v_jobs and p_window <= p_limit + v_few then
     v_start := p_from; v_due_start := p_due_from;
     for i in 1 .. cardinality(p_watch) loop
       v_start := least(v_start, p_watch_from[i]); v_due_start := least(v_due_start, p_watch_due_from[i]);
@@ -112,7 +122,7 @@ begin
       -- Few keys, all far behind, while others fill the claims: they have a turn in one claim of eight, drawn by its token. What
       -- a walk costs the others is mostly itself, not the rows that it finds. Where little else goes, the loop comes back.
       if v_released between 1 and 7 and p_token % 8 <> 0 and p_from - v_nearest > 64 * p_limit
-          and p_window >= 2 * p_limit and v_window < 64 * p_limit and v_followers < p_limit then
+          and p_window >= 2 * p_limit and v_window < 64 * p_limit and v_followers < v_most_followers then
         v_released := 0; v_more := true;
       end if;
     end if;
@@ -193,14 +203,19 @@ begin
         -- all of a key or none, so that its order stays
         late or (seen.a, seen.i) in (select a, i from seen where late) yields,
         -- waits for the head, or behind followers that wait; a row behind the last followers in flight is left as it is
-        coalesce(kind <> 'F' and case when b.released then coalesce(waits, true) else seq > b.hold_after end, false)
+        coalesce(kind <> 'F' and case when b.released then coalesce(waits, true)
+          else seq > b.hold_after or b.hold_after is not null and key_running end, false)
           and (kind <> 'D' or seq <= (select reach from edge)) blocked,
         -- in a list, so that it is looked up by hash: a join to it is planned for few rows, as a nested loop
         (seen.a, seen.i) not in (select a, i from seen where status = 'PROCESSING')
           and case when b.released then kind = 'F' and not coalesce(busy, true) and seq not in (select seq from overtaking)
             else b.hold_after is null or seq <= b.hold_after end
+          and (not v_jobs or not key_running and seq in (select min(seq) from seen group by a, i))
           and (kind = 'R' or seq <= (select reach from edge)) free
-      from seen
+      from (
+        select *, v_jobs and (select token from {schema}.outbox_claims
+          where queue = p_queue and key_type = a and key_id = i) is not null key_running
+        from seen) seen
       left join few_blocks few on few.aggregate_type = seen.a and few.aggregate_id = seen.i
       left join lateral (
         select * from {schema}.outbox_blocked_keys b
@@ -217,12 +232,13 @@ begin
       from judged window o as (order by yields, seq rows unbounded preceding)),
     chosen as (
       select *, blocked and blocked_n <= v_most_parked park,
-        free and (free_n = 1 or weight <= p_limit and bytes <= p_bytes) pick
+        free and (free_n = 1 or free_n <= v_batch and weight <= p_limit and bytes <= p_bytes) pick
       from summed),
     sums as (
       select array_agg(cc) filter (where pick) pick, bool_or(touched) filter (where pick or park) touched,
         array_agg(seq) filter (where pick and seq = hold_after) holds,
-        array_agg(cc) filter (where park) park, array_agg(cc) filter (where park and (seq < follow_from or seq = hold_after)) below,
+        array_agg(cc) filter (where park) park, array_agg(cc) filter (where park and (seq < follow_from or seq <= hold_after)) below,
+        array_agg(cc) filter (where v_jobs and kind = 'R' and not free and not blocked) later,
         count(*) filter (where free) free, min(seq) filter (where kind = 'R' and not park) ready_left,
         -- Those picked too: until a row is settled the next scan is to see that its key is in flight.
         min(av) filter (where not park) due_left,
@@ -230,21 +246,21 @@ begin
         count(*) filter (where pick and (kind = 'R' and seq < (select f from start)
           or kind = 'D' and av < (select d from start))) missed_n
       from chosen)
-    select pick, touched, holds, park, below, free, ready_n, due_n, held, ready_end, least(ready_left, flight_left),
+    select pick, touched, holds, park, below, later, free, ready_n, due_n, held, ready_end, least(ready_left, flight_left),
       due_end, least(due_left, due_flight_left), lo, hi, f, d, missed_n, flight_n, pg_current_snapshot(), follower_n
-    into v_pick, v_touched, v_hold_seqs, v_park, v_below, v_free, v_ready, v_due, v_held, v_end, v_left,
+    into v_pick, v_touched, v_hold_seqs, v_park, v_below, v_later, v_free, v_ready, v_due, v_held, v_end, v_left,
       v_due_end, v_due_left, v_lo, v_hi, v_start, v_due_start, v_missed, held_rows, v_snap, v_followers_seen
     from sums, edge, start;
     -- A follower was updated since the walk, so the scan missed it. The followers behind it must not pass it.
     if v_followers_seen < cardinality(v_follow) then outcome := 'Busy'; return next; return; end if;
     -- A quarter, not half: one key with every second row would be met at the brink of a growth at each claim, and rows
     -- that may not be parked yet pile up in the grown window.
-    exit when v_free * 4 >= p_limit or v_window >= 64 * p_limit
-      or v_ready < v_window and v_due < v_window and not (v_more and v_followers < p_limit);
-    v_window := least(v_window * 4, 64 * p_limit); v_followers := p_limit; v_share := p_limit;
+    exit when v_free * 4 >= v_batch or v_window >= 64 * p_limit
+      or v_ready < v_window and v_due < v_window and not (v_more and v_followers < v_most_followers);
+    v_window := least(v_window * 4, 64 * p_limit); v_followers := v_most_followers; v_share := p_limit;
     v_followers_last := true;
     -- A grown window meets more blocked rows than a batch: what is not parked would lie in the way of each later claim.
-    v_most_parked := 4 * p_limit;
+    v_most_parked := greatest(v_most_parked, 4 * p_limit);
   end loop;
 
   -- A key that is held for long would keep the start of the look-up where it is: it gets a new place.
@@ -320,11 +336,25 @@ begin
     return next; return;
   end if;
 
-  insert into {schema}.outbox_claims (token, queue, relay, lease_until, task_count, seq_from, seq_to)
-  values (p_token, p_queue, p_relay, now() + p_lease_ms * interval '1 ms', cardinality(v_pick), v_lo, v_hi);
   outcome := 'Rows'; made_at := clock_timestamp(); missed := v_missed;
   more := v_free > cardinality(v_pick) or v_ready >= v_window or v_due >= v_window or v_more;
   return next;
+  if v_jobs then
+    -- If later jobs of the selected keys have filled the scan, park them now. A short job would otherwise unblock its key before
+    -- the next claim, and no claim would get past that key's backlog. The lease creates the blocks for the parked rows.
+    if cardinality(v_pick) < v_batch and v_ready >= v_window and v_later is not null then
+      perform {schema}.outbox_claim_park_v1(p_queue, array(
+        select ctid from {schema}.outbox_tasks
+        where ctid = any(v_later) and aggregate_type <> 'outbox-job' and ((aggregate_type, aggregate_id) in (
+          select aggregate_type, aggregate_id from {schema}.outbox_tasks where ctid = any(v_pick))) is true), null, true);
+    end if;
+    outcome := null;
+    foreach event_ctid in array v_pick loop return next; end loop;
+    return;
+  end if;
+
+  insert into {schema}.outbox_claims (token, queue, relay, lease_until, task_count, seq_from, seq_to)
+  values (p_token, p_queue, p_relay, now() + p_lease_ms * interval '1 ms', cardinality(v_pick), v_lo, v_hi);
   return query
     update {schema}.outbox_tasks t set status = 'PROCESSING', claim_token = p_token, updated_at = now()
     where ctid = any(v_pick) and status = 'PENDING' and queue = p_queue

@@ -7,6 +7,9 @@ create or replace function {schema}.outbox_claimed_rows_v1(p_claim {schema}.outb
 as $outbox$
 declare v_rows tid[]; v_followers tid[];
 begin
+  if p_claim.job_id is not null then
+    return array(select ctid from {schema}.outbox_tasks where id = p_claim.job_id and claim_token = p_claim.token);
+  end if;
   v_rows := array(select ctid from {schema}.outbox_tasks
     where queue = p_claim.queue and settled_at is null and available_at is null
       and seq between p_claim.seq_from and p_claim.seq_to and claim_token = p_claim.token);

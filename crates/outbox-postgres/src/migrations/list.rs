@@ -51,6 +51,7 @@ pub(super) const TABLES: &[&str] = &[
     "outbox_tasks",
     "outbox_blocked_keys",
     "outbox_changed_keys",
+    "outbox_acked",
     "outbox_tries",
     "outbox_action_events",
     "outbox_actions",
@@ -98,6 +99,8 @@ pub(super) const MIGRATIONS: &[Migration] = &[
     migration!(18, "0018_manual_changes", breaking: false),
     Migration { version: 19, name: "0019_functions", breaking: false, change: Change::Functions },
     Migration { version: 20, name: "0020_functions", breaking: false, change: Change::Functions },
+    migration!(21, "0021_jobs", breaking: false, locks: &["outbox_queues", "outbox_claims"]),
+    Migration { version: 22, name: "0022_functions", breaking: false, change: Change::Functions },
 ];
 
 /// The triggers on `outbox_tasks`. They must fire regardless of `session_replication_role`.
@@ -116,6 +119,8 @@ macro_rules! functions {
 /// of those functions must stay compatible. For an incompatible change, add a new version and keep the old
 /// one.
 pub(super) const FUNCTIONS: &[&str] = functions![
+    "ack",
+    "ack_jobs_v1",
     "affects_block_v1",
     "claim_followers_v2",
     "claim_park_v1",
@@ -123,12 +128,17 @@ pub(super) const FUNCTIONS: &[&str] = functions![
     "claim_unordered_v1",
     "claim_v1",
     "claimed_rows_v1",
+    "complete_jobs_v1",
     "enqueue",
+    "enqueue_job",
     "escape_text_v1",
     "failed_v1",
     "find_events_v1",
     "has_changed_keys_v1",
+    "heartbeat_job_v1",
     "hold_key_v1",
+    "lease_jobs_v1",
+    "lock_job_v1",
     "lock_events_v1",
     "idle_queues_v1",
     "look_back_v1",
@@ -144,6 +154,7 @@ pub(super) const FUNCTIONS: &[&str] = functions![
     "require_own_table",
     "require_privilege",
     "set_ordering_v1",
+    "settle_job_v1",
     "settle_v1",
     "settle_v2",
     "split_v1",
@@ -165,6 +176,7 @@ pub(super) const FUNCTIONS: &[&str] = functions![
     "note_tries_v1",
     "relays_v1",
     "retry_failed_v1",
+    "take_acked_v1",
     "take_changed_keys_v1",
     "tell_v1",
     "tidy_v1",

@@ -1,6 +1,4 @@
--- Claims a batch from an unordered queue. $13 and $14 are the server's start time and the table's file node,
--- as seen by the last claim. The scan cursor is ignored if either has changed. See claim.sql for the reasons,
--- and for why tid and xid8 values are returned as bytes.
+-- Claims a batch from an unordered queue. See claim.sql, which has the same parameters and result columns.
 select outcome, next_from, next_due_from, pg_catalog.array_send(next_watch) as next_watch, next_watch_from,
   next_watch_due_from, null::bigint as next_block_from, next_due_us, made_at, missed,
   event_seq, pg_catalog.tidsend(event_ctid), event_id, /*escape*/(event_aggregate_type), /*escape*/(event_aggregate_id),
@@ -12,6 +10,6 @@ select outcome, next_from, next_due_from, pg_catalog.array_send(next_watch) as n
 from (select coalesce(pg_catalog.pg_relation_filenode(
     pg_catalog.to_regclass(pg_catalog.quote_ident({schema_literal}) || '.outbox_tasks')), 0)::bigint as file offset 0) it,
   {schema}.outbox_claim_unordered_v1($1, $2, $3, $4, $5, $6, $7,
-  case when pg_catalog.pg_postmaster_start_time() = $13 and file = $14 then $8 else 0 end,
-  case when pg_catalog.pg_postmaster_start_time() = $13 and file = $14 then $9 else '-infinity' end,
+  case when pg_catalog.pg_postmaster_start_time() = $16 and file = $17 then $8 else 0 end,
+  case when pg_catalog.pg_postmaster_start_time() = $16 and file = $17 then $9 else '-infinity' end,
   $10, $11, $12)

@@ -1,1 +1,1 @@
-SELECT EXISTS (SELECT 1 FROM outbox_claims WHERE queue = ?1)
+SELECT EXISTS (SELECT 1 FROM outbox_claims WHERE queue = ?1 AND job_id IS NULL)

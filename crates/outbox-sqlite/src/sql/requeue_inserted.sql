@@ -1,6 +1,5 @@
 -- Requeues rows that were inserted as PENDING with a settled_at, such as copies of delivered rows. The no-op
 -- update fires the trigger outbox_changed, which requeues each row.
--- The + 0 keeps SQLite from recompiling the statement each time the limit is bound.
 UPDATE outbox_tasks SET status = status
 WHERE seq IN (
     SELECT seq

@@ -1,0 +1,71 @@
+//! Implements [`JobStore`] for PostgreSQL.
+
+mod claim;
+mod report;
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use outbox_store::jobs::{
+    FinishedJob, JobClaimer, JobQueue, JobStore, JobToken, PolicyChange, Reply, Report,
+};
+use outbox_store::{JobPolicy, StoreError};
+use sqlx::Row;
+
+use crate::claim::PostgresClaimer;
+use crate::idle_poller::IdlePoller;
+use crate::shared::Inner;
+use crate::wire::read;
+
+pub(crate) struct Jobs {
+    pub(crate) inner: Arc<Inner>,
+    pub(crate) idle_poller: Arc<IdlePoller>,
+}
+
+#[async_trait]
+impl JobStore for Jobs {
+    async fn job_queues(&self) -> Result<Vec<JobQueue>, StoreError> {
+        let inner = &self.inner;
+        let rows = inner.rows(&inner.quick, inner.query(&inner.statements.job_queues)).await?;
+        read(&rows, |row| Ok(JobQueue::new(row.try_get(0)?, row.try_get(1)?)))
+    }
+
+    async fn replace_policy(
+        &self,
+        queue: &str,
+        expected: Option<&str>,
+        policy: Option<&JobPolicy>,
+    ) -> Result<PolicyChange, StoreError> {
+        let inner = &self.inner;
+        inner.register_queues(&[queue]).await?;
+        let query = inner
+            .query(&inner.statements.job_policy_replace)
+            .bind(queue)
+            .bind(expected)
+            .bind(policy.map(JobPolicy::to_json))
+            .bind(policy.is_some_and(|policy| policy.changes_ordering(expected)));
+        let rows = inner.rows(&inner.quick, query).await?;
+        Ok(match read(&rows, |row| Ok((row.try_get("running")?, row.try_get("replaced")?)))?[..] {
+            [(true, _)] => PolicyChange::JobsRunning,
+            [(_, true)] => PolicyChange::Applied,
+            _ => PolicyChange::Outdated,
+        })
+    }
+
+    fn job_claimer(&self, queue: &JobQueue) -> Result<Box<dyn JobClaimer>, StoreError> {
+        let policy = Arc::new(queue.policy()?.for_queue(&queue.name));
+        let claimer = PostgresClaimer::new(Arc::clone(&self.inner), Arc::clone(&self.idle_poller), policy);
+        Ok(Box::new(claim::PostgresJobClaimer { claimer, policy_json: queue.policy_json.clone() }))
+    }
+
+    async fn report(&self, reports: &[(JobToken, Report)]) -> Result<Vec<Reply>, StoreError> {
+        report::record(&self.inner, reports).await
+    }
+
+    async fn take_sql_acks(&self, queue: &str, limit: u32) -> Result<Vec<FinishedJob>, StoreError> {
+        let inner = &self.inner;
+        let limit = i32::try_from(limit).unwrap_or(i32::MAX);
+        let query = inner.query(&inner.statements.jobs_take_acked).bind(queue).bind(limit);
+        read(&inner.rows(&inner.quick, query).await?, report::read_finished)
+    }
+}

@@ -1,0 +1,177 @@
+//! Records heartbeats, acks, nacks and snoozes, with one statement per kind of report.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use outbox_store::jobs::{FinishedJob, JobQueue, JobStatus, JobToken, Reply, Report};
+use outbox_store::{JobPolicy, Ordering, StoreError, Verdict};
+use sqlx::postgres::PgRow;
+use sqlx::{Row, SqlStr};
+
+use crate::encoding::to_ascii;
+use crate::error::decode_error;
+use crate::shared::{Inner, PgQuery};
+use crate::wire::{count, millis, read};
+
+pub(super) async fn record(inner: &Inner, reports: &[(JobToken, Report)]) -> Result<Vec<Reply>, StoreError> {
+    let mut batch = Batch { inner, reports, replies: vec![None; reports.len()] };
+    batch.heartbeat().await?;
+    batch.ack().await?;
+    batch.settle_rest().await?;
+    Ok(batch.replies.into_iter().map(|reply| reply.unwrap_or_else(|| JobStatus::Busy.into())).collect())
+}
+
+/// The reports of one call, and the replies that are known so far.
+struct Batch<'a> {
+    inner: &'a Inner,
+    reports: &'a [(JobToken, Report)],
+    replies: Vec<Option<Reply>>,
+}
+
+/// A job whose claim is about to be settled.
+struct Settling {
+    /// The index of the job's report.
+    index: usize,
+    job: FinishedJob,
+    max_retries: Option<u32>,
+}
+
+impl Batch<'_> {
+    /// Returns the indices of the matching reports that have no reply yet, or `None` if there are none.
+    fn unanswered(&self, matches: impl Fn(&Report) -> bool) -> Option<Vec<usize>> {
+        let is_wanted = |&index: &usize| self.replies[index].is_none() && matches(&self.reports[index].1);
+        let indices: Vec<_> = (0..self.reports.len()).filter(is_wanted).collect();
+        (!indices.is_empty()).then_some(indices)
+    }
+
+    /// Starts a query whose first two parameters are the job ids and claim tokens of the given reports.
+    fn query(&self, sql: &SqlStr, indices: &[usize]) -> PgQuery {
+        let tokens = indices.iter().map(|&index| self.reports[index].0);
+        let (ids, claims): (Vec<_>, Vec<_>) = tokens.map(|token| (token.id, token.claim)).unzip();
+        self.inner.query(sql).bind(ids).bind(claims)
+    }
+
+    /// Runs a query whose last parameter is the texts of the given reports.
+    async fn run_with_texts(
+        &self,
+        query: impl Fn() -> PgQuery,
+        mut texts: Vec<Option<String>>,
+    ) -> Result<Vec<PgRow>, StoreError> {
+        let pool = &self.inner.quick;
+        match self.inner.rows(pool, query().bind(&texts)).await {
+            // A text may have characters that the database's encoding lacks.
+            Err(StoreError::Failed(_)) if !pool.is_utf8() => {
+                texts.iter_mut().flatten().for_each(|text| *text = to_ascii(text));
+                self.inner.rows(pool, query().bind(&texts)).await
+            }
+            result => result,
+        }
+    }
+
+    async fn heartbeat(&mut self) -> Result<(), StoreError> {
+        let Some(indices) = self.unanswered(|report| *report == Report::Heartbeat) else { return Ok(()) };
+        let query = self.query(&self.inner.statements.jobs_heartbeat, &indices);
+        let rows = self.inner.rows(&self.inner.quick, query).await?;
+        for (index, status) in indices.into_iter().zip(read(&rows, read_status)?) {
+            self.replies[index] = Some(status.into());
+        }
+        Ok(())
+    }
+
+    async fn ack(&mut self) -> Result<(), StoreError> {
+        let Some(indices) = self.unanswered(|report| matches!(report, Report::Ack { .. })) else {
+            return Ok(());
+        };
+        let results = indices.iter().map(|&index| self.reports[index].1.text()).collect();
+        let rows =
+            self.run_with_texts(|| self.query(&self.inner.statements.jobs_ack, &indices), results).await?;
+        for (n, job) in read(&rows, |row| Ok((row.try_get::<i64, _>("n")?, read_finished(row)?)))? {
+            self.replies[indices[n as usize - 1]] = Some(job.into());
+        }
+        Ok(())
+    }
+
+    /// Records the nacks and snoozes, and finds the status of the acks that took no effect.
+    async fn settle_rest(&mut self) -> Result<(), StoreError> {
+        let Some(indices) = self.unanswered(|_| true) else { return Ok(()) };
+        let rows = self
+            .inner
+            .rows(&self.inner.quick, self.query(&self.inner.statements.jobs_read, &indices))
+            .await?;
+        let jobs = read(&rows, |row| {
+            let max_retries =
+                row.try_get::<Option<i32>, _>("max_retries")?.map(|max| max.max(0).cast_unsigned());
+            Ok((read_finished(row)?, max_retries, row.try_get("job_policy")?))
+        })?;
+        // Settling locks the queue. With one transaction per queue, two processes cannot deadlock.
+        let mut queues: BTreeMap<(String, Option<String>), Vec<Settling>> = BTreeMap::new();
+        for (index, (job, max_retries, policy)) in indices.into_iter().zip(jobs) {
+            queues.entry((job.queue.clone(), policy)).or_default().push(Settling { index, job, max_retries });
+        }
+        for ((queue, policy), jobs) in queues {
+            self.settle(&queue, &JobQueue::policy_or_default(&queue, policy)?, jobs).await?;
+        }
+        Ok(())
+    }
+
+    async fn settle(
+        &mut self,
+        queue: &str,
+        policy: &JobPolicy,
+        jobs: Vec<Settling>,
+    ) -> Result<(), StoreError> {
+        let indices: Vec<_> = jobs.iter().map(|job| job.index).collect();
+        let (mut kinds, mut delays, mut errors, mut successes) =
+            (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        for Settling { index, mut job, max_retries } in jobs {
+            let verdict = self.reports[index].1.verdict(policy, job.attempt - 1, max_retries);
+            successes.push(verdict.as_ref().map(|&(_, outcome)| {
+                job.outcome = outcome;
+                job
+            }));
+            let (kind, delay, error) = match verdict.map(|(verdict, _)| verdict) {
+                Some(Verdict::Retry { after, error }) => ("R", millis(after), Some(error)),
+                Some(Verdict::Hold { after, error }) => ("H", millis(after), Some(error)),
+                Some(Verdict::Failed { error }) => ("F", 0, Some(error)),
+                Some(Verdict::Release) => ("Q", 0, None),
+                Some(Verdict::Published { .. }) | None => ("A", 0, None),
+            };
+            kinds.push(kind);
+            delays.push(delay);
+            errors.push(error);
+        }
+        let query = || {
+            self.query(&self.inner.statements.jobs_settle, &indices)
+                .bind(policy.ordering == Ordering::Key)
+                .bind(policy.for_queue(queue).failed_blocks_key())
+                .bind(&kinds)
+                .bind(&delays)
+        };
+        let statuses = read(&self.run_with_texts(query, errors).await?, read_status)?;
+        for ((index, status), job) in indices.into_iter().zip(statuses).zip(successes) {
+            self.replies[index] =
+                Some(job.filter(|_| status == JobStatus::Ok).map_or(status.into(), Reply::from));
+        }
+        Ok(())
+    }
+}
+
+fn read_status(row: &PgRow) -> Result<JobStatus, sqlx::Error> {
+    match row.try_get(0)? {
+        "ok" => Ok(JobStatus::Ok),
+        "lost" => Ok(JobStatus::Lost),
+        "cancelled" => Ok(JobStatus::Cancelled),
+        "busy" => Ok(JobStatus::Busy),
+        other => Err(decode_error(format!("unexpected job status {other:?}"))),
+    }
+}
+
+pub(super) fn read_finished(row: &PgRow) -> Result<FinishedJob, sqlx::Error> {
+    let duration = Duration::try_from_secs_f64(row.try_get("seconds")?).unwrap_or_default();
+    Ok(FinishedJob::new(
+        row.try_get("queue")?,
+        row.try_get("job_type")?,
+        count(row, "retry_count")?,
+        duration,
+    ))
+}

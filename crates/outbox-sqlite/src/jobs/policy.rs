@@ -1,0 +1,41 @@
+//! Reads and replaces the stored policies of job queues.
+
+use outbox_store::JobPolicy;
+use outbox_store::jobs::{JobQueue, PolicyChange};
+use rusqlite::{Connection, params};
+
+use crate::error::Error;
+use crate::rows;
+
+pub(crate) fn list(conn: &Connection) -> Result<Vec<JobQueue>, Error> {
+    rows::query_all(conn, include_str!("../sql/job_queues.sql"), [], |row| {
+        Ok(JobQueue::new(rows::text(row, 0)?, rows::text(row, 1)?))
+    })
+}
+
+/// Returns the queue's policy as JSON, or `None` if it is not a job queue.
+pub(super) fn stored(conn: &Connection, queue: &str) -> Result<Option<String>, Error> {
+    Ok(conn.prepare_cached(include_str!("../sql/job_policy.sql"))?.query_row([queue], |row| row.get(0))?)
+}
+
+pub(crate) fn replace(
+    conn: &Connection,
+    queue: &str,
+    expected: Option<&str>,
+    policy: Option<&JobPolicy>,
+) -> Result<PolicyChange, Error> {
+    if stored(conn, queue)?.as_deref() != expected {
+        return Ok(PolicyChange::Outdated);
+    }
+    if policy.is_some_and(|policy| policy.changes_ordering(expected))
+        && conn.query_row(
+            include_str!("../sql/jobs_are_running.sql"),
+            params![queue, rows::now(conn)?],
+            |row| row.get(0),
+        )?
+    {
+        return Ok(PolicyChange::JobsRunning);
+    }
+    conn.execute(include_str!("../sql/job_policy_set.sql"), params![queue, policy.map(JobPolicy::to_json)])?;
+    Ok(PolicyChange::Applied)
+}

@@ -1,0 +1,524 @@
+//! Selects the rows of a claim, for relays and workers alike.
+//!
+//! This module reads the candidates and maintains the blocked keys. [`crate::claim_plan`] chooses among the
+//! candidates, and defines the terms used here.
+
+use std::collections::{HashMap, HashSet};
+use std::time::Duration;
+
+use outbox_store::{Claimed, OnFailed, Ordering, QueuePolicy};
+use rusqlite::{Connection, OptionalExtension, Row, params};
+
+use crate::blocks;
+use crate::claim_plan::{
+    BatchLimits, Candidate, CandidateKind, FollowerState, KeyState, ParkedRow, ScanSummary, ScanWindows,
+    UnorderedCandidate, WalkOutcome, pick_unordered, plan_claim, walk,
+};
+use crate::error::Error;
+use crate::keys::{KEYLESS_JOB_TYPE, Key, Keys};
+use crate::rows;
+
+pub(crate) enum Selection {
+    Rows(SelectedRows),
+    /// No row can be claimed, for the given reason.
+    Nothing(Claimed),
+}
+
+/// Selects the rows that can be claimed now. The caller must claim them in the same transaction.
+pub(crate) fn select(
+    conn: &Connection,
+    policy: &QueuePolicy,
+    limits: BatchLimits,
+) -> Result<Selection, Error> {
+    let (paused, was_ordered): (bool, Option<bool>) = conn
+        .prepare_cached(include_str!("sql/queue_state.sql"))?
+        .query_row([&policy.name], |row| row.try_into())
+        .optional()?
+        .unwrap_or_default();
+    record_ordering(conn, policy, was_ordered)?;
+    if paused {
+        return Ok(Selection::Nothing(Claimed::Paused));
+    }
+    conn.prepare_cached(include_str!("sql/requeue_inserted.sql"))?
+        .execute(params![policy.name, policy.batch])?;
+    let now = rows::now(conn)?;
+    let found = match policy.ordering {
+        Ordering::Key => select_ordered(conn, policy, limits, now)?,
+        Ordering::None => select_unordered(conn, policy, limits, now)?,
+    };
+    if found.picked.is_empty() {
+        return empty_result(conn, policy, now, &found).map(Selection::Nothing);
+    }
+    Ok(Selection::Rows(found))
+}
+
+/// Records the queue's ordering mode. The trigger `outbox_changed` reads the mode to decide whether a
+/// manually changed row must wait for earlier rows with the same key.
+fn record_ordering(conn: &Connection, policy: &QueuePolicy, was_ordered: Option<bool>) -> Result<(), Error> {
+    let is_ordered = policy.ordering == Ordering::Key;
+    if was_ordered != Some(is_ordered) {
+        conn.execute(include_str!("sql/queue_set_ordered.sql"), params![policy.name, is_ordered])?;
+        if is_ordered {
+            conn.execute(include_str!("sql/block_retried.sql"), [&policy.name])?;
+        }
+    }
+    Ok(())
+}
+
+/// The rows selected for a claim, or the reason why there are none.
+pub(crate) struct SelectedRows {
+    /// The selected rows in delivery order. Each pair holds a row's seq, and whether that row is blocking its
+    /// key.
+    pub(crate) picked: Vec<(i64, bool)>,
+    /// The lowest and highest seq of the selected ready rows.
+    pub(crate) ready_range: Option<(i64, i64)>,
+    /// Whether another claim might find rows right away. Only used if `picked` is empty.
+    claim_again: bool,
+    /// Whether the queue has to wait for rows in flight. Only used if `picked` is empty.
+    held: bool,
+    /// Whether more rows may be claimable than were selected.
+    pub(crate) more: bool,
+}
+
+fn empty_result(
+    conn: &Connection,
+    policy: &QueuePolicy,
+    now: i64,
+    found: &SelectedRows,
+) -> Result<Claimed, Error> {
+    if found.claim_again {
+        return Ok(Claimed::Busy);
+    }
+    if found.held {
+        return Ok(Claimed::Held);
+    }
+    Ok(Claimed::Empty { next_due: next_due(conn, policy, now)? })
+}
+
+pub(crate) fn next_due(conn: &Connection, policy: &QueuePolicy, now: i64) -> Result<Option<Duration>, Error> {
+    let due: Option<i64> = conn
+        .prepare_cached(include_str!("sql/next_due.sql"))?
+        .query_row(params![policy.name, now], |row| row.get(0))
+        .optional()?;
+    Ok(due.map(|due| Duration::from_millis(due.saturating_sub(now).max(0).cast_unsigned())))
+}
+
+fn select_ordered(
+    conn: &Connection,
+    policy: &QueuePolicy,
+    limits: BatchLimits,
+    now: i64,
+) -> Result<SelectedRows, Error> {
+    let mut windows = if limits.jobs {
+        ScanWindows::for_jobs(limits.scan_rows())
+    } else {
+        let in_claims: u64 = conn
+            .prepare_cached(include_str!("sql/rows_in_claims.sql"))?
+            .query_row([&policy.name], |row| row.get(0))?;
+        ScanWindows::first(limits.rows, in_claims)
+    };
+    loop {
+        let scan = Scan::new(conn, policy, limits, now, windows)?;
+        let ready_end = if scan.ready < windows.rows { i64::MAX } else { scan.last_ready };
+        let plan = plan_claim(&scan.candidates, &scan.states, ready_end, limits, windows.parked);
+        let seen = ScanSummary {
+            ready: scan.ready,
+            due: scan.due,
+            more_followers: scan.more_followers,
+            claimable: plan.claimable,
+        };
+        if let Some(larger) = windows.grown(limits, seen) {
+            windows = larger;
+            continue;
+        }
+        scan.park(&plan.park)?;
+        if limits.jobs && (plan.pick.len() as u64) < limits.rows && scan.ready >= windows.rows {
+            scan.park_later_jobs(&plan.pick)?;
+        }
+        let rows = || plan.pick.iter().map(|&index| &scan.candidates[index]);
+        let ready = || rows().filter(|row| row.kind == CandidateKind::Ready).map(|row| row.seq);
+        let in_flight = plan.in_flight || scan.walked_any;
+        let is_hold =
+            |row: &Candidate| scan.states[row.key].block.is_some_and(|block| block.hold_after == row.seq);
+        return Ok(SelectedRows {
+            picked: rows().map(|row| (row.seq, is_hold(row))).collect(),
+            ready_range: ready().min().zip(ready().max()),
+            // Parking rows or updating blocked keys lets the next scan skip them. That scan may then reach
+            // claimable rows that were beyond this scan's limits.
+            claim_again: !plan.park.is_empty() || scan.cleared,
+            held: in_flight,
+            more: scan.ready >= windows.rows
+                || scan.more_followers
+                || plan.claimable > plan.pick.len() as u64,
+        });
+    }
+}
+
+/// One scan of an ordered queue. It collects the candidates and key states that [`plan_claim`] needs.
+struct Scan<'c> {
+    conn: &'c Connection,
+    policy: &'c QueuePolicy,
+    limits: BatchLimits,
+    now: i64,
+    windows: ScanWindows,
+    keys: Keys,
+    /// The state of each key, at the same index as in `keys`.
+    states: Vec<KeyState>,
+    /// Sorted by seq, with low-priority candidates last.
+    candidates: Vec<Candidate>,
+    ready: u64,
+    last_ready: i64,
+    due: u64,
+    more_followers: bool,
+    /// Whether any unblocked key has rows in flight, or parked rows that can now be claimed.
+    walked_any: bool,
+    /// Whether the scan deleted a key from `outbox_blocked_keys`, or found a new blocking event for a key.
+    cleared: bool,
+}
+
+impl<'c> Scan<'c> {
+    fn new(
+        conn: &'c Connection,
+        policy: &'c QueuePolicy,
+        limits: BatchLimits,
+        now: i64,
+        windows: ScanWindows,
+    ) -> Result<Self, Error> {
+        let mut scan = Self {
+            conn,
+            policy,
+            limits,
+            now,
+            windows,
+            keys: Keys::default(),
+            states: Vec::new(),
+            candidates: Vec::new(),
+            ready: 0,
+            last_ready: i64::MAX,
+            due: 0,
+            more_followers: false,
+            walked_any: false,
+            cleared: false,
+        };
+        let blocks: bool = conn
+            .prepare_cached(include_str!("sql/queue_has_blocks.sql"))?
+            .query_row([&policy.name], |row| row.get(0))?;
+        if blocks {
+            scan.walk_released_keys()?;
+        }
+        scan.read_ready()?;
+        scan.read_due()?;
+        scan.sort_candidates();
+        scan.states.resize(scan.keys.len(), KeyState::default());
+        if blocks {
+            scan.read_blocks()?;
+        }
+        if limits.jobs {
+            scan.read_running_keys()?;
+        }
+        Ok(scan)
+    }
+
+    /// Sorts the candidates by seq, with low-priority ones last. If one row of a key has low priority, all
+    /// rows of that key get low priority, so that they stay in order.
+    fn sort_candidates(&mut self) {
+        let mut low_priority = vec![false; self.keys.len()];
+        for row in self.candidates.iter().filter(|row| row.low_priority) {
+            low_priority[row.key] = true;
+        }
+        for row in &mut self.candidates {
+            row.low_priority = low_priority[row.key];
+        }
+        self.candidates.sort_unstable_by_key(|row| (row.low_priority, row.seq));
+    }
+
+    fn read_ready(&mut self) -> Result<(), Error> {
+        let mut statement = self.conn.prepare_cached(include_str!("sql/ready.sql"))?;
+        let mut found = statement.query(params![self.policy.name, self.windows.rows])?;
+        while let Some(row) = found.next()? {
+            let candidate = candidate(row, CandidateKind::Ready, &mut self.keys)?;
+            self.ready += 1;
+            self.last_ready = candidate.seq;
+            self.candidates.push(candidate);
+        }
+        Ok(())
+    }
+
+    fn read_due(&mut self) -> Result<(), Error> {
+        let mut statement = self.conn.prepare_cached(include_str!("sql/due.sql"))?;
+        let mut found = statement.query(params![self.policy.name, self.windows.rows, self.now])?;
+        // Due rows get normal priority until they fill half of the batch. The rest get low priority, so that
+        // a backlog of retries cannot starve new rows.
+        let mut due_quota = (self.limits.rows / 2).max(1);
+        while let Some(row) = found.next()? {
+            let mut candidate = candidate(row, CandidateKind::Due, &mut self.keys)?;
+            candidate.low_priority = due_quota == 0;
+            due_quota = due_quota.saturating_sub(u64::from(!candidate.in_flight));
+            self.candidates.push(candidate);
+            self.due += 1;
+        }
+        Ok(())
+    }
+
+    fn read_blocks(&mut self) -> Result<(), Error> {
+        if let Some(blocks) = blocks::read_all(self.conn, &self.policy.name)? {
+            for (key, block) in blocks {
+                if let Some(index) = self.keys.find(&key.aggregate_type.0, &key.aggregate_id.0) {
+                    self.states[index].block = Some(block);
+                }
+            }
+            return Ok(());
+        }
+        for (index, state) in self.states.iter_mut().enumerate() {
+            state.block = blocks::read_one(self.conn, &self.policy.name, self.keys.get(index))?;
+        }
+        Ok(())
+    }
+
+    fn read_running_keys(&mut self) -> Result<(), Error> {
+        let mut statement = self.conn.prepare_cached(include_str!("sql/key_is_running.sql"))?;
+        for (index, state) in self.states.iter_mut().enumerate() {
+            let Key { aggregate_type, aggregate_id } = self.keys.get(index);
+            state.running = statement.exists(params![self.policy.name, aggregate_type, aggregate_id])?;
+        }
+        Ok(())
+    }
+
+    /// Adds the parked rows of unblocked keys to the candidates, until the scan reaches its row limits. The
+    /// remaining keys get no [`FollowerState`], so none of their rows are claimed this time.
+    fn walk_released_keys(&mut self) -> Result<(), Error> {
+        let mut room = 2 * self.windows.all_followers;
+        for (index, follow_from) in self.released_keys()? {
+            if room == 0 {
+                break;
+            }
+            let parked = self.parked(index, follow_from, room.min(self.windows.followers))?;
+            room -= parked.len() as u64;
+            self.walk_key(index, follow_from, &parked)?;
+        }
+        Ok(())
+    }
+
+    fn walk_key(&mut self, index: usize, follow_from: i64, parked: &[ParkedRow]) -> Result<(), Error> {
+        let failed = match self.policy.on_failed {
+            OnFailed::Block => self.first_failed(index, follow_from)?,
+            OnFailed::Skip => None,
+        };
+        match walk(parked, failed) {
+            WalkOutcome::Unblock => {
+                self.cleared = true;
+                self.update_block(include_str!("sql/block_delete.sql"), index)?;
+            }
+            WalkOutcome::Hold(head) => {
+                self.cleared = true;
+                self.update_block_at(include_str!("sql/block_hold_at.sql"), index, head)?;
+            }
+            WalkOutcome::Busy => {
+                let waits = self.follower_waits(index, follow_from)?;
+                self.walked(index, FollowerState { busy: true, waits });
+            }
+            WalkOutcome::Follow(followers) => {
+                self.walked(index, FollowerState { busy: false, waits: true });
+                self.follow(index, &parked[..followers]);
+                // `follow_from` is where the search for this key's parked rows starts. To avoid a write on
+                // every claim, advance it only when it is a full batch behind.
+                if parked[0].seq - follow_from >= i64::from(self.policy.batch) {
+                    self.update_block_at(include_str!("sql/block_follow_from.sql"), index, parked[0].seq)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn walked(&mut self, index: usize, walked: FollowerState) {
+        self.states.resize(self.keys.len(), KeyState::default());
+        self.states[index].walked = Some(walked);
+        self.walked_any = true;
+    }
+
+    fn follow(&mut self, index: usize, followers: &[ParkedRow]) {
+        // The scan reads parked rows first, so every candidate so far is a parked row and counts toward the
+        // `all_followers` limit.
+        let room = self.windows.all_followers - self.candidates.len() as u64;
+        let taken = usize::try_from(room).unwrap_or(usize::MAX).min(followers.len());
+        self.candidates.extend(followers[..taken].iter().map(|row| Candidate {
+            seq: row.seq,
+            key: index,
+            kind: CandidateKind::Follower,
+            in_flight: row.in_flight,
+            lost_count: row.lost_count,
+            bytes: row.bytes,
+            low_priority: self.windows.followers_last,
+        }));
+        self.more_followers |= followers.len() as u64 == self.windows.followers
+            || self.candidates.len() as u64 == self.windows.all_followers;
+    }
+
+    fn released_keys(&mut self) -> Result<Vec<(usize, i64)>, Error> {
+        let mut statement = self.conn.prepare_cached(include_str!("sql/released_keys.sql"))?;
+        let mut found =
+            statement.query(params![self.policy.name, self.limits.scan_rows(), self.windows.rows])?;
+        let mut keys = Vec::new();
+        while let Some(row) = found.next()? {
+            keys.push((self.keys.index(rows::bytes(row, 0)?, rows::bytes(row, 1)?), row.get(2)?));
+        }
+        Ok(keys)
+    }
+
+    fn parked(&self, index: usize, follow_from: i64, limit: u64) -> Result<Vec<ParkedRow>, Error> {
+        let Key { aggregate_type, aggregate_id } = self.keys.get(index);
+        let mut statement = self.conn.prepare_cached(include_str!("sql/walk.sql"))?;
+        let found = statement.query_map(
+            params![self.policy.name, aggregate_type, aggregate_id, follow_from, limit],
+            |row| {
+                Ok(ParkedRow {
+                    seq: row.get(0)?,
+                    in_flight: row.get(1)?,
+                    retried: row.get(2)?,
+                    lost_count: rows::count(row.get(3)?),
+                    bytes: row.get(4)?,
+                })
+            },
+        )?;
+        Ok(found.collect::<Result<_, _>>()?)
+    }
+
+    fn first_failed(&self, index: usize, follow_from: i64) -> Result<Option<i64>, Error> {
+        let Key { aggregate_type, aggregate_id } = self.keys.get(index);
+        Ok(self
+            .conn
+            .prepare_cached(include_str!("sql/walk_failed.sql"))?
+            .query_row(params![self.policy.name, aggregate_type, aggregate_id, follow_from], |row| row.get(0))
+            .optional()?)
+    }
+
+    fn follower_waits(&self, index: usize, follow_from: i64) -> Result<bool, Error> {
+        let Key { aggregate_type, aggregate_id } = self.keys.get(index);
+        Ok(self
+            .conn
+            .prepare_cached(include_str!("sql/walk_waits.sql"))?
+            .query_row(params![self.policy.name, aggregate_type, aggregate_id, follow_from], |row| {
+                row.get(0)
+            })?)
+    }
+
+    fn update_block(&self, statement: &str, index: usize) -> Result<(), Error> {
+        let Key { aggregate_type, aggregate_id } = self.keys.get(index);
+        self.conn.prepare_cached(statement)?.execute(params![
+            self.policy.name,
+            aggregate_type,
+            aggregate_id
+        ])?;
+        Ok(())
+    }
+
+    fn update_block_at(&self, statement: &str, index: usize, seq: i64) -> Result<(), Error> {
+        let Key { aggregate_type, aggregate_id } = self.keys.get(index);
+        self.conn.prepare_cached(statement)?.execute(params![
+            self.policy.name,
+            aggregate_type,
+            aggregate_id,
+            seq
+        ])?;
+        Ok(())
+    }
+
+    /// Parks the ready jobs that follow a selected job with the same key. Leasing that job blocks the key.
+    ///
+    /// Without this, a short job would unblock its key before the next claim, and no claim would get past
+    /// that key's backlog.
+    fn park_later_jobs(&self, pick: &[usize]) -> Result<(), Error> {
+        let picked = pick.iter().map(|&index| &self.candidates[index]);
+        let first_seqs: HashMap<usize, i64> = picked
+            .filter(|row| self.keys.get(row.key).aggregate_type.0 != KEYLESS_JOB_TYPE.as_bytes())
+            .map(|row| (row.key, row.seq))
+            .collect();
+        let mut statement = self.conn.prepare_cached(include_str!("sql/park.sql"))?;
+        for row in self.candidates.iter().filter(|row| row.kind == CandidateKind::Ready) {
+            if first_seqs.get(&row.key).is_some_and(|&first| first < row.seq) {
+                statement.execute([row.seq, self.now])?;
+            }
+        }
+        Ok(())
+    }
+
+    fn park(&self, park: &[usize]) -> Result<(), Error> {
+        let mut statement = self.conn.prepare_cached(include_str!("sql/park.sql"))?;
+        let mut lowered = HashSet::new();
+        for row in park.iter().map(|&index| &self.candidates[index]) {
+            statement.execute([row.seq, self.now])?;
+            // Claims search for parked rows starting at `follow_from`. Lower `follow_from` if the search
+            // would miss this row. That is possible if the row was delayed, or if a manual change parked a
+            // later row first. `park` is in seq order, so one update per key is enough.
+            let follow_from = self.states[row.key].block.map_or(i64::MIN, |block| block.follow_from);
+            if row.seq <= follow_from && lowered.insert(row.key) {
+                self.update_block_at(include_str!("sql/block_lower.sql"), row.key, row.seq)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn candidate(row: &Row<'_>, kind: CandidateKind, keys: &mut Keys) -> Result<Candidate, Error> {
+    Ok(Candidate {
+        seq: row.get(0)?,
+        key: keys.index(rows::bytes(row, 1)?, rows::bytes(row, 2)?),
+        kind,
+        in_flight: row.get(3)?,
+        lost_count: rows::count(row.get(4)?),
+        bytes: row.get(5)?,
+        low_priority: false,
+    })
+}
+
+fn select_unordered(
+    conn: &Connection,
+    policy: &QueuePolicy,
+    limits: BatchLimits,
+    now: i64,
+) -> Result<SelectedRows, Error> {
+    let blocks: bool = conn
+        .prepare_cached(include_str!("sql/queue_has_blocks.sql"))?
+        .query_row([&policy.name], |row| row.get(0))?;
+    if blocks {
+        conn.prepare_cached(include_str!("sql/unordered_unpark.sql"))?
+            .execute(params![policy.name, limits.rows])?;
+        conn.prepare_cached(include_str!("sql/unordered_unblock.sql"))?.execute([&policy.name])?;
+    }
+    let mut found = Vec::new();
+    for statement in [include_str!("sql/unordered_urgent.sql"), include_str!("sql/unordered_ready.sql")] {
+        let mut statement = conn.prepare_cached(statement)?;
+        for row in statement.query_map(params![policy.name, limits.rows], unordered_candidate)? {
+            found.push(row?);
+        }
+    }
+    let ready_seqs: HashSet<i64> = found.iter().map(|row| row.seq).collect();
+    let mut statement = conn.prepare_cached(include_str!("sql/unordered_due.sql"))?;
+    // Reserve up to half of the batch for new rows, so that a backlog of retries cannot starve them.
+    let due = limits.rows - (ready_seqs.len() as u64).min(limits.rows / 2);
+    for row in statement.query_map(params![policy.name, due, now], unordered_candidate)? {
+        found.push(row?);
+    }
+    let picked = pick_unordered(found, limits);
+    let ready = || picked.iter().copied().filter(|seq| ready_seqs.contains(seq));
+    let held = picked.is_empty()
+        && conn
+            .prepare_cached(include_str!("sql/in_flight.sql"))?
+            .query_row([&policy.name], |row| row.get(0))?;
+    Ok(SelectedRows {
+        ready_range: ready().min().zip(ready().max()),
+        picked: picked.iter().map(|&seq| (seq, false)).collect(),
+        claim_again: false,
+        held,
+        more: false,
+    })
+}
+
+fn unordered_candidate(row: &Row<'_>) -> rusqlite::Result<UnorderedCandidate> {
+    Ok(UnorderedCandidate {
+        seq: row.get(0)?,
+        priority: row.get(1)?,
+        lost_count: rows::count(row.get(2)?),
+        bytes: row.get(3)?,
+    })
+}

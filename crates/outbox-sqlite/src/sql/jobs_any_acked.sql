@@ -1,0 +1,1 @@
+SELECT 1 FROM outbox_acked WHERE queue = ?1

@@ -1,0 +1,1 @@
+SELECT EXISTS (SELECT 1 FROM outbox_claims WHERE queue = ?1 AND job_id IS NOT NULL AND lease_until > ?2)

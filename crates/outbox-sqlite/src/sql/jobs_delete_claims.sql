@@ -1,0 +1,1 @@
+DELETE FROM outbox_claims WHERE token IN (SELECT value FROM json_each(?1))

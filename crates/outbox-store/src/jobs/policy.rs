@@ -1,0 +1,169 @@
+//! The settings of a job queue, which the database stores so that all workers agree on them.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{OnFailed, Ordering, Published, QueuePolicy, RetryPolicy, StoreError};
+
+/// The settings of a job queue. Start with [`JobPolicy::default`] and change the fields that you need.
+#[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct JobPolicy {
+    /// Whether jobs with the same key run one at a time, in order.
+    pub ordering: Ordering,
+    /// How long a job may run without a heartbeat. It must be between 1 second and 12 hours.
+    #[serde(with = "humantime_serde")]
+    pub lease: Duration,
+    /// The retry limit for jobs that do not set their own. It also limits how often a lease may expire.
+    pub max_retries: u32,
+    /// The backoff between attempts.
+    pub retry: RetryPolicy,
+    /// How a dead letter affects later jobs with the same key.
+    pub on_failed: OnFailed,
+    /// Whether completed jobs are kept or deleted.
+    pub published: Published,
+    /// How long completed jobs are kept.
+    #[serde(with = "humantime_serde")]
+    pub keep_for: Duration,
+    /// How long dead letters are kept. `None` keeps them until an operator retries or discards them.
+    #[serde(with = "humantime_serde")]
+    pub failed_keep_for: Option<Duration>,
+    /// The maximum total payload size of one claim, in bytes. A larger job is claimed on its own.
+    pub batch_bytes: u64,
+}
+
+impl Default for JobPolicy {
+    fn default() -> Self {
+        Self::from_parts(&QueuePolicy::named(""), RetryPolicy::default())
+    }
+}
+
+#[doc(hidden)]
+impl JobPolicy {
+    /// The valid lengths of a job's lease.
+    pub const LEASE_RANGE: std::ops::RangeInclusive<Duration> =
+        Duration::from_secs(1)..=Duration::from_hours(12);
+
+    /// Copies the settings that apply to jobs from `queue`.
+    #[must_use]
+    pub fn from_parts(queue: &QueuePolicy, retry: RetryPolicy) -> Self {
+        let &QueuePolicy {
+            ordering,
+            lease,
+            max_retries,
+            on_failed,
+            published,
+            keep_for,
+            failed_keep_for,
+            batch_bytes,
+            ..
+        } = queue;
+        Self {
+            ordering,
+            lease,
+            max_retries,
+            retry,
+            on_failed,
+            published,
+            keep_for,
+            failed_keep_for,
+            batch_bytes,
+        }
+    }
+
+    /// Returns the settings in the form that claims and sweeps take.
+    #[must_use]
+    pub fn for_queue(&self, name: &str) -> QueuePolicy {
+        let &Self {
+            ordering,
+            lease,
+            max_retries,
+            on_failed,
+            published,
+            keep_for,
+            failed_keep_for,
+            batch_bytes,
+            ..
+        } = self;
+        QueuePolicy {
+            ordering,
+            lease,
+            max_retries,
+            on_failed,
+            published,
+            keep_for,
+            failed_keep_for,
+            batch_bytes,
+            ..QueuePolicy::named(name)
+        }
+    }
+
+    /// Returns whether this policy has a different `ordering` than the stored policy `previous`.
+    #[must_use]
+    pub fn changes_ordering(&self, previous: Option<&str>) -> bool {
+        let previous = previous.and_then(|json| serde_json::from_str::<Self>(json).ok());
+        previous.is_some_and(|previous| previous.ordering != self.ordering)
+    }
+
+    /// Returns the text to store in `outbox_queues.job_policy`.
+    #[must_use]
+    pub fn to_json(&self) -> String {
+        serde_json::to_string(self).expect("a policy contains only strings and numbers")
+    }
+}
+
+/// A job queue and its stored policy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct JobQueue {
+    /// The queue's name.
+    pub name: String,
+    /// The policy exactly as it is stored. Claims compare this text to detect a change.
+    pub policy_json: String,
+}
+
+impl JobQueue {
+    /// Wraps the columns of a row of `outbox_queues`.
+    #[must_use]
+    pub fn new(name: String, policy_json: String) -> Self {
+        Self { name, policy_json }
+    }
+
+    /// Parses the policy. Unknown settings are ignored, because a newer version may have stored them.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`StoreError::Unfit`] if the text is not a valid policy, for example after a manual edit.
+    pub fn policy(&self) -> Result<JobPolicy, StoreError> {
+        serde_json::from_str(&self.policy_json).map_err(|error| {
+            StoreError::Unfit(format!(
+                "cannot read the stored policy of job queue {:?}: {error}; to replace it, start a relay or \
+                 worker with `workers = true` for this queue",
+                self.name
+            ))
+        })
+    }
+
+    /// Returns the policy for settling a running job, whose queue may no longer have a stored policy.
+    ///
+    /// # Errors
+    ///
+    /// Returns the error of [`JobQueue::policy`].
+    pub fn policy_or_default(name: &str, policy_json: Option<String>) -> Result<JobPolicy, StoreError> {
+        policy_json.map_or_else(|| Ok(JobPolicy::default()), |json| Self::new(name.to_owned(), json).policy())
+    }
+}
+
+/// The result of trying to replace a stored policy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum PolicyChange {
+    /// The policy was replaced.
+    Applied,
+    /// Nothing changed, because the stored policy was not the expected one.
+    Outdated,
+    /// Nothing changed, because the new policy has a different `ordering` and jobs have unexpired leases.
+    JobsRunning,
+}

@@ -1,0 +1,167 @@
+//! The reports that workers send about running jobs, and the store's replies.
+
+use std::time::Duration;
+
+use super::policy::JobPolicy;
+use crate::{RetryPolicy, Verdict, storable};
+
+/// The `last_error` of a job that its worker has snoozed.
+pub const SNOOZED: &str = "snoozed by the worker";
+
+/// The maximum stored length of a result or an error message.
+const MAX_TEXT_BYTES: usize = 1000;
+
+/// A worker's report on a running job. Every report except a heartbeat ends the lease.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Report {
+    /// The job is still running. Its lease restarts.
+    Heartbeat,
+    /// The job has succeeded.
+    Ack {
+        /// The text to store in `receipt`.
+        result: Option<String>,
+    },
+    /// The attempt has failed. The job is retried if it has attempts left.
+    Nack {
+        /// The text to store in `last_error`.
+        error: String,
+        /// Makes the job a dead letter even if it has attempts left.
+        permanent: bool,
+        /// Replaces the queue's backoff.
+        delay: Option<Duration>,
+    },
+    /// The job should run again later. This does not count as an attempt.
+    Snooze {
+        /// The default is the queue's `retry.initial`. Zero requeues the job immediately.
+        delay: Option<Duration>,
+    },
+}
+
+impl Report {
+    /// Returns the report's result or error message, shortened and safe to store.
+    #[must_use]
+    pub fn text(&self) -> Option<String> {
+        match self {
+            Self::Ack { result: Some(text) } | Self::Nack { error: text, .. } => {
+                Some(storable(text, MAX_TEXT_BYTES).into_owned())
+            }
+            _ => None,
+        }
+    }
+
+    /// Decides how a nack or snooze settles a job with the given `retry_count` and `max_retries` columns.
+    /// Returns `None` for other reports, whose effect does not depend on the policy.
+    #[must_use]
+    pub fn verdict(
+        &self,
+        policy: &JobPolicy,
+        retry_count: u32,
+        max_retries: Option<u32>,
+    ) -> Option<(Verdict, JobOutcome)> {
+        Some(match *self {
+            Self::Heartbeat | Self::Ack { .. } => return None,
+            Self::Nack { permanent, delay, .. } => {
+                let error = self.text()?;
+                if permanent || retry_count >= max_retries.unwrap_or(policy.max_retries) {
+                    return Some((Verdict::Failed { error }, JobOutcome::Failed));
+                }
+                let after = delay.unwrap_or_else(|| policy.retry.delay(retry_count, rand::random()));
+                (Verdict::Retry { after: after.min(RetryPolicy::MAX_DELAY), error }, JobOutcome::Nack)
+            }
+            Self::Snooze { delay: Some(Duration::ZERO) } => (Verdict::Release, JobOutcome::Snooze),
+            Self::Snooze { delay } => {
+                let after = delay.unwrap_or(policy.retry.initial).min(RetryPolicy::MAX_DELAY);
+                (Verdict::Hold { after, error: SNOOZED.to_owned() }, JobOutcome::Snooze)
+            }
+        })
+    }
+}
+
+/// Whether a report took effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum JobStatus {
+    /// The report was recorded. A repeated ack also gets this status, as long as the row is kept.
+    Ok,
+    /// The claim has been swept or the job has finished. Nothing changed.
+    Lost,
+    /// An operator has changed or deleted the row. Any report except a heartbeat frees the job's key.
+    Cancelled,
+    /// Another transaction has locked the job. Nothing changed, so send the report again.
+    Busy,
+}
+
+/// How a run of a job ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum JobOutcome {
+    /// The job succeeded.
+    Ack,
+    /// The attempt failed, and the job will be retried.
+    Nack,
+    /// The attempt failed, and the job became a dead letter.
+    Failed,
+    /// The job was snoozed or requeued.
+    Snooze,
+}
+
+impl JobOutcome {
+    /// Returns the value of the `outcome` label in metrics.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Ack => "ack",
+            Self::Nack => "nack",
+            Self::Failed => "failed",
+            Self::Snooze => "snooze",
+        }
+    }
+}
+
+/// A completed run of a job, for metrics and logs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FinishedJob {
+    /// The job's queue.
+    pub queue: String,
+    /// The job's `event_type`.
+    pub job_type: Option<String>,
+    /// The number of this attempt, starting at 1.
+    pub attempt: u32,
+    /// The time from the claim to the end of the run, by the database clock.
+    pub duration: Duration,
+    /// How the run ended.
+    pub outcome: JobOutcome,
+}
+
+impl FinishedJob {
+    /// Describes a run that ended with an ack. `retry_count` is the row's value during the run.
+    #[must_use]
+    pub fn new(queue: String, job_type: Option<String>, retry_count: u32, duration: Duration) -> Self {
+        Self { queue, job_type, attempt: retry_count.saturating_add(1), duration, outcome: JobOutcome::Ack }
+    }
+}
+
+/// The store's reply to a [`Report`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Reply {
+    /// Whether the report took effect.
+    pub status: JobStatus,
+    /// The run that this report ended, if it ended one.
+    pub finished: Option<FinishedJob>,
+}
+
+impl From<JobStatus> for Reply {
+    fn from(status: JobStatus) -> Self {
+        Self { status, finished: None }
+    }
+}
+
+impl From<FinishedJob> for Reply {
+    fn from(job: FinishedJob) -> Self {
+        Self { status: JobStatus::Ok, finished: Some(job) }
+    }
+}

@@ -1,0 +1,35 @@
+-- Internal. Marks running jobs as PUBLISHED or deletes them, and deletes their claims. Skips jobs that are locked or no longer
+-- running. Returns each completed job with its position in the arguments. The caller must have the block of `unblock` rebuilt.
+--
+-- outbox_ack calls this inside an application's transaction, so it must not lock the queue or change any transaction setting.
+create or replace function {schema}.outbox_complete_jobs_v1(p_ids uuid[], p_tokens bigint[], p_results text[])
+  returns table (n bigint, job {schema}.outbox_acked, unblock {schema}.outbox_changed_keys) language plpgsql
+  set search_path = pg_catalog, pg_temp
+  set plan_cache_mode = force_generic_plan set enable_seqscan = off set enable_bitmapscan = off
+  set enable_mergejoin = off set enable_hashjoin = off set jit = off
+as $outbox$
+declare v_now timestamptz := clock_timestamp();
+begin
+  return query
+    with running as materialized (
+      select x.ordinality as place, result, c.*, t.*
+      from unnest(p_ids, p_tokens, p_results) with ordinality x(wanted_id, wanted_token, result),
+        lateral (
+          select ctid as claim_cc, job_id, queue, claimed_at, keep, key_type, key_id from {schema}.outbox_claims
+          where token = wanted_token and job_id = wanted_id for update skip locked) c,
+        lateral (
+          select ctid as cc, seq, event_type, retry_count from {schema}.outbox_tasks
+          where id = c.job_id and claim_token = wanted_token and status = 'PROCESSING' for no key update skip locked) t
+      -- A concurrent update that committed just before the lock is invisible to the rest of this statement. Skip that job.
+      where (select true from {schema}.outbox_tasks where ctid = t.cc)),
+    ended as (delete from {schema}.outbox_claims c using running where c.ctid = claim_cc returning running.*),
+    -- The row keeps its claim_token, by which a repeated ack is recognised.
+    kept as (
+      update {schema}.outbox_tasks t set status = 'PUBLISHED', settled_at = v_now, updated_at = v_now, available_at = null,
+        receipt = result, last_error = nullif(last_error, 'no answer yet')
+      from ended where keep and t.ctid = cc),
+    deleted as (delete from {schema}.outbox_tasks t using ended where not keep and t.ctid = cc)
+    select place, (queue, event_type, retry_count, date_part('epoch', v_now - claimed_at))::{schema}.outbox_acked,
+      case when key_id is not null then (queue, key_type, key_id, seq, v_now)::{schema}.outbox_changed_keys end
+    from ended;
+end $outbox$;
