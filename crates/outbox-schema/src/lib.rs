@@ -35,6 +35,11 @@
 //! `keep_for` settings control when that event is deleted. Reusing the key after the deletion delivers the
 //! event again. The id is the same, so consumers can still deduplicate it.
 //!
+//! # Background jobs
+//!
+//! A job is an event that a worker runs. Implement [`JobArgs`], build the event with [`NewEvent::job`], and
+//! enqueue it like any other event. The `outbox-worker` crate runs it.
+//!
 //! # Features
 //!
 //! * `postgres`: supports sqlx with PostgreSQL.
@@ -61,6 +66,7 @@ mod enqueue;
 mod enqueued;
 mod error;
 mod event;
+mod job;
 mod limits;
 #[cfg(feature = "postgres")]
 mod postgres;
@@ -82,6 +88,7 @@ pub use enqueue::{Connection, Outbox, enqueue, enqueue_all};
 pub use enqueued::Enqueued;
 pub use error::EnqueueError;
 pub use event::{NewEvent, idempotent_id};
+pub use job::{JobArgs, KEYLESS_JOB_TYPE};
 pub use limits::{
     MAX_AGGREGATE_ID_BYTES, MAX_AGGREGATE_TYPE_BYTES, MAX_CONTENT_TYPE_BYTES, MAX_DELAY,
     MAX_DESTINATION_BYTES, MAX_EVENT_TYPE_BYTES, MAX_HEADER_NAME_BYTES, MAX_HEADER_VALUE_BYTES, MAX_HEADERS,
