@@ -1,0 +1,58 @@
+//! Acks a job on the application's own connection, with one module per driver.
+
+#[cfg(feature = "_rusqlite")]
+pub(crate) mod with_rusqlite;
+#[cfg(any(feature = "postgres", feature = "_sqlite"))]
+mod with_sqlx;
+#[cfg(feature = "tokio-postgres")]
+mod with_tokio_postgres;
+
+use std::error::Error;
+
+/// A transaction or connection of sqlx or tokio-postgres on which [`Job::ack`](crate::Job::ack) can run.
+///
+/// This trait is sealed. It is implemented for each driver whose Cargo feature is enabled.
+#[diagnostic::on_unimplemented(
+    note = "pass a transaction, and enable its driver's feature of outbox-worker; with rusqlite, call `ack_blocking`"
+)]
+pub trait Connection: sealed::Sealed {}
+
+mod sealed {
+    pub trait Sealed: Send {
+        /// Runs `outbox_ack`. `schema` is already quoted.
+        fn execute_ack(
+            &mut self,
+            schema: Option<&str>,
+            token: &str,
+        ) -> impl Future<Output = Result<(), super::AckError>> + Send;
+    }
+}
+
+/// An error from acking a job in your own transaction. Return it from the handler without committing.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot ack the job: {source}")]
+pub struct AckError {
+    is_lease_lost: bool,
+    source: Box<dyn Error + Send + Sync>,
+}
+
+impl AckError {
+    /// Returns `true` if this run no longer holds the job's lease, so another worker may have run the job.
+    /// The database has then discarded the transaction's writes.
+    #[must_use]
+    pub fn is_lease_lost(&self) -> bool {
+        self.is_lease_lost
+    }
+}
+
+#[cfg(any(feature = "postgres", feature = "tokio-postgres"))]
+fn postgres_statement(schema: Option<&str>) -> String {
+    format!("SELECT {}.outbox_ack($1)", schema.unwrap_or("public"))
+}
+
+#[cfg(any(feature = "_sqlite", feature = "_rusqlite"))]
+const SQLITE_STATEMENT: &str = "INSERT INTO outbox_ack (token) VALUES (?1)";
+
+/// The start of the database's error message for a stale token, on both engines.
+#[cfg(any(feature = "_postgres-store", feature = "_sqlite-store"))]
+const LEASE_LOST: &str = "outbox_lease_lost";

@@ -1,0 +1,81 @@
+//! Routes each job to the handler for its type, and turns the handler's result into a report.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use outbox_schema::JobArgs;
+use outbox_store::jobs::Report;
+use serde::de::DeserializeOwned;
+use tracing::{Instrument, info_span};
+
+use crate::decode::decode;
+use crate::internal::dispatch::ClaimedJob;
+use crate::internal::runner::Executor;
+use crate::job::{Job, Run};
+use crate::job_error::JobError;
+
+const ACK_NOT_COMMITTED: &str =
+    "the handler returned Ok, but its ack was not committed; commit the transaction after acking the job";
+
+type HandlerFuture = BoxFuture<'static, Result<(), JobError>>;
+
+/// Decodes a job's payload and starts its handler.
+type Handler<S> = Box<dyn Fn(ClaimedJob, Arc<Run>, S) -> Result<HandlerFuture, String> + Send + Sync>;
+
+/// The handlers of one queue, by job type.
+pub(crate) struct Handlers<S>(BTreeMap<&'static str, Handler<S>>);
+
+impl<S: Clone + Send + Sync + 'static> Handlers<S> {
+    pub(crate) fn new() -> Self {
+        Self(BTreeMap::new())
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Adds a handler. Returns `false` if its type already had one.
+    pub(crate) fn insert<T, F>(&mut self, handler: impl Fn(Job<T>, S) -> F + Send + Sync + 'static) -> bool
+    where
+        T: JobArgs + DeserializeOwned,
+        F: Future<Output = Result<(), JobError>> + Send + 'static,
+    {
+        let handler: Handler<S> = Box::new(move |job, run, state| {
+            let args = decode(&job.event.payload)?;
+            Ok(Box::pin(handler(Job::new(args, job, run), state)))
+        });
+        self.0.insert(T::TYPE, handler).is_none()
+    }
+
+    pub(crate) fn into_executor(self, state: S, quoted_schema: Option<Arc<str>>) -> Executor {
+        Arc::new(move |job, control| {
+            let span =
+                info_span!("job", id = %job.event.id, r#type = job.event.event_type, attempt = job.attempt);
+            let run = Arc::new(Run::new(control, quoted_schema.clone()));
+            let started = span.in_scope(|| self.start(job, Arc::clone(&run), state.clone()));
+            Box::pin(finish(started, run).instrument(span))
+        })
+    }
+
+    fn start(&self, job: ClaimedJob, run: Arc<Run>, state: S) -> Result<HandlerFuture, String> {
+        let problem = match job.event.event_type.as_deref() {
+            None => "the job has no type".to_owned(),
+            Some(job_type) => match self.0.get(job_type) {
+                Some(handler) => return handler(job, run, state),
+                None => format!("no handler for job type {job_type:?}"),
+            },
+        };
+        Err(format!("{problem}; this worker handles {:?}", self.0.keys()))
+    }
+}
+
+async fn finish(started: Result<HandlerFuture, String>, run: Arc<Run>) -> Report {
+    // A job that cannot be started is retried, because a newer worker may be able to run it.
+    match async { started?.await }.await {
+        // Only the database knows whether the ack was committed. If it was, this nack has no effect.
+        Ok(()) if run.ack_attempted() => JobError::from(ACK_NOT_COMMITTED).report(),
+        Ok(()) => Report::Ack { result: None },
+        Err(error) => error.report(),
+    }
+}

@@ -1,0 +1,56 @@
+//! Defaults and validation rules for settings.
+
+use std::time::Duration;
+
+use humantime::format_duration;
+use outbox_store::{JobPolicy, RetryPolicy};
+
+/// The upper limit for `retry.max`. A longer delay is probably a typo.
+const MAX_BACKOFF: Duration = Duration::from_hours(366 * 24);
+
+/// Returns the default name of this process in claims and logs.
+#[must_use]
+pub fn host_and_pid() -> String {
+    format!("{}-{}", rustix::system::uname().nodename().to_string_lossy(), std::process::id())
+}
+
+/// Describes each invalid backoff setting. Each description starts with `retry.`.
+#[must_use]
+pub fn backoff_problems(retry: &RetryPolicy) -> Vec<String> {
+    let mut problems = Vec::new();
+    if !(retry.factor >= 1.0 && retry.factor.is_finite()) {
+        problems.push(format!("retry.factor = {}: it must be 1 or more", retry.factor));
+    }
+    if !(0.0..=1.0).contains(&retry.jitter) {
+        problems.push(format!("retry.jitter = {}: it must be 0 to 1", retry.jitter));
+    }
+    if retry.initial > retry.max || retry.max > MAX_BACKOFF {
+        problems.push(format!(
+            "retry.max = \"{}\": it must be between retry.initial (\"{}\") and 366 days",
+            format_duration(retry.max),
+            format_duration(retry.initial),
+        ));
+    }
+    problems
+}
+
+pub(crate) fn policy_problems(policy: &JobPolicy) -> Vec<String> {
+    let mut problems = backoff_problems(&policy.retry);
+    problems.extend(lease_problem(policy.lease));
+    if policy.batch_bytes == 0 {
+        problems.push("batch_bytes = 0: it must be at least 1".to_owned());
+    }
+    problems
+}
+
+pub(crate) fn lease_problem(lease: Duration) -> Option<String> {
+    let range = JobPolicy::LEASE_RANGE;
+    let [actual, min, max] = [lease, *range.start(), *range.end()].map(format_duration);
+    (!range.contains(&lease)).then(|| format!("lease = \"{actual}\": it must be {min} to {max}"))
+}
+
+pub(crate) fn name_problem(setting: &str, name: &str, max_bytes: usize) -> Option<String> {
+    (name.is_empty() || name.len() > max_bytes || name.contains(['\0', '\r', '\n'])).then(|| {
+        format!("{setting} = {name:?}: it must be 1 to {max_bytes} bytes long, without NUL, CR or LF")
+    })
+}

@@ -1,0 +1,7 @@
+//! Tests the public API against real SQLite and PostgreSQL databases.
+
+mod ack;
+mod fixture;
+mod lifecycle;
+mod outcomes;
+mod startup;
