@@ -1,0 +1,121 @@
+//! Computes the delay before the next claim when the last one returned few or no events.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// The minimum delay after a claim that returned no events.
+pub const MIN_DELAY: Duration = Duration::from_millis(1);
+
+/// The poll interval of an idle queue. Polling is only a fallback, because the store notifies the claim loop
+/// when events arrive.
+pub const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The range of delays between claims when every pending event is waiting for an in-flight event with the
+/// same key. Polling more often would compete with other relays for the queue lock.
+const MIN_IN_FLIGHT_DELAY: Duration = Duration::from_millis(25);
+const MAX_IN_FLIGHT_DELAY: Duration = Duration::from_millis(250);
+
+/// The maximum backoff while another relay holds the queue lock.
+const MAX_BUSY_DELAY: Duration = Duration::from_millis(20);
+
+/// The poll interval of a paused queue.
+pub const PAUSED_POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// How long to wait for a larger batch when events keep arriving a few at a time. Many tiny claims would take
+/// database CPU time away from producers.
+const BATCHING_DELAY: Duration = Duration::from_millis(5);
+
+/// The backoff state of one queue's claim loop.
+#[derive(Debug)]
+pub struct ClaimPacing {
+    busy: Duration,
+    in_flight: Duration,
+    /// The start time of the last claim that returned events.
+    rows_at: Option<Instant>,
+}
+
+impl Default for ClaimPacing {
+    fn default() -> Self {
+        Self { busy: MIN_DELAY, in_flight: MIN_IN_FLIGHT_DELAY, rows_at: None }
+    }
+}
+
+impl ClaimPacing {
+    /// Records a non-empty claim, and returns how long after `began` the next claim should start.
+    ///
+    /// `is_small` means that the claim took all available events but filled less than half a batch. The delay
+    /// is zero unless the claim was small and came soon after the previous claim.
+    pub fn after_rows(&mut self, began: Instant, is_small: bool) -> Duration {
+        (self.busy, self.in_flight) = (MIN_DELAY, MIN_IN_FLIGHT_DELAY);
+        let before = self.rows_at.replace(began);
+        let trickle = before.is_some_and(|before| began.duration_since(before) < BATCHING_DELAY * 2);
+        if is_small && trickle { BATCHING_DELAY } else { Duration::ZERO }
+    }
+
+    /// Returns the delay after an empty claim. The delay is shortened if an event becomes due sooner.
+    pub fn after_empty(&mut self, next_due: Option<Duration>) -> Duration {
+        self.busy = MIN_DELAY;
+        next_due.map_or(IDLE_POLL_INTERVAL, |due| due.clamp(MIN_DELAY, IDLE_POLL_INTERVAL))
+    }
+
+    /// Returns the delay after finding the queue locked. Jitter keeps two relays from colliding repeatedly.
+    pub fn after_busy(&mut self) -> Duration {
+        let pause = self.busy;
+        self.busy = (self.busy * 2).min(MAX_BUSY_DELAY);
+        MIN_DELAY.max(pause.mul_f64(rand::random_range(0.5..1.5)))
+    }
+
+    /// Returns the delay to use when every pending event is waiting for an in-flight event with the same key.
+    /// The delay grows with each call until a claim returns events.
+    pub fn after_in_flight(&mut self) -> Duration {
+        let pause = self.in_flight;
+        self.in_flight = (self.in_flight * 3 / 2).min(MAX_IN_FLIGHT_DELAY);
+        pause.mul_f64(rand::random_range(0.5..1.5))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_idle_queue_polls_slowly_unless_an_event_is_due_sooner() {
+        let mut pacing = ClaimPacing::default();
+        assert_eq!(pacing.after_empty(None), IDLE_POLL_INTERVAL);
+        assert_eq!(pacing.after_empty(Some(Duration::from_millis(7))).as_millis(), 7);
+        assert_eq!(pacing.after_empty(Some(Duration::ZERO)), MIN_DELAY);
+        assert_eq!(pacing.after_empty(Some(IDLE_POLL_INTERVAL * 2)), IDLE_POLL_INTERVAL);
+    }
+
+    #[test]
+    fn frequent_small_claims_are_delayed_to_form_larger_batches() {
+        let (mut pacing, begun) = (ClaimPacing::default(), Instant::now());
+        let at = |millis| begun + Duration::from_millis(millis);
+        assert_eq!(pacing.after_rows(at(0), true), Duration::ZERO, "the first claim causes no delay");
+        assert_eq!(pacing.after_rows(at(3), true), BATCHING_DELAY);
+        assert_eq!(pacing.after_rows(at(8), false), Duration::ZERO, "a large claim causes no delay");
+        assert_eq!(pacing.after_rows(at(13), true), BATCHING_DELAY);
+        assert_eq!(pacing.after_rows(at(40), true), Duration::ZERO, "no delay after an idle period");
+    }
+
+    #[test]
+    fn polling_backs_off_while_all_keys_are_in_flight() {
+        let mut pacing = ClaimPacing::default();
+        assert!(pacing.after_in_flight() < MIN_IN_FLIGHT_DELAY * 2);
+        for _ in 0..10 {
+            pacing.after_in_flight();
+        }
+        assert!(pacing.after_in_flight() >= MAX_IN_FLIGHT_DELAY / 2);
+        pacing.after_rows(Instant::now(), false);
+        assert!(pacing.after_in_flight() < MIN_IN_FLIGHT_DELAY * 2, "a non-empty claim resets the backoff");
+    }
+
+    #[test]
+    fn the_delay_for_a_locked_queue_stays_within_bounds() {
+        let mut pacing = ClaimPacing::default();
+        assert!(
+            (0..1000).all(|_| pacing.after_busy() >= MIN_DELAY && pacing.after_busy() <= MAX_BUSY_DELAY * 2)
+        );
+    }
+}

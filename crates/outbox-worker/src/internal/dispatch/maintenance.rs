@@ -1,0 +1,87 @@
+//! The periodic work for job queues: sweeping, rereading policies and counting acks made with SQL.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use outbox_store::StoreError;
+use outbox_sweeper::{Sweeper, SweeperSettings};
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+use tracing::info;
+
+use super::state::{Queue, State};
+
+/// How long sweeping waits after workers were unable to send heartbeats, so that they can renew their leases.
+pub const SWEEP_DELAY: Duration = Duration::from_secs(5);
+
+const SQL_ACKS_BATCH_SIZE: u32 = 2000;
+
+/// The timeout for the final statistics, so that a database outage does not delay shutdown.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Returns a sweeper for the queues' current policies.
+pub(super) fn sweeper(state: &State, settings: &SweeperSettings) -> Sweeper {
+    let policies = state.queues.values().map(|queue| Arc::new(queue.policy.lock().1.for_queue(&queue.name)));
+    Sweeper::new(Arc::clone(&state.store), policies.collect(), settings.clone())
+}
+
+/// Runs until the future is dropped.
+pub(super) async fn run(state: &State, settings: &SweeperSettings, sweep_delay: Duration) {
+    tokio::join!(sweep(state, settings, sweep_delay), poll(state, settings.interval));
+}
+
+/// Counts the acks since the last poll, which `--once` would otherwise never report.
+pub(super) async fn finish(state: &State) {
+    let counts = state.queues.values().map(|queue| count_sql_acks(state, queue));
+    let _ = timeout(FINISH_TIMEOUT, futures_util::future::join_all(counts)).await;
+}
+
+/// Runs a sweeper, and replaces it after a policy change or a database outage.
+async fn sweep(state: &State, settings: &SweeperSettings, delay: Duration) {
+    let mut is_up = state.store_is_up.subscribe();
+    let delay = sleep(delay);
+    tokio::pin!(delay);
+    loop {
+        let sweeping = async {
+            delay.as_mut().await;
+            sweeper(state, settings).run(CancellationToken::new(), || {}).await;
+        };
+        tokio::select! {
+            biased;
+            _ = is_up.changed() => {
+                drop(is_up.wait_for(|is_up| *is_up).await);
+                delay.set(sleep(SWEEP_DELAY));
+            }
+            () = state.policy_changed.notified() => {}
+            () = sweeping => {}
+        }
+    }
+}
+
+async fn poll(state: &State, interval: Duration) {
+    loop {
+        sleep(interval).await;
+        for queue in state.queues.values() {
+            if let Err(error) = state.refresh_policy(queue).await {
+                state.failed("read a job queue's policy", &error);
+                continue;
+            }
+            if state.store_is_up.send_if_modified(|is_up| !std::mem::replace(is_up, true)) {
+                info!("database is available again for job queues");
+            }
+            if let Err(error) = count_sql_acks(state, queue).await {
+                state.failed("count acked jobs", &error);
+            }
+        }
+    }
+}
+
+async fn count_sql_acks(state: &State, queue: &Queue) -> Result<(), StoreError> {
+    loop {
+        let acked = state.jobs()?.take_sql_acks(&queue.name, SQL_ACKS_BATCH_SIZE).await?;
+        acked.iter().for_each(|job| state.activity.finished(job, None));
+        if acked.len() < SQL_ACKS_BATCH_SIZE as usize {
+            return Ok(());
+        }
+    }
+}

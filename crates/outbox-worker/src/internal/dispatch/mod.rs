@@ -1,0 +1,167 @@
+//! The dispatcher, which turns the requests of many workers into few database calls.
+//!
+//! It keeps no state about running jobs, so any process can take the reports on any job. It runs one claim
+//! loop per queue, two report loops and the sweeper.
+
+mod claims;
+mod job;
+mod maintenance;
+mod reports;
+mod state;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+pub use claims::ClaimRequest;
+pub use job::{ClaimedJob, unset_empty};
+pub use maintenance::SWEEP_DELAY;
+use outbox_store::jobs::{JobStatus, JobToken, Report};
+use outbox_store::{JobPolicy, Store, StoreError};
+use outbox_sweeper::SweeperSettings;
+pub use state::DispatchError;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+use self::claims::{ClaimLoop, Waiter};
+use self::reports::Reporter;
+use self::state::State;
+use super::policy::Policies;
+use super::status::Activity;
+
+/// Claims jobs and records reports, as long as its [`DispatchTasks`] run.
+pub struct Dispatcher {
+    state: Arc<State>,
+    waiters: BTreeMap<String, mpsc::UnboundedSender<Waiter>>,
+    heartbeats: Reporter,
+    outcomes: Reporter,
+    stop_claims: CancellationToken,
+}
+
+/// The background tasks of a [`Dispatcher`]. Dropping this value aborts them.
+pub struct DispatchTasks {
+    state: Arc<State>,
+    claim_loops: JoinSet<()>,
+    report_loops: JoinSet<()>,
+    stop_claims: CancellationToken,
+    stop_reports: CancellationToken,
+}
+
+impl Dispatcher {
+    /// Starts serving queues. A queue's policy, if given, replaces its stored policy.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`StoreError::Unfit`] for a conflict that the user must resolve. After other errors, it is
+    /// safe to try again.
+    pub async fn start(
+        store: Arc<dyn Store>,
+        process: &str,
+        queues: &[(String, Option<JobPolicy>)],
+    ) -> Result<(Arc<Self>, DispatchTasks), StoreError> {
+        let (policies, mut stored) = (Policies::new(store.as_ref(), process), Vec::new());
+        for (name, policy) in queues {
+            stored.push(match policy {
+                Some(policy) => policies.declare(name, policy).await?,
+                None => policies.adopt(name, &JobPolicy::default()).await?,
+            });
+        }
+        let state = Arc::new(State::new(store, process, stored)?);
+        let mut tasks = DispatchTasks {
+            state: Arc::clone(&state),
+            claim_loops: JoinSet::new(),
+            report_loops: JoinSet::new(),
+            stop_claims: CancellationToken::new(),
+            stop_reports: CancellationToken::new(),
+        };
+        // Heartbeats have their own loop, so that they never wait behind a slow batch of outcomes.
+        let [heartbeats, outcomes] = ["record heartbeats", "record job outcomes"].map(|doing| {
+            let (reporter, task) = Reporter::new(Arc::clone(&state), doing, tasks.stop_reports.clone());
+            tasks.report_loops.spawn(task);
+            reporter
+        });
+        let mut waiters = BTreeMap::new();
+        for (name, queue) in &state.queues {
+            let (sender, receiver) = mpsc::unbounded_channel();
+            let claim_loop = ClaimLoop::new(Arc::clone(&state), Arc::clone(queue), outcomes.clone());
+            tasks.claim_loops.spawn(claim_loop.run(receiver, tasks.stop_claims.clone()));
+            waiters.insert(name.clone(), sender);
+        }
+        let stop_claims = tasks.stop_claims.clone();
+        Ok((Arc::new(Self { state, waiters, heartbeats, outcomes, stop_claims }), tasks))
+    }
+
+    /// Returns the jobs of the first claim that finds any, or no jobs when the request's wait ends.
+    ///
+    /// Requests are served in order. If you drop the future, any jobs claimed for it are requeued.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the queue is not served here, the database call fails, or claiming has stopped.
+    pub async fn claim(&self, queue: &str, request: ClaimRequest) -> Result<Vec<ClaimedJob>, DispatchError> {
+        let waiters = self.waiters.get(queue).ok_or(DispatchError::UnknownQueue)?;
+        self.state.activity.worker_seen(queue, &request.worker);
+        Waiter::enqueue(waiters, request).await
+    }
+
+    /// Records the reports, and returns their statuses in the same order after the commit.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the database call fails or the dispatcher has stopped. It is safe to send the reports again.
+    pub async fn report(&self, reports: Vec<(JobToken, Report)>) -> Result<Vec<JobStatus>, DispatchError> {
+        let only_heartbeats = reports.iter().all(|(_, report)| *report == Report::Heartbeat);
+        let reporter = if only_heartbeats { &self.heartbeats } else { &self.outcomes };
+        reporter.submit(reports).await.unwrap_or(Err(DispatchError::Stopped))
+    }
+
+    /// Fails all waiting and future claims. Reports are still recorded.
+    pub fn stop_claiming(&self) {
+        self.stop_claims.cancel();
+    }
+
+    /// Returns the names of the served queues, sorted.
+    pub fn queues(&self) -> impl Iterator<Item = &str> {
+        self.waiters.keys().map(String::as_str)
+    }
+
+    /// Returns the statistics of this process's jobs.
+    #[must_use]
+    pub fn activity(&self) -> &Arc<Activity> {
+        &self.state.activity
+    }
+
+    /// Recovers expired leases and applies retention once.
+    ///
+    /// # Errors
+    ///
+    /// Returns the errors of the sweep.
+    pub async fn sweep_once(&self, settings: &SweeperSettings) -> Result<(), DispatchError> {
+        let errors = maintenance::sweeper(&self.state, settings).sweep_once().await.errors;
+        if errors.is_empty() { Ok(()) } else { Err(DispatchError::Store(errors.join("; "))) }
+    }
+}
+
+impl DispatchTasks {
+    /// Runs until `stop` is cancelled, and then finishes the claims and reports in progress. The first sweep
+    /// starts after `sweep_delay`.
+    ///
+    /// # Panics
+    ///
+    /// Panics if one of the tasks has panicked.
+    pub async fn run(mut self, sweeper: SweeperSettings, sweep_delay: Duration, stop: CancellationToken) {
+        tokio::select! {
+            () = stop.cancelled() => {}
+            () = maintenance::run(&self.state, &sweeper, sweep_delay) => {}
+            Some(Err(error)) = self.claim_loops.join_next() => panic!("a claim loop failed: {error}"),
+            Some(Err(error)) = self.report_loops.join_next() => panic!("a report loop failed: {error}"),
+        }
+        // A last claim may find jobs that nobody waits for. Requeuing them needs the report loops.
+        self.stop_claims.cancel();
+        self.claim_loops.join_all().await;
+        self.stop_reports.cancel();
+        self.report_loops.join_all().await;
+        maintenance::finish(&self.state).await;
+    }
+}

@@ -1,0 +1,112 @@
+//! The state that the dispatcher's tasks share.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use outbox_store::jobs::{JobQueue, JobStore};
+use outbox_store::{JobPolicy, Store, StoreError};
+use parking_lot::Mutex;
+use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
+use tracing::{debug, info, warn};
+
+use crate::internal::policy::{Policies, job_store};
+use crate::internal::status::Activity;
+
+/// The minimum time between two warnings about the same failing operation.
+const WARNING_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Why the dispatcher could not serve a request.
+#[derive(Clone, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum DispatchError {
+    /// This process does not serve the queue.
+    #[error("the queue is not a job queue of this process")]
+    UnknownQueue,
+    /// The process is shutting down.
+    #[error("the process is shutting down")]
+    Stopped,
+    /// A database call failed with this message.
+    #[error("{0}")]
+    Store(String),
+}
+
+pub(super) struct State {
+    pub(super) store: Arc<dyn Store>,
+    process: String,
+    pub(super) queues: BTreeMap<String, Arc<Queue>>,
+    pub(super) activity: Arc<Activity>,
+    pub(super) policy_changed: Notify,
+    /// False while workers cannot renew their leases because of the database.
+    pub(super) store_is_up: watch::Sender<bool>,
+    warned_at: Mutex<HashMap<&'static str, Instant>>,
+}
+
+pub(super) struct Queue {
+    pub(super) name: Arc<str>,
+    /// The policy as it was last read, in stored and in parsed form.
+    pub(super) policy: Mutex<(JobQueue, JobPolicy)>,
+    /// Signals that a run has ended, so that another job may have become claimable.
+    pub(super) run_ended: Notify,
+}
+
+impl State {
+    pub(super) fn new(
+        store: Arc<dyn Store>,
+        process: &str,
+        stored: Vec<JobQueue>,
+    ) -> Result<Self, StoreError> {
+        let mut queues = BTreeMap::new();
+        for stored in stored {
+            let (name, policy) = (stored.name.clone(), stored.policy()?);
+            let queue = Queue {
+                name: name.as_str().into(),
+                policy: Mutex::new((stored, policy)),
+                run_ended: Notify::new(),
+            };
+            queues.insert(name, Arc::new(queue));
+        }
+        Ok(Self {
+            store,
+            process: process.to_owned(),
+            activity: Arc::new(Activity::new(queues.keys().map(String::as_str))),
+            queues,
+            policy_changed: Notify::new(),
+            store_is_up: watch::Sender::new(true),
+            warned_at: Mutex::default(),
+        })
+    }
+
+    pub(super) fn jobs(&self) -> Result<&dyn JobStore, StoreError> {
+        job_store(self.store.as_ref())
+    }
+
+    /// Reads a queue's policy again. If it has been deleted, the last known policy is written back.
+    pub(super) async fn refresh_policy(&self, queue: &Queue) -> Result<(), StoreError> {
+        let (known, fallback) = queue.policy.lock().clone();
+        let stored = Policies::new(self.store.as_ref(), &self.process).adopt(&queue.name, &fallback).await?;
+        if stored != known {
+            info!(queue = &*queue.name, policy = %stored.policy_json, "job queue has a new policy");
+            let policy = stored.policy()?;
+            *queue.policy.lock() = (stored, policy);
+            self.policy_changed.notify_one();
+        }
+        Ok(())
+    }
+
+    /// Logs a failed database call, and converts the error for the caller.
+    pub(super) fn failed(&self, doing: &'static str, error: &StoreError) -> DispatchError {
+        if matches!(error, StoreError::Unavailable(_)) {
+            self.store_is_up.send_replace(false);
+        }
+        let mut warned_at = self.warned_at.lock();
+        if warned_at.get(doing).is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+            warned_at.insert(doing, Instant::now());
+            warn!(doing, %error, "database call for job queues failed");
+        } else {
+            debug!(doing, %error, "database call for job queues failed again");
+        }
+        DispatchError::Store(format!("cannot {doing}: {error}"))
+    }
+}

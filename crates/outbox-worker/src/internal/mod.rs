@@ -1,0 +1,11 @@
+//! The machinery that this crate shares with the `outbox` binary. It is not meant for applications.
+//!
+//! - [`dispatch`] hands out jobs and records their outcomes. The HTTP API uses it directly.
+//! - [`runner`] runs jobs in this process, for Rust handlers and for `outbox work`.
+//! - [`status`] tells operators what a process is doing.
+
+pub mod claim_pacing;
+pub mod dispatch;
+pub mod policy;
+pub mod runner;
+pub mod status;

@@ -1,0 +1,137 @@
+//! Decides which policy a job queue has, and prevents a queue from having both workers and a sink.
+
+use outbox_store::jobs::{JobQueue, JobStore, PolicyChange};
+use outbox_store::{JobPolicy, RelayHeartbeat, Store, StoreError};
+use tracing::info;
+
+use super::status::{self, Consumer};
+
+/// Returns the store's interface for job queues.
+pub(super) fn job_store(store: &dyn Store) -> Result<&dyn JobStore, StoreError> {
+    store.jobs().ok_or_else(|| StoreError::Unfit("this store does not support job queues".to_owned()))
+}
+
+/// Reads and changes stored policies on behalf of one process.
+///
+/// Every method returns [`StoreError::Unfit`] for a conflict that the user must resolve.
+pub struct Policies<'a> {
+    store: &'a dyn Store,
+    process: &'a str,
+}
+
+impl<'a> Policies<'a> {
+    /// `process` is the name under which this process appears in `outbox_relays`.
+    #[must_use]
+    pub fn new(store: &'a dyn Store, process: &'a str) -> Self {
+        Self { store, process }
+    }
+
+    /// Replaces the queue's stored policy.
+    pub(super) async fn declare(&self, queue: &str, policy: &JobPolicy) -> Result<JobQueue, StoreError> {
+        if let Some(relay) =
+            self.served_by(queue, Consumer::Sink).await?.iter().find(|relay| self.is_other(relay))
+        {
+            return Err(StoreError::Unfit(format!(
+                "queue {queue:?} cannot have workers while relay {:?} delivers it to a sink; stop that relay or \
+                 remove the queue from its configuration",
+                relay.relay
+            )));
+        }
+        loop {
+            match self.stored(queue).await? {
+                Some(stored) if stored.policy_json == policy.to_json() => return Ok(stored),
+                stored => self.replace(queue, stored.as_ref(), Some(policy)).await?,
+            }
+        }
+    }
+
+    /// Returns the queue's stored policy. If it has none, `fallback` is stored first.
+    pub(super) async fn adopt(&self, queue: &str, fallback: &JobPolicy) -> Result<JobQueue, StoreError> {
+        loop {
+            if let Some(stored) = self.stored(queue).await? {
+                return stored.policy().map(|_| stored);
+            }
+            if let Some(relay) = self.served_by(queue, Consumer::Sink).await?.first() {
+                return Err(StoreError::Unfit(format!(
+                    "queue {queue:?} is not a job queue: relay {:?} has been delivering it to a sink. Check the \
+                     queue's name. To make it a job queue, set `workers = true` for it or call `Queue::policy`",
+                    relay.relay
+                )));
+            }
+            self.replace(queue, None, Some(fallback)).await?;
+        }
+    }
+
+    /// Removes the policies of queues that are about to be delivered to a sink.
+    ///
+    /// # Errors
+    ///
+    /// Fails without changing anything if another running process serves one of the queues to workers.
+    pub async fn clear(&self, queues: &[&str]) -> Result<(), StoreError> {
+        let Some(jobs) = self.store.jobs() else { return Ok(()) };
+        loop {
+            let mut stored = jobs.job_queues().await?;
+            stored.retain(|queue| queues.contains(&queue.name.as_str()));
+            if stored.is_empty() {
+                return Ok(());
+            }
+            for JobQueue { name, .. } in &stored {
+                if let Some(other) =
+                    self.served_by(name, Consumer::Workers).await?.iter().find(|one| self.is_other(one))
+                {
+                    return Err(StoreError::Unfit(format!(
+                        "queue {name:?} cannot have a sink while {:?} serves it to workers; stop that process, \
+                         or replace the queue's `sink` with `workers = true`",
+                        other.relay
+                    )));
+                }
+            }
+            for queue in &stored {
+                self.replace(&queue.name, Some(queue), None).await?;
+            }
+        }
+    }
+
+    async fn stored(&self, queue: &str) -> Result<Option<JobQueue>, StoreError> {
+        Ok(job_store(self.store)?.job_queues().await?.into_iter().find(|stored| stored.name == queue))
+    }
+
+    /// Returns the processes that have consumed the queue in the given way during the last day.
+    async fn served_by(&self, queue: &str, consumer: Consumer) -> Result<Vec<RelayHeartbeat>, StoreError> {
+        let Some(admin) = self.store.operate() else { return Ok(Vec::new()) };
+        let mut processes = admin.relays().await?;
+        processes.retain(|process| status::consumer(process, queue) == Some(consumer));
+        Ok(processes)
+    }
+
+    /// Returns whether `process` is running, and is not this process before a restart.
+    fn is_other(&self, process: &RelayHeartbeat) -> bool {
+        process.is_alive() && process.relay != self.process
+    }
+
+    /// Replaces `stored` and records the change in the audit log. Does nothing if another process has changed
+    /// the policy first, so callers must read it again.
+    async fn replace(
+        &self,
+        queue: &str,
+        stored: Option<&JobQueue>,
+        policy: Option<&JobPolicy>,
+    ) -> Result<(), StoreError> {
+        let expected = stored.map(|stored| stored.policy_json.as_str());
+        match job_store(self.store)?.replace_policy(queue, expected, policy).await? {
+            PolicyChange::Applied => {
+                let policy = policy.map_or_else(|| "removed".to_owned(), JobPolicy::to_json);
+                info!(queue, %policy, "changed the job queue's policy");
+                if let Some(admin) = self.store.operate() {
+                    admin.begin_action(self.process, "policy", &format!("{queue}: {policy}")).await?;
+                }
+                Ok(())
+            }
+            PolicyChange::JobsRunning => Err(StoreError::Unfit(format!(
+                "cannot change `ordering` of queue {queue:?} while its jobs are running; pause the queue, wait \
+                 for the jobs to finish, and try again"
+            ))),
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! The types that the runner's parts and its executors share.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use outbox_store::jobs::Report;
+use outbox_store::{ExponentialBackoff, JobPolicy, StoreError};
+use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
+
+use crate::internal::dispatch::{ClaimedJob, DispatchError, Dispatcher};
+
+/// How long a cancelled job may take to stop before its future is dropped.
+pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The backoff between retries of a failed database call.
+pub(super) const RETRY_BACKOFF: ExponentialBackoff =
+    ExponentialBackoff { first: Duration::from_millis(100), longest: Duration::from_secs(5) };
+
+/// Runs one job and returns its ack, nack or snooze. A panic counts as a nack.
+pub type Executor = Arc<dyn Fn(ClaimedJob, Arc<JobControl>) -> BoxFuture<'static, Report> + Send + Sync>;
+
+/// The signals between the runner and the executor of one job.
+#[derive(Debug, Default)]
+pub struct JobControl {
+    pub(super) cancel: CancellationToken,
+    acked: AtomicBool,
+}
+
+impl JobControl {
+    /// Waits until the job must stop, because of a timeout, a shutdown or a lost lease. From then on, the
+    /// executor's report is ignored, and its future is dropped after 10 seconds.
+    pub async fn cancelled(&self) {
+        self.cancel.cancelled().await;
+    }
+
+    /// Returns whether the job must stop.
+    #[must_use]
+    pub fn is_cancelled(&self) -> bool {
+        self.cancel.is_cancelled()
+    }
+
+    /// Records whether the executor is acking the job in its own transaction. Heartbeats are suspended in the
+    /// meantime, because they would mistake the commit for a lost lease.
+    pub fn set_acked(&self, acked: bool) {
+        self.acked.store(acked, Ordering::Release);
+    }
+
+    pub(super) fn is_acked(&self) -> bool {
+        self.acked.load(Ordering::Acquire)
+    }
+}
+
+/// How this process runs the jobs of one queue.
+#[non_exhaustive]
+pub struct QueueRunner {
+    /// The queue's name.
+    pub name: String,
+    /// Replaces the queue's stored policy.
+    pub policy: Option<JobPolicy>,
+    /// The maximum number of jobs to run at once, at least 1.
+    pub concurrency: usize,
+    /// Replaces the policy's lease in this process.
+    pub lease: Option<Duration>,
+    /// The time after which a job is stopped and nacked.
+    pub timeout: Option<Duration>,
+    pub(super) executor: Executor,
+}
+
+impl QueueRunner {
+    /// Runs one job at a time, with the stored policy and no timeout.
+    #[must_use]
+    pub fn new(name: String, executor: Executor) -> Self {
+        Self { name, policy: None, concurrency: 1, lease: None, timeout: None, executor }
+    }
+}
+
+/// Why a runner has failed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum RunError {
+    /// The database or a queue cannot be used.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// A database call kept failing, and the runner was not meant to wait.
+    #[error(transparent)]
+    Dispatch(#[from] DispatchError),
+    /// The shutdown timed out while waiting for the database.
+    #[error(
+        "cannot record all job outcomes before exiting; those jobs will run again when their leases expire"
+    )]
+    OutcomesNotRecorded,
+    /// The runner's thread could not be started.
+    #[error("cannot start the worker's thread: {0}")]
+    Thread(#[from] std::io::Error),
+    /// The runner has a bug.
+    #[error("the worker's thread panicked")]
+    Panicked,
+}
+
+pub(super) struct Context {
+    pub(super) dispatcher: Arc<Dispatcher>,
+    pub(super) worker: Arc<str>,
+    /// The runtime on which executors run.
+    pub(super) executors: Handle,
+    pub(super) once: bool,
+    pub(super) shutdown: CancellationToken,
+    pub(super) grace_ended: CancellationToken,
+    /// Held while a job runs that is suspected to be poison. See [`outbox_store::jobs::poison`].
+    pub(super) suspect_permit: Arc<Semaphore>,
+}

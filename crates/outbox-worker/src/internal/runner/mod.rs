@@ -1,0 +1,189 @@
+//! Runs jobs in this process: fills free slots, renews leases, enforces timeouts and shuts down gracefully.
+//!
+//! The runner has its own thread, runtime and database connections. Only the executors run on the caller's
+//! runtime, so a handler that blocks cannot delay a heartbeat.
+
+mod context;
+mod queue_loop;
+mod supervise;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+pub use context::{Executor, JobControl, QueueRunner, RunError};
+use futures_util::future::join_all;
+use outbox_store::{SchemaState, Store, StoreError};
+use outbox_sweeper::SweeperSettings;
+use tokio::runtime::{self, Handle};
+use tokio::sync::{Semaphore, oneshot};
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+use tracing::{info, warn};
+
+use self::context::{Context, RETRY_BACKOFF, STOP_TIMEOUT};
+use super::dispatch::{DispatchTasks, Dispatcher, SWEEP_DELAY};
+use super::status;
+
+/// The default for [`Runner::grace`].
+pub const DEFAULT_GRACE: Duration = Duration::from_secs(10);
+
+/// How long a shutdown waits for the database after the last job must have stopped.
+const FINAL_REPORT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How often to check whether the database file has been replaced or deleted.
+const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The settings of a worker process.
+#[non_exhaustive]
+pub struct Runner {
+    /// The name that operators see. It must be unique among the running processes.
+    pub name: String,
+    /// The queues to serve. Their names must differ.
+    pub queues: Vec<QueueRunner>,
+    /// How long running jobs may continue after a shutdown begins. They are then stopped and requeued.
+    pub grace: Duration,
+    /// Whether to exit as soon as no job is running or claimable.
+    pub once: bool,
+    /// The schedule of sweeps and WAL checkpoints.
+    pub sweeper: SweeperSettings,
+}
+
+impl Runner {
+    /// Creates a runner with the default settings.
+    #[must_use]
+    pub fn new(name: String, queues: Vec<QueueRunner>) -> Self {
+        Self { name, queues, grace: DEFAULT_GRACE, once: false, sweeper: SweeperSettings::default() }
+    }
+
+    /// Runs jobs until `shutdown` is cancelled. Dropping the future starts a shutdown too.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the database is not set up, if a queue has a sink, or if outcomes could not be recorded before
+    /// exiting. An unavailable database is an error only with [`Runner::once`].
+    pub async fn run(self, store: Arc<dyn Store>, shutdown: CancellationToken) -> Result<(), RunError> {
+        let (executors, shutdown) = (Handle::current(), shutdown.child_token());
+        let _shutdown_on_drop = shutdown.clone().drop_guard();
+        let (sender, result) = oneshot::channel();
+        let work = async move {
+            let store = store.reopen(&self.name).await?;
+            let result = self.serve(&store, executors, shutdown).await;
+            store.close().await;
+            result
+        };
+        let thread = move || match runtime::Builder::new_current_thread().enable_all().build() {
+            Ok(runtime) => drop(sender.send(runtime.block_on(work))),
+            Err(error) => drop(sender.send(Err(error.into()))),
+        };
+        std::thread::Builder::new().name("outbox-worker".to_owned()).spawn(thread)?;
+        result.await.unwrap_or(Err(RunError::Panicked))
+    }
+
+    async fn serve(
+        self,
+        store: &Arc<dyn Store>,
+        executors: Handle,
+        shutdown: CancellationToken,
+    ) -> Result<(), RunError> {
+        let Some(started) = shutdown.run_until_cancelled(self.start(store)).await else { return Ok(()) };
+        let ((dispatcher, tasks), sweep_delay) = started?;
+        if self.once {
+            dispatcher.sweep_once(&self.sweeper).await?;
+        }
+        info!(
+            worker = self.name,
+            queues = dispatcher.queues().collect::<Vec<_>>().join(", "),
+            "worker started"
+        );
+        let context = Arc::new(Context {
+            dispatcher: Arc::clone(&dispatcher),
+            worker: self.name.as_str().into(),
+            executors,
+            once: self.once,
+            shutdown,
+            grace_ended: CancellationToken::new(),
+            suspect_permit: Arc::new(Semaphore::new(1)),
+        });
+        let (jobs_ended, tasks_ended) = (CancellationToken::new(), CancellationToken::new());
+        let jobs = async {
+            let _ended = jobs_ended.drop_guard_ref();
+            run_queues(&context, self.queues).await
+        };
+        let tasks = async {
+            tasks.run(self.sweeper, sweep_delay, jobs_ended.clone()).await;
+            tasks_ended.cancel();
+        };
+        let status = status::publish(store.as_ref(), &self.name, dispatcher.activity(), &tasks_ended);
+        let result = tokio::select! {
+            (result, (), ()) = async { tokio::join!(jobs, tasks, status) } => result,
+            () = enforce_shutdown(&context, store.as_ref(), self.grace) => Err(RunError::OutcomesNotRecorded),
+        };
+        store.in_place()?;
+        result.inspect(|()| info!(worker = self.name, "worker stopped"))
+    }
+
+    /// Starts the dispatcher, and returns it with the delay before the first sweep. Waits for an unavailable
+    /// database, except with [`Runner::once`].
+    async fn start(
+        &self,
+        store: &Arc<dyn Store>,
+    ) -> Result<((Arc<Dispatcher>, DispatchTasks), Duration), StoreError> {
+        let queues: Vec<_> =
+            self.queues.iter().map(|queue| (queue.name.clone(), queue.policy.clone())).collect();
+        let mut failures = 0;
+        loop {
+            let started = async {
+                check_schema(store.as_ref()).await?;
+                Dispatcher::start(Arc::clone(store), &self.name, &queues).await
+            };
+            match started.await {
+                Err(error @ (StoreError::Unavailable(_) | StoreError::Conflict(_))) if !self.once => {
+                    warn!(%error, "cannot start the worker; retrying with backoff");
+                    failures += 1;
+                    sleep(RETRY_BACKOFF.pause(failures, rand::random())).await;
+                }
+                result => return Ok((result?, if failures > 0 { SWEEP_DELAY } else { Duration::ZERO })),
+            }
+        }
+    }
+}
+
+async fn check_schema(store: &dyn Store) -> Result<(), StoreError> {
+    let problem = match store.schema_state().await? {
+        SchemaState::Current { .. } => return Ok(()),
+        SchemaState::Missing => "the outbox tables do not exist; run `outbox migrate up`",
+        SchemaState::Behind { .. } => "the outbox tables are out of date; run `outbox migrate up`",
+        SchemaState::Newer { .. } => "the outbox tables are too new for this worker; upgrade the worker",
+    };
+    Err(StoreError::Unfit(problem.to_owned()))
+}
+
+async fn run_queues(context: &Arc<Context>, queues: Vec<QueueRunner>) -> Result<(), RunError> {
+    let queues: Vec<_> = queues.into_iter().map(Arc::new).collect();
+    loop {
+        let loops =
+            queues.iter().map(|queue| tokio::spawn(queue_loop::run(Arc::clone(context), Arc::clone(queue))));
+        let mut ran_jobs = false;
+        for result in join_all(loops).await {
+            ran_jobs |= result.map_err(|_| RunError::Panicked)??;
+        }
+        // With `once`, a job may have enqueued another job in a queue whose loop had already exited.
+        if !ran_jobs || context.shutdown.is_cancelled() {
+            return Ok(());
+        }
+    }
+}
+
+/// Moves a shutdown through its stages, and returns when it has taken too long. A replaced database file
+/// starts a shutdown too.
+async fn enforce_shutdown(context: &Context, store: &dyn Store, grace: Duration) {
+    while context.shutdown.run_until_cancelled(sleep(FILE_CHECK_INTERVAL)).await.is_some() {
+        if store.in_place().is_err() {
+            context.shutdown.cancel();
+        }
+    }
+    context.dispatcher.stop_claiming();
+    sleep(grace).await;
+    context.grace_ended.cancel();
+    sleep(STOP_TIMEOUT + FINAL_REPORT_TIMEOUT).await;
+}

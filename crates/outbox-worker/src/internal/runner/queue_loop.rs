@@ -1,0 +1,120 @@
+//! Claims jobs for the free slots of one queue and starts them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use outbox_store::jobs::{Report, poison};
+use tokio::task::{JoinError, JoinSet};
+use tokio::time::{Instant, sleep};
+
+use super::context::{Context, QueueRunner, RETRY_BACKOFF, RunError};
+use super::supervise::{record, supervise};
+use crate::internal::claim_pacing::IDLE_POLL_INTERVAL;
+use crate::internal::dispatch::{ClaimRequest, ClaimedJob};
+
+/// How long one request waits for jobs. Each new request tells operators that the worker is alive.
+const CLAIM_WAIT: Duration = Duration::from_secs(30);
+
+/// With `once`, how long a queue may stay busy before it counts as having no claimable job.
+const ONCE_BUSY_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// With `once`, the number of consecutive failed claims after which the runner fails.
+const MAX_ONCE_FAILURES: u32 = 5;
+
+type Running = JoinSet<Result<(), RunError>>;
+
+/// Runs jobs until the shutdown or, with `once`, until the queue is drained. Returns whether it ran any.
+pub(super) async fn run(context: Arc<Context>, queue: Arc<QueueRunner>) -> Result<bool, RunError> {
+    let mut running = Running::new();
+    let mut result = fill_slots(&context, &queue, &mut running).await;
+    if result.is_err() {
+        context.shutdown.cancel();
+    }
+    while let Some(joined) = running.join_next().await {
+        result = flatten(joined).and(result);
+    }
+    result
+}
+
+async fn fill_slots(
+    context: &Arc<Context>,
+    queue: &Arc<QueueRunner>,
+    running: &mut Running,
+) -> Result<bool, RunError> {
+    let (mut ran_jobs, mut failures) = (false, 0);
+    while !context.shutdown.is_cancelled() {
+        while let Some(joined) = running.try_join_next() {
+            flatten(joined)?;
+        }
+        if running.len() < queue.concurrency {
+            let mut request =
+                ClaimRequest::new(Arc::clone(&context.worker), queue.concurrency - running.len());
+            (request.lease, request.suspect_permit) =
+                (queue.lease, Some(Arc::clone(&context.suspect_permit)));
+            if context.once {
+                request.busy_timeout = ONCE_BUSY_TIMEOUT;
+            } else {
+                request.wait = CLAIM_WAIT;
+            }
+            let claim = context.dispatcher.claim(&queue.name, request);
+            let jobs = match context.shutdown.run_until_cancelled(claim).await {
+                None => break,
+                Some(Ok(jobs)) => jobs,
+                Some(Err(error)) => {
+                    failures += 1;
+                    if context.once && failures >= MAX_ONCE_FAILURES {
+                        return Err(error.into());
+                    }
+                    let delay = RETRY_BACKOFF.pause(failures, rand::random());
+                    context.shutdown.run_until_cancelled(sleep(delay)).await;
+                    continue;
+                }
+            };
+            failures = 0;
+            if !jobs.is_empty() || !context.once {
+                ran_jobs |= !jobs.is_empty();
+                start(context, queue, jobs, running).await?;
+                continue;
+            }
+        }
+        // All slots are in use or, with `once`, nothing is claimable at the moment.
+        match tokio::time::timeout(IDLE_POLL_INTERVAL, running.join_next()).await {
+            Ok(Some(joined)) => flatten(joined)?,
+            Ok(None) => break,
+            Err(_) => context.dispatcher.activity().worker_seen(&queue.name, &context.worker),
+        }
+    }
+    Ok(ran_jobs)
+}
+
+async fn start(
+    context: &Arc<Context>,
+    queue: &Arc<QueueRunner>,
+    jobs: Vec<ClaimedJob>,
+    running: &mut Running,
+) -> Result<(), RunError> {
+    let claimed_at = Instant::now();
+    // Surplus suspects are snoozed before any job starts, because a poison job may crash the process at once.
+    let mut admitted = Vec::with_capacity(jobs.len());
+    for job in jobs {
+        let is_suspect = job.event.lost_count >= poison::SUSPECT_LOST_COUNT;
+        match is_suspect.then(|| Arc::clone(&context.suspect_permit).try_acquire_owned()).transpose() {
+            Ok(permit) => admitted.push((job, permit)),
+            Err(_) => {
+                record(context, job.token, Report::Snooze { delay: Some(poison::deferral()) }).await?;
+            }
+        }
+    }
+    for (job, permit) in admitted {
+        let (context, queue) = (Arc::clone(context), Arc::clone(queue));
+        running.spawn(async move {
+            let _permit = permit;
+            supervise(&context, &queue, job, claimed_at).await
+        });
+    }
+    Ok(())
+}
+
+fn flatten(joined: Result<Result<(), RunError>, JoinError>) -> Result<(), RunError> {
+    joined.map_err(|_| RunError::Panicked)?
+}

@@ -1,0 +1,168 @@
+//! Runs one job: starts its executor, renews its lease, stops it if necessary, and records its outcome.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use outbox_store::ExponentialBackoff;
+use outbox_store::jobs::{JobStatus, JobToken, Report};
+use tokio::task::JoinError;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio_util::task::AbortOnDropHandle;
+use tracing::{info, warn};
+
+use super::context::{Context, JobControl, QueueRunner, RunError, STOP_TIMEOUT};
+use crate::internal::dispatch::ClaimedJob;
+
+const HEARTBEATS_PER_LEASE: u32 = 3;
+
+/// The delay before a failed heartbeat is repeated.
+const HEARTBEAT_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The backoff for an outcome that could not be recorded. It stays well below the sweeper's delay after an
+/// outage, so that a finished job does not run again.
+const REPORT_BACKOFF: ExponentialBackoff =
+    ExponentialBackoff { first: Duration::from_millis(10), longest: Duration::from_secs(1) };
+
+/// If an outcome cannot be recorded for this long, heartbeats stop. With `once`, the runner also fails.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// How long to wait for an aborted executor. One that blocks its thread cannot be aborted.
+const ABORT_TIMEOUT: Duration = Duration::from_secs(1);
+
+const REQUEUE: Report = Report::Snooze { delay: Some(Duration::ZERO) };
+
+pub(super) async fn supervise(
+    context: &Context,
+    queue: &QueueRunner,
+    job: ClaimedJob,
+    claimed_at: Instant,
+) -> Result<(), RunError> {
+    let (token, lease, name, id) = (job.token, job.lease, queue.name.as_str(), job.token.id);
+    if claimed_at.elapsed() >= lease {
+        // Another worker may already be running the job.
+        return record(context, token, REQUEUE).await.map(drop);
+    }
+    let control = Arc::new(JobControl::default());
+    let (executor, signals) = (Arc::clone(&queue.executor), Arc::clone(&control));
+    let mut task =
+        AbortOnDropHandle::new(context.executors.spawn(async move { executor(job, signals).await }));
+    let time_limit = queue.timeout.unwrap_or(Duration::MAX);
+    let execution = async {
+        let report = tokio::select! {
+            biased;
+            () = control.cancelled() => REQUEUE,
+            joined = &mut task => return joined.unwrap_or_else(interrupted),
+            () = sleep(time_limit) => nack(format!("timed out after {}", humantime::format_duration(time_limit))),
+            () = context.grace_ended.cancelled() => {
+                info!(queue = name, %id, "stopping and requeuing a job because the grace period has ended");
+                REQUEUE
+            }
+        };
+        control.cancel.cancel();
+        if timeout(STOP_TIMEOUT, &mut task).await.is_err() {
+            task.abort();
+            if timeout(ABORT_TIMEOUT, &mut task).await.is_err() {
+                warn!(queue = name, %id, "cannot stop a job, because its handler is blocking its thread");
+            }
+        }
+        report
+    };
+    // Heartbeats continue while the job is being stopped, so that its key's next job does not start early.
+    let mut renewed_at = claimed_at;
+    let heartbeats = async {
+        let reason = renew_lease(context, token, lease, &control, &mut renewed_at).await;
+        warn!(queue = name, %id, reason, "stopping a job that has lost its lease");
+        control.cancel.cancel();
+        std::future::pending().await
+    };
+    let report = tokio::select! {
+        report = execution => report,
+        never = heartbeats => never,
+    };
+    // Keep the lease while the outcome is delayed, but let it expire if the database keeps rejecting the outcome.
+    let heartbeats = async {
+        let _ = timeout(REPORT_TIMEOUT, renew_lease(context, token, lease, &control, &mut renewed_at)).await;
+        std::future::pending().await
+    };
+    let status = tokio::select! {
+        status = record(context, token, report) => status?,
+        never = heartbeats => never,
+    };
+    let is_discarded = match status {
+        JobStatus::Cancelled => true,
+        // Before the lease ends, a claim disappears only if the job was acked in its own transaction.
+        JobStatus::Lost => renewed_at.elapsed() >= lease && !control.is_acked(),
+        _ => false,
+    };
+    if is_discarded && !control.is_cancelled() {
+        warn!(queue = name, %id, "job finished after losing its lease; its outcome was not recorded");
+    }
+    Ok(())
+}
+
+/// Sends heartbeats until the lease is lost, and returns the reason.
+async fn renew_lease(
+    context: &Context,
+    token: JobToken,
+    lease: Duration,
+    control: &JobControl,
+    renewed_at: &mut Instant,
+) -> &'static str {
+    let interval = lease / HEARTBEATS_PER_LEASE;
+    let mut delay = interval.saturating_sub(renewed_at.elapsed());
+    loop {
+        sleep(delay).await;
+        if control.is_acked() {
+            delay = interval;
+            continue;
+        }
+        let (sent_at, expires_at) = (Instant::now(), *renewed_at + lease);
+        let heartbeat = context.dispatcher.report(vec![(token, Report::Heartbeat)]);
+        // After this process was suspended, the lease may have expired without being swept. Try once more.
+        let deadline = if sent_at < expires_at { expires_at } else { sent_at + HEARTBEAT_RETRY_INTERVAL };
+        let status = timeout_at(deadline, heartbeat).await.ok().and_then(|statuses| statuses.ok()?.pop());
+        delay = HEARTBEAT_RETRY_INTERVAL.min(interval);
+        match status {
+            _ if control.is_acked() => {}
+            Some(JobStatus::Ok) => {
+                (*renewed_at, delay) = (sent_at, interval.saturating_sub(sent_at.elapsed()));
+            }
+            Some(JobStatus::Busy) => *renewed_at = sent_at,
+            Some(JobStatus::Cancelled) => return "an operator changed or deleted the job",
+            Some(_) => return "the lease expired, or the job was acked with SQL",
+            None if Instant::now() >= expires_at => {
+                return "no heartbeat was recorded for the length of the lease";
+            }
+            None => {}
+        }
+    }
+}
+
+/// Records an outcome, and retries while the database fails or the job is locked.
+pub(super) async fn record(
+    context: &Context,
+    token: JobToken,
+    report: Report,
+) -> Result<JobStatus, RunError> {
+    let (started_at, mut failures) = (Instant::now(), 0_u32);
+    while !context.once || started_at.elapsed() < REPORT_TIMEOUT {
+        match context.dispatcher.report(vec![(token, report.clone())]).await.as_deref() {
+            Ok(&[status]) if status != JobStatus::Busy => return Ok(status),
+            _ => failures = failures.saturating_add(1),
+        }
+        sleep(REPORT_BACKOFF.pause(failures, rand::random())).await;
+    }
+    Err(RunError::OutcomesNotRecorded)
+}
+
+/// Returns the report for an executor that has panicked, or whose runtime has shut down.
+fn interrupted(error: JoinError) -> Report {
+    let Ok(panic) = error.try_into_panic() else { return REQUEUE };
+    let message =
+        panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref().copied());
+    nack(format!("the handler panicked: {}", message.unwrap_or("no message")))
+}
+
+fn nack(error: String) -> Report {
+    Report::Nack { error, permanent: false, delay: None }
+}
