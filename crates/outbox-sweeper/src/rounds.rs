@@ -99,11 +99,13 @@ impl Sweeper {
 
     /// Runs one round immediately and then one per interval, until `shutdown` is cancelled.
     ///
-    /// `progress` is called before each store operation. The time between two `progress` calls is therefore
-    /// at most one interval plus [`Store::longest_call`].
+    /// `progress` is called before each round and each store operation. The time between two `progress` calls
+    /// is therefore at most one interval plus [`Store::longest_call`].
     pub async fn run(mut self, shutdown: CancellationToken, progress: impl Fn() + Send + Sync + 'static) {
         self.progress = Box::new(progress);
         while !shutdown.is_cancelled() {
+            // Without queues, a round may have no store operation that would report progress.
+            (self.progress)();
             tokio::select! {
                 // Abandon the round, because a call on an unresponsive connection could outlast the shutdown
                 // grace period. This is safe, because an interrupted transaction commits or rolls back as a

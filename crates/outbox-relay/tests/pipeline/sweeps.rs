@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use outbox_sinks::scripted::Reply;
 use outbox_store::{Claimed, QueuePolicy};
+use outbox_sweeper::{Sweeper, SweeperSettings};
+use tokio_util::sync::CancellationToken;
 
 use crate::fixture::{Fixture, until};
 
@@ -70,4 +72,15 @@ async fn retention_deletes_delivered_events() {
     .await;
     shutdown.cancel();
     run.await.unwrap().unwrap();
+}
+
+/// A relay that has only job queues runs such a sweeper, and `/livez` depends on its progress.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sweeper_without_queues_reports_progress() {
+    let fixture = Fixture::new(|_| Reply::Ack).await;
+    let settings = SweeperSettings { checkpoint: None, ..SweeperSettings::default() };
+    let stop = CancellationToken::new();
+    let run =
+        Sweeper::new(fixture.store.clone(), Vec::new(), settings).run(stop.clone(), move || stop.cancel());
+    tokio::time::timeout(Duration::from_secs(60), run).await.expect("no progress was reported");
 }
