@@ -184,6 +184,8 @@ pub fn load(
     // `Config` has no field for `[console]`. Ignore that table instead of rejecting it, because earlier
     // versions of this function accepted it.
     values.remove("console");
+    // An unknown `OUTBOX_WORKERS__*` variable is only a warning, but it leaves an empty table behind.
+    values.retain(|_, table| !table.as_dict().is_some_and(Dict::is_empty));
     let mut config: Config =
         Value::from(values).deserialize().map_err(|error| unsupported(&error.path.join(".")))?;
     // Copy the URL value from `original`, because that value also stores the path of `url_file`.

@@ -43,6 +43,8 @@ pub fn install_recorder() -> anyhow::Result<PrometheusHandle> {
     PrometheusBuilder::new()
         .set_buckets_for_metric(full("outbox_end_to_end_seconds"), &EVENT_BUCKETS)?
         .set_buckets_for_metric(full("outbox_wait_seconds"), &EVENT_BUCKETS)?
+        .set_buckets_for_metric(full("outbox_job_wait_seconds"), &EVENT_BUCKETS)?
+        .set_buckets_for_metric(full("outbox_job_duration_seconds"), &EVENT_BUCKETS)?
         .set_buckets_for_metric(Matcher::Suffix("_seconds".to_owned()), &STATEMENT_BUCKETS)?
         .install_recorder()
         .context("cannot install the metrics recorder")
@@ -85,7 +87,30 @@ pub async fn serve(
     metrics: PrometheusHandle,
     shutdown: CancellationToken,
 ) -> anyhow::Result<()> {
-    let server = axum::serve(listener, router(health, metrics.clone()));
+    let routes = Router::new()
+        .route("/livez", get(async |State(health): State<Arc<Health>>| livez(&health.snapshot())))
+        .route("/readyz", get(async |State(health): State<Arc<Health>>| readyz(&health.snapshot())))
+        .with_state(health);
+    serve_with_metrics(listener, routes, metrics, shutdown).await
+}
+
+/// Like [`serve`], but serves only `/metrics`.
+pub(crate) async fn serve_metrics(
+    listener: TcpListener,
+    metrics: PrometheusHandle,
+    shutdown: CancellationToken,
+) -> anyhow::Result<()> {
+    serve_with_metrics(listener, Router::new(), metrics, shutdown).await
+}
+
+async fn serve_with_metrics(
+    listener: TcpListener,
+    routes: Router,
+    metrics: PrometheusHandle,
+    shutdown: CancellationToken,
+) -> anyhow::Result<()> {
+    let render = get(async |State(metrics): State<PrometheusHandle>| exposition(&metrics));
+    let server = axum::serve(listener, routes.route("/metrics", render.with_state(metrics.clone())));
     tokio::select! {
         // Do not wait for open connections, because a health checker could otherwise delay shutdown.
         () = shutdown.cancelled() => Ok(()),
@@ -103,20 +128,6 @@ async fn upkeep(metrics: &PrometheusHandle) {
         process.collect();
         metrics.run_upkeep();
     }
-}
-
-#[derive(Clone)]
-struct Shared {
-    health: Arc<Health>,
-    metrics: PrometheusHandle,
-}
-
-fn router(health: Arc<Health>, metrics: PrometheusHandle) -> Router {
-    Router::new()
-        .route("/livez", get(async |State(shared): State<Shared>| livez(&shared.health.snapshot())))
-        .route("/readyz", get(async |State(shared): State<Shared>| readyz(&shared.health.snapshot())))
-        .route("/metrics", get(async |State(shared): State<Shared>| exposition(&shared.metrics)))
-        .with_state(Shared { health, metrics })
 }
 
 fn livez(snapshot: &Snapshot) -> Response {

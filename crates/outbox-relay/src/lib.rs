@@ -70,6 +70,7 @@ mod status_report;
 mod stores;
 mod terminal;
 mod text;
+mod worker_api;
 
 pub use compat::{RelayParts, SinkBinding};
 pub use pipeline::{Drained, Relay, RelayBuilder};

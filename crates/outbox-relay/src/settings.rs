@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use outbox_store::QueuePolicy;
+use outbox_store::{QueuePolicy, RetryPolicy};
 use serde::{Deserialize, Serialize};
 
 /// The default for `relay.shutdown_grace`.
@@ -29,12 +29,17 @@ pub struct Backoff {
 
 impl Default for Backoff {
     fn default() -> Self {
-        Self {
-            initial: Duration::from_secs(10),
-            factor: 6.0,
-            max: Duration::from_secs(4 * 60 * 60),
-            jitter: 0.2,
-        }
+        let RetryPolicy { initial, factor, max, jitter, .. } = RetryPolicy::default();
+        Self { initial, factor, max, jitter }
+    }
+}
+
+impl Backoff {
+    pub(crate) fn policy(&self) -> RetryPolicy {
+        let mut policy = RetryPolicy::default();
+        Self { initial: policy.initial, factor: policy.factor, max: policy.max, jitter: policy.jitter } =
+            *self;
+        policy
     }
 }
 

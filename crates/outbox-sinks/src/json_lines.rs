@@ -1,12 +1,7 @@
 //! Encodes events as JSON Lines for the stdout and file sinks.
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use outbox_store::Payload;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
-
 use crate::Message;
+use crate::event_json::push_event_fields;
 
 /// The estimated size of a line without its payload, used to preallocate the buffer.
 const METADATA_BYTES: usize = 384;
@@ -40,53 +35,12 @@ pub(crate) fn lines(batch: &[Message<'_>]) -> Lines {
 }
 
 fn push_line(out: &mut Vec<u8>, message: &Message<'_>) {
-    let event = message.event;
-    out.extend_from_slice(b"{\"id\":\"");
-    out.extend_from_slice(event.id.hyphenated().encode_lower(&mut [0; 36]).as_bytes());
-    out.extend_from_slice(b"\",\"seq\":");
-    out.extend_from_slice(event.seq.to_string().as_bytes());
-    push_text(out, "queue", Some(message.queue));
-    push_text(out, "aggregate_type", Some(&event.aggregate_type));
-    push_text(out, "aggregate_id", Some(&event.aggregate_id));
-    push_text(out, "event_type", event.event_type.as_deref());
-    push_text(out, "destination", message.destination.as_deref());
-    out.extend_from_slice(b",\"headers\":");
-    push_json(out, event.headers.as_deref().unwrap_or("{}").as_bytes());
-    push_text(out, "created_at", rfc3339(event.created_at).as_deref());
-    match &event.payload {
-        Payload::Json(json) => {
-            out.extend_from_slice(b",\"payload\":");
-            push_json(out, json);
-        }
-        Payload::Text(bytes) | Payload::Binary(bytes) => {
-            push_text(out, "payload_base64", Some(&STANDARD.encode(bytes)));
-        }
-        Payload::Tombstone => out.extend_from_slice(b",\"payload\":null"),
+    let start = out.len();
+    out.push(b'{');
+    push_event_fields(out, message.event, message.queue, message.destination.as_deref());
+    // This does not change any value, because valid JSON contains raw line breaks only as whitespace.
+    for byte in &mut out[start..] {
+        *byte = if matches!(*byte, b'\r' | b'\n') { b' ' } else { *byte };
     }
     out.extend_from_slice(b"}\n");
-}
-
-fn push_text(out: &mut Vec<u8>, name: &str, value: Option<&str>) {
-    out.extend_from_slice(b",\"");
-    out.extend_from_slice(name.as_bytes());
-    out.extend_from_slice(b"\":");
-    // Serialising an Option<&str> into memory cannot fail.
-    let _ = serde_json::to_writer(&mut *out, &value);
-}
-
-/// Appends JSON text with its line breaks replaced by spaces.
-///
-/// This does not change the value, because valid JSON contains raw line breaks only as whitespace.
-fn push_json(out: &mut Vec<u8>, json: &[u8]) {
-    let start = out.len();
-    out.extend_from_slice(json);
-    for byte in &mut out[start..] {
-        if matches!(byte, b'\r' | b'\n') {
-            *byte = b' ';
-        }
-    }
-}
-
-fn rfc3339(time: OffsetDateTime) -> Option<String> {
-    time.to_offset(time::UtcOffset::UTC).format(&Rfc3339).ok()
 }

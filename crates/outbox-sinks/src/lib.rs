@@ -10,6 +10,7 @@ pub mod batch;
 pub mod classify;
 mod compat;
 mod error;
+mod event_json;
 mod headers;
 #[cfg(any(feature = "stdout", feature = "file"))]
 mod json_lines;
@@ -55,6 +56,8 @@ pub mod stdout;
 
 pub use answer::{Answer, Cause, Refusal};
 pub use compat::{About, Complaint, Place, Seen, SinkConfig, blame, build};
+#[doc(hidden)]
+pub use event_json::push_event_fields;
 pub use headers::Header;
 pub use message::Message;
 pub use progress::Progress;

@@ -1,13 +1,11 @@
-//! `outbox run`: starts the relay, its health and metrics server, and the optional web console.
+//! `outbox run`: starts the relay, its health and metrics server, the worker API and the optional web console.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use outbox_sinks::Sink;
-use outbox_store::{ExponentialBackoff, Refused, Store, StoreError};
-use outbox_sweeper::SweeperSettings;
+use outbox_store::Store;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
@@ -18,15 +16,8 @@ use crate::config::console::ConsoleSettings;
 use crate::config::{ConfigError, ResolvedConfig};
 use crate::health::Health;
 use crate::settings::EnvelopeFormat;
+use crate::worker_api::{BearerTokens, WorkerApi};
 use crate::{Drained, Relay, console, http, metrics};
-
-/// The backoff between attempts to reach the database at startup.
-const CONNECT_BACKOFF: ExponentialBackoff =
-    ExponentialBackoff { first: Duration::from_millis(200), longest: Duration::from_secs(5) };
-
-/// Maximum number of connection attempts for `run --once`. That command typically runs from a timer, so
-/// waiting forever would let processes pile up.
-const MAX_DRAIN_CONNECT_ATTEMPTS: u32 = 5;
 
 /// Runs `outbox run`.
 pub(super) async fn run(
@@ -34,11 +25,12 @@ pub(super) async fn run(
     console: Option<ConsoleSettings>,
     args: RunArgs,
 ) -> Result<(), Failure> {
-    if settings.queues.is_empty() {
+    if settings.queue_names().is_empty() {
         return Err(ConfigError::from(database::NO_QUEUE.to_owned()).into());
     }
     database::check_files(&settings.store)?;
     let sinks = build_sinks(&settings)?;
+    let worker_api = if args.once { None } else { bind_worker_api(&settings).await? };
     let shutdown = signals::shutdown()?;
     let store = database::open_lazily(&settings).await?;
     let listener = match &settings.listen {
@@ -59,7 +51,12 @@ pub(super) async fn run(
         let stop = shutdown.clone();
         tokio::spawn(async move { console::serve(listener, console, stop).await })
     });
-    let ended = match wait_for_database(&settings, &store, args.once, &shutdown).await {
+    let worker_api = worker_api
+        .map(|(listener, tokens)| {
+            WorkerApi::start(listener, tokens, relay.dispatcher_handle(), shutdown.clone())
+        })
+        .transpose()?;
+    let ended = match database::wait_until_ready(&settings, &store, args.once, &shutdown).await {
         Ok(true) => {
             announce(&settings, listening);
             deliver(relay, &shutdown, args.once).await
@@ -75,7 +72,22 @@ pub(super) async fn run(
     if let Some(console) = console {
         console.await.context("the web console task failed")??;
     }
-    finish(ended?)
+    if let Some(worker_api) = worker_api {
+        worker_api.finish().await?;
+    }
+    finish(ended.map_err(|error| error.downcast().map_or_else(Failure::Runtime, Failure::Config))?)
+}
+
+/// Reads the worker API's tokens and binds its address, unless it is disabled or has no queue to serve.
+async fn bind_worker_api(
+    settings: &ResolvedConfig,
+) -> Result<Option<(TcpListener, Option<BearerTokens>)>, Failure> {
+    if settings.job_queues.is_empty() {
+        return Ok(None);
+    }
+    let Some(api) = settings.workers.settings()? else { return Ok(None) };
+    let tokens = api.token_file.as_deref().map(BearerTokens::open).transpose()?;
+    Ok(Some((http::bind_as("workers.listen", &api.listen).await?, tokens)))
 }
 
 /// Starts serving health checks and metrics. If the server fails, the relay shuts down.
@@ -96,7 +108,7 @@ fn serve(
 }
 
 fn announce(settings: &ResolvedConfig, listening: Option<SocketAddr>) {
-    let names: Vec<&str> = settings.queues.iter().map(|queue| queue.policy.name.as_str()).collect();
+    let names = settings.queue_names();
     tracing::info!(relay = settings.relay, store = %settings.store.url, queues = names.join(","), "delivering");
     if let Some(address) = listening {
         tracing::info!(%address, "listening: /livez /readyz /metrics");
@@ -108,53 +120,6 @@ async fn deliver(relay: Relay, shutdown: &CancellationToken, once: bool) -> anyh
         return relay.run_once(shutdown.clone()).await;
     }
     relay.run(shutdown.clone()).await.map(|()| Drained::default())
-}
-
-/// Waits for the database and verifies its schema. Returns false if shutdown is requested first.
-///
-/// Retries while the server is unreachable (a limited number of times with `--once`). Other errors, such as
-/// an authentication failure, are returned immediately because waiting would not fix them.
-async fn wait_for_database(
-    settings: &ResolvedConfig,
-    store: &Arc<dyn Store>,
-    once: bool,
-    shutdown: &CancellationToken,
-) -> anyhow::Result<bool> {
-    let url = &settings.store.url;
-    let mut attempts_left = match settings.store.database.may_come_up() {
-        true if once => MAX_DRAIN_CONNECT_ATTEMPTS,
-        true => u32::MAX,
-        false => 1,
-    };
-    let (mut attempts, mut has_warned) = (0, false);
-    loop {
-        let state = tokio::select! {
-            () = shutdown.cancelled() => return Ok(false),
-            state = store.schema_state() => state,
-        };
-        match state {
-            Ok(state) => {
-                if has_warned {
-                    tracing::info!(store = %url, "connected to the database");
-                }
-                database::require_current(&state).with_context(|| format!("cannot use {url}"))?;
-                return Ok(true);
-            }
-            Err(StoreError::Unavailable(error)) if attempts_left > 1 && !error.is::<Refused>() => {
-                (attempts, attempts_left) = (attempts + 1, attempts_left - 1);
-                // With `--once`, only the final error is reported.
-                if !has_warned && !once {
-                    tracing::warn!(store = %url, %error, "database is unavailable; waiting for it");
-                    has_warned = true;
-                }
-            }
-            Err(error) => return Err(anyhow::Error::from(error).context(format!("cannot use {url}"))),
-        }
-        tokio::select! {
-            () = shutdown.cancelled() => return Ok(false),
-            () = tokio::time::sleep(CONNECT_BACKOFF.pause(attempts, rand::random())) => {}
-        }
-    }
 }
 
 fn finish(drained: Drained) -> Result<(), Failure> {
@@ -178,12 +143,10 @@ fn build_relay(
     store: Arc<dyn Store>,
     sinks: Vec<NamedSink>,
 ) -> Result<Relay, ConfigError> {
-    let sweeper = SweeperSettings {
-        interval: settings.sweep_interval,
-        checkpoint: settings.store.database.checkpoint(),
-    };
-    let mut builder =
-        Relay::builder(&settings.relay, store).sweeper(sweeper).shutdown_grace(settings.shutdown_grace);
+    let mut builder = Relay::builder(&settings.relay, store)
+        .job_queues(settings.job_queues.clone())
+        .sweeper(settings.sweeper())
+        .shutdown_grace(settings.shutdown_grace);
     for (name, sink, envelope) in sinks {
         builder = builder.resolved_sink(name, sink, envelope);
     }

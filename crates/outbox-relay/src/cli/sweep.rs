@@ -1,6 +1,10 @@
 //! `outbox sweep`: recovers expired claims, deletes events past retention, and exits.
 
-use outbox_sweeper::{Sweeper, SweeperSettings};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use outbox_store::{QueuePolicy, Store, StoreError};
+use outbox_sweeper::Sweeper;
 
 use super::database;
 use super::failure::Failure;
@@ -12,20 +16,16 @@ use crate::operate::format::number;
 /// Runs `outbox sweep`.
 pub(super) async fn sweep(settings: &ResolvedConfig, format: Format) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
-    let queues: Vec<_> = settings.queues.iter().map(|queue| queue.policy.clone()).collect();
-    if queues.is_empty() {
+    let (queues, unreadable) = policies(settings, store.as_ref()).await?;
+    if queues.is_empty() && unreadable.is_empty() {
         out::note(format_args!(
             "warning: no queue is configured, so there is nothing to sweep: see `{}`",
             CommandLine::new("config show")
         ));
     }
-    let names: Vec<&str> = queues.iter().map(|queue| queue.name.as_str()).collect();
-    store.register_queues(&names).await?;
-    let sweeper_settings = SweeperSettings {
-        interval: settings.sweep_interval,
-        checkpoint: settings.store.database.checkpoint(),
-    };
-    let report = Sweeper::new(store.clone(), queues.clone(), sweeper_settings).sweep_once().await;
+    store.register_queues(&settings.queue_names()).await?;
+    let mut report = Sweeper::new(store.clone(), queues, settings.sweeper()).sweep_once().await;
+    report.errors.extend(unreadable);
     store.close().await;
     match format {
         Format::Json => out::json(&report)?,
@@ -46,4 +46,33 @@ pub(super) async fn sweep(settings: &ResolvedConfig, format: Format) -> Result<(
         return Ok(());
     }
     Err(anyhow::anyhow!("the sweep is incomplete: {}", report.errors.join("; ")).into())
+}
+
+/// Returns the policies of the configured queues and of all job queues in the database, and an error message
+/// for each stored policy that is unreadable.
+///
+/// A stored policy overrides the configuration, because it is the one that the queue's workers follow.
+async fn policies(
+    settings: &ResolvedConfig,
+    store: &dyn Store,
+) -> Result<(Vec<Arc<QueuePolicy>>, Vec<String>), StoreError> {
+    let pushed = settings.queues.iter().map(|queue| Arc::clone(&queue.policy));
+    let declared = settings.job_queues.iter().map(|(name, policy)| Arc::new(policy.for_queue(name)));
+    let mut policies: BTreeMap<_, _> =
+        pushed.chain(declared).map(|policy| (policy.name.clone(), policy)).collect();
+    let mut unreadable = Vec::new();
+    if let Some(jobs) = store.jobs() {
+        for queue in jobs.job_queues().await? {
+            match queue.policy() {
+                Ok(policy) => {
+                    policies.insert(queue.name.clone(), Arc::new(policy.for_queue(&queue.name)));
+                }
+                Err(error) => {
+                    policies.remove(&queue.name);
+                    unreadable.push(error.to_string());
+                }
+            }
+        }
+    }
+    Ok((policies.into_values().collect(), unreadable))
 }

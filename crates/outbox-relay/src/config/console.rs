@@ -76,7 +76,7 @@ impl ConsoleConfig {
 }
 
 /// Returns whether a listen address accepts connections only from this machine.
-fn is_loopback(listen: &str) -> bool {
+pub(super) fn is_loopback(listen: &str) -> bool {
     match listen.parse::<SocketAddr>() {
         Ok(address) => address.ip().is_loopback(),
         Err(_) => listen.rsplit_once(':').is_some_and(|(host, _)| is_loopback_host(host)),

@@ -3,6 +3,7 @@
 use outbox_sinks::secret;
 use serde::Serialize;
 
+use super::format::SINK_ONLY_KEYS;
 use super::layers::origin_of;
 use super::load::LoadedConfig;
 
@@ -38,6 +39,7 @@ impl LoadedConfig {
         for (name, value) in table {
             path.push(name.clone());
             match value {
+                _ if self.is_unused_default(path) => {}
                 serde_json::Value::Object(inner) => self.flatten(inner, path, entries),
                 // Redact all of a sink's headers, because any of them may contain credentials.
                 serde_json::Value::String(_) if path.len() == 4 && path[2] == "headers" => {
@@ -50,6 +52,15 @@ impl LoadedConfig {
             }
             path.pop();
         }
+    }
+
+    /// Returns whether `path` is a default that has no effect, because it belongs to a job queue.
+    fn is_unused_default(&self, path: &[String]) -> bool {
+        let [table, queue, key] = path else { return false };
+        table == "queues"
+            && SINK_ONLY_KEYS.contains(&key.as_str())
+            && self.config.queues.get(queue).is_some_and(|queue| queue.workers)
+            && !self.is_set(path)
     }
 
     fn entry(&self, path: &[String], value: String) -> Entry {

@@ -9,6 +9,7 @@ use outbox_store::{OnFailed, Ordering, Published};
 use serde::{Deserialize, Serialize};
 
 use super::console::ConsoleConfig;
+use super::workers::WorkersConfig;
 use crate::settings::{Backoff, DEFAULT_SHUTDOWN_GRACE};
 use crate::stores::StoreOptions;
 
@@ -30,7 +31,12 @@ pub(crate) struct FileConfig {
     pub(crate) relay: RelayOptions,
     /// The web console.
     pub(crate) console: ConsoleConfig,
+    /// The HTTP API for workers.
+    pub(crate) workers: WorkersConfig,
 }
+
+/// The keys of [`QueueOptions`] that do not apply to a job queue.
+pub(super) const SINK_ONLY_KEYS: [&str; 4] = ["sink", "destination", "batch", "publish_timeout"];
 
 /// A `[queues.NAME]` table.
 #[derive(Clone, Debug, Deserialize, Serialize)]
@@ -39,6 +45,8 @@ pub(crate) struct QueueOptions {
     /// Name of the sink under `[sinks]`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) sink: Option<String>,
+    /// Whether this is a job queue, whose events are claimed by workers instead of being sent to a sink.
+    pub(crate) workers: bool,
     /// The destination template, which can refer to the event's fields.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) destination: Option<String>,
@@ -76,6 +84,7 @@ impl Default for QueueOptions {
         let policy = outbox_store::QueuePolicy::named("default");
         Self {
             sink: None,
+            workers: false,
             destination: None,
             ordering: policy.ordering,
             batch: policy.batch,

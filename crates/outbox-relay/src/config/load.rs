@@ -22,6 +22,14 @@ pub(crate) struct LoadedConfig {
     pub(super) layers: Vec<Layer>,
     /// Maps each secret setting, such as `store.url`, to the file that its value was read from.
     pub(super) secret_files: BTreeMap<String, PathBuf>,
+    pub(super) sinks: Sinks,
+}
+
+/// Whether the `[sinks]` table is part of a [`LoadedConfig`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Sinks {
+    Loaded,
+    Skipped,
 }
 
 impl LoadedConfig {
@@ -32,6 +40,25 @@ impl LoadedConfig {
         environment: impl Iterator<Item = (String, String)>,
         sets: &[String],
     ) -> Result<Self, ConfigError> {
+        Self::read(path, environment, sets, Sinks::Loaded)
+    }
+
+    /// Like [`Self::load`], but ignores `[sinks]`. A worker can then share the relay's configuration file
+    /// without having access to the sinks' secrets.
+    pub(crate) fn load_without_sinks(
+        path: Option<&Path>,
+        environment: impl Iterator<Item = (String, String)>,
+        sets: &[String],
+    ) -> Result<Self, ConfigError> {
+        Self::read(path, environment, sets, Sinks::Skipped)
+    }
+
+    fn read(
+        path: Option<&Path>,
+        environment: impl Iterator<Item = (String, String)>,
+        sets: &[String],
+        sinks: Sinks,
+    ) -> Result<Self, ConfigError> {
         let file = layers::locate(path);
         let mut problems = Vec::new();
         let mut found = Vec::new();
@@ -41,7 +68,16 @@ impl LoadedConfig {
             Some(Err(error)) => problems.extend(error.problems),
             None => {}
         }
-        let variables = layers::from_environment(environment);
+        // Earlier releases ignored this variable, so it must not be taken for an invalid `[workers]` table.
+        let (ignored, environment): (Vec<_>, Vec<_>) =
+            environment.partition(|(name, _)| name == "OUTBOX_WORKERS");
+        if ignored.iter().any(|(_, value)| !value.is_empty()) {
+            warnings.push(
+                "OUTBOX_WORKERS is not a known setting and is ignored: did you mean OUTBOX_QUEUES__NAME__WORKERS?"
+                    .to_owned(),
+            );
+        }
+        let variables = layers::from_environment(environment.into_iter());
         found.push(match found.first() {
             Some(file) => variables.with_names_from(file),
             None => variables,
@@ -49,6 +85,11 @@ impl LoadedConfig {
         match layers::from_flags(sets) {
             Ok(layer) => found.push(layer),
             Err(unknown) => problems.extend(unknown),
+        }
+        if sinks == Sinks::Skipped {
+            for layer in &mut found {
+                layer.dict.remove("sinks");
+            }
         }
         let secret_files = secret_files(&found);
         for layer in &mut found {
@@ -59,7 +100,12 @@ impl LoadedConfig {
         if let Some(file) = secret_files.get("store.url") {
             config.store.url = config.store.url.kept_in(file);
         }
-        Ok(Self { config, warnings, file, layers: found, secret_files })
+        Ok(Self { config, warnings, file, layers: found, secret_files, sinks })
+    }
+
+    /// Returns whether the user set the value at `path`.
+    pub(super) fn is_set(&self, path: &[String]) -> bool {
+        self.layers.iter().any(|layer| layer.get(path).is_some())
     }
 
     /// Returns the values that the user set, without any defaults.

@@ -10,6 +10,7 @@ pub(crate) mod entries;
 pub(crate) mod error;
 pub(crate) mod format;
 mod layers;
+mod listen;
 pub(crate) mod load;
 mod read;
 pub(crate) mod resolve;
@@ -17,12 +18,14 @@ pub(crate) mod secrets;
 mod syntax;
 #[cfg(test)]
 mod tests;
+pub(crate) mod workers;
 
 pub use entries::Entry;
 pub use error::ConfigError;
 pub use outbox_postgres::{Config as PostgresConfig, Pooler, WakeUp};
 pub use outbox_sinks::secret::SecretUrl;
 pub use outbox_sqlite::{Config as SqliteConfig, Synchronous};
+pub(crate) use outbox_worker::settings::host_and_pid;
 pub(crate) use resolve::{ResolvedConfig, ResolvedStore};
 
 pub use crate::compat::{

@@ -9,13 +9,17 @@ use figment::error::{Actual, Kind as ErrorKind};
 use figment::value::{Dict, Tag, Value};
 use outbox_sinks::SinkSpec;
 use outbox_sinks::secret::SecretUrl;
-use outbox_store::{Database, QueuePolicy};
+use outbox_store::{Database, JobPolicy, QueuePolicy};
+use outbox_sweeper::SweeperSettings;
+use outbox_worker::settings::{backoff_problems, host_and_pid};
 use serde::Deserialize;
 
 use super::error::ConfigError;
-use super::format::{FileConfig, QueueOptions};
+use super::format::{FileConfig, HttpOptions, QueueOptions, SINK_ONLY_KEYS};
 use super::layers::{Origin, origin_of};
-use super::load::LoadedConfig;
+use super::listen;
+use super::load::{LoadedConfig, Sinks};
+use super::workers::WorkersConfig;
 use crate::hints::{closest, quoted, suggestion};
 use crate::route::DestinationTemplate;
 use crate::settings::{Backoff, EnvelopeFormat, ResolvedQueue, settle_margin};
@@ -25,15 +29,15 @@ use crate::text;
 /// The maximum batch size. It limits how many events are redelivered after a relay crashes.
 const MAX_BATCH: u32 = 50_000;
 
-/// The upper limit for `retry.max`. A longer delay is probably a typo, and could overflow a database
-/// timestamp.
-const MAX_BACKOFF: Duration = Duration::from_secs(366 * 24 * 60 * 60);
-
 /// A validated configuration.
 pub(crate) struct ResolvedConfig {
     pub(crate) store: ResolvedStore,
-    /// The queues to serve, sorted by name. The list may be empty.
+    /// The queues that have a sink, sorted by name. The list may be empty.
     pub(crate) queues: Vec<ResolvedQueue>,
+    /// The policies of the queues that have `workers = true`, by queue name.
+    pub(crate) job_queues: BTreeMap<String, JobPolicy>,
+    /// The HTTP API for workers.
+    pub(crate) workers: WorkersConfig,
     /// The sinks by name.
     pub(crate) sinks: BTreeMap<String, ResolvedSink>,
     /// Time between sweeps.
@@ -44,6 +48,21 @@ pub(crate) struct ResolvedConfig {
     pub(crate) relay: String,
     /// The time limit for a graceful shutdown.
     pub(crate) shutdown_grace: Duration,
+}
+
+impl ResolvedConfig {
+    /// Returns the sorted names of all configured queues, including job queues.
+    pub(crate) fn queue_names(&self) -> Vec<&str> {
+        let pushed = self.queues.iter().map(|queue| &queue.policy.name);
+        let mut names: Vec<&str> = pushed.chain(self.job_queues.keys()).map(String::as_str).collect();
+        names.sort_unstable();
+        names
+    }
+
+    /// Returns the schedule of sweeps and WAL checkpoints.
+    pub(crate) fn sweeper(&self) -> SweeperSettings {
+        SweeperSettings { interval: self.sweep_interval, checkpoint: self.store.database.checkpoint() }
+    }
 }
 
 /// The database that `store.url` selects.
@@ -72,9 +91,20 @@ impl LoadedConfig {
         let mut problems = Vec::new();
         let store = self.store().map_err(|error| problems.extend(error.problems));
         let sinks = self.sinks(&mut problems);
-        let queues = queues(&self.config, &mut problems);
         let config = &self.config;
-        let listen = listen(&config.http.listen).map_err(|error| problems.extend(error.problems));
+        let (mut queues, mut job_queues) = (Vec::new(), BTreeMap::new());
+        for (name, queue) in &config.queues {
+            if queue.workers {
+                job_queues.insert(name.clone(), job_policy(name, queue, self, &mut problems));
+            } else {
+                queues.extend(push_queue(name, queue, self, &mut problems));
+            }
+        }
+        let listen = listen::parse("http.listen", &config.http.listen, &HttpOptions::default().listen)
+            .map_err(|error| problems.extend(error.problems));
+        if let Err(error) = config.workers.address() {
+            problems.extend(error.problems);
+        }
         if config.sweeper.interval.is_zero() {
             problems.push("sweeper.interval is 0: it must be longer, such as \"5s\"".to_owned());
         }
@@ -85,6 +115,8 @@ impl LoadedConfig {
         Ok(ResolvedConfig {
             store,
             queues,
+            job_queues,
+            workers: config.workers.clone(),
             sinks,
             sweep_interval: config.sweeper.interval,
             listen,
@@ -234,32 +266,42 @@ fn sink_path(name: &str, inner: &[&str]) -> Vec<String> {
     ["sinks", name].iter().chain(inner).map(|segment| (*segment).to_owned()).collect()
 }
 
-fn listen(listen: &str) -> Result<Option<String>, ConfigError> {
-    if listen == "off" {
-        return Ok(None);
-    }
-    let address = listen.rsplit_once(':');
-    match address {
-        Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok() => Ok(Some(listen.to_owned())),
-        _ => Err(format!(
-            "http.listen = {listen:?} is not a valid address: use HOST:PORT, such as \"127.0.0.1:9464\", or \"off\""
-        )
-        .into()),
-    }
-}
-
-fn queues(config: &FileConfig, problems: &mut Vec<String>) -> Vec<ResolvedQueue> {
-    config.queues.iter().filter_map(|(name, queue)| self::queue(name, queue, config, problems)).collect()
-}
-
-fn queue(
+fn job_policy(
     name: &str,
     queue: &QueueOptions,
-    config: &FileConfig,
+    loaded: &LoadedConfig,
+    problems: &mut Vec<String>,
+) -> JobPolicy {
+    for key in SINK_ONLY_KEYS {
+        let path = ["queues", name, key].map(str::to_owned);
+        if loaded.is_set(&path) {
+            problems.push(format!(
+                "queues.{name}.{key} ({}) does not apply to a job queue: remove it, or remove `workers = true`",
+                origin_of(&loaded.layers, &path)
+            ));
+        }
+    }
+    check_limits(name, queue, problems);
+    check_backoff(name, &queue.retry, problems);
+    if !JobPolicy::LEASE_RANGE.contains(&queue.lease) {
+        let [lease, min, max] = [queue.lease, *JobPolicy::LEASE_RANGE.start(), *JobPolicy::LEASE_RANGE.end()]
+            .map(humantime::format_duration);
+        problems.push(format!("queues.{name}.lease = \"{lease}\": in a job queue it must be {min} to {max}"));
+    }
+    JobPolicy::from_parts(&policy(name, queue), queue.retry.policy())
+}
+
+fn push_queue(
+    name: &str,
+    queue: &QueueOptions,
+    loaded: &LoadedConfig,
     problems: &mut Vec<String>,
 ) -> Option<ResolvedQueue> {
     let before = problems.len();
-    let sink = sink_of(name, queue, config, problems);
+    let sink = match &queue.sink {
+        Some(sink) if loaded.sinks == Sinks::Skipped => Some(sink.clone()),
+        _ => sink_of(name, queue, &loaded.config, problems),
+    };
     check_limits(name, queue, problems);
     check_backoff(name, &queue.retry, problems);
     if let Some(template) = &queue.destination
@@ -306,6 +348,7 @@ fn sink_of(
         Some(sink) => {
             let hint = match closest(sink, &defined) {
                 Some(guess) => format!("did you mean {guess:?}?"),
+                None if sink == "workers" => "for a job queue, replace it with `workers = true`".to_owned(),
                 None if defined.is_empty() => format!("add a table [sinks.{sink}] with a type"),
                 None => format!("use one of {}, or add a table [sinks.{sink}]", quoted(&defined)),
             };
@@ -318,7 +361,8 @@ fn sink_of(
                 [] => "add one under [sinks], then set the queue's `sink` to that name".to_owned(),
                 names => format!("add sink = …, one of {}", quoted(names)),
             };
-            problems.push(format!("queues.{name} has no sink: {hint}"));
+            problems
+                .push(format!("queues.{name} has no sink: {hint}; for a job queue, set `workers = true`"));
             None
         }
     }
@@ -343,19 +387,8 @@ fn check_limits(name: &str, queue: &QueueOptions, problems: &mut Vec<String>) {
 }
 
 fn check_backoff(name: &str, retry: &Backoff, problems: &mut Vec<String>) {
-    if !(retry.factor >= 1.0 && retry.factor.is_finite()) {
-        problems.push(format!("queues.{name}.retry.factor = {}: it must be 1 or more", retry.factor));
-    }
-    if !(0.0..=1.0).contains(&retry.jitter) {
-        problems.push(format!("queues.{name}.retry.jitter = {}: it must be 0 to 1", retry.jitter));
-    }
-    if retry.initial > retry.max || retry.max > MAX_BACKOFF {
-        problems.push(format!(
-            "queues.{name}.retry.max = \"{}\": it must be between retry.initial (\"{}\") and 366 days",
-            humantime::format_duration(retry.max),
-            humantime::format_duration(retry.initial),
-        ));
-    }
+    problems
+        .extend(backoff_problems(&retry.policy()).iter().map(|problem| format!("queues.{name}.{problem}")));
 }
 
 /// Checks that the lease outlasts publishing and settling. Otherwise another relay could claim events that
@@ -375,9 +408,4 @@ fn check_lease(name: &str, queue: &ResolvedQueue, problems: &mut Vec<String>) {
         show(queue.publish_timeout),
         show(margin),
     ));
-}
-
-fn host_and_pid() -> String {
-    let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
-    format!("{host}-{}", std::process::id())
 }

@@ -13,4 +13,5 @@ mod process;
 mod state;
 mod store_backoff;
 
+pub(crate) use process::DispatcherHandle;
 pub use process::{Drained, Relay, RelayBuilder};

@@ -1,10 +1,11 @@
 //! The relay-wide and per-queue state that the relay's tasks share.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use outbox_store::{QueueStats, Store};
+use outbox_worker::internal::dispatch::Dispatcher;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -20,6 +21,8 @@ pub(crate) struct Shared {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) sinks: BTreeMap<String, Arc<BoundSink>>,
     pub(crate) health: Arc<Health>,
+    /// The dispatcher, if the relay has job queues. It is set before the relay's tasks start.
+    pub(crate) dispatcher: Arc<OnceLock<Arc<Dispatcher>>>,
     /// The queue statistics from the monitor's last poll.
     pub(crate) stats: Mutex<Vec<QueueStats>>,
     /// Cancelled when shutdown begins. No new claims start after that.

@@ -6,13 +6,15 @@ use std::time::Duration;
 
 use anyhow::Context;
 use outbox_store::{Claim, Claimed, Claimer, StoreError};
+use outbox_worker::internal::claim_pacing::{
+    ClaimPacing, IDLE_POLL_INTERVAL, MIN_DELAY, PAUSED_POLL_INTERVAL,
+};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{trace, warn};
 
 use super::batch::{BatchPermits, Delivery};
-use super::claim_pacing::{ClaimPacing, IDLE_POLL_INTERVAL, MIN_DELAY, PAUSED_POLL_INTERVAL};
 use super::deliver::deliver;
 use crate::metrics::QueueMetrics;
 use crate::pipeline::availability::breaker::Permit;
@@ -69,7 +71,7 @@ impl QueueLoop {
         let claimer = shared.store.claimer(Arc::clone(&queue.settings.policy));
         let metrics = Arc::new(QueueMetrics::new(queue.name(), &queue.sink.name));
         let (in_flight, slots) = (JoinSet::new(), Arc::new(Semaphore::new(MAX_IN_FLIGHT)));
-        let (pacing, backoff) = (ClaimPacing::new(), StoreBackoff::default());
+        let (pacing, backoff) = (ClaimPacing::default(), StoreBackoff::default());
         Self { shared, queue, metrics, claimer, in_flight, slots, pacing, backoff, mode }
     }
 

@@ -8,13 +8,14 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use outbox_sinks::classify::{Failure, FailureClass};
-use outbox_store::{Event, ExponentialBackoff, Ordering, QueuePolicy, SINK_IS_DOWN, Verdict, storable};
+use outbox_store::{
+    Event, ExponentialBackoff, Ordering, QueuePolicy, RetryPolicy, SINK_IS_DOWN, Verdict, storable,
+};
 
 use crate::pipeline::availability::breaker::SinkHealth;
 use crate::settings::Backoff;
 
-/// The upper limit for all delays, so that adding a delay to a database timestamp cannot overflow.
-const MAX_DELAY: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+const MAX_DELAY: Duration = RetryPolicy::MAX_DELAY;
 
 /// The backoff for an event that failed for a reason that is not known yet.
 const SNOOZE_BACKOFF: ExponentialBackoff =
@@ -151,14 +152,7 @@ fn after_probe(next_probe: Duration) -> Duration {
 
 /// Returns `initial * factor^retry_count`, capped at `max` and then jittered. The result is at least `floor`.
 fn delay(backoff: &Backoff, retry_count: u32, random: f64, floor: Duration) -> Duration {
-    let longest = backoff.max.min(MAX_DELAY).as_secs_f64();
-    let grown = backoff.initial.as_secs_f64() * backoff.factor.powf(f64::from(retry_count));
-    // An invalid factor, or zero times infinity, produces NaN.
-    let base = if grown.is_nan() { longest } else { grown.clamp(0.0, longest) };
-    let spread = 1.0 + backoff.jitter.clamp(0.0, 1.0) * (random.clamp(0.0, 1.0) * 2.0 - 1.0);
-    let spread = if spread.is_nan() { 1.0 } else { spread };
-    let delay = Duration::try_from_secs_f64(base * spread).unwrap_or(MAX_DELAY);
-    delay.max(floor).min(MAX_DELAY)
+    backoff.policy().delay(retry_count, random).max(floor).min(MAX_DELAY)
 }
 
 /// Derives the sink's availability from a batch. The sink is down if any failure was classified as a sink

@@ -1,7 +1,8 @@
 //! Delivers one claimed batch by running the prepare, publish, decide and settle stages.
 
+use outbox_worker::internal::dispatch::unset_empty;
+
 use super::batch::{BatchPermits, Delivery};
-use super::encode::unset_empty;
 use super::prepare::prepare;
 use super::publish::{Sent, publish};
 

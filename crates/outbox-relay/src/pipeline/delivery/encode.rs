@@ -59,14 +59,6 @@ pub(crate) struct Encoded<'a> {
 #[derive(Debug, PartialEq)]
 pub(crate) struct Unsendable(pub(crate) String);
 
-/// Sets the event type, content type and headers to `None` if they are empty. A JSON `null` in `headers` also
-/// counts as empty. Some client libraries write these values instead of SQL NULL.
-pub(crate) fn unset_empty(event: &mut Event) {
-    event.event_type.take_if(|text| text.is_empty());
-    event.content_type.take_if(|text| text.is_empty());
-    event.headers.take_if(|json| matches!(json.trim(), "" | "null"));
-}
-
 /// Encodes an event in the message format that `envelope` selects.
 ///
 /// # Errors

@@ -9,7 +9,6 @@
 
 mod batch;
 pub(super) mod claim_loop;
-mod claim_pacing;
 mod decide;
 mod deliver;
 mod encode;

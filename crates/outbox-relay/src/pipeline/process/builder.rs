@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_sinks::Sink;
-use outbox_store::Store;
+use outbox_store::{JobPolicy, Store};
 use outbox_sweeper::SweeperSettings;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 use super::relay::Relay;
 use crate::health::Health;
@@ -23,6 +24,7 @@ pub struct RelayBuilder {
     name: String,
     store: Arc<dyn Store>,
     queues: Vec<ResolvedQueue>,
+    job_queues: BTreeMap<String, JobPolicy>,
     sinks: BTreeMap<String, Arc<BoundSink>>,
     sweeper: SweeperSettings,
     shutdown_grace: Duration,
@@ -56,6 +58,11 @@ impl RelayBuilder {
         self
     }
 
+    /// Sets the job queues, whose policies the relay stores when it starts.
+    pub(crate) fn job_queues(self, job_queues: BTreeMap<String, JobPolicy>) -> Self {
+        Self { job_queues, ..self }
+    }
+
     /// Sets how often the sweeper runs and how often it checkpoints the SQLite WAL.
     pub fn sweeper(self, sweeper: SweeperSettings) -> Self {
         Self { sweeper, ..self }
@@ -71,18 +78,26 @@ impl RelayBuilder {
     /// # Errors
     /// Returns a one-line message if a queue names an undefined sink or has an invalid destination template.
     pub fn build(self) -> Result<Relay, String> {
-        let Self { name, store, queues, sinks, sweeper, shutdown_grace } = self;
+        let Self { name, store, queues, job_queues, sinks, sweeper, shutdown_grace } = self;
         let queues = queues.into_iter().map(|queue| Queue::new(queue, &sinks)).collect::<Result<_, _>>()?;
         let shared = Shared {
             name,
             store,
             sinks,
             health: Arc::new(Health::default()),
+            dispatcher: Arc::default(),
             stats: Mutex::default(),
             stop: CancellationToken::new(),
             abort: CancellationToken::new(),
         };
-        Ok(Relay { shared: Arc::new(shared), queues, sweeper, shutdown_grace })
+        Ok(Relay {
+            shared: Arc::new(shared),
+            queues,
+            job_queues,
+            worker_requests: TaskTracker::new(),
+            sweeper,
+            shutdown_grace,
+        })
     }
 }
 
@@ -93,6 +108,7 @@ impl Relay {
             name: name.into(),
             store,
             queues: Vec::new(),
+            job_queues: BTreeMap::new(),
             sinks: BTreeMap::new(),
             sweeper: SweeperSettings::default(),
             shutdown_grace: DEFAULT_SHUTDOWN_GRACE,

@@ -2,9 +2,11 @@
 
 mod builder;
 mod heartbeat;
+mod jobs;
 mod monitor;
 mod relay;
 mod supervisor;
 
 pub use builder::RelayBuilder;
+pub(crate) use jobs::DispatcherHandle;
 pub use relay::{Drained, Relay};

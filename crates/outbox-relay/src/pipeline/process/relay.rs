@@ -1,9 +1,12 @@
 //! Defines [`Relay`]. It is constructed in `builder.rs` and run in `supervisor.rs`.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use outbox_store::JobPolicy;
 use outbox_sweeper::SweeperSettings;
+use tokio_util::task::TaskTracker;
 
 use crate::health::Health;
 use crate::pipeline::state::{Queue, Shared};
@@ -28,6 +31,9 @@ impl Drained {
 pub struct Relay {
     pub(super) shared: Arc<Shared>,
     pub(super) queues: Vec<Arc<Queue>>,
+    pub(super) job_queues: BTreeMap<String, JobPolicy>,
+    /// The worker API's requests in progress.
+    pub(super) worker_requests: TaskTracker,
     pub(super) sweeper: SweeperSettings,
     pub(super) shutdown_grace: Duration,
 }

@@ -7,14 +7,16 @@ use std::time::Duration;
 use anyhow::{anyhow, bail};
 use outbox_store::{Store, StoreError};
 use outbox_sweeper::Sweeper;
+use outbox_worker::internal::dispatch::DispatchTasks;
 use tokio::task::{Id, JoinError, JoinSet};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
 use super::heartbeat::Heartbeats;
-use super::monitor;
 use super::relay::{Drained, Relay};
+use super::{jobs, monitor};
+use crate::config::error::ConfigError;
 use crate::metrics;
 use crate::pipeline::delivery::claim_loop::{Mode, QueueEnd, QueueLoop, loop_name};
 use crate::pipeline::state::Shared;
@@ -51,8 +53,8 @@ impl Relay {
     /// If the database or a sink is unavailable, the relay waits for it to recover.
     ///
     /// # Errors
-    /// Returns an error if the database is not set up correctly, a background task fails, or shutdown exceeds
-    /// the grace period.
+    /// Returns an error if the database is not set up correctly, workers are serving one of the queues, a
+    /// background task fails, or shutdown exceeds the grace period.
     pub async fn run(self, shutdown: CancellationToken) -> anyhow::Result<()> {
         supervise(self, Mode::Forever, shutdown).await.map(|_| ())
     }
@@ -72,15 +74,19 @@ async fn supervise(relay: Relay, mode: Mode, shutdown: CancellationToken) -> any
         metrics::sink_up(name, true);
         relay.shared.health.sink_breaker(name, None);
     }
-    if !register(&relay, mode, &shutdown).await? {
+    let Some(registered) = shutdown.run_until_cancelled(register(&relay, mode)).await else {
         return Ok(Drained::default());
-    }
-    let mut tasks = Tasks::start(&relay, mode);
+    };
+    let mut tasks = Tasks::start(&relay, mode, registered?);
     let mut heartbeats = Heartbeats::new(Arc::clone(&relay.shared), relay.queues.clone());
-    info!(relay = relay.shared.name, queues = relay.queues.len(), "relay started");
+    info!(relay = relay.shared.name, queues = relay.queues.len() + relay.job_queues.len(), "relay started");
+    let work = async {
+        tasks.watch(mode).await?;
+        jobs::sweep_once(&relay).await
+    };
     let result = tokio::select! {
         () = shutdown.cancelled() => Ok(()),
-        result = tasks.watch(mode) => result,
+        result = work => result,
         lost = database_replaced(relay.shared.store.as_ref()) => Err(lost.into()),
         () = heartbeats.run() => Ok(()),
     };
@@ -106,32 +112,34 @@ async fn database_replaced(store: &dyn Store) -> StoreError {
     }
 }
 
-/// Registers the queues, retrying while the database is unavailable. Returns `false` if shutdown begins
-/// first.
-async fn register(relay: &Relay, mode: Mode, shutdown: &CancellationToken) -> anyhow::Result<bool> {
-    let queues: Vec<&str> = relay.queues.iter().map(|queue| queue.name()).collect();
+/// Registers the queues and declares their policies. A conflict with another process is a [`ConfigError`].
+async fn register(relay: &Relay, mode: Mode) -> anyhow::Result<Option<DispatchTasks>> {
+    let shared = &relay.shared;
+    let pushed: Vec<&str> = relay.queues.iter().map(|queue| queue.name()).collect();
     let mut backoff = StoreBackoff::default();
     loop {
-        let error = match relay.shared.store.register_queues(&queues).await {
-            Ok(()) => break,
+        let error = match shared.store.register_queues(&pushed).await {
+            Ok(()) => match jobs::declare(relay, &pushed).await {
+                Ok(tasks) => {
+                    backoff.succeeded(&shared.health);
+                    return Ok(tasks);
+                }
+                Err(StoreError::Unfit(conflict)) => return Err(ConfigError::from(conflict).into()),
+                Err(error) => error,
+            },
             Err(error) => error,
         };
-        let pause = backoff.failed(&relay.shared.health, "", "registering queues", &error);
+        let pause = backoff.failed(&shared.health, "", "registering queues", &error);
         let is_transient = matches!(error, StoreError::Unavailable(_) | StoreError::Conflict(_));
         if !is_transient || (mode == Mode::Once && backoff.should_abort_drain(&error)) {
             return Err(error.into());
         }
-        tokio::select! {
-            () = shutdown.cancelled() => return Ok(false),
-            () = sleep(pause) => {}
-        }
+        sleep(pause).await;
     }
-    backoff.succeeded(&relay.shared.health);
-    Ok(true)
 }
 
 impl Tasks {
-    fn start(relay: &Relay, mode: Mode) -> Self {
+    fn start(relay: &Relay, mode: Mode, dispatch: Option<DispatchTasks>) -> Self {
         let mut tasks = Self {
             set: JoinSet::new(),
             names: HashMap::new(),
@@ -153,6 +161,13 @@ impl Tasks {
             Ok(TaskEnd::Service)
         });
         tasks.spawn(SWEEPER.to_owned(), sweep(relay));
+        if let Some(dispatch) = dispatch {
+            let dispatching = jobs::run(relay, dispatch);
+            tasks.spawn(jobs::NAME.to_owned(), async move {
+                dispatching.await;
+                Ok(TaskEnd::Service)
+            });
+        }
         tasks
     }
 

@@ -1,0 +1,92 @@
+//! Reads the fields of a JSON object. Unlike serde's errors, these name the field and its valid values.
+
+use std::fmt::Display;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use serde_json::{Map, Value};
+
+use super::error::ApiError;
+use crate::hints::suggestion;
+
+/// How much of an unknown field's name is quoted and compared with the known names.
+const MAX_NAME_CHARS: usize = 64;
+
+/// The unread fields of a request body, or of one item of its `jobs`. A null counts as an omitted field.
+pub(super) struct Fields {
+    values: Map<String, Value>,
+    /// The index in `jobs`, or `None` for the body itself.
+    index: Option<usize>,
+    known: Vec<&'static str>,
+}
+
+impl Fields {
+    pub(super) fn of_body(body: &[u8]) -> Result<Self, ApiError> {
+        let problem = match serde_json::from_slice(body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body)) {
+            Ok(Value::Object(values)) => return Ok(Self { values, index: None, known: Vec::new() }),
+            Err(error) if !body.is_empty() => format!("the request body is not valid JSON: {error}"),
+            _ => "the request body must be a JSON object, such as {} for a claim".to_owned(),
+        };
+        Err(ApiError::InvalidRequest(problem))
+    }
+
+    pub(super) fn of_item(index: usize, item: Value) -> Result<Self, ApiError> {
+        let Value::Object(values) = item else {
+            return Err(ApiError::InvalidRequest(format!(
+                "jobs[{index}] must be an object with a \"token\""
+            )));
+        };
+        Ok(Self { values, index: Some(index), known: Vec::new() })
+    }
+
+    /// Reads a field with `convert`, which returns `None` unless the value is as `expected` describes.
+    pub(super) fn optional<T>(
+        &mut self,
+        name: &'static str,
+        expected: impl Display,
+        convert: impl FnOnce(Value) -> Option<T>,
+    ) -> Result<Option<T>, ApiError> {
+        self.known.push(name);
+        let value = self.values.remove(name).filter(|value| !value.is_null());
+        let invalid = || self.error(name, format_args!("must be {expected}"));
+        value.map(|value| convert(value).ok_or_else(invalid)).transpose()
+    }
+
+    /// Like [`Self::optional`], but fails if the field is omitted.
+    pub(super) fn required<T>(
+        &mut self,
+        name: &'static str,
+        expected: impl Display,
+        convert: impl FnOnce(Value) -> Option<T>,
+    ) -> Result<T, ApiError> {
+        let value = self.optional(name, &expected, convert)?;
+        value.ok_or_else(|| self.error(name, format_args!("is missing: it must be {expected}")))
+    }
+
+    /// Reads an optional number of seconds, which may be fractional.
+    pub(super) fn seconds(
+        &mut self,
+        name: &'static str,
+        range: RangeInclusive<Duration>,
+    ) -> Result<Option<Duration>, ApiError> {
+        let (min, max) = (range.start().as_secs(), range.end().as_secs());
+        self.optional(name, format_args!("a number from {min} to {max}"), |value| {
+            Duration::try_from_secs_f64(value.as_f64()?).ok().filter(|duration| range.contains(duration))
+        })
+    }
+
+    /// Fails if the object has a field that was not read.
+    pub(super) fn finish(self) -> Result<(), ApiError> {
+        let Some(name) = self.values.keys().next() else { return Ok(()) };
+        let name: String = name.chars().take(MAX_NAME_CHARS).collect();
+        Err(self.error(&name, format_args!("is not a known field: {}", suggestion(&name, &self.known))))
+    }
+
+    fn error(&self, name: &str, problem: impl Display) -> ApiError {
+        let name = name.escape_debug();
+        ApiError::InvalidRequest(match self.index {
+            Some(index) => format!("jobs[{index}].{name} {problem}"),
+            None => format!("{name} {problem}"),
+        })
+    }
+}

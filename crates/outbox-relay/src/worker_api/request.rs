@@ -1,0 +1,98 @@
+//! Converts request bodies to claims and reports. Keep the limits in step with `docs/openapi.json`.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use outbox_store::jobs::{JobToken, Report};
+use outbox_store::{JobPolicy, RetryPolicy};
+use outbox_worker::internal::dispatch::ClaimRequest;
+use serde_json::Value;
+
+use super::error::ApiError;
+use super::fields::Fields;
+
+const MAX_JOBS_PER_CLAIM: u8 = 100;
+const MAX_WAIT: Duration = Duration::from_secs(60);
+const MAX_WORKER_NAME_BYTES: usize = 128;
+const MAX_REPORTS: usize = 1000;
+
+/// Reads the fields that an item of `jobs` has in addition to its token.
+pub(super) type ReportParser = fn(&mut Fields) -> Result<Report, ApiError>;
+
+/// The tokens as the client wrote them, and the reports in the same order.
+type Reports = (Vec<String>, Vec<(JobToken, Report)>);
+
+pub(super) fn claim(body: &[u8], peer: IpAddr) -> Result<ClaimRequest, ApiError> {
+    let mut fields = Fields::of_body(body)?;
+    let max =
+        fields.optional("max", format_args!("a whole number from 1 to {MAX_JOBS_PER_CLAIM}"), |max| {
+            max.as_f64().filter(|max| max.fract() == 0.0 && (1.0..=MAX_JOBS_PER_CLAIM.into()).contains(max))
+        })?;
+    let worker = fields.optional(
+        "worker",
+        format_args!("a string of 1 to {MAX_WORKER_NAME_BYTES} bytes without control characters"),
+        |name| string(name).filter(|name| is_worker_name(name)),
+    )?;
+    let worker = worker.unwrap_or_else(|| peer.to_canonical().to_string());
+    let mut request = ClaimRequest::new(worker.into(), max.map_or(1, |max| max as usize));
+    request.wait = fields.seconds("wait_seconds", Duration::ZERO..=MAX_WAIT)?.unwrap_or_default();
+    request.lease = fields.seconds("lease_seconds", JobPolicy::LEASE_RANGE)?;
+    fields.finish()?;
+    Ok(request)
+}
+
+/// Parses all items, so that nothing is applied if one of them is invalid.
+pub(super) fn reports(body: &[u8], parser: ReportParser) -> Result<Reports, ApiError> {
+    let mut fields = Fields::of_body(body)?;
+    let items = fields.required(
+        "jobs",
+        format_args!("an array of at most {MAX_REPORTS} objects"),
+        |jobs| match jobs {
+            Value::Array(items) if items.len() <= MAX_REPORTS => Some(items),
+            _ => None,
+        },
+    )?;
+    fields.finish()?;
+    let parse_item = |(index, item)| {
+        let mut fields = Fields::of_item(index, item)?;
+        let (token, text) =
+            fields.required("token", "a job's token, exactly as the claim returned it", |text| {
+                Some((text.as_str()?.parse::<JobToken>().ok()?, string(text)?))
+            })?;
+        let report = parser(&mut fields)?;
+        fields.finish().map(|()| (text, (token, report)))
+    };
+    items.into_iter().enumerate().map(parse_item).collect()
+}
+
+pub(super) fn ack(fields: &mut Fields) -> Result<Report, ApiError> {
+    Ok(Report::Ack { result: fields.optional("result", "a string", string)? })
+}
+
+pub(super) fn nack(fields: &mut Fields) -> Result<Report, ApiError> {
+    Ok(Report::Nack {
+        error: fields.required("error", "a string that describes the failure", string)?,
+        permanent: fields.optional("permanent", "true or false", |value| value.as_bool())?.unwrap_or(false),
+        delay: delay(fields)?,
+    })
+}
+
+pub(super) fn snooze(fields: &mut Fields) -> Result<Report, ApiError> {
+    Ok(Report::Snooze { delay: delay(fields)? })
+}
+
+pub(super) fn heartbeat(_: &mut Fields) -> Result<Report, ApiError> {
+    Ok(Report::Heartbeat)
+}
+
+fn delay(fields: &mut Fields) -> Result<Option<Duration>, ApiError> {
+    fields.seconds("delay_seconds", Duration::ZERO..=RetryPolicy::MAX_DELAY)
+}
+
+fn is_worker_name(name: &str) -> bool {
+    (1..=MAX_WORKER_NAME_BYTES).contains(&name.len()) && !name.contains(char::is_control)
+}
+
+fn string(value: Value) -> Option<String> {
+    if let Value::String(text) = value { Some(text) } else { None }
+}

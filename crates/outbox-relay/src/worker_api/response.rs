@@ -1,0 +1,50 @@
+//! Encodes the bodies of successful responses.
+
+use std::io::Write;
+
+use outbox_store::jobs::JobStatus;
+use outbox_worker::internal::dispatch::ClaimedJob;
+use serde::Serialize;
+
+/// The estimated size of a job without its payload, used to preallocate the buffer.
+const METADATA_BYTES: usize = 512;
+
+/// Encodes claimed jobs. Payloads are copied without being parsed, so large numbers keep their precision.
+pub(super) fn jobs(jobs: &[ClaimedJob]) -> Vec<u8> {
+    let mut out = Vec::with_capacity(jobs.iter().map(|job| METADATA_BYTES + job.event.payload.len()).sum());
+    out.extend_from_slice(br#"{"jobs":["#);
+    for (index, ClaimedJob { token, queue, event, attempt, max_attempts, lease, .. }) in
+        jobs.iter().enumerate()
+    {
+        if index > 0 {
+            out.push(b',');
+        }
+        let (lost_count, lease) = (event.lost_count, lease.as_secs_f64());
+        // Writing to memory cannot fail.
+        let _ = write!(out, r#"{{"token":"{token}","attempt":{attempt},"max_attempts":{max_attempts},"#);
+        let _ = write!(out, r#""lost_count":{lost_count},"lease_seconds":{lease},"#);
+        outbox_sinks::push_event_fields(&mut out, event, queue, event.destination.as_deref());
+        out.push(b'}');
+    }
+    out.extend_from_slice(b"]}\n");
+    out
+}
+
+/// Encodes the status of each report.
+pub(super) fn results(tokens: &[String], statuses: &[JobStatus]) -> Vec<u8> {
+    #[derive(Serialize)]
+    struct Body<'a> {
+        results: Vec<Item<'a>>,
+    }
+
+    #[derive(Serialize)]
+    struct Item<'a> {
+        token: &'a str,
+        status: JobStatus,
+    }
+
+    let results = tokens.iter().zip(statuses).map(|(token, &status)| Item { token, status }).collect();
+    let mut out = serde_json::to_vec(&Body { results }).expect("the results contain only strings");
+    out.push(b'\n');
+    out
+}

@@ -1,0 +1,6 @@
+//! Tests job queues in `outbox run`: their configuration and the HTTP API for workers.
+
+mod client;
+mod config;
+mod openapi;
+mod requests;
