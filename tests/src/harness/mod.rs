@@ -6,10 +6,13 @@ mod sqlite;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outbox_store::contract::{Available, Harness, When};
+use outbox_store::contract::{Available, Harness, When, Writer};
 
 pub use postgres::PostgresHarness;
 pub use sqlite::SqliteHarness;
+
+const RESET_QUEUES: &str = "UPDATE outbox_queues SET paused = false, job_policy = NULL, \
+    ordered = nullif(ordered, false) WHERE paused OR job_policy IS NOT NULL";
 
 /// Extends the contract's [`Harness`] with direct SQL access and invariant checks.
 #[async_trait]
@@ -17,7 +20,13 @@ pub trait SqlHarness: Harness {
     /// Runs a statement, as an operator would in a SQL shell.
     async fn sql(&self, sql: &str);
 
-    /// Deletes all events, claims and blocked keys, and resumes paused queues.
+    /// Runs a query that returns one text column.
+    async fn texts(&self, select: &str) -> Vec<String>;
+
+    /// Begins a transaction and acks a job in it with `outbox_ack`. After an error, the transaction has ended.
+    async fn begin_ack(&self, token: &str) -> sqlx::Result<Box<dyn Writer>>;
+
+    /// Deletes all events, claims, blocked keys and job policies, and resumes paused queues.
     async fn clear(&self);
 
     /// Returns a description of each violation of a table invariant.

@@ -11,7 +11,7 @@ use outbox_store::{Payload, Store};
 use sqlx::{AssertSqlSafe, Connection, PgConnection, PgExecutor, Row as _};
 use tokio::sync::Mutex;
 
-use super::{SqlHarness, available, delay_ms};
+use super::{RESET_QUEUES, SqlHarness, available, delay_ms};
 use crate::postgres::Postgres;
 
 /// Idle connections from finished writer transactions, kept for reuse.
@@ -60,6 +60,16 @@ impl PostgresHarness {
         &self.url
     }
 
+    async fn writer(&self) -> PostgresWriter {
+        let idle = self.writers.lock().expect("writers").pop();
+        let mut conn = match idle {
+            Some(conn) => conn,
+            None => PgConnection::connect(&self.url).await.expect("connect"),
+        };
+        run(&mut conn, "BEGIN".to_owned()).await;
+        PostgresWriter { conn, writers: Arc::clone(&self.writers) }
+    }
+
     /// Runs a statement on the harness's own connection.
     pub async fn edit(&self, sql: &str) {
         run(&mut *self.admin.lock().await, sql.to_owned()).await;
@@ -87,12 +97,26 @@ impl SqlHarness for PostgresHarness {
         self.edit("DELETE FROM outbox_tasks").await;
         self.edit("DELETE FROM outbox_claims").await;
         self.edit("DELETE FROM outbox_blocked_keys").await;
-        self.edit("UPDATE outbox_queues SET paused = false WHERE paused").await;
+        self.edit(RESET_QUEUES).await;
     }
 
     async fn violations(&self) -> Vec<String> {
-        let query = sqlx::query_scalar(AssertSqlSafe(crate::invariants::postgres()));
-        query.fetch_all(&mut *self.admin.lock().await).await.expect("invariants")
+        self.texts(&crate::invariants::postgres()).await
+    }
+
+    async fn texts(&self, select: &str) -> Vec<String> {
+        let query = sqlx::query_scalar(AssertSqlSafe(select));
+        query.fetch_all(&mut *self.admin.lock().await).await.expect(select)
+    }
+
+    async fn begin_ack(&self, token: &str) -> sqlx::Result<Box<dyn Writer>> {
+        let mut writer = self.writer().await;
+        let ack = sqlx::query("SELECT outbox_ack($1)").bind(token);
+        if let Err(error) = ack.execute(&mut writer.conn).await {
+            writer.end("ROLLBACK").await;
+            return Err(error);
+        }
+        Ok(Box::new(writer))
     }
 }
 
@@ -113,13 +137,7 @@ impl Harness for PostgresHarness {
     }
 
     async fn begin(&self) -> Box<dyn Writer> {
-        let idle = self.writers.lock().expect("writers").pop();
-        let mut conn = match idle {
-            Some(conn) => conn,
-            None => PgConnection::connect(&self.url).await.expect("connect"),
-        };
-        run(&mut conn, "BEGIN".to_owned()).await;
-        Box::new(PostgresWriter { conn, writers: Arc::clone(&self.writers) })
+        Box::new(self.writer().await)
     }
 
     async fn rows(&self) -> Vec<Row> {

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use tokio::sync::Mutex;
 use uuid::Uuid;
 
-use super::{SqlHarness, available, delay_ms};
+use super::{RESET_QUEUES, SqlHarness, available, delay_ms};
 
 const INFINITY: i64 = i64::MAX;
 const NOW: &str = "CAST((julianday('now') - 2440587.5) * 86400000 AS INTEGER)";
@@ -67,6 +67,16 @@ impl SqliteHarness {
         self.dir.path().join("outbox.db")
     }
 
+    async fn writer(&self) -> SqliteWriter {
+        let idle = self.writers.lock().expect("writers").pop();
+        let mut conn = match idle {
+            Some(conn) => conn,
+            None => options(&self.dir, "outbox.db").connect().await.expect("connect"),
+        };
+        sqlx::query("BEGIN IMMEDIATE").execute(&mut conn).await.expect("begin");
+        SqliteWriter { conn, writers: Arc::clone(&self.writers) }
+    }
+
     /// Runs a statement on the harness's own connection.
     pub async fn edit(&self, sql: &str) {
         run(&mut *self.admin.lock().await, sql.to_owned()).await;
@@ -83,12 +93,27 @@ impl SqlHarness for SqliteHarness {
         self.edit("DELETE FROM outbox_tasks").await;
         self.edit("DELETE FROM outbox_claims").await;
         self.edit("DELETE FROM outbox_blocked_keys").await;
-        self.edit("UPDATE outbox_queues SET paused = 0").await;
+        self.edit(RESET_QUEUES).await;
     }
 
     async fn violations(&self) -> Vec<String> {
-        let query = sqlx::query_scalar(sqlx::AssertSqlSafe(crate::invariants::sqlite()));
-        query.fetch_all(&mut *self.admin.lock().await).await.expect("invariants")
+        self.texts(&crate::invariants::sqlite()).await
+    }
+
+    async fn texts(&self, select: &str) -> Vec<String> {
+        let query = sqlx::query_scalar(sqlx::AssertSqlSafe(select));
+        query.fetch_all(&mut *self.admin.lock().await).await.expect(select)
+    }
+
+    async fn begin_ack(&self, token: &str) -> sqlx::Result<Box<dyn Writer>> {
+        let mut writer = self.writer().await;
+        let ack = sqlx::query("INSERT INTO outbox_ack (token) VALUES (?)").bind(token);
+        if let Err(error) = ack.execute(&mut writer.conn).await {
+            // The trigger has rolled the transaction back.
+            self.writers.lock().expect("writers").push(writer.conn);
+            return Err(error);
+        }
+        Ok(Box::new(writer))
     }
 }
 
@@ -110,13 +135,7 @@ impl Harness for SqliteHarness {
     }
 
     async fn begin(&self) -> Box<dyn Writer> {
-        let idle = self.writers.lock().expect("writers").pop();
-        let mut conn = match idle {
-            Some(conn) => conn,
-            None => options(&self.dir, "outbox.db").connect().await.expect("connect"),
-        };
-        sqlx::query("BEGIN IMMEDIATE").execute(&mut conn).await.expect("begin");
-        Box::new(SqliteWriter { conn, writers: Arc::clone(&self.writers) })
+        Box::new(self.writer().await)
     }
 
     async fn rows(&self) -> Vec<Row> {

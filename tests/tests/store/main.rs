@@ -11,6 +11,8 @@ mod enqueue_rusqlite;
 mod enqueue_tokio_postgres;
 mod guide;
 mod interference;
+mod job_status;
+mod jobs;
 mod manual_updates;
 mod model;
 mod oldest_postgres;

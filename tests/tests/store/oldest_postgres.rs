@@ -9,6 +9,9 @@ use outbox_tests::postgres::{Postgres, oldest, shared};
 use processed_events::{ProcessedEvents, SeqGuard};
 use sqlx::{AssertSqlSafe, Connection, Executor, PgConnection, SqlSafeStr};
 
+/// A condition that the store inserts into several statements.
+const JOB_BLOCKS_KEY: &str = include_str!("../../../crates/outbox-postgres/src/sql/job_blocks_key.sql");
+
 macro_rules! case {
     ($module:ident, $case:ident) => {
         #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -52,6 +55,7 @@ async fn preparable(server: &'static Postgres) -> Vec<String> {
         for file in fs::read_dir(directory).unwrap().map(Result::unwrap) {
             let sql = fs::read_to_string(file.path()).unwrap();
             let sql = sql
+                .replace("{job_blocks_key}", JOB_BLOCKS_KEY)
                 .replace("{schema}", "public")
                 .replace("{schema_literal}", "'public'")
                 .replace("{table}", table);

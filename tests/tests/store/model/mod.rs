@@ -1,11 +1,14 @@
-//! Runs random interleavings of application, relay, clock and operator actions against each store, and
-//! compares the results with a reference model.
+//! Runs random interleavings of application, relay, worker, clock and operator actions against each store,
+//! and compares the results with a reference model.
 //!
 //! `OUTBOX_TEST_CASES` sets the number of cases per engine, and `OUTBOX_TEST_SEED` sets the first seed. A
 //! failing case prints the seed that reproduces it.
 
 mod case;
+mod jobs;
+mod leases;
 mod manual;
+mod push;
 mod reference;
 
 use std::sync::{Arc, Mutex};
@@ -19,6 +22,8 @@ use outbox_tests::postgres::shared;
 const RELAYS: usize = 3;
 /// The number of databases per engine that run cases concurrently.
 const WORKERS: u64 = 2;
+/// A case uses job queues if its seed is a multiple of this number.
+const JOB_SEED_DIVISOR: u64 = 3;
 
 fn env_number(name: &str) -> Option<u64> {
     std::env::var(name)
@@ -37,7 +42,11 @@ async fn run_cases(db: Arc<dyn SqlHarness>, seeds: impl Iterator<Item = u64>) {
         let log = Arc::new(Mutex::new(Vec::new()));
         let harness = Arc::clone(&db);
         let (stores, steps) = (stores.clone(), Arc::clone(&log));
-        let case = tokio::spawn(async move { case::run(harness, &stores, seed, &steps).await });
+        let case = tokio::spawn(async move {
+            let has_jobs = seed.is_multiple_of(JOB_SEED_DIVISOR);
+            let case = case::Case::new(harness, &stores, seed, has_jobs, &steps).await;
+            if has_jobs { jobs::run(case).await } else { push::run(case).await }
+        });
         if let Err(error) = case.await {
             let log = log.lock().map_or_else(|log| log.into_inner().join("\n"), |log| log.join("\n"));
             panic!("{error}\n{log}\nReproduce with OUTBOX_TEST_SEED={seed} OUTBOX_TEST_CASES=1");

@@ -8,6 +8,9 @@ use outbox_store::{Claim, Event, OnFailed, Published, QueuePolicy, Verdict};
 /// Applications write to the first queue. The second queue only receives events that an operator moves there.
 pub(super) const QUEUES: [&str; 2] = ["default", "other"];
 
+/// The start of the `aggregate_id` of each job that has no ordering key.
+pub(super) const KEYLESS_PREFIX: &str = "keyless-";
+
 /// The expected state of a committed row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
@@ -37,7 +40,7 @@ pub(super) struct Entry {
     /// Whether the row was inserted with a delay, which exempts it from per-key ordering.
     delayed: bool,
     /// Whether the row is still waiting for its initial delay to end. Manual changes preserve this delay.
-    delay_left: bool,
+    pub(super) delay_left: bool,
     /// Whether later events with the same key may be delivered first. Set for delayed and manually changed
     /// rows.
     pub(super) out_of_order: bool,
@@ -111,27 +114,38 @@ impl Reference {
         let seqs: Vec<i64> = claim.events.iter().map(|event| event.seq).collect();
         for event in &claim.events {
             let Event { seq, .. } = *event;
-            let entry = self.rows.get(&seq).unwrap_or_else(|| panic!("row {seq} was never committed"));
-            assert_eq!(entry.state, State::Pending, "row {seq} was claimed but was not claimable");
-            assert_eq!((entry.queue.as_str(), &entry.key), (queue, &event.aggregate_id));
+            let entry = self.assert_pending(queue, event);
             self.assert_first_of_key(seq, &seqs);
-            assert_eq!(i64::from(event.retry_count), entry.retry_count, "retry_count of row {seq}");
-            assert_eq!(i64::from(event.lost_count), entry.lost_count, "lost_count of row {seq}");
             let ordered =
                 |other: &&Entry| other.shares_key(entry) && !other.out_of_order && !entry.out_of_order;
             let others = self.rows.values().filter(ordered).map(|other| other.state);
             let busy = others.filter(|state| matches!(state, State::InFlight(_))).count();
             assert_eq!(busy, 0, "row {seq} was claimed while its key {} is in flight", entry.key);
         }
+        self.add_claim(claim.token, seqs);
+    }
+
+    /// Asserts that a claimed event was pending in `queue` and has the expected counters.
+    pub(super) fn assert_pending(&self, queue: &str, event: &Event) -> &Entry {
+        let seq = event.seq;
+        let entry = self.rows.get(&seq).unwrap_or_else(|| panic!("row {seq} was never committed"));
+        assert_eq!(entry.state, State::Pending, "row {seq} was claimed but was not claimable");
+        assert_eq!((entry.queue.as_str(), &entry.key), (queue, &event.aggregate_id));
+        assert_eq!(i64::from(event.retry_count), entry.retry_count, "retry_count of row {seq}");
+        assert_eq!(i64::from(event.lost_count), entry.lost_count, "lost_count of row {seq}");
+        entry
+    }
+
+    pub(super) fn add_claim(&mut self, token: i64, seqs: Vec<i64>) {
         for seq in &seqs {
-            self.entry(*seq).state = State::InFlight(claim.token);
+            self.entry(*seq).state = State::InFlight(token);
         }
-        assert!(self.active_claims.insert(claim.token, seqs).is_none(), "two claims have the same token");
+        assert!(self.active_claims.insert(token, seqs).is_none(), "two claims have the same token");
     }
 
     /// Asserts that the claim did not skip an earlier row with the same key, even one that was requeued
     /// manually.
-    fn assert_first_of_key(&self, seq: i64, claim: &[i64]) {
+    pub(super) fn assert_first_of_key(&self, seq: i64, claim: &[i64]) {
         let entry = &self.rows[&seq];
         for (earlier, other) in self.rows.range(..seq).filter(|(_, other)| other.shares_key(entry)) {
             let skipped = other.state == State::Failed && self.on_failed == OnFailed::Skip;
@@ -155,7 +169,7 @@ impl Reference {
         }
     }
 
-    fn entry(&mut self, seq: i64) -> &mut Entry {
+    pub(super) fn entry(&mut self, seq: i64) -> &mut Entry {
         self.rows.get_mut(&seq).expect("the row exists in the model")
     }
 
@@ -185,11 +199,11 @@ impl Reference {
     }
 
     /// Applies the verdicts of a claim that was settled successfully.
-    pub(super) fn settled(&mut self, claim: &Claim, verdicts: &[Verdict]) {
-        self.active_claims.remove(&claim.token).expect("the claim is active");
-        for (event, verdict) in claim.events.iter().zip(verdicts) {
-            let (acked, entry) = (self.acked, self.entry(event.seq));
-            if entry.state != State::InFlight(claim.token) {
+    pub(super) fn settled(&mut self, token: i64, verdicts: &[Verdict]) {
+        let seqs = self.active_claims.remove(&token).expect("the claim is active");
+        for (seq, verdict) in seqs.into_iter().zip(verdicts) {
+            let (acked, entry) = (self.acked, self.entry(seq));
+            if entry.state != State::InFlight(token) {
                 continue; // A manual SQL update removed the row from the claim.
             }
             match verdict {

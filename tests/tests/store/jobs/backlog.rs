@@ -1,0 +1,96 @@
+//! Tests that neither a key's backlog nor many running jobs starve other keys.
+
+use std::time::Instant;
+
+use outbox_store::contract::{When, insert, row};
+use outbox_tests::harness::SqlHarness;
+
+use super::engines::on_each_engine;
+use super::worker::{ACK, HOUR, Worker};
+
+fn backlog() -> usize {
+    if std::env::var_os("OUTBOX_TEST_LONG").is_some() { 100_000 } else { 5000 }
+}
+
+/// Inserts jobs with the label `bulk`. `key` is a SQL expression that may use the job's number `n`.
+async fn insert_bulk(h: &dyn SqlHarness, count: usize, key: &str) {
+    h.sql(&format!(
+        "WITH RECURSIVE numbers(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < {count})
+         INSERT INTO outbox_tasks (aggregate_type, aggregate_id, event_type)
+         SELECT 'Order', {key}, 'bulk' FROM numbers"
+    ))
+    .await;
+}
+
+#[allow(clippy::print_stderr, reason = "reports the cost when run with --nocapture")]
+fn print_cost(worker: &Worker, started: Instant) {
+    eprintln!("passed {} jobs with {} claims in {:.1?}", backlog(), worker.claims, started.elapsed());
+}
+
+/// Claims four jobs at a time and acks them at once, until key `B` gets its turn.
+async fn ack_until_key_b_runs(h: &dyn SqlHarness) {
+    let (mut worker, started, mut next_seq) = (Worker::new(h).await, Instant::now(), 1);
+    while worker.claims < backlog() / 500 {
+        for job in worker.claim(4).await {
+            if job.event.aggregate_id == "B" {
+                return print_cost(&worker, started);
+            }
+            assert_eq!(job.event.seq, next_seq);
+            next_seq += 1;
+            worker.report(job.token, ACK).await;
+        }
+    }
+    panic!("key B has not run after {} claims", worker.claims);
+}
+
+#[tokio::test]
+async fn a_backlog_behind_a_running_job_does_not_starve_other_keys() {
+    on_each_engine(async |h| {
+        insert_bulk(h, backlog(), "'A'").await;
+        insert(h, &[row("B", "B1")]).await;
+        let (mut worker, started) = (Worker::new(h).await, Instant::now());
+        for key in ["A", "B"] {
+            assert_eq!(worker.claim(1).await[0].event.aggregate_id, key);
+        }
+        print_cost(&worker, started);
+        assert!(worker.claims <= backlog() / 500, "{} claims", worker.claims);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_backlog_of_short_jobs_does_not_starve_other_keys() {
+    on_each_engine(async |h| {
+        insert_bulk(h, backlog(), "'A'").await;
+        insert(h, &[row("B", "B1")]).await;
+        ack_until_key_b_runs(h).await;
+    })
+    .await;
+}
+
+/// Claims find delayed jobs through a different index.
+#[tokio::test]
+async fn a_backlog_of_short_delayed_jobs_does_not_starve_other_keys() {
+    on_each_engine(async |h| {
+        insert_bulk(h, backlog(), "'A'").await;
+        h.sql("UPDATE outbox_tasks SET available_at = created_at").await;
+        h.make_due(&insert(h, &[row("B", "B1").when(When::In(HOUR))]).await).await;
+        ack_until_key_b_runs(h).await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_thousand_running_jobs_do_not_starve_other_keys() {
+    on_each_engine(async |h| {
+        insert_bulk(h, 2000, "CAST(n % 1000 AS text)").await;
+        let mut worker = Worker::new(h).await;
+        let running = worker.expect(["bulk"; 1000]).await;
+        insert(h, &[row("B", "B1")]).await;
+        assert_eq!(worker.claim(1).await[0].event.aggregate_id, "B");
+        worker.report(running[999], ACK).await;
+        assert_eq!(worker.claim(1).await[0].event.seq, 2000);
+        worker.expect([]).await;
+    })
+    .await;
+}

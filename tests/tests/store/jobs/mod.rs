@@ -1,0 +1,11 @@
+//! Tests the job protocol on SQLite and on every PostgreSQL version. These tests are not part of the store
+//! contract, because a store does not have to support jobs.
+
+mod backlog;
+mod claims;
+mod engines;
+mod locks;
+mod policy;
+mod postgres;
+mod reports;
+pub(crate) mod worker;

@@ -1,0 +1,91 @@
+//! Tests repeated, stale and malformed reports, through the store and through `outbox_ack`.
+
+use outbox_store::contract::{insert, row};
+use outbox_store::jobs::{JobStatus, JobToken, Report};
+use outbox_tests::harness::{SqlHarness, SqliteHarness};
+
+use super::engines::on_each_engine;
+use super::worker::{ACK, REQUEUE, SNOOZE, Worker, nack};
+
+#[tokio::test]
+async fn only_an_ack_can_be_repeated_and_it_changes_nothing() {
+    on_each_engine(async |h| {
+        insert(h, &[row("A", "A1"), row("B", "B1")]).await;
+        let mut worker = Worker::new(h).await;
+        let [a, b] = worker.expect(["A1", "B1"]).await;
+        worker.report(a, Report::Ack { result: Some("first".to_owned()) }).await;
+        h.begin_ack(&b.to_string()).await.unwrap().commit().await;
+        let rows = h.rows().await;
+        assert_eq!((rows[0].receipt.as_deref(), &rows[0].last_error), (Some("first"), &None));
+        for token in [a, b] {
+            worker.report(token, Report::Ack { result: Some("second".to_owned()) }).await;
+            for report in [Report::Heartbeat, nack(false), nack(true), SNOOZE, REQUEUE] {
+                assert_eq!(worker.try_report(token, report).await, JobStatus::Lost);
+            }
+        }
+        assert_eq!(worker.try_report(JobToken::new(a.id, b.claim), ACK).await, JobStatus::Lost);
+        assert_eq!(h.rows().await, rows);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_deleted_job_blocks_its_key_until_the_worker_reports() {
+    on_each_engine(async |h| {
+        let mut worker = Worker::new(h).await;
+        for report in [ACK, nack(false), REQUEUE] {
+            let seqs = insert(h, &[row("A", "A1"), row("A", "A2")]).await;
+            let [deleted] = worker.expect(["A1"]).await;
+            h.delete_row(seqs[0]).await;
+            assert_eq!(worker.try_report(deleted, Report::Heartbeat).await, JobStatus::Cancelled);
+            worker.expect([]).await;
+            assert_eq!(worker.try_report(deleted, report).await, JobStatus::Cancelled);
+            let [next] = worker.expect(["A2"]).await;
+            worker.report(next, ACK).await;
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn outbox_ack_rejects_malformed_and_stale_tokens() {
+    on_each_engine(async |h| {
+        insert(h, &[row("A", "A1"), row("B", "B1")]).await;
+        let mut worker = Worker::new(h).await;
+        let [stale, other] = worker.expect(["A1", "B1"]).await;
+        worker.report(stale, REQUEUE).await;
+        let [live] = worker.expect(["A1"]).await;
+        let assert_rejected = async |token: &str, expected| {
+            let error = h.begin_ack(token).await.err().map(|error| error.to_string());
+            assert!(error.as_ref().is_some_and(|error| error.contains(expected)), "{token:?}: {error:?}");
+        };
+        for token in
+            ["", "é", "ID", "ID.", ".N", "ID.Nx", "ID.N\n", " ID.N", "ID.+N", "ID.9223372036854775808"]
+        {
+            let token = token.replace("ID", &live.id.to_string()).replace('N', &live.claim.to_string());
+            assert_rejected(&token, "malformed job token").await;
+        }
+        for token in [stale, JobToken::new(live.id, other.claim), JobToken::new(live.id, i64::MAX)] {
+            assert_rejected(&token.to_string(), "outbox_lease_lost").await;
+        }
+        h.begin_ack(&live.to_string()).await.unwrap().commit().await;
+        // A second transaction would apply the job's writes twice.
+        assert_rejected(&live.to_string(), "outbox_lease_lost").await;
+        assert_eq!(h.claims().await, [other.claim]);
+    })
+    .await;
+}
+
+/// SQLite normally lets a transaction commit after one of its statements has failed.
+#[tokio::test]
+async fn a_rejected_ack_rolls_back_the_sqlite_transaction() {
+    let h = SqliteHarness::new().await;
+    let db = rusqlite::Connection::open(h.path()).unwrap();
+    for token in [None, Some("x"), Some("0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90.1")] {
+        db.execute_batch("BEGIN IMMEDIATE; INSERT INTO outbox_enqueue_job (queue, type) VALUES ('q', 't')")
+            .unwrap();
+        db.execute("INSERT INTO outbox_ack (token) VALUES (?)", [token]).unwrap_err();
+        db.execute_batch("COMMIT").unwrap_err();
+    }
+    assert_eq!(h.texts("SELECT queue FROM outbox_tasks").await, [""; 0]);
+}

@@ -1,0 +1,227 @@
+//! Runs one randomised case in which relays push events to a sink.
+
+use std::collections::HashSet;
+
+use outbox_store::contract::{Relay, labels};
+use outbox_store::{Claim, Claimed, Settled, Verdict};
+use rand::Rng;
+
+use super::case::{Case, HOUR};
+
+/// The maximum number of rows that one claim scans, as a multiple of the batch size.
+const MAX_WINDOW_BATCHES: u32 = 64;
+
+/// A claim that a relay has not settled yet. The lease may already have expired.
+struct Batch {
+    relay: usize,
+    claim: Claim,
+}
+
+struct PushCase<'a> {
+    case: Case<'a>,
+    batches: Vec<Batch>,
+}
+
+/// Runs random steps, then drains the queues and compares the database with the model.
+pub(super) async fn run(case: Case<'_>) {
+    let mut push = PushCase { case, batches: Vec::new() };
+    let large = push.case.policy.batch <= 2 && push.case.rng.random_bool(0.05);
+    if large {
+        push.case.insert_backlog(MAX_WINDOW_BATCHES * push.case.policy.batch).await;
+    }
+    let manual_share = if large || push.case.rng.random_bool(0.6) { 0.25 } else { 0.0 };
+    for _ in 0..push.case.rng.random_range(10..50) {
+        if push.case.rng.random_bool(manual_share) {
+            push.case.change_manually(&[]).await;
+        }
+        push.step().await;
+    }
+    push.finish().await;
+}
+
+impl PushCase<'_> {
+    async fn step(&mut self) {
+        match self.case.rng.random_range(0..100) {
+            0..25 => self.case.insert().await,
+            25..32 => self.case.begin().await,
+            32..40 => self.case.end_transaction().await,
+            40..60 => self.claim_any().await,
+            60..77 => self.settle_any().await,
+            77..80 => self.split_any().await,
+            80..83 => self.crash(),
+            83..87 => self.expire().await,
+            87..94 => self.case.make_due().await,
+            94..96 => self.case.pause(!self.case.paused).await,
+            96..98 => self.case.retry_or_discard().await,
+            _ => self.case.compare().await,
+        }
+    }
+
+    async fn claim_any(&mut self) {
+        let relay = self.case.rng.random_range(0..self.case.relays.len());
+        self.claim(relay).await;
+    }
+
+    /// Claims a batch and checks the result against the model. Returns whether any rows were claimed.
+    async fn claim(&mut self, relay: usize) -> bool {
+        let claimed = self.case.relays[relay].claim().await;
+        let queue = &self.case.relays[relay].policy.name;
+        match claimed {
+            Claimed::Rows(claim) => {
+                let seqs: Vec<i64> = claim.events.iter().map(|event| event.seq).collect();
+                self.case.log_step(format!("relay {relay} claims {seqs:?} as {}", claim.token));
+                assert!(!self.case.paused, "claimed rows from a paused queue");
+                assert!(labels(&claim.events).len() <= self.case.policy.batch as usize);
+                self.case.model.claimed(queue, &claim);
+                self.batches.push(Batch { relay, claim });
+                return true;
+            }
+            Claimed::Paused => {
+                assert!(self.case.paused, "the claim returned Paused, but the queue is not paused")
+            }
+            other => {
+                self.case.log_step(format!("relay {relay} claims: {other:?}"));
+                assert!(!self.case.paused, "expected Paused, got {other:?}");
+                let free = self.case.model.claimable_keys(queue);
+                // `Held` tells the relay to try again once another claim is settled. That result is valid
+                // only if another claim is in flight.
+                let waits = matches!(other, Claimed::Held) && !self.case.model.active_claims.is_empty();
+                assert!(
+                    free.is_empty() || waits,
+                    "{other:?}, but {free:?} can be claimed: {}",
+                    self.case.dump().await
+                );
+            }
+        }
+        false
+    }
+
+    /// Generates random verdicts. As in the real pipeline, once an event is not acknowledged, later events
+    /// with the same key are requeued unsent.
+    fn verdicts(&mut self, claim: &Claim) -> Vec<Verdict> {
+        let mut stopped: HashSet<String> = HashSet::new();
+        let mut verdicts = Vec::new();
+        for event in &claim.events {
+            if stopped.contains(&event.aggregate_id) {
+                verdicts.push(Verdict::Release);
+                continue;
+            }
+            let verdict = match self.case.rng.random_range(0..10) {
+                0..6 => Verdict::Published { receipt: Some("r".to_owned()) },
+                6 | 7 => Verdict::Retry { after: HOUR, error: "nack".to_owned() },
+                8 if self.case.rng.random_bool(0.5) => {
+                    Verdict::Hold { after: HOUR, error: "no topic".to_owned() }
+                }
+                8 => Verdict::Failed { error: "too large".to_owned() },
+                _ => Verdict::Release,
+            };
+            let published = matches!(verdict, Verdict::Published { .. });
+            // The sink may have received the event even though no acknowledgement arrived.
+            if published
+                || matches!(verdict, Verdict::Retry { .. } | Verdict::Release)
+                    && self.case.rng.random_bool(0.3)
+            {
+                self.case.model.deliver(event.seq);
+            }
+            if !published {
+                stopped.insert(event.aggregate_id.clone());
+            }
+            verdicts.push(verdict);
+        }
+        verdicts
+    }
+
+    async fn settle_any(&mut self) {
+        if self.batches.is_empty() {
+            return;
+        }
+        let batch = self.batches.swap_remove(self.case.rng.random_range(0..self.batches.len()));
+        let verdicts = self.verdicts(&batch.claim);
+        self.settle(&batch, &verdicts).await;
+    }
+
+    /// Splits a claim by moving the rows of its last key to a new claim. A relay does the same when the sink
+    /// is slow to acknowledge some events.
+    async fn split_any(&mut self) {
+        let Some(Batch { relay, claim }) = self.batches.last() else { return };
+        let slow_key = &claim.events[claim.events.len() - 1].aggregate_id;
+        let slow: Vec<_> = claim.events.iter().map(|event| event.aggregate_id == *slow_key).collect();
+        if !slow.contains(&false) {
+            return;
+        }
+        let (relay, Relay { store, policy, .. }) = (*relay, &self.case.relays[*relay]);
+        self.case.log_step(format!("relay {relay} splits {}: {slow:?}", claim.token));
+        if let Some((rest, slow)) = store.split(policy, claim, &slow).await.expect("split") {
+            self.case.model.split(&rest, &slow);
+            self.batches.pop();
+            self.batches.extend([rest, slow].map(|claim| Batch { relay, claim }));
+        }
+    }
+
+    async fn settle(&mut self, batch: &Batch, verdicts: &[Verdict]) {
+        let token = batch.claim.token;
+        self.case.log_step(format!("relay {} settles {token}: {verdicts:?}", batch.relay));
+        let settled = self.case.relays[batch.relay].try_settle(&batch.claim, verdicts).await;
+        if self.case.model.active_claims.contains_key(&token) {
+            assert_eq!(settled, Settled::Done, "claim {token}");
+            self.case.model.settled(token, verdicts);
+        } else {
+            assert_eq!(settled, Settled::LeaseLost, "claim {token}");
+        }
+    }
+
+    /// Crashes a random relay. It may have delivered some of its claimed rows without settling them.
+    fn crash(&mut self) {
+        let relay = self.case.rng.random_range(0..self.case.relays.len());
+        self.case.log_step(format!("relay {relay} crashes"));
+        let (lost, kept) = self.batches.drain(..).partition::<Vec<_>, _>(|batch| batch.relay == relay);
+        self.batches = kept;
+        for batch in lost {
+            self.verdicts(&batch.claim);
+        }
+        self.case.relays[relay].crash();
+    }
+
+    async fn expire(&mut self) {
+        self.case.log_step("leases expire".to_owned());
+        self.case.h.expire_claims().await;
+        self.case.sweep().await;
+        assert!(self.case.model.active_claims.is_empty(), "an expired claim was not swept");
+    }
+
+    /// Drains both queues and checks the final state. The relays keep their scan cursors, so this fails if a
+    /// cursor has skipped a row.
+    async fn finish(&mut self) {
+        self.case.start_draining().await;
+        self.expire().await;
+        self.case.compare().await;
+        let last = self.case.relay_per_queue();
+        for round in 0.. {
+            self.case.make_these_due(&[]).await;
+            for relay in last {
+                while self.claim(relay).await {
+                    let batch = self.batches.pop().expect("a batch was just claimed");
+                    batch.claim.events.iter().for_each(|event| self.case.model.deliver(event.seq));
+                    let verdicts = vec![Verdict::Published { receipt: None }; batch.claim.events.len()];
+                    self.settle(&batch, &verdicts).await;
+                }
+            }
+            if self.case.end_round(round).await {
+                break;
+            }
+        }
+        self.settle_stale().await;
+        self.case.assert_drained().await;
+        self.case.relays[0].crash();
+        assert_eq!(self.case.relays[0].expect_empty().await, None);
+    }
+
+    /// Tries to settle the remaining expired claims, and checks that doing so has no effect.
+    async fn settle_stale(&mut self) {
+        while let Some(batch) = self.batches.pop() {
+            let verdicts =
+                vec![Verdict::Retry { after: HOUR, error: "late".to_owned() }; batch.claim.events.len()];
+            self.settle(&batch, &verdicts).await;
+        }
+    }
+}
