@@ -1,4 +1,4 @@
-//! Fills the outbox table with pending or already delivered events.
+//! Fills the outbox table with jobs, pending events or already delivered events.
 
 use anyhow::Result;
 use sqlx::{Connection, PgConnection};
@@ -31,6 +31,21 @@ SELECT printf('%08x-0000-4000-9000-%012x', i, i), 'Order', i * 7919 % ?2,
   json_object('n', i, 'pad', printf('%.*c', ?3, 'x')), 'PUBLISHED', unixepoch() * 1000
 FROM n";
 
+// With zero keys, these two statements write the same rows as `outbox_enqueue_job`.
+const INSERT_JOBS_POSTGRES: &str = "
+INSERT INTO outbox_tasks (aggregate_type, aggregate_id, event_type, payload)
+SELECT CASE $2 WHEN 0 THEN 'outbox-job' ELSE 'Order' END,
+  coalesce((i::bigint * 7919 % nullif($2, 0))::text, gen_random_uuid()::text),
+  'bench', json_build_object('n', i, 'pad', repeat('x', $3))
+FROM generate_series(1, $1::int) i";
+
+const INSERT_JOBS_SQLITE: &str = "
+WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ?1)
+INSERT INTO outbox_tasks (aggregate_type, aggregate_id, event_type, payload)
+SELECT CASE ?2 WHEN 0 THEN 'outbox-job' ELSE 'Order' END, coalesce(i * 7919 % nullif(?2, 0), lower(hex(randomblob(16)))),
+  'bench', json_object('n', i, 'pad', printf('%.*c', ?3, 'x'))
+FROM n";
+
 /// Inserts the workload's events in a single transaction.
 pub(crate) async fn insert(engine: Engine, url: &str, work: &Workload) -> Result<()> {
     load(engine, url, work, INSERT_PENDING_POSTGRES, INSERT_PENDING_SQLITE).await
@@ -40,6 +55,10 @@ pub(crate) async fn insert(engine: Engine, url: &str, work: &Workload) -> Result
 /// maintenance now keeps it out of the measurement.
 pub(crate) async fn fill(engine: Engine, url: &str, work: &Workload) -> Result<()> {
     insert(engine, url, work).await?;
+    maintain(engine, url).await
+}
+
+async fn maintain(engine: Engine, url: &str) -> Result<()> {
     match engine {
         Engine::Postgres => {
             let mut db = PgConnection::connect(url).await?;
@@ -51,10 +70,25 @@ pub(crate) async fn fill(engine: Engine, url: &str, work: &Workload) -> Result<(
     Ok(())
 }
 
-/// Creates a database that already contains `rows` delivered events.
-pub(crate) async fn with_retained_rows(server: &Server, work: &Workload, rows: u32) -> Result<Database> {
+/// Creates a database with empty outbox tables.
+pub(crate) async fn empty(server: &Server) -> Result<Database> {
     let database = server.fresh_database().await?;
     in_process::open(server.engine(), &database).await?.close().await;
+    Ok(database)
+}
+
+/// Creates a database with a backlog of jobs, maintained as in [`fill`]. If `work.keys` is zero, the jobs have
+/// no ordering key.
+pub(crate) async fn with_jobs(server: &Server, work: &Workload) -> Result<Database> {
+    let database = empty(server).await?;
+    load(server.engine(), &database.url, work, INSERT_JOBS_POSTGRES, INSERT_JOBS_SQLITE).await?;
+    maintain(server.engine(), &database.url).await?;
+    Ok(database)
+}
+
+/// Creates a database that already contains `rows` delivered events.
+pub(crate) async fn with_retained_rows(server: &Server, work: &Workload, rows: u32) -> Result<Database> {
+    let database = empty(server).await?;
     let kept = Workload { rows, ..*work };
     load(server.engine(), &database.url, &kept, INSERT_PUBLISHED_POSTGRES, INSERT_PUBLISHED_SQLITE).await?;
     Ok(database)
@@ -83,7 +117,16 @@ async fn load(
 
 /// Counts the events that are pending or in flight.
 pub(crate) async fn unsettled(engine: Engine, url: &str) -> Result<i64> {
-    let sql = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";
+    count(engine, url, "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL").await
+}
+
+/// Counts the retained jobs that succeeded without a failed attempt or an expired lease.
+pub(crate) async fn completed_without_retry(engine: Engine, url: &str) -> Result<i64> {
+    let sql = "SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED' AND retry_count + lost_count = 0";
+    count(engine, url, sql).await
+}
+
+async fn count(engine: Engine, url: &str, sql: &'static str) -> Result<i64> {
     Ok(match engine {
         Engine::Postgres => sqlx::query_scalar(sql).fetch_one(&mut PgConnection::connect(url).await?).await?,
         Engine::Sqlite => sqlx::query_scalar(sql).fetch_one(&mut open_sqlite(url).await?).await?,

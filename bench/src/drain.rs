@@ -330,7 +330,7 @@ fn write_config(
 }
 
 /// Returns the path of the `outbox` binary, which must be in the same directory as this executable.
-fn binary() -> Result<PathBuf> {
+pub(crate) fn binary() -> Result<PathBuf> {
     let path = std::env::current_exe()?.with_file_name("outbox");
     ensure!(path.exists(), "build the relay first: cargo build --release -p outbox-relay");
     Ok(path)

@@ -62,7 +62,7 @@ async fn round(server: &Server, events: u32) -> Result<Round> {
     let mut writer = Writer::connect(server.engine(), &relay.database.url).await?;
     let mut latencies = Vec::new();
     for _ in 0..events {
-        sleep(MIN_EVENT_INTERVAL.mul_f64(rand::random_range(1.0..2.0))).await;
+        pause_between_events().await;
         writer.insert(Uuid::now_v7(), 1, "{}").await?;
         latencies.push(relay.latency_ms(Instant::now()).await?);
     }
@@ -71,6 +71,11 @@ async fn round(server: &Server, events: u32) -> Result<Round> {
     let (cpu, statements) = measure_idle(&mut writer).await?;
     relay.stop().await?;
     Ok(Round { latencies, cpu, statements })
+}
+
+/// Waits long enough for a relay or worker to become idle again.
+pub(crate) async fn pause_between_events() {
+    sleep(MIN_EVENT_INTERVAL.mul_f64(rand::random_range(1.0..2.0))).await;
 }
 
 /// Returns the CPU usage and the statement rate of the idle relay.

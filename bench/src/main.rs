@@ -22,6 +22,7 @@ mod sqlite_contention;
 mod sustained;
 mod textbook;
 mod timed_relay;
+mod work;
 mod workload;
 
 use std::path::PathBuf;
@@ -45,6 +46,15 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
+    #[command(flatten)]
+    Benchmark(Benchmark),
+    /// The child process of `work --variant memory`.
+    #[command(hide = true)]
+    MemoryWorker(work::memory::Child),
+}
+
+#[derive(Subcommand)]
+enum Benchmark {
     /// Measure how fast the relay drains a backlog, compared with plain SQL baselines.
     Drain {
         /// The database engine.
@@ -53,6 +63,13 @@ enum Command {
         work: Workload,
         #[command(flatten)]
         options: drain::Options,
+    },
+    /// Measure job workers, compared with River on PostgreSQL and goqite on SQLite.
+    Work {
+        /// The database engine.
+        engine: Engine,
+        #[command(flatten)]
+        options: work::Options,
     },
     /// Measure how a blocked key with many waiting events affects other keys.
     Blocked {
@@ -141,7 +158,10 @@ enum Command {
 #[tokio::main]
 async fn main() -> Result<()> {
     let arguments = Arguments::parse();
-    let report = measure(arguments.command).await?;
+    let report = match arguments.command {
+        Command::Benchmark(benchmark) => measure(benchmark).await?,
+        Command::MemoryWorker(child) => return child.run().await,
+    };
     println!("{report}");
     if let Some(path) = arguments.json {
         std::fs::write(&path, serde_json::to_vec_pretty(&report)?)
@@ -150,19 +170,20 @@ async fn main() -> Result<()> {
     Ok(())
 }
 
-async fn measure(command: Command) -> Result<Report> {
-    match command {
-        Command::Drain { engine, work, options } => drain::run(engine, work, options).await,
-        Command::Blocked { engine, work } => blocked::run(engine, work).await,
-        Command::Failures { engine, work, one_in } => failures::run(engine, work, one_in).await,
-        Command::Burst { engine, rows, runs } => burst::run(engine, rows, runs).await,
-        Command::Sustained { engine, load } => sustained::run(engine, load).await,
-        Command::Pinned { load } => pinned::run(load).await,
-        Command::Idle { engine, events, runs } => idle::run(engine, events, runs).await,
-        Command::Enqueue { engine, load } => enqueue::run(engine, load).await,
-        Command::Sink { broker, work } => sinks::run(broker, work).await,
-        Command::Http { work } => sinks::http::run(work).await,
-        Command::Bulkhead { engine, work } => bulkhead::run(engine, work).await,
-        Command::Beside { work } => sqlite_contention::run(work).await,
+async fn measure(benchmark: Benchmark) -> Result<Report> {
+    match benchmark {
+        Benchmark::Drain { engine, work, options } => drain::run(engine, work, options).await,
+        Benchmark::Work { engine, options } => work::run(engine, options).await,
+        Benchmark::Blocked { engine, work } => blocked::run(engine, work).await,
+        Benchmark::Failures { engine, work, one_in } => failures::run(engine, work, one_in).await,
+        Benchmark::Burst { engine, rows, runs } => burst::run(engine, rows, runs).await,
+        Benchmark::Sustained { engine, load } => sustained::run(engine, load).await,
+        Benchmark::Pinned { load } => pinned::run(load).await,
+        Benchmark::Idle { engine, events, runs } => idle::run(engine, events, runs).await,
+        Benchmark::Enqueue { engine, load } => enqueue::run(engine, load).await,
+        Benchmark::Sink { broker, work } => sinks::run(broker, work).await,
+        Benchmark::Http { work } => sinks::http::run(work).await,
+        Benchmark::Bulkhead { engine, work } => bulkhead::run(engine, work).await,
+        Benchmark::Beside { work } => sqlite_contention::run(work).await,
     }
 }

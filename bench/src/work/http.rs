@@ -1,0 +1,131 @@
+//! Runs jobs through the worker API of an `outbox run` process.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use outbox_tests::brokers::{free_port, wait_for_port};
+use outbox_tests::process::Relay;
+use outbox_worker::JobArgs;
+use reqwest::{Client, StatusCode};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use super::library::{Payload, Progress, STALL_TIMEOUT};
+use crate::cost::{Cost, Meter};
+use crate::drain;
+use crate::engine::Server;
+
+/// The `max` of each claim request.
+const JOBS_PER_REQUEST: u32 = 50;
+
+/// The delay before a request is repeated after a 503 response or a `busy` status.
+const RETRY_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The response to a claim. Without the payloads, it is also the request that acks the same jobs.
+#[derive(Deserialize, Serialize)]
+struct Batch {
+    jobs: Vec<Job>,
+}
+
+#[derive(Deserialize, Serialize)]
+struct Job {
+    token: String,
+    #[serde(rename = "payload", skip_serializing)]
+    _payload: Payload,
+}
+
+#[derive(Deserialize)]
+struct AckResponse {
+    results: Vec<AckResult>,
+}
+
+#[derive(Deserialize)]
+struct AckResult {
+    status: String,
+}
+
+/// Runs `jobs` jobs. As for the peers, throughput is timed from the first claim to the last ack, and the CPU
+/// time also includes startup and shutdown.
+pub(super) async fn round(server: &Server, url: &str, jobs: u32, concurrency: u32) -> Result<Cost> {
+    let (directory, port) = (tempfile::tempdir()?, free_port()?);
+    let api = Api::new(port)?;
+    let config = directory.path().join("outbox.toml");
+    let text = format!(
+        "[store]\nurl = \"{url}\"\n[queues.{}]\nworkers = true\n[workers]\nlisten = \"127.0.0.1:{port}\"\n\
+         [http]\nlisten = \"off\"\n",
+        Payload::QUEUE
+    );
+    std::fs::write(&config, text)?;
+    let meter = Meter::start(server).await?;
+    let arguments = ["--config", &config.to_string_lossy(), "run"];
+    let mut relay = Relay::start_program(&drain::binary()?, &arguments, &directory.path().join("relay.log"))?;
+    wait_for_port(port, STALL_TIMEOUT).with_context(|| relay.log())?;
+    // The API responds with 503 until the relay has started.
+    api.post::<AckResponse>("jobs/ack", &Batch { jobs: Vec::new() }).await.with_context(|| relay.log())?;
+    let start = Instant::now();
+    run_clients(&api, jobs, concurrency).await.with_context(|| relay.log())?;
+    let elapsed = start.elapsed();
+    relay.terminate();
+    let status = relay.wait(STALL_TIMEOUT)?;
+    ensure!(status.success(), "the relay exited with {status}: {}", relay.log());
+    let mut cost = meter.stop(server, jobs.into()).await?;
+    cost.rate = f64::from(jobs) / elapsed.as_secs_f64();
+    Ok(cost)
+}
+
+async fn run_clients(api: &Api, jobs: u32, concurrency: u32) -> Result<()> {
+    let (progress, max) = (Progress::new(jobs), concurrency.min(JOBS_PER_REQUEST));
+    let mut clients: JoinSet<_> =
+        (0..concurrency / max).map(|_| api.clone().work(max, Arc::clone(&progress))).collect();
+    tokio::select! {
+        result = progress.wait() => result,
+        Some(failed) = clients.join_next() => failed?,
+    }
+}
+
+#[derive(Clone)]
+struct Api {
+    client: Client,
+    port: u16,
+}
+
+impl Api {
+    fn new(port: u16) -> Result<Self> {
+        // reqwest needs a TLS provider even for plain HTTP. This fails only if one is already installed.
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        Ok(Self { client: Client::builder().http1_only().no_proxy().build()?, port })
+    }
+
+    /// Claims and acks batches. Returns only if a request fails.
+    async fn work(self, max: u32, progress: Arc<Progress>) -> Result<()> {
+        let (route, claim) =
+            (format!("queues/{}/claim", Payload::QUEUE), json!({ "max": max, "wait_seconds": 30 }));
+        loop {
+            let batch: Batch = self.post(&route, &claim).await?;
+            loop {
+                let AckResponse { results } = self.post("jobs/ack", &batch).await?;
+                let Some(AckResult { status }) = results.iter().find(|result| result.status != "ok") else {
+                    break;
+                };
+                ensure!(status == "busy", "an ack returned the status {status:?}");
+                sleep(RETRY_INTERVAL).await;
+            }
+            progress.add(u32::try_from(batch.jobs.len())?);
+        }
+    }
+
+    async fn post<T: DeserializeOwned>(&self, route: &str, body: &impl Serialize) -> Result<T> {
+        let url = format!("http://127.0.0.1:{}/v1/{route}", self.port);
+        loop {
+            let response = self.client.post(&url).body(serde_json::to_vec(body)?).send().await?;
+            if response.status() != StatusCode::SERVICE_UNAVAILABLE {
+                return Ok(serde_json::from_slice(&response.error_for_status()?.bytes().await?)?);
+            }
+            sleep(RETRY_INTERVAL).await;
+        }
+    }
+}
