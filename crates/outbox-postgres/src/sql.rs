@@ -38,8 +38,9 @@ impl Schema {
     }
 
     fn statement(&self, sql: &'static str) -> SqlStr {
+        let sql = sql.replace("{job_blocks_key}", include_str!("sql/job_blocks_key.sql"));
         // Safe: only the quoted schema name was inserted.
-        AssertSqlSafe(Arc::<str>::from(self.render(sql))).into_sql_str()
+        AssertSqlSafe(Arc::<str>::from(self.render(&sql))).into_sql_str()
     }
 }
 
@@ -82,6 +83,8 @@ statements!(
     idle_queues,
     job_policy_replace,
     job_queues,
+    job_runs,
+    job_stats,
     jobs_ack,
     jobs_heartbeat,
     jobs_read,

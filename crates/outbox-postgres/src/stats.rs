@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use outbox_store::jobs::SNOOZED;
 use outbox_store::{QueueAlarm, QueueStats, SINK_IS_DOWN, StoreError};
 use sqlx::Row;
 use sqlx::postgres::PgRow;
@@ -28,7 +29,8 @@ impl Inner {
 
     /// Returns the queues that have snoozed events, or claims that expired more than `overdue` ago.
     pub(crate) async fn alarms(&self, overdue: Duration) -> Result<Vec<QueueAlarm>, StoreError> {
-        let query = self.query(&self.statements.alarms).bind(millis(overdue)).bind(SINK_IS_DOWN);
+        let query =
+            self.query(&self.statements.alarms).bind(millis(overdue)).bind(SINK_IS_DOWN).bind(SNOOZED);
         read(&self.rows(&self.slow, query).await?, read_alarm)
     }
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use outbox_store::jobs::SNOOZED;
 use outbox_store::{QueueAlarm, QueueStats, SINK_IS_DOWN};
 use rusqlite::{Connection, params};
 
@@ -59,7 +60,7 @@ fn queue_stats(conn: &Connection, queue: &RawText) -> Result<QueueStats, Error> 
 /// postponed without counting an attempt. A claim is overdue if its lease expired more than `overdue` ago.
 pub(crate) fn alarms(conn: &Connection, overdue: Duration) -> Result<Vec<QueueAlarm>, Error> {
     let mut statement = conn.prepare_cached(include_str!("sql/alarms.sql"))?;
-    let mut found = statement.query(params![rows::milliseconds(overdue), SINK_IS_DOWN])?;
+    let mut found = statement.query(params![rows::milliseconds(overdue), SINK_IS_DOWN, SNOOZED])?;
     let mut alarms = Vec::new();
     while let Some(row) = found.next()? {
         let mut alarm = QueueAlarm::of(rows::text(row, 0)?);

@@ -10,8 +10,9 @@ use outbox_store::jobs::{
 };
 use outbox_store::{
     Action, AdminStore, BlockedKey, Change, Claim, Claimer, EventFilter, EventHistory, FailedEvent,
-    FoundEvents, HEADLESS_KEYS, JobPolicy, OrphansFrom, QueueAlarm, QueuePolicy, QueueStats, RelayHeartbeat,
-    SchemaState, Selection, Session, Settled, Store, StoreError, Swept, Verdict, WalCheckpoint,
+    FoundEvents, HEADLESS_KEYS, JobPolicy, JobQueueStats, OrphansFrom, QueueAlarm, QueuePolicy, QueueStats,
+    RelayHeartbeat, SchemaState, Selection, Session, Settled, Store, StoreError, Swept, Verdict,
+    WalCheckpoint, find_job_ids, find_jobs,
 };
 use rusqlite::{Connection, Transaction};
 use tokio::sync::Mutex;
@@ -19,7 +20,7 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use crate::admin::change::change_events;
-use crate::admin::{audit_log, dead_letters, events, heartbeats, queues};
+use crate::admin::{audit_log, dead_letters, events, heartbeats, job_stats, queues};
 use crate::claim::SqliteClaimer;
 use crate::error::Error;
 use crate::file_identity::FileIdentity;
@@ -391,11 +392,17 @@ impl JobStore for SqliteStore {
 #[async_trait]
 impl AdminStore for SqliteStore {
     async fn find(&self, filter: &EventFilter, window: u32, limit: u32) -> Result<FoundEvents, StoreError> {
+        if filter.is_for_jobs() {
+            return find_jobs(self, filter, window, limit).await;
+        }
         let filter = filter.clone();
         self.read(move |conn| events::find(conn, &filter, window, limit)).await
     }
 
     async fn ids(&self, filter: &EventFilter) -> Result<Vec<Uuid>, StoreError> {
+        if filter.is_for_jobs() {
+            return find_job_ids(self, filter).await;
+        }
         let filter = filter.clone();
         self.read(move |conn| events::ids(conn, &filter)).await
     }
@@ -444,6 +451,10 @@ impl AdminStore for SqliteStore {
 
     async fn blocked_keys(&self, limit: u32) -> Result<Vec<BlockedKey>, StoreError> {
         self.read(move |conn| queues::blocked_keys(conn, limit)).await
+    }
+
+    async fn job_stats(&self) -> Result<Vec<JobQueueStats>, StoreError> {
+        self.read(job_stats::list).await
     }
 
     /// Returns one placeholder session if another connection holds the write lock. SQLite cannot identify

@@ -35,6 +35,9 @@ pub use admin::dead_letters::{FailedEvent, Selection};
 pub use admin::diagnostics::{BlockedKey, Session};
 pub use admin::heartbeat::RelayHeartbeat;
 pub use admin::history::{EventHistory, EventTry};
+#[doc(hidden)]
+pub use admin::job_search::{find_job_ids, find_jobs};
+pub use admin::job_stats::{BusyWorker, JobQueueStats, JobRun};
 pub use admin::search::{EventFilter, EventState, FoundEvents, RowKind, StoredEvent};
 pub use admin::store::AdminStore;
 pub use backoff::ExponentialBackoff;

@@ -18,12 +18,13 @@ pub struct QueueStats {
     /// The number of dead letters, excluding discarded ones.
     pub failed: u64,
     /// The number of ordering keys that are held up by an undelivered event. The count includes keys that
-    /// were unblocked but still have a backlog to deliver.
+    /// were unblocked but still have a backlog to deliver. In a job queue, it includes only keys that wait for a
+    /// retry or a dead letter.
     pub blocked_keys: u64,
     /// How long the oldest event has been waiting, by the database clock.
     ///
     /// This covers events that are deliverable now, postponed after a failure, or waiting behind an earlier
-    /// event. The value is `None` if the queue has only delayed or in-flight events.
+    /// event. The value is `None` if the queue has only delayed or in-flight events, or snoozed jobs.
     #[serde(with = "optional_seconds")]
     pub oldest_pending_age: Option<Duration>,
     /// The highest `seq` ever assigned in this database, which approximates the number of events enqueued
@@ -40,7 +41,7 @@ pub struct QueueAlarm {
     /// The queue's name.
     pub queue: String,
     /// The number of snoozed events, which were postponed after a failure without counting an attempt. Events
-    /// that are waiting for an unavailable sink are excluded.
+    /// that are waiting for an unavailable sink and jobs that a worker has snoozed are excluded.
     pub snoozed: u64,
     /// The last error of one of the snoozed events.
     pub reason: Option<String>,

@@ -13,15 +13,24 @@ create or replace function {schema}.outbox_find_events_v1(
 as $outbox$
 begin
   return query
-    with seen as materialized (
+    with jobs as materialized (
+      select token, job_id from {schema}.outbox_claims where p_kind = 'parked' and queue = p_queue and job_id is not null),
+    seen as materialized (
       (select ctid cc, seq, created_at as at, status, event_type, aggregate_type, aggregate_id, last_error
         from {schema}.outbox_tasks
         where p_kind = 'ready' and queue = p_queue and settled_at is null and available_at is null
         order by seq desc limit p_window)
       union all
+      -- Running jobs are 'parked' rows. They are found through their claims, so that a backlog cannot hide them.
+      (select t.* from jobs, lateral (
+        select ctid, seq, created_at, status, event_type, aggregate_type, aggregate_id, last_error
+        from {schema}.outbox_tasks where id = job_id and claim_token = token and status = 'PROCESSING' offset 0) t
+        limit p_window)
+      union all
       (select ctid, seq, created_at, status, event_type, aggregate_type, aggregate_id, last_error
         from {schema}.outbox_tasks
         where p_kind = 'parked' and queue = p_queue and settled_at is null and available_at is not null
+          and (status = 'PROCESSING' and claim_token in (select token from jobs)) is not true
           and (p_key_type is null or aggregate_type = p_key_type and aggregate_id = p_key_id)
         order by aggregate_type desc, aggregate_id desc, seq desc limit p_window)
       union all

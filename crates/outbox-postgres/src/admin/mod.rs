@@ -1,6 +1,7 @@
 //! Implements [`AdminStore`]: event search, bulk changes, the audit log and relay heartbeats.
 
 mod dead_letters;
+mod job_stats;
 
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use outbox_store::{
     Action, AdminStore, BlockedKey, Change, EventFilter, EventHistory, EventState, EventTry, FoundEvents,
-    Payload, RelayHeartbeat, Session, StoreError, StoredEvent,
+    JobQueueStats, Payload, RelayHeartbeat, Session, Store, StoreError, StoredEvent, find_job_ids, find_jobs,
 };
 use sqlx::postgres::{PgArguments, PgRow};
 use sqlx::query::Query;
@@ -28,6 +29,9 @@ const NO_LIMIT: i64 = i64::MAX;
 #[async_trait]
 impl AdminStore for PostgresStore {
     async fn find(&self, filter: &EventFilter, window: u32, limit: u32) -> Result<FoundEvents, StoreError> {
+        if filter.is_for_jobs() {
+            return find_jobs(self, filter, window, limit).await;
+        }
         let inner = &self.inner;
         if !filter.ids.is_empty() {
             let mut events = by_id(inner, &filter.ids).await?;
@@ -51,6 +55,9 @@ impl AdminStore for PostgresStore {
     }
 
     async fn ids(&self, filter: &EventFilter) -> Result<Vec<Uuid>, StoreError> {
+        if filter.is_for_jobs() {
+            return find_job_ids(self, filter).await;
+        }
         let inner = &self.inner;
         if !filter.ids.is_empty() {
             let events = by_id(inner, &filter.ids).await?;
@@ -73,6 +80,10 @@ impl AdminStore for PostgresStore {
         })?;
         let query = inner.query(&inner.statements.event_actions).bind(id);
         history.actions = read(&inner.rows(&inner.slow, query).await?, |row| row.try_get(0))?;
+        if history.claim.is_some() {
+            history.run =
+                job_stats::runs(inner, &history.event.queue, Some(id)).await?.pop().map(|(.., run)| run);
+        }
         Ok(Some(history))
     }
 
@@ -160,6 +171,16 @@ impl AdminStore for PostgresStore {
             }
             Ok(blocked)
         })
+    }
+
+    async fn job_stats(&self) -> Result<Vec<JobQueueStats>, StoreError> {
+        let mut stats = Vec::new();
+        if let Some(jobs) = self.jobs() {
+            for queue in jobs.job_queues().await? {
+                stats.push(job_stats::of_queue(&self.inner, &queue).await?);
+            }
+        }
+        Ok(stats)
     }
 
     async fn sessions(&self) -> Result<Vec<Session>, StoreError> {

@@ -6,23 +6,27 @@
 -- $2 and $3 list queues and the seq below which each has no ready rows. Starting there skips the index
 -- entries of delivered rows, which vacuum cannot remove while an old snapshot is open.
 with names as (
-  select queue, coalesce(start, 0) as start
+  select queue, coalesce(start, 0) as start,
+    queue in (select queue from {schema}.outbox_queues where job_policy is not null) as has_jobs
   from (select queue from {schema}.outbox_queues union select {schema}.outbox_strange_queues_v1()) q(queue)
   left join unnest($2::text[], $3::bigint[]) known(queue, start) using (queue))
 select /*escape*/(n.queue) as queue,
   r.pending + p.pending + case when r.counted < $1 then 0
     else ((s.last_seq - r.newest)::numeric * r.counted / (r.newest - r.oldest + 1))::bigint end as pending,
-  r.processing + p.processing as processing,
+  -- Running jobs may lie beyond the parked rows that are counted.
+  r.processing + greatest(p.processing,
+    (select count(job_id) from {schema}.outbox_claims c where n.has_jobs and c.queue = n.queue)) as processing,
   (select count(*) from (
     select from {schema}.outbox_tasks t where t.queue = n.queue and failed_at is not null limit $1) f) as failed,
   -- Do not count unblocked keys that have no recorded error. Their entries exist only to keep requeued events
   -- in order.
   (select count(*) from (
-    select from {schema}.outbox_blocked_keys b
-    where b.queue = n.queue and (not released or reason is not null) limit $1) b) as blocked_keys,
+    select * from {schema}.outbox_blocked_keys b
+    where b.queue = n.queue and (not released or reason is not null) limit $1) b
+    where not n.has_jobs or {job_blocks_key}) as blocked_keys,
   -- The age of the oldest waiting event: ready, due, snoozed, or first in line for a blocked key. A delayed
   -- event's age is measured from its due time. If its key is blocked, the age may be measured from when the
-  -- key became blocked.
+  -- key became blocked. Running and snoozed jobs are not waiting.
   -- Epoch values are subtracted because subtracting an infinite timestamp is an error.
   (select (extract(epoch from clock_timestamp()) - extract(epoch from min(since)))::float8 from (
     (select created_at since from {schema}.outbox_tasks t
@@ -36,17 +40,18 @@ select /*escape*/(n.queue) as queue,
       order by available_at, seq limit 1)
     union all
     (select held_since from {schema}.outbox_tasks t
-      where t.queue = n.queue and settled_at is null and held_since is not null
+      where t.queue = n.queue and settled_at is null and held_since is not null and not n.has_jobs
       order by held_since limit 1)
     union all
     select greatest(b.since, first.created_at)
     from (select * from {schema}.outbox_blocked_keys b where b.queue = n.queue limit $1) b
     cross join lateral (
-      select created_at from {schema}.outbox_tasks t
+      select created_at, status, held_since from {schema}.outbox_tasks t
       where t.queue = b.queue and t.aggregate_type = b.aggregate_type and t.aggregate_id = b.aggregate_id
         and seq >= b.follow_from and settled_at is null and available_at is not null
         and (available_at = 'infinity' or last_error is not null)
-      order by seq limit 1) first) x) as oldest,
+      order by seq limit 1) first
+    where not n.has_jobs or first.status = 'PENDING' and first.held_since is null) x) as oldest,
   s.last_seq,
   coalesce((select paused from {schema}.outbox_queues q where q.queue = n.queue), false) as paused
 from names n

@@ -5,6 +5,7 @@ use rusqlite::types::ValueRef;
 use rusqlite::{Connection, Row, params};
 use uuid::Uuid;
 
+use super::job_stats;
 use crate::error::Error;
 use crate::keys::RawText;
 use crate::rows::{self, INFINITY, optional_date, query_all, timestamp};
@@ -132,6 +133,9 @@ pub(crate) fn history(conn: &Connection, id: Uuid) -> Result<Option<EventHistory
     history.headers = rows::optional_text(row, 19)?;
     history.destination = rows::optional_text(row, 20)?;
     history.claim = rows::optional_text(row, 21)?.zip(optional_date(row, 22)?);
+    if history.claim.is_some() {
+        history.run = job_stats::runs(conn, &history.event.queue, Some(id))?.pop().map(|(.., run)| run);
+    }
     history.tries = query_all(conn, include_str!("../sql/event_attempts.sql"), [history.event.seq], |row| {
         Ok(EventTry { at: rows::date(row.get(0)?), error: rows::text(row, 1)? })
     })?;

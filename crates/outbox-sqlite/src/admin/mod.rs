@@ -7,4 +7,5 @@ pub(crate) mod change;
 pub(crate) mod dead_letters;
 pub(crate) mod events;
 pub(crate) mod heartbeats;
+pub(crate) mod job_stats;
 pub(crate) mod queues;

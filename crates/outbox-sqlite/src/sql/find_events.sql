@@ -1,15 +1,19 @@
 -- Finds the latest matching events of kind ?1 in queue ?2, scanning at most ?10 rows. The first column is
 -- true if the scan reached that limit. If nothing matches, the result is one row with a NULL seq.
 WITH seen AS MATERIALIZED (
+    -- Running jobs are 'parked' rows. They are also found through their claims, so that a backlog cannot hide them.
     SELECT * FROM (
-        SELECT seq FROM outbox_tasks INDEXED BY outbox_ready
-        WHERE ?1 = 'ready' AND queue = ?2 AND settled_at IS NULL AND available_at IS NULL
-        ORDER BY seq DESC LIMIT ?10)
-    UNION ALL SELECT * FROM (
+        SELECT t.seq FROM outbox_claims AS c CROSS JOIN outbox_tasks AS t ON t.seq = c.seq_from AND t.claim_token = c.token
+        WHERE ?1 = 'parked' AND c.queue = ?2 AND c.job_id IS NOT NULL AND t.status = 'PROCESSING' LIMIT ?10)
+    UNION SELECT * FROM (
         SELECT seq FROM outbox_tasks INDEXED BY outbox_parked
         WHERE ?1 = 'parked' AND queue = ?2 AND settled_at IS NULL AND available_at IS NOT NULL
           AND (?5 IS NULL OR aggregate_type = ?5 AND aggregate_id = ?6)
         ORDER BY aggregate_type DESC, aggregate_id DESC, seq DESC LIMIT ?10)
+    UNION ALL SELECT * FROM (
+        SELECT seq FROM outbox_tasks INDEXED BY outbox_ready
+        WHERE ?1 = 'ready' AND queue = ?2 AND settled_at IS NULL AND available_at IS NULL
+        ORDER BY seq DESC LIMIT ?10)
     UNION ALL SELECT * FROM (
         SELECT seq FROM outbox_tasks INDEXED BY outbox_failed
         WHERE ?1 = 'failed' AND queue = ?2 AND failed_at IS NOT NULL

@@ -3,7 +3,7 @@
 use serde::Serialize;
 use time::OffsetDateTime;
 
-use crate::{Payload, StoredEvent};
+use crate::{JobRun, Payload, StoredEvent};
 
 /// The full record of one event, including its payload, failed attempts and operator actions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,6 +21,8 @@ pub struct EventHistory {
     pub destination: Option<String>,
     /// If the event is in flight, the name of the relay that claimed it and the time the lease expires.
     pub claim: Option<(String, OffsetDateTime)>,
+    /// If the event is a running job, its worker and running time.
+    pub run: Option<JobRun>,
     /// The process id of the database session that has locked the row. Locks held by relays are not reported.
     pub locked_by: Option<i64>,
     /// The failed attempts that counted toward `max_retries`, oldest first.
@@ -40,6 +42,7 @@ impl EventHistory {
             headers: None,
             destination: None,
             claim: None,
+            run: None,
             locked_by: None,
             tries: Vec::new(),
             actions: Vec::new(),

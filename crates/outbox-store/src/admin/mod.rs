@@ -6,5 +6,7 @@ pub(crate) mod dead_letters;
 pub(crate) mod diagnostics;
 pub(crate) mod heartbeat;
 pub(crate) mod history;
+pub(crate) mod job_search;
+pub(crate) mod job_stats;
 pub(crate) mod search;
 pub(crate) mod store;

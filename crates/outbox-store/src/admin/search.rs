@@ -99,6 +99,11 @@ pub struct EventFilter {
     pub since: Option<OffsetDateTime>,
     /// Matches events whose timestamp ([`StoredEvent::at`]) is before this time.
     pub until: Option<OffsetDateTime>,
+    /// Matches running jobs whose lease has expired.
+    pub expired: bool,
+    /// Matches waiting and running jobs that have failed or been lost, and that have at most this many
+    /// attempts left by either count. A running attempt counts as one that is left.
+    pub attempts_left: Option<u32>,
 }
 
 impl EventFilter {
@@ -106,6 +111,12 @@ impl EventFilter {
     #[must_use]
     pub fn ids(ids: Vec<Uuid>) -> Self {
         Self { ids, ..Self::default() }
+    }
+
+    /// Returns whether the filter has criteria that only jobs can match.
+    #[must_use]
+    pub fn is_for_jobs(&self) -> bool {
+        self.expired || self.attempts_left.is_some()
     }
 
     /// Returns whether events in `state` can match the filter.
@@ -142,7 +153,8 @@ impl EventFilter {
         }
     }
 
-    /// Returns whether `event` matches the filter.
+    /// Returns whether `event` matches the filter. Ignores `expired` and `attempts_left`, which depend on
+    /// more than the row.
     #[must_use]
     pub fn fits(&self, event: &StoredEvent) -> bool {
         let matches =

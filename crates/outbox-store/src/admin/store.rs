@@ -4,7 +4,8 @@ use async_trait::async_trait;
 use uuid::Uuid;
 
 use crate::{
-    Action, BlockedKey, Change, EventFilter, EventHistory, FoundEvents, RelayHeartbeat, Session, StoreError,
+    Action, BlockedKey, Change, EventFilter, EventHistory, FoundEvents, JobQueueStats, RelayHeartbeat,
+    Session, StoreError,
 };
 
 /// The administrative operations of a store. Event delivery does not depend on any of them.
@@ -47,7 +48,8 @@ pub trait AdminStore: Send + Sync {
     /// Records a relay's heartbeat, replacing its previous one.
     async fn tell(&self, relay: &RelayHeartbeat) -> Result<(), StoreError>;
 
-    /// Returns the relays seen in the last day, sorted by name.
+    /// Returns the relays seen in the last day, sorted by name. Worker processes that stopped more than an
+    /// hour ago may be omitted.
     async fn relays(&self) -> Result<Vec<RelayHeartbeat>, StoreError>;
 
     /// Unregisters an empty queue. Returns `false` if the queue still has events.
@@ -55,6 +57,12 @@ pub trait AdminStore: Send + Sync {
 
     /// Returns up to `limit` blocked ordering keys.
     async fn blocked_keys(&self, limit: u32) -> Result<Vec<BlockedKey>, StoreError>;
+
+    /// Returns the statistics of every job queue, sorted by name. The default implementation returns an empty
+    /// list.
+    async fn job_stats(&self) -> Result<Vec<JobQueueStats>, StoreError> {
+        Ok(Vec::new())
+    }
 
     /// Returns the database sessions that are delaying events. Never waits indefinitely for a lock.
     ///

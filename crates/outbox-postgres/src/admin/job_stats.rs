@@ -1,0 +1,50 @@
+//! Reads the status of job queues and of their running jobs.
+
+use std::time::Duration;
+
+use outbox_store::jobs::JobQueue;
+use outbox_store::{JobQueueStats, JobRun, StoreError};
+use sqlx::Row;
+use uuid::Uuid;
+
+use super::seconds;
+use crate::shared::Inner;
+use crate::wire::{big_count, read};
+
+pub(super) async fn of_queue(inner: &Inner, queue: &JobQueue) -> Result<JobQueueStats, StoreError> {
+    let runs = runs(inner, &queue.name, None).await?;
+    let mut stats = JobQueueStats::new(queue.name.clone(), queue.policy().ok(), runs);
+    let (queues, starts) = inner.scan_starts.recent();
+    let start = queues.iter().position(|name| *name == queue.name).map_or(0, |index| starts[index]);
+    let query = inner
+        .query(&inner.statements.job_stats)
+        .bind(&queue.name)
+        .bind(JobQueueStats::MAX_ROWS)
+        .bind(stats.is_ordered())
+        .bind(stats.max_retries().map(i64::from))
+        .bind(start);
+    let mut figures = read(&inner.rows(&inner.slow, query).await?, |row| {
+        let due_for: Option<f64> = row.try_get("due_for")?;
+        let due_for = due_for.map(|seconds| Duration::try_from_secs_f64(seconds).unwrap_or_default());
+        Ok((big_count(row, "last_attempt")?, big_count(row, "priority_ignored")?, due_for))
+    })?;
+    (stats.last_attempt, stats.priority_ignored, stats.due_for) = figures.pop().unwrap_or_default();
+    Ok(stats)
+}
+
+/// Returns the runs of a queue, or only that of `job`, each with its job's id and the claiming process.
+pub(super) async fn runs(
+    inner: &Inner,
+    queue: &str,
+    job: Option<Uuid>,
+) -> Result<Vec<(Uuid, String, JobRun)>, StoreError> {
+    let query = inner.query(&inner.statements.job_runs).bind(queue).bind(job).bind(JobQueueStats::MAX_ROWS);
+    read(&inner.rows(&inner.slow, query).await?, |row| {
+        let mut run = JobRun::default();
+        run.worker = row.try_get("worker")?;
+        run.running_for = seconds(row, "running_for")?;
+        run.silent_for = seconds(row, "silent_for")?;
+        run.is_expired = row.try_get("is_expired")?;
+        Ok((row.try_get("job_id")?, row.try_get("relay")?, run))
+    })
+}

@@ -1,0 +1,167 @@
+//! Tests what the stores report about job queues: statistics, blocked keys, searches and event history.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use outbox_store::contract::{NewRow, When, insert, row};
+use outbox_store::jobs::{JobStatus, JobsClaimed, LeaseRequest, LeasedJob, Report};
+use outbox_store::{
+    AdminStore, EventFilter, EventState, JobPolicy, JobQueueStats, OnFailed, RelayHeartbeat, Store,
+};
+use outbox_tests::harness::{SqlHarness, each_engine};
+
+const HOUR: Duration = Duration::from_hours(1);
+
+/// The queue `default` as an ordered job queue with three attempts per job, where dead letters block.
+struct Queue(Arc<dyn Store>);
+
+impl Queue {
+    async fn new(harness: &dyn SqlHarness, rows: &[NewRow]) -> Self {
+        let (store, mut policy) = (harness.store().await, JobPolicy::default());
+        (policy.max_retries, policy.on_failed) = (2, OnFailed::Block);
+        store.jobs().unwrap().replace_policy("default", None, Some(&policy)).await.unwrap();
+        insert(harness, rows).await;
+        Self(store)
+    }
+
+    fn admin(&self) -> &dyn AdminStore {
+        self.0.operate().unwrap()
+    }
+
+    async fn claim(&self, worker: &str) -> LeasedJob {
+        let jobs = self.0.jobs().unwrap();
+        let mut claimer = jobs.job_claimer(&jobs.job_queues().await.unwrap()[0]).unwrap();
+        for _ in 0..1000 {
+            match claimer.claim_jobs(&[LeaseRequest::new(worker.into(), HOUR)], false).await.unwrap() {
+                JobsClaimed::Jobs(mut jobs) => return jobs.remove(0),
+                _ => claimer.wait(Duration::from_millis(20)).await,
+            }
+        }
+        panic!("no job became claimable");
+    }
+
+    async fn report(&self, job: &LeasedJob, report: Report) {
+        let replies = self.0.jobs().unwrap().report(&[(job.token, report)]).await.unwrap();
+        assert_eq!(replies[0].status, JobStatus::Ok);
+    }
+
+    async fn stats(&self) -> JobQueueStats {
+        self.admin().job_stats().await.unwrap().remove(0)
+    }
+
+    async fn blocked_keys(&self) -> usize {
+        let listed = self.admin().blocked_keys(10).await.unwrap().len();
+        assert_eq!(self.0.stats().await.unwrap()[0].blocked_keys, listed as u64);
+        listed
+    }
+
+    /// Returns the sorted labels of the matching jobs.
+    async fn find(&self, window: u32, set: impl FnOnce(&mut EventFilter)) -> Vec<String> {
+        let mut filter = EventFilter::default();
+        set(&mut filter);
+        let found = self.admin().find(&filter, window, window).await.unwrap().events;
+        assert_eq!(self.admin().ids(&filter).await.unwrap().len(), found.len());
+        let mut labels: Vec<_> = found.into_iter().filter_map(|job| job.event_type).collect();
+        labels.sort();
+        labels
+    }
+}
+
+fn nack(permanent: bool) -> Report {
+    Report::Nack { error: "no".to_owned(), permanent, delay: Some(HOUR) }
+}
+
+#[tokio::test]
+async fn running_and_snoozed_jobs_are_healthy_until_a_lease_expires() {
+    for harness in each_engine().await {
+        let mut rows = vec![row("a", "a1"), row("b", "b1"), row("c", "c1").priority(1)];
+        rows.extend((0..5).map(|_| row("z", "later").when(When::In(HOUR))));
+        let queue = Queue::new(&*harness, &rows).await;
+        let jobs = queue.stats().await;
+        assert_eq!((jobs.due_for.is_some(), jobs.priority_ignored), (true, 1));
+
+        let first = queue.claim("one").await.event.id;
+        queue.claim("one").await;
+        queue.report(&queue.claim("two").await, Report::Snooze { delay: Some(HOUR) }).await;
+        let stats = queue.0.stats().await.unwrap().remove(0);
+        assert_eq!((stats.pending, stats.processing, stats.oldest_pending_age), (6, 2, None));
+        assert_eq!(queue.blocked_keys().await, 0);
+        assert_eq!(queue.0.alarms(Duration::ZERO).await.unwrap(), []);
+        let jobs = queue.stats().await;
+        assert_eq!((jobs.running, jobs.expired_leases, jobs.due_for), (2, 0, None));
+        assert_eq!(
+            (jobs.workers.len(), jobs.workers[0].name.as_str(), jobs.workers[0].running),
+            (1, "one", 2)
+        );
+        let run = queue.admin().story(first).await.unwrap().unwrap().run.unwrap();
+        assert_eq!((run.worker.as_str(), run.is_expired), ("one", false));
+        // The delayed jobs fill the search window.
+        assert_eq!(queue.find(2, |filter| filter.states = vec![EventState::InFlight]).await, ["a1", "b1"]);
+        assert!(queue.find(99, |filter| filter.expired = true).await.is_empty());
+
+        harness.expire_claims().await;
+        let jobs = queue.stats().await;
+        assert_eq!((jobs.running, jobs.expired_leases, jobs.longest_run, jobs.workers), (0, 2, None, vec![]));
+        assert_eq!(queue.find(2, |filter| filter.expired = true).await, ["a1", "b1"]);
+        assert_eq!(queue.find(2, |filter| (filter.expired, filter.ids) = (true, vec![first])).await, ["a1"]);
+    }
+}
+
+#[tokio::test]
+async fn a_job_is_not_due_while_it_waits_for_its_key() {
+    for harness in each_engine().await {
+        let queue = Queue::new(&*harness, &[row("a", "a1"), row("a", "a2"), row("a", "a3")]).await;
+        let first = queue.claim("one").await;
+        assert_eq!(queue.stats().await.due_for, None);
+        // This claim parks the waiting jobs.
+        insert(&*harness, &[row("b", "b1")]).await;
+        queue.claim("one").await;
+        assert_eq!(queue.stats().await.due_for, None);
+
+        queue.report(&first, Report::Ack { result: None }).await;
+        assert_eq!((queue.stats().await.due_for.is_some(), queue.blocked_keys().await), (true, 0));
+        queue.report(&queue.claim("one").await, nack(true)).await;
+        assert_eq!((queue.stats().await.due_for, queue.blocked_keys().await), (None, 1));
+    }
+}
+
+#[tokio::test]
+async fn attempts_left_follow_failures_and_losses() {
+    for harness in each_engine().await {
+        let rows = [
+            row("a", "last").max_retries(1),
+            row("b", "two"),
+            row("c", "lost"),
+            row("d", "new").max_retries(0),
+        ];
+        let queue = Queue::new(&*harness, &rows).await;
+        for _ in 0..2 {
+            queue.report(&queue.claim("one").await, nack(false)).await;
+        }
+        harness.set_counts(queue.claim("one").await.event.seq, 0, 2).await;
+        queue.claim("one").await;
+        assert_eq!((queue.stats().await.last_attempt, queue.blocked_keys().await), (2, 2));
+        assert_eq!(queue.find(99, |filter| filter.attempts_left = Some(1)).await, ["last", "lost"]);
+        assert_eq!(queue.find(99, |filter| filter.attempts_left = Some(2)).await, ["last", "lost", "two"]);
+    }
+}
+
+#[tokio::test]
+async fn workers_that_stopped_over_an_hour_ago_are_not_listed() {
+    for harness in each_engine().await {
+        let queue = Queue::new(&*harness, &[]).await;
+        for (name, is_worker, has_stopped) in
+            [("crashed", true, false), ("cron", true, true), ("relay", false, true)]
+        {
+            let mut process =
+                RelayHeartbeat::new(name.to_owned(), String::new(), std::time::SystemTime::now().into());
+            (process.report, process.has_stopped) = (format!(r#"{{"is_worker":{is_worker}}}"#), has_stopped);
+            queue.admin().tell(&process).await.unwrap();
+        }
+        assert_eq!(queue.admin().relays().await.unwrap().len(), 3);
+        let two_hours = if harness.concurrent_writers() { "interval '2 hours'" } else { "7200000" };
+        harness.sql(&format!("update outbox_relays set seen_at = seen_at - {two_hours}")).await;
+        let listed = queue.admin().relays().await.unwrap();
+        assert_eq!(listed.iter().map(|process| &process.relay).collect::<Vec<_>>(), ["crashed", "relay"]);
+    }
+}
