@@ -181,7 +181,7 @@ fn a_lease_must_outlast_publish_timeout_and_margin() {
     assert!(settings(&queue("23s")).is_ok());
     // The lease must be strictly longer than the 95 s timeout plus the maximum margin of 5 s.
     let even = queue("100s").replace("lease", "publish_timeout = \"95s\"\nlease");
-    assert_contains(&problem(&even), &["queues.q.lease", "\"5s\""]);
+    assert_contains(&problem(&even), &["queues.q.lease", "plus 5s"]);
     assert!(settings(&even.replace("100s", "101s")).is_ok());
 }
 
