@@ -3,6 +3,7 @@
 use std::fmt;
 use std::io::{self, IsTerminal, Write};
 
+use parking_lot::RwLock;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::filter::LevelFilter;
@@ -34,7 +35,7 @@ pub fn init(format: LogFormat, level: LevelFilter) {
             let layer = tracing_subscriber::fmt::layer()
                 .fmt_fields(EscapedFields)
                 .with_ansi(colours)
-                .with_writer(io::stderr);
+                .with_writer(|| LogWriter);
             registry.with(layer).try_init()
         }
         LogFormat::Json => {
@@ -47,6 +48,43 @@ pub fn init(format: LogFormat, level: LevelFilter) {
             registry.with(layer).try_init()
         }
     };
+}
+
+type LineHandler = Box<dyn Fn(&[u8]) + Send + Sync>;
+
+static REDIRECT: RwLock<Option<LineHandler>> = RwLock::new(None);
+
+/// While this value exists, log lines go to a function instead of standard error.
+pub(crate) struct Redirect(());
+
+impl Redirect {
+    pub(crate) fn to(handler: impl Fn(&[u8]) + Send + Sync + 'static) -> Self {
+        *REDIRECT.write() = Some(Box::new(handler));
+        Self(())
+    }
+}
+
+impl Drop for Redirect {
+    fn drop(&mut self) {
+        *REDIRECT.write() = None;
+    }
+}
+
+/// Writes log lines to standard error, or to the current [`Redirect`].
+struct LogWriter;
+
+impl Write for LogWriter {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        match &*REDIRECT.read() {
+            Some(handler) => handler(line),
+            None => io::stderr().write_all(line)?,
+        }
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// Formats a log message and its fields with control characters escaped.
@@ -65,12 +103,12 @@ struct EscapedJson;
 
 impl Write for EscapedJson {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        io::stderr().write_all(terminal::escape_json(&String::from_utf8_lossy(line)).as_bytes())?;
+        LogWriter.write_all(terminal::escape_json(&String::from_utf8_lossy(line)).as_bytes())?;
         Ok(line.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        io::stderr().flush()
+        LogWriter.flush()
     }
 }
 

@@ -51,23 +51,28 @@ fn the_compose_file_is_valid() -> Result<()> {
 }
 
 #[test]
-fn systemd_accepts_the_unit_with_a_low_exposure_score() -> Result<()> {
+fn systemd_accepts_the_units_with_a_low_exposure_score() -> Result<()> {
     if run("systemd-analyze", &["--version"]).is_none() {
         outbox_tests::skip("systemd-analyze is not installed");
         return Ok(());
     }
+    ["outbox.service", "outbox-work@.service"].into_iter().try_for_each(check_unit)
+}
+
+fn check_unit(file: &str) -> Result<()> {
     // `systemd-analyze` checks that the executable exists, so point a copy of the unit at the test binary.
     let directory = TempDir::new()?;
-    let unit = directory.path().join("outbox.service");
+    let name = file.replace('@', "@mail");
+    let unit = directory.path().join(&name);
     let here = outbox_bin()?.display().to_string();
     fs::write(
         &unit,
-        fs::read_to_string(deploy("systemd/outbox.service"))?.replace("/usr/local/bin/outbox", &here),
+        fs::read_to_string(deploy("systemd").join(file))?.replace("/usr/local/bin/outbox", &here),
     )?;
     let path = unit.display().to_string();
     let verify =
         run("systemd-analyze", &["verify", "--recursive-errors=no", &path]).context("systemd-analyze")?;
-    ensure!(verify.status.success() && !text(&verify).contains("outbox.service"), "{}", text(&verify));
+    ensure!(verify.status.success() && !text(&verify).contains(&name), "{}", text(&verify));
     let exposure = run("systemd-analyze", &["security", "--offline=true", "--threshold=20", &path]);
     let exposure = exposure.context("systemd-analyze")?;
     ensure!(exposure.status.success(), "the exposure score is above 2.0: {}", text(&exposure));
@@ -134,7 +139,8 @@ async fn prometheus_accepts_rules_and_metrics() -> Result<()> {
         ensure!(output.status.success(), "{}", text(&output));
     }
 
-    let config = "[queues.default]\nsink = \"out\"\n[sinks.out]\ntype = \"null\"\n";
+    let config = "[queues.default]\nsink = \"out\"\n[sinks.out]\ntype = \"null\"\n\
+                  [queues.jobs]\nworkers = true\n[workers]\nlisten = \"off\"\n";
     let mut fixture = Fixture::new(Engine::Sqlite, config.to_owned()).await?;
     fixture
         .execute(

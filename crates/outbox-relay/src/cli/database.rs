@@ -2,9 +2,11 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context, anyhow};
-use outbox_store::{Address, ReadAgain, SchemaState, Store, StoreError};
+use outbox_store::{Address, ExponentialBackoff, ReadAgain, Refused, SchemaState, Store, StoreError};
+use tokio_util::sync::CancellationToken;
 
 use super::failure::one_line;
 use crate::config::{ConfigError, ResolvedConfig, ResolvedStore, secrets};
@@ -12,6 +14,14 @@ use crate::config::{ConfigError, ResolvedConfig, ResolvedStore, secrets};
 /// The error for a configuration without queues. The settings that it suggests can be pasted into
 /// `outbox.toml` unchanged.
 pub(super) const NO_QUEUE: &str = r#"no queue is configured. To get started, add the lines `queues.default.sink = "out"` and `sinks.out.type = "stdout"` to outbox.toml"#;
+
+/// The backoff between attempts to reach the database at startup.
+const CONNECT_BACKOFF: ExponentialBackoff =
+    ExponentialBackoff { first: Duration::from_millis(200), longest: Duration::from_secs(5) };
+
+/// Maximum number of connection attempts with `--once`. Such a command typically runs from a timer, so
+/// waiting forever would let processes pile up.
+const MAX_DRAIN_CONNECT_ATTEMPTS: u32 = 5;
 
 /// Creates the store without contacting the server, so that the relay can start before the database is up. A
 /// SQLite file is opened immediately.
@@ -48,6 +58,53 @@ pub(super) async fn migrated(settings: &ResolvedConfig) -> anyhow::Result<Arc<dy
     let state = store.schema_state().await.with_context(|| format!("cannot use {}", settings.store.url))?;
     require_current(&state).with_context(|| format!("cannot use {}", settings.store.url))?;
     Ok(store)
+}
+
+/// Waits for the database and verifies its schema. Returns false if shutdown is requested first.
+///
+/// Retries while the server is unreachable (a limited number of times with `--once`). Other errors, such as
+/// an authentication failure, are returned immediately because waiting would not fix them.
+pub(super) async fn wait_until_ready(
+    settings: &ResolvedConfig,
+    store: &Arc<dyn Store>,
+    once: bool,
+    shutdown: &CancellationToken,
+) -> anyhow::Result<bool> {
+    let url = &settings.store.url;
+    let mut attempts_left = match settings.store.database.may_come_up() {
+        true if once => MAX_DRAIN_CONNECT_ATTEMPTS,
+        true => u32::MAX,
+        false => 1,
+    };
+    let (mut attempts, mut has_warned) = (0, false);
+    loop {
+        let state = tokio::select! {
+            () = shutdown.cancelled() => return Ok(false),
+            state = store.schema_state() => state,
+        };
+        match state {
+            Ok(state) => {
+                if has_warned {
+                    tracing::info!(store = %url, "connected to the database");
+                }
+                require_current(&state).with_context(|| format!("cannot use {url}"))?;
+                return Ok(true);
+            }
+            Err(StoreError::Unavailable(error)) if attempts_left > 1 && !error.is::<Refused>() => {
+                (attempts, attempts_left) = (attempts + 1, attempts_left - 1);
+                // With `--once`, only the final error is reported.
+                if !has_warned && !once {
+                    tracing::warn!(store = %url, %error, "database is unavailable; waiting for it");
+                    has_warned = true;
+                }
+            }
+            Err(error) => return Err(anyhow::Error::from(error).context(format!("cannot use {url}"))),
+        }
+        tokio::select! {
+            () = shutdown.cancelled() => return Ok(false),
+            () = tokio::time::sleep(CONNECT_BACKOFF.pause(attempts, rand::random())) => {}
+        }
+    }
 }
 
 /// Checks that the schema is up to date. If it is not, the error explains what to do.

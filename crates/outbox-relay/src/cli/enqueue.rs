@@ -20,9 +20,11 @@ const MAX_INPUT_BYTES: usize = 2 * MAX_PAYLOAD_BYTES + 2;
 
 /// Runs `outbox enqueue`.
 pub(super) async fn enqueue(settings: &ResolvedConfig, args: EnqueueArgs) -> Result<(), Failure> {
-    if !settings.queues.is_empty() && !settings.queues.iter().any(|queue| queue.policy.name == args.queue) {
+    // An event without an ordering key is a job, and a job queue needs no configuration.
+    let queues = settings.queue_names();
+    if args.aggregate_type.is_some() && !queues.is_empty() && !queues.contains(&args.queue.as_str()) {
         out::note(format_args!(
-            "warning: queue {:?} is not in this configuration. Make sure that another relay serves it.",
+            "warning: queue {:?} is not in this configuration. Make sure that another relay or a worker serves it.",
             args.queue
         ));
     }
@@ -43,7 +45,11 @@ pub(super) async fn enqueue(settings: &ResolvedConfig, args: EnqueueArgs) -> Res
 }
 
 fn event(args: EnqueueArgs) -> anyhow::Result<NewEvent> {
-    let mut event = NewEvent::new(args.aggregate_type, args.aggregate_id)
+    let event = match args.aggregate_type.zip(args.aggregate_id) {
+        Some((aggregate_type, aggregate_id)) => NewEvent::new(aggregate_type, aggregate_id),
+        None => NewEvent::keyless(),
+    };
+    let mut event = event
         .queue(args.queue)
         .headers(args.headers)
         .delay(args.delay.unwrap_or_default())

@@ -9,6 +9,13 @@ use super::failure::{EXIT_RUNTIME, Failure};
 /// Returns a token that is cancelled on the first shutdown signal. On a second signal, the process exits
 /// immediately. Any in-flight events are then recovered when their lease expires.
 pub(super) fn shutdown() -> Result<CancellationToken, Failure> {
+    shutdown_with(async {})
+}
+
+/// Like [`shutdown`], but runs `cleanup` before the exit that a second signal forces.
+pub(super) fn shutdown_with(
+    cleanup: impl Future<Output = ()> + Send + 'static,
+) -> Result<CancellationToken, Failure> {
     let token = CancellationToken::new();
     let terminate = signal(SignalKind::terminate()).map_err(anyhow::Error::from)?;
     let interrupt = signal(SignalKind::interrupt()).map_err(anyhow::Error::from)?;
@@ -17,7 +24,7 @@ pub(super) fn shutdown() -> Result<CancellationToken, Failure> {
         true => None,
         false => Some(signal(SignalKind::hangup()).map_err(anyhow::Error::from)?),
     };
-    tokio::spawn(listen(Signals { terminate, interrupt, hangup }, token.clone()));
+    tokio::spawn(listen(Signals { terminate, interrupt, hangup }, token.clone(), cleanup));
     Ok(token)
 }
 
@@ -35,12 +42,13 @@ fn is_hangup_ignored() -> bool {
     mask & 1 == 1
 }
 
-async fn listen(mut signals: Signals, token: CancellationToken) {
+async fn listen(mut signals: Signals, token: CancellationToken, cleanup: impl Future<Output = ()>) {
     let name = signals.next().await;
-    tracing::info!(signal = name, "shutting down; send a second signal to exit immediately");
     token.cancel();
+    tracing::info!(signal = name, "shutting down; send a second signal to exit immediately");
     let name = signals.next().await;
     tracing::warn!(signal = name, "forced exit; in-flight events will be recovered when their lease expires");
+    cleanup.await;
     std::process::exit(EXIT_RUNTIME.into());
 }
 

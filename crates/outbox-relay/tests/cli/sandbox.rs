@@ -1,6 +1,6 @@
 //! Runs the binary in a temporary directory and captures its output.
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader, PipeWriter, Write};
 use std::path::PathBuf;
 use std::process::{Child, ChildStderr, ChildStdout, Command, Output, Stdio};
 use std::sync::mpsc::{Receiver, channel};
@@ -75,6 +75,11 @@ impl Sandbox {
         std::fs::write(self.path(name), text).unwrap();
     }
 
+    /// Returns a file's text, which is empty if the file does not exist.
+    pub(crate) fn read(&self, name: &str) -> String {
+        std::fs::read_to_string(self.path(name)).unwrap_or_default()
+    }
+
     pub(crate) fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_outbox"));
         let ours = std::env::vars_os()
@@ -122,6 +127,13 @@ impl Sandbox {
         Running { child, stdout, stderr }
     }
 
+    /// Starts a long-running command that writes both of its output streams to `pipe`.
+    pub(crate) fn start_into(&self, arguments: &[&str], pipe: PipeWriter) -> Running {
+        let mut command = self.command(arguments);
+        let command = command.stdin(Stdio::null()).stdout(pipe.try_clone().unwrap()).stderr(pipe);
+        Running { child: command.spawn().unwrap(), stdout: channel().1, stderr: channel().1 }
+    }
+
     /// Runs SQL in the database that the commands use.
     pub(crate) fn sql(&self, sql: &'static str) {
         self.sql_in("outbox.db", sql);
@@ -153,15 +165,38 @@ impl Sandbox {
         self.run(&arguments).success().trim().to_owned()
     }
 
+    /// Enqueues a job and returns its id.
+    pub(crate) fn enqueue_job(&self, queue: &str, job_type: &str, options: &[&str]) -> String {
+        let arguments = [&["enqueue", "--queue", queue, "--type", job_type], options].concat();
+        self.run(&arguments).success().trim().to_owned()
+    }
+
+    /// Evaluates an SQL expression on an event's row. NULL is returned as empty text.
+    pub(crate) fn column(&self, id: &str, expression: &str) -> String {
+        let connection = rusqlite::Connection::open(self.path("outbox.db")).unwrap();
+        connection.busy_timeout(TIMEOUT).unwrap();
+        let sql = format!("SELECT coalesce(CAST({expression} AS TEXT), '') FROM outbox_tasks WHERE id = ?");
+        connection.query_row(&sql, [id], |row| row.get(0)).unwrap()
+    }
+
     pub(crate) fn delivered(&self) -> Vec<serde_json::Value> {
-        let text = std::fs::read_to_string(self.path("events.jsonl")).unwrap_or_default();
-        text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+        self.read("events.jsonl").lines().map(|line| serde_json::from_str(line).unwrap()).collect()
     }
 
     /// Runs a command with `--format json` and parses its output.
     pub(crate) fn json(&self, arguments: &[&str]) -> serde_json::Value {
         let arguments = [arguments, &["--format", "json"]].concat();
         serde_json::from_str(&self.run(&arguments).stdout).unwrap()
+    }
+}
+
+/// Polls until `condition` is true.
+#[track_caller]
+pub(crate) fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
+    let deadline = Instant::now() + TIMEOUT;
+    while !condition() {
+        assert!(Instant::now() < deadline, "timed out waiting for: {what}");
+        std::thread::sleep(Duration::from_millis(25));
     }
 }
 

@@ -1,0 +1,145 @@
+//! `outbox work`: runs a command for each job in a queue.
+//!
+//! The runner in `outbox-worker` handles claims, heartbeats, timeouts and the shutdown. This module supplies
+//! its executor.
+
+mod args;
+mod capture;
+mod executor;
+mod group;
+mod output;
+mod program;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context;
+use outbox_store::{Store, StoreError};
+use outbox_worker::internal::runner::{Executor, QueueRunner, RunError, Runner};
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
+
+pub(super) use self::args::WorkArgs;
+use self::executor::CommandExecutor;
+use self::program::Program;
+use super::failure::Failure;
+use super::{database, signals};
+use crate::config::{ConfigError, ResolvedConfig, host_and_pid};
+use crate::{http, logging, metrics};
+
+/// How long a shutdown waits for the reader of the worker's output.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The same limit for an exit that a second signal forces.
+const FORCED_FLUSH_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// Runs `outbox work`.
+pub(super) async fn work(settings: &ResolvedConfig, args: WorkArgs) -> Result<(), Failure> {
+    reject_sink_queue(settings, &args.queue)?;
+    database::check_files(&settings.store)?;
+    let executor = CommandExecutor::new(Program::new(&args.command)?, args.timeout);
+    let executor = Arc::new(executor.context("cannot start the threads that write output")?);
+    // Commands can fill standard error. Logging to it directly would then block the thread that sends heartbeats.
+    let stderr = executor.stderr.clone();
+    let _redirect = logging::Redirect::to(move |line| stderr.push_log(line));
+    let shutdown = signals::shutdown_with(kill_commands(Arc::clone(&executor)))?;
+    let result = serve(settings, &args, &executor, &shutdown).await;
+    if args.once {
+        shutdown.run_until_cancelled(executor.flush()).await;
+    }
+    let _ = timeout(FLUSH_TIMEOUT, executor.flush()).await;
+    executor.failure.lock().take().map_or(result, |failure| Err(failure.into()))
+}
+
+fn reject_sink_queue(settings: &ResolvedConfig, name: &str) -> Result<(), ConfigError> {
+    let Some(queue) = settings.queues.iter().find(|queue| queue.policy.name == name) else { return Ok(()) };
+    Err(ConfigError::from(format!(
+        "cannot work on queue {name:?}: it is configured with sink {:?}. Check the queue's name, or replace its \
+         `sink` with `workers = true`",
+        queue.sink
+    )))
+}
+
+async fn kill_commands(executor: Arc<CommandExecutor>) {
+    let _ = timeout(FORCED_FLUSH_TIMEOUT, executor.flush()).await;
+    executor.groups.kill_before_exit();
+}
+
+async fn serve(
+    settings: &ResolvedConfig,
+    args: &WorkArgs,
+    executor: &Arc<CommandExecutor>,
+    shutdown: &CancellationToken,
+) -> Result<(), Failure> {
+    let _metrics = match args.metrics.as_deref() {
+        None | Some("off") => None,
+        Some(address) => Some(serve_metrics(address).await?),
+    };
+    let store = database::open_lazily(settings).await?;
+    let result = run_jobs(settings, args, &store, executor, shutdown).await;
+    store.close().await;
+    result
+}
+
+async fn run_jobs(
+    settings: &ResolvedConfig,
+    args: &WorkArgs,
+    store: &Arc<dyn Store>,
+    executor: &Arc<CommandExecutor>,
+    shutdown: &CancellationToken,
+) -> Result<(), Failure> {
+    if !database::wait_until_ready(settings, store, args.once, shutdown).await? {
+        return Ok(());
+    }
+    let runner = runner(settings, args, Arc::clone(executor), shutdown.clone());
+    match runner.run(Arc::clone(store), shutdown.clone()).await {
+        // A restart fixes a replaced database file, but not a conflict over the queue's policy.
+        Err(RunError::Store(StoreError::Unfit(conflict))) if store.in_place().is_ok() => {
+            Err(ConfigError::from(conflict).into())
+        }
+        result => Ok(result.with_context(|| format!("cannot work on queue {:?}", args.queue))?),
+    }
+}
+
+/// Serves metrics until the handle is dropped, so that they stay available during a shutdown.
+async fn serve_metrics(address: &str) -> anyhow::Result<AbortOnDropHandle<anyhow::Result<()>>> {
+    let listener = http::bind_as("--metrics", address).await?;
+    let recorder = http::install_recorder()?;
+    metrics::describe();
+    metrics::store_up(false);
+    tracing::info!(address = %listener.local_addr()?, "listening: /metrics");
+    Ok(AbortOnDropHandle::new(tokio::spawn(http::serve_metrics(
+        listener,
+        recorder,
+        CancellationToken::new(),
+    ))))
+}
+
+fn runner(
+    settings: &ResolvedConfig,
+    args: &WorkArgs,
+    executor: Arc<CommandExecutor>,
+    shutdown: CancellationToken,
+) -> Runner {
+    let run_job: Executor = Arc::new(move |job, control| {
+        let (executor, shutdown) = (Arc::clone(&executor), shutdown.clone());
+        Box::pin(async move { executor.run(&job, &control, &shutdown).await })
+    });
+    let mut queue = QueueRunner::new(args.queue.clone(), run_job);
+    queue.policy = settings.job_queues.get(&args.queue).cloned();
+    queue.concurrency = args.concurrency.into();
+    queue.lease = args.lease;
+    queue.timeout = args.timeout;
+    let mut runner = Runner::new(process_name(&settings.relay), vec![queue]);
+    runner.grace = args.grace;
+    runner.once = args.once;
+    runner.sweeper = settings.sweeper();
+    runner
+}
+
+/// Uses `relay.name` only as a prefix, because a relay and several workers may share one configuration file.
+fn process_name(relay: &str) -> String {
+    let unique = host_and_pid();
+    if relay == unique { unique } else { format!("{relay}-{unique}") }
+}
