@@ -71,7 +71,7 @@ groups:
         expr: sum by (queue) (increase(outbox_claims_expired_total[15m])) > 0
         labels: { severity: ticket }
         annotations:
-          summary: 'Claims expired in queue {{ reReplaceAll "\\pC" "?" $labels.queue }}: a relay crashed or the lease is too short'
+          summary: 'Claims expired in queue {{ reReplaceAll "\\pC" "?" $labels.queue }}: a relay or worker crashed or the lease is too short'
           description: 'outbox relays'
 
       - alert: OutboxLeaseLost
@@ -107,3 +107,42 @@ groups:
         annotations:
           summary: 'A safety scan found missed events in queue {{ reReplaceAll "\\pC" "?" $labels.queue }}'
           description: 'Please report this as a bug, and include the relay log.'
+
+      - alert: OutboxNoWorker
+        # The age limit allows for `outbox work --once` running every minute.
+        expr: >-
+          max by (queue) (outbox_workers) == 0 and max by (queue) (outbox_oldest_pending_age_seconds) > 120
+          unless max by (queue) (outbox_queue_paused) == 1
+        for: 2m
+        labels: { severity: page }
+        annotations:
+          summary: 'Jobs are waiting in queue {{ reReplaceAll "\\pC" "?" $labels.queue }}, but it has no worker'
+          description: >-
+            outbox why {{ if match "^\\w[\\w.-]*$" $labels.queue }}{{ $labels.queue }}{{ else -}}
+            --percent-encoded -- '{{ urlquery $labels.queue | reReplaceAll "[+]" "%20" }}'{{ end }}
+
+      - alert: OutboxLeasesExpired
+        expr: max by (queue) (outbox_leases_expired) > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: 'Expired leases in queue {{ reReplaceAll "\\pC" "?" $labels.queue }} are not being recovered: {{ $value }}'
+          description: 'outbox list --expired'
+
+      - alert: OutboxJobsFailing
+        expr: >-
+          sum by (queue, type) (rate(outbox_job_duration_seconds_count{outcome=~"nack|failed"}[10m]))
+          / sum by (queue, type) (rate(outbox_job_duration_seconds_count{outcome!="snooze"}[10m])) > 0.5
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: 'Most attempts of job type {{ reReplaceAll "\\pC" "?" $labels.type }} in queue {{ reReplaceAll "\\pC" "?" $labels.queue }} are failing'
+          description: 'outbox jobs'
+
+      - alert: OutboxJobsOnLastAttempt
+        expr: max by (queue) (outbox_jobs_last_attempt) > 0
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: 'Jobs on their last attempt in queue {{ reReplaceAll "\\pC" "?" $labels.queue }}: {{ $value }}'
+          description: 'outbox list --attempts-left 1'

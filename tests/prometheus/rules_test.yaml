@@ -60,7 +60,7 @@ tests:
         alertname: OutboxClaimsExpired
         exp_alerts:
           - exp_labels: { queue: late, severity: ticket }
-            exp_annotations: { summary: 'Claims expired in queue late: a relay crashed or the lease is too short', description: 'outbox relays' }
+            exp_annotations: { summary: 'Claims expired in queue late: a relay or worker crashed or the lease is too short', description: 'outbox relays' }
       - eval_time: 30m
         alertname: OutboxLeaseLost
         exp_alerts:
@@ -110,3 +110,45 @@ tests:
         exp_alerts:
           - exp_labels: { queue: 'a;b', severity: ticket }
             exp_annotations: { summary: 'Queue a;b has been paused for over an hour', description: "outbox resume --percent-encoded -- 'a%3Bb'" }
+
+  # Job queues.
+  - interval: 1m
+    input_series:
+      - { series: 'outbox_workers{queue="mail"}', values: '0x40' }
+      - { series: 'outbox_oldest_pending_age_seconds{queue="mail"}', values: '200x40' }
+      - { series: 'outbox_workers{queue="busy"}', values: '2x40' }
+      - { series: 'outbox_oldest_pending_age_seconds{queue="busy"}', values: '200x40' }
+      - { series: 'outbox_workers{queue="cron"}', values: '0x40' }
+      - { series: 'outbox_oldest_pending_age_seconds{queue="cron"}', values: '59x40' }
+      - { series: 'outbox_workers{queue="paused"}', values: '0x40' }
+      - { series: 'outbox_oldest_pending_age_seconds{queue="paused"}', values: '200x40' }
+      - { series: 'outbox_queue_paused{queue="paused"}', values: '1x40' }
+      - { series: 'outbox_leases_expired{queue="mail"}', values: '3x40' }
+      - { series: 'outbox_leases_expired{queue="busy"}', values: '0x28 1x2 0x9' }
+      - { series: 'outbox_jobs_last_attempt{queue="mail"}', values: '3x40' }
+      - { series: 'outbox_jobs_last_attempt{queue="busy"}', values: '0x28 1x2 0x9' }
+      - { series: 'outbox_job_duration_seconds_count{queue="mail",type="welcome",outcome="nack"}', values: '0+2x40' }
+      - { series: 'outbox_job_duration_seconds_count{queue="mail",type="welcome",outcome="snooze"}', values: '0+9x40' }
+      - { series: 'outbox_job_duration_seconds_count{queue="mail",type="digest",outcome="nack"}', values: '0+2x40' }
+      - { series: 'outbox_job_duration_seconds_count{queue="mail",type="digest",outcome="ack"}', values: '0+9x40' }
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: OutboxNoWorker
+        exp_alerts:
+          - exp_labels: { queue: mail, severity: page }
+            exp_annotations: { summary: 'Jobs are waiting in queue mail, but it has no worker', description: 'outbox why mail' }
+      - eval_time: 30m
+        alertname: OutboxLeasesExpired
+        exp_alerts:
+          - exp_labels: { queue: mail, severity: ticket }
+            exp_annotations: { summary: 'Expired leases in queue mail are not being recovered: 3', description: 'outbox list --expired' }
+      - eval_time: 30m
+        alertname: OutboxJobsFailing
+        exp_alerts:
+          - exp_labels: { queue: mail, type: welcome, severity: ticket }
+            exp_annotations: { summary: 'Most attempts of job type welcome in queue mail are failing', description: 'outbox jobs' }
+      - eval_time: 30m
+        alertname: OutboxJobsOnLastAttempt
+        exp_alerts:
+          - exp_labels: { queue: mail, severity: ticket }
+            exp_annotations: { summary: 'Jobs on their last attempt in queue mail: 3', description: 'outbox list --attempts-left 1' }

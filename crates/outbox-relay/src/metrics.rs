@@ -6,7 +6,7 @@ use metrics::{
     Counter, Histogram, Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram,
 };
 use outbox_sinks::classify::FailureClass;
-use outbox_store::QueueStats;
+pub(crate) use outbox_worker::internal::status::store_up;
 
 #[derive(Clone, Copy, Debug)]
 enum Kind {
@@ -15,7 +15,7 @@ enum Kind {
     Histogram,
 }
 
-/// The type, name and help text of every metric, including those that the stores and the sweeper record.
+/// The type, name and help text of every metric, including those that other crates record.
 const METRICS: &[(Kind, &str, &str)] = &[
     (
         Kind::Gauge,
@@ -34,11 +34,19 @@ const METRICS: &[(Kind, &str, &str)] = &[
         "outbox_blocked_keys",
         "Ordering keys blocked by an event that has failed or is awaiting a retry or a late response.",
     ),
-    (Kind::Gauge, "outbox_unserved", "Pending events in a queue that this relay does not serve."),
+    (
+        Kind::Gauge,
+        "outbox_unserved",
+        "Pending events in a queue that this relay does not serve, except job queues.",
+    ),
     (Kind::Gauge, "outbox_queue_paused", "1 if the queue is paused, otherwise 0."),
     (Kind::Gauge, "outbox_sink_up", "1 if the sink is available, or 0 while its circuit breaker is open."),
     (Kind::Gauge, "outbox_store_up", "1 if this relay can use the database, otherwise 0."),
-    (Kind::Gauge, "outbox_relays", "Running relays that use this database, according to their heartbeats."),
+    (
+        Kind::Gauge,
+        "outbox_relays",
+        "Running relays and worker processes that use this database, according to their heartbeats.",
+    ),
     (Kind::Gauge, "outbox_build_info", "Always 1. The label contains the relay's version."),
     (
         Kind::Gauge,
@@ -55,7 +63,11 @@ const METRICS: &[(Kind, &str, &str)] = &[
         "outbox_enqueued_total",
         "Events ever written to this outbox, estimated from the highest seq.",
     ),
-    (Kind::Counter, "outbox_published_total", "Events acknowledged by the sink and settled as delivered."),
+    (
+        Kind::Counter,
+        "outbox_published_total",
+        "Events acknowledged by the sink or a worker and settled as delivered.",
+    ),
     (Kind::Counter, "outbox_publish_errors_total", "Failed deliveries of individual events, by cause."),
     (Kind::Counter, "outbox_retries_total", "Retries scheduled after a failed attempt."),
     (
@@ -102,6 +114,27 @@ const METRICS: &[(Kind, &str, &str)] = &[
         "Time from passing a batch to the sink until all its results are known.",
     ),
     (Kind::Histogram, "outbox_settle_seconds", "Duration of settling a batch in the database."),
+    (
+        Kind::Gauge,
+        "outbox_workers",
+        "Workers in all processes that are running a job or were seen in the last 90 seconds.",
+    ),
+    (
+        Kind::Gauge,
+        "outbox_jobs_last_attempt",
+        "Jobs that have failed or been lost and have one attempt left.",
+    ),
+    (
+        Kind::Gauge,
+        "outbox_leases_expired",
+        "Jobs whose lease has expired and that no sweep has recovered yet.",
+    ),
+    (Kind::Histogram, "outbox_job_wait_seconds", "Time from when a job was due until it was claimed."),
+    (
+        Kind::Histogram,
+        "outbox_job_duration_seconds",
+        "Time from claiming a job to its outcome: ack, nack, failed (dead letter) or snooze.",
+    ),
 ];
 
 /// Registers the help text of every metric with the recorder. A relay calls this when it starts, and calling
@@ -195,35 +228,6 @@ impl QueueMetrics {
 /// Converts to seconds, clamping at zero. An event's age can be negative if the clock was set back.
 fn not_negative(time: time::Duration) -> f64 {
     time.as_seconds_f64().max(0.0)
-}
-
-#[allow(clippy::cast_precision_loss, reason = "a gauge is a float")]
-pub(crate) fn queue_gauges(stats: &QueueStats) {
-    let queue = stats.queue.as_str();
-    let set = |name: &'static str, value: u64| gauge!(name, "queue" => queue.to_owned()).set(value as f64);
-    set("outbox_pending", stats.pending);
-    set("outbox_processing", stats.processing);
-    set("outbox_failed", stats.failed);
-    set("outbox_blocked_keys", stats.blocked_keys);
-    set("outbox_queue_paused", stats.paused.into());
-    oldest_age(queue, stats.oldest_pending_age.unwrap_or_default());
-}
-
-pub(crate) fn oldest_age(queue: &str, age: Duration) {
-    gauge!("outbox_oldest_pending_age_seconds", "queue" => queue.to_owned()).set(age.as_secs_f64());
-}
-
-pub(crate) fn enqueued(last_seq: u64) {
-    counter!("outbox_enqueued_total").absolute(last_seq);
-}
-
-pub(crate) fn store_up(is_up: bool) {
-    gauge!("outbox_store_up").set(if is_up { 1.0 } else { 0.0 });
-}
-
-#[allow(clippy::cast_precision_loss, reason = "a gauge is a float")]
-pub(crate) fn relays(count: usize) {
-    gauge!("outbox_relays").set(count as f64);
 }
 
 #[allow(clippy::cast_precision_loss, reason = "a gauge is a float")]

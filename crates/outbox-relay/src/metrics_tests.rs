@@ -24,6 +24,11 @@ curl http://127.0.0.1:9464/metrics
 [Retries](../retries.md#outcomes) lists the values of the `cause` label.
 The relay also exports the standard `process_*` metrics for CPU time, memory, threads and file descriptors.
 
+`outbox work --metrics ADDRESS` exports the metrics that apply to jobs. Job queues have `workers` as their `sink` label.
+A nack has the `cause` `unclear`, or `message` if the job became a dead letter. Job queues record the two `outbox_job_*`
+histograms instead of the other histograms, and do not count toward `outbox_held_total` or `outbox_lease_lost_total`.
+Each process labels the first 100 job types of a queue by name, and any further types as `other`.
+
 | Name | Type | Labels | Meaning |
 |---|---|---|---|
 ";
@@ -80,9 +85,6 @@ fn scrape() -> String {
         queue.sent(Duration::ZERO);
         queue.acked(time::Duration::ZERO);
         queue.settled(Duration::ZERO);
-        queue_gauges(&QueueStats { queue: "orders".to_owned(), ..QueueStats::default() });
-        enqueued(1);
-        relays(1);
         sink_up("kafka", true);
         store_up(true);
         unserved("other", 1);

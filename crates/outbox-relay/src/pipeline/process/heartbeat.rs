@@ -4,24 +4,17 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use outbox_store::{QueueStats, RelayHeartbeat, StoreError};
+use outbox_store::QueueStats;
+use outbox_worker::internal::status::{HEARTBEAT_INTERVAL, HeartbeatWriter};
 use time::OffsetDateTime;
-use tokio::time::timeout;
-use tracing::{debug, info, warn};
+use tracing::info;
 
 use crate::pipeline::state::{Queue, Shared};
 use crate::status_report::{QueueReport, RelayReport, SinkReport};
 
-/// The time between regular heartbeats. A change in a sink's availability triggers an earlier one.
-const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
-
-/// The delay between a change in a sink's availability and the heartbeat that reports the change. Waiting
-/// lets one heartbeat report several changes.
+/// The delay before the early heartbeat that reports a new worker or a change in a sink's availability.
+/// Waiting lets one heartbeat report several changes.
 const DEBOUNCE_DELAY: Duration = Duration::from_millis(500);
-
-/// The number of heartbeats between purges of expired history, such as old audit log entries.
-const HEARTBEATS_PER_PURGE: u32 = 60;
-const MAX_PURGE_BATCHES: u32 = 20;
 
 /// The timeout for the final heartbeat, so that a database outage does not delay shutdown.
 const FINAL_HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -33,76 +26,51 @@ pub(super) const NAME: &str = "signs";
 pub(super) struct Heartbeats {
     shared: Arc<Shared>,
     queues: Vec<Arc<Queue>>,
-    heartbeat: RelayHeartbeat,
+    writer: HeartbeatWriter,
     reports: BTreeMap<String, QueueReport>,
     /// The current minute since the Unix epoch, and the number of events delivered during that minute.
     delivered: (i64, u64),
-    rejection_logged: bool,
 }
 
 impl Heartbeats {
     pub(super) fn new(shared: Arc<Shared>, queues: Vec<Arc<Queue>>) -> Self {
-        let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
-        let mut heartbeat = RelayHeartbeat::new(shared.name.clone(), host, OffsetDateTime::now_utc());
-        heartbeat.version = Some(env!("CARGO_PKG_VERSION").to_owned());
+        let writer = HeartbeatWriter::new(&shared.name);
         let report = |queue: &Arc<Queue>| {
             (queue.name().to_owned(), QueueReport { sink: queue.sink.name.clone(), ..QueueReport::default() })
         };
         let reports = queues.iter().map(report).collect();
-        Self { shared, queues, heartbeat, reports, delivered: (0, 0), rejection_logged: false }
+        Self { shared, queues, writer, reports, delivered: (0, 0) }
     }
 
     /// Sends heartbeats until the relay stops.
     pub(super) async fn run(&mut self) {
         let allowance = HEARTBEAT_INTERVAL * 2 + self.shared.store.longest_call() * 2;
-        for count in 1_u32.. {
+        loop {
             self.shared.health.record_progress(NAME, allowance);
-            self.send().await;
-            if count % HEARTBEATS_PER_PURGE == 1 {
-                self.purge_history().await;
-            }
+            let report = self.report();
+            self.writer.send(self.shared.store.as_ref(), &report).await;
+            self.writer.purge_history_if_due(self.shared.store.as_ref()).await;
             tokio::select! {
                 () = self.shared.stop.cancelled() => return self.shared.health.remove_loop(NAME),
                 () = tokio::time::sleep(HEARTBEAT_INTERVAL) => {}
                 () = self.shared.health.changed() => tokio::time::sleep(DEBOUNCE_DELAY).await,
+                () = self.worker_appeared() => tokio::time::sleep(DEBOUNCE_DELAY).await,
             }
         }
     }
 
-    /// Deletes expired audit log entries, attempt history and heartbeats.
-    async fn purge_history(&self) {
-        let Some(admin) = self.shared.store.operate() else { return };
-        for _ in 0..MAX_PURGE_BATCHES {
-            match admin.tidy().await {
-                Ok(true) => {}
-                Ok(false) => return,
-                Err(error) => return debug!(%error, "cannot purge expired history"),
-            }
+    async fn worker_appeared(&self) {
+        match self.shared.dispatcher.get() {
+            Some(dispatcher) => dispatcher.activity().worker_appeared().await,
+            None => std::future::pending().await,
         }
     }
 
     /// Sends a final heartbeat that marks the relay as stopped. Returns the total number of delivered events.
     pub(super) async fn send_final(mut self) -> u64 {
-        self.heartbeat.has_stopped = true;
-        if timeout(FINAL_HEARTBEAT_TIMEOUT, self.send()).await.is_err() {
-            debug!("final heartbeat timed out");
-        }
+        let report = self.report();
+        self.writer.send_final(self.shared.store.as_ref(), &report, FINAL_HEARTBEAT_TIMEOUT).await;
         self.reports.values().map(|report| report.delivered).sum()
-    }
-
-    async fn send(&mut self) {
-        self.heartbeat.report = serde_json::to_string(&self.report()).unwrap_or_default();
-        let Some(admin) = self.shared.store.operate() else { return };
-        match admin.tell(&self.heartbeat).await {
-            Ok(()) => self.rejection_logged = false,
-            // Warn only once, because delivery works without heartbeats. A database outage needs no warning
-            // here, because the relay's other loops already log one.
-            Err(error @ (StoreError::Unfit(_) | StoreError::Failed(_))) if !self.rejection_logged => {
-                self.rejection_logged = true;
-                warn!(%error, "cannot write the relay heartbeat; `outbox status` and `outbox why` will not see this relay");
-            }
-            Err(error) => debug!(%error, "cannot write the relay heartbeat"),
-        }
     }
 
     fn report(&mut self) -> RelayReport {
@@ -120,6 +88,9 @@ impl Heartbeats {
                     working.insert(queue.sink.name.clone());
                 }
             }
+        }
+        if let Some(dispatcher) = self.shared.dispatcher.get() {
+            delivered_now += dispatcher.activity().report(&mut self.reports, &stats);
         }
         drop(stats);
         self.log(minute, delivered_now);
@@ -140,6 +111,7 @@ impl Heartbeats {
             queues: self.reports.clone(),
             sinks: sinks.collect(),
             stalled: health.loops.into_iter().filter(|(_, one)| !one.alive).map(|(name, _)| name).collect(),
+            is_worker: false,
         }
     }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_store::QueueStats;
+use outbox_worker::internal::status::{Gauges, POLL_INTERVAL};
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
@@ -14,9 +15,6 @@ use crate::metrics;
 use crate::pipeline::availability::bound_sink::BoundSink;
 use crate::pipeline::state::Shared;
 use crate::pipeline::store_backoff::StoreBackoff;
-
-/// The time between polls. A metrics scrape returns the results of the last poll.
-const POLL_INTERVAL: Duration = Duration::from_secs(15);
 
 /// The timeout for one sink's health check.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
@@ -29,29 +27,21 @@ pub(super) const NAME: &str = "monitor";
 /// Polls the store and the sinks until the relay stops.
 pub(super) async fn run(shared: Arc<Shared>, served: BTreeSet<String>) {
     let mut backoff = StoreBackoff::default();
-    let mut queues =
-        QueueGauges { served, seen: BTreeSet::new(), warned_at: BTreeMap::new(), oldest: BTreeMap::new() };
-    let allowance = POLL_INTERVAL * 2 + shared.store.longest_call() * 2 + CHECK_TIMEOUT * 2;
+    let mut gauges = Gauges::default();
+    let mut unserved = UnservedQueues { served, ..UnservedQueues::default() };
+    let allowance = POLL_INTERVAL * 2 + shared.store.longest_call() * 3 + CHECK_TIMEOUT * 2;
     while !shared.stop.is_cancelled() {
         shared.health.record_progress(NAME, allowance);
-        let pause = match shared.store.stats().await {
+        let pause = match gauges.poll(shared.store.as_ref()).await {
             Ok(stats) => {
                 backoff.succeeded(&shared.health);
-                queues.record(&stats);
+                unserved.record(&stats, &gauges);
                 *shared.stats.lock() = stats;
                 POLL_INTERVAL
             }
-            Err(error) => {
-                queues.advance_ages();
-                backoff.failed(&shared.health, "", "counting rows", &error)
-            }
+            Err(error) => backoff.failed(&shared.health, "", "counting rows", &error),
         };
         metrics::store_up(shared.health.snapshot().store.up);
-        if let Some(admin) = shared.store.operate()
-            && let Ok(relays) = admin.relays().await
-        {
-            metrics::relays(relays.iter().filter(|relay| relay.is_alive()).count());
-        }
         futures_util::future::join_all(shared.sinks.values().map(|sink| check(&shared, sink))).await;
         tokio::select! {
             () = shared.stop.cancelled() => {}
@@ -69,52 +59,33 @@ async fn check(shared: &Shared, sink: &BoundSink) {
     shared.health.sink_checked(&sink.name, found);
 }
 
-/// Updates the per-queue gauges, and keeps the state needed between polls.
-struct QueueGauges {
-    /// The queues that this relay is configured to serve.
+/// Reports the queues that this relay does not serve. Job queues are omitted, because they need no relay.
+#[derive(Default)]
+struct UnservedQueues {
+    /// The queues that this relay delivers to a sink.
     served: BTreeSet<String>,
-    /// The queues returned by the last poll.
+    /// The unserved queues of the last poll.
     seen: BTreeSet<String>,
-    /// The time of the last warning for each queue that this relay does not serve.
+    /// The time of the last warning for each queue.
     warned_at: BTreeMap<String, Instant>,
-    /// When each queue's oldest event started waiting, as of the last poll.
-    oldest: BTreeMap<String, Instant>,
 }
 
-impl QueueGauges {
-    fn record(&mut self, stats: &[QueueStats]) {
-        let seen: BTreeSet<String> = stats.iter().map(|queue| queue.queue.clone()).collect();
-        // A queue without rows can disappear from the statistics. Reset its gauges so that they do not go
-        // stale.
-        let gone: Vec<String> = self.seen.difference(&seen).cloned().collect();
+impl UnservedQueues {
+    fn record(&mut self, stats: &[QueueStats], gauges: &Gauges) {
+        let mut gone = std::mem::take(&mut self.seen);
+        for queue in stats {
+            if !self.served.contains(&queue.queue) && !gauges.is_job_queue(&queue.queue) {
+                gone.remove(&queue.queue);
+                self.seen.insert(queue.queue.clone());
+                self.record_queue(queue);
+            }
+        }
         for queue in gone {
             self.record_queue(&QueueStats { queue, ..QueueStats::default() });
-        }
-        for queue in stats {
-            self.record_queue(queue);
-        }
-        self.seen = seen;
-        let last_seq = stats.iter().map(|queue| queue.last_seq).max().unwrap_or_default();
-        metrics::enqueued(u64::try_from(last_seq).unwrap_or_default());
-    }
-
-    /// Updates each queue's oldest-event age gauge from the local clock. This is used during a database
-    /// outage, when events keep getting older but cannot be queried.
-    fn advance_ages(&self) {
-        for (queue, since) in &self.oldest {
-            metrics::oldest_age(queue, since.elapsed());
         }
     }
 
     fn record_queue(&mut self, stats: &QueueStats) {
-        metrics::queue_gauges(stats);
-        match stats.oldest_pending_age.and_then(|age| Instant::now().checked_sub(age)) {
-            Some(since) => self.oldest.insert(stats.queue.clone(), since),
-            None => self.oldest.remove(&stats.queue),
-        };
-        if self.served.contains(&stats.queue) {
-            return;
-        }
         metrics::unserved(&stats.queue, stats.pending);
         if stats.pending == 0 {
             self.warned_at.remove(&stats.queue);
@@ -154,16 +125,13 @@ mod tests {
             last_seq: 3,
             paused: false,
         };
-        let mut queues = QueueGauges {
-            served: BTreeSet::new(),
-            seen: BTreeSet::new(),
-            warned_at: BTreeMap::new(),
-            oldest: BTreeMap::new(),
-        };
+        let (mut gauges, mut unserved) = (Gauges::default(), UnservedQueues::default());
         let recorder = PrometheusBuilder::new().build_recorder();
         ::metrics::with_local_recorder(&recorder, || {
-            queues.record(&[stats("gone"), stats("left")]);
-            queues.record(&[stats("left")]);
+            for poll in [vec![stats("gone"), stats("left")], vec![stats("left")]] {
+                gauges.record(&poll);
+                unserved.record(&poll, &gauges);
+            }
         });
         let rendered = recorder.handle().render();
         for (queue, value) in [("gone", "0"), ("left", "3")] {

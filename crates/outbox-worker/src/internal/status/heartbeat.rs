@@ -1,0 +1,74 @@
+//! Writes a process's heartbeats to `outbox_relays`, and purges expired history.
+
+use std::time::Duration;
+
+use outbox_store::{RelayHeartbeat, Store, StoreError};
+use time::OffsetDateTime;
+use tokio::time::{Instant, timeout};
+use tracing::{debug, warn};
+
+use super::report::RelayReport;
+
+/// The time between regular heartbeats.
+pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
+
+const PURGE_INTERVAL: Duration = Duration::from_mins(10);
+const MAX_PURGE_BATCHES: u32 = 20;
+
+/// Sends the heartbeats of one relay or worker process. Failures are only logged.
+pub struct HeartbeatWriter {
+    heartbeat: RelayHeartbeat,
+    purged_at: Option<Instant>,
+    rejection_logged: bool,
+}
+
+impl HeartbeatWriter {
+    /// Creates the writer for a process that has just started.
+    #[must_use]
+    pub fn new(name: &str) -> Self {
+        let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
+        let mut heartbeat = RelayHeartbeat::new(name.to_owned(), host, OffsetDateTime::now_utc());
+        heartbeat.version = Some(env!("CARGO_PKG_VERSION").to_owned());
+        Self { heartbeat, purged_at: None, rejection_logged: false }
+    }
+
+    /// Sends a heartbeat.
+    pub async fn send(&mut self, store: &dyn Store, report: &RelayReport) {
+        let Some(admin) = store.operate() else { return };
+        self.heartbeat.report = serde_json::to_string(report).unwrap_or_default();
+        match admin.tell(&self.heartbeat).await {
+            Ok(()) => self.rejection_logged = false,
+            // Warn only once, because delivery works without heartbeats. A database outage needs no warning
+            // here, because the other loops already log one.
+            Err(error @ (StoreError::Unfit(_) | StoreError::Failed(_))) if !self.rejection_logged => {
+                self.rejection_logged = true;
+                warn!(%error, "cannot write the relay heartbeat; `outbox status` and `outbox why` will not see this relay");
+            }
+            Err(error) => debug!(%error, "cannot write the relay heartbeat"),
+        }
+    }
+
+    /// Sends a heartbeat that marks the process as stopped, waiting at most for `limit`.
+    pub async fn send_final(mut self, store: &dyn Store, report: &RelayReport, limit: Duration) {
+        self.heartbeat.has_stopped = true;
+        if timeout(limit, self.send(store, report)).await.is_err() {
+            debug!("final heartbeat timed out");
+        }
+    }
+
+    /// Deletes expired audit log entries, attempt history and heartbeats, unless it has done so recently.
+    pub async fn purge_history_if_due(&mut self, store: &dyn Store) {
+        let Some(admin) = store.operate() else { return };
+        if self.purged_at.is_some_and(|at| at.elapsed() < PURGE_INTERVAL) {
+            return;
+        }
+        self.purged_at = Some(Instant::now());
+        for _ in 0..MAX_PURGE_BATCHES {
+            match admin.tidy().await {
+                Ok(true) => {}
+                Ok(false) => return,
+                Err(error) => return debug!(%error, "cannot purge expired history"),
+            }
+        }
+    }
+}

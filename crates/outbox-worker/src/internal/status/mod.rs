@@ -1,0 +1,19 @@
+//! Tells operators what a relay or worker process is doing, through heartbeats and metrics.
+
+mod activity;
+mod gauges;
+mod heartbeat;
+mod histogram;
+mod job_metrics;
+mod jobs_report;
+mod publish;
+mod report;
+
+pub use activity::Activity;
+pub use gauges::{Gauges, POLL_INTERVAL, store_up};
+pub use heartbeat::{HEARTBEAT_INTERVAL, HeartbeatWriter};
+pub use histogram::DurationHistogram;
+pub use jobs_report::{JobsReport, TypeReport, WORKERS_SINK};
+pub(crate) use publish::publish;
+pub(crate) use report::{Consumer, consumer};
+pub use report::{MINUTES, Minute, QueueReport, RelayReport, SinkReport};

@@ -1,0 +1,64 @@
+//! The heartbeat and gauge loops of a worker process. A relay has its own, which also cover its sinks.
+
+use std::time::Duration;
+
+use outbox_store::{QueueStats, Store};
+use parking_lot::Mutex;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+use tracing::debug;
+
+use super::activity::Activity;
+use super::gauges::{Gauges, POLL_INTERVAL, store_up};
+use super::heartbeat::{HEARTBEAT_INTERVAL, HeartbeatWriter};
+use super::report::RelayReport;
+
+/// How long a heartbeat may delay shutdown. The final one holds all the statistics of a short run.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The delay of the first poll, which lets it see the first heartbeat and spares very short runs the queries.
+const FIRST_POLL_DELAY: Duration = Duration::from_millis(500);
+
+/// Writes this process's heartbeats to `outbox_relays` until `stop`, and then a final one.
+pub(crate) async fn publish(store: &dyn Store, name: &str, activity: &Activity, stop: &CancellationToken) {
+    let (mut writer, stats) = (HeartbeatWriter::new(name), Mutex::new(Vec::new()));
+    let mut report = RelayReport { is_worker: true, ..RelayReport::default() };
+    let heartbeats = async {
+        loop {
+            // The process is itself the worker, so it is listed even while it requests no jobs.
+            activity.queues().for_each(|queue| activity.worker_seen(queue, name));
+            activity.report(&mut report.queues, &stats.lock());
+            writer.send(store, &report).await;
+            writer.purge_history_if_due(store).await;
+            if stop.run_until_cancelled(sleep(HEARTBEAT_INTERVAL)).await.is_none() {
+                return;
+            }
+        }
+    };
+    let gauges = async {
+        stop.run_until_cancelled(poll(store, &stats)).await;
+        // Let a heartbeat in progress finish, because it could otherwise overwrite the final one.
+        sleep(SHUTDOWN_TIMEOUT).await;
+    };
+    tokio::select! {
+        () = heartbeats => {}
+        () = gauges => {}
+    }
+    activity.report(&mut report.queues, &stats.lock());
+    writer.send_final(store, &report, SHUTDOWN_TIMEOUT).await;
+}
+
+/// Updates the gauges and `latest` until the future is dropped.
+async fn poll(store: &dyn Store, latest: &Mutex<Vec<QueueStats>>) {
+    let mut gauges = Gauges::default();
+    sleep(FIRST_POLL_DELAY).await;
+    loop {
+        let polled = gauges.poll(store).await;
+        store_up(polled.is_ok());
+        match polled {
+            Ok(stats) => *latest.lock() = stats,
+            Err(error) => debug!(%error, "cannot read queue statistics"),
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}

@@ -1,0 +1,185 @@
+//! The status of a process's queues and sinks. Each heartbeat stores it as JSON for the CLI and the web
+//! console.
+#![expect(clippy::exhaustive_structs, reason = "shared only with the `outbox` binary")]
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use outbox_store::{QueueStats, RelayHeartbeat};
+use serde::{Deserialize, Serialize};
+use time::OffsetDateTime;
+
+use super::jobs_report::JobsReport;
+
+/// The number of minutes of history in a report.
+pub const MINUTES: usize = 60;
+pub(super) const HISTORY: Duration = Duration::from_mins(MINUTES as u64);
+
+/// The JSON document in `outbox_relays.report`. Missing and unknown fields are tolerated, so that different
+/// relay versions can read each other's reports.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
+#[serde(default)]
+pub struct RelayReport {
+    /// The queues that the process serves, by name.
+    pub queues: BTreeMap<String, QueueReport>,
+    /// The process's sinks, by name.
+    pub sinks: BTreeMap<String, SinkReport>,
+    /// The names of the loops that have stopped making progress.
+    pub stalled: Vec<String>,
+    /// Whether the process runs jobs itself instead of being a relay. Both stores' `relays.sql` match the
+    /// name of this field.
+    pub is_worker: bool,
+}
+
+/// The recent activity of one queue that the relay serves.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
+#[serde(default)]
+pub struct QueueReport {
+    /// The name of the queue's sink. Use `jobs` to recognise a job queue, since a sink can have any name.
+    pub sink: String,
+    /// The number of events delivered since the relay started.
+    pub delivered: u64,
+    /// Per-minute statistics, oldest first.
+    pub minutes: Vec<Minute>,
+    /// The time of the last entry in `minutes`, in minutes since the Unix epoch.
+    pub until: i64,
+    /// The workers and job statistics. Only a job queue has them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub jobs: Option<JobsReport>,
+}
+
+/// A queue's statistics for one minute. The fields are the delivered count, the failed count, the backlog at
+/// the end of the minute, and the age of the oldest event in seconds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+pub struct Minute(pub u64, pub u64, pub u64, pub u64);
+
+/// The status of one sink.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
+#[serde(default)]
+pub struct SinkReport {
+    /// The sink's `type`, such as `kafka`.
+    pub kind: String,
+    /// The latest error, if the sink is unavailable.
+    pub error: Option<String>,
+    /// When the sink's availability last changed.
+    #[serde(with = "time::serde::timestamp::option")]
+    pub since: Option<OffsetDateTime>,
+    /// The start and end of the last outage, as Unix timestamps.
+    pub last_outage: Option<(i64, i64)>,
+    /// The p50 and p99 send latency in seconds, over the last 30 to 60 minutes.
+    pub within: Option<(f64, f64)>,
+}
+
+/// How a process consumes a queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Consumer {
+    Sink,
+    Workers,
+}
+
+/// Returns how `process` consumes `queue`, or `None` if it does not serve the queue.
+pub(crate) fn consumer(process: &RelayHeartbeat, queue: &str) -> Option<Consumer> {
+    let has_jobs = RelayReport::of(process).queues.get(queue)?.jobs.is_some();
+    Some(if has_jobs { Consumer::Workers } else { Consumer::Sink })
+}
+
+impl RelayReport {
+    /// Parses a heartbeat's report, treating an unreadable one as empty. Omits the workers of a process that
+    /// is not running, and the job statistics of one that has sent no heartbeat for an hour.
+    #[must_use]
+    pub fn of(process: &RelayHeartbeat) -> Self {
+        let mut report: Self = serde_json::from_str(&process.report).unwrap_or_default();
+        for jobs in report.queues.values_mut().filter_map(|queue| queue.jobs.as_mut()) {
+            if process.silent_for >= HISTORY {
+                *jobs = JobsReport::default();
+            } else if !process.is_alive() {
+                jobs.workers.clear();
+            }
+        }
+        report
+    }
+}
+
+impl QueueReport {
+    /// Adds the delivered and failed counts to `minute`, and updates its backlog from `stats`.
+    pub fn record(&mut self, minute: i64, delivered: u64, failed: u64, stats: Option<&QueueStats>) {
+        self.delivered += delivered;
+        let passed = usize::try_from(minute - self.until).unwrap_or(0);
+        if self.minutes.is_empty() {
+            self.minutes.push(Minute::default());
+        } else {
+            let last = self.minutes.last().copied().unwrap_or_default();
+            // New minutes start with no deliveries and the last known backlog.
+            let next = Minute(0, 0, last.2, last.3);
+            self.minutes.extend(std::iter::repeat_n(next, passed.min(MINUTES)));
+        }
+        self.until = self.until.max(minute);
+        let excess = self.minutes.len().saturating_sub(MINUTES);
+        self.minutes.drain(..excess);
+        if let Some(Minute(total_delivered, total_failed, waiting, age)) = self.minutes.last_mut() {
+            (*total_delivered, *total_failed) = (*total_delivered + delivered, *total_failed + failed);
+            if let Some(stats) = stats {
+                *waiting = stats.pending + stats.processing;
+                *age = stats.oldest_pending_age.map_or(0, |age| age.as_secs());
+            }
+        }
+    }
+
+    /// Returns the per-minute statistics for the hour that ends at `now`, oldest first. Minutes without data
+    /// are all zeros.
+    pub fn hour(&self, now: i64) -> [Minute; MINUTES] {
+        let mut hour = [Minute::default(); MINUTES];
+        for (minute, back) in self.minutes.iter().rev().zip(0..) {
+            let age = usize::try_from(now - (self.until - back)).ok();
+            if let Some(age) = age.filter(|age| *age < MINUTES) {
+                hour[MINUTES - 1 - age] = *minute;
+            }
+        }
+        hour
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn stats(pending: u64) -> QueueStats {
+        QueueStats { pending, ..QueueStats::default() }
+    }
+
+    #[test]
+    fn counts_are_summed_per_minute_for_the_last_hour() {
+        let mut queue = QueueReport::default();
+        queue.record(100, 5, 1, Some(&stats(7)));
+        queue.record(100, 2, 0, None);
+        queue.record(103, 1, 0, Some(&stats(4)));
+        assert_eq!(
+            queue.minutes,
+            [Minute(7, 1, 7, 0), Minute(0, 0, 7, 0), Minute(0, 0, 7, 0), Minute(1, 0, 4, 0)]
+        );
+        assert_eq!(queue.delivered, 8);
+        let hour = queue.hour(104);
+        assert_eq!(
+            (hour[59], hour[58], hour[55], hour[54]),
+            (Minute::default(), Minute(1, 0, 4, 0), Minute(7, 1, 7, 0), Minute::default())
+        );
+        assert_eq!(queue.hour(102)[59], Minute(0, 0, 7, 0), "an earlier minute");
+        queue.record(1000, 1, 0, None);
+        assert_eq!((queue.minutes.len(), queue.until), (MINUTES, 1000));
+    }
+
+    #[test]
+    fn a_sink_named_workers_is_not_a_job_queue() {
+        let mut process = RelayHeartbeat::new(String::new(), String::new(), OffsetDateTime::UNIX_EPOCH);
+        process.report = r#"{"queues": {"a": {"sink": "workers"}, "b": {"jobs": {}}}}"#.to_owned();
+        let consumers = ["a", "b", "c"].map(|queue| consumer(&process, queue));
+        assert_eq!(consumers, [Some(Consumer::Sink), Some(Consumer::Workers), None]);
+    }
+
+    #[test]
+    fn a_report_of_another_version_is_read() {
+        let text = r#"{"queues": {"a": {"sink": "x", "new": 1}}, "more": []}"#;
+        let report: RelayReport = serde_json::from_str(text).unwrap();
+        assert_eq!(report.queues["a"].sink, "x");
+    }
+}
