@@ -6,6 +6,7 @@ use super::failure::Failure;
 use super::out::{self, Format};
 use crate::config::ResolvedConfig;
 use crate::operate::format::{number, timestamp};
+use crate::operate::job_tables::policy_change;
 use crate::operate::view::{Configured, View};
 use crate::operate::{bulk, undo};
 
@@ -22,7 +23,9 @@ pub(super) async fn list(settings: &ResolvedConfig, limit: u32, format: Format) 
                 .map(|action| {
                     let undone = action.undone_at.map(timestamp).unwrap_or_default();
                     let (no, events) = (action.no.to_string(), number(action.events));
-                    [no, timestamp(action.at), action.who, action.what, events, action.filter, undone]
+                    let policy = policy_change(&action).map(|(queue, policy)| format!("{queue}: {policy}"));
+                    let filter = policy.unwrap_or(action.filter);
+                    [no, timestamp(action.at), action.who, action.what, events, filter, undone]
                 })
                 .collect();
             out::table(["ID", "TIME", "USER", "ACTION", "EVENTS", "FILTER", "UNDONE AT"], &rows)

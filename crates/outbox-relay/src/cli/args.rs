@@ -9,6 +9,7 @@ use uuid::Uuid;
 
 use super::out::Format;
 use super::selection::{self, ChangeArgs, FILTER_HEADING, FilterArgs};
+use super::work::WorkArgs;
 use crate::command::decode_arguments;
 use crate::logging::LogFormat;
 use crate::operate::filter;
@@ -98,12 +99,18 @@ A second signal stops the relay immediately.
 Example:
   outbox run --config /etc/outbox/outbox.toml --log json")]
     Run(RunArgs),
+    /// Run a command for each background job in a queue
+    Work(WorkArgs),
     /// Create, upgrade or inspect the outbox tables
     #[command(subcommand)]
     Migrate(MigrateCommand),
     /// Insert one event and print its id
     #[command(after_help = "\
+Give both aggregate options. For a job without an ordering key, omit both and give --type, which is
+short for --event-type.
+
 Examples:
+  outbox enqueue --queue mail --type welcome --payload '{\"to\": \"a@example.org\"}'
   outbox enqueue --aggregate-type Order --aggregate-id 101 --payload '{\"total\": 42}'
   outbox enqueue --aggregate-type Order --aggregate-id 101 --payload @event.json --delay 5m
   outbox enqueue --aggregate-type Invoice --aggregate-id 7 --key invoice:7:send-email")]
@@ -146,6 +153,24 @@ Examples:
         #[arg(long, value_name = "FORMAT", default_value = "table")]
         format: Format,
     },
+    /// List the workers that are running a job or were seen in the last 90 seconds
+    Workers {
+        /// Output format
+        #[arg(long, value_name = "FORMAT", default_value = "table")]
+        format: Format,
+    },
+    /// Show each job queue's policy, and the last hour's results per job type
+    #[command(after_help = "\
+P50 and P99 are run times. NACKS counts all failed attempts, and FAILED counts those that made the job a dead letter.
+Workers report their results every 10 seconds, and when they exit.")]
+    Jobs {
+        /// Show only this queue
+        queue: Option<String>,
+
+        /// Output format
+        #[arg(long, value_name = "FORMAT", default_value = "table")]
+        format: Format,
+    },
     /// Serve the web console
     #[command(after_help = "\
 To serve the console from `outbox run` instead, set `console.listen`.
@@ -158,11 +183,12 @@ Example:
     #[command(after_help = "\
 Examples:
   outbox list --key Order/101
-  outbox list --queue webhooks --status failed --since yesterday")]
+  outbox list --queue webhooks --status failed --since yesterday
+  outbox list --queue mail --attempts-left 1")]
     List(ListArgs),
     /// Show an event's details and history
     Show(ShowArgs),
-    /// Recover expired claims and delete events past retention in the configured queues, then exit
+    /// Recover expired claims and delete events past retention in the configured queues and all job queues, then exit
     Sweep {
         /// Output format
         #[arg(long, value_name = "FORMAT", default_value = "table")]
@@ -194,7 +220,7 @@ Example:
     Move(MoveArgs),
     /// Show the audit log of operator actions, or undo an action
     Actions(ActionsArgs),
-    /// Pause delivery of a queue on all relays
+    /// Pause delivery of a queue on all relays and workers
     Pause {
         /// The queue's name
         queue: String,
@@ -234,6 +260,8 @@ impl Command {
             | Self::Status { format, .. }
             | Self::Why { format, .. }
             | Self::Relays { format }
+            | Self::Workers { format }
+            | Self::Jobs { format, .. }
             | Self::Sweep { format }
             | Self::Migrate(MigrateCommand::Status { format })
             | Self::Config(ConfigCommand::Show { format }) => *format,
@@ -274,6 +302,15 @@ pub(super) struct ListArgs {
     /// count as discarded
     #[arg(long = "status", value_name = "STATE", value_parser = filter::state, help_heading = FILTER_HEADING)]
     pub(super) states: Vec<EventState>,
+
+    /// Match in-flight jobs whose lease has expired
+    #[arg(long, help_heading = FILTER_HEADING)]
+    pub(super) expired: bool,
+
+    /// Match unfinished jobs that have failed or lost a lease, and have at most N attempts left, including a
+    /// running one
+    #[arg(long, value_name = "N", help_heading = FILTER_HEADING)]
+    pub(super) attempts_left: Option<u32>,
 
     /// Maximum number of events to show
     #[arg(long, value_name = "N", default_value_t = 100)]
@@ -409,15 +446,15 @@ pub(super) struct EnqueueArgs {
     pub(super) queue: String,
 
     /// Aggregate type, such as Order (first part of the ordering key)
-    #[arg(long, value_name = "TYPE")]
-    pub(super) aggregate_type: String,
+    #[arg(long, value_name = "TYPE", required_unless_present = "event_type", requires = "aggregate_id")]
+    pub(super) aggregate_type: Option<String>,
 
     /// Aggregate id, such as 101 (second part of the ordering key)
-    #[arg(long, value_name = "ID")]
-    pub(super) aggregate_id: String,
+    #[arg(long, value_name = "ID", required_unless_present = "event_type", requires = "aggregate_type")]
+    pub(super) aggregate_id: Option<String>,
 
-    /// Event type, such as OrderCreated
-    #[arg(long, value_name = "TYPE")]
+    /// Event or job type, such as OrderCreated
+    #[arg(long, visible_alias = "type", value_name = "TYPE")]
     pub(super) event_type: Option<String>,
 
     /// JSON text, @FILE, or - for standard input (omit it to enqueue a tombstone)

@@ -5,7 +5,8 @@ use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::anyhow;
-use outbox_store::{AdminStore, Change, EventFilter, Published, Store};
+use outbox_store::jobs::JobQueue;
+use outbox_store::{AdminStore, Change, EventFilter, Published, QueuePolicy, Store};
 use serde::Serialize;
 use time::OffsetDateTime;
 use tokio::time::timeout;
@@ -52,8 +53,9 @@ pub(super) async fn change(
         Ok(ids)
     })
     .await?;
+    let policies = policies(settings, &*store).await?;
     if args.dry_run {
-        warn_about_retention(settings, &kind, &filter);
+        warn_about_retention(&policies, &kind, &filter);
         store.close().await;
         let result = ChangeSummary { events: ids.len() as u64, action: None, in_flight: 0, error: None };
         let summary = format!("Would {}", proposed_action(kind.name(), result.events).to_lowercase());
@@ -71,7 +73,7 @@ pub(super) async fn change(
     let text = command.filter(&filter, group).options("to", kind.to()).recorded();
     let options = BulkOptions { who: &bulk::operator_name(), filter: &text, rate, progress: &progress };
     let done = bulk::change(admin, &kind, &ids, &options).await?;
-    warn_about_retention(settings, &kind, &filter);
+    warn_about_retention(&policies, &kind, &filter);
     let in_flight = match kind {
         Change::Cancel | Change::Move { .. } if group.is_none() => bulk::in_flight(admin, &filter).await?,
         _ => 0,
@@ -134,6 +136,12 @@ pub(super) fn admin(store: &dyn Store) -> Result<&dyn AdminStore, Failure> {
     store.operate().ok_or_else(|| anyhow!("this store does not support operator commands").into())
 }
 
+/// Returns the queues that have a stored job policy.
+pub(super) async fn job_queues(store: &dyn Store) -> Result<Vec<JobQueue>, Failure> {
+    let Some(jobs) = store.jobs() else { return Ok(Vec::new()) };
+    Ok(jobs.job_queues().await?)
+}
+
 /// Rejects a queue that is neither configured nor in the database, because the name is probably a typo.
 pub(super) async fn require_known_queue(
     store: &dyn Store,
@@ -141,7 +149,7 @@ pub(super) async fn require_known_queue(
     queue: Option<&str>,
 ) -> Result<(), Failure> {
     let Some(queue) = queue else { return Ok(()) };
-    if settings.queues.iter().any(|one| one.policy.name == queue) {
+    if settings.queue_names().contains(&queue) {
         return Ok(());
     }
     let stats = store.stats().await?;
@@ -198,13 +206,19 @@ fn missing(kind: &Change, filter: &EventFilter, count: u64) -> Option<String> {
     ))
 }
 
+/// Returns the policies of the configured queues that have a sink, and of all job queues.
+async fn policies(settings: &ResolvedConfig, store: &dyn Store) -> Result<Vec<QueuePolicy>, Failure> {
+    let stored = job_queues(store).await?;
+    let stored = stored.iter().filter_map(|queue| Some(queue.policy().ok()?.for_queue(&queue.name)));
+    Ok(settings.queues.iter().map(|queue| QueuePolicy::clone(&queue.policy)).chain(stored).collect())
+}
+
 /// Warns if a replay may be incomplete because delivered events in its time range may have been deleted.
-fn warn_about_retention(settings: &ResolvedConfig, kind: &Change, filter: &EventFilter) {
+fn warn_about_retention(policies: &[QueuePolicy], kind: &Change, filter: &EventFilter) {
     if !matches!(kind, Change::Replay | Change::Copy) || !filter.ids.is_empty() {
         return;
     }
-    for queue in &settings.queues {
-        let policy = &queue.policy;
+    for policy in policies {
         if filter.queue.as_ref().is_some_and(|name| *name != policy.name) {
             continue;
         }

@@ -11,9 +11,11 @@ use super::failure::{Failure, one_line};
 use super::out::{self, Format};
 use super::{database, why};
 use crate::command::{CommandLine, context};
-use crate::config::ResolvedConfig;
+use crate::config::{ConfigError, ResolvedConfig};
 use crate::operate::format::{counted, number};
-use crate::operate::reasons::{Reason, Severity};
+use crate::operate::reason::{Reason, Severity};
+use crate::operate::view::View;
+use crate::worker_api::BearerTokens;
 
 /// Time limit for checking one sink or destination.
 const SINK_TIMEOUT: Duration = Duration::from_secs(10);
@@ -27,7 +29,7 @@ struct Finding {
     ok: bool,
     /// The result, including the fix if the check failed.
     detail: String,
-    /// How serious the problem is, or `None` if the check passed.
+    /// How serious the problem is, or `None` if there is nothing to report.
     #[serde(skip_serializing_if = "Option::is_none")]
     severity: Option<Severity>,
     /// A command that fixes the problem or shows more detail.
@@ -53,14 +55,24 @@ impl Finding {
         let suggestion =
             command.as_ref().map(|command| format!(" Suggested command: `{command}`")).unwrap_or_default();
         let detail = reason.paragraph() + &suggestion;
-        Self { severity: Some(reason.severity), command, ..Self::failed(what, detail) }
+        // A job queue that is busy or runs a long job is healthy, so only dead letters turn a notice into a
+        // failure.
+        let ok = reason.severity == Severity::Notice && reason.code != "failed";
+        Self { ok, severity: Some(reason.severity), command, ..Self::failed(what, detail) }
     }
 }
 
 /// Runs `outbox check`.
 pub(super) async fn check(settings: &ResolvedConfig, format: Format) -> Result<(), Failure> {
-    let mut findings = vec![configuration(settings)];
-    findings.extend(database(settings).await);
+    let (of_database, view) = database(settings).await;
+    let mut findings = vec![configuration(settings, view.as_ref())];
+    findings.extend(of_database);
+    if !settings.job_queues.is_empty() {
+        findings.push(match worker_api(settings) {
+            Ok(detail) => Finding::passed("worker API", detail),
+            Err(error) => Finding::failed("worker API", error.problems.join("; ")),
+        });
+    }
     findings.extend(sinks(settings).await);
     print(&findings, format)?;
     if findings.iter().all(|finding| finding.ok) { Ok(()) } else { Err(Failure::Reported) }
@@ -71,7 +83,11 @@ fn print(findings: &[Finding], format: Format) -> Result<(), Failure> {
         Format::Json => out::json(&findings),
         Format::Table => {
             let row = |finding: &Finding| {
-                let state = if finding.ok { "ok" } else { "FAIL" };
+                let state = match (finding.ok, finding.severity) {
+                    (true, None) => "ok",
+                    (true, Some(_)) => "note",
+                    (false, _) => "FAIL",
+                };
                 [state.to_owned(), finding.what.clone(), finding.detail.clone()]
             };
             out::table(["RESULT", "CHECK", "DETAILS"], &findings.iter().map(row).collect::<Vec<_>>())
@@ -79,30 +95,43 @@ fn print(findings: &[Finding], format: Format) -> Result<(), Failure> {
     }
 }
 
-fn configuration(settings: &ResolvedConfig) -> Finding {
-    if settings.queues.is_empty() {
-        return Finding::failed("configuration", database::NO_QUEUE);
+fn configuration(settings: &ResolvedConfig, view: Option<&View>) -> Finding {
+    let names = settings.queue_names();
+    if !names.is_empty() {
+        Finding::passed("configuration", format!("queues: {}", names.join(", ")))
+    } else if view.is_some_and(|view| !view.jobs.is_empty()) {
+        Finding::passed("configuration", "no queue is configured; job queues need no configuration")
+    } else {
+        Finding::failed("configuration", database::NO_QUEUE)
     }
-    let names: Vec<&str> = settings.queues.iter().map(|queue| queue.policy.name.as_str()).collect();
-    Finding::passed("configuration", format!("queues: {}", names.join(", ")))
 }
 
-async fn database(settings: &ResolvedConfig) -> Vec<Finding> {
+/// Checks the settings with which `outbox run` would serve HTTP workers.
+fn worker_api(settings: &ResolvedConfig) -> Result<String, ConfigError> {
+    let Some(api) = settings.workers.settings()? else { return Ok("off".to_owned()) };
+    if let Some(path) = &api.token_file {
+        BearerTokens::open(path)?;
+    }
+    Ok(format!("configured for {}", api.listen))
+}
+
+/// Returns the findings, and the status snapshot if it could be loaded.
+async fn database(settings: &ResolvedConfig) -> (Vec<Finding>, Option<View>) {
     let what = format!("database {}", settings.store.url);
     let store = match database::connect(settings, false).await {
         Ok(store) => store,
-        Err(error) => return vec![Finding::failed(what, one_line(&error.into()))],
+        Err(error) => return (vec![Finding::failed(what, one_line(&error.into()))], None),
     };
     let mut findings = vec![Finding::passed(what, "connected")];
     let schema = schema(&*store).await;
     let is_current = schema.ok;
     findings.push(schema);
-    let (queues, is_locked) = match is_current {
+    let (queues, view) = match is_current {
         true => queues(&*store, settings).await,
-        false => (Vec::new(), false),
+        false => (Vec::new(), None),
     };
     // Skip the schema inspection if a table is locked, because the inspection would wait for the lock.
-    if !is_locked {
+    if view.as_ref().is_none_or(|view| !view.is_locked) {
         match store.flaws().await {
             Ok(problems) => {
                 findings.extend(problems.into_iter().map(|problem| Finding::failed("schema", problem)));
@@ -114,7 +143,7 @@ async fn database(settings: &ResolvedConfig) -> Vec<Finding> {
     }
     findings.extend(queues);
     store.close().await;
-    findings
+    (findings, view)
 }
 
 async fn schema(store: &dyn Store) -> Finding {
@@ -130,26 +159,28 @@ async fn schema(store: &dyn Store) -> Finding {
     }
 }
 
-/// Returns one finding per healthy queue and one per problem. The boolean is true if the outbox tables are
-/// locked.
-async fn queues(store: &dyn Store, settings: &ResolvedConfig) -> (Vec<Finding>, bool) {
+/// Returns one finding per healthy queue and one per problem, and the snapshot that they are based on.
+async fn queues(store: &dyn Store, settings: &ResolvedConfig) -> (Vec<Finding>, Option<View>) {
     let (view, reasons) = match why::diagnose(store, settings).await {
         Ok(found) => found,
-        Err(error) => return (vec![Finding::failed("queues", error.to_string())], false),
+        Err(error) => return (vec![Finding::failed("queues", error.to_string())], None),
     };
     let is_healthy =
         |stats: &&QueueStats| reasons.iter().all(|reason| reason.queue.as_ref() != Some(&stats.queue));
     let passed = view.queues.iter().filter(is_healthy).map(|stats| {
         let QueueStats { queue, pending, processing, blocked_keys, .. } = stats;
-        let detail = format!(
+        let mut detail = format!(
             "{} waiting, {} in flight, {}",
             number(*pending),
             number(*processing),
             counted(*blocked_keys, "blocked key")
         );
+        if let Some(jobs) = view.jobs.get(queue) {
+            detail += &format!(", {}", counted(jobs.workers.len() as u64, "worker"));
+        }
         Finding::passed(format!("queue {queue}"), detail)
     });
-    (passed.chain(reasons.iter().map(Finding::of)).collect(), view.is_locked)
+    (passed.chain(reasons.iter().map(Finding::of)).collect(), Some(view))
 }
 
 async fn sinks(settings: &ResolvedConfig) -> Vec<Finding> {

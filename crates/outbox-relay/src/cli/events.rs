@@ -5,7 +5,7 @@ use outbox_store::{EventState, Payload, StoredEvent};
 use serde_json::json;
 
 use super::args::{ListArgs, ShowArgs};
-use super::change::{admin, note_truncated, unless_locked};
+use super::change::{admin, job_queues, note_truncated, unless_locked};
 use super::database;
 use super::failure::Failure;
 use super::out::{self, Format};
@@ -15,15 +15,21 @@ use crate::operate::explain::EventDetails;
 use crate::operate::filter::state_label;
 use crate::operate::format::{counted, number, timestamp};
 use crate::operate::groups;
+use crate::operate::job_details::hide_markers;
 use crate::operate::view::{Configured, SEARCH_WINDOW, View};
 
 /// Runs `outbox list`.
 pub(super) async fn list(settings: &ResolvedConfig, args: ListArgs) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
-    let filter = args.events.filter(args.states);
+    let mut filter = args.events.filter(args.states);
+    (filter.expired, filter.attempts_left) = (args.expired, args.attempts_left);
     let admin = admin(&*store)?;
     let found = unless_locked(admin, async {
-        Ok(groups::find(admin, &filter, args.events.group.as_deref(), args.limit).await?)
+        let mut found = groups::find(admin, &filter, args.events.group.as_deref(), args.limit).await?;
+        for queue in job_queues(&*store).await? {
+            found.events.iter_mut().filter(|event| event.queue == queue.name).for_each(hide_markers);
+        }
+        Ok(found)
     })
     .await?;
     store.close().await;
@@ -73,7 +79,7 @@ pub(super) async fn show(settings: &ResolvedConfig, args: ShowArgs) -> Result<()
     let store = database::migrated(settings).await?;
     let view = View::of(&*store, Configured::of(settings)).await?;
     view.require_unlocked()?;
-    let Some(details) = EventDetails::of(admin(&*store)?, args.id).await? else {
+    let Some(details) = EventDetails::of(admin(&*store)?, &view, args.id).await? else {
         return Err(
             anyhow!("event {} not found: it was never committed, or it has been deleted", args.id).into()
         );
@@ -98,6 +104,9 @@ fn as_json(found: &EventDetails, view: &View, with_payload: bool) -> serde_json:
         "actions": history.actions,
         "key": found.key,
     });
+    if let Some(job) = found.job(view) {
+        value["job"] = job.as_json();
+    }
     if with_payload {
         value["payload"] = match &history.payload {
             Payload::Tombstone => json!(null),
@@ -130,6 +139,9 @@ fn print(found: &EventDetails, view: &View, with_payload: bool) -> Result<(), Fa
     fact("destination", history.destination.as_deref());
     fact("receipt", event.receipt.as_deref());
     fact("headers", history.headers.as_deref());
+    for (name, value) in found.job(view).map(|job| job.facts()).unwrap_or_default() {
+        fact(&name.to_lowercase(), Some(&value));
+    }
     for one in &history.tries {
         fact("error", Some(&format!("{}  {}", timestamp(one.at), one.error)));
     }

@@ -11,6 +11,7 @@ mod enqueue;
 mod events;
 mod failed;
 mod failure;
+mod jobs;
 mod migrate;
 mod out;
 mod queues;
@@ -24,6 +25,7 @@ mod show;
 mod signals;
 mod sweep;
 mod why;
+mod work;
 
 use std::process::ExitCode;
 
@@ -81,11 +83,11 @@ fn code(error: &anyhow::Error) -> &'static str {
     }
 }
 
-/// Returns the default log level. Only `run` logs at INFO. The other commands print their results directly
-/// and log only warnings and errors.
+/// Returns the default log level. Only `run` and `work` log at INFO. The other commands print their results
+/// directly and log only warnings and errors.
 fn level(command: &Command) -> LevelFilter {
     match command {
-        Command::Run(_) => LevelFilter::INFO,
+        Command::Run(_) | Command::Work(_) => LevelFilter::INFO,
         _ => LevelFilter::WARN,
     }
 }
@@ -117,7 +119,10 @@ async fn execute(cli: Cli) -> Result<(), Failure> {
         _ => {}
     }
     context::init(cli.config.as_deref(), &cli.set);
-    let mut loaded = LoadedConfig::load(cli.config.as_deref(), environment(), &cli.set)?;
+    let mut loaded = match cli.command {
+        Command::Work(_) => LoadedConfig::load_without_sinks(cli.config.as_deref(), environment(), &cli.set)?,
+        _ => LoadedConfig::load(cli.config.as_deref(), environment(), &cli.set)?,
+    };
     if let Command::Config(args::ConfigCommand::Show { format }) = cli.command {
         return show::config(&loaded, format);
     }
@@ -128,6 +133,7 @@ async fn execute(cli: Cli) -> Result<(), Failure> {
             let console = loaded.config.console.settings().map_err(ConfigError::from)?;
             run::run(settings, console, args).await
         }
+        Command::Work(args) => work::work(&settings, args).await,
         Command::Console(args) => console::console(&settings, &loaded.config.console, args).await,
         Command::Migrate(command) => migrate::migrate(&settings, command).await,
         Command::Enqueue(args) => enqueue::enqueue(&settings, args).await,
@@ -135,6 +141,8 @@ async fn execute(cli: Cli) -> Result<(), Failure> {
         Command::Status { format, watch } => queues::status(&settings, format, watch).await,
         Command::Why { what, format } => why::why(&settings, what, format).await,
         Command::Relays { format } => relays::relays(&settings, format).await,
+        Command::Workers { format } => jobs::workers(&settings, format).await,
+        Command::Jobs { queue, format } => jobs::jobs(&settings, queue.as_deref(), format).await,
         Command::List(args) => events::list(&settings, args).await,
         Command::Show(args) => events::show(&settings, args).await,
         Command::Replay(args) => {

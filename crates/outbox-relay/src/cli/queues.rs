@@ -8,13 +8,14 @@ use serde_json::json;
 use time::OffsetDateTime;
 
 use super::change::{admin, require_known_queue};
-use super::database;
 use super::failure::Failure;
 use super::out::{self, Format};
+use super::{database, jobs};
 use crate::config::ResolvedConfig;
 use crate::operate::bulk;
 use crate::operate::format::{duration, number};
 use crate::operate::view::{Configured, View};
+use crate::status_report::WORKERS_SINK;
 
 /// The refresh interval of `--watch`.
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
@@ -83,7 +84,10 @@ fn served(view: &View, queue: &str) -> DeliveryStatus {
         delivered: reports().map(|report| report.delivered).sum(),
         rate: reports().map(|report| report.hour(minute - 1)[crate::status_report::MINUTES - 1].0).sum(),
         relays: view.serving(queue).count(),
-        sink: sinks.first().map(|(name, _)| (*name).to_owned()),
+        sink: match view.jobs.contains_key(queue) {
+            true => Some(WORKERS_SINK.to_owned()),
+            false => sinks.first().map(|(name, _)| (*name).to_owned()),
+        },
         sink_error: sinks.iter().find_map(|(_, sink)| sink.error.clone()),
     }
 }
@@ -96,6 +100,9 @@ fn as_json(view: &View, stats: &QueueStats) -> serde_json::Value {
     value["relays"] = json!(served.relays);
     value["sink"] = json!(served.sink);
     value["sink_error"] = json!(served.sink_error);
+    if let Some(queue) = view.jobs.get(&stats.queue) {
+        jobs::add_figures(&mut value, queue);
+    }
     value
 }
 
@@ -104,6 +111,7 @@ fn row(view: &View, stats: &QueueStats) -> [String; 11] {
     let state = match &served.sink_error {
         _ if stats.paused => "paused",
         Some(_) => "sink unavailable",
+        None if view.jobs.get(&stats.queue).is_some_and(|jobs| jobs.workers.is_empty()) => "no worker",
         None => "enabled",
     };
     [

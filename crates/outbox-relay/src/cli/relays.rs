@@ -8,12 +8,15 @@ use super::failure::Failure;
 use super::out::{self, Format};
 use crate::config::ResolvedConfig;
 use crate::operate::format::{duration, number, timestamp};
-use crate::operate::view::{RelayView, View};
+use crate::operate::relay_view::RelayView;
+use crate::operate::view::View;
+use crate::status_report::WORKERS_SINK;
 
 /// Runs `outbox relays`.
 pub(super) async fn relays(settings: &ResolvedConfig, format: Format) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
-    let relays = View::relays(admin(&*store)?).await?;
+    let mut relays = View::relays(admin(&*store)?).await?;
+    relays.retain(|relay| !relay.is_finished_worker());
     store.close().await;
     match format {
         Format::Json => out::json(&relays.iter().map(as_json).collect::<Vec<_>>()),
@@ -48,6 +51,7 @@ fn row(relay: &RelayView) -> [String; 7] {
         Some(error) => format!("{name} (unavailable: {error})"),
         None => name.clone(),
     });
+    let workers = report.queues.values().any(|queue| queue.jobs.is_some()).then(|| WORKERS_SINK.to_owned());
     [
         relay.heartbeat.relay.clone(),
         state,
@@ -55,6 +59,6 @@ fn row(relay: &RelayView) -> [String; 7] {
         timestamp(relay.heartbeat.started_at),
         number(report.queues.values().map(|queue| queue.delivered).sum()),
         report.queues.keys().cloned().collect::<Vec<_>>().join(", "),
-        sinks.collect::<Vec<_>>().join(", "),
+        sinks.chain(workers).collect::<Vec<_>>().join(", "),
     ]
 }

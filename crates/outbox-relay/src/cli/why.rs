@@ -10,7 +10,8 @@ use super::failure::Failure;
 use super::out::{self, Format};
 use crate::config::ResolvedConfig;
 use crate::operate::explain::EventDetails;
-use crate::operate::reasons::{Reason, Severity, reasons};
+use crate::operate::reason::{Reason, Severity};
+use crate::operate::reasons::reasons;
 use crate::operate::view::{Configured, View};
 
 /// Runs `outbox why`.
@@ -23,7 +24,7 @@ pub(super) async fn why(
     let view = View::of(&*store, Configured::of(settings)).await?;
     if let Some(id) = what.as_deref().and_then(|what| Uuid::parse_str(what).ok()).filter(|_| !view.is_locked)
     {
-        let Some(details) = EventDetails::of(admin(&*store)?, id).await? else {
+        let Some(details) = EventDetails::of(admin(&*store)?, &view, id).await? else {
             return Err(
                 anyhow!("event {id} not found: it was never committed, or it has been deleted").into()
             );

@@ -22,7 +22,7 @@ pub(super) async fn page(State(console): State<Arc<Console>>, Path(no): Path<i64
     let error_page = |error: outbox_store::StoreError| console.error_page(error.into());
     let actions =
         console.admin().map_err(error_page)?.actions(MAX_SEARCHED_ACTIONS).await.map_err(error_page)?;
-    let Some(action) = actions.into_iter().find(|action| action.no == no) else {
+    let Some(action) = actions.into_iter().find(|action| action.no == no && action.what != "policy") else {
         return Ok(redirect_to_audit_log());
     };
     let text = match action.what.as_str() {

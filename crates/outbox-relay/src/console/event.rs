@@ -26,7 +26,7 @@ pub(super) async fn page(State(console): State<Arc<Console>>, Path(id): Path<Str
     let id = Uuid::parse_str(&id).map_err(|_| missing())?;
     let view = console.unlocked_view().await?;
     let admin = console.admin().map_err(|error| console.error_page(error.into()))?;
-    let found = EventDetails::of(admin, id)
+    let found = EventDetails::of(admin, &view, id)
         .await
         .map_err(|error| console.error_page(error.into()))?
         .ok_or_else(missing)?;
@@ -34,13 +34,15 @@ pub(super) async fn page(State(console): State<Arc<Console>>, Path(id): Path<Str
     let banner = Banner::new(icon(event.state).0, why.title.clone(), why.text.clone());
     let failed = view.queues.iter().map(|queue| queue.failed).sum();
     let chain: Vec<Link> = found.key.iter().map(|other| Link::of(other, id)).collect();
+    let job = found.job(&view);
     let values = context! {
         buttons => buttons(event.state, id),
         command => why.command,
-        story => history_entries(&found),
+        story => history_entries(&found, job.is_some()),
         payload => payload(&found.history.payload, found.history.content_type.as_deref(), console.settings.payloads),
         key => event.key(),
         chain,
+        job => job.map(|job| job.facts()),
         facts => facts(&found),
         headers => headers(found.history.headers.as_deref()),
     };
@@ -86,7 +88,7 @@ struct HistoryEntry {
     text: String,
 }
 
-fn history_entries(found: &EventDetails) -> Vec<HistoryEntry> {
+fn history_entries(found: &EventDetails, is_job: bool) -> Vec<HistoryEntry> {
     let event = &found.history.event;
     let mut history = vec![HistoryEntry {
         at: event.created_at.unix_timestamp(),
@@ -99,7 +101,7 @@ fn history_entries(found: &EventDetails) -> Vec<HistoryEntry> {
             at: one.at.unix_timestamp(),
             icon: "bad",
             cls: "mid",
-            text: format!("Delivery error: {}", one.error),
+            text: format!("{}: {}", if is_job { "Attempt failed" } else { "Delivery error" }, one.error),
         });
     }
     if let Some(at) = event.settled_at {

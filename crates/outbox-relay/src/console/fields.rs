@@ -80,33 +80,25 @@ impl Fields {
 
     /// Parses the fields into a filter.
     pub(super) fn filter(&self) -> Result<EventFilter, PageError> {
-        let wrong = |name: &str, value: &str, why: &str| {
-            let banner = Banner::new(
-                "warn",
-                format!("Invalid value for {name}: {value}"),
-                sentence(&capitalized(why)),
-            );
-            PageError::Request(StatusCode::BAD_REQUEST, banner)
-        };
         let text = |value: &String| (!value.is_empty()).then(|| value.clone());
         let time = |name: &str, value: &String| match value.as_str() {
             "" => Ok(None),
-            value => filter::time(value).map(Some).map_err(|why| wrong(name, value, &why)),
+            value => filter::time(value).map(Some).map_err(|why| invalid_value(name, value, &why)),
         };
         let mut found = EventFilter::default();
         for id in self.id.split(',').filter(|id| !id.is_empty()) {
             let id = id.trim();
-            found.ids.push(id.parse().map_err(|_| wrong("ID", id, "expected a UUID"))?);
+            found.ids.push(id.parse().map_err(|_| invalid_value("ID", id, "expected a UUID"))?);
         }
         found.queue = text(&self.queue);
         found.event_type = text(&self.event_type);
         if !self.key.is_empty() {
-            found.key = Some(filter::key(&self.key).map_err(|why| wrong("Key", &self.key, why))?);
+            found.key = Some(filter::key(&self.key).map_err(|why| invalid_value("Key", &self.key, why))?);
         }
         found.error = text(&self.error);
         if !self.status.is_empty() {
             found.states =
-                vec![filter::state(&self.status).map_err(|why| wrong("State", &self.status, &why))?];
+                vec![filter::state(&self.status).map_err(|why| invalid_value("State", &self.status, &why))?];
         }
         found.since = time("Since", &self.since)?;
         found.until = time("Until", &self.until)?;
@@ -137,6 +129,45 @@ impl Fields {
     pub(super) fn url(&self, page: &str, more: &[(&'static str, String)]) -> String {
         url(page, &[&self.non_empty()[..], more].concat())
     }
+}
+
+/// The unparsed search fields for jobs. As on the command line, they cannot select events for a change.
+#[derive(Debug, Serialize)]
+pub(super) struct JobFields {
+    expired: String,
+    attempts_left: String,
+}
+
+impl JobFields {
+    pub(super) fn from_user_input(params: &BTreeMap<String, String>) -> Self {
+        let get = |name: &str| params.get(name).map_or("", |value| value.trim()).to_owned();
+        Self { expired: get("expired"), attempts_left: get("attempts_left") }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.expired.is_empty() && self.attempts_left.is_empty()
+    }
+
+    /// Parses the fields and adds them to `filter`.
+    pub(super) fn narrow(&self, mut filter: EventFilter) -> Result<EventFilter, PageError> {
+        filter.expired = match self.expired.as_str() {
+            "" => false,
+            "yes" => true,
+            other => return Err(invalid_value("Lease", other, "expected expired=yes")),
+        };
+        if !self.attempts_left.is_empty() {
+            let invalid =
+                |_| invalid_value("Attempts left", &self.attempts_left, "expected a number, such as 1");
+            filter.attempts_left = Some(self.attempts_left.parse().map_err(invalid)?);
+        }
+        Ok(filter)
+    }
+}
+
+fn invalid_value(name: &str, value: &str, why: &str) -> PageError {
+    let banner =
+        Banner::new("warn", format!("Invalid value for {name}: {value}"), sentence(&capitalized(why)));
+    PageError::Request(StatusCode::BAD_REQUEST, banner)
 }
 
 pub(super) fn url(page: &str, fields: &[(&'static str, String)]) -> String {

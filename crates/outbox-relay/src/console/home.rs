@@ -15,9 +15,10 @@ use super::render::{Banner, PageResult};
 use super::state::Console;
 use crate::command::CommandLine;
 use crate::operate::format::{counted, duration, events, events_waiting, sentence};
-use crate::operate::reasons::{Reason, Remedy, Severity, reasons};
+use crate::operate::reason::{Reason, Remedy, Severity};
+use crate::operate::reasons::reasons;
 use crate::operate::view::View;
-use crate::status_report::MINUTES;
+use crate::status_report::{MINUTES, WORKERS_SINK};
 
 pub(super) async fn page(State(console): State<Arc<Console>>) -> PageResult {
     let view = console.view().await.map_err(|error| console.error_page(error.into()))?;
@@ -40,11 +41,16 @@ pub(super) async fn page(State(console): State<Arc<Console>>) -> PageResult {
 fn is_used(view: &View, queue: &QueueStats) -> bool {
     queue.pending + queue.processing + queue.failed > 0
         || queue.paused
+        || view.jobs.contains_key(&queue.queue)
         || view.relays.iter().any(|relay| relay.serves(&queue.queue))
 }
 
 fn banner(view: &View, active: &[Reason], queues: &[QueueRow]) -> Banner {
-    if active.is_empty() && view.relays.is_empty() && view.queues.iter().all(|queue| queue.last_seq == 0) {
+    if active.is_empty()
+        && view.relays.is_empty()
+        && view.jobs.is_empty()
+        && view.queues.iter().all(|queue| queue.last_seq == 0)
+    {
         return Banner::new(
             "new",
             "No events yet.",
@@ -193,33 +199,16 @@ impl QueueRow {
             let before = if index == 0 { waiting[0] } else { waiting[index - 1] };
             into[index] = (out[index] + failed[index] + waiting[index]).saturating_sub(before);
         }
-        let served =
-            view.serving(name).find_map(|relay| relay.sink_of(name)).map(|(sink, _)| sink.to_owned());
-        let has = |codes: &[&str]| {
-            active.iter().any(|reason| reason.queue.as_deref() == Some(name) && codes.contains(&reason.code))
+        let served = match view.jobs.contains_key(name) {
+            true => Some(WORKERS_SINK),
+            false => view.serving(name).find_map(|relay| relay.sink_of(name)).map(|(sink, _)| sink),
         };
-        let (state, means, note, cls) = match () {
-            () if stats.paused => ("paused", "delivery paused to", "paused", "warn"),
-            () if has(&["sink-down"]) => ("refused", "cannot deliver to", "sink unavailable", "bad"),
-            () if served.is_none() => (
-                "nobody",
-                "is served by",
-                if stats.pending > 0 { "no relay serves this queue" } else { "" },
-                "warn",
-            ),
-            () if has(&["blocked-key", "headless-key"]) => {
-                ("blocked", "partly blocked, delivers to", "a key is blocked", "warn")
-            }
-            () if has(&["destination"]) => {
-                ("blocked", "partly blocked, delivers to", "destination unavailable", "warn")
-            }
-            () => ("flow", "delivers to", "", ""),
-        };
+        let (state, means, note, cls) = flow(active, stats, served.is_some());
         let age_class =
             if stats.oldest_pending_age.is_some_and(|age| age.as_secs() > 60) { "warn" } else { "" };
         Self {
             name: name.to_owned(),
-            sink: served.unwrap_or_else(|| "no relay".to_owned()),
+            sink: served.unwrap_or("no relay").to_owned(),
             state,
             means,
             note,
@@ -240,6 +229,37 @@ impl QueueRow {
             failed: stats.failed,
             out: out.iter().sum(),
         }
+    }
+}
+
+/// Returns the symbol between a queue and its sink, the symbol's label, a note, and the note's CSS class.
+fn flow(
+    active: &[Reason],
+    stats: &QueueStats,
+    is_served: bool,
+) -> (&'static str, &'static str, &'static str, &'static str) {
+    let has = |codes: &[&str]| {
+        active
+            .iter()
+            .any(|reason| reason.queue.as_ref() == Some(&stats.queue) && codes.contains(&reason.code))
+    };
+    match () {
+        () if stats.paused => ("paused", "delivery paused to", "paused", "warn"),
+        () if has(&["sink-down"]) => ("refused", "cannot deliver to", "sink unavailable", "bad"),
+        () if has(&["no-worker"]) => ("nobody", "is waiting for", "no worker is running", "bad"),
+        () if !is_served => (
+            "nobody",
+            "is served by",
+            if stats.pending > 0 { "no relay serves this queue" } else { "" },
+            "warn",
+        ),
+        () if has(&["blocked-key", "headless-key"]) => {
+            ("blocked", "partly blocked, delivers to", "a key is blocked", "warn")
+        }
+        () if has(&["destination"]) => {
+            ("blocked", "partly blocked, delivers to", "destination unavailable", "warn")
+        }
+        () => ("flow", "delivers to", "", ""),
     }
 }
 

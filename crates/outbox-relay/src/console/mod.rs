@@ -8,6 +8,7 @@ mod event;
 mod failures;
 mod fields;
 mod home;
+mod jobs;
 mod json;
 mod login;
 mod relays;
@@ -53,6 +54,7 @@ fn router(console: Arc<Console>) -> Router {
         .route("/", get(home::page))
         .route("/failures", get(failures::page))
         .route("/relays", get(relays::page))
+        .route("/jobs", get(jobs::page))
         .route("/events", get(search::page))
         .route("/event/{id}", get(event::page))
         .route("/ask", get(actions::ask))

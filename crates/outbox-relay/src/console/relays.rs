@@ -14,7 +14,9 @@ use super::render::{Banner, PageResult};
 use super::state::Console;
 use crate::command::CommandLine;
 use crate::operate::format::{capitalized, completed_action, duration, latency};
-use crate::operate::view::{RelayView, View};
+use crate::operate::job_tables::policy_change;
+use crate::operate::relay_view::RelayView;
+use crate::operate::view::View;
 
 /// Maximum number of audit log entries shown.
 const MAX_ACTIONS: u32 = 50;
@@ -23,7 +25,12 @@ pub(super) async fn page(State(console): State<Arc<Console>>) -> PageResult {
     let view = console.view().await.map_err(|error| console.error_page(error.into()))?;
     let admin = console.admin().map_err(|error| console.error_page(error.into()))?;
     let actions = admin.actions(MAX_ACTIONS).await.map_err(|error| console.error_page(error.into()))?;
-    let relays: Vec<RelayRow> = view.relays.iter().map(|relay| RelayRow::of(&view, relay)).collect();
+    let relays: Vec<RelayRow> = view
+        .relays
+        .iter()
+        .filter(|relay| !relay.is_finished_worker())
+        .map(|relay| RelayRow::of(&view, relay))
+        .collect();
     let sinks: Vec<SinkRow> = view.relays.iter().filter(|relay| relay.is_alive()).flat_map(sinks).collect();
     let done: Vec<ActionRow> = actions.iter().map(ActionRow::of).collect();
     let failed = view.queues.iter().map(|queue| queue.failed).sum();
@@ -32,9 +39,15 @@ pub(super) async fn page(State(console): State<Arc<Console>>) -> PageResult {
 }
 
 fn banner(view: &View) -> Banner {
-    let alive = view.relays.iter().filter(|relay| relay.is_alive()).count();
+    let relays = || view.relays.iter().filter(|relay| !relay.report.is_worker);
+    if !view.jobs.is_empty() && !view.uses_sinks() && relays().next().is_none() {
+        let text =
+            "Workers that use the database directly need no relay. See the Jobs page for their status.";
+        return Banner::new("look", "No relay is in use.", text);
+    }
+    let alive = relays().filter(|relay| relay.is_alive()).count();
     let silent: Vec<&RelayView> =
-        view.relays.iter().filter(|relay| !relay.is_alive() && !relay.heartbeat.has_stopped).collect();
+        relays().filter(|relay| !relay.is_alive() && !relay.heartbeat.has_stopped).collect();
     let deliver = match alive {
         0 => "No relay is running.".to_owned(),
         1 => "1 relay is running.".to_owned(),
@@ -68,6 +81,7 @@ struct RelayRow {
     icon: &'static str,
     cls: &'static str,
     name: String,
+    is_worker: bool,
     host: String,
     version: String,
     state: &'static str,
@@ -88,6 +102,7 @@ impl RelayRow {
             icon,
             cls,
             name: relay.heartbeat.relay.clone(),
+            is_worker: relay.report.is_worker,
             host: relay.heartbeat.host.clone(),
             version: relay.heartbeat.version.clone().unwrap_or_else(|| "an older version".to_owned()),
             state: relay.state_label(),
@@ -139,7 +154,8 @@ fn sinks(relay: &RelayView) -> impl Iterator<Item = SinkRow> + '_ {
 struct ActionRow {
     at: i64,
     what: String,
-    command: CommandLine,
+    command: Option<CommandLine>,
+    policy: Option<String>,
     who: String,
     undone: bool,
     undo: Option<Vec<(&'static str, String)>>,
@@ -147,14 +163,17 @@ struct ActionRow {
 
 impl ActionRow {
     fn of(action: &Action) -> Self {
-        let what = match action.what.as_str() {
-            what @ ("pause" | "resume") => format!("{}d {}", capitalized(what), action.filter),
-            what => completed_action(what, action.events),
+        let (queue, policy) = policy_change(action).unzip();
+        let what = match (action.what.as_str(), queue) {
+            (_, Some(queue)) => format!("Changed the job policy of {queue}"),
+            (what @ ("pause" | "resume"), _) => format!("{}d {}", capitalized(what), action.filter),
+            (what, _) => completed_action(what, action.events),
         };
         Self {
             at: action.at.unix_timestamp(),
             what,
-            command: past_command(action),
+            command: policy.is_none().then(|| past_command(action)),
+            policy,
             who: action.who.clone(),
             undone: action.undone_at.is_some(),
             undo: undo_fields(action),

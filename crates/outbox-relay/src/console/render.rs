@@ -41,6 +41,7 @@ impl Pages {
             ("failures.html", include_str!("pages/failures.html")),
             ("events.html", include_str!("pages/events.html")),
             ("event.html", include_str!("pages/event.html")),
+            ("jobs.html", include_str!("pages/jobs.html")),
             ("relays.html", include_str!("pages/relays.html")),
         ] {
             if let Err(error) = templates.add_template(name, text) {

@@ -6,17 +6,18 @@ use std::sync::Arc;
 use axum::extract::{Query, State};
 use axum::response::{IntoResponse, Redirect};
 use minijinja::context;
-use outbox_store::{EventState, StoredEvent};
+use outbox_store::{EventState, FoundEvents, StoredEvent};
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::fields::Fields;
+use super::fields::{Fields, JobFields};
 use super::render::{Banner, PageResult};
 use super::state::Console;
 use crate::command::CommandLine;
 use crate::operate::filter::{state_label, state_name};
 use crate::operate::format::{capitalized, events, number, timestamp};
 use crate::operate::groups;
+use crate::operate::job_details::{hide_markers, is_snoozed};
 use crate::operate::view::SEARCH_WINDOW;
 
 /// Maximum number of events shown.
@@ -30,6 +31,7 @@ pub(super) async fn page(
     if let Ok(id) = Uuid::parse_str(&words) {
         return Ok(Redirect::to(&format!("/event/{id}")).into_response());
     }
+    let job_fields = JobFields::from_user_input(&params);
     let mut fields = Fields::from_user_input(params);
     // The search box accepts both keys and event types. Text with a slash is treated as a key.
     match words.contains('/') {
@@ -37,15 +39,43 @@ pub(super) async fn page(
         false if !words.is_empty() => fields.event_type.clone_from(&words),
         false => {}
     }
-    let filter = fields.filter().map_err(|error| console.error_page(error))?;
+    let filter = fields
+        .filter()
+        .and_then(|filter| job_fields.narrow(filter))
+        .map_err(|error| console.error_page(error))?;
     let view = console.unlocked_view().await?;
     let admin = console.admin().map_err(|error| console.error_page(error.into()))?;
-    let found = groups::find(admin, &filter, fields.group(), MAX_EVENTS)
+    let mut found = groups::find(admin, &filter, fields.group(), MAX_EVENTS)
         .await
         .map_err(|error| console.error_page(error.into()))?;
+    found.events.iter_mut().filter(|event| view.jobs.contains_key(&event.queue)).for_each(hide_markers);
+    // A bulk action would ignore the job fields, and so change more events than are listed.
+    let asks = if job_fields.is_empty() { asks(&fields, &found.events) } else { Vec::new() };
+    let job_fields = (!job_fields.is_empty() || !view.jobs.is_empty()).then_some(job_fields);
+    let of_queue = filter.queue.as_ref().and_then(|name| view.queue(name)).map(|queue| {
+        let (what, label) = if queue.paused { ("resume", "Resume") } else { ("pause", "Pause") };
+        let name = &queue.queue;
+        context! {
+            label => format!("{label} {name}"),
+            command => CommandLine::new(what).operand(name),
+            fields => [("what", what), ("queue", name.as_str())],
+        }
+    });
+    let rows: Vec<Row> = found.events.iter().map(Row::of).collect();
+    let names: Vec<&str> = view.queues.iter().map(|queue| queue.queue.as_str()).collect();
+    let states = EventState::ALL.map(state_name);
+    let equivalent = CommandLine::new("list")
+        .filter(&filter, fields.group())
+        .options("status", filter.states.iter().copied().map(state_name));
+    let failed = view.queues.iter().map(|queue| queue.failed).sum();
+    let values = context! { events => rows, asks, of_queue, fields, job_fields, names, states, here => "/events", q => words };
+    Ok(console.page("events.html", "", &equivalent, &banner(&found), failed, values))
+}
+
+fn banner(found: &FoundEvents) -> Banner {
     let count = found.events.len() as u64;
     let window = number(SEARCH_WINDOW.into());
-    let banner = match (count, found.is_complete) {
+    match (count, found.is_complete) {
         (0, true) => Banner::new(
             "look",
             "No matching events.",
@@ -67,27 +97,7 @@ pub(super) async fn page(
             format!("Showing the latest {}.", events(count)),
             "Narrow the search to see others.",
         ),
-    };
-    let asks = asks(&fields, &found.events);
-    let of_queue = filter.queue.as_ref().and_then(|name| view.queue(name)).map(|queue| {
-        let (what, label) = if queue.paused { ("resume", "Resume") } else { ("pause", "Pause") };
-        let name = &queue.queue;
-        context! {
-            label => format!("{label} {name}"),
-            command => CommandLine::new(what).operand(name),
-            fields => [("what", what), ("queue", name.as_str())],
-        }
-    });
-    let rows: Vec<Row> = found.events.iter().map(Row::of).collect();
-    let names: Vec<&str> = view.queues.iter().map(|queue| queue.queue.as_str()).collect();
-    let states = EventState::ALL.map(state_name);
-    let equivalent = CommandLine::new("list")
-        .filter(&filter, fields.group())
-        .options("status", filter.states.iter().copied().map(state_name));
-    let failed = view.queues.iter().map(|queue| queue.failed).sum();
-    let values =
-        context! { events => rows, asks, of_queue, fields, names, states, here => "/events", q => words };
-    Ok(console.page("events.html", "", &equivalent, &banner, failed, values))
+    }
 }
 
 /// Returns the bulk actions that apply to the results. Each one links to a confirmation page.
@@ -167,6 +177,7 @@ pub(super) fn text(event: &StoredEvent) -> String {
         EventState::Failed => event.last_error.clone().unwrap_or_default(),
         _ if event.is_behind => "Waiting behind earlier events with the same key".to_owned(),
         _ => match (event.due_at, &event.last_error) {
+            (Some(due), _) if is_snoozed(event) => format!("Snoozed until {}", timestamp(due)),
             (Some(due), Some(error)) => format!("Next retry at {}: {error}", timestamp(due)),
             (Some(due), None) => format!("Delayed until {}", timestamp(due)),
             _ => "Waiting".to_owned(),

@@ -1,11 +1,12 @@
 //! Explains the current state of a single event, for `outbox why ID`, `outbox show` and the web console.
 
-use outbox_store::{AdminStore, EventFilter, EventHistory, EventState, StoreError, StoredEvent};
-use serde::Serialize;
+use outbox_store::{AdminStore, EventFilter, EventHistory, EventState, Ordering, StoreError, StoredEvent};
 
 use super::filter::state_label;
 use super::format::{counted, duration, events_waiting, number, sentence, since, timestamp};
-use super::reasons::{Severity, reasons};
+use super::job_details::{JobDetails, hide_markers};
+use super::reason::{Explanation, Severity};
+use super::reasons::reasons;
 use super::view::View;
 use crate::command::CommandLine;
 
@@ -22,18 +23,14 @@ pub(crate) struct EventDetails {
     pub(crate) key: Vec<StoredEvent>,
 }
 
-/// A summary of an event's state, the reason for it, and a suggested command.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub(crate) struct Explanation {
-    pub(crate) title: String,
-    pub(crate) text: String,
-    pub(crate) command: Option<String>,
-}
-
 impl EventDetails {
     /// Loads an event, or returns `None` if it does not exist.
-    pub(crate) async fn of(admin: &dyn AdminStore, id: uuid::Uuid) -> Result<Option<Self>, StoreError> {
-        let Some(history) = admin.story(id).await? else { return Ok(None) };
+    pub(crate) async fn of(
+        admin: &dyn AdminStore,
+        view: &View,
+        id: uuid::Uuid,
+    ) -> Result<Option<Self>, StoreError> {
+        let Some(mut history) = admin.story(id).await? else { return Ok(None) };
         let mut filter = EventFilter::default();
         filter.queue = Some(history.event.queue.clone());
         filter.key = Some((history.event.aggregate_type.clone(), history.event.aggregate_id.clone()));
@@ -42,7 +39,15 @@ impl EventDetails {
             key.push(history.event.clone());
         }
         key.sort_by_key(|event| event.seq);
+        if view.jobs.contains_key(&history.event.queue) {
+            key.iter_mut().chain([&mut history.event]).for_each(hide_markers);
+        }
         Ok(Some(Self { history, key }))
+    }
+
+    /// Returns the event as a job, if it is in a job queue.
+    pub(crate) fn job<'a>(&'a self, view: &'a View) -> Option<JobDetails<'a>> {
+        view.jobs.get(&self.history.event.queue).map(|queue| JobDetails { history: &self.history, queue })
     }
 
     /// Returns the oldest unfinished event that precedes this one and has the same key. Unfinished means
@@ -59,6 +64,9 @@ impl EventDetails {
     pub(crate) fn why(&self, view: &View) -> Explanation {
         let event = &self.history.event;
         let name = event.event_type.as_deref().unwrap_or("The event");
+        if let Some(explanation) = self.job(view).and_then(|job| job.why(name, view.now)) {
+            return explanation;
+        }
         let error = event.last_error.as_deref().unwrap_or("no error was recorded");
         let explanation =
             |title: String, text: String, command: Option<String>| Explanation { title, text, command };
@@ -147,6 +155,9 @@ impl EventDetails {
             .map(|due| format!("{} (in {})", timestamp(due), duration(since(due, view.now))))
             .unwrap_or_default();
         if let (Some(_), Some(error)) = (due, &event.last_error) {
+            if let Some(job) = self.job(view) {
+                return job.why_postponed(name, &due_time);
+            }
             let text = format!(
                 "Failed attempts so far: {}. Last error: {}",
                 number(event.retry_count.into()),
@@ -170,6 +181,13 @@ impl EventDetails {
                 "The event cannot be delivered because a database session has locked its row. Commit or roll back the transaction, or terminate the session with `SELECT pg_terminate_backend({pid})`."
             );
             return Explanation { title: format!("{name} is locked by pid {pid}"), text, command: None };
+        }
+        if let Some(job) = self.job(view) {
+            // A job is only marked as waiting behind another once a claim has seen it.
+            let is_ordered =
+                job.queue.stats.policy.as_ref().is_some_and(|policy| policy.ordering == Ordering::Key);
+            let is_behind = is_ordered && self.head().is_some_and(|head| head.state == EventState::InFlight);
+            return if is_behind { self.why_behind(view, name) } else { job.why_due(name) };
         }
         let waiting = view.queue(&event.queue).map_or(0, |queue| queue.pending);
         let mut text = format!(

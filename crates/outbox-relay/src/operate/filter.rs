@@ -106,6 +106,8 @@ impl CommandLine {
             .options("group", group)
             .options("since", filter.since.map(exact))
             .options("until", filter.until.map(exact))
+            .flag("expired", filter.expired)
+            .options("attempts-left", filter.attempts_left.map(|count| count.to_string()))
     }
 }
 

@@ -7,10 +7,14 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use outbox_store::{BlockedKey, EventState, QueueStats, Session};
-use serde::Serialize;
 
 use super::format::{counted, duration, events_are, events_waiting, number, sentence, since};
-use super::view::{MAX_BLOCKED_KEYS, RelayView, View};
+use super::job_details::is_error;
+use super::job_queue::JobQueueView;
+use super::job_reasons::{job_reasons, overdue, work_command};
+use super::reason::{Reason, Remedy, Severity};
+use super::relay_view::RelayView;
+use super::view::{MAX_BLOCKED_KEYS, View};
 use crate::command::CommandLine;
 
 /// How long events must wait before a missing relay is reported. This allows time for a restart.
@@ -30,78 +34,6 @@ const RETRY_THRESHOLD: Duration = Duration::from_secs(5 * 60);
 /// Maximum number of blocked keys that are reported individually. The rest are summarized.
 const MAX_LISTED_KEYS: usize = 5;
 
-/// How serious a problem is, most severe first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub(crate) enum Severity {
-    /// Delivery has stopped.
-    Stopped,
-    /// Some events are held up, and an operator may have to act.
-    #[serde(rename = "needs-you")]
-    NeedsAttention,
-    /// The problem does not itself hold up other events.
-    #[serde(rename = "can-wait")]
-    Notice,
-}
-
-/// A fix that the web console can offer as a button.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[serde(tag = "what", rename_all = "kebab-case")]
-pub(crate) enum Remedy {
-    Resume { queue: String },
-    Move { queue: String, to: String, events: u64 },
-    Retry { id: uuid::Uuid },
-}
-
-/// A diagnosed problem and its impact.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub(crate) struct Reason {
-    /// A machine-readable identifier that is stable across releases.
-    pub(crate) code: &'static str,
-    pub(crate) severity: Severity,
-    pub(crate) queue: Option<String>,
-    /// A one-line summary.
-    pub(crate) title: String,
-    /// The cause, the impact and the recommended action.
-    pub(crate) text: String,
-    /// The number of events that the problem holds up.
-    pub(crate) waiting: u64,
-    /// A command that fixes the problem or shows more detail.
-    pub(crate) command: Option<String>,
-    /// The fix in structured form, if the web console can apply it.
-    pub(crate) remedy: Option<Remedy>,
-}
-
-impl Reason {
-    fn new(code: &'static str, severity: Severity, title: String, text: String) -> Self {
-        Self { code, severity, queue: None, title, text, waiting: 0, command: None, remedy: None }
-    }
-
-    fn of(self, queue: &QueueStats) -> Self {
-        Self { queue: Some(queue.queue.clone()), waiting: queue.pending + queue.processing, ..self }
-    }
-
-    /// Joins the title and the text into one paragraph.
-    pub(crate) fn paragraph(&self) -> String {
-        format!("{} {}", sentence(&self.title), self.text)
-    }
-
-    fn command(self, command: &CommandLine) -> Self {
-        Self { command: Some(command.to_string()), ..self }
-    }
-
-    fn remedy(self, remedy: Remedy) -> Self {
-        let command = match &remedy {
-            Remedy::Resume { queue } => CommandLine::new("resume").operand(queue),
-            Remedy::Move { queue, to, .. } => {
-                CommandLine::new("move").option("queue", queue).option("to", to)
-            }
-            Remedy::Retry { id } => CommandLine::new("failed retry").option("id", id),
-        };
-        Self { remedy: Some(remedy), ..self.command(&command) }
-    }
-}
-
 /// Returns all problems that affect delivery, most severe first.
 pub(crate) fn reasons(view: &View) -> Vec<Reason> {
     let mut reasons: Vec<Reason> = view.sessions.iter().filter_map(table_lock).collect();
@@ -117,14 +49,10 @@ pub(crate) fn reasons(view: &View) -> Vec<Reason> {
         let is_explained =
             !own.is_empty() || reasons.iter().any(|reason| reason.queue.as_ref() == Some(&queue.queue));
         reasons.extend(own);
-        if is_explained || !is_late(OPEN_TRANSACTION_THRESHOLD) {
+        if is_explained || view.jobs.contains_key(&queue.queue) || !is_late(OPEN_TRANSACTION_THRESHOLD) {
             continue;
         }
-        match view
-            .sessions
-            .iter()
-            .find(|session| !session.locks_table && session.open_for >= OPEN_TRANSACTION_THRESHOLD)
-        {
+        match long_transaction(view) {
             Some(session) => reasons.push(open_transaction(queue, session)),
             None if is_late(BACKLOG_THRESHOLD) && !is_retried(view, queue) => reasons.push(behind(queue)),
             None => {}
@@ -179,6 +107,12 @@ fn is_retried(view: &View, queue: &QueueStats) -> bool {
     view.blocked.iter().any(|key| key.queue == queue.queue && key.held_for < RETRY_THRESHOLD)
 }
 
+fn long_transaction(view: &View) -> Option<&Session> {
+    view.sessions
+        .iter()
+        .find(|session| !session.locks_table && session.open_for >= OPEN_TRANSACTION_THRESHOLD)
+}
+
 fn queue_reasons(view: &View, queue: &QueueStats) -> Vec<Reason> {
     let (name, waiting) = (queue.queue.as_str(), queue.pending + queue.processing);
     let mut reasons = Vec::new();
@@ -190,6 +124,10 @@ fn queue_reasons(view: &View, queue: &QueueStats) -> Vec<Reason> {
         let reason =
             Reason::new("paused", Severity::NeedsAttention, format!("Queue {name:?} is paused"), text);
         reasons.push(reason.of(queue).remedy(Remedy::Resume { queue: name.to_owned() }));
+    }
+    if let Some(jobs) = view.jobs.get(name) {
+        reasons.extend(job_queue_reasons(view, queue, jobs));
+        return reasons;
     }
     let relays: Vec<&RelayView> = view.serving(name).collect();
     if relays.is_empty() {
@@ -203,12 +141,52 @@ fn queue_reasons(view: &View, queue: &QueueStats) -> Vec<Reason> {
     reasons
 }
 
+fn job_queue_reasons(view: &View, queue: &QueueStats, jobs: &JobQueueView) -> Vec<Reason> {
+    let is_known = jobs.is_stored || view.configured.queues.contains(&queue.queue);
+    if !is_known
+        && !queue.paused
+        && let Some(reason) = misspelt(view, queue)
+    {
+        return vec![reason];
+    }
+    let mut reasons = job_reasons(view, queue, jobs);
+    // Running jobs often keep transactions open, so suspect a transaction only if the workers are idle.
+    let is_idle = !jobs.workers.is_empty() && jobs.stats.running == 0;
+    if is_idle
+        && overdue(queue, jobs).is_some()
+        && let Some(session) = long_transaction(view)
+    {
+        reasons.retain(|reason| reason.code != "workers-busy");
+        reasons.push(open_transaction(queue, session));
+    }
+    reasons
+}
+
 /// Treats `name` as a typo and returns the closest name in `served`. The maximum edit distance is 1, or 2 for
 /// long names.
 fn similar_queue<'n>(name: &str, served: &[&'n str]) -> Option<&'n str> {
     let distance = |other: &str| strsim::damerau_levenshtein(name, other);
     let max_distance = (name.chars().count() / 6).clamp(1, 2);
     served.iter().copied().filter(|other| distance(other) <= max_distance).min_by_key(|other| distance(other))
+}
+
+/// Reports an unknown queue whose name is almost that of a known queue.
+fn misspelt(view: &View, queue: &QueueStats) -> Option<Reason> {
+    let (name, waiting) = (queue.queue.as_str(), events_waiting(queue.pending + queue.processing));
+    let reported = view.relays.iter().flat_map(|relay| relay.report.queues.keys());
+    let stored = view.jobs.values().filter(|jobs| jobs.is_stored).map(|jobs| &jobs.stats.queue);
+    let known = reported.chain(&view.configured.queues).chain(stored).map(String::as_str);
+    let intended = similar_queue(name, &known.collect::<Vec<_>>()).filter(|intended| *intended != name)?;
+    let consumer = if view.jobs.contains_key(intended) { "worker" } else { "relay" };
+    let title = format!("No {consumer} serves queue {name:?}. Did you mean {intended:?}?");
+    let text = format!(
+        "{waiting}. To keep each key's events in order: (1) pause the target queue with `{}`, (2) correct the queue name in \
+         the application, (3) move the events with the command shown, (4) resume the target queue with `{}`.",
+        CommandLine::new("pause").operand(intended),
+        CommandLine::new("resume").operand(intended)
+    );
+    let moved = Remedy::Move { queue: name.to_owned(), to: intended.to_owned(), events: queue.pending };
+    Some(Reason::new("unknown-queue", Severity::NeedsAttention, title, text).of(queue).remedy(moved))
 }
 
 /// Explains why no running relay serves the queue.
@@ -222,25 +200,19 @@ fn unserved(view: &View, queue: &QueueStats) -> Option<Reason> {
     let previous = previous.min_by_key(|relay| (relay.heartbeat.has_stopped, relay.heartbeat.silent_for));
     let is_configured = view.configured.queues.iter().any(|one| one == name);
     if previous.is_none() && !is_configured {
-        let reports = view.relays.iter().flat_map(|relay| relay.report.queues.keys()).map(String::as_str);
-        let served: Vec<&str> = reports.chain(view.configured.queues.iter().map(String::as_str)).collect();
-        if let Some(intended) = similar_queue(name, &served) {
-            let title = format!("No relay serves queue {name:?}. Did you mean {intended:?}?");
-            let text = format!(
-                "{waiting}. To keep each key's events in order: (1) pause the target queue with `{}`, (2) correct the queue name in \
-                 the application, (3) move the events with the command shown, (4) resume the target queue with `{}`.",
-                CommandLine::new("pause").operand(intended),
-                CommandLine::new("resume").operand(intended)
-            );
-            let moved =
-                Remedy::Move { queue: name.to_owned(), to: intended.to_owned(), events: queue.pending };
-            return Some(
-                Reason::new("unknown-queue", Severity::NeedsAttention, title, text).of(queue).remedy(moved),
-            );
+        if let Some(reason) = misspelt(view, queue) {
+            return Some(reason);
         }
-        let text = format!(
+        let mut text = format!(
             "{waiting}. Add [queues.{name}] to a relay's configuration, or move the events to another queue."
         );
+        // Jobs that have a key look like any other event until their first worker starts.
+        if !view.uses_sinks() {
+            text += &format!(
+                " If the events are background jobs, you only need a worker: `{}`.",
+                work_command(name)
+            );
+        }
         let reason =
             Reason::new("unserved", Severity::Stopped, format!("No relay serves queue {name:?}"), text);
         return Some(
@@ -269,7 +241,7 @@ fn unserved(view: &View, queue: &QueueStats) -> Option<Reason> {
                 duration(relay.heartbeat.silent_for)
             ),
         ),
-        None if view.relays.iter().any(RelayView::is_alive) => (
+        None if view.relays.iter().any(|relay| relay.is_alive() && !relay.report.is_worker) => (
             format!("No relay serves queue {name:?}"),
             format!(
                 "{waiting} (oldest: {}). The running relays are not configured for this queue. Restart a relay with the current configuration.",
@@ -379,6 +351,12 @@ fn alarms(view: &View, queue: &QueueStats) -> Vec<Reason> {
 fn keys(view: &View) -> Vec<Reason> {
     let needs_attention = |key: &&BlockedKey| match &key.head {
         Some((_, _, EventState::Failed)) => true,
+        // A job holds its key while it runs or is snoozed, however long that takes.
+        Some((_, _, state)) if view.jobs.contains_key(&key.queue) => {
+            *state == EventState::Waiting
+                && key.held_for >= RETRY_THRESHOLD
+                && key.reason.as_deref().is_some_and(is_error)
+        }
         // Do not report retries during a sink outage, because the outage is reported separately.
         Some(_) => {
             let is_down =
@@ -388,7 +366,7 @@ fn keys(view: &View) -> Vec<Reason> {
         None => key.held_for >= BACKLOG_THRESHOLD,
     };
     let keys: Vec<&BlockedKey> = view.blocked.iter().filter(needs_attention).collect();
-    let mut reasons: Vec<Reason> = keys.iter().take(MAX_LISTED_KEYS).map(|key| blocked(key)).collect();
+    let mut reasons: Vec<Reason> = keys.iter().take(MAX_LISTED_KEYS).map(|key| blocked(view, key)).collect();
     if keys.len() > MAX_LISTED_KEYS {
         reasons.push(remaining_keys(view, &keys[MAX_LISTED_KEYS..]));
     }
@@ -407,7 +385,7 @@ fn remaining_keys(view: &View, keys: &[&BlockedKey]) -> Reason {
     );
     let total: u64 = view.queues.iter().map(|queue| queue.blocked_keys).sum();
     let mut text = format!("In total, {} keys are blocked.", number(total.max(view.blocked.len() as u64)));
-    if let Some(error) = keys.iter().find_map(|key| key.reason.as_deref()) {
+    if let Some(error) = keys.iter().find_map(|key| key_error(view, key)) {
         text += &format!(" Example error: {}", sentence(error));
     }
     let reason = Reason::new("blocked-key", Severity::NeedsAttention, title, text)
@@ -415,9 +393,13 @@ fn remaining_keys(view: &View, keys: &[&BlockedKey]) -> Reason {
     Reason { waiting: keys.iter().map(|key| key.waiting).sum(), ..reason }
 }
 
-fn blocked(key: &BlockedKey) -> Reason {
+fn key_error<'k>(view: &View, key: &'k BlockedKey) -> Option<&'k str> {
+    key.reason.as_deref().filter(|reason| is_error(reason) || !view.jobs.contains_key(&key.queue))
+}
+
+fn blocked(view: &View, key: &BlockedKey) -> Reason {
     let name = format!("{}/{}", key.key.0, key.key.1);
-    let error = sentence(key.reason.as_deref().unwrap_or("no error was recorded"));
+    let error = sentence(key_error(view, key).unwrap_or("no error was recorded"));
     let waiting = events_waiting(key.waiting);
     let reason = match &key.head {
         Some((id, event_type, state)) => {
@@ -450,8 +432,9 @@ fn blocked(key: &BlockedKey) -> Reason {
         None => {
             let title = format!("Key {name}: {waiting} behind a deleted event");
             let text = format!(
-                "The event that blocked this key in queue {:?} was deleted. A running relay unblocks the key within a minute, or you can run a sweep now.",
-                key.queue
+                "The event that blocked this key in queue {:?} was deleted. A running {} unblocks the key within a minute, or you can run a sweep now.",
+                key.queue,
+                if view.jobs.contains_key(&key.queue) { "worker" } else { "relay" }
             );
             Reason::new("headless-key", Severity::NeedsAttention, title, text)
                 .command(&CommandLine::new("sweep"))

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use outbox_store::{QueueAlarm, RelayHeartbeat};
+use outbox_store::{BusyWorker, JobQueueStats, QueueAlarm, RelayHeartbeat};
 use time::OffsetDateTime;
 use uuid::Uuid;
 
 use super::*;
 use crate::operate::view::Configured;
-use crate::status_report::{QueueReport, RelayReport, SinkReport};
+use crate::status_report::{JobsReport, QueueReport, RelayReport, SinkReport};
 
 fn queue(name: &str, pending: u64, age: u64) -> QueueStats {
     let oldest_pending_age = (age > 0).then(|| Duration::from_secs(age));
@@ -33,12 +33,17 @@ fn view(queues: Vec<QueueStats>, relays: Vec<RelayView>) -> View {
     View {
         now: OffsetDateTime::now_utc(),
         queues,
+        jobs: BTreeMap::new(),
         relays,
         alarms: Vec::new(),
         blocked: Vec::new(),
         sessions: Vec::new(),
         is_locked: false,
-        configured: Configured { queues: vec!["orders".to_owned()], sweep_interval: Duration::from_secs(5) },
+        configured: Configured {
+            queues: vec!["orders".to_owned()],
+            job_queues: Vec::new(),
+            sweep_interval: Duration::from_secs(5),
+        },
         pauses: BTreeMap::new(),
     }
 }
@@ -140,6 +145,118 @@ fn reasons_are_sorted_by_severity_and_suggest_commands() {
     assert!(found[2].title.contains("Invoice/7: 6 events are waiting"), "{found:?}");
 }
 
+/// Returns an `outbox work` process for the queue `orders`.
+fn worker(silent_for: u64) -> RelayView {
+    let queue = QueueReport { jobs: Some(JobsReport::default()), ..QueueReport::default() };
+    let queues = [("orders".to_owned(), queue)].into();
+    let mut heartbeat = relay(silent_for, None).heartbeat;
+    heartbeat.relay = "worker-1".to_owned();
+    RelayView { heartbeat, report: RelayReport { queues, is_worker: true, ..RelayReport::default() } }
+}
+
+/// Returns a snapshot in which `orders` is a job queue with old waiting jobs, and nothing is configured.
+fn job_view(processes: Vec<RelayView>, change: impl FnOnce(&mut JobQueueStats)) -> View {
+    let mut view = view(vec![queue("orders", 5, 900)], processes);
+    view.configured.queues.clear();
+    let mut stats = JobQueueStats::default();
+    stats.queue = "orders".to_owned();
+    change(&mut stats);
+    view.jobs.insert("orders".to_owned(), JobQueueView::new(stats, &view.relays, view.now));
+    view
+}
+
+fn make_overdue(stats: &mut JobQueueStats) {
+    stats.due_for = Some(Duration::from_secs(30));
+}
+
+#[test]
+fn each_job_problem_is_reported_with_the_expected_code() {
+    let running = |minutes| {
+        job_view(vec![worker(3)], |stats| {
+            stats.longest_run = Some((Uuid::nil(), Duration::from_mins(minutes)));
+        })
+    };
+    let mut paused = job_view(vec![], make_overdue);
+    paused.queues[0].paused = true;
+    let mut expired = job_view(vec![], |_| {});
+    expired.alarms = vec![QueueAlarm::of("orders")];
+    expired.alarms[0].expired_claims = 1;
+    let mut idle = job_view(vec![worker(3)], make_overdue);
+    idle.sessions = vec![Session::new(7, Duration::from_secs(90))];
+    let mut busy = job_view(vec![], |stats| {
+        make_overdue(stats);
+        (stats.running, stats.workers) = (1, vec![BusyWorker::default()]);
+    });
+    busy.sessions = idle.sessions.clone();
+    let mut misspelt = job_view(vec![], |_| {});
+    misspelt.queues.push(queue("ordres", 1, 1));
+    misspelt.jobs.insert("ordres".to_owned(), JobQueueView::unstored("ordres", None));
+    let crashed = job_view(vec![worker(60)], |stats| {
+        make_overdue(stats);
+        stats.workers = vec![BusyWorker::default()];
+        stats.workers[0].relay = "worker-1".to_owned();
+    });
+    for (view, expected) in [
+        (crashed, &["no-worker"][..]),
+        (job_view(vec![], make_overdue), &["no-worker"]),
+        (job_view(vec![], |stats| stats.due_for = Some(Duration::from_secs(29))), &[]),
+        (job_view(vec![worker(3)], make_overdue), &["workers-busy"]),
+        (job_view(vec![worker(3), relay(3, None)], |_| {}), &["mixed-consumers"]),
+        (job_view(vec![worker(3), relay(60, None)], |_| {}), &[]),
+        (job_view(vec![], |stats| stats.last_attempt = 1), &["last-attempt"]),
+        (job_view(vec![], |stats| stats.priority_ignored = 1), &["priority-ignored"]),
+        (running(59), &[]),
+        (running(60), &["long-running"]),
+        (paused, &["paused"]),
+        (expired, &["expired-claims"]),
+        (idle, &["open-transaction"]),
+        (busy, &["workers-busy"]),
+        (misspelt, &["unknown-queue"]),
+    ] {
+        assert_eq!(codes(&view), expected, "{view:?}");
+        for reason in reasons(&view).iter().filter(|reason| reason.code != "mixed-consumers") {
+            let text = reason.paragraph().to_lowercase();
+            assert!(!text.contains("relay") && !text.contains("sink"), "{text}");
+        }
+    }
+}
+
+#[test]
+fn a_missing_worker_is_explained_by_the_last_process() {
+    let mut exited = worker(40);
+    exited.heartbeat.has_stopped = true;
+    let (mut api, mut lost_api) = (worker(3), worker(60));
+    (api.report.is_worker, lost_api.report.is_worker) = (false, false);
+    for (process, expected) in [
+        (exited, "exited normally 40 s ago"),
+        (worker(60), "no heartbeat for 1 min"),
+        (api, "no worker has asked it"),
+        (lost_api, "was last seen 1 min ago"),
+    ] {
+        let found = reasons(&job_view(vec![worker(900), process], make_overdue));
+        assert!(found[0].text.contains(expected), "{found:?}");
+        assert_eq!(found[0].command.as_deref(), Some("outbox work orders -- COMMAND"));
+    }
+}
+
+#[test]
+fn only_a_failing_job_is_reported_for_holding_its_key() {
+    for (state, reason, expected) in [
+        (EventState::Waiting, "exit status 1", &["retried-key"][..]),
+        (EventState::Failed, "exit status 1", &["blocked-key"]),
+        (EventState::InFlight, "exit status 1", &[]),
+        (EventState::Waiting, "no answer yet", &[]),
+        (EventState::Waiting, outbox_store::jobs::SNOOZED, &[]),
+    ] {
+        let mut view = job_view(vec![worker(3)], |_| {});
+        let mut key =
+            BlockedKey::new("orders".to_owned(), ("User".to_owned(), "1".to_owned()), RETRY_THRESHOLD);
+        (key.head, key.reason) = (Some((Uuid::nil(), None, state)), Some(reason.to_owned()));
+        view.blocked = vec![key];
+        assert_eq!(codes(&view), expected, "{state:?}, {reason}");
+    }
+}
+
 #[track_caller]
 fn assert_documented(names: &[&str]) {
     let guide = include_str!("../../../../docs/troubleshooting.md");
@@ -152,11 +269,11 @@ fn assert_documented(names: &[&str]) {
     }
 }
 
-/// Reads the reason codes from the source of `reasons.rs`, so that there is no separate list to keep up to
-/// date.
+/// Reads the reason codes from the source, so that there is no separate list to keep up to date.
 #[test]
 fn every_reason_code_has_a_troubleshooting_section() {
-    let calls = include_str!("reasons.rs").split("Reason::new(").skip(1);
+    let calls =
+        concat!(include_str!("reasons.rs"), include_str!("job_reasons.rs")).split("Reason::new(").skip(1);
     let codes: Vec<&str> = calls
         .map(|call| call.trim_start().strip_prefix('"').expect("a reason code must be a string literal"))
         .map(|literal| literal.split_once('"').unwrap().0)

@@ -3,13 +3,17 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use outbox_schema::KEYLESS_JOB_TYPE;
 use outbox_store::{
-    AdminStore, BlockedKey, QueueAlarm, QueueStats, RelayHeartbeat, Session, Store, StoreError,
+    AdminStore, BlockedKey, EventFilter, EventState, QueueAlarm, QueueStats, RelayHeartbeat, Session, Store,
+    StoreError,
 };
 use time::OffsetDateTime;
 use tokio::time::timeout;
 
 use super::format::since;
+use super::job_queue::{JobQueueView, WorkerView, merge_workers};
+use super::relay_view::RelayView;
 use crate::config::ResolvedConfig;
 use crate::status_report::RelayReport;
 
@@ -28,18 +32,24 @@ const MAX_SEARCHED_ACTIONS: u32 = 1000;
 /// Maximum number of blocked keys in a snapshot.
 pub(super) const MAX_BLOCKED_KEYS: u32 = 100;
 
+/// Number of rows that are read to decide whether an unserved queue holds jobs.
+const SAMPLE_SIZE: u32 = 10;
+
 /// The parts of this process's configuration that the diagnosis needs.
 #[derive(Clone, Debug)]
 pub(crate) struct Configured {
     /// The names of the configured queues.
     pub(crate) queues: Vec<String>,
+    /// Those of `queues` that have `workers = true`.
+    pub(crate) job_queues: Vec<String>,
     pub(crate) sweep_interval: Duration,
 }
 
 impl Configured {
     pub(crate) fn of(settings: &ResolvedConfig) -> Self {
-        let queues = settings.queues.iter().map(|queue| queue.policy.name.clone()).collect();
-        Self { queues, sweep_interval: settings.sweep_interval }
+        let queues = settings.queue_names().into_iter().map(str::to_owned).collect();
+        let job_queues = settings.job_queues.keys().cloned().collect();
+        Self { queues, job_queues, sweep_interval: settings.sweep_interval }
     }
 }
 
@@ -48,6 +58,8 @@ impl Configured {
 pub(crate) struct View {
     pub(crate) now: OffsetDateTime,
     pub(crate) queues: Vec<QueueStats>,
+    /// The job queues, by name.
+    pub(crate) jobs: BTreeMap<String, JobQueueView>,
     pub(crate) relays: Vec<RelayView>,
     pub(crate) alarms: Vec<QueueAlarm>,
     pub(crate) blocked: Vec<BlockedKey>,
@@ -60,49 +72,6 @@ pub(crate) struct View {
     pub(crate) pauses: BTreeMap<String, (String, OffsetDateTime)>,
 }
 
-/// A relay's latest heartbeat and the status report parsed from it.
-#[derive(Clone, Debug)]
-pub(crate) struct RelayView {
-    pub(crate) heartbeat: RelayHeartbeat,
-    pub(crate) report: RelayReport,
-}
-
-impl RelayView {
-    pub(crate) fn is_alive(&self) -> bool {
-        self.heartbeat.is_alive()
-    }
-
-    /// Returns the state for JSON output. These values are stable across releases.
-    pub(crate) fn state(&self) -> &'static str {
-        match (self.heartbeat.has_stopped, self.is_alive()) {
-            (true, _) => "stopped",
-            (false, true) if self.report.stalled.is_empty() => "runs",
-            (false, true) => "makes no progress",
-            (false, false) => "silent",
-        }
-    }
-
-    /// Returns the relay's state as a label for CLI tables and the web console.
-    pub(crate) fn state_label(&self) -> &'static str {
-        match self.state() {
-            "runs" => "running",
-            "makes no progress" => "stalled",
-            "silent" => "unresponsive",
-            state => state,
-        }
-    }
-
-    pub(crate) fn serves(&self, queue: &str) -> bool {
-        self.report.queues.contains_key(queue)
-    }
-
-    /// Returns the name and status of a queue's sink.
-    pub(crate) fn sink_of(&self, queue: &str) -> Option<(&str, &crate::status_report::SinkReport)> {
-        let name = &self.report.queues.get(queue)?.sink;
-        self.report.sinks.get_key_value(name).map(|(name, sink)| (name.as_str(), sink))
-    }
-}
-
 impl View {
     /// Loads a snapshot from the database.
     ///
@@ -113,6 +82,7 @@ impl View {
         let mut view = Self {
             now: OffsetDateTime::now_utc(),
             queues: Vec::new(),
+            jobs: BTreeMap::new(),
             relays: Vec::new(),
             alarms: Vec::new(),
             blocked: Vec::new(),
@@ -130,6 +100,7 @@ impl View {
             view.queues = store.stats().await?;
             view.alarms = store.alarms(view.configured.sweep_interval * OVERDUE_SWEEPS).await?;
             if let Some(admin) = admin {
+                view.jobs = view.job_queues(admin).await?;
                 view.blocked = admin.blocked_keys(MAX_BLOCKED_KEYS).await?;
                 if view.queues.iter().any(|queue| queue.paused) {
                     view.pauses = pauses(admin).await?;
@@ -150,10 +121,52 @@ impl View {
         Ok(view)
     }
 
-    /// Loads the relays that were seen in the last day.
+    /// Loads the queues that have a stored policy, and those that are waiting for their first worker.
+    async fn job_queues(&self, admin: &dyn AdminStore) -> Result<BTreeMap<String, JobQueueView>, StoreError> {
+        let stored = admin.job_stats().await?.into_iter();
+        let mut jobs: BTreeMap<_, _> = stored
+            .map(|stats| (stats.queue.clone(), JobQueueView::new(stats, &self.relays, self.now)))
+            .collect();
+        for name in self.queues.iter().map(|queue| &queue.queue).chain(&self.configured.job_queues) {
+            if !jobs.contains_key(name) && self.awaits_first_worker(admin, name).await? {
+                let due_for = self.queue(name).and_then(|queue| queue.oldest_pending_age);
+                jobs.insert(name.clone(), JobQueueView::unstored(name, due_for));
+            }
+        }
+        Ok(jobs)
+    }
+
+    /// Returns whether a queue without a stored policy is meant for workers. If it is not configured, the only
+    /// evidence is the key that jobs get when they are enqueued without one.
+    async fn awaits_first_worker(&self, admin: &dyn AdminStore, name: &String) -> Result<bool, StoreError> {
+        if self.configured.queues.contains(name) {
+            return Ok(self.configured.job_queues.contains(name) && self.serving(name).next().is_none());
+        }
+        let has_sink = self.relays.iter().any(|relay| relay.serves(name) && relay.jobs_of(name).is_none());
+        if has_sink || self.queue(name).is_none_or(|queue| queue.pending == 0) {
+            return Ok(false);
+        }
+        let mut waiting = EventFilter::default();
+        (waiting.queue, waiting.states) = (Some(name.clone()), vec![EventState::Waiting]);
+        let sample = admin.find(&waiting, SAMPLE_SIZE, SAMPLE_SIZE).await?;
+        Ok(sample.events.iter().any(|event| event.aggregate_type == KEYLESS_JOB_TYPE))
+    }
+
+    /// Returns the workers of all job queues.
+    pub(crate) fn workers(&self) -> Vec<WorkerView> {
+        merge_workers(self.jobs.values().flat_map(|queue| &queue.workers))
+    }
+
+    /// Returns whether any queue is known to have a sink, from the configuration or from a relay's report.
+    pub(crate) fn uses_sinks(&self) -> bool {
+        self.configured.queues.len() > self.configured.job_queues.len()
+            || self.relays.iter().any(|relay| !relay.report.sinks.is_empty())
+    }
+
+    /// Loads the relays and worker processes that were seen recently.
     pub(crate) async fn relays(admin: &dyn AdminStore) -> Result<Vec<RelayView>, StoreError> {
         let read = |heartbeat: RelayHeartbeat| {
-            let report = serde_json::from_str(&heartbeat.report).unwrap_or_default();
+            let report = RelayReport::of(&heartbeat);
             RelayView { heartbeat, report }
         };
         Ok(admin.relays().await?.into_iter().map(read).collect())

@@ -8,14 +8,15 @@ use crate::suggestions::OVERLAPPING_ERRORS;
 
 const FAILED_ID: &str = "0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90";
 
-/// A running web console whose database contains one failed event.
-struct Console {
+/// A running web console.
+pub(crate) struct Console {
     sandbox: Sandbox,
     address: String,
     _running: Running,
 }
 
 impl Console {
+    /// Serves a database that contains one failed event.
     fn serve(arguments: &[&str]) -> Self {
         let sandbox = Sandbox::migrated();
         sandbox.sql(
@@ -24,13 +25,17 @@ impl Console {
         );
         sandbox.run(&["run", "--once"]).success();
         sandbox.write("token", "open sesame\n");
+        Self::start(sandbox, arguments)
+    }
+
+    pub(crate) fn start(sandbox: Sandbox, arguments: &[&str]) -> Self {
         let running = sandbox.start(&[&["console", "--listen", "127.0.0.1:0"], arguments].concat());
         let address = running.wait_for_output("http://").trim_start_matches("http://").to_owned();
         Self { sandbox, address, _running: running }
     }
 
     /// Sends a request, and returns the status code and the raw response.
-    fn request(&self, request: &str, headers: &[&str], body: &str) -> (u16, String) {
+    pub(crate) fn request(&self, request: &str, headers: &[&str], body: &str) -> (u16, String) {
         let host = format!("Host: {}", self.address);
         let has_host = headers.iter().any(|header| header.starts_with("Host:"));
         let mut text =
@@ -49,7 +54,7 @@ impl Console {
         (response.split(' ').nth(1).unwrap().parse().unwrap(), response)
     }
 
-    fn get(&self, page: &str) -> String {
+    pub(crate) fn get(&self, page: &str) -> String {
         let (status, response) = self.request(&format!("GET {page}"), &[], "");
         assert_eq!(status, 200, "{response}");
         response

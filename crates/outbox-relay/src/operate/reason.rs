@@ -1,0 +1,87 @@
+//! The results of a diagnosis: problems with their fixes, and the explanation of a single event.
+
+use outbox_store::QueueStats;
+use serde::Serialize;
+
+use super::format::sentence;
+use crate::command::CommandLine;
+
+/// How serious a problem is, most severe first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Severity {
+    /// Delivery has stopped.
+    Stopped,
+    /// Some events are held up, and an operator may have to act.
+    #[serde(rename = "needs-you")]
+    NeedsAttention,
+    /// The problem does not itself hold up other events.
+    #[serde(rename = "can-wait")]
+    Notice,
+}
+
+/// A fix that the web console can offer as a button.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(tag = "what", rename_all = "kebab-case")]
+pub(crate) enum Remedy {
+    Resume { queue: String },
+    Move { queue: String, to: String, events: u64 },
+    Retry { id: uuid::Uuid },
+}
+
+/// A diagnosed problem and its impact.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub(crate) struct Reason {
+    /// A machine-readable identifier that is stable across releases.
+    pub(crate) code: &'static str,
+    pub(crate) severity: Severity,
+    pub(crate) queue: Option<String>,
+    /// A one-line summary.
+    pub(crate) title: String,
+    /// The cause, the impact and the recommended action.
+    pub(crate) text: String,
+    /// The number of events that the problem holds up.
+    pub(crate) waiting: u64,
+    /// A command that fixes the problem or shows more detail.
+    pub(crate) command: Option<String>,
+    /// The fix in structured form, if the web console can apply it.
+    pub(crate) remedy: Option<Remedy>,
+}
+
+impl Reason {
+    pub(super) fn new(code: &'static str, severity: Severity, title: String, text: String) -> Self {
+        Self { code, severity, queue: None, title, text, waiting: 0, command: None, remedy: None }
+    }
+
+    pub(super) fn of(self, queue: &QueueStats) -> Self {
+        Self { queue: Some(queue.queue.clone()), waiting: queue.pending + queue.processing, ..self }
+    }
+
+    /// Joins the title and the text into one paragraph.
+    pub(crate) fn paragraph(&self) -> String {
+        format!("{} {}", sentence(&self.title), self.text)
+    }
+
+    pub(super) fn command(self, command: &CommandLine) -> Self {
+        Self { command: Some(command.to_string()), ..self }
+    }
+
+    pub(super) fn remedy(self, remedy: Remedy) -> Self {
+        let command = match &remedy {
+            Remedy::Resume { queue } => CommandLine::new("resume").operand(queue),
+            Remedy::Move { queue, to, .. } => {
+                CommandLine::new("move").option("queue", queue).option("to", to)
+            }
+            Remedy::Retry { id } => CommandLine::new("failed retry").option("id", id),
+        };
+        Self { remedy: Some(remedy), ..self.command(&command) }
+    }
+}
+
+/// A summary of an event's state, the reason for it, and a suggested command.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub(crate) struct Explanation {
+    pub(crate) title: String,
+    pub(crate) text: String,
+    pub(crate) command: Option<String>,
+}
