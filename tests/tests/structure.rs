@@ -187,7 +187,7 @@ fn workspace_cycles(workspace: &Path) -> String {
     let crates = fs::read_dir(workspace.join("crates")).unwrap().map(|entry| entry.unwrap().path());
     let packages = crates
         .filter(|path| path.is_dir())
-        .chain(["bench", "examples/orders"].map(|path| workspace.join(path)));
+        .chain(["bench", "examples/jobs", "examples/orders"].map(|path| workspace.join(path)));
     let mut report = String::new();
     for src in BTreeSet::from_iter(packages.map(|package| package.join("src"))) {
         let roots = Vec::from_iter(["lib.rs", "main.rs"].into_iter().filter(|root| src.join(root).exists()));

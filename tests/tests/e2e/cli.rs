@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use outbox_tests::postgres::until_true;
 use outbox_tests::process::Relay;
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
 use tempfile::TempDir;
@@ -102,4 +103,12 @@ pub(crate) async fn sql(db: &mut PgConnection, text: &str) -> Result<()> {
 
 pub(crate) async fn connect(url: &str) -> Result<PgConnection> {
     Ok(PgConnection::connect(url).await?)
+}
+
+/// Enqueues a job, and checks that `outbox work` runs and acks it without a warning.
+pub(crate) async fn runs_a_job(db: &mut PgConnection, cli: &Cli) -> Result<()> {
+    cli.succeeds(&["enqueue", "--queue", "mail", "--type", "welcome"])?;
+    let output = cli.succeeds(&["work", "mail", "--once", "--", "echo", "sent"])?;
+    ensure!(!output.contains("WARN"), "{output}");
+    until_true(db, "exists (select from outbox_tasks where receipt = 'sent')").await
 }

@@ -66,7 +66,7 @@ impl Database {
 pub(crate) struct Fixture {
     pub(crate) url: String,
     /// The database URL that relays use, which may point to a proxy.
-    relays_url: String,
+    pub(crate) relays_url: String,
     directory: TempDir,
     database: Database,
     /// The configuration template. See [`Self::new`].
@@ -106,6 +106,11 @@ impl Fixture {
     /// own port. Running relays are not affected.
     pub(crate) fn relays_through(&mut self, server: u16, port: u16) {
         self.relays_url = self.url.replace(&format!(":{server}/"), &format!(":{port}/"));
+    }
+
+    /// Returns the path of a file in the temporary directory.
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        self.directory.path().join(name)
     }
 
     /// Reopens the test's connection after a database outage.
@@ -154,7 +159,7 @@ impl Fixture {
     /// Writes a relay's configuration, and returns the paths of its configuration and log files.
     fn relay_files(&self, name: &str, listen: &str) -> Result<(PathBuf, PathBuf)> {
         let config = write_config(&self.directory, &self.relays_url, &self.template, name, listen)?;
-        Ok((config, self.directory.path().join(format!("{name}.log"))))
+        Ok((config, self.path(&format!("{name}.log"))))
     }
 
     /// Runs a command that must succeed, and returns its output.
@@ -169,7 +174,7 @@ impl Fixture {
 
     fn command(&self, arguments: &[&str], code: i32) -> Result<String> {
         let config = write_config(&self.directory, &self.url, &self.template, "command", "off")?;
-        let log = self.directory.path().join(format!("{}.log", Uuid::now_v7()));
+        let log = self.path(&format!("{}.log", Uuid::now_v7()));
         let mut command = Relay::start_with_env(&config, arguments, &log, &self.environment)?;
         let exit_code = command.wait(Duration::from_secs(60))?.code();
         ensure!(exit_code == Some(code), "{arguments:?}: {exit_code:?} {}", command.log());

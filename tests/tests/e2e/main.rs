@@ -10,6 +10,7 @@ mod faults;
 mod fixture;
 mod grants;
 mod incident;
+mod jobs;
 mod languages;
 mod memory;
 mod oldest_postgres;

@@ -1,10 +1,10 @@
-//! Tests the relay with PgBouncer in front of PostgreSQL.
+//! Tests the relay and workers with PgBouncer in front of PostgreSQL.
 
 use anyhow::{Context, Result, ensure};
 use outbox_tests::pgbouncer::Pgbouncer;
 use outbox_tests::postgres::shared;
 
-use crate::cli::{Cli, connect, delivers};
+use crate::cli::{Cli, connect, delivers, runs_a_job};
 
 const POOLER_SETTING: &str = "postgres.pooler = \"transaction\"";
 
@@ -19,6 +19,7 @@ async fn the_relay_and_commands_work_through_a_configured_pooler() -> Result<()>
     cli.succeeds(&["migrate", "up"])?;
     cli.succeeds(&["enqueue", "--aggregate-type", "Order", "--aggregate-id", "1"])?;
     cli.succeeds(&["check"])?;
+    runs_a_job(&mut connect(&direct).await?, &cli).await?;
     let relay = cli.relay()?;
     delivers(&mut connect(&direct).await?, &relay).await
 }
@@ -62,7 +63,7 @@ async fn a_transaction_pooler_needs_prepared_statement_support() -> Result<()> {
             delivers(&mut db, &relay).await?;
         }
         cli.succeeds(&["check"])?;
-        return Ok(());
+        return runs_a_job(&mut db, &cli).await;
     }
     let output = relay.wait_for_log("max_prepared_statements", std::time::Duration::from_secs(60)).await?;
     ensure!(output.contains("prepared statement"), "{output}");

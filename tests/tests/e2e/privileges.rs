@@ -4,7 +4,7 @@
 use anyhow::{Context, Result, ensure};
 use sqlx::PgConnection;
 
-use crate::cli::{Cli, connect, delivers, sql};
+use crate::cli::{Cli, connect, delivers, runs_a_job, sql};
 use crate::fixture::Engine;
 use crate::grants::{documented_grants, unprivileged_role};
 use crate::released::{RELEASES, restore};
@@ -40,12 +40,13 @@ async fn security_definer_functions_require_table_privileges() -> Result<()> {
         sql(&mut db, &format!("grant execute on all functions in schema public to {role}")).await?;
         sql(&mut db, &format!("grant insert, select (id) on outbox_tasks to {role}")).await?;
         // `outbox_has_changed_keys_v1` has no privilege check, because it runs on every claim and reveals
-        // only a boolean.
-        assert_eq!(permitted(&mut db, &become_role).await?, ["outbox_has_changed_keys_v1"]);
+        // only a boolean. `outbox_ack` is meant for roles without table privileges, and needs a job's token.
+        assert_eq!(permitted(&mut db, &become_role).await?, ["outbox_ack", "outbox_has_changed_keys_v1"]);
         sql(&mut db, &format!("grant select on outbox_tasks to {role}")).await?;
         assert_eq!(
             permitted(&mut db, &become_role).await?,
             [
+                "outbox_ack",
                 "outbox_action_events_v1",
                 "outbox_actions_v1",
                 "outbox_has_changed_keys_v1",
@@ -140,7 +141,8 @@ async fn documented_roles_keep_working_after_an_upgrade_by_a_superuser() -> Resu
         delivers(&mut db.admin, &running).await?;
         let heartbeat = "exists (select from outbox_relays where host <> 'example')";
         outbox_tests::postgres::until_true(&mut db.admin, heartbeat).await?;
-        for command in ["status", "why", "relays", "list", "actions"] {
+        runs_a_job(&mut db.admin, &relay_cli).await?;
+        for command in ["status", "why", "relays", "list", "actions", "jobs", "workers"] {
             reader_cli.succeeds(&[command])?;
         }
     }

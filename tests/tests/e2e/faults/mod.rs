@@ -8,7 +8,7 @@
 mod disk;
 mod full_disk;
 mod inject;
-mod plan;
+pub(crate) mod plan;
 mod system;
 
 use std::time::{Duration, Instant};
@@ -49,7 +49,12 @@ fn number(variable: &str) -> Option<u64> {
 
 /// Returns the minimum duration of fault injection. A run also continues until every fault has occurred once.
 fn soak_duration() -> Duration {
-    let usual = if std::env::var_os("OUTBOX_TEST_LONG").is_some() { 75 } else { 25 };
+    soak_duration_or(25)
+}
+
+/// Returns the duration that the environment sets for soak tests, or else `default_secs`.
+pub(crate) fn soak_duration_or(default_secs: u64) -> Duration {
+    let usual = if std::env::var_os("OUTBOX_TEST_LONG").is_some() { 75 } else { default_secs };
     Duration::from_secs(number("OUTBOX_TEST_SOAK").unwrap_or(usual))
 }
 

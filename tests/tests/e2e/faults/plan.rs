@@ -36,24 +36,24 @@ pub(crate) enum Fault {
 
 /// A fault and its timing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Step {
+pub(crate) struct Step<F> {
     /// The time to wait before injecting the fault.
     pub(crate) delay: Duration,
-    pub(crate) fault: Fault,
+    pub(crate) fault: F,
     /// How long the fault lasts.
     pub(crate) duration: Duration,
 }
 
 /// An endless, seeded sequence of faults.
-pub(crate) struct Plan {
-    faults: Vec<Fault>,
-    left: Vec<Fault>,
+pub(crate) struct Plan<F = Fault> {
+    faults: Vec<F>,
+    left: Vec<F>,
     rng: StdRng,
 }
 
-impl Plan {
+impl<F: Clone> Plan<F> {
     /// Creates a plan. The same seed and faults always produce the same sequence.
-    pub(crate) fn new(seed: u64, faults: Vec<Fault>) -> Self {
+    pub(crate) fn new(seed: u64, faults: Vec<F>) -> Self {
         Self { faults, left: Vec::new(), rng: StdRng::seed_from_u64(seed) }
     }
 
@@ -62,7 +62,7 @@ impl Plan {
         self.faults.len()
     }
 
-    pub(crate) fn next_step(&mut self) -> Step {
+    pub(crate) fn next_step(&mut self) -> Step<F> {
         if self.left.is_empty() {
             self.left.clone_from(&self.faults);
             self.left.shuffle(&mut self.rng);

@@ -1,0 +1,104 @@
+//! Runs a scripted job. It ignores a lost lease on purpose, so that the database must reject its ack.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use outbox_tests::scripted_job::{Booking, RUN_STARTED, ScriptedJob};
+use outbox_worker::Job;
+use rustix::process::{Signal, getpid, kill_process};
+use sqlx::{AssertSqlSafe, Executor, PgPool, SqlitePool, query, raw_sql};
+use tokio::time::sleep;
+use tracing::{info, warn};
+
+pub(crate) const SNOOZE_DELAY: Duration = Duration::from_millis(100);
+
+pub(crate) enum Outcome {
+    Ack,
+    Nack { error: String, permanent: bool },
+    Snooze,
+}
+
+/// How to ack a job inside a transaction.
+pub(crate) enum Ack<'a> {
+    Library(&'a Job<ScriptedJob>),
+    Sql { token: &'a str },
+}
+
+#[derive(Clone)]
+enum Pool {
+    Postgres(PgPool),
+    Sqlite(SqlitePool),
+}
+
+#[derive(Clone)]
+pub(crate) struct Application {
+    pub(crate) name: String,
+    pool: Pool,
+}
+
+impl Application {
+    /// Uses sqlx's default settings, which include a busy timeout of 5 seconds for SQLite.
+    pub(crate) fn new(url: &str, name: &str) -> Result<Self> {
+        let pool = if url.starts_with("postgres") {
+            Pool::Postgres(PgPool::connect_lazy(url)?)
+        } else {
+            Pool::Sqlite(SqlitePool::connect_lazy(url)?)
+        };
+        Ok(Self { name: name.to_owned(), pool })
+    }
+
+    pub(crate) async fn run(&self, job: &ScriptedJob, ack: Ack<'_>) -> Outcome {
+        info!("{RUN_STARTED}");
+        while job.gate.as_ref().is_some_and(|gate| !gate.exists()) {
+            sleep(Duration::from_millis(50)).await;
+        }
+        if job.millis > 0 {
+            sleep(Duration::from_millis(job.millis)).await;
+        }
+        if job.poison {
+            // Unlike `abort`, this leaves no core dump.
+            kill_process(getpid(), Signal::KILL).expect("a process can signal itself");
+        }
+        match job.flaky.then(|| rand::random_range(0..10)) {
+            Some(n @ 0..3) => return Outcome::Nack { error: "scripted".to_owned(), permanent: n == 0 },
+            Some(3..5) => return Outcome::Snooze,
+            _ => {}
+        }
+        if let Some(booking) = job.booking
+            && let Err(error) = self.book(booking, ack).await
+        {
+            let error = format!("{error:#}");
+            warn!(error, "booking failed");
+            return Outcome::Nack { error, permanent: false };
+        }
+        Outcome::Ack
+    }
+
+    async fn book(&self, booking: Booking, ack: Ack<'_>) -> Result<()> {
+        let writes = raw_sql(AssertSqlSafe(booking.sql(&self.name)));
+        match &self.pool {
+            Pool::Postgres(pool) => {
+                let mut tx = pool.begin().await?;
+                tx.execute(writes).await?;
+                match ack {
+                    Ack::Library(job) => job.ack(&mut tx).await?,
+                    Ack::Sql { token } => {
+                        tx.execute(query("SELECT outbox_ack($1)").bind(token)).await?;
+                    }
+                }
+                Ok(tx.commit().await?)
+            }
+            Pool::Sqlite(pool) => {
+                let mut tx = pool.begin_with("BEGIN IMMEDIATE").await?;
+                tx.execute(writes).await?;
+                match ack {
+                    Ack::Library(job) => job.ack(&mut tx).await?,
+                    Ack::Sql { token } => {
+                        tx.execute(query("INSERT INTO outbox_ack (token) VALUES (?)").bind(token)).await?;
+                    }
+                }
+                Ok(tx.commit().await?)
+            }
+        }
+    }
+}

@@ -1,0 +1,64 @@
+//! Tests that a job runs only once, although it outlasts its lease or the database becomes unavailable.
+
+use std::fs;
+
+use anyhow::{Context, Result, ensure};
+use outbox_schema::NewEvent;
+use outbox_tests::postgres::shared;
+use outbox_tests::proxy::{Condition, Proxy};
+use outbox_tests::scripted_job::{RUN_STARTED, ScriptedJob};
+
+use super::{COUNT_UNFINISHED, TIMEOUT, job_queue, on_both_engines, start_worker, stop};
+use crate::fixture::Engine;
+
+const LEASE_MILLIS: u64 = 2000;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_job_that_lasts_ten_leases_runs_once() -> Result<()> {
+    on_both_engines(async |engine| {
+        let mut fixture = job_queue(engine, &format!("lease = \"{LEASE_MILLIS}ms\"")).await?;
+        // The idle worker would sweep an expired lease and take over the job.
+        let mut workers = [start_worker(&fixture, "a", 1, &[])?, start_worker(&fixture, "b", 1, &[])?];
+        let job = ScriptedJob { millis: 10 * LEASE_MILLIS, ..ScriptedJob::default() };
+        fixture.enqueue(vec![NewEvent::job(&job)?]).await?;
+        let finished = fixture.until(COUNT_UNFINISHED, 0, TIMEOUT).await;
+        let logs = workers.iter_mut().map(stop).collect::<Result<String>>()?;
+        ensure!(logs.matches(RUN_STARTED).count() == 1, "{logs}");
+        finished.context(logs)
+    })
+    .await
+}
+
+/// The outage is a network failure on PostgreSQL, and a write lock that outlasts the busy timeout on SQLite.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_job_that_finishes_during_an_outage_is_acked_afterwards() -> Result<()> {
+    on_both_engines(async |engine| {
+        let mut fixture = job_queue(engine, "lease = \"10m\"").await?;
+        let link = Proxy::to(shared()[0].port()).await?;
+        fixture.relays_through(shared()[0].port(), link.port());
+        let gate = fixture.path("gate");
+        let job = ScriptedJob { gate: Some(gate.clone()), ..ScriptedJob::default() };
+        for _ in 0..2 {
+            fixture.enqueue(vec![NewEvent::job(&job)?.aggregate("Account", "1")]).await?;
+        }
+        let mut worker = start_worker(&fixture, "worker", 2, &[])?;
+        worker.wait_for_log(RUN_STARTED, TIMEOUT).await?;
+
+        match engine {
+            Engine::Postgres => link.set_condition(Condition::Reset),
+            Engine::Sqlite => fixture.execute("BEGIN IMMEDIATE").await?,
+        }
+        fs::write(gate, "")?;
+        worker.wait_for_log("record job outcomes", TIMEOUT).await?;
+        match engine {
+            Engine::Postgres => link.set_condition(Condition::Healthy),
+            Engine::Sqlite => fixture.execute("ROLLBACK").await?,
+        }
+
+        fixture.until(COUNT_UNFINISHED, 0, TIMEOUT).await.with_context(|| worker.log())?;
+        let log = stop(&mut worker)?;
+        ensure!(log.matches(RUN_STARTED).count() == 2, "{log}");
+        Ok(())
+    })
+    .await
+}

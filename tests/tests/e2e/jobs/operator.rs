@@ -1,0 +1,98 @@
+//! The producer and the operator of the soak test. They take turns, while workers run and faults occur.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use outbox_schema::NewEvent;
+use outbox_tests::scripted_job::ScriptedJob;
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+use tokio::sync::Mutex;
+use tokio::task::block_in_place;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+use super::COUNT_UNFINISHED;
+use super::ledger::Ledger;
+use crate::faults::plan::Plan;
+use crate::fixture::Fixture;
+
+const ACCOUNTS: u32 = 24;
+/// The accounts with lower numbers have their jobs cancelled or moved, so later jobs may overtake those.
+const FIRST_ORDERED_ACCOUNT: u32 = 2;
+/// The number of unfinished jobs that the producer maintains.
+const BACKLOG: i64 = 80;
+const MAX_DELAY: Duration = Duration::from_secs(2);
+
+const RETRY: &str = "failed retry --all";
+
+/// Each action is a sequence of commands or SQL statements that leaves no job cancelled, moved or paused.
+const ACTIONS: [&[&str]; 6] = [
+    &["pause jobs", "resume jobs"],
+    &["cancel --key Account/0", "failed restore --all"],
+    // `outbox move` does not take jobs out of a queue that is running.
+    &[
+        "UPDATE outbox_tasks SET queue = 'aside' WHERE aggregate_id = '1' AND status = 'PENDING'",
+        "move --queue aside --to jobs",
+    ],
+    &["UPDATE outbox_tasks SET status = 'PENDING' WHERE status = 'PROCESSING' AND seq % 2 = 0"],
+    &[RETRY],
+    &[RETRY],
+];
+
+/// Runs until `stop`, and returns the enqueued bookings. The database must not crash while `uptime` is locked,
+/// so that every step is known to have committed.
+pub(super) async fn run(
+    mut fixture: Fixture,
+    seed: u64,
+    uptime: Arc<Mutex<()>>,
+    stop: CancellationToken,
+) -> Result<Ledger> {
+    let (mut plan, mut rng) = (Plan::new(seed, ACTIONS.to_vec()), StdRng::seed_from_u64(seed));
+    let mut ledger = {
+        let _up = uptime.lock().await;
+        fixture.reconnect().await?;
+        Ledger::create(&mut fixture).await?
+    };
+    while !stop.is_cancelled() {
+        for step in plan.next_step().fault {
+            sleep(Duration::from_millis(rng.random_range(100..500))).await;
+            let _up = uptime.lock().await;
+            if fixture.execute("SELECT 1").await.is_err() {
+                fixture.reconnect().await?;
+            }
+            let missing = fixture.number(COUNT_UNFINISHED).await?..BACKLOG;
+            let mut jobs: Vec<_> =
+                missing.map(|_| random_job(&mut ledger, &mut rng)).collect::<Result<_>>()?;
+            // Delayed jobs ensure that there is something to cancel or move.
+            for account in 0..FIRST_ORDERED_ACCOUNT {
+                jobs.push(ledger.booking_job(ScriptedJob::default(), account, false)?.delay(MAX_DELAY));
+            }
+            fixture.enqueue(jobs).await?;
+            perform(&mut fixture, step).await.context(*step)?;
+            fixture.check_invariants().await.context(*step)?;
+        }
+    }
+    Ok(ledger)
+}
+
+async fn perform(fixture: &mut Fixture, step: &str) -> Result<()> {
+    if step.starts_with("UPDATE") {
+        return fixture.execute(step).await;
+    }
+    block_in_place(|| fixture.outbox(&step.split(' ').collect::<Vec<_>>())).map(drop)
+}
+
+fn random_job(ledger: &mut Ledger, rng: &mut StdRng) -> Result<NewEvent> {
+    // A few jobs last long enough to need a heartbeat.
+    let millis = if rng.random_bool(0.05) { 1000 } else { rng.random_range(0..300) };
+    let job = ScriptedJob { millis, flaky: rng.random_bool(0.2), ..ScriptedJob::default() };
+    let account = rng.random_range(0..ACCOUNTS);
+    Ok(match rng.random_range(0..10) {
+        0 => NewEvent::job(&job)?,
+        1 | 2 => NewEvent::job(&job)?.aggregate("Account", account.to_string()),
+        3 => ledger.booking_job(job, account, false)?.delay(MAX_DELAY.mul_f64(rng.random())),
+        _ => ledger.booking_job(job, account, account >= FIRST_ORDERED_ACCOUNT)?,
+    })
+}
