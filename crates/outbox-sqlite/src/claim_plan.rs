@@ -131,7 +131,9 @@ pub(crate) struct ClaimPlan {
 /// The upper bound on a scan's row limit, as a multiple of the batch size.
 const MAX_WINDOW_BATCHES: u64 = 64;
 
+/// The range of a scan's row limit in a job queue. The maximum keeps a claim that parks every row short.
 const MIN_JOB_SCAN_ROWS: u64 = 16;
+const MAX_JOB_SCAN_ROWS: u64 = 2048;
 
 impl ScanWindows {
     /// Returns the row limits of the first scan for a batch size of `limit`. The scan has to read past the
@@ -155,7 +157,7 @@ impl ScanWindows {
             followers: 1,
             all_followers: limit,
             followers_last: false,
-            parked: MAX_WINDOW_BATCHES * limit,
+            parked: MAX_JOB_SCAN_ROWS,
         }
     }
 
@@ -163,19 +165,23 @@ impl ScanWindows {
     /// rows, read all rows, or already used the highest limits.
     pub(crate) fn grown(self, limits: BatchLimits, seen: ScanSummary) -> Option<Self> {
         let limit = limits.scan_rows();
-        let followers = if limits.jobs { 1 } else { limit };
+        let (followers, max_rows, min_claimable) = if limits.jobs {
+            (1, limit.max(MAX_JOB_SCAN_ROWS), limits.rows.min(MIN_JOB_SCAN_ROWS))
+        } else {
+            (limit, MAX_WINDOW_BATCHES * limit, 0)
+        };
         // Stop once a quarter of a batch can be claimed. One hot key can own half of the rows, and those rows
         // cannot be claimed while the key has an event in flight. Requiring half a batch would then cause
         // frequent rescans.
-        let enough = seen.claimable * 4 >= limits.rows;
+        let enough = seen.claimable * 4 >= limits.rows && seen.claimable >= min_claimable;
         let more_followers = seen.more_followers && self.followers < followers;
         let all_seen = seen.ready < self.rows && seen.due < self.rows && !more_followers;
-        if enough || self.rows >= MAX_WINDOW_BATCHES * limit || all_seen {
+        if enough || self.rows >= max_rows || all_seen {
             return None;
         }
         // Also allow more rows to be parked. A longer scan finds more rows of blocked keys, and later claims
         // would have to read those rows again unless they are parked now.
-        let rows = (self.rows * 4).min(MAX_WINDOW_BATCHES * limit);
+        let rows = (self.rows * 4).min(max_rows);
         Some(Self {
             rows,
             followers,

@@ -5,9 +5,6 @@ use std::collections::HashMap;
 use rusqlite::ToSql;
 use rusqlite::types::{ToSqlOutput, ValueRef};
 
-/// The `aggregate_type` of jobs that have no ordering key.
-pub(crate) const KEYLESS_JOB_TYPE: &str = "outbox-job";
-
 /// The raw bytes of a TEXT value. SQLite does not guarantee that they are valid UTF-8.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct RawText(pub(crate) Vec<u8>);

@@ -6,6 +6,7 @@
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
+use outbox_schema::KEYLESS_JOB_TYPE;
 use outbox_store::{Claimed, OnFailed, Ordering, QueuePolicy};
 use rusqlite::{Connection, OptionalExtension, Row, params};
 
@@ -15,7 +16,7 @@ use crate::claim_plan::{
     UnorderedCandidate, WalkOutcome, pick_unordered, plan_claim, walk,
 };
 use crate::error::Error;
-use crate::keys::{KEYLESS_JOB_TYPE, Key, Keys};
+use crate::keys::{Key, Keys};
 use crate::rows;
 
 pub(crate) enum Selection {
@@ -132,8 +133,8 @@ fn select_ordered(
             continue;
         }
         scan.park(&plan.park)?;
-        if limits.jobs && (plan.pick.len() as u64) < limits.rows && scan.ready >= windows.rows {
-            scan.park_later_jobs(&plan.pick)?;
+        if limits.jobs && (plan.pick.len() as u64) < limits.rows && scan.ready.max(scan.due) >= windows.rows {
+            scan.park_later_jobs(&plan.pick, ready_end)?;
         }
         let rows = || plan.pick.iter().map(|&index| &scan.candidates[index]);
         let ready = || rows().filter(|row| row.kind == CandidateKind::Ready).map(|row| row.seq);
@@ -423,18 +424,18 @@ impl<'c> Scan<'c> {
         Ok(())
     }
 
-    /// Parks the ready jobs that follow a selected job with the same key. Leasing that job blocks the key.
+    /// Parks the jobs that follow a selected job with the same key. Leasing that job blocks the key.
     ///
     /// Without this, a short job would unblock its key before the next claim, and no claim would get past
     /// that key's backlog.
-    fn park_later_jobs(&self, pick: &[usize]) -> Result<(), Error> {
+    fn park_later_jobs(&self, pick: &[usize], ready_end: i64) -> Result<(), Error> {
         let picked = pick.iter().map(|&index| &self.candidates[index]);
         let first_seqs: HashMap<usize, i64> = picked
             .filter(|row| self.keys.get(row.key).aggregate_type.0 != KEYLESS_JOB_TYPE.as_bytes())
             .map(|row| (row.key, row.seq))
             .collect();
         let mut statement = self.conn.prepare_cached(include_str!("sql/park.sql"))?;
-        for row in self.candidates.iter().filter(|row| row.kind == CandidateKind::Ready) {
+        for row in self.candidates.iter().filter(|row| row.seq <= ready_end) {
             if first_seqs.get(&row.key).is_some_and(|&first| first < row.seq) {
                 statement.execute([row.seq, self.now])?;
             }

@@ -51,6 +51,7 @@ declare
   v_ordered boolean; v_changed_since timestamptz; v_changes {schema}.outbox_changed_keys[];
   v_horizon bigint; v_followers_seen int;
   v_jobs boolean := p_lease_ms is null; v_batch int := p_limit; v_most_followers int := p_limit; v_later tid[];
+  v_claimable tid[]; v_enough int := (p_limit + 3) / 4; v_max_window int := 64 * p_limit;
   c_max_changes constant int := 2000;
 begin
   -- The last seq, read before the lock below gives this transaction its own id: every one up to here was drawn by a
@@ -69,7 +70,8 @@ begin
   if v_paused then outcome := 'Paused'; return next; return; end if;
   if v_jobs then
     -- The scan limits derive from p_limit, and must not shrink to nothing when a worker wants a single job.
-    p_limit := greatest(p_limit, 16); v_window := p_limit; v_most_parked := 64 * p_limit;
+    p_limit := greatest(p_limit, 16); v_window := p_limit; v_max_window := greatest(p_limit, 2048); v_most_parked := v_max_window;
+    v_enough := greatest(v_enough, least(v_batch, 16));
     v_followers := 1; v_most_followers := 1; v_share := p_limit;
   end if;
   -- Somebody has emptied the table and restarted its seqs.
@@ -238,7 +240,9 @@ begin
       select array_agg(cc) filter (where pick) pick, bool_or(touched) filter (where pick or park) touched,
         array_agg(seq) filter (where pick and seq = hold_after) holds,
         array_agg(cc) filter (where park) park, array_agg(cc) filter (where park and (seq < follow_from or seq <= hold_after)) below,
-        array_agg(cc) filter (where v_jobs and kind = 'R' and not free and not blocked) later,
+        array_agg(cc) filter (where v_jobs and kind <> 'F' and not free and not blocked
+          and seq <= (select reach from edge)) later,
+        array_agg(cc) filter (where v_jobs and free) claimable,
         count(*) filter (where free) free, min(seq) filter (where kind = 'R' and not park) ready_left,
         -- Those picked too: until a row is settled the next scan is to see that its key is in flight.
         min(av) filter (where not park) due_left,
@@ -246,18 +250,18 @@ begin
         count(*) filter (where pick and (kind = 'R' and seq < (select f from start)
           or kind = 'D' and av < (select d from start))) missed_n
       from chosen)
-    select pick, touched, holds, park, below, later, free, ready_n, due_n, held, ready_end, least(ready_left, flight_left),
+    select pick, touched, holds, park, below, later, claimable, free, ready_n, due_n, held, ready_end, least(ready_left, flight_left),
       due_end, least(due_left, due_flight_left), lo, hi, f, d, missed_n, flight_n, pg_current_snapshot(), follower_n
-    into v_pick, v_touched, v_hold_seqs, v_park, v_below, v_later, v_free, v_ready, v_due, v_held, v_end, v_left,
+    into v_pick, v_touched, v_hold_seqs, v_park, v_below, v_later, v_claimable, v_free, v_ready, v_due, v_held, v_end, v_left,
       v_due_end, v_due_left, v_lo, v_hi, v_start, v_due_start, v_missed, held_rows, v_snap, v_followers_seen
     from sums, edge, start;
     -- A follower was updated since the walk, so the scan missed it. The followers behind it must not pass it.
     if v_followers_seen < cardinality(v_follow) then outcome := 'Busy'; return next; return; end if;
     -- A quarter, not half: one key with every second row would be met at the brink of a growth at each claim, and rows
     -- that may not be parked yet pile up in the grown window.
-    exit when v_free * 4 >= v_batch or v_window >= 64 * p_limit
+    exit when v_free >= v_enough or v_window >= v_max_window
       or v_ready < v_window and v_due < v_window and not (v_more and v_followers < v_most_followers);
-    v_window := least(v_window * 4, 64 * p_limit); v_followers := v_most_followers; v_share := p_limit;
+    v_window := least(v_window * 4, v_max_window); v_followers := v_most_followers; v_share := p_limit;
     v_followers_last := true;
     -- A grown window meets more blocked rows than a batch: what is not parked would lie in the way of each later claim.
     v_most_parked := greatest(v_most_parked, 4 * p_limit);
@@ -317,6 +321,10 @@ begin
   if v_pick is not null and v_touched then
     v_wanted := cardinality(v_pick);
     v_pick := {schema}.outbox_claim_unlocked_v1(p_queue, v_pick);
+    -- A worker may want just one job. If that one is locked, take the job of another key.
+    if v_jobs and v_pick is null and v_changes is null then
+      v_pick := ({schema}.outbox_claim_unlocked_v1(p_queue, v_claimable))[1 : 1];
+    end if;
     if v_pick is null then
       outcome := 'Busy'; next_from := null; next_due_from := null; return next; return;
     end if;
@@ -342,7 +350,7 @@ begin
   if v_jobs then
     -- If later jobs of the selected keys have filled the scan, park them now. A short job would otherwise unblock its key before
     -- the next claim, and no claim would get past that key's backlog. The lease creates the blocks for the parked rows.
-    if cardinality(v_pick) < v_batch and v_ready >= v_window and v_later is not null then
+    if cardinality(v_pick) < v_batch and greatest(v_ready, v_due) >= v_window and v_later is not null then
       perform {schema}.outbox_claim_park_v1(p_queue, array(
         select ctid from {schema}.outbox_tasks
         where ctid = any(v_later) and aggregate_type <> 'outbox-job' and ((aggregate_type, aggregate_id) in (

@@ -68,4 +68,8 @@ impl JobStore for Jobs {
         let query = inner.query(&inner.statements.jobs_take_acked).bind(queue).bind(limit);
         read(&inner.rows(&inner.quick, query).await?, report::read_finished)
     }
+
+    fn quoted_schema(&self) -> Option<String> {
+        Some(self.inner.schema.render("{schema}"))
+    }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use outbox_schema::KEYLESS_JOB_TYPE;
 use outbox_store::jobs::{JobClaimer, JobsClaimed, LeaseRequest, LeasedJob, Report, poison};
 use outbox_store::{Claimed, Claimer, Ordering, Published, QueuePolicy, StoreError};
 use rusqlite::{Connection, params};
@@ -12,7 +13,6 @@ use super::{policy, report};
 use crate::claim::SqliteClaimer;
 use crate::claim_plan::BatchLimits;
 use crate::error::Error;
-use crate::keys::KEYLESS_JOB_TYPE;
 use crate::rows;
 use crate::select::{Selection, select};
 

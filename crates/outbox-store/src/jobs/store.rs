@@ -41,6 +41,11 @@ pub trait JobStore: Send + Sync {
     /// Removes and returns up to `limit` records of jobs that were acked with `outbox_ack`. The records only
     /// feed statistics.
     async fn take_sql_acks(&self, queue: &str, limit: u32) -> Result<Vec<FinishedJob>, StoreError>;
+
+    /// Returns the quoted name of the schema that contains `outbox_ack`, if the engine has schemas.
+    fn quoted_schema(&self) -> Option<String> {
+        None
+    }
 }
 
 /// Claims jobs from one queue.
