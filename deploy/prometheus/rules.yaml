@@ -35,7 +35,7 @@ groups:
         for: 2m
         labels: { severity: page }
         annotations:
-          summary: 'No relay is reporting metrics, so delivery may have stopped'
+          summary: 'No relay or worker is reporting metrics, so delivery may have stopped'
           description: 'outbox relays'
 
       - alert: OutboxQueueUnserved
@@ -110,8 +110,9 @@ groups:
 
       - alert: OutboxNoWorker
         # The age limit allows for `outbox work --once` running every minute.
+        # Every process reports these gauges for all job queues. If no process is left, OutboxRelaysGone fires instead.
         expr: >-
-          max by (queue) (outbox_workers) == 0 and max by (queue) (outbox_oldest_pending_age_seconds) > 120
+          max by (queue) (outbox_workers) == 0 and max by (queue) (outbox_jobs_due_age_seconds) > 120
           unless max by (queue) (outbox_queue_paused) == 1
         for: 2m
         labels: { severity: page }

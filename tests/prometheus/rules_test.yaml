@@ -90,7 +90,7 @@ tests:
         alertname: OutboxRelaysGone
         exp_alerts:
           - exp_labels: { severity: page }
-            exp_annotations: { summary: 'No relay is reporting metrics, so delivery may have stopped', description: 'outbox relays' }
+            exp_annotations: { summary: 'No relay or worker is reporting metrics, so delivery may have stopped', description: 'outbox relays' }
 
   # A queue name cannot inject shell syntax or a line break.
   - interval: 1m
@@ -115,13 +115,16 @@ tests:
   - interval: 1m
     input_series:
       - { series: 'outbox_workers{queue="mail"}', values: '0x40' }
-      - { series: 'outbox_oldest_pending_age_seconds{queue="mail"}', values: '200x40' }
+      - { series: 'outbox_jobs_due_age_seconds{queue="mail"}', values: '200x40' }
       - { series: 'outbox_workers{queue="busy"}', values: '2x40' }
-      - { series: 'outbox_oldest_pending_age_seconds{queue="busy"}', values: '200x40' }
+      - { series: 'outbox_jobs_due_age_seconds{queue="busy"}', values: '200x40' }
+      - { series: 'outbox_workers{queue="backoff"}', values: '0x40' }
+      - { series: 'outbox_jobs_due_age_seconds{queue="backoff"}', values: '0x40' }
+      - { series: 'outbox_oldest_pending_age_seconds{queue="backoff"}', values: '200x40' }
       - { series: 'outbox_workers{queue="cron"}', values: '0x40' }
-      - { series: 'outbox_oldest_pending_age_seconds{queue="cron"}', values: '59x40' }
+      - { series: 'outbox_jobs_due_age_seconds{queue="cron"}', values: '59x40' }
       - { series: 'outbox_workers{queue="paused"}', values: '0x40' }
-      - { series: 'outbox_oldest_pending_age_seconds{queue="paused"}', values: '200x40' }
+      - { series: 'outbox_jobs_due_age_seconds{queue="paused"}', values: '200x40' }
       - { series: 'outbox_queue_paused{queue="paused"}', values: '1x40' }
       - { series: 'outbox_leases_expired{queue="mail"}', values: '3x40' }
       - { series: 'outbox_leases_expired{queue="busy"}', values: '0x28 1x2 0x9' }

@@ -121,6 +121,11 @@ const METRICS: &[(Kind, &str, &str)] = &[
     ),
     (
         Kind::Gauge,
+        "outbox_jobs_due_age_seconds",
+        "How long the oldest claimable job has been due. Jobs that wait for a retry or their key are ignored.",
+    ),
+    (
+        Kind::Gauge,
         "outbox_jobs_last_attempt",
         "Jobs that have failed or been lost and have one attempt left.",
     ),

@@ -154,9 +154,10 @@ impl<T> Job<T> {
 
     /// Acks the job in your transaction, so that the transaction's writes take effect exactly once.
     ///
-    /// Call it last and commit promptly, because it stops the job's heartbeats. After this call, only the
-    /// commit completes the job. Without a commit, the attempt fails even if the handler returns `Ok`. After
-    /// the commit, the job is complete even if the handler returns an error.
+    /// Call it last and commit promptly. Heartbeats continue, but their result is ignored, so they no longer
+    /// cancel the job. After this call, only the commit completes the job. Without a commit, the attempt
+    /// fails even if the handler returns `Ok`. After the commit, the job is complete even if the handler
+    /// returns an error.
     ///
     /// The transaction must be on the worker's database. On PostgreSQL, the ack uses the schema of the
     /// worker's store, and your role needs `EXECUTE` on the function `outbox_ack`. On SQLite, use

@@ -65,7 +65,8 @@
 //!
 //! Handlers run as tasks on the Tokio runtime that calls [`Worker::run`], inside a `tracing` span named `job`.
 //! Claims, heartbeats, sweeps and WAL checkpoints use a separate thread and separate connections. A handler
-//! that blocks its thread therefore delays other handlers, but no job loses its lease.
+//! that blocks its thread therefore delays other handlers, but no job loses its lease. That thread also logs,
+//! so a `tracing` subscriber that blocks can delay heartbeats.
 //!
 //! # Features
 //!
@@ -88,8 +89,6 @@ pub mod internal;
 mod job;
 mod job_error;
 mod queue;
-#[doc(hidden)]
-pub mod settings;
 mod worker;
 mod worker_error;
 

@@ -10,9 +10,9 @@ use serde::de::DeserializeOwned;
 
 use crate::handlers::Handlers;
 use crate::internal::runner::QueueRunner;
+use crate::internal::settings::{lease_problem, name_problem, policy_problems};
 use crate::job::Job;
 use crate::job_error::JobError;
-use crate::settings::{lease_problem, name_problem, policy_problems};
 
 /// The handlers and settings for one job queue. `S` is the type of the worker's
 /// [state](crate::Worker::state).
@@ -70,6 +70,9 @@ impl<S: Clone + Send + Sync + 'static> Queue<S> {
     /// When the worker starts, this replaces the whole policy in the database, so it applies to all workers
     /// of the queue. Without this call, the worker uses the stored policy, or stores the defaults if there is
     /// none.
+    ///
+    /// The worker fails to start if this would change `ordering` while the queue has running jobs or expired
+    /// leases. To recover expired leases, run `outbox sweep`.
     pub fn policy(mut self, policy: JobPolicy) -> Self {
         self.policy = Some(policy);
         self

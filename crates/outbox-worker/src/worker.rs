@@ -12,8 +12,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::connect::connect;
 use crate::internal::runner::Runner;
+use crate::internal::settings::{host_and_pid, name_problem};
 use crate::queue::Queue;
-use crate::settings::{host_and_pid, name_problem};
 use crate::worker_error::{Cause, WorkerError};
 
 const MAX_NAME_BYTES: usize = 128;

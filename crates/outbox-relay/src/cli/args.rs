@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{ArgGroup, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use outbox_store::EventState;
 use uuid::Uuid;
 
@@ -440,17 +440,22 @@ pub(super) enum MigrateCommand {
 }
 
 #[derive(Debug, Args)]
+#[command(
+    group = ArgGroup::new("kind").args(["event_type", "aggregate_type"]).required(true).multiple(true),
+    override_usage = "outbox enqueue [OPTIONS] --type <TYPE>
+       outbox enqueue [OPTIONS] --aggregate-type <TYPE> --aggregate-id <ID>"
+)]
 pub(super) struct EnqueueArgs {
     /// The queue to add the event to
     #[arg(long, value_name = "NAME", default_value = "default")]
     pub(super) queue: String,
 
     /// Aggregate type, such as Order (first part of the ordering key)
-    #[arg(long, value_name = "TYPE", required_unless_present = "event_type", requires = "aggregate_id")]
+    #[arg(long, value_name = "TYPE", requires = "aggregate_id")]
     pub(super) aggregate_type: Option<String>,
 
     /// Aggregate id, such as 101 (second part of the ordering key)
-    #[arg(long, value_name = "ID", required_unless_present = "event_type", requires = "aggregate_type")]
+    #[arg(long, value_name = "ID", requires = "aggregate_type")]
     pub(super) aggregate_id: Option<String>,
 
     /// Event or job type, such as OrderCreated

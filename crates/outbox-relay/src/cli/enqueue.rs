@@ -5,7 +5,7 @@ use std::fs::File;
 
 use anyhow::{Context, anyhow};
 use encoding_rs::{Encoding, UTF_8};
-use outbox_schema::{EnqueueError, Enqueued, MAX_PAYLOAD_BYTES, NewEvent};
+use outbox_schema::{EnqueueError, Enqueued, KEYLESS_JOB_TYPE, MAX_PAYLOAD_BYTES, NewEvent};
 use outbox_store::is_json;
 
 use super::args::EnqueueArgs;
@@ -20,14 +20,7 @@ const MAX_INPUT_BYTES: usize = 2 * MAX_PAYLOAD_BYTES + 2;
 
 /// Runs `outbox enqueue`.
 pub(super) async fn enqueue(settings: &ResolvedConfig, args: EnqueueArgs) -> Result<(), Failure> {
-    // An event without an ordering key is a job, and a job queue needs no configuration.
-    let queues = settings.queue_names();
-    if args.aggregate_type.is_some() && !queues.is_empty() && !queues.contains(&args.queue.as_str()) {
-        out::note(format_args!(
-            "warning: queue {:?} is not in this configuration. Make sure that another relay or a worker serves it.",
-            args.queue
-        ));
-    }
+    warn_about_likely_mistakes(settings, &args);
     let event = event(args)?;
     event.validate().map_err(|error| match error {
         EnqueueError::NotJson(cause) => {
@@ -42,6 +35,24 @@ pub(super) async fn enqueue(settings: &ResolvedConfig, args: EnqueueArgs) -> Res
         out::note("already enqueued: nothing was inserted");
     }
     out::line(enqueued.id())
+}
+
+fn warn_about_likely_mistakes(settings: &ResolvedConfig, args: &EnqueueArgs) {
+    let (name, configured) = (args.queue.as_str(), settings.queue_names());
+    if !configured.is_empty() && !configured.contains(&name) {
+        out::note(format_args!(
+            "warning: queue {name:?} is not in this configuration. Make sure that another relay or a worker serves it."
+        ));
+    }
+    match args.aggregate_type.as_deref() {
+        None if settings.queues.iter().any(|queue| queue.policy.name == name) => out::note(format_args!(
+            "warning: queue {name:?} has a sink, so no worker will run this job. Use --queue to choose a job queue."
+        )),
+        Some(KEYLESS_JOB_TYPE) => out::note(format_args!(
+            "warning: the aggregate type {KEYLESS_JOB_TYPE:?} is reserved for jobs without an ordering key. Use another type to run jobs in order."
+        )),
+        _ => {}
+    }
 }
 
 fn event(args: EnqueueArgs) -> anyhow::Result<NewEvent> {

@@ -14,7 +14,7 @@ use crate::hints::suggestion;
 use crate::operate::format::{counted, number, timestamp};
 use crate::operate::job_queue::{JobQueueView, WorkerView};
 use crate::operate::job_reasons::work_command;
-use crate::operate::job_tables::{self, TYPE_HEADINGS, WORKER_HEADINGS};
+use crate::operate::job_tables::{self, COUNTS_NOTE, TYPE_HEADINGS, WORKER_HEADINGS};
 use crate::operate::view::{Configured, View};
 
 /// Runs `outbox workers`.
@@ -48,13 +48,11 @@ pub(super) async fn jobs(
             work_command("QUEUE")
         ));
     }
-    for (index, queue) in queues.into_iter().enumerate() {
-        if index > 0 {
-            out::line("")?;
-        }
+    for queue in queues {
         print_queue(&view, queue)?;
+        out::line("")?;
     }
-    Ok(())
+    out::line(COUNTS_NOTE)
 }
 
 async fn load(settings: &ResolvedConfig) -> Result<View, Failure> {

@@ -14,6 +14,7 @@ use super::{database, jobs};
 use crate::config::ResolvedConfig;
 use crate::operate::bulk;
 use crate::operate::format::{duration, number};
+use crate::operate::job_tables::COUNTS_NOTE;
 use crate::operate::view::{Configured, View};
 use crate::status_report::WORKERS_SINK;
 
@@ -61,7 +62,11 @@ async fn show(
                 "SINK",
                 "STATE",
             ];
-            out::table(headings, &view.queues.iter().map(|stats| row(&view, stats)).collect::<Vec<_>>())
+            out::table(headings, &view.queues.iter().map(|stats| row(&view, stats)).collect::<Vec<_>>())?;
+            if !view.jobs.is_empty() {
+                out::note(format_args!("DELIVERED: {COUNTS_NOTE}"));
+            }
+            Ok(())
         }
     }
 }

@@ -25,7 +25,7 @@ pub use error::ConfigError;
 pub use outbox_postgres::{Config as PostgresConfig, Pooler, WakeUp};
 pub use outbox_sinks::secret::SecretUrl;
 pub use outbox_sqlite::{Config as SqliteConfig, Synchronous};
-pub(crate) use outbox_worker::settings::host_and_pid;
+pub(crate) use outbox_worker::internal::settings::host_and_pid;
 pub(crate) use resolve::{ResolvedConfig, ResolvedStore};
 
 pub use crate::compat::{

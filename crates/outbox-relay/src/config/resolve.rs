@@ -11,7 +11,7 @@ use outbox_sinks::SinkSpec;
 use outbox_sinks::secret::SecretUrl;
 use outbox_store::{Database, JobPolicy, QueuePolicy};
 use outbox_sweeper::SweeperSettings;
-use outbox_worker::settings::{backoff_problems, host_and_pid};
+use outbox_worker::internal::settings::{backoff_problems, host_and_pid};
 use serde::Deserialize;
 
 use super::error::ConfigError;

@@ -12,7 +12,7 @@ use crate::command::CommandLine;
 use crate::operate::format::{counted, number, sentence};
 use crate::operate::job_queue::JobQueueView;
 use crate::operate::job_reasons::work_command;
-use crate::operate::job_tables::{self, TYPE_HEADINGS, WORKER_HEADINGS};
+use crate::operate::job_tables::{self, COUNTS_NOTE, TYPE_HEADINGS, WORKER_HEADINGS};
 use crate::operate::reason::Severity;
 use crate::operate::reasons::reasons;
 use crate::operate::view::View;
@@ -33,8 +33,13 @@ pub(super) async fn page(State(console): State<Arc<Console>>) -> PageResult {
     let queues: Vec<Value> = view.jobs.values().map(|queue| queue_values(&view, queue)).collect();
     let banner = banner(&view, workers.len() as u64);
     let failed = view.queues.iter().map(|queue| queue.failed).sum();
-    let values =
-        context! { queues, workers, worker_headings => WORKER_HEADINGS, type_headings => TYPE_HEADINGS };
+    let values = context! {
+        queues,
+        workers,
+        worker_headings => WORKER_HEADINGS,
+        type_headings => TYPE_HEADINGS,
+        counts_note => COUNTS_NOTE,
+    };
     Ok(console.page("jobs.html", "jobs", &CommandLine::new("jobs"), &banner, failed, values))
 }
 

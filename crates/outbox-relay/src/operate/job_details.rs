@@ -16,6 +16,9 @@ use crate::command::CommandLine;
 /// The `last_error` that the stores give a job when it starts, unless it already has an error.
 const STARTED: &str = "no answer yet";
 
+/// A lease that expired this long ago has outlasted three sweeps at the default interval.
+const SWEEP_OVERDUE_THRESHOLD: Duration = Duration::from_secs(15);
+
 /// Returns whether a job's `last_error` is a real error, and not a marker of its state.
 pub(super) fn is_error(text: &str) -> bool {
     text != STARTED && text != SNOOZED
@@ -100,7 +103,7 @@ impl JobDetails<'_> {
     pub(super) fn why(&self, name: &str, now: OffsetDateTime) -> Option<Explanation> {
         let job = &self.history.event;
         match job.state {
-            EventState::InFlight => self.why_running(name),
+            EventState::InFlight => self.why_running(name, now),
             EventState::Delivered => {
                 let result = job.receipt.as_deref().map(|result| format!("Result: {} ", sentence(result)));
                 Some(Explanation {
@@ -113,7 +116,7 @@ impl JobDetails<'_> {
         }
     }
 
-    fn why_running(&self, name: &str) -> Option<Explanation> {
+    fn why_running(&self, name: &str, now: OffsetDateTime) -> Option<Explanation> {
         let (run, until) = (self.history.run.as_ref()?, timestamp(self.lease_end()?));
         let started = format!(
             "Attempt {} started {} ago on worker {}.",
@@ -122,10 +125,15 @@ impl JobDetails<'_> {
             run.worker
         );
         if run.is_expired {
+            let outlook = if since(now, self.lease_end()?) < SWEEP_OVERDUE_THRESHOLD {
+                "The next sweep will requeue the job, or make it a dead letter if it has lost too many leases."
+            } else {
+                "No sweep has recovered the job yet. Either none has run, or an open transaction has locked the job, for example with outbox_ack. End any such transaction, then run a sweep."
+            };
             return Some(Explanation {
                 title: format!("{name} has an expired lease"),
                 text: format!(
-                    "{started} The lease ended at {until}, so the worker may have crashed or hung. The next sweep will requeue the job, or make it a dead letter if it has lost too many leases.{}",
+                    "{started} The lease ended at {until}, so the worker may have crashed or hung. {outlook}{}",
                     self.setbacks()
                 ),
                 command: Some(CommandLine::new("sweep").to_string()),

@@ -22,7 +22,7 @@ pub(crate) fn work_command(queue: &str) -> String {
 }
 
 /// Returns how long the oldest claimable job has been due, if that is long enough to report.
-pub(super) fn overdue(queue: &QueueStats, jobs: &JobQueueView) -> Option<Duration> {
+fn overdue(queue: &QueueStats, jobs: &JobQueueView) -> Option<Duration> {
     jobs.stats.due_for.filter(|due_for| *due_for >= DUE_THRESHOLD && !queue.paused)
 }
 
@@ -32,6 +32,8 @@ pub(super) fn job_reasons(view: &View, queue: &QueueStats, jobs: &JobQueueView) 
         let due_for = overdue(queue, jobs)?;
         Some(if jobs.workers.is_empty() {
             no_worker(view, queue, due_for)
+        } else if jobs.stats.running == 0 {
+            workers_idle(queue, due_for)
         } else {
             workers_busy(queue, jobs, due_for)
         })
@@ -79,6 +81,17 @@ fn no_worker(view: &View, queue: &QueueStats, due_for: Duration) -> Reason {
     let reason =
         Reason::new("no-worker", Severity::Stopped, title, format!("{} {advice}", backlog(queue, due_for)));
     Reason { command: Some(work_command(name)), ..reason.of(queue) }
+}
+
+/// This is only a notice, because the snapshot may have been taken between two jobs.
+fn workers_idle(queue: &QueueStats, due_for: Duration) -> Reason {
+    let title = format!("Queue {:?}: jobs are due, but its workers are running none", queue.queue);
+    let text = format!(
+        "{} If this persists, check the workers' logs. They may have just stopped, or be waiting for a database lock, such as a long write transaction on SQLite.",
+        backlog(queue, due_for)
+    );
+    let reason = Reason::new("workers-idle", Severity::Notice, title, text);
+    reason.of(queue).command(&CommandLine::new("workers"))
 }
 
 fn workers_busy(queue: &QueueStats, jobs: &JobQueueView, due_for: Duration) -> Reason {

@@ -14,6 +14,9 @@ pub(crate) const WORKER_HEADINGS: [&str; 6] =
 pub(crate) const TYPE_HEADINGS: [&str; 8] =
     ["Type", "Acks", "Nacks", "Failed", "Snoozes", "p50", "p99", "Last error"];
 
+/// Explains why the reported results can be fewer than the jobs that have run.
+pub(crate) const COUNTS_NOTE: &str = "Counts of finished runs come from process reports. They lag by up to 10 s and can miss a crashed process's last runs.";
+
 /// Returns the cells for [`WORKER_HEADINGS`].
 pub(crate) fn worker_row(worker: &WorkerView) -> [String; 6] {
     [

@@ -11,7 +11,7 @@ use outbox_store::{BlockedKey, EventState, QueueStats, Session};
 use super::format::{counted, duration, events_are, events_waiting, number, sentence, since};
 use super::job_details::is_error;
 use super::job_queue::JobQueueView;
-use super::job_reasons::{job_reasons, overdue, work_command};
+use super::job_reasons::{job_reasons, work_command};
 use super::reason::{Reason, Remedy, Severity};
 use super::relay_view::RelayView;
 use super::view::{MAX_BLOCKED_KEYS, View};
@@ -151,13 +151,10 @@ fn job_queue_reasons(view: &View, queue: &QueueStats, jobs: &JobQueueView) -> Ve
     }
     let mut reasons = job_reasons(view, queue, jobs);
     // Running jobs often keep transactions open, so suspect a transaction only if the workers are idle.
-    let is_idle = !jobs.workers.is_empty() && jobs.stats.running == 0;
-    if is_idle
-        && overdue(queue, jobs).is_some()
+    if let Some(idle) = reasons.iter_mut().find(|reason| reason.code == "workers-idle")
         && let Some(session) = long_transaction(view)
     {
-        reasons.retain(|reason| reason.code != "workers-busy");
-        reasons.push(open_transaction(queue, session));
+        *idle = open_transaction(queue, session);
     }
     reasons
 }

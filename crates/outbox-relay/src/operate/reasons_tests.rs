@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::*;
 use crate::operate::view::Configured;
-use crate::status_report::{JobsReport, QueueReport, RelayReport, SinkReport};
+use crate::status_report::{JobsReport, RelayReport};
 
 fn queue(name: &str, pending: u64, age: u64) -> QueueStats {
     let oldest_pending_age = (age > 0).then(|| Duration::from_secs(age));
@@ -21,11 +21,9 @@ fn relay(silent_for: u64, error: Option<&str>) -> RelayView {
     let mut heartbeat = RelayHeartbeat::new("relay-1".to_owned(), "host".to_owned(), now);
     (heartbeat.version, heartbeat.silent_for) = (Some("1".to_owned()), Duration::from_secs(silent_for));
     let mut report = RelayReport::default();
-    report
-        .queues
-        .insert("orders".to_owned(), QueueReport { sink: "kafka".to_owned(), ..QueueReport::default() });
-    let error = error.map(str::to_owned);
-    report.sinks.insert("kafka".to_owned(), SinkReport { error, since: Some(now), ..SinkReport::default() });
+    report.queues.entry("orders".to_owned()).or_default().sink = "kafka".to_owned();
+    let sink = report.sinks.entry("kafka".to_owned()).or_default();
+    (sink.error, sink.since) = (error.map(str::to_owned), Some(now));
     RelayView { heartbeat, report }
 }
 
@@ -147,11 +145,12 @@ fn reasons_are_sorted_by_severity_and_suggest_commands() {
 
 /// Returns an `outbox work` process for the queue `orders`.
 fn worker(silent_for: u64) -> RelayView {
-    let queue = QueueReport { jobs: Some(JobsReport::default()), ..QueueReport::default() };
-    let queues = [("orders".to_owned(), queue)].into();
+    let mut report = RelayReport::default();
+    report.is_worker = true;
+    report.queues.entry("orders".to_owned()).or_default().jobs = Some(JobsReport::default());
     let mut heartbeat = relay(silent_for, None).heartbeat;
     heartbeat.relay = "worker-1".to_owned();
-    RelayView { heartbeat, report: RelayReport { queues, is_worker: true, ..RelayReport::default() } }
+    RelayView { heartbeat, report }
 }
 
 /// Returns a snapshot in which `orders` is a job queue with old waiting jobs, and nothing is configured.
@@ -200,7 +199,7 @@ fn each_job_problem_is_reported_with_the_expected_code() {
         (crashed, &["no-worker"][..]),
         (job_view(vec![], make_overdue), &["no-worker"]),
         (job_view(vec![], |stats| stats.due_for = Some(Duration::from_secs(29))), &[]),
-        (job_view(vec![worker(3)], make_overdue), &["workers-busy"]),
+        (job_view(vec![worker(3)], make_overdue), &["workers-idle"]),
         (job_view(vec![worker(3), relay(3, None)], |_| {}), &["mixed-consumers"]),
         (job_view(vec![worker(3), relay(60, None)], |_| {}), &[]),
         (job_view(vec![], |stats| stats.last_attempt = 1), &["last-attempt"]),

@@ -45,6 +45,24 @@ fn assert_contains(text: &str, parts: &[&str]) {
 }
 
 #[test]
+fn enqueue_points_out_likely_mistakes() {
+    let sandbox = Sandbox::migrated();
+    for (options, code, expected) in [
+        ("--queue mail --payload 1", 2, "--type <TYPE>"),
+        ("--queue mial --type a", 0, "not in this configuration"),
+        ("--type a", 0, "has a sink"),
+        ("--queue mail --aggregate-type outbox-job --aggregate-id 1", 0, "is reserved"),
+        ("--queue mail --type a", 0, ""),
+        ("--aggregate-type User --aggregate-id 1", 0, ""),
+    ] {
+        let line = format!("enqueue --set=queues.mail.workers=true {options}");
+        let outcome = sandbox.run(&line.split(' ').collect::<Vec<_>>());
+        assert_eq!((outcome.code, outcome.stderr.is_empty()), (code, expected.is_empty()), "{outcome:?}");
+        assert_contains(&outcome.stderr, &[expected]);
+    }
+}
+
+#[test]
 fn a_new_job_queue_needs_a_worker_and_no_relay() {
     let sandbox = unconfigured();
     let id = sandbox.enqueue_job("mail", "welcome", &[]);
@@ -88,6 +106,7 @@ fn a_running_job_has_no_error_and_is_reported_only_when_its_lease_expires() {
     sandbox.sql("UPDATE outbox_claims SET lease_until = claimed_at - 60000");
     assert_eq!(values(&sandbox, &["list", "--expired"], "id"), json!([id]));
     assert_eq!(values(&sandbox, &["why"], "code"), json!(["expired-claims"]));
+    assert_contains(&sandbox.run(&["show", &id]).success(), &["open transaction", "outbox_ack"]);
     sandbox.paste(sandbox.json(&["why", &id])["command"].as_str().unwrap()).success();
     let shown = sandbox.json(&["show", &id]);
     assert_eq!(shown["job"]["lost_count"], 1);
@@ -109,7 +128,10 @@ fn results_outlive_the_worker_and_a_snooze_is_no_problem() {
         [1; 4]
     );
     assert!(status(&sandbox, "mail")["wait_p99_seconds"].is_number());
-    assert_contains(&sandbox.run(&["jobs"]).success(), &["max_retries=1", "exit status 3: <i>no route"]);
+    assert_contains(
+        &sandbox.run(&["jobs"]).success(),
+        &["max_retries=1", "exit status 3: <i>no route", "lag by"],
+    );
     assert_eq!(values(&sandbox, &["why"], "code"), json!(["last-attempt"]));
     assert_contains(&sandbox.run(&["check"]).success(), &["note", "one attempt left"]);
     assert_eq!(values(&sandbox, &["list", "--attempts-left", "1"], "id"), json!([broken]));
@@ -119,7 +141,10 @@ fn results_outlive_the_worker_and_a_snooze_is_no_problem() {
 
     let console = Console::start(sandbox, &["--actions"]);
     let page = console.get("/jobs");
-    assert_contains(&page, &["&lt;b&gt;", "&lt;i&gt;no route", "Wait for a worker"]);
+    assert_contains(
+        &page,
+        &["&lt;b&gt;", "&lt;i&gt;no route", "Wait for a worker", "lag by", "status=waiting"],
+    );
     assert!(!page.contains("<b>") && !page.contains("<i>"), "{page}");
     assert_contains(&console.get(&format!("/event/{broken}")), &["2 of 2", "Attempt failed: exit status 3"]);
     let page = console.get("/events?attempts_left=1");

@@ -8,4 +8,5 @@ pub mod claim_pacing;
 pub mod dispatch;
 pub mod policy;
 pub mod runner;
+pub mod settings;
 pub mod status;

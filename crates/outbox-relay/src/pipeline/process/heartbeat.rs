@@ -12,8 +12,8 @@ use tracing::info;
 use crate::pipeline::state::{Queue, Shared};
 use crate::status_report::{QueueReport, RelayReport, SinkReport};
 
-/// The delay before the early heartbeat that reports a new worker or a change in a sink's availability.
-/// Waiting lets one heartbeat report several changes.
+/// The delay before the early heartbeat that reports a new worker, a job's result or a change in a sink's
+/// availability. Waiting lets one heartbeat report several changes.
 const DEBOUNCE_DELAY: Duration = Duration::from_millis(500);
 
 /// The timeout for the final heartbeat, so that a database outage does not delay shutdown.
@@ -36,7 +36,9 @@ impl Heartbeats {
     pub(super) fn new(shared: Arc<Shared>, queues: Vec<Arc<Queue>>) -> Self {
         let writer = HeartbeatWriter::new(&shared.name);
         let report = |queue: &Arc<Queue>| {
-            (queue.name().to_owned(), QueueReport { sink: queue.sink.name.clone(), ..QueueReport::default() })
+            let mut report = QueueReport::default();
+            report.sink.clone_from(&queue.sink.name);
+            (queue.name().to_owned(), report)
         };
         let reports = queues.iter().map(report).collect();
         Self { shared, queues, writer, reports, delivered: (0, 0) }
@@ -54,14 +56,14 @@ impl Heartbeats {
                 () = self.shared.stop.cancelled() => return self.shared.health.remove_loop(NAME),
                 () = tokio::time::sleep(HEARTBEAT_INTERVAL) => {}
                 () = self.shared.health.changed() => tokio::time::sleep(DEBOUNCE_DELAY).await,
-                () = self.worker_appeared() => tokio::time::sleep(DEBOUNCE_DELAY).await,
+                () = self.job_activity_changed() => tokio::time::sleep(DEBOUNCE_DELAY).await,
             }
         }
     }
 
-    async fn worker_appeared(&self) {
+    async fn job_activity_changed(&self) {
         match self.shared.dispatcher.get() {
-            Some(dispatcher) => dispatcher.activity().worker_appeared().await,
+            Some(dispatcher) => dispatcher.activity().changed().await,
             None => std::future::pending().await,
         }
     }
@@ -101,18 +103,20 @@ impl Heartbeats {
             // Ignore a failed health check if the sink is accepting events. Some receivers reject health
             // checks but still accept events.
             let is_down = !sink.breaker.is_closed() || !working.contains(name);
-            let error = status.filter(|_| is_down).map(|status| status.detail.clone());
-            let kind = sink.sink.kind().to_owned();
-            let within =
+            let mut report = SinkReport::default();
+            (report.since, report.last_outage) = (since, last_outage);
+            report.error = status.filter(|_| is_down).map(|status| status.detail.clone());
+            sink.sink.kind().clone_into(&mut report.kind);
+            report.within =
                 sink.latency.lock().percentiles().map(|(p50, p99)| (p50.as_secs_f64(), p99.as_secs_f64()));
-            (name.clone(), SinkReport { kind, error, since, last_outage, within })
+            (name.clone(), report)
         });
-        RelayReport {
-            queues: self.reports.clone(),
-            sinks: sinks.collect(),
-            stalled: health.loops.into_iter().filter(|(_, one)| !one.alive).map(|(name, _)| name).collect(),
-            is_worker: false,
-        }
+        let mut report = RelayReport::default();
+        report.queues.clone_from(&self.reports);
+        report.sinks = sinks.collect();
+        report.stalled =
+            health.loops.into_iter().filter(|(_, one)| !one.alive).map(|(name, _)| name).collect();
+        report
     }
 
     /// Logs the number of delivered events once per minute. Minutes without deliveries are skipped.

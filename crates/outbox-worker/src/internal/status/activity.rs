@@ -18,6 +18,9 @@ use super::report::{HISTORY, QueueReport};
 /// How long a worker is listed after it was last seen. It exceeds the longest wait of a claim request.
 const WORKER_TIMEOUT: Duration = Duration::from_secs(90);
 
+/// A result triggers an early heartbeat if its queue has had no result for this long.
+const QUIET_PERIOD: Duration = Duration::from_secs(3);
+
 /// Limits on the size of a queue's report. The number of types is limited by [`JobMetrics`].
 const MAX_WORKERS: usize = 500;
 const MAX_ERROR_BYTES: usize = 300;
@@ -28,7 +31,7 @@ const PERIOD: Duration = Duration::from_mins(5);
 /// The recent workers and jobs of each job queue that this process serves.
 pub struct Activity {
     queues: BTreeMap<String, Mutex<QueueActivity>>,
-    worker_appeared: Notify,
+    changed: Notify,
 }
 
 struct QueueActivity {
@@ -40,12 +43,13 @@ struct QueueActivity {
     /// The numbers of acks and dead letters since the last report.
     acked: u64,
     failed: u64,
+    last_result_at: Option<Instant>,
 }
 
 impl Activity {
     pub(crate) fn new<'a>(queues: impl Iterator<Item = &'a str>) -> Self {
         let queues = queues.map(|name| (name.to_owned(), Mutex::new(QueueActivity::new(name)))).collect();
-        Self { queues, worker_appeared: Notify::new() }
+        Self { queues, changed: Notify::new() }
     }
 
     pub(super) fn queues(&self) -> impl Iterator<Item = &str> {
@@ -58,13 +62,13 @@ impl Activity {
             *seen_at = Instant::now();
         } else if queue.workers.len() < MAX_WORKERS {
             queue.workers.insert(worker.to_owned(), Instant::now());
-            self.worker_appeared.notify_one();
+            self.changed.notify_one();
         }
     }
 
-    /// Waits until a new worker has been seen.
-    pub async fn worker_appeared(&self) {
-        self.worker_appeared.notified().await;
+    /// Waits until a new worker has been seen, or a job has finished after a quiet period.
+    pub async fn changed(&self) {
+        self.changed.notified().await;
     }
 
     pub(crate) fn claimed(&self, queue: &str, waited: Duration) {
@@ -74,8 +78,11 @@ impl Activity {
     }
 
     pub(crate) fn finished(&self, job: &FinishedJob, error: Option<&str>) {
-        if let Some(queue) = self.queues.get(&job.queue) {
-            queue.lock().finished(job, error);
+        let Some(mut queue) = self.queues.get(&job.queue).map(Mutex::lock) else { return };
+        queue.finished(job, error);
+        let now = Instant::now();
+        if queue.last_result_at.replace(now).is_none_or(|previous| now - previous >= QUIET_PERIOD) {
+            self.changed.notify_one();
         }
     }
 
@@ -104,6 +111,7 @@ impl QueueActivity {
             earlier: Vec::new(),
             acked: 0,
             failed: 0,
+            last_result_at: None,
         }
     }
 
@@ -154,6 +162,8 @@ impl QueueActivity {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt;
+
     use super::*;
 
     fn finish(activity: &Activity, job_type: &str, outcome: JobOutcome, error: Option<&str>) {
@@ -190,6 +200,16 @@ mod tests {
         tokio::time::advance(HISTORY / 2).await;
         let runs = &report(&activity).types["welcome"];
         assert_eq!((runs.acks, runs.nacks, &runs.last_error), (1, 0, &None));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_result_after_a_quiet_period_triggers_a_heartbeat() {
+        let (activity, short) = (Activity::new(["mail"].into_iter()), QUIET_PERIOD / 2);
+        for (pause, expected) in [(short, true), (short, false), (short, false), (QUIET_PERIOD, true)] {
+            tokio::time::advance(pause).await;
+            finish(&activity, "welcome", JobOutcome::Ack, None);
+            assert_eq!(activity.changed().now_or_never().is_some(), expected);
+        }
     }
 
     #[test]

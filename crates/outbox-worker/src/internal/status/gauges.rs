@@ -110,6 +110,7 @@ fn record_age(queue: &str, age: Option<Duration>) {
 
 fn record_job_queue(queue: &str, stats: &JobQueueStats, workers: f64) {
     gauge!("outbox_workers", "queue" => queue.to_owned()).set(workers);
+    gauge!("outbox_jobs_due_age_seconds", "queue" => queue.to_owned()).set(stats.due_for.unwrap_or_default());
     gauge!("outbox_jobs_last_attempt", "queue" => queue.to_owned()).set(stats.last_attempt as f64);
     gauge!("outbox_leases_expired", "queue" => queue.to_owned()).set(stats.expired_leases as f64);
 }

@@ -1,5 +1,4 @@
 //! The part of a heartbeat that describes a job queue.
-#![expect(clippy::exhaustive_structs, reason = "shared only with the `outbox` binary")]
 
 use std::collections::BTreeMap;
 
@@ -13,6 +12,7 @@ pub const WORKERS_SINK: &str = "workers";
 /// The workers of a job queue and its jobs of the last hour.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default)]
+#[non_exhaustive]
 pub struct JobsReport {
     /// The Unix time at which each worker of the last 90 seconds was last seen. An HTTP worker is seen when
     /// it requests jobs, so a busy one may be missing here.
@@ -26,6 +26,7 @@ pub struct JobsReport {
 /// The completed runs of one job type.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default)]
+#[non_exhaustive]
 pub struct TypeReport {
     /// The number of successful runs.
     pub acks: u64,

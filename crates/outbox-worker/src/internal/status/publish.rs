@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use outbox_store::{QueueStats, Store};
 use parking_lot::Mutex;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
@@ -19,6 +19,9 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 /// The delay of the first poll, which lets it see the first heartbeat and spares very short runs the queries.
 const FIRST_POLL_DELAY: Duration = Duration::from_millis(500);
 
+/// The delay of an early heartbeat, which lets it report a short burst of jobs at once.
+const DEBOUNCE_DELAY: Duration = Duration::from_secs(1);
+
 /// Writes this process's heartbeats to `outbox_relays` until `stop`, and then a final one.
 pub(crate) async fn publish(store: &dyn Store, name: &str, activity: &Activity, stop: &CancellationToken) {
     let (mut writer, stats) = (HeartbeatWriter::new(name), Mutex::new(Vec::new()));
@@ -30,7 +33,11 @@ pub(crate) async fn publish(store: &dyn Store, name: &str, activity: &Activity, 
             activity.report(&mut report.queues, &stats.lock());
             writer.send(store, &report).await;
             writer.purge_history_if_due(store).await;
-            if stop.run_until_cancelled(sleep(HEARTBEAT_INTERVAL)).await.is_none() {
+            let early = async {
+                activity.changed().await;
+                sleep(DEBOUNCE_DELAY).await;
+            };
+            if stop.run_until_cancelled(timeout(HEARTBEAT_INTERVAL, early)).await.is_none() {
                 return;
             }
         }

@@ -1,6 +1,5 @@
 //! The status of a process's queues and sinks. Each heartbeat stores it as JSON for the CLI and the web
 //! console.
-#![expect(clippy::exhaustive_structs, reason = "shared only with the `outbox` binary")]
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,6 +18,7 @@ pub(super) const HISTORY: Duration = Duration::from_mins(MINUTES as u64);
 /// relay versions can read each other's reports.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
 #[serde(default)]
+#[non_exhaustive]
 pub struct RelayReport {
     /// The queues that the process serves, by name.
     pub queues: BTreeMap<String, QueueReport>,
@@ -34,6 +34,7 @@ pub struct RelayReport {
 /// The recent activity of one queue that the relay serves.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
 #[serde(default)]
+#[non_exhaustive]
 pub struct QueueReport {
     /// The name of the queue's sink. Use `jobs` to recognise a job queue, since a sink can have any name.
     pub sink: String,
@@ -51,11 +52,13 @@ pub struct QueueReport {
 /// A queue's statistics for one minute. The fields are the delivered count, the failed count, the backlog at
 /// the end of the minute, and the age of the oldest event in seconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[non_exhaustive]
 pub struct Minute(pub u64, pub u64, pub u64, pub u64);
 
 /// The status of one sink.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
 #[serde(default)]
+#[non_exhaustive]
 pub struct SinkReport {
     /// The sink's `type`, such as `kafka`.
     pub kind: String,
