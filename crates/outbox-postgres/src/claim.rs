@@ -82,7 +82,6 @@ pub(crate) struct ClaimResponse {
     pub(crate) nothing: Option<Claimed>,
     /// All result rows, starting with the one that has the outcome.
     pub(crate) rows: Vec<PgRow>,
-    token: i64,
     sent_at: Instant,
 }
 
@@ -112,14 +111,13 @@ impl PostgresClaimer {
     pub(crate) async fn run(
         &mut self,
         sql: SqlStr,
+        token: i64,
         batch: u32,
         bind: impl FnOnce(PgQuery) -> PgQuery,
     ) -> Result<Option<ClaimResponse>, StoreError> {
         self.idle = None;
         let full = self.is_safety_scan().await;
         let inner = Arc::clone(&self.inner);
-        // The token is random because a counter could repeat after a failover. Jobs use the numbers after it.
-        let token = rand::random_range(1..1 << 62);
         let sent = async {
             let mut pooled = self.connection(&inner, full).await?;
             let sent_at = Instant::now();
@@ -141,7 +139,7 @@ impl PostgresClaimer {
             inner.register_queues(&[&self.policy.name]).await?;
         }
         let nothing = self.apply_outcome(outcome, full, sent_at.elapsed()).map_err(store_error)?;
-        Ok(Some(ClaimResponse { nothing, rows, token, sent_at }))
+        Ok(Some(ClaimResponse { nothing, rows, sent_at }))
     }
 
     /// Acquires a connection, and resets the cursor if any connection has been lost since the last claim.
@@ -319,12 +317,14 @@ impl Claimer for PostgresClaimer {
             Ordering::Key => &self.inner.statements.claim,
             Ordering::None => &self.inner.statements.claim_unordered,
         };
-        let response = self.run(sql.clone(), self.policy.batch, |query| query).await?;
+        // The token is random because a counter could repeat after a failover.
+        let token = rand::random_range(1..=i64::MAX);
+        let response = self.run(sql.clone(), token, self.policy.batch, |query| query).await?;
         let response = response.ok_or_else(|| store_error(sqlx::Error::RowNotFound))?;
         if let Some(reason) = response.nothing {
             return Ok(reason);
         }
-        let mut claim = read_claim(response).map_err(store_error)?;
+        let mut claim = read_claim(response, token).map_err(store_error)?;
         if !self.inner.quick.is_utf8() {
             claim.events.iter_mut().for_each(reject_escaped);
         }
@@ -415,7 +415,7 @@ async fn look_back(
     Ok(LookBackResult { found, elapsed: started_at.elapsed() })
 }
 
-fn read_claim(ClaimResponse { rows, token, sent_at, .. }: ClaimResponse) -> Result<Claim, sqlx::Error> {
+fn read_claim(ClaimResponse { rows, sent_at, .. }: ClaimResponse, token: i64) -> Result<Claim, sqlx::Error> {
     // Each row is freed as soon as it is decoded, so that the payloads are not held twice.
     let mut rows = rows.into_iter();
     let outcome = rows.next().ok_or(sqlx::Error::RowNotFound)?;

@@ -161,7 +161,8 @@ impl Claimer for SqliteClaimer {
 }
 
 fn claim(conn: &Connection, policy: &QueuePolicy, relay: &str, sent_at: Instant) -> Result<Claimed, Error> {
-    let limits = BatchLimits { rows: u64::from(policy.batch.max(1)), bytes: policy.batch_bytes, jobs: false };
+    let limits =
+        BatchLimits { rows: u64::from(policy.batch.max(1)), bytes: policy.batch_bytes, job_turn: None };
     let found = match select(conn, policy, limits)? {
         Selection::Rows(found) => found,
         Selection::Nothing(reason) => return Ok(reason),

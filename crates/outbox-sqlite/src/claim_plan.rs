@@ -103,15 +103,21 @@ pub(crate) struct ScanSummary {
 pub(crate) struct BatchLimits {
     pub(crate) rows: u64,
     pub(crate) bytes: u64,
-    /// Whether the batch is for workers, which take at most one row per key.
-    pub(crate) jobs: bool,
+    /// For a claim of jobs, the kind of candidate that goes first. The kinds take turns, because a batch of one
+    /// job cannot be shared among them.
+    pub(crate) job_turn: Option<CandidateKind>,
 }
 
 impl BatchLimits {
+    /// Returns whether the batch is for workers, which take at most one row per key.
+    pub(crate) fn is_jobs(self) -> bool {
+        self.job_turn.is_some()
+    }
+
     /// Returns the batch size from which the scan limits are derived. They must not shrink to nothing when a
     /// worker wants a single job.
     pub(crate) fn scan_rows(self) -> u64 {
-        if self.jobs { self.rows.max(MIN_JOB_SCAN_ROWS) } else { self.rows }
+        if self.is_jobs() { self.rows.max(MIN_JOB_SCAN_ROWS) } else { self.rows }
     }
 }
 
@@ -134,6 +140,9 @@ const MAX_WINDOW_BATCHES: u64 = 64;
 /// The range of a scan's row limit in a job queue. The maximum keeps a claim that parks every row short.
 const MIN_JOB_SCAN_ROWS: u64 = 16;
 const MAX_JOB_SCAN_ROWS: u64 = 2048;
+
+/// Even a claim for one job looks for this many keys, so that it gets past the backlog of a few busy keys.
+pub(crate) const MIN_JOB_KEYS: u64 = 8;
 
 impl ScanWindows {
     /// Returns the row limits of the first scan for a batch size of `limit`. The scan has to read past the
@@ -165,8 +174,8 @@ impl ScanWindows {
     /// rows, read all rows, or already used the highest limits.
     pub(crate) fn grown(self, limits: BatchLimits, seen: ScanSummary) -> Option<Self> {
         let limit = limits.scan_rows();
-        let (followers, max_rows, min_claimable) = if limits.jobs {
-            (1, limit.max(MAX_JOB_SCAN_ROWS), limits.rows.min(MIN_JOB_SCAN_ROWS))
+        let (followers, max_rows, min_claimable) = if limits.is_jobs() {
+            (1, limit.max(MAX_JOB_SCAN_ROWS), limits.rows.clamp(MIN_JOB_KEYS, MIN_JOB_SCAN_ROWS))
         } else {
             (limit, MAX_WINDOW_BATCHES * limit, 0)
         };
@@ -231,7 +240,7 @@ pub(crate) fn plan_claim(
         if row.in_flight || key_in_flight[row.key] || !passes_block(row, key) {
             continue;
         }
-        key_in_flight[row.key] = limits.jobs;
+        key_in_flight[row.key] = limits.is_jobs();
         plan.claimable += 1;
         // The totals only grow, so once a row does not fit, no later row fits. A small row therefore cannot
         // overtake a larger one with the same key.
@@ -342,7 +351,7 @@ pub(crate) fn pick_unordered(mut rows: Vec<UnorderedCandidate>, limits: BatchLim
 mod tests {
     use super::*;
 
-    const LIMITS: BatchLimits = BatchLimits { rows: 500, bytes: 1 << 20, jobs: false };
+    const LIMITS: BatchLimits = BatchLimits { rows: 500, bytes: 1 << 20, job_turn: None };
 
     fn row(seq: i64, key: usize, kind: CandidateKind) -> Candidate {
         Candidate { seq, key, kind, in_flight: false, lost_count: 0, bytes: 10, low_priority: false }
@@ -522,11 +531,11 @@ mod tests {
             unordered_candidate(9, 5, 0),
             unordered_candidate(7, 1, 0),
         ];
-        assert_eq!(pick_unordered(rows, BatchLimits { rows: 3, bytes: 100, jobs: false }), vec![9, 7, 1]);
+        assert_eq!(pick_unordered(rows, BatchLimits { rows: 3, bytes: 100, job_turn: None }), vec![9, 7, 1]);
         assert_eq!(
             pick_unordered(
                 vec![unordered_candidate(1, 0, 9), unordered_candidate(2, 0, 0)],
-                BatchLimits { rows: 3, bytes: 100, jobs: false }
+                BatchLimits { rows: 3, bytes: 100, job_turn: None }
             ),
             vec![1]
         );

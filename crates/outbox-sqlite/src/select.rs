@@ -12,8 +12,8 @@ use rusqlite::{Connection, OptionalExtension, Row, params};
 
 use crate::blocks;
 use crate::claim_plan::{
-    BatchLimits, Candidate, CandidateKind, FollowerState, KeyState, ParkedRow, ScanSummary, ScanWindows,
-    UnorderedCandidate, WalkOutcome, pick_unordered, plan_claim, walk,
+    BatchLimits, Candidate, CandidateKind, FollowerState, KeyState, MIN_JOB_KEYS, ParkedRow, ScanSummary,
+    ScanWindows, UnorderedCandidate, WalkOutcome, pick_unordered, plan_claim, walk,
 };
 use crate::error::Error;
 use crate::keys::{Key, Keys};
@@ -110,7 +110,7 @@ fn select_ordered(
     limits: BatchLimits,
     now: i64,
 ) -> Result<SelectedRows, Error> {
-    let mut windows = if limits.jobs {
+    let mut windows = if limits.is_jobs() {
         ScanWindows::for_jobs(limits.scan_rows())
     } else {
         let in_claims: u64 = conn
@@ -133,7 +133,10 @@ fn select_ordered(
             continue;
         }
         scan.park(&plan.park)?;
-        if limits.jobs && (plan.pick.len() as u64) < limits.rows && scan.ready.max(scan.due) >= windows.rows {
+        if limits.is_jobs()
+            && plan.claimable < limits.rows.max(MIN_JOB_KEYS)
+            && scan.ready.max(scan.due) >= windows.rows
+        {
             scan.park_later_jobs(&plan.pick, ready_end)?;
         }
         let rows = || plan.pick.iter().map(|&index| &scan.candidates[index]);
@@ -214,18 +217,30 @@ impl<'c> Scan<'c> {
         if blocks {
             scan.read_blocks()?;
         }
-        if limits.jobs {
+        if limits.is_jobs() {
             scan.read_running_keys()?;
         }
         Ok(scan)
     }
 
-    /// Sorts the candidates by seq, with low-priority ones last. If one row of a key has low priority, all
-    /// rows of that key get low priority, so that they stay in order.
+    /// Sorts the candidates by seq, with low-priority ones last. All rows of a key get the same priority,
+    /// so that they stay in order.
     fn sort_candidates(&mut self) {
         let mut low_priority = vec![false; self.keys.len()];
-        for row in self.candidates.iter().filter(|row| row.low_priority) {
-            low_priority[row.key] = true;
+        match self.limits.job_turn {
+            None => self.candidates.iter().for_each(|row| low_priority[row.key] |= row.low_priority),
+            Some(CandidateKind::Ready) => {
+                self.candidates
+                    .iter()
+                    .for_each(|row| low_priority[row.key] |= row.kind != CandidateKind::Ready);
+            }
+            // Due rows and unblocked keys were read in the order of how long they have waited.
+            Some(kind) => {
+                low_priority.fill(true);
+                let first =
+                    self.candidates.iter().filter(|row| row.kind == kind).take(self.limits.rows as usize);
+                first.for_each(|row| low_priority[row.key] = false);
+            }
         }
         for row in &mut self.candidates {
             row.low_priority = low_priority[row.key];
@@ -496,7 +511,8 @@ fn select_unordered(
     let ready_seqs: HashSet<i64> = found.iter().map(|row| row.seq).collect();
     let mut statement = conn.prepare_cached(include_str!("sql/unordered_due.sql"))?;
     // Reserve up to half of the batch for new rows, so that a backlog of retries cannot starve them.
-    let due = limits.rows - (ready_seqs.len() as u64).min(limits.rows / 2);
+    let new_share = (limits.rows + u64::from(limits.job_turn == Some(CandidateKind::Ready))) / 2;
+    let due = limits.rows - (ready_seqs.len() as u64).min(new_share);
     for row in statement.query_map(params![policy.name, due, now], unordered_candidate)? {
         found.push(row?);
     }

@@ -371,7 +371,7 @@ impl JobStore for SqliteStore {
     fn job_claimer(&self, queue: &JobQueue) -> Result<Box<dyn JobClaimer>, StoreError> {
         let claimer =
             SqliteClaimer::new(Arc::clone(&self.shared), Arc::new(queue.policy()?.for_queue(&queue.name)));
-        Ok(Box::new(SqliteJobClaimer { claimer, policy_json: queue.policy_json.as_str().into() }))
+        Ok(Box::new(SqliteJobClaimer { claimer, policy_json: queue.policy_json.as_str().into(), turn: 0 }))
     }
 
     async fn report(&self, reports: &[(JobToken, Report)]) -> Result<Vec<Reply>, StoreError> {

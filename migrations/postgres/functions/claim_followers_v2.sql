@@ -40,7 +40,7 @@ begin
       -- A head in flight keeps its key busy and becomes the hold only when it is back: its claim may have been told
       -- that there is no block, and would then publish the row without releasing it.
       coalesce(bool_or(status = 'PROCESSING' and seq <= head), false) busy
-    from walk group by no, a, i, follow_from, head
+    from walk group by no, a, i, follow_from, head order by no
   loop
     if not v_walk.busy and v_walk.first_follower is null then
       if v_walk.head is null then

@@ -22,6 +22,8 @@ as $outbox$
 declare
   v_paused boolean; v_ordered boolean; v_drawn bigint; v_pick tid[]; v_missed bigint; v_n int;
   v_start bigint; v_first_ready bigint; v_first_due timestamptz; v_lo bigint; v_hi bigint;
+  -- Half of one job is none, so round up when it is the turn of ready jobs.
+  v_new_share int := (p_limit + (p_lease_ms is null and p_token % 3 = 2)::int) / 2;
 begin
   perform set_config('synchronous_commit', 'off', true);
   select case when is_called then last_value else 0 end into v_drawn from {schema}.outbox_tasks_seq_seq;
@@ -79,7 +81,7 @@ begin
         select from {schema}.outbox_tasks
         where queue = p_queue and seq >= (select f from scan) and settled_at is null and available_at is null
           and status = 'PENDING'
-        order by seq limit p_limit / 2) new) else 0 end
+        order by seq limit v_new_share) new) else 0 end
     for update skip locked),
   -- Only as many as the two above leave room for: a locked row is hidden from the other claims.
   ready as materialized (

@@ -7,7 +7,8 @@
 -- full of them would be read in vain before it grows.
 --
 -- If p_lease_ms is NULL, the function selects jobs: at most one row per key, and none for a key with a running job. It returns
--- only their event_ctid, and the caller passes those to outbox_lease_jobs_v1 in the same transaction.
+-- only their event_ctid, and the caller passes those to outbox_lease_jobs_v1 in the same transaction. p_token % 3 is the kind
+-- of row that goes first: 0 for due rows, 1 for followers, and 2 for ready rows.
 create or replace function {schema}.outbox_claim_v1(
     p_queue text, p_token bigint, p_relay text, p_lease_ms bigint, p_limit int, p_bytes bigint,
     p_full boolean, p_from bigint, p_due_from timestamptz,
@@ -70,8 +71,8 @@ begin
   if v_paused then outcome := 'Paused'; return next; return; end if;
   if v_jobs then
     -- The scan limits derive from p_limit, and must not shrink to nothing when a worker wants a single job.
-    p_limit := greatest(p_limit, 16); v_window := p_limit; v_max_window := greatest(p_limit, 2048); v_most_parked := v_max_window;
-    v_enough := greatest(v_enough, least(v_batch, 16));
+    p_limit := greatest(p_limit, 16); v_window := p_limit; v_max_window := greatest(p_limit, 2048); v_most_parked := 2 * v_max_window;
+    v_enough := greatest(v_enough, least(v_batch, 16), 8); v_due_first := v_batch;
     v_followers := 1; v_most_followers := 1; v_share := p_limit;
   end if;
   -- Somebody has emptied the table and restarted its seqs.
@@ -202,8 +203,10 @@ begin
     -- aggregate that filters by it.
     judged as materialized (
       select seen.*, b.hold_after, b.follow_from,
-        -- all of a key or none, so that its order stays
-        late or (seen.a, seen.i) in (select a, i from seen where late) yields,
+        case when v_jobs then case p_token % 3
+            when 0 then kind <> 'D' or late when 1 then kind <> 'F' or cc <> all(v_follow[1 : v_batch]) else kind <> 'R' end
+          -- all of a key or none, so that its order stays
+          else late or (seen.a, seen.i) in (select a, i from seen where late) end yields,
         -- waits for the head, or behind followers that wait; a row behind the last followers in flight is left as it is
         coalesce(kind <> 'F' and case when b.released then coalesce(waits, true)
           else seq > b.hold_after or b.hold_after is not null and key_running end, false)
@@ -350,7 +353,7 @@ begin
   if v_jobs then
     -- If later jobs of the selected keys have filled the scan, park them now. A short job would otherwise unblock its key before
     -- the next claim, and no claim would get past that key's backlog. The lease creates the blocks for the parked rows.
-    if cardinality(v_pick) < v_batch and greatest(v_ready, v_due) >= v_window and v_later is not null then
+    if v_free < greatest(v_batch, v_enough) and greatest(v_ready, v_due) >= v_window and v_later is not null then
       perform {schema}.outbox_claim_park_v1(p_queue, array(
         select ctid from {schema}.outbox_tasks
         where ctid = any(v_later) and aggregate_type <> 'outbox-job' and ((aggregate_type, aggregate_id) in (

@@ -1,6 +1,9 @@
 -- Selects jobs with one of the two claim functions, and leases them. The parameters up to $17 and the result
 -- columns are those of claim.sql, except that every row repeats the outcome. There is no row if the queue's
 -- policy is no longer $18. Jobs that were lost at least $23 times are snoozed again, unless $23 is NULL.
+--
+-- Conditions read parameters through subqueries. Otherwise a plan for the actual values looks cheaper, and
+-- PostgreSQL plans the statement again for every claim.
 with cursor as materialized (
   select file, case when is_valid then $8 else 0 end as seq_from,
     case when is_valid then $9 else '-infinity' end as due_from, case when is_valid then $13 else 0 end as block_from
@@ -13,12 +16,12 @@ selected as materialized (
     next_due_us, made_at, missed, file, event_ctid as cc
   from cursor,
     {schema}.outbox_claim_v1($1, $2, $3, null, $5, $6, $7, seq_from, due_from, $10, $11, $12, block_from, $14, $15)
-  where $19
+  where (select $19)
   union all
   select outcome, next_from, next_due_from, next_watch, next_watch_from, next_watch_due_from, null,
     next_due_us, made_at, missed, file, event_ctid
   from cursor, {schema}.outbox_claim_unordered_v1($1, $2, $3, null, $5, $6, $7, seq_from, due_from, $10, $11, $12)
-  where not $19)
+  where not (select $19))
 select outcome, next_from, next_due_from, pg_catalog.array_send(next_watch) as next_watch, next_watch_from,
   next_watch_due_from, next_block_from, next_due_us, made_at, missed,
   event_seq, pg_catalog.tidsend(event_ctid), event_id, /*escape*/(event_aggregate_type), /*escape*/(event_aggregate_id),
@@ -27,7 +30,8 @@ select outcome, next_from, next_due_from, pg_catalog.array_send(next_watch) as n
   /*escape*/(event_destination), event_created_at,
   event_retry_count, event_max_retries, event_lost_count, event_priority, event_is_hold, null::bigint as held_rows,
   pg_catalog.pg_postmaster_start_time() as server_started, file as table_file, job_token, due_at,
-  case when event_lost_count >= $23 then {schema}.outbox_settle_job_v1(event_id, job_token, $19, $14, 'H', $24, $25) end as deferred
-from selected left join {schema}.outbox_lease_jobs_v1(
+  case when event_lost_count >= (select $23)
+    then {schema}.outbox_settle_job_v1(event_id, job_token, $19, $14, 'H', $24, $25) end as deferred
+-- The LIMIT keeps the estimated cost below the threshold for JIT, which stays enabled behind a pooler.
+from (select * from selected where outcome is not null limit 1) summary left join {schema}.outbox_lease_jobs_v1(
   $1, $2, $3, array(select cc from selected where outcome is null), $21, $22, $19, $20) on true
-where outcome is not null

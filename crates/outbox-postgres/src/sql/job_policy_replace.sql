@@ -1,7 +1,8 @@
--- Replaces the policy $2 with $3. If $4 is true, running jobs prevent the change.
+-- Replaces the policy $2 with $3. If $4 is true, running jobs prevent the change. That includes jobs with an
+-- expired lease, which a heartbeat can renew.
 with jobs as (
   select $4 and exists (
-    select from {schema}.outbox_claims where queue = $1 and job_id is not null and lease_until > now()) as running),
+    select from {schema}.outbox_claims where queue = $1 and job_id is not null) as running),
 replaced as (
   update {schema}.outbox_queues set job_policy = $3
   from jobs where queue = $1 and job_policy is not distinct from $2 and not running returning 1)

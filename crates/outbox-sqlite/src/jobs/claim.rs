@@ -11,14 +11,18 @@ use rusqlite::{Connection, params};
 
 use super::{policy, report};
 use crate::claim::SqliteClaimer;
-use crate::claim_plan::BatchLimits;
+use crate::claim_plan::{BatchLimits, CandidateKind};
 use crate::error::Error;
 use crate::rows;
 use crate::select::{Selection, select};
 
+const TURNS: [CandidateKind; 3] = [CandidateKind::Due, CandidateKind::Follower, CandidateKind::Ready];
+
 pub(crate) struct SqliteJobClaimer {
     pub(crate) claimer: SqliteClaimer,
     pub(crate) policy_json: Arc<str>,
+    /// The index in [`TURNS`] of the kind of row that the next claim prefers.
+    pub(crate) turn: usize,
 }
 
 #[async_trait]
@@ -29,11 +33,12 @@ impl JobClaimer for SqliteJobClaimer {
         defer_suspects: bool,
     ) -> Result<JobsClaimed, StoreError> {
         let (requests, policy_json) = (requests.to_vec(), Arc::clone(&self.policy_json));
+        let job_turn = Some(TURNS[self.turn]);
         let claim = move |conn: &Connection, queue: &QueuePolicy, relay: &str| {
             if policy::stored(conn, &queue.name)?.as_deref() != Some(&policy_json) {
                 return Ok(JobsClaimed::PolicyChanged);
             }
-            let limits = BatchLimits { rows: requests.len() as u64, bytes: queue.batch_bytes, jobs: true };
+            let limits = BatchLimits { rows: requests.len() as u64, bytes: queue.batch_bytes, job_turn };
             let mut jobs = match select(conn, queue, limits)? {
                 Selection::Rows(found) => lease(conn, queue, relay, &found.picked, &requests)?,
                 Selection::Nothing(reason) => return Ok(JobsClaimed::Nothing(reason)),
@@ -52,7 +57,11 @@ impl JobClaimer for SqliteJobClaimer {
             }
             matches!(claimed, JobsClaimed::Nothing(Claimed::Held))
         };
-        self.claimer.run(claim, finish).await
+        let claimed = self.claimer.run(claim, finish).await?;
+        if matches!(claimed, JobsClaimed::Jobs(_)) {
+            self.turn = (self.turn + 1) % TURNS.len();
+        }
+        Ok(claimed)
     }
 
     async fn wait(&mut self, at_most: Duration) {

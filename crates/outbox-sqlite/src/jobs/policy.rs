@@ -28,11 +28,7 @@ pub(crate) fn replace(
         return Ok(PolicyChange::Outdated);
     }
     if policy.is_some_and(|policy| policy.changes_ordering(expected))
-        && conn.query_row(
-            include_str!("../sql/jobs_are_running.sql"),
-            params![queue, rows::now(conn)?],
-            |row| row.get(0),
-        )?
+        && conn.query_row(include_str!("../sql/jobs_are_running.sql"), [queue], |row| row.get(0))?
     {
         return Ok(PolicyChange::JobsRunning);
     }

@@ -164,6 +164,6 @@ pub enum PolicyChange {
     Applied,
     /// Nothing changed, because the stored policy was not the expected one.
     Outdated,
-    /// Nothing changed, because the new policy has a different `ordering` and jobs have unexpired leases.
+    /// Nothing changed, because the new policy has a different `ordering` and jobs are running.
     JobsRunning,
 }

@@ -39,6 +39,15 @@ pub enum Report {
 }
 
 impl Report {
+    /// Returns the job to its queue without a delay.
+    pub const REQUEUE: Self = Self::Snooze { delay: Some(Duration::ZERO) };
+
+    /// Creates a nack that uses the queue's backoff.
+    #[must_use]
+    pub fn nack(error: String, permanent: bool) -> Self {
+        Self::Nack { error, permanent, delay: None }
+    }
+
     /// Returns the report's result or error message, shortened and safe to store.
     #[must_use]
     pub fn text(&self) -> Option<String> {

@@ -3,6 +3,8 @@
 use std::time::Instant;
 
 use outbox_store::contract::{When, insert, row};
+use outbox_store::jobs::Report;
+use outbox_store::{JobPolicy, Ordering};
 use outbox_tests::harness::SqlHarness;
 
 use super::engines::on_each_engine;
@@ -27,11 +29,11 @@ fn print_cost(worker: &Worker, started: Instant) {
     eprintln!("passed {} jobs with {} claims in {:.1?}", backlog(), worker.claims, started.elapsed());
 }
 
-/// Claims four jobs at a time and acks them at once, until key `B` gets its turn.
+/// Claims one job at a time and acks it at once, until key `B` gets its turn.
 async fn ack_until_key_b_runs(h: &dyn SqlHarness) {
     let (mut worker, started, mut next_seq) = (Worker::new(h).await, Instant::now(), 1);
     while worker.claims < backlog() / 500 {
-        for job in worker.claim(4).await {
+        for job in worker.claim(1).await {
             if job.event.aggregate_id == "B" {
                 return print_cost(&worker, started);
             }
@@ -91,6 +93,50 @@ async fn a_thousand_running_jobs_do_not_starve_other_keys() {
         worker.report(running[999], ACK).await;
         assert_eq!(worker.claim(1).await[0].event.seq, 2000);
         worker.expect([]).await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_job_that_is_always_due_does_not_starve_a_single_slot() {
+    for ordering in [Ordering::Key, Ordering::None] {
+        on_each_engine(async |h| {
+            let mut policy = JobPolicy::default();
+            policy.ordering = ordering;
+            let mut worker = Worker::declare(h.store().await, "default", &policy).await;
+            insert(h, &[row("A", "snoozes")]).await;
+            insert_bulk(h, 16, "'B'").await;
+            let mut completed = 0;
+            for _ in 0..15 {
+                let job = worker.claim(1).await.remove(0);
+                let snoozes = job.event.aggregate_id == "A";
+                completed += u32::from(!snoozes);
+                worker.report(job.token, if snoozes { Report::REQUEUE } else { ACK }).await;
+            }
+            assert!(completed >= 5, "{completed} jobs completed with {ordering:?}");
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
+async fn keys_with_parked_jobs_take_turns() {
+    on_each_engine(async |h| {
+        insert_bulk(h, 40, "CASE WHEN n <= 20 THEN 'A' ELSE 'B' END").await;
+        let mut worker = Worker::new(h).await;
+        let running = worker.expect(["bulk"; 2]).await;
+        worker.expect([]).await;
+        for token in running {
+            worker.report(token, ACK).await;
+        }
+        for _ in 0..15 {
+            let job = worker.claim(1).await.remove(0);
+            if job.event.aggregate_id == "B" {
+                return;
+            }
+            worker.report(job.token, ACK).await;
+        }
+        panic!("key B has not had a turn");
     })
     .await;
 }

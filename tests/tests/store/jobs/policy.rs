@@ -42,7 +42,7 @@ async fn a_new_policy_stops_old_claimers_and_applies_to_running_jobs() {
 }
 
 #[tokio::test]
-async fn the_ordering_changes_only_while_no_lease_is_live() {
+async fn the_ordering_changes_only_while_no_lease_can_be_renewed() {
     on_each_engine(async |h| {
         let (ordered, mut unordered) = (JobPolicy::default(), JobPolicy::default());
         unordered.ordering = Ordering::None;
@@ -51,10 +51,10 @@ async fn the_ordering_changes_only_while_no_lease_is_live() {
         let switch = async |worker: Worker, old, new| {
             assert_eq!(replace(&worker, Some(old), Some(new)).await, PolicyChange::JobsRunning);
             h.expire_claims().await;
-            assert_eq!(replace(&worker, Some(old), Some(new)).await, PolicyChange::Applied);
-            let worker = Worker::declare(worker.store, "default", new).await;
+            assert_eq!(replace(&worker, Some(old), Some(new)).await, PolicyChange::JobsRunning);
             while worker.sweep().await {}
-            worker
+            assert_eq!(replace(&worker, Some(old), Some(new)).await, PolicyChange::Applied);
+            Worker::declare(worker.store, "default", new).await
         };
         let mut worker = Worker::new(h).await;
         worker.expect(["A1"]).await;

@@ -77,7 +77,7 @@ impl PushCase<'_> {
                 return true;
             }
             Claimed::Paused => {
-                assert!(self.case.paused, "the claim returned Paused, but the queue is not paused")
+                assert!(self.case.paused, "the claim returned Paused, but the queue is not paused");
             }
             other => {
                 self.case.log_step(format!("relay {relay} claims: {other:?}"));
