@@ -33,10 +33,9 @@ FROM n";
 
 // With zero keys, these two statements write the same rows as `outbox_enqueue_job`.
 const INSERT_JOBS_POSTGRES: &str = "
-INSERT INTO outbox_tasks (aggregate_type, aggregate_id, event_type, payload)
-SELECT CASE $2 WHEN 0 THEN 'outbox-job' ELSE 'Order' END,
+SELECT count(outbox_enqueue(CASE $2 WHEN 0 THEN 'outbox-job' ELSE 'Order' END,
   coalesce((i::bigint * 7919 % nullif($2, 0))::text, gen_random_uuid()::text),
-  'bench', json_build_object('n', i, 'pad', repeat('x', $3))
+  json_build_object('n', i, 'pad', repeat('x', $3)), 'bench'))
 FROM generate_series(1, $1::int) i";
 
 const INSERT_JOBS_SQLITE: &str = "
