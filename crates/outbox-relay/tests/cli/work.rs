@@ -93,6 +93,15 @@ fn unread_input_a_long_line_and_a_leftover_process_do_not_hang_a_job() {
 }
 
 #[test]
+fn a_shutdown_while_waiting_for_leftover_processes_keeps_the_exit_status() {
+    let sandbox = sandbox();
+    let id = sandbox.enqueue_job("mail", "a", &[]);
+    let script = "(while kill -0 $$; do sleep 0.1; done; sleep 0.3; kill $PPID; sleep 30) &";
+    sandbox.run(&work(&["--once", "--grace", "0s"], script)).success();
+    assert_eq!(sandbox.column(&id, STATE), DONE);
+}
+
+#[test]
 fn jobs_complete_when_the_output_is_closed() {
     let sandbox = sandbox();
     let id = sandbox.enqueue_job("mail", "a", &[]);

@@ -121,7 +121,11 @@ impl<'a> Policies<'a> {
         match job_store(self.store)?.replace_policy(queue, expected, policy).await? {
             PolicyChange::Applied => {
                 let policy = policy.map_or_else(|| "removed".to_owned(), JobPolicy::to_json);
-                info!(queue, %policy, "changed the job queue's policy");
+                if stored.is_some() {
+                    info!(queue, %policy, "changed the job queue's policy");
+                } else {
+                    info!(queue, "created a new job queue");
+                }
                 if let Some(admin) = self.store.operate() {
                     admin.begin_action(self.process, "policy", &format!("{queue}: {policy}")).await?;
                 }
@@ -129,7 +133,7 @@ impl<'a> Policies<'a> {
             }
             PolicyChange::JobsRunning => Err(StoreError::Unfit(format!(
                 "cannot change `ordering` of queue {queue:?} while its jobs are running; pause the queue, wait \
-                 for the jobs to finish, and try again"
+                 for the jobs to finish, and try again. If their workers have crashed, run `outbox sweep` first"
             ))),
             _ => Ok(()),
         }

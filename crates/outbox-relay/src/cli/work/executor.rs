@@ -38,8 +38,6 @@ const SPAWN_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The longest time that a job stays claimed, without having started, while the worker's output is full.
 const MAX_OUTPUT_WAIT: Duration = Duration::from_secs(10);
 
-const REQUEUE: Report = Report::Snooze { delay: Some(Duration::ZERO) };
-
 /// The state that all jobs of a worker share.
 pub(super) struct CommandExecutor {
     program: Program,
@@ -78,14 +76,14 @@ impl CommandExecutor {
                 () = sleep(self.output_wait) => warn!("jobs are waiting because the worker's output is not being read"),
             }
             // The next claim restarts the job's timeout, so a slow reader does not use up its attempts.
-            return REQUEUE;
+            return Report::REQUEUE;
         }
         match self.groups.spawn(&mut self.command(job)) {
             Ok((leader, group)) => self.communicate(job, control, leader, group).await,
             Err(error) => spawn_report(job, &error).unwrap_or_else(|| {
                 *self.failure.lock() = Some(self.program.explain(&error));
                 shutdown.cancel();
-                REQUEUE
+                Report::REQUEUE
             }),
         }
     }
@@ -144,7 +142,7 @@ impl CommandExecutor {
         let (result, error) = (stdout.finish().await, stderr.finish().await);
         match status {
             Ok(status) => exit_report(status, result, error),
-            Err(error) => nack(format!("cannot read the command's exit status: {error}"), false),
+            Err(error) => Report::nack(format!("cannot read the command's exit status: {error}"), false),
         }
     }
 }
@@ -158,6 +156,7 @@ async fn wait(
 ) -> io::Result<ExitStatus> {
     tokio::select! {
         status = leader.wait() => {
+            control.set_finished();
             if timeout(LEFTOVER_TIMEOUT, group.wait_until_empty()).await.is_err() {
                 warn!(queue = &*job.queue, id = %job.event.id, "killed processes that a command left running");
             }
@@ -186,7 +185,7 @@ fn spawn_report(job: &ClaimedJob, error: &io::Error) -> Option<Report> {
         }
         _ => return None,
     };
-    Some(nack(format!("cannot start the command: {cause}; move that data to the payload"), true))
+    Some(Report::nack(format!("cannot start the command: {cause}; move that data to the payload"), true))
 }
 
 fn exit_report(status: ExitStatus, result: Option<String>, error: Option<String>) -> Report {
@@ -195,12 +194,8 @@ fn exit_report(status: ExitStatus, result: Option<String>, error: Option<String>
         Some(EXIT_SNOOZE) => Report::Snooze { delay: None },
         Some(code) => {
             let detail = error.map(|line| format!(": {line}")).unwrap_or_default();
-            nack(format!("exit status {code}{detail}"), code == EXIT_PERMANENT)
+            Report::nack(format!("exit status {code}{detail}"), code == EXIT_PERMANENT)
         }
-        None => nack(format!("killed by signal {}", status.signal().unwrap_or_default()), false),
+        None => Report::nack(format!("killed by signal {}", status.signal().unwrap_or_default()), false),
     }
-}
-
-fn nack(error: String, permanent: bool) -> Report {
-    Report::Nack { error, permanent, delay: None }
 }

@@ -93,7 +93,7 @@ struct Handout {
 impl Drop for Handout {
     fn drop(&mut self) {
         if !self.jobs.is_empty() {
-            let requeue = |job: &ClaimedJob| (job.token, Report::Snooze { delay: Some(Duration::ZERO) });
+            let requeue = |job: &ClaimedJob| (job.token, Report::REQUEUE);
             drop(self.reporter.submit(self.jobs.iter().map(requeue).collect()));
         }
     }
@@ -242,9 +242,7 @@ impl ClaimLoop {
         let headers = match read_headers(&event) {
             Ok(headers) => headers,
             Err(error) => {
-                drop(
-                    self.reporter.submit(vec![(token, Report::Nack { error, permanent: true, delay: None })]),
-                );
+                drop(self.reporter.submit(vec![(token, Report::nack(error, true))]));
                 return None;
             }
         };

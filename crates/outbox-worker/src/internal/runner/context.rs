@@ -28,6 +28,7 @@ pub type Executor = Arc<dyn Fn(ClaimedJob, Arc<JobControl>) -> BoxFuture<'static
 pub struct JobControl {
     pub(super) cancel: CancellationToken,
     acked: AtomicBool,
+    finished: AtomicBool,
 }
 
 impl JobControl {
@@ -43,10 +44,20 @@ impl JobControl {
         self.cancel.is_cancelled()
     }
 
-    /// Records whether the executor is acking the job in its own transaction. Heartbeats are suspended in the
-    /// meantime, because they would mistake the commit for a lost lease.
+    /// Records whether the executor is acking the job in its own transaction. A failed heartbeat then does not
+    /// cancel the job, because the commit looks like a lost lease.
     pub fn set_acked(&self, acked: bool) {
         self.acked.store(acked, Ordering::Release);
+    }
+
+    /// Records that the job's work is over and the executor is only cleaning up. Its report then counts even if
+    /// the timeout or grace period ends first.
+    pub fn set_finished(&self) {
+        self.finished.store(true, Ordering::Release);
+    }
+
+    pub(super) fn is_finished(&self) -> bool {
+        self.finished.load(Ordering::Acquire)
     }
 
     pub(super) fn is_acked(&self) -> bool {

@@ -29,8 +29,6 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long to wait for an aborted executor. One that blocks its thread cannot be aborted.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(1);
 
-const REQUEUE: Report = Report::Snooze { delay: Some(Duration::ZERO) };
-
 pub(super) async fn supervise(
     context: &Context,
     queue: &QueueRunner,
@@ -40,7 +38,7 @@ pub(super) async fn supervise(
     let (token, lease, name, id) = (job.token, job.lease, queue.name.as_str(), job.token.id);
     if claimed_at.elapsed() >= lease {
         // Another worker may already be running the job.
-        return record(context, token, REQUEUE).await.map(drop);
+        return record(context, token, Report::REQUEUE).await.map(drop);
     }
     let control = Arc::new(JobControl::default());
     let (executor, signals) = (Arc::clone(&queue.executor), Arc::clone(&control));
@@ -50,14 +48,19 @@ pub(super) async fn supervise(
     let execution = async {
         let report = tokio::select! {
             biased;
-            () = control.cancelled() => REQUEUE,
+            () = control.cancelled() => Report::REQUEUE,
             joined = &mut task => return joined.unwrap_or_else(interrupted),
-            () = sleep(time_limit) => nack(format!("timed out after {}", humantime::format_duration(time_limit))),
+            () = sleep(time_limit) => {
+                Report::nack(format!("timed out after {}", humantime::format_duration(time_limit)), false)
+            }
             () = context.grace_ended.cancelled() => {
                 info!(queue = name, %id, "stopping and requeuing a job because the grace period has ended");
-                REQUEUE
+                Report::REQUEUE
             }
         };
+        if control.is_finished() {
+            return task.await.unwrap_or_else(interrupted);
+        }
         control.cancel.cancel();
         if timeout(STOP_TIMEOUT, &mut task).await.is_err() {
             task.abort();
@@ -112,10 +115,6 @@ async fn renew_lease(
     let mut delay = interval.saturating_sub(renewed_at.elapsed());
     loop {
         sleep(delay).await;
-        if control.is_acked() {
-            delay = interval;
-            continue;
-        }
         let (sent_at, expires_at) = (Instant::now(), *renewed_at + lease);
         let heartbeat = context.dispatcher.report(vec![(token, Report::Heartbeat)]);
         // After this process was suspended, the lease may have expired without being swept. Try once more.
@@ -123,11 +122,11 @@ async fn renew_lease(
         let status = timeout_at(deadline, heartbeat).await.ok().and_then(|statuses| statuses.ok()?.pop());
         delay = HEARTBEAT_RETRY_INTERVAL.min(interval);
         match status {
-            _ if control.is_acked() => {}
             Some(JobStatus::Ok) => {
                 (*renewed_at, delay) = (sent_at, interval.saturating_sub(sent_at.elapsed()));
             }
             Some(JobStatus::Busy) => *renewed_at = sent_at,
+            _ if control.is_acked() => {}
             Some(JobStatus::Cancelled) => return "an operator changed or deleted the job",
             Some(_) => return "the lease expired, or the job was acked with SQL",
             None if Instant::now() >= expires_at => {
@@ -157,12 +156,8 @@ pub(super) async fn record(
 
 /// Returns the report for an executor that has panicked, or whose runtime has shut down.
 fn interrupted(error: JoinError) -> Report {
-    let Ok(panic) = error.try_into_panic() else { return REQUEUE };
+    let Ok(panic) = error.try_into_panic() else { return Report::REQUEUE };
     let message =
         panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref().copied());
-    nack(format!("the handler panicked: {}", message.unwrap_or("no message")))
-}
-
-fn nack(error: String) -> Report {
-    Report::Nack { error, permanent: false, delay: None }
+    Report::nack(format!("the handler panicked: {}", message.unwrap_or("no message")), false)
 }
