@@ -145,8 +145,18 @@ impl StoreBackoff {
 #[cfg(test)]
 mod tests {
     use std::fs::File;
+    use std::sync::Once;
 
     use super::*;
+
+    /// Also installs a global subscriber. If a thread without one reaches a log statement first, `tracing`
+    /// can disable that statement for the test that captures logs too.
+    fn health() -> Health {
+        static SUBSCRIBER: Once = Once::new();
+        SUBSCRIBER
+            .call_once(|| drop(tracing::subscriber::set_global_default(tracing_subscriber::registry())));
+        Health::default()
+    }
 
     #[tokio::test(start_paused = true)]
     async fn conflict_logs_are_rate_limited() {
@@ -154,7 +164,7 @@ mod tests {
         let file = File::create(log.path()).unwrap();
         let subscriber = tracing_subscriber::fmt().json().with_writer(file).finish();
         let _guard = tracing::subscriber::set_default(subscriber);
-        let (health, mut backoff) = (Health::default(), StoreBackoff::default());
+        let (health, mut backoff) = (health(), StoreBackoff::default());
         let conflict = StoreError::Conflict("short claim".into());
         for _ in 0..100 {
             backoff.failed(&health, "orders", "claiming", &conflict);
@@ -175,7 +185,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn only_a_persistent_conflict_fails_readiness() {
-        let (health, mut backoff) = (Health::default(), StoreBackoff::default());
+        let (health, mut backoff) = (health(), StoreBackoff::default());
         let conflict = StoreError::Conflict("short claim".into());
         for _ in 0..2 {
             backoff.succeeded(&health);
@@ -190,8 +200,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_rejected_operation_fails_readiness_until_it_succeeds() {
-        let (health, mut claims, mut counts) =
-            (Health::default(), StoreBackoff::default(), StoreBackoff::default());
+        let (health, mut claims, mut counts) = (health(), StoreBackoff::default(), StoreBackoff::default());
         claims.failed(&health, "orders", "claiming", &StoreError::Unfit("grant it".into()));
         counts.succeeded(&health);
         let store = health.snapshot().store;
@@ -205,7 +214,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_drain_retries_lock_conflicts_longer_than_outages() {
-        let (health, mut backoff) = (Health::default(), StoreBackoff::default());
+        let (health, mut backoff) = (health(), StoreBackoff::default());
         let (conflict, gone) =
             (StoreError::Conflict("locked".into()), StoreError::Unavailable("gone".into()));
         for _ in 0..100 {
