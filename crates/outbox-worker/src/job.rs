@@ -75,7 +75,7 @@ impl Run {
         self.control.set_acked(true);
     }
 
-    /// Resumes heartbeats after a failed ack, because the handler may retry its transaction.
+    /// After a failed ack, a lost lease cancels the job again, because the handler may retry its transaction.
     fn end_ack(&self, result: Result<(), AckError>) -> Result<(), AckError> {
         result.inspect_err(|_| self.control.set_acked(false))
     }
