@@ -89,3 +89,21 @@ async fn a_rejected_ack_rolls_back_the_sqlite_transaction() {
     }
     assert_eq!(h.texts("SELECT queue FROM outbox_tasks").await, [""; 0]);
 }
+
+/// The update removes the key's blocked-key record, so only the job's claim makes the next job wait.
+#[tokio::test]
+async fn a_job_completed_with_plain_sql_blocks_its_key_until_the_worker_reports() {
+    on_each_engine(async |h| {
+        insert(h, &[row("A", "A1")]).await;
+        let mut worker = Worker::new(h).await;
+        let [running] = worker.expect(["A1"]).await;
+        h.sql("UPDATE outbox_tasks SET status = 'PUBLISHED'").await;
+        worker.expect([]).await;
+        insert(h, &[row("A", "A2")]).await;
+        worker.expect([]).await;
+        let replies = worker.jobs().report(&[(running, ACK)]).await.expect("report");
+        assert_eq!(replies[0].status, JobStatus::Cancelled);
+        worker.expect(["A2"]).await;
+    })
+    .await;
+}
