@@ -135,21 +135,20 @@ fn cut_off<P: Eq + Hash>(targets: &[P], sends: &[Option<Sent<Answer>>], deadline
     targets.iter().zip(sends).map(is_cut_off).collect()
 }
 
-/// Sends a batch like [`publish_with_progress`], for a sink that produces [`Report`]s directly.
+/// Starts all keys of a batch at once, for a sink that limits concurrency itself, across all of its batches.
 ///
 /// Sends that are still pending at the deadline become [`SendResult::Silent`].
-pub(crate) async fn deliver_keyed<'m, F, Fut>(
+pub(crate) async fn deliver_all_keys<'m, F, Fut>(
     batch: &'m [Message<'m>],
     progress: &Progress,
-    concurrency: usize,
     send: F,
 ) -> Vec<Report>
 where
     F: Fn(&'m Message<'m>) -> Fut,
     Fut: Future<Output = Report>,
 {
-    let targets: Vec<_> = batch.iter().map(destination).collect();
-    let sent = send_keyed(batch, &targets, progress, concurrency, |report: &Report, _| report.clone(), send);
+    let targets = vec![(); batch.len()];
+    let sent = send_keyed(batch, &targets, progress, batch.len(), |report: &Report, _| report.clone(), send);
     let sent = sent.await;
     let report = |sent| match sent {
         None => Report::new(SendResult::Unsent, progress.deadline()),
@@ -217,8 +216,12 @@ where
     F: Fn(&'m Message<'m>) -> Fut,
     Fut: Future<Output = T>,
 {
+    let runs = match progress.is_ordered() {
+        true => runs_by_key(batch),
+        false => (0..batch.len()).map(|index| vec![index]).collect(),
+    };
     let state = Mutex::new(BatchState {
-        scheduler: Scheduler::new(runs_by_key(batch), targets),
+        scheduler: Scheduler::new(runs, targets),
         is_full: false,
         count: 0,
         sends: batch.iter().map(|_| None).collect(),

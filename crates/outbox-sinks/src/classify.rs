@@ -104,13 +104,15 @@ pub struct Failure {
     /// How many failures the classifier has seen for this event, including this one. Zero for
     /// [`FailureClass::Message`].
     pub doubts: u32,
+    /// The kind of error that the sink reported, or `None` if it gave no definite response.
+    pub kind: Option<ErrorKind>,
 }
 
 impl Failure {
     /// Creates a failure without a requested retry delay.
     #[must_use]
     pub fn new(fault: FailureClass, error: impl Into<String>) -> Self {
-        Self { fault, error: error.into(), retry_after: None, silent: false, doubts: 0 }
+        Self { fault, error: error.into(), retry_after: None, silent: false, doubts: 0, kind: None }
     }
 }
 
@@ -314,7 +316,7 @@ impl Classifier {
         let send_error = send_error.with_hint(fault);
         let doubts = self.record_failure(message.event.id, report.sent, fault);
         let SendError { error, retry_after, .. } = send_error;
-        Finding::Refused(Failure { fault, error, retry_after, silent, doubts })
+        Finding::Refused(Failure { fault, error, retry_after, silent, doubts, kind: about })
     }
 
     fn in_invalid_series(&self, now: Instant) -> bool {
@@ -386,7 +388,7 @@ fn failure_class(about: Option<ErrorKind>, evidence: Evidence) -> FailureClass {
         Some(ErrorKind::Place) => FailureClass::Place,
         Some(ErrorKind::Sink) if accepted_later => FailureClass::Nobody,
         Some(ErrorKind::Sink) if accepted_later_elsewhere => FailureClass::Place,
-        Some(ErrorKind::Sink) => FailureClass::Sink,
+        Some(ErrorKind::Sink | ErrorKind::Authentication) => FailureClass::Sink,
         // The message has failed again, but as one of many consecutive failures. The cause may be a new
         // outage, so do not make the event a dead letter yet.
         Some(ErrorKind::Content) if accepted_since && !target_accepts && streak >= OUTAGE_THRESHOLD => {

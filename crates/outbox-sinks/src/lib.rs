@@ -63,6 +63,8 @@ pub use message::Message;
 pub use progress::Progress;
 pub use registry::{NotInThisBuild, SinkSpec};
 pub use report::{ErrorKind, Report, Scope, SendError, SendResult};
+#[doc(hidden)]
+pub use sink::SendMode;
 pub use sink::Sink;
 
 /// Installs *ring* as the process-wide rustls cryptography provider, unless one is already installed.

@@ -3,8 +3,10 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::{Message, Report};
@@ -16,20 +18,41 @@ use crate::{Message, Report};
 #[derive(Clone, Debug)]
 pub struct Progress {
     deadline: Instant,
+    is_ordered: bool,
     shared: Arc<Shared>,
 }
 
 #[derive(Debug, Default)]
 struct Shared {
     stopped: AtomicBool,
-    accepted: Mutex<Vec<(usize, Report)>>,
+    on_stop: Notify,
+    accepted: Mutex<Vec<Accepted>>,
+    on_accept: Notify,
+}
+
+#[derive(Debug)]
+struct Accepted {
+    index: usize,
+    report: Report,
+    latency: Duration,
 }
 
 impl Progress {
     /// Creates the tracker for a batch with the given deadline.
     #[must_use]
     pub fn new(deadline: Instant) -> Self {
-        Self { deadline, shared: Arc::default() }
+        Self { deadline, is_ordered: true, shared: Arc::default() }
+    }
+
+    /// Sets whether messages with the same key must be sent in order, which is the default.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn ordered(self, is_ordered: bool) -> Self {
+        Self { is_ordered, ..self }
+    }
+
+    pub(crate) fn is_ordered(&self) -> bool {
+        self.is_ordered
     }
 
     /// Returns the time at which the sink must stop waiting for responses.
@@ -41,6 +64,16 @@ impl Progress {
     /// Signals the sink to start no more sends.
     pub fn stop(&self) {
         self.shared.stopped.store(true, Ordering::Release);
+        self.shared.on_stop.notify_waiters();
+    }
+
+    /// Waits until [`Progress::stop`] has been called.
+    #[cfg(feature = "http")]
+    pub(crate) async fn stopped(&self) {
+        let on_stop = self.shared.on_stop.notified();
+        if !self.shared.stopped.load(Ordering::Acquire) {
+            on_stop.await;
+        }
     }
 
     /// Returns whether the batch was stopped or its deadline has passed.
@@ -53,7 +86,24 @@ impl Progress {
     ///
     /// The relay can then mark the event as delivered without waiting for slower messages in the same batch.
     pub fn accepted(&self, index: usize, report: Report) {
-        self.reports().push((index, report));
+        let latency = report.sent.elapsed();
+        self.reports().push(Accepted { index, report, latency });
+        self.shared.on_accept.notify_one();
+    }
+
+    /// Waits until more than `count` messages have been accepted. Only one task may wait at a time.
+    #[doc(hidden)]
+    pub async fn accepted_more_than(&self, count: usize) {
+        while self.count() <= count {
+            self.shared.on_accept.notified().await;
+        }
+    }
+
+    /// Returns the index and response time of each accepted message, except for the first `skip` of them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn latencies(&self, skip: usize) -> Vec<(usize, Duration)> {
+        self.reports().iter().skip(skip).map(|accepted| (accepted.index, accepted.latency)).collect()
     }
 
     /// Returns the accepted messages that are safe to mark as delivered, with their indices in `batch`.
@@ -63,14 +113,14 @@ impl Progress {
     #[must_use]
     pub fn so_far(&self, batch: &[Message<'_>]) -> Vec<(usize, Report)> {
         let mut reports: Vec<Option<Report>> = vec![None; batch.len()];
-        for (index, report) in self.reports().iter() {
+        for Accepted { index, report, .. } in self.reports().iter() {
             reports[*index] = Some(report.clone());
         }
         let mut stopped = HashSet::new();
         let all_before = |(index, report): (usize, Option<Report>)| {
             let event = batch[index].event;
             let key = event.key();
-            if report.is_none() {
+            if report.is_none() && self.is_ordered {
                 stopped.insert(key);
             }
             report.filter(|_| !stopped.contains(&key)).map(|report| (index, report))
@@ -84,7 +134,7 @@ impl Progress {
         self.reports().len()
     }
 
-    fn reports(&self) -> MutexGuard<'_, Vec<(usize, Report)>> {
+    fn reports(&self) -> MutexGuard<'_, Vec<Accepted>> {
         self.shared.accepted.lock()
     }
 }

@@ -86,6 +86,8 @@ pub enum ErrorKind {
     Sink,
     /// The error does not indicate a cause.
     Unclear,
+    /// The sink rejected the connection's credentials, so the whole sink is unavailable.
+    Authentication,
 }
 
 impl Report {

@@ -5,6 +5,19 @@ use tokio::time::Instant;
 
 use crate::{Answer, Message, Progress, Report, Scope};
 
+/// How a sink sends the messages of a batch. The relay sizes its claims accordingly.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum SendMode {
+    /// The whole batch is sent at once, on a connection of its own.
+    Pipelined,
+    /// One message per key is in flight at a time, on a connection that belongs to the batch.
+    OnePerKey,
+    /// One message per key is in flight at a time, and all batches share this many connections.
+    Requests(usize),
+}
+
 /// A system that the relay delivers events to, such as a broker, an HTTP endpoint or a file.
 ///
 /// A sink reports the result of each send. The [`classify`](crate::classify) module then determines the cause
@@ -47,6 +60,13 @@ pub trait Sink: Send + Sync {
     /// Returns the part of the sink that a message will go to, as far as that is known before sending.
     fn place(&self, _message: &Message<'_>) -> Scope {
         Scope::Destination
+    }
+
+    /// Returns how the sink sends a batch. Any mode except [`SendMode::Pipelined`] requires that
+    /// [`Sink::deliver`] records accepted messages in `progress` and obeys [`Progress::stop`].
+    #[doc(hidden)]
+    fn send_mode(&self) -> SendMode {
+        SendMode::Pipelined
     }
 
     /// Checks the sink's health for `/readyz` and `outbox check`, and returns a one-line summary.

@@ -24,7 +24,7 @@ pub use config::Config;
 
 use crate::error::OptionError;
 use crate::reload::Reloading;
-use crate::{Answer, Message, Progress, Report, Scope, Sink, classify};
+use crate::{Answer, Message, Progress, Report, Scope, SendMode, Sink, classify};
 use concurrency::ConcurrencyLimiter;
 use connection::Endpoint;
 
@@ -70,6 +70,10 @@ impl Sink for Http {
     /// several destinations, which can fail independently.
     fn place(&self, message: &Message<'_>) -> Scope {
         if message.destination.is_some() { Scope::Destination } else { Scope::Sink }
+    }
+
+    fn send_mode(&self) -> SendMode {
+        SendMode::Requests(self.concurrency)
     }
 
     async fn check(&self, deadline: Instant) -> Result<String, String> {

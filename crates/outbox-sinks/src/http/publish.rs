@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::connection::Endpoint;
 use super::{Http, errors};
-use crate::batch::deliver_keyed;
+use crate::batch::deliver_all_keys;
 use crate::{ErrorKind, Message, Progress, Report, Scope, SendError, SendResult, Sink};
 
 /// The maximum number of response body bytes to read. The body is read only to make the connection reusable.
@@ -72,7 +72,7 @@ impl Http {
             needs_probe: batch.len() <= SMALL_BATCH_SIZE
                 || batch.windows(2).all(|two| two[0].event.key() == two[1].event.key()),
         };
-        deliver_keyed(batch, progress, self.concurrency, |message| self.send(message, &context)).await
+        deliver_all_keys(batch, progress, |message| self.send(message, &context)).await
     }
 
     /// Sends one message, retrying at lower concurrency if the receiver is overloaded.

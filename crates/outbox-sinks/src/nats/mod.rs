@@ -22,7 +22,7 @@ use tokio::time::{Instant, timeout_at};
 pub use config::Config;
 
 use crate::pool::Pool;
-use crate::{Answer, Message, Progress, Report, Sink};
+use crate::{Answer, Message, Progress, Report, SendMode, Sink};
 use connection::Servers;
 
 /// Publishes events to JetStream streams.
@@ -50,6 +50,10 @@ impl Sink for JetStream {
 
     async fn deliver(&self, batch: &[Message<'_>], progress: &Progress) -> Vec<Report> {
         self.send_all(batch, progress).await.reports()
+    }
+
+    fn send_mode(&self) -> SendMode {
+        SendMode::OnePerKey
     }
 
     async fn check(&self, deadline: Instant) -> Result<String, String> {

@@ -29,7 +29,7 @@ use self::address::Address;
 use self::check::Target;
 use self::connection::{Endpoint, Link};
 use crate::pool::Pool;
-use crate::{Answer, Message, Progress, Report, Sink};
+use crate::{Answer, Message, Progress, Report, SendMode, Sink};
 
 const BLOCKED: &str = "RabbitMQ is blocking publishers because of a memory or disk alarm";
 
@@ -57,6 +57,10 @@ impl Sink for RabbitMq {
 
     async fn deliver(&self, batch: &[Message<'_>], progress: &Progress) -> Vec<Report> {
         self.send_all(batch, progress).await.reports()
+    }
+
+    fn send_mode(&self) -> SendMode {
+        SendMode::OnePerKey
     }
 
     async fn check(&self, deadline: Instant) -> Result<String, String> {

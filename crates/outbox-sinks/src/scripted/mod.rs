@@ -25,7 +25,7 @@ pub use wire::{Delivery, Reply};
 
 use crate::batch::{Published, publish_with_progress};
 use crate::error::Unreachable;
-use crate::{Answer, Cause, Message, Progress, Report, Sink};
+use crate::{Answer, Cause, Message, Progress, Report, SendMode, Sink};
 use wire::WireReply;
 
 /// The configuration of the scripted sink.
@@ -100,6 +100,10 @@ impl Sink for Scripted {
 
     async fn deliver(&self, batch: &[Message<'_>], progress: &Progress) -> Vec<Report> {
         self.send(batch, progress).await.reports()
+    }
+
+    fn send_mode(&self) -> SendMode {
+        if self.pipelined { SendMode::Pipelined } else { SendMode::OnePerKey }
     }
 
     async fn check(&self, deadline: Instant) -> Result<String, String> {
