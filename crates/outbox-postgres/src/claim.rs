@@ -1,13 +1,13 @@
 //! Claims batches of events, schedules safety scans, and waits for new events when a queue is empty.
 //!
-//! The database function `outbox_claim_v1` selects the rows. `docs/state-machine.md` explains its stages.
+//! The database function `outbox_claim_v2` selects the rows. `docs/state-machine.md` explains its stages.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use outbox_store::{Claim, Claimed, Claimer, Ordering, QueuePolicy, StoreError};
+use outbox_store::{Claim, ClaimLimits, Claimed, Claimer, Ordering, QueuePolicy, StoreError};
 use sqlx::postgres::PgRow;
 use sqlx::{Row, SqlStr};
 use tokio::task::JoinHandle;
@@ -74,6 +74,8 @@ pub(crate) struct PostgresClaimer {
     /// Whether the idle poller considered the queue empty when the last wait ended. If so, the next claim can
     /// skip the database.
     known_empty: bool,
+    /// Whether the last claim found the queue empty. If rows were in flight, they may be requeued at any time.
+    was_empty: bool,
 }
 
 /// The result of a claim statement.
@@ -103,6 +105,7 @@ impl PostgresClaimer {
             retry_arm_at: None,
             idle: None,
             known_empty: false,
+            was_empty: false,
         }
     }
 
@@ -173,7 +176,7 @@ impl PostgresClaimer {
 
     fn query(&self, sql: SqlStr, token: i64, batch: u32, full: bool) -> PgQuery {
         let policy = &self.policy;
-        let batch = i32::try_from(batch.max(1)).unwrap_or(i32::MAX).min(i32::MAX / 64);
+        let batch = row_count(batch);
         sqlx::query(sql)
             .bind(&policy.name)
             .bind(token)
@@ -220,7 +223,9 @@ impl PostgresClaimer {
             metrics::counter!("outbox_scan_misses_total", "queue" => self.policy.name.clone())
                 .increment(rows);
         }
-        match outcome.try_get("outcome")? {
+        let outcome_name = outcome.try_get("outcome")?;
+        self.was_empty = outcome_name == "Empty";
+        match outcome_name {
             "Rows" => {
                 self.stay_awake();
                 Ok(None)
@@ -230,7 +235,14 @@ impl PostgresClaimer {
                 Ok(Some(Claimed::Empty { next_due: number("next_due_us")?.map(Duration::from_micros) }))
             }
             "Busy" | "Unknown" => Ok(Some(Claimed::Busy)),
-            "Held" => Ok(Some(Claimed::Held)),
+            "Held" => {
+                self.nonempty_claims = 0;
+                // Claims are slower while rows are in flight, so do not poll if notifications are already on.
+                if self.sleeper.as_ref().is_some_and(Sleeper::is_armed) {
+                    self.poll_interval = self.poll_interval.max(SLEEP_THRESHOLD);
+                }
+                Ok(Some(Claimed::Held))
+            }
             "Paused" => Ok(Some(Claimed::Paused)),
             other => {
                 Err(decode_error(format!("the claim function returned an unexpected outcome: {other:?}")))
@@ -307,19 +319,29 @@ impl PostgresClaimer {
 #[async_trait]
 impl Claimer for PostgresClaimer {
     async fn claim(&mut self) -> Result<Claimed, StoreError> {
+        self.claim_within(ClaimLimits::of(&self.policy)).await
+    }
+
+    async fn claim_within(&mut self, limits: ClaimLimits) -> Result<Claimed, StoreError> {
         if std::mem::take(&mut self.known_empty)
             && self.disconnects == self.inner.disconnects()
             && !self.safety_scan_is_due()
         {
             return Ok(Claimed::Empty { next_due: None });
         }
-        let sql = match self.policy.ordering {
-            Ordering::Key => &self.inner.statements.claim,
-            Ordering::None => &self.inner.statements.claim_unordered,
-        };
         // The token is random because a counter could repeat after a failover.
         let token = rand::random_range(1..=i64::MAX);
-        let response = self.run(sql.clone(), token, self.policy.batch, |query| query).await?;
+        let response = match self.policy.ordering {
+            Ordering::Key => {
+                let bind =
+                    |query: PgQuery| query.bind(row_count(limits.rows)).bind(row_count(limits.rows_per_key));
+                self.run(self.inner.statements.claim.clone(), token, self.policy.batch, bind).await?
+            }
+            Ordering::None => {
+                self.run(self.inner.statements.claim_unordered.clone(), token, limits.rows, |query| query)
+                    .await?
+            }
+        };
         let response = response.ok_or_else(|| store_error(sqlx::Error::RowNotFound))?;
         if let Some(reason) = response.nothing {
             return Ok(reason);
@@ -344,6 +366,11 @@ impl Claimer for PostgresClaimer {
         tokio::time::sleep(self.poll_interval.min(at_most)).await;
         self.poll_interval = (self.poll_interval * 2).min(MAX_POLL_INTERVAL);
     }
+}
+
+/// Converts a row limit to an argument that the claim functions can multiply without overflow.
+fn row_count(rows: u32) -> i32 {
+    i32::try_from(rows.max(1)).unwrap_or(i32::MAX).min(i32::MAX / 64)
 }
 
 /// Whether an idle claimer can stop polling and sleep until it is woken.
@@ -388,7 +415,7 @@ impl PostgresClaimer {
         tokio::select! {
             () = woken => {}
             () = idle.may_have_rows() => {}
-            () = tokio::time::sleep(at_most) => self.known_empty = idle.is_empty(),
+            () = tokio::time::sleep(at_most) => self.known_empty = self.was_empty && idle.is_empty(),
         }
     }
 }

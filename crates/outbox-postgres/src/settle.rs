@@ -115,16 +115,19 @@ fn storable_text(text: &str) -> String {
 impl Inner {
     /// Stores the verdicts of a claim. Rows are addressed by the location that the claim returned. If another
     /// transaction has moved a row, the rows are looked up by id and the statement is retried.
+    ///
+    /// If `remaining` is above 0, `claim` is only a part, and the claim stays open for that many other rows.
     pub(crate) async fn settle(
         &self,
         policy: &QueuePolicy,
         claim: &Claim,
         verdicts: &[Verdict],
+        remaining: usize,
     ) -> Result<Settled, StoreError> {
         claim.check(verdicts)?;
         let mut grouped = GroupedVerdicts::new(policy, claim, verdicts, |event| Some(event.row));
         for attempt in 1.. {
-            match self.try_settle(policy, claim, &grouped).await {
+            match self.try_settle(policy, claim, &grouped, remaining).await {
                 Err(StoreError::Conflict(cause)) if attempt < MAX_ATTEMPTS => {
                     tracing::debug!(queue = policy.name, attempt, %cause, "claimed rows have moved; looking them up by id");
                     let tids = self.relocate(claim).await?;
@@ -148,11 +151,14 @@ impl Inner {
         policy: &QueuePolicy,
         claim: &Claim,
         grouped: &GroupedVerdicts<'_>,
+        remaining: usize,
     ) -> Result<Settled, StoreError> {
         let keep = policy.published == Published::Keep;
         let (no_ids, no_receipts) = (Vec::new(), Vec::new());
         let mut pooled = self.quick.acquire().await?;
-        let query = sqlx::query(self.statements.settle.clone())
+        let is_part = remaining > 0;
+        let sql = if is_part { &self.statements.settle_part } else { &self.statements.settle };
+        let query = sqlx::query(sql.clone())
             .bind(&policy.name)
             .bind(claim.token)
             .bind(policy.ordering == Ordering::Key)
@@ -164,7 +170,7 @@ impl Inner {
             .bind(&grouped.unblocked_seqs)
             .bind(grouped.missing)
             .bind(&grouped.published.tids)
-            .bind(if keep { &grouped.published.ids } else { &no_ids })
+            .bind(if keep || is_part { &grouped.published.ids } else { &no_ids })
             .bind(if keep { &grouped.receipts } else { &no_receipts })
             .bind(&grouped.released.tids)
             .bind(&grouped.released.ids)
@@ -173,6 +179,7 @@ impl Inner {
             .bind(&grouped.kinds)
             .bind(&grouped.delays_ms)
             .bind(&grouped.errors);
+        let query = if is_part { query.bind(i32::try_from(remaining).unwrap_or(i32::MAX)) } else { query };
         let query = self.for_encoding(query)?;
         let response = timeout(pooled.deadline(), query.fetch_one(pooled.connection())).await;
         let settled: i32 = pooled.finish(response)?.try_get(0).map_err(store_error)?;
@@ -212,6 +219,12 @@ impl Inner {
             event.is_hold = true;
         }
         Ok((!tids.is_empty()).then_some(split))
+    }
+
+    pub(crate) async fn snooze_errors(&self, ids: &[Uuid]) -> Result<HashMap<Uuid, String>, StoreError> {
+        let rows = self.rows(&self.quick, self.query(&self.statements.snooze_errors).bind(ids)).await?;
+        let read = |row: &PgRow| Ok((row.try_get(0)?, row.try_get(1)?));
+        rows.iter().map(read).collect::<Result<_, _>>().map_err(store_error)
     }
 
     /// Returns the current locations of the claim's rows.

@@ -103,6 +103,8 @@ statements!(
     sessions,
     set_paused,
     settle,
+    settle_part,
+    snooze_errors,
     split,
     stats,
     sweep,

@@ -1,5 +1,6 @@
 //! Constructs [`PostgresStore`] and implements [`Store`] for it.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use outbox_store::{
 };
 use sqlx::Connection;
 use tokio::time::timeout;
+use uuid::Uuid;
 
 use crate::claim::PostgresClaimer;
 use crate::diagnostics;
@@ -136,7 +138,21 @@ impl Store for PostgresStore {
         claim: &Claim,
         verdicts: &[Verdict],
     ) -> Result<Settled, StoreError> {
-        self.inner.settle(policy, claim, verdicts).await
+        self.inner.settle(policy, claim, verdicts, 0).await
+    }
+
+    async fn settle_part(
+        &self,
+        policy: &QueuePolicy,
+        part: &Claim,
+        verdicts: &[Verdict],
+        remaining: usize,
+    ) -> Result<Settled, StoreError> {
+        self.inner.settle(policy, part, verdicts, remaining).await
+    }
+
+    async fn snooze_errors(&self, ids: &[Uuid]) -> Result<HashMap<Uuid, String>, StoreError> {
+        self.inner.snooze_errors(ids).await
     }
 
     async fn split(

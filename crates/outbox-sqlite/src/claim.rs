@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use outbox_store::{Claim, Claimed, Claimer, Event, QueuePolicy, StoreError};
+use outbox_store::{Claim, ClaimLimits, Claimed, Claimer, Event, QueuePolicy, StoreError};
 use rand::Rng;
 use rusqlite::{Connection, params};
 use serde_json::Value;
@@ -139,6 +139,10 @@ impl LastSeen {
 #[async_trait]
 impl Claimer for SqliteClaimer {
     async fn claim(&mut self) -> Result<Claimed, StoreError> {
+        self.claim_within(ClaimLimits::of(&self.policy)).await
+    }
+
+    async fn claim_within(&mut self, limits: ClaimLimits) -> Result<Claimed, StoreError> {
         let sent_at = Instant::now();
         let finish = |claimed: &mut Claimed| {
             if let Claimed::Rows(claim) = claimed {
@@ -146,7 +150,7 @@ impl Claimer for SqliteClaimer {
             }
             matches!(claimed, Claimed::Held)
         };
-        self.run(move |conn, policy, relay| claim(conn, policy, relay, sent_at), finish).await
+        self.run(move |conn, policy, relay| claim(conn, policy, limits, relay, sent_at), finish).await
     }
 
     async fn wait(&mut self, at_most: Duration) {
@@ -160,10 +164,14 @@ impl Claimer for SqliteClaimer {
     }
 }
 
-fn claim(conn: &Connection, policy: &QueuePolicy, relay: &str, sent_at: Instant) -> Result<Claimed, Error> {
-    let limits =
-        BatchLimits { rows: u64::from(policy.batch.max(1)), bytes: policy.batch_bytes, job_turn: None };
-    let found = match select(conn, policy, limits)? {
+fn claim(
+    conn: &Connection,
+    policy: &QueuePolicy,
+    limits: ClaimLimits,
+    relay: &str,
+    sent_at: Instant,
+) -> Result<Claimed, Error> {
+    let found = match select(conn, policy, BatchLimits::for_events(policy, limits))? {
         Selection::Rows(found) => found,
         Selection::Nothing(reason) => return Ok(reason),
     };

@@ -10,7 +10,7 @@
 //! Every claim scans from the start of the queue and keeps no cursor. This is cheap because SQLite indexes
 //! contain no dead entries. SQLite also has a single writer, so seq order is commit order.
 
-use outbox_store::weight;
+use outbox_store::{ClaimLimits, QueuePolicy, weight};
 
 /// The reason why a row is a candidate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,6 +85,8 @@ pub(crate) struct ScanWindows {
     pub(crate) followers_last: bool,
     /// The maximum number of rows to park.
     pub(crate) parked: u64,
+    /// Whether an earlier scan of the same claim found too few claimable rows.
+    pub(crate) is_grown: bool,
 }
 
 /// The row counts of a scan, used to decide whether to scan again with higher row limits.
@@ -96,28 +98,47 @@ pub(crate) struct ScanSummary {
     pub(crate) more_followers: bool,
     /// The number of claimable rows, before [`BatchLimits`] are applied.
     pub(crate) claimable: u64,
+    /// The number of rows that the claim can park.
+    pub(crate) parkable: u64,
 }
 
 /// The maximum size of a batch, in rows and in payload bytes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BatchLimits {
     pub(crate) rows: u64,
+    pub(crate) rows_per_key: u64,
     pub(crate) bytes: u64,
+    /// The batch size from which the scan limits are derived. They must not shrink to nothing in a small claim.
+    pub(crate) scan_rows: u64,
     /// For a claim of jobs, the kind of candidate that goes first. The kinds take turns, because a batch of one
     /// job cannot be shared among them.
     pub(crate) job_turn: Option<CandidateKind>,
 }
 
 impl BatchLimits {
+    pub(crate) fn for_events(policy: &QueuePolicy, limits: ClaimLimits) -> Self {
+        let (rows, rows_per_key) = (limits.rows.into(), limits.rows_per_key.into());
+        Self {
+            rows,
+            rows_per_key,
+            bytes: policy.batch_bytes,
+            scan_rows: policy.batch.max(1).into(),
+            job_turn: None,
+        }
+    }
+
+    pub(crate) fn for_jobs(rows: u64, bytes: u64, turn: CandidateKind) -> Self {
+        Self { rows, rows_per_key: 1, bytes, scan_rows: rows.max(MIN_JOB_SCAN_ROWS), job_turn: Some(turn) }
+    }
+
     /// Returns whether the batch is for workers, which take at most one row per key.
     pub(crate) fn is_jobs(self) -> bool {
         self.job_turn.is_some()
     }
 
-    /// Returns the batch size from which the scan limits are derived. They must not shrink to nothing when a
-    /// worker wants a single job.
-    pub(crate) fn scan_rows(self) -> u64 {
-        if self.is_jobs() { self.rows.max(MIN_JOB_SCAN_ROWS) } else { self.rows }
+    /// Returns whether the batch spreads over keys, because its sink is slow to send the events of one key.
+    pub(crate) fn spreads(self) -> bool {
+        !self.is_jobs() && self.rows_per_key < self.scan_rows
     }
 }
 
@@ -128,6 +149,8 @@ pub(crate) struct ClaimPlan {
     pub(crate) pick: Vec<usize>,
     /// The candidates to park, in seq order.
     pub(crate) park: Vec<usize>,
+    /// The ready rows of busy keys, in seq order. The claim parks them if they hide other keys.
+    pub(crate) backlog: Vec<usize>,
     /// The number of claimable rows, before [`BatchLimits`] are applied.
     pub(crate) claimable: u64,
     /// Whether any candidate is in flight.
@@ -156,7 +179,16 @@ impl ScanWindows {
             all_followers: half,
             followers_last: false,
             parked: half,
+            is_grown: false,
         }
+    }
+
+    /// Adapts the limits of the first scan to a batch that spreads over keys.
+    ///
+    /// Parked rows are usually the oldest. Set `followers_last` now and then, so that they cannot starve new keys.
+    pub(crate) fn spread(self, limits: BatchLimits, followers_last: bool) -> Self {
+        let all_followers = self.all_followers.max(limits.rows);
+        Self { followers: limits.rows_per_key, all_followers, followers_last, ..self }
     }
 
     /// Returns the row limits of the first scan for jobs. Scans do not see running jobs.
@@ -167,17 +199,18 @@ impl ScanWindows {
             all_followers: limit,
             followers_last: false,
             parked: MAX_JOB_SCAN_ROWS,
+            is_grown: false,
         }
     }
 
     /// Returns higher row limits for another scan. Returns `None` if the last scan found enough claimable
     /// rows, read all rows, or already used the highest limits.
     pub(crate) fn grown(self, limits: BatchLimits, seen: ScanSummary) -> Option<Self> {
-        let limit = limits.scan_rows();
+        let limit = limits.scan_rows;
         let (followers, max_rows, min_claimable) = if limits.is_jobs() {
             (1, limit.max(MAX_JOB_SCAN_ROWS), limits.rows.clamp(MIN_JOB_KEYS, MIN_JOB_SCAN_ROWS))
         } else {
-            (limit, MAX_WINDOW_BATCHES * limit, 0)
+            (limits.rows_per_key, MAX_WINDOW_BATCHES * limit, 0)
         };
         // Stop once a quarter of a batch can be claimed. One hot key can own half of the rows, and those rows
         // cannot be claimed while the key has an event in flight. Requiring half a batch would then cause
@@ -185,7 +218,9 @@ impl ScanWindows {
         let enough = seen.claimable * 4 >= limits.rows && seen.claimable >= min_claimable;
         let more_followers = seen.more_followers && self.followers < followers;
         let all_seen = seen.ready < self.rows && seen.due < self.rows && !more_followers;
-        if enough || self.rows >= max_rows || all_seen {
+        // Reading further would only repeat work, because later claims skip the rows that this one parks.
+        let parks_instead = limits.spreads() && self.is_grown && seen.parkable >= limit;
+        if enough || self.rows >= max_rows || all_seen || parks_instead {
             return None;
         }
         // Also allow more rows to be parked. A longer scan finds more rows of blocked keys, and later claims
@@ -195,8 +230,9 @@ impl ScanWindows {
             rows,
             followers,
             all_followers: limit,
-            followers_last: true,
+            followers_last: self.followers_last || !limits.spreads(),
             parked: self.parked.max(4 * limit),
+            is_grown: true,
         })
     }
 }
@@ -220,6 +256,7 @@ pub(crate) fn plan_claim(
     let mut plan =
         ClaimPlan { in_flight: candidates.iter().any(|row| row.in_flight), ..ClaimPlan::default() };
     let (mut taken, mut bytes) = (0, 0);
+    let mut key_claimable = vec![0; keys.len()];
     let mut key_has_unparked = vec![false; keys.len()];
     for (index, row) in candidates.iter().enumerate() {
         let key = &keys[row.key];
@@ -240,22 +277,46 @@ pub(crate) fn plan_claim(
         if row.in_flight || key_in_flight[row.key] || !passes_block(row, key) {
             continue;
         }
-        key_in_flight[row.key] = limits.is_jobs();
+        key_claimable[row.key] += 1;
+        key_in_flight[row.key] =
+            key_claimable[row.key] >= limits.rows_per_key && (limits.is_jobs() || limits.spreads());
         plan.claimable += 1;
         // The totals only grow, so once a row does not fit, no later row fits. A small row therefore cannot
         // overtake a larger one with the same key.
         taken += weight(row.lost_count);
         bytes += row.bytes;
         if plan.claimable == 1
-            || plan.claimable <= limits.rows && taken <= limits.scan_rows() && bytes <= limits.bytes
+            || plan.claimable <= limits.rows && taken <= limits.scan_rows && bytes <= limits.bytes
         {
             plan.pick.push(index);
         }
     }
-    for rows in [&mut plan.pick, &mut plan.park] {
+    if limits.spreads() {
+        plan.backlog = backlog(candidates, keys, limits);
+    }
+    for rows in [&mut plan.pick, &mut plan.park, &mut plan.backlog] {
         rows.sort_unstable_by_key(|&index| candidates[index].seq);
     }
     plan
+}
+
+/// Returns the ready rows of the keys that have more rows than one claim takes.
+///
+/// This includes rows that are in flight or about to be claimed. A relay of an earlier release would let parked
+/// rows overtake those if they stayed ready and were requeued.
+fn backlog(candidates: &[Candidate], keys: &[KeyState], limits: BatchLimits) -> Vec<usize> {
+    let mut key_rows = vec![0; keys.len()];
+    candidates.iter().for_each(|row| key_rows[row.key] += 1);
+    // A few rows are cheaper to read again than to park.
+    let few = limits.rows_per_key.max(limits.scan_rows / 64);
+    let is_backlog = |row: &Candidate| {
+        let key = &keys[row.key];
+        row.kind == CandidateKind::Ready
+            && key_rows[row.key] > few
+            && key.block.is_none_or(|block| block.released)
+            && !should_park(row, key)
+    };
+    (0..candidates.len()).filter(|&index| is_backlog(&candidates[index])).collect()
 }
 
 /// Returns whether the row must be parked to wait for earlier rows with the same key. For an unblocked key,
@@ -351,7 +412,8 @@ pub(crate) fn pick_unordered(mut rows: Vec<UnorderedCandidate>, limits: BatchLim
 mod tests {
     use super::*;
 
-    const LIMITS: BatchLimits = BatchLimits { rows: 500, bytes: 1 << 20, job_turn: None };
+    const LIMITS: BatchLimits =
+        BatchLimits { rows: 500, rows_per_key: 500, bytes: 1 << 20, scan_rows: 500, job_turn: None };
 
     fn row(seq: i64, key: usize, kind: CandidateKind) -> Candidate {
         Candidate { seq, key, kind, in_flight: false, lost_count: 0, bytes: 10, low_priority: false }
@@ -418,7 +480,7 @@ mod tests {
         let follows = released(5, Some(FollowerState { busy: false, waits: true }));
         assert_eq!(
             plan(&rows, &[follows]),
-            ClaimPlan { pick: vec![0], park: vec![1], claimable: 1, in_flight: false }
+            ClaimPlan { pick: vec![0], park: vec![1], claimable: 1, ..ClaimPlan::default() }
         );
         // All of the key's parked rows are in flight, so the ready row is neither parked nor claimed.
         let busy = released(5, Some(FollowerState { busy: true, waits: false }));
@@ -463,7 +525,14 @@ mod tests {
         let first = ScanWindows::first(500, 0);
         assert_eq!(
             first,
-            ScanWindows { rows: 500, followers: 31, all_followers: 250, followers_last: false, parked: 250 }
+            ScanWindows {
+                rows: 500,
+                followers: 31,
+                all_followers: 250,
+                followers_last: false,
+                parked: 250,
+                is_grown: false
+            }
         );
         assert_eq!(ScanWindows::first(500, 800).rows, 1300);
         assert_eq!(ScanWindows::first(500, u64::MAX).rows, 64 * 500);
@@ -473,8 +542,9 @@ mod tests {
             all_followers: 500,
             followers_last: true,
             parked: 2000,
+            is_grown: true,
         };
-        let full = ScanSummary { ready: 500, due: 0, more_followers: false, claimable: 124 };
+        let full = ScanSummary { ready: 500, due: 0, more_followers: false, claimable: 124, parkable: 0 };
         assert_eq!(first.grown(LIMITS, full), Some(grown));
         assert_eq!(first.grown(LIMITS, ScanSummary { claimable: 125, ..full }), None);
         assert_eq!(first.grown(LIMITS, ScanSummary { ready: 499, ..full }), None);
@@ -482,9 +552,10 @@ mod tests {
         assert_eq!(first.grown(LIMITS, followers), Some(grown));
         assert_eq!(grown.grown(LIMITS, followers), None);
         let mut windows = first;
-        while let Some(larger) = windows
-            .grown(LIMITS, ScanSummary { ready: u64::MAX, due: 0, more_followers: false, claimable: 0 })
-        {
+        while let Some(larger) = windows.grown(
+            LIMITS,
+            ScanSummary { ready: u64::MAX, due: 0, more_followers: false, claimable: 0, parkable: 0 },
+        ) {
             windows = larger;
         }
         assert_eq!(windows.rows, 64 * 500);
@@ -531,11 +602,11 @@ mod tests {
             unordered_candidate(9, 5, 0),
             unordered_candidate(7, 1, 0),
         ];
-        assert_eq!(pick_unordered(rows, BatchLimits { rows: 3, bytes: 100, job_turn: None }), vec![9, 7, 1]);
+        assert_eq!(pick_unordered(rows, BatchLimits { rows: 3, bytes: 100, ..LIMITS }), vec![9, 7, 1]);
         assert_eq!(
             pick_unordered(
                 vec![unordered_candidate(1, 0, 9), unordered_candidate(2, 0, 0)],
-                BatchLimits { rows: 3, bytes: 100, job_turn: None }
+                BatchLimits { rows: 3, bytes: 100, ..LIMITS }
             ),
             vec![1]
         );

@@ -111,12 +111,13 @@ fn select_ordered(
     now: i64,
 ) -> Result<SelectedRows, Error> {
     let mut windows = if limits.is_jobs() {
-        ScanWindows::for_jobs(limits.scan_rows())
+        ScanWindows::for_jobs(limits.scan_rows)
     } else {
         let in_claims: u64 = conn
             .prepare_cached(include_str!("sql/rows_in_claims.sql"))?
             .query_row([&policy.name], |row| row.get(0))?;
-        ScanWindows::first(limits.rows, in_claims)
+        let first = ScanWindows::first(limits.scan_rows, in_claims);
+        if limits.spreads() { first.spread(limits, rand::random_ratio(1, 4)) } else { first }
     };
     loop {
         let scan = Scan::new(conn, policy, limits, now, windows)?;
@@ -127,12 +128,15 @@ fn select_ordered(
             due: scan.due,
             more_followers: scan.more_followers,
             claimable: plan.claimable,
+            parkable: (plan.park.len() + plan.backlog.len()) as u64,
         };
         if let Some(larger) = windows.grown(limits, seen) {
             windows = larger;
             continue;
         }
         scan.park(&plan.park)?;
+        let backlog = if windows.is_grown { &plan.backlog[..] } else { &[] };
+        scan.park(&backlog[..backlog.len().min(windows.parked as usize)])?;
         if limits.is_jobs()
             && plan.claimable < limits.rows.max(MIN_JOB_KEYS)
             && scan.ready.max(scan.due) >= windows.rows
@@ -149,7 +153,7 @@ fn select_ordered(
             ready_range: ready().min().zip(ready().max()),
             // Parking rows or updating blocked keys lets the next scan skip them. That scan may then reach
             // claimable rows that were beyond this scan's limits.
-            claim_again: !plan.park.is_empty() || scan.cleared,
+            claim_again: !plan.park.is_empty() || !backlog.is_empty() || scan.cleared,
             held: in_flight,
             more: scan.ready >= windows.rows
                 || scan.more_followers
@@ -309,7 +313,9 @@ impl<'c> Scan<'c> {
                 break;
             }
             let parked = self.parked(index, follow_from, room.min(self.windows.followers))?;
-            room -= parked.len() as u64;
+            // The rows of a key that is in flight must not use up the share of the other keys.
+            let is_busy = self.limits.spreads() && parked.first().is_some_and(|row| row.in_flight);
+            room -= if is_busy { 1 } else { parked.len() as u64 };
             self.walk_key(index, follow_from, &parked)?;
         }
         Ok(())
@@ -373,7 +379,7 @@ impl<'c> Scan<'c> {
     fn released_keys(&mut self) -> Result<Vec<(usize, i64)>, Error> {
         let mut statement = self.conn.prepare_cached(include_str!("sql/released_keys.sql"))?;
         let mut found =
-            statement.query(params![self.policy.name, self.limits.scan_rows(), self.windows.rows])?;
+            statement.query(params![self.policy.name, self.limits.scan_rows, self.windows.rows])?;
         let mut keys = Vec::new();
         while let Some(row) = found.next()? {
             keys.push((self.keys.index(rows::bytes(row, 0)?, rows::bytes(row, 1)?), row.get(2)?));
@@ -451,7 +457,7 @@ impl<'c> Scan<'c> {
             .collect();
         let mut statement = self.conn.prepare_cached(include_str!("sql/park.sql"))?;
         for row in self.candidates.iter().filter(|row| row.seq <= ready_end) {
-            if first_seqs.get(&row.key).is_some_and(|&first| first < row.seq) {
+            if !row.in_flight && first_seqs.get(&row.key).is_some_and(|&first| first < row.seq) {
                 statement.execute([row.seq, self.now])?;
             }
         }
@@ -460,15 +466,20 @@ impl<'c> Scan<'c> {
 
     fn park(&self, park: &[usize]) -> Result<(), Error> {
         let mut statement = self.conn.prepare_cached(include_str!("sql/park.sql"))?;
-        let mut lowered = HashSet::new();
+        let mut updated = HashSet::new();
         for row in park.iter().map(|&index| &self.candidates[index]) {
             statement.execute([row.seq, self.now])?;
             // Claims search for parked rows starting at `follow_from`. Lower `follow_from` if the search
             // would miss this row. That is possible if the row was delayed, or if a manual change parked a
             // later row first. `park` is in seq order, so one update per key is enough.
-            let follow_from = self.states[row.key].block.map_or(i64::MIN, |block| block.follow_from);
-            if row.seq <= follow_from && lowered.insert(row.key) {
-                self.update_block_at(include_str!("sql/block_lower.sql"), row.key, row.seq)?;
+            match self.states[row.key].block {
+                Some(block) if row.seq <= block.follow_from && updated.insert(row.key) => {
+                    self.update_block_at(include_str!("sql/block_lower.sql"), row.key, row.seq)?;
+                }
+                None if updated.insert(row.key) => {
+                    self.conn.prepare_cached(include_str!("sql/block_busy.sql"))?.execute([row.seq])?;
+                }
+                _ => {}
             }
         }
         Ok(())

@@ -1,8 +1,11 @@
 //! Records the delivery result of each row in a claim, and blocks or unblocks the affected keys.
 
+use std::collections::HashMap;
+
 use outbox_store::{Ordering, Published, QueuePolicy, Settled, Verdict};
 use rusqlite::{Connection, OptionalExtension, params};
 use serde_json::{Map, Value};
+use uuid::Uuid;
 
 use crate::blocks;
 use crate::error::Error;
@@ -24,25 +27,36 @@ pub(crate) struct RowVerdict {
     pub(crate) verdict: Verdict,
 }
 
-/// Deletes the claim and applies the verdicts. Changes nothing if a sweep has already deleted the claim.
+/// Applies the verdicts, and deletes the claim unless it has `remaining` other rows. Changes nothing if a sweep has
+/// already deleted the claim.
 pub(crate) fn settle(
     conn: &Connection,
     policy: &QueuePolicy,
     token: i64,
     verdicts: &[RowVerdict],
+    remaining: usize,
 ) -> Result<SettleOutcome, Error> {
-    let claimed: Option<u64> = conn
-        .prepare_cached(include_str!("sql/claim_delete.sql"))?
+    let claimed: Option<usize> = conn
+        .prepare_cached(include_str!("sql/claim_size.sql"))?
         .query_row([token], |row| row.get(0))
         .optional()?;
     let Some(claimed) = claimed else {
         return Ok(SettleOutcome { settled: Settled::LeaseLost, claimable: false });
     };
-    if claimed != verdicts.len() as u64 {
+    // An earlier call has already settled this part.
+    if remaining > 0 && claimed == remaining {
+        return Ok(SettleOutcome { settled: Settled::Done, claimable: false });
+    }
+    if claimed != verdicts.len() + remaining {
         return Err(Error::failed(format!(
             "cannot settle a claim of {claimed} rows with {} verdicts",
             verdicts.len()
         )));
+    }
+    if remaining > 0 {
+        conn.prepare_cached(include_str!("sql/claim_shrink.sql"))?.execute(params![token, verdicts.len()])?;
+    } else {
+        conn.prepare_cached(include_str!("sql/claim_delete.sql"))?.query_row([token], |_| Ok(()))?;
     }
     let released = match policy.ordering {
         Ordering::Key => settle_blocks(conn, policy, token, verdicts)?,
@@ -180,6 +194,17 @@ fn settle_rows(
         keep.execute(params![Value::Object(receipts).to_string(), token, now])?;
     }
     Ok(())
+}
+
+/// Returns the `last_error` of each of these events that was snoozed.
+pub(crate) fn snooze_errors(conn: &Connection, ids: &[Uuid]) -> Result<HashMap<Uuid, String>, Error> {
+    let mut statement = conn.prepare_cached(include_str!("sql/snooze_error.sql"))?;
+    let mut errors = HashMap::new();
+    for id in ids {
+        let error = statement.query_row([id.to_string()], |row| row.get(0)).optional()?;
+        errors.extend(error.map(|error| (*id, error)));
+    }
+    Ok(errors)
 }
 
 /// Adds a failed attempt to the event's history.

@@ -1,5 +1,6 @@
 //! Implements the store traits for [`SqliteStore`] by running each operation on the read or write connection.
 
+use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -167,20 +168,36 @@ impl Store for SqliteStore {
         claim: &Claim,
         verdicts: &[Verdict],
     ) -> Result<Settled, StoreError> {
-        claim.check(verdicts)?;
-        let (policy, token) = (policy.clone(), claim.token);
-        let decided: Vec<RowVerdict> = claim
+        self.settle_part(policy, claim, verdicts, 0).await
+    }
+
+    async fn settle_part(
+        &self,
+        policy: &QueuePolicy,
+        part: &Claim,
+        verdicts: &[Verdict],
+        remaining: usize,
+    ) -> Result<Settled, StoreError> {
+        part.check(verdicts)?;
+        let (policy, token) = (policy.clone(), part.token);
+        let decided: Vec<RowVerdict> = part
             .events
             .iter()
             .zip(verdicts)
             .map(|(event, verdict)| RowVerdict { seq: event.row.0.cast_signed(), verdict: verdict.clone() })
             .collect();
-        let outcome = self.write(move |conn| settle::settle(conn, &policy, token, &decided)).await?;
+        let outcome =
+            self.write(move |conn| settle::settle(conn, &policy, token, &decided, remaining)).await?;
         if outcome.claimable {
             self.shared.signals.raise_claimable();
         }
         self.shared.signals.raise_settles();
         Ok(outcome.settled)
+    }
+
+    async fn snooze_errors(&self, ids: &[Uuid]) -> Result<HashMap<Uuid, String>, StoreError> {
+        let ids = ids.to_vec();
+        self.read(move |conn| settle::snooze_errors(conn, &ids)).await
     }
 
     async fn split(

@@ -41,6 +41,8 @@ pub use admin::job_stats::{BusyWorker, JobQueueStats, JobRun};
 pub use admin::search::{EventFilter, EventState, FoundEvents, RowKind, StoredEvent};
 pub use admin::store::AdminStore;
 pub use backoff::ExponentialBackoff;
+#[doc(hidden)]
+pub use claim::ClaimLimits;
 pub use claim::{Claim, Claimed, Settled, Verdict};
 pub use compat::{EventStory, Operate, RelaySign};
 pub use database::{Address, Database, ReadAgain};

@@ -1,15 +1,17 @@
 //! The [`Store`] and [`Claimer`] traits, which every database engine implements.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use uuid::Uuid;
 
 use crate::admin::dead_letters;
 use crate::jobs::JobStore;
 use crate::{
-    AdminStore, Change, Claim, Claimed, FailedEvent, OrphansFrom, QueueAlarm, QueuePolicy, QueueStats,
-    SchemaState, Selection, Settled, StoreError, Swept, Verdict, WalCheckpoint,
+    AdminStore, Change, Claim, ClaimLimits, Claimed, FailedEvent, OrphansFrom, QueueAlarm, QueuePolicy,
+    QueueStats, SchemaState, Selection, Settled, StoreError, Swept, Verdict, WalCheckpoint,
 };
 
 /// Calls [`Store::recover_some_orphans`] until the scan is complete, and returns the number of recovered
@@ -62,6 +64,33 @@ pub trait Store: Send + Sync {
         claim: &Claim,
         verdicts: &[Verdict],
     ) -> Result<Settled, StoreError>;
+
+    /// Records the outcomes of some events of a claim. The claim keeps its lease for the `remaining` events.
+    ///
+    /// `part` has the claim's token and only the events to settle. It must not skip an unsettled event of the
+    /// claim with the same ordering key. Repeating the last call changes nothing, so it is safe to retry.
+    ///
+    /// # Errors
+    ///
+    /// The default implementation returns [`StoreError::Unfit`]. The relay then settles the claim as a whole.
+    #[doc(hidden)]
+    async fn settle_part(
+        &self,
+        policy: &QueuePolicy,
+        part: &Claim,
+        verdicts: &[Verdict],
+        remaining: usize,
+    ) -> Result<Settled, StoreError> {
+        let _ = (policy, part, verdicts, remaining);
+        Err(StoreError::Unfit("this store settles only whole claims".to_owned()))
+    }
+
+    /// Returns the `last_error` of each of these events whose last failure did not count as an attempt.
+    #[doc(hidden)]
+    async fn snooze_errors(&self, ids: &[Uuid]) -> Result<HashMap<Uuid, String>, StoreError> {
+        let _ = ids;
+        Ok(HashMap::new())
+    }
 
     /// Splits a claim in two. Both parts keep the original lease and can be settled separately.
     ///
@@ -236,14 +265,20 @@ pub trait Claimer: Send {
     /// resets the saved scan position.
     async fn claim(&mut self) -> Result<Claimed, StoreError>;
 
+    /// Claims like [`Claimer::claim`], but within lower limits. The default implementation ignores them.
+    #[doc(hidden)]
+    async fn claim_within(&mut self, limits: ClaimLimits) -> Result<Claimed, StoreError> {
+        let _ = limits;
+        self.claim().await
+    }
+
     /// Waits until new events may be available or `at_most` has elapsed. Waiting must be cheap, and spurious
     /// wakeups are allowed.
     async fn wait(&mut self, at_most: Duration);
 
     /// Returns whether [`Claimer::wait`] also wakes up soon after another relay settles a claim.
     ///
-    /// If `true`, the relay calls `wait` when a claim returns [`Claimed::Held`]. If `false`, the relay polls
-    /// with a backoff of up to 250 ms.
+    /// If `false`, the relay also polls after a claim returns [`Claimed::Held`], with a backoff of up to 250 ms.
     fn hears_settles(&self) -> bool {
         false
     }

@@ -13,11 +13,17 @@ begin
   followers := '{}'; key_types := '{}'; key_ids := '{}'; key_busy := '{}'; key_waits := '{}';
   more := false; cleared := false; changed := false;
   for v_walk in
-    with key as (
+    with key as materialized (
       select no, aggregate_type a, aggregate_id i, follow_from, (
         select seq from {schema}.outbox_tasks t where p_failed_blocks and queue = p_queue and failed_at is not null
           and aggregate_type = b.aggregate_type and aggregate_id = b.aggregate_id and seq >= b.follow_from
-        order by seq limit 1) failed
+        order by seq limit 1) failed,
+        -- One row is enough to see that a key is in flight. Its other rows must not use up the share of the other keys.
+        case when p_followers > 1 and (
+          select status = 'PROCESSING' from {schema}.outbox_tasks
+          where queue = p_queue and aggregate_type = b.aggregate_type and aggregate_id = b.aggregate_id and seq >= b.follow_from
+            and settled_at is null and available_at is not null and (available_at = 'infinity' or last_error is not null)
+          order by seq limit 1) then 1 else p_followers end wanted
       from {schema}.outbox_blocked_keys b
       where queue = p_queue and no >= p_block_from and released and follow_from <= p_horizon
         and (select token from {schema}.outbox_claims
@@ -31,16 +37,16 @@ begin
         select ctid cc, seq, status, isfinite(available_at) retried from {schema}.outbox_tasks
         where queue = p_queue and aggregate_type = key.a and aggregate_id = key.i and seq >= key.follow_from
           and settled_at is null and available_at is not null and (available_at = 'infinity' or last_error is not null)
-        order by seq limit p_followers) x on true
+        order by seq limit key.wanted) x on true
       limit 2 * p_share) -- keys that this leaves unread count as busy below
     select no, a, i, follow_from, nullif(head, 9223372036854775807) head,
       min(seq) filter (where seq < head) first_follower,
       array_agg(cc order by seq) filter (where seq < head) followers,
-      coalesce(bool_or(status = 'PENDING' and not retried), false) waits, count(*) = p_followers cut,
+      coalesce(bool_or(status = 'PENDING' and not retried), false) waits, count(*) = wanted cut,
       -- A head in flight keeps its key busy and becomes the hold only when it is back: its claim may have been told
       -- that there is no block, and would then publish the row without releasing it.
       coalesce(bool_or(status = 'PROCESSING' and seq <= head), false) busy
-    from walk group by no, a, i, follow_from, head order by no
+    from walk group by no, a, i, follow_from, wanted, head order by no
   loop
     if not v_walk.busy and v_walk.first_follower is null then
       if v_walk.head is null then

@@ -1,5 +1,5 @@
 -- Claims of a queue without order: no queue lock, any number at once, a retried row holds nothing back. The memory is that
--- of outbox_claim_v1: transactions that commit late are found, and the entries of rows long settled are not walked.
+-- of outbox_claim_v2: transactions that commit late are found, and the entries of rows long settled are not walked.
 -- As there, a NULL p_lease_ms only selects the rows, for outbox_lease_jobs_v1.
 create or replace function {schema}.outbox_claim_unordered_v1(
     p_queue text, p_token bigint, p_relay text, p_lease_ms bigint, p_limit int, p_bytes bigint,

@@ -101,6 +101,7 @@ pub(super) const MIGRATIONS: &[Migration] = &[
     Migration { version: 20, name: "0020_functions", breaking: false, change: Change::Functions },
     migration!(21, "0021_jobs", breaking: false, locks: &["outbox_queues", "outbox_claims"]),
     Migration { version: 22, name: "0022_functions", breaking: false, change: Change::Functions },
+    Migration { version: 23, name: "0023_functions", breaking: false, change: Change::Functions },
 ];
 
 /// The triggers on `outbox_tasks`. They must fire regardless of `session_replication_role`.
@@ -123,10 +124,11 @@ pub(super) const FUNCTIONS: &[&str] = functions![
     "ack_jobs_v1",
     "affects_block_v1",
     "claim_followers_v2",
+    "claim_park_busy_v1",
     "claim_park_v1",
     "claim_unlocked_v1",
     "claim_unordered_v1",
-    "claim_v1",
+    "claim_v2",
     "claimed_rows_v1",
     "complete_jobs_v1",
     "enqueue",
@@ -155,6 +157,7 @@ pub(super) const FUNCTIONS: &[&str] = functions![
     "require_privilege",
     "set_ordering_v1",
     "settle_job_v1",
+    "settle_part_v1",
     "settle_v1",
     "settle_v2",
     "split_v1",
@@ -170,6 +173,7 @@ pub(super) const FUNCTIONS: &[&str] = functions![
     "begin_action_v1",
     "change_events_v1",
     "claim_followers_v1",
+    "claim_v1",
     "discard_failed_v1",
     "lock_failed_v1",
     "note_action_v1",

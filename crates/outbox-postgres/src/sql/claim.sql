@@ -15,8 +15,8 @@ select outcome, next_from, next_due_from, pg_catalog.array_send(next_watch) as n
   pg_catalog.pg_postmaster_start_time() as server_started, file as table_file
 from (select coalesce(pg_catalog.pg_relation_filenode(
     pg_catalog.to_regclass(pg_catalog.quote_ident({schema_literal}) || '.outbox_tasks')), 0)::bigint as file offset 0) it,
-  {schema}.outbox_claim_v1($1, $2, $3, $4, $5, $6, $7,
+  {schema}.outbox_claim_v2($1, $2, $3, $4, $5, $6, $7,
   case when pg_catalog.pg_postmaster_start_time() = $16 and file = $17 then $8 else 0 end,
   case when pg_catalog.pg_postmaster_start_time() = $16 and file = $17 then $9 else '-infinity' end,
   $10, $11, $12,
-  case when pg_catalog.pg_postmaster_start_time() = $16 and file = $17 then $13 else 0 end, $14, $15)
+  case when pg_catalog.pg_postmaster_start_time() = $16 and file = $17 then $13 else 0 end, $14, $15, $18, $19)

@@ -15,7 +15,7 @@ selected as materialized (
   select outcome, next_from, next_due_from, next_watch, next_watch_from, next_watch_due_from, next_block_from,
     next_due_us, made_at, missed, file, event_ctid as cc
   from cursor,
-    {schema}.outbox_claim_v1($1, $2, $3, null, $5, $6, $7, seq_from, due_from, $10, $11, $12, block_from, $14, $15)
+    {schema}.outbox_claim_v2($1, $2, $3, null, $5, $6, $7, seq_from, due_from, $10, $11, $12, block_from, $14, $15, $5, $5)
   where (select $19)
   union all
   select outcome, next_from, next_due_from, next_watch, next_watch_from, next_watch_due_from, null,

@@ -1,4 +1,4 @@
--- Claims a batch from an unordered queue. See claim.sql, which has the same parameters and result columns.
+-- Claims a batch from an unordered queue. See claim.sql, which has the same result columns and first 17 parameters.
 select outcome, next_from, next_due_from, pg_catalog.array_send(next_watch) as next_watch, next_watch_from,
   next_watch_due_from, null::bigint as next_block_from, next_due_us, made_at, missed,
   event_seq, pg_catalog.tidsend(event_ctid), event_id, /*escape*/(event_aggregate_type), /*escape*/(event_aggregate_id),

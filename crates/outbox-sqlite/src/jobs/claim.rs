@@ -33,12 +33,12 @@ impl JobClaimer for SqliteJobClaimer {
         defer_suspects: bool,
     ) -> Result<JobsClaimed, StoreError> {
         let (requests, policy_json) = (requests.to_vec(), Arc::clone(&self.policy_json));
-        let job_turn = Some(TURNS[self.turn]);
+        let job_turn = TURNS[self.turn];
         let claim = move |conn: &Connection, queue: &QueuePolicy, relay: &str| {
             if policy::stored(conn, &queue.name)?.as_deref() != Some(&policy_json) {
                 return Ok(JobsClaimed::PolicyChanged);
             }
-            let limits = BatchLimits { rows: requests.len() as u64, bytes: queue.batch_bytes, job_turn };
+            let limits = BatchLimits::for_jobs(requests.len() as u64, queue.batch_bytes, job_turn);
             let mut jobs = match select(conn, queue, limits)? {
                 Selection::Rows(found) => lease(conn, queue, relay, &found.picked, &requests)?,
                 Selection::Nothing(reason) => return Ok(JobsClaimed::Nothing(reason)),

@@ -94,7 +94,13 @@ fn record_one(
             let (verdict, outcome) = report
                 .verdict(&policy, claim.job.attempt - 1, claim.max_retries)
                 .ok_or_else(|| Error::failed("unsupported kind of job report"))?;
-            settle(conn, &policy.for_queue(queue), token.claim, &[RowVerdict { seq: claim.seq, verdict }])?;
+            settle(
+                conn,
+                &policy.for_queue(queue),
+                token.claim,
+                &[RowVerdict { seq: claim.seq, verdict }],
+                0,
+            )?;
             claim.job.outcome = outcome;
         }
     }

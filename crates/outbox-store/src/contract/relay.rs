@@ -4,7 +4,9 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use super::harness::Harness;
-use crate::{Claim, Claimed, Claimer, Event, QueuePolicy, Settled, Store, StoreError, Swept, Verdict};
+use crate::{
+    Claim, ClaimLimits, Claimed, Claimer, Event, QueuePolicy, Settled, Store, StoreError, Swept, Verdict,
+};
 
 /// How long to retry a busy or conflicting operation before failing the test.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -18,6 +20,7 @@ pub struct Relay {
     /// The mutex is never locked. It exists only to make `Relay` implement `Sync`, because a `Claimer` is
     /// not required to be `Sync`.
     claimer: Mutex<Box<dyn Claimer>>,
+    limits: Option<ClaimLimits>,
 }
 
 /// Returns the verdict for an event that the sink acknowledged.
@@ -64,7 +67,13 @@ impl Relay {
     #[must_use]
     pub fn on(store: Arc<dyn Store>, policy: Arc<QueuePolicy>) -> Self {
         let claimer = Mutex::new(store.claimer(Arc::clone(&policy)));
-        Self { store, policy, claimer }
+        Self { store, policy, claimer, limits: None }
+    }
+
+    /// Limits the following claims, as a relay does for a slow sink.
+    #[doc(hidden)]
+    pub fn limit_claims(&mut self, rows: usize, rows_per_key: usize) {
+        self.limits = Some(ClaimLimits::of(&self.policy).at_most(rows, rows_per_key));
     }
 
     /// Simulates a crash by discarding the claimer's state. Open claims remain in the database.
@@ -78,7 +87,11 @@ impl Relay {
     ///
     /// Returns any error from the store.
     pub async fn try_claim(&mut self) -> Result<Claimed, StoreError> {
-        self.claimer.get_mut().expect("the mutex is never locked, so it cannot be poisoned").claim().await
+        let claimer = self.claimer.get_mut().expect("the mutex is never locked, so it cannot be poisoned");
+        match self.limits {
+            Some(limits) => claimer.claim_within(limits).await,
+            None => claimer.claim().await,
+        }
     }
 
     /// Claims events, retrying while the store is busy or reports a conflict.

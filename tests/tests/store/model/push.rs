@@ -1,8 +1,8 @@
 //! Runs one randomised case in which relays push events to a sink.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
-use outbox_store::contract::{Relay, labels};
+use outbox_store::contract::{Relay, published};
 use outbox_store::{Claim, Claimed, Settled, Verdict};
 use rand::Rng;
 
@@ -20,14 +20,20 @@ struct Batch {
 struct PushCase<'a> {
     case: Case<'a>,
     batches: Vec<Batch>,
+    /// Whether the relays claim less than a batch, as they do for a slow sink.
+    limits_claims: bool,
 }
 
 /// Runs random steps, then drains the queues and compares the database with the model.
-pub(super) async fn run(case: Case<'_>) {
-    let mut push = PushCase { case, batches: Vec::new() };
+pub(super) async fn run(mut case: Case<'_>) {
+    let limits_claims = case.rng.random_bool(0.6);
+    let mut push = PushCase { case, batches: Vec::new(), limits_claims };
     let large = push.case.policy.batch <= 2 && push.case.rng.random_bool(0.05);
     if large {
         push.case.insert_backlog(MAX_WINDOW_BATCHES * push.case.policy.batch).await;
+    }
+    if limits_claims && push.case.policy.batch <= 8 && push.case.rng.random_bool(0.5) {
+        push.case.insert_backlog(2 * push.case.policy.batch).await;
     }
     let manual_share = if large || push.case.rng.random_bool(0.6) { 0.25 } else { 0.0 };
     for _ in 0..push.case.rng.random_range(10..50) {
@@ -46,8 +52,9 @@ impl PushCase<'_> {
             25..32 => self.case.begin().await,
             32..40 => self.case.end_transaction().await,
             40..60 => self.claim_any().await,
-            60..77 => self.settle_any().await,
-            77..80 => self.split_any().await,
+            60..72 => self.settle_any().await,
+            72..78 => self.settle_part().await,
+            78..80 => self.split_any().await,
             80..83 => self.crash(),
             83..87 => self.expire().await,
             87..94 => self.case.make_due().await,
@@ -64,14 +71,28 @@ impl PushCase<'_> {
 
     /// Claims a batch and checks the result against the model. Returns whether any rows were claimed.
     async fn claim(&mut self, relay: usize) -> bool {
+        let batch = self.case.policy.batch as usize;
+        let (rows, rows_per_key) = match self.limits_claims {
+            true => (self.case.rng.random_range(1..=batch), self.case.rng.random_range(1..=3)),
+            false => (batch, batch),
+        };
+        self.case.relays[relay].limit_claims(rows, rows_per_key);
         let claimed = self.case.relays[relay].claim().await;
         let queue = &self.case.relays[relay].policy.name;
         match claimed {
             Claimed::Rows(claim) => {
                 let seqs: Vec<i64> = claim.events.iter().map(|event| event.seq).collect();
-                self.case.log_step(format!("relay {relay} claims {seqs:?} as {}", claim.token));
+                self.case.log_step(format!(
+                    "relay {relay} claims {seqs:?} as {}, limits {rows}/{rows_per_key}",
+                    claim.token
+                ));
                 assert!(!self.case.paused, "claimed rows from a paused queue");
-                assert!(labels(&claim.events).len() <= self.case.policy.batch as usize);
+                assert!(seqs.len() <= rows, "the claim exceeds its row limit");
+                let of_key = |key| claim.events.iter().filter(|event| event.key() == key).count();
+                assert!(
+                    claim.events.iter().all(|event| of_key(event.key()) <= rows_per_key),
+                    "the claim exceeds its limit per key"
+                );
                 self.case.model.claimed(queue, &claim);
                 self.batches.push(Batch { relay, claim });
                 return true;
@@ -140,8 +161,45 @@ impl PushCase<'_> {
         self.settle(&batch, &verdicts).await;
     }
 
-    /// Splits a claim by moving the rows of its last key to a new claim. A relay does the same when the sink
-    /// is slow to acknowledge some events.
+    /// Settles the first few rows of each key as delivered, while the rest of their claim stays in flight.
+    async fn settle_part(&mut self) {
+        if self.batches.is_empty() {
+            return;
+        }
+        let position = self.case.rng.random_range(0..self.batches.len());
+        let Batch { relay, claim } = &self.batches[position];
+        let mut stopped = HashMap::new();
+        let in_flight = claim.events.iter().map(|event| {
+            let is_stopped = stopped.entry(event.key()).or_insert(false);
+            *is_stopped |= self.case.rng.random_bool(0.4);
+            *is_stopped
+        });
+        let (part, rest) = claim.split(claim.token, &in_flight.collect::<Vec<_>>());
+        if part.events.is_empty() || rest.events.is_empty() {
+            return;
+        }
+        let seqs: Vec<i64> = part.events.iter().map(|event| event.seq).collect();
+        self.case.log_step(format!("relay {relay} settles {seqs:?} of {}", claim.token));
+        seqs.iter().for_each(|seq| self.case.model.deliver(*seq));
+        let Relay { store, policy, .. } = &self.case.relays[*relay];
+        let verdicts = vec![published(); seqs.len()];
+        let is_active = self.case.model.active_claims.contains_key(&claim.token);
+        // A relay repeats the call if the response is lost.
+        for _ in 0..self.case.rng.random_range(1..=2) {
+            let settled = store.settle_part(policy, &part, &verdicts, rest.events.len()).await;
+            assert_eq!(
+                settled.expect("settle_part"),
+                if is_active { Settled::Done } else { Settled::LeaseLost }
+            );
+        }
+        if is_active {
+            self.case.model.published_part(claim.token, &seqs);
+        }
+        self.batches[position].claim = rest;
+    }
+
+    /// Splits a claim by moving the rows of its last key to a new claim. Relays of earlier releases do this
+    /// when the sink is slow to acknowledge some events.
     async fn split_any(&mut self) {
         let Some(Batch { relay, claim }) = self.batches.last() else { return };
         let slow_key = &claim.events[claim.events.len() - 1].aggregate_id;

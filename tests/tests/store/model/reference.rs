@@ -219,6 +219,14 @@ impl Reference {
         }
     }
 
+    /// Records that some rows of an active claim were settled as delivered.
+    pub(super) fn published_part(&mut self, token: i64, seqs: &[i64]) {
+        let mut rest = self.active_claims.insert(token, seqs.to_vec()).expect("the claim is active");
+        self.settled(token, &vec![Verdict::Published { receipt: None }; seqs.len()]);
+        rest.retain(|seq| !seqs.contains(seq));
+        self.active_claims.insert(token, rest);
+    }
+
     /// Records that the sweep removed an expired claim. `failed` means that the claim's only row became a
     /// dead letter.
     pub(super) fn swept(&mut self, token: i64, recovered: u64, failed: bool) {

@@ -1,0 +1,1 @@
+SELECT task_count FROM outbox_claims WHERE token = ?1
