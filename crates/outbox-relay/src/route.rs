@@ -52,6 +52,11 @@ impl DestinationTemplate {
         Ok(template)
     }
 
+    /// Returns whether the template is plain text, which gives every event the same destination.
+    pub(crate) fn is_fixed(&self) -> bool {
+        self.fixed.is_some()
+    }
+
     /// Returns the destination for an event.
     ///
     /// # Errors

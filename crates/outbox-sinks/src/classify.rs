@@ -4,28 +4,32 @@
 //! The classifier therefore compares each failure with other sends from around the same time. It groups
 //! sends by *target*: a destination, one of its partitions, or the whole sink (see [`Scope`]).
 //!
-//! The table gives the [`FailureClass`] for each [`ErrorKind`] in four situations:
+//! The table gives the [`FailureClass`] for each [`ErrorKind`] in five situations:
 //!
 //! * **Isolated:** the same target accepts other messages.
-//! * **Repeated:** this message has failed before, and the target has accepted others since.
-//! * **Target fails:** only other targets accept messages.
-//! * **All fail:** no message is accepted.
+//! * **Repeated:** this message has failed before, and the target has accepted others since. A message that has
+//!   already used an attempt is also in this situation for as long as no other key fails.
+//! * **Quiet:** the sink has worked before, and only one or two keys have failed since.
+//! * **Target fails:** only other targets accept messages. Or no message is accepted, but the sink has several
+//!   destinations and at most two of them have failed.
+//! * **All fail:** none of the above.
 //!
-//! | Error kind | Isolated | Repeated | Target fails | All fail |
-//! |---|---|---|---|---|
-//! | `Message` | `Message` | `Message` | `Message` | `Message` |
-//! | `Unclear` | `Attempt` | `Attempt` | `Attempt` | `Attempt` |
-//! | `Content` | `Message` (1) | `Message` | `Place` | `Sink` (2) |
-//! | `Access` | `Attempt` (1) | `Attempt` | `Place` | `Sink` |
-//! | `Load` | `Nobody` | `Attempt` (5) | `Place` | `Sink` (3) |
-//! | No response | `Nobody` | `Attempt` (5) | `Place` | `Sink` |
-//! | `Place` | `Nobody` | `Nobody` | `Place` | `Place` |
-//! | `Sink` | `Nobody` (4) | `Sink` | `Place` (4) | `Sink` |
+//! | Error kind | Isolated | Repeated | Quiet | Target fails | All fail |
+//! |---|---|---|---|---|---|
+//! | `Message` | `Message` | `Message` | `Message` | `Message` | `Message` |
+//! | `Unclear` | `Attempt` | `Attempt` | `Attempt` | `Attempt` | `Attempt` |
+//! | `Content` | `Message` (1) | `Message` | `Attempt` | `Place` (2) | `Sink` |
+//! | `Access` | `Attempt` (1) | `Attempt` | `Nobody` | `Place` (2) | `Sink` |
+//! | `Load` | `Nobody` | `Attempt` (5) | `Nobody` (3) | `Place` | `Sink` |
+//! | `Server`, no response | `Nobody` | `Attempt` (5) | `Nobody` | `Place` | `Sink` |
+//! | `Place` | `Nobody` | `Nobody` | `Place` | `Place` | `Place` |
+//! | `Sink` | `Nobody` (4) | `Sink` | `Sink` | `Place` (4) | `Sink` |
+//! | `Authentication` | `Sink` | `Sink` | `Sink` | `Sink` | `Sink` |
 //!
 //! 1. Only for fewer than ten consecutive failures. Ten or more suggest an outage, such as a secret rotation
 //!    or a deployment. The class is then `Nobody` until the same message fails again.
-//! 2. One or two such failures are `Attempt` if the sink has accepted messages before.
-//! 3. Fewer than ten such failures are `Nobody` if the sink has accepted messages before or requests a delay.
+//! 2. One or two such failures count as isolated if another target accepts a later message.
+//! 3. For up to nine failures, and also if the sink has not worked before but requests a delay.
 //! 4. Only successes after the failed send count, because the sink may have just become unavailable.
 //! 5. Only for fewer than ten consecutive failures. With ten or more, the message may simply have been caught
 //!    in two separate outages. This limit does not apply to `Load` if other messages are being accepted.
@@ -34,12 +38,18 @@
 //! attributed to individual messages, further errors of those kinds are `Attempt` instead of `Sink`. The
 //! table applies again once a batch succeeds, or one minute after an error was last attributed to a message.
 
-use std::collections::HashMap;
+mod rules;
+mod timelines;
+
+use std::collections::{HashMap, HashSet};
+use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
 use tokio::time::Instant;
 use uuid::Uuid;
 
+use self::rules::{Evidence, FEW, failure_class};
+use self::timelines::{Timelines, destination};
 use crate::{Answer, Cause, ErrorKind, Message, Refusal, Report, Scope, SendError, SendResult};
 
 /// The number of consecutive failures that suggests an outage rather than problems with individual messages.
@@ -132,89 +142,120 @@ pub struct Classifier {
     invalid_count: usize,
     /// The send time of the last message counted in `invalid_count`.
     last_invalid_at: Option<Instant>,
+    /// Whether a destination was classified as unavailable in place of the sink, and nothing was accepted since.
+    may_be_outage: bool,
+    /// Hashes keys and destinations, so that the failure history stays small.
+    hasher: RandomState,
 }
 
-/// After this many consecutive content errors, a sink that used to work is considered misconfigured.
-const MISCONFIGURATION_THRESHOLD: usize = 3;
+/// What the relay knows about a batch, in addition to its reports.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct BatchFacts {
+    /// The `last_error` of the events that were snoozed before this claim.
+    pub snooze_errors: HashMap<Uuid, String>,
+    /// Whether the sink's events can go to more than one destination.
+    pub has_many_destinations: bool,
+}
+
+/// The failures of a batch, together with the earlier ones that happened since the last successful send.
+#[derive(Default)]
+struct RecentFailures {
+    /// The number of events outside the batch.
+    earlier: usize,
+    keys: HashSet<u64>,
+    destinations: HashSet<u64>,
+}
 
 #[derive(Clone, Copy, Debug)]
 struct FailureHistory {
+    /// The hashes of the event's key and destination.
+    key: u64,
+    destination: u64,
+    /// Whether the target has accepted a message that was sent after a failure of this one.
+    was_overtaken: bool,
     /// When the last failed send started.
     last: Instant,
     times: u32,
 }
 
-/// The facts used to classify one failed send, gathered from other sends at around the same time.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Evidence {
-    /// The same target accepted other messages around the same time.
-    target_accepts: bool,
-    /// The number of consecutive failures, including this one.
-    streak: usize,
-    /// Only a few sends failed in a row, and successful sends from around the same time show that the
-    /// failures are not part of an outage.
-    isolated: bool,
-    /// The sink has accepted a message before, or has requested a retry delay for this one.
-    sink_has_worked: bool,
-    /// This message has failed before, and the target has accepted others since.
-    accepted_since: bool,
-    /// Another target accepted messages around the same time.
-    elsewhere: bool,
-    /// The same target accepted a message that was sent later.
-    accepted_later: bool,
-    /// Another target accepted a message that was sent later.
-    accepted_later_elsewhere: bool,
-}
-
-/// The sends to one target in chronological order, each with its time and whether it was accepted.
-type Timeline = Vec<(Instant, bool)>;
-
 impl Classifier {
     /// Classifies the reports of a batch and returns one finding per message, in batch order.
     pub fn judge(&mut self, batch: &[Message<'_>], reports: Vec<Report>) -> Vec<Finding> {
-        let refused =
-            |report: &Report| matches!(report.seen, SendResult::Refused(_) | SendResult::Silent { .. });
-        let timelines = match reports.iter().any(refused) {
-            true => Timelines::new(batch, &reports, &self.accepted_by_target)
-                .with_earlier_failures(self.failures_outside(batch)),
-            false => Timelines::default(),
+        self.classify(batch, reports, &BatchFacts::default())
+    }
+
+    /// Records messages that were accepted while the rest of their batch is still in flight.
+    #[doc(hidden)]
+    pub fn record_accepted(&mut self, batch: &[Message<'_>], accepted: &[(usize, Report)]) {
+        self.remember_accepted(accepted.iter().map(|(index, report)| (&batch[*index], report)));
+    }
+
+    /// Returns whether every destination that was tried has failed, but they were too few to prove an outage.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn may_be_outage(&self) -> bool {
+        self.may_be_outage
+    }
+
+    /// Classifies a batch like [`Classifier::judge`], with additional evidence.
+    #[doc(hidden)]
+    pub fn classify(
+        &mut self,
+        batch: &[Message<'_>],
+        reports: Vec<Report>,
+        facts: &BatchFacts,
+    ) -> Vec<Finding> {
+        let (timelines, recent) = match reports.iter().any(|report| report.seen.error().is_some()) {
+            true => (
+                Timelines::new(batch, &reports, &self.accepted_by_target),
+                self.recent_failures(batch, &reports),
+            ),
+            false => Default::default(),
         };
         let evidence: Vec<Evidence> = batch
             .iter()
             .zip(&reports)
-            .map(|(message, report)| match refused(report) {
-                true => self.evidence(&timelines, message, report),
-                false => Evidence::default(),
+            .map(|(message, report)| match report.seen.error() {
+                Some(error) => Evidence {
+                    was_snoozed: facts.snooze_errors.get(&message.event.id).is_some_and(|last| last == error),
+                    ..self.evidence(&timelines, &recent, message, report)
+                },
+                None => Evidence::default(),
             })
             .collect();
-        self.remember_accepted(batch, &reports);
+        let is_confined = facts.has_many_destinations && recent.destinations.len() <= FEW;
+        self.remember_accepted(batch.iter().zip(&reports).filter(|(_, report)| report.seen.is_accepted()));
         let findings: Vec<Finding> = batch
             .iter()
             .zip(reports)
             .zip(evidence)
-            .map(|((message, report), evidence)| self.classify_one(message, report, evidence))
+            .map(|((message, report), evidence)| self.classify_one(message, report, evidence, is_confined))
             .collect();
         if is_successful_batch(&findings) {
             self.invalid_count = 0;
         }
-        self.in_outage = match findings.iter().any(|finding| matches!(finding, Finding::Accepted { .. })) {
-            true => false,
-            false => {
-                self.in_outage || findings.iter().any(|finding| finding.fault() == Some(FailureClass::Sink))
-            }
-        };
+        if !findings.iter().any(|finding| matches!(finding, Finding::Accepted { .. })) {
+            self.in_outage |= findings.iter().any(|finding| finding.fault() == Some(FailureClass::Sink));
+        }
         findings
     }
 
-    fn evidence(&self, timelines: &Timelines<'_>, message: &Message<'_>, report: &Report) -> Evidence {
+    fn evidence(
+        &self,
+        timelines: &Timelines<'_>,
+        recent: &RecentFailures,
+        message: &Message<'_>,
+        report: &Report,
+    ) -> Evidence {
         let target = (report.place, destination(message, report.place));
         let timeline = timelines.of(target);
         let sent = report.sent;
         let here = timeline.partition_point(|(at, _)| *at < sent);
         let before = timeline[..here].iter().rev().position(|(_, accepted)| *accepted);
         let after = timeline[here..].iter().position(|(_, accepted)| *accepted);
-        let streak =
-            before.unwrap_or(here + timelines.earlier_failures) + after.unwrap_or(timeline.len() - here);
+        let streak = before.unwrap_or(here + recent.earlier) + after.unwrap_or(timeline.len() - here);
         let remembered = self.last_accepted(target);
         let in_batch = before.map(|steps| timeline[here - 1 - steps].0);
         let last_before = in_batch.max(remembered.filter(|at| *at <= sent));
@@ -229,27 +270,48 @@ impl Classifier {
         // outage, ignore later successes, because they may only mean that the sink has recovered. Also ignore
         // successes from earlier batches, because an outage may have begun since then.
         let is_stable = (!self.in_outage && after) || is_simultaneous(in_batch);
+        let history = self.failures.get(&message.event.id);
+        let accepted_since = history.is_some_and(|history| last_before.is_some_and(|at| at > history.last));
         Evidence {
             target_accepts: after || (is_short_streak && is_simultaneous(last_before)) || cut_off,
             streak,
             isolated: is_short_streak && is_stable,
             sink_has_worked: self.accepted.is_some(),
-            accepted_since: self
-                .failures
-                .get(&message.event.id)
-                .is_some_and(|history| last_before.is_some_and(|at| at > history.last)),
+            failing_keys: recent.keys.len(),
+            in_outage: self.in_outage,
+            accepted_since,
+            was_snoozed: false,
+            used_attempt: message.event.retry_count > 0,
+            was_overtaken: accepted_since || history.is_some_and(|history| history.was_overtaken),
             elsewhere: is_simultaneous(timelines.elsewhere(target)),
             accepted_later: timeline[here..].iter().any(|(at, accepted)| *accepted && *at > sent),
             accepted_later_elsewhere: timelines.elsewhere(target).is_some_and(|at| at > sent),
         }
     }
 
-    /// Returns the number of events outside this batch that have failed since the last successful send.
-    fn failures_outside(&self, batch: &[Message<'_>]) -> usize {
-        let is_recent = |history: &FailureHistory| self.accepted.is_none_or(|at| history.last > at);
-        let of_batch = |message: &Message<'_>| self.failures.get(&message.event.id).is_some_and(is_recent);
-        let all = self.failures.values().filter(|history| is_recent(history)).count();
-        all - batch.iter().filter(|message| of_batch(message)).count()
+    fn recent_failures(&self, batch: &[Message<'_>], reports: &[Report]) -> RecentFailures {
+        let is_recent = |history: &&FailureHistory| self.accepted.is_none_or(|at| history.last > at);
+        let mut recent = RecentFailures::default();
+        let mut add = |(key, destination)| {
+            // Larger counts make no difference.
+            recent.keys.extend((recent.keys.len() < OUTAGE_THRESHOLD).then_some(key));
+            recent.destinations.extend((recent.destinations.len() <= FEW).then_some(destination));
+        };
+        let mut all = 0;
+        for history in self.failures.values().filter(is_recent) {
+            add((history.key, history.destination));
+            all += 1;
+        }
+        let failed = batch.iter().zip(reports).filter(|(_, report)| report.seen.error().is_some());
+        failed.for_each(|(message, _)| add(self.hashes(message)));
+        let in_batch =
+            batch.iter().filter_map(|message| self.failures.get(&message.event.id)).filter(is_recent);
+        RecentFailures { earlier: all - in_batch.count(), ..recent }
+    }
+
+    /// Returns the hashes of a message's key and destination.
+    fn hashes(&self, message: &Message<'_>) -> (u64, u64) {
+        (self.hasher.hash_one(message.event.key()), self.hasher.hash_one(&message.destination))
     }
 
     fn last_accepted(&self, (scope, destination): (Scope, &str)) -> Option<Instant> {
@@ -260,9 +322,9 @@ impl Classifier {
         }
     }
 
-    fn remember_accepted(&mut self, batch: &[Message<'_>], reports: &[Report]) {
+    fn remember_accepted<'m>(&mut self, accepted: impl Iterator<Item = (&'m Message<'m>, &'m Report)>) {
         let mut last: Option<((Scope, &str), Instant)> = None;
-        for (message, report) in batch.iter().zip(reports).filter(|(_, report)| report.seen.is_accepted()) {
+        for (message, report) in accepted {
             if !self.failures.is_empty() {
                 self.failures.remove(&message.event.id);
             }
@@ -282,6 +344,7 @@ impl Classifier {
     fn remember_target(&mut self, accepted: Option<((Scope, &str), Instant)>) {
         let Some(((scope, destination), sent)) = accepted else { return };
         self.accepted = self.accepted.max(Some(sent));
+        (self.in_outage, self.may_be_outage) = (false, false);
         if scope == Scope::Sink {
             return;
         }
@@ -292,12 +355,19 @@ impl Classifier {
         *last = sent.max(*last);
     }
 
-    fn classify_one(&mut self, message: &Message<'_>, report: Report, evidence: Evidence) -> Finding {
+    /// `is_confined` means that the recent failures concern only a few of the sink's destinations.
+    fn classify_one(
+        &mut self,
+        message: &Message<'_>,
+        report: Report,
+        evidence: Evidence,
+        is_confined: bool,
+    ) -> Finding {
         let (about, silent, send_error) = match report.seen {
             SendResult::Accepted { receipt } => return Finding::Accepted { receipt },
             SendResult::Unsent => return Finding::Unsent,
             SendResult::Silent { error } => (None, true, SendError::new(ErrorKind::Unclear, error)),
-            SendResult::Refused(send_error) => (Some(send_error.about), false, send_error),
+            SendResult::Refused(error) => (Some(error.about), error.about == ErrorKind::Server, error),
         };
         // A requested retry delay shows that the sink is up. The sink may be throttling only this message.
         let sink_has_worked = evidence.sink_has_worked || send_error.retry_after.is_some();
@@ -307,6 +377,14 @@ impl Classifier {
             FailureClass::Sink if may_be_message_specific(about) && self.in_invalid_series(report.sent) => {
                 FailureClass::Attempt
             }
+            FailureClass::Sink
+                if is_confined
+                    && report.place != Scope::Sink
+                    && !matches!(about, Some(ErrorKind::Sink | ErrorKind::Authentication)) =>
+            {
+                self.may_be_outage = true;
+                FailureClass::Place
+            }
             fault => fault,
         };
         if others_accepted && may_be_message_specific(about) && fault != FailureClass::Nobody {
@@ -314,7 +392,7 @@ impl Classifier {
             self.last_invalid_at = Some(report.sent);
         }
         let send_error = send_error.with_hint(fault);
-        let doubts = self.record_failure(message.event.id, report.sent, fault);
+        let doubts = self.record_failure(message, report.sent, fault, evidence.was_overtaken);
         let SendError { error, retry_after, .. } = send_error;
         Finding::Refused(Failure { fault, error, retry_after, silent, doubts, kind: about })
     }
@@ -326,7 +404,14 @@ impl Classifier {
 
     /// Records a failure and returns the event's failure count. A permanent failure clears the event's
     /// history.
-    fn record_failure(&mut self, id: Uuid, sent: Instant, fault: FailureClass) -> u32 {
+    fn record_failure(
+        &mut self,
+        message: &Message<'_>,
+        sent: Instant,
+        fault: FailureClass,
+        was_overtaken: bool,
+    ) -> u32 {
+        let id = message.event.id;
         if fault == FailureClass::Message {
             self.failures.remove(&id);
             return 0;
@@ -335,7 +420,10 @@ impl Classifier {
             // Clearing the history is safe. It only makes each event's next failure count as a first failure.
             self.failures.clear();
         }
-        let history = self.failures.entry(id).or_insert(FailureHistory { last: sent, times: 0 });
+        let (key, destination) = self.hashes(message);
+        let first = FailureHistory { key, destination, was_overtaken, last: sent, times: 0 };
+        let history = self.failures.entry(id).or_insert(first);
+        history.was_overtaken = was_overtaken;
         history.last = history.last.max(sent);
         history.times = history.times.saturating_add(1);
         history.times
@@ -366,135 +454,6 @@ impl SendError {
             );
         }
         self
-    }
-}
-
-/// Applies the table in the module documentation. `about` is `None` if there was no response.
-fn failure_class(about: Option<ErrorKind>, evidence: Evidence) -> FailureClass {
-    let Evidence {
-        target_accepts,
-        streak,
-        isolated,
-        sink_has_worked,
-        accepted_since,
-        elsewhere,
-        accepted_later,
-        accepted_later_elsewhere,
-    } = evidence;
-    match about {
-        Some(ErrorKind::Message) => FailureClass::Message,
-        Some(ErrorKind::Unclear) => FailureClass::Attempt,
-        Some(ErrorKind::Place) if target_accepts || accepted_since => FailureClass::Nobody,
-        Some(ErrorKind::Place) => FailureClass::Place,
-        Some(ErrorKind::Sink) if accepted_later => FailureClass::Nobody,
-        Some(ErrorKind::Sink) if accepted_later_elsewhere => FailureClass::Place,
-        Some(ErrorKind::Sink | ErrorKind::Authentication) => FailureClass::Sink,
-        // The message has failed again, but as one of many consecutive failures. The cause may be a new
-        // outage, so do not make the event a dead letter yet.
-        Some(ErrorKind::Content) if accepted_since && !target_accepts && streak >= OUTAGE_THRESHOLD => {
-            FailureClass::Attempt
-        }
-        Some(ErrorKind::Content) if accepted_since || (target_accepts && isolated) => FailureClass::Message,
-        Some(ErrorKind::Access) if accepted_since || (target_accepts && isolated) => FailureClass::Attempt,
-        // `accepted_since` alone does not show that the message is the cause. The message may have been sent
-        // during two separate outages, with a recovery in between.
-        Some(ErrorKind::Load) if accepted_since && (target_accepts || streak < OUTAGE_THRESHOLD) => {
-            FailureClass::Attempt
-        }
-        // Count a repeated timeout as an attempt only if the number of consecutive failures is low. Many
-        // timeouts suggest a slow connection, even if messages succeeded on another connection.
-        None if accepted_since && streak < OUTAGE_THRESHOLD => FailureClass::Attempt,
-        _ if target_accepts => FailureClass::Nobody,
-        _ if elsewhere => FailureClass::Place,
-        Some(ErrorKind::Load) if streak < OUTAGE_THRESHOLD && sink_has_worked => FailureClass::Nobody,
-        Some(ErrorKind::Content) if sink_has_worked && streak < MISCONFIGURATION_THRESHOLD => {
-            FailureClass::Attempt
-        }
-        _ => FailureClass::Sink,
-    }
-}
-
-/// The sends of a batch in chronological order, per target and for the whole sink.
-#[derive(Default)]
-struct Timelines<'a> {
-    by_target: HashMap<(Scope, &'a str), Timeline>,
-    all: Timeline,
-    /// The two targets with the most recent successes, and the send times of those successes.
-    last: [Option<(Instant, (Scope, &'a str))>; 2],
-    /// The time halfway between the batch's first send and the start of classification.
-    midpoint: Option<Instant>,
-    /// The number of events outside this batch that have failed since the last successful send.
-    earlier_failures: usize,
-}
-
-impl<'a> Timelines<'a> {
-    fn new(
-        batch: &'a [Message<'a>],
-        reports: &[Report],
-        remembered: &'a HashMap<(Scope, String), Instant>,
-    ) -> Self {
-        let mut timelines = Self::default();
-        for (message, report) in
-            batch.iter().zip(reports).filter(|(_, report)| report.seen != SendResult::Unsent)
-        {
-            let one = (report.sent, report.seen.is_accepted());
-            timelines.all.push(one);
-            if report.place != Scope::Sink {
-                let target = (report.place, destination(message, report.place));
-                timelines.by_target.entry(target).or_default().push(one);
-            }
-        }
-        timelines.by_target.values_mut().for_each(|timeline| timeline.sort_unstable());
-        timelines.all.sort_unstable();
-        timelines.midpoint = timelines.all.first().map(|(first, _)| *first + first.elapsed() / 2);
-        for ((scope, destination), at) in remembered {
-            timelines.accepted_at((*scope, destination), *at);
-        }
-        let accepted = timelines.by_target.iter().filter_map(|(target, timeline)| {
-            timeline.iter().rev().find(|(_, accepted)| *accepted).map(|(at, _)| (*target, *at))
-        });
-        for (target, at) in accepted.collect::<Vec<_>>() {
-            timelines.accepted_at(target, at);
-        }
-        timelines
-    }
-
-    fn with_earlier_failures(self, earlier_failures: usize) -> Self {
-        Self { earlier_failures, ..self }
-    }
-
-    fn accepted_at(&mut self, target: (Scope, &'a str), at: Instant) {
-        let [first, second] = &mut self.last;
-        let is_later = |entry: &Option<(Instant, _)>| entry.is_none_or(|(entry, _)| at > entry);
-        if first.is_some_and(|(_, entry)| entry == target) {
-            *first = (*first).max(Some((at, target)));
-        } else if is_later(first) {
-            *second = first.replace((at, target));
-        } else if is_later(second) {
-            *second = Some((at, target));
-        }
-    }
-
-    fn of<'l>(&'l self, target: (Scope, &'l str)) -> &'l Timeline {
-        self.by_target.get(&target).unwrap_or(&self.all)
-    }
-
-    /// Returns the send time of the last success at any other target. Always `None` for [`Scope::Sink`].
-    fn elsewhere(&self, target: (Scope, &str)) -> Option<Instant> {
-        let other_targets = self.last.iter().flatten().filter(|(_, other)| *other != target);
-        other_targets.map(|(at, _)| *at).next().filter(|_| target.0 != Scope::Sink)
-    }
-
-    fn is_late(&self, sent: Instant) -> bool {
-        self.midpoint.is_some_and(|midpoint| sent > midpoint)
-    }
-}
-
-/// Returns the message's destination, or an empty string if `scope` is the whole sink.
-fn destination<'m>(message: &'m Message<'_>, scope: Scope) -> &'m str {
-    match scope {
-        Scope::Sink => "",
-        _ => message.destination.as_deref().unwrap_or_default(),
     }
 }
 
@@ -544,9 +503,7 @@ pub(crate) fn answers(batch: &[Message<'_>], reports: Vec<Report>) -> Vec<Answer
 }
 
 #[cfg(test)]
-#[path = "classify_tests.rs"]
 mod tests;
 
 #[cfg(test)]
-#[path = "classify_simulation.rs"]
 mod simulation;

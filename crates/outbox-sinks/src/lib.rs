@@ -63,9 +63,9 @@ pub use message::Message;
 pub use progress::Progress;
 pub use registry::{NotInThisBuild, SinkSpec};
 pub use report::{ErrorKind, Report, Scope, SendError, SendResult};
-#[doc(hidden)]
-pub use sink::SendMode;
 pub use sink::Sink;
+#[doc(hidden)]
+pub use sink::{SLOW_RESPONSE_TIME, SendMode};
 
 /// Installs *ring* as the process-wide rustls cryptography provider, unless one is already installed.
 ///

@@ -8,6 +8,7 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::Instant;
+use uuid::Uuid;
 
 use crate::{Message, Report};
 
@@ -27,7 +28,9 @@ struct Shared {
     stopped: AtomicBool,
     on_stop: Notify,
     accepted: Mutex<Vec<Accepted>>,
-    on_accept: Notify,
+    /// The event id and report of each message that has ended without being accepted.
+    failures: Mutex<Vec<(Uuid, Report)>>,
+    on_result: Notify,
 }
 
 #[derive(Debug)]
@@ -88,14 +91,35 @@ impl Progress {
     pub fn accepted(&self, index: usize, report: Report) {
         let latency = report.sent.elapsed();
         self.reports().push(Accepted { index, report, latency });
-        self.shared.on_accept.notify_one();
+        self.shared.on_result.notify_one();
     }
 
-    /// Waits until more than `count` messages have been accepted. Only one task may wait at a time.
+    /// Records the final report of a message that was not accepted. Later messages with its key stay unsent.
+    #[cfg(feature = "http")]
+    pub(crate) fn failed(&self, message: &Message<'_>, report: &Report) {
+        self.shared.failures.lock().push((message.event.id, report.clone()));
+        self.shared.on_result.notify_one();
+    }
+
+    /// Returns the event id and report of each message that has failed so far, except for the first `skip`.
     #[doc(hidden)]
-    pub async fn accepted_more_than(&self, count: usize) {
-        while self.count() <= count {
-            self.shared.on_accept.notified().await;
+    #[must_use]
+    pub fn failures(&self, skip: usize) -> Vec<(Uuid, Report)> {
+        self.shared.failures.lock().iter().skip(skip).cloned().collect()
+    }
+
+    /// Returns the number of messages that were accepted or have failed so far.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn results(&self) -> usize {
+        self.count() + self.shared.failures.lock().len()
+    }
+
+    /// Waits until there are more than `count` results. Only one task may wait at a time.
+    #[doc(hidden)]
+    pub async fn more_results_than(&self, count: usize) {
+        while self.results() <= count {
+            self.shared.on_result.notified().await;
         }
     }
 

@@ -88,6 +88,8 @@ pub enum ErrorKind {
     Unclear,
     /// The sink rejected the connection's credentials, so the whole sink is unavailable.
     Authentication,
+    /// The receiver failed to handle the message. As after a timeout, it may have processed the message anyway.
+    Server,
 }
 
 impl Report {
@@ -139,6 +141,16 @@ impl SendResult {
     #[must_use]
     pub fn refused(about: ErrorKind, error: impl Into<String>) -> Self {
         Self::Refused(SendError::new(about, error))
+    }
+
+    /// Returns the error's description if the send failed.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn error(&self) -> Option<&str> {
+        match self {
+            Self::Refused(SendError { error, .. }) | Self::Silent { error } => Some(error),
+            Self::Accepted { .. } | Self::Unsent => None,
+        }
     }
 
     /// Returns whether the sink responded, either by accepting or by rejecting the message.

@@ -1,9 +1,15 @@
 //! The [`Sink`] trait.
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 use tokio::time::Instant;
 
 use crate::{Answer, Message, Progress, Report, Scope};
+
+/// A destination is slow if it has accepted nothing within this time for at least as long.
+#[doc(hidden)]
+pub const SLOW_RESPONSE_TIME: Duration = Duration::from_secs(1);
 
 /// How a sink sends the messages of a batch. The relay sizes its claims accordingly.
 #[doc(hidden)]
@@ -67,6 +73,13 @@ pub trait Sink: Send + Sync {
     #[doc(hidden)]
     fn send_mode(&self) -> SendMode {
         SendMode::Pipelined
+    }
+
+    /// Returns whether requests to `destination` currently take long. The relay asks only in [`SendMode::Requests`],
+    /// where it cannot tell a slow request from one that is waiting for a connection.
+    #[doc(hidden)]
+    fn is_slow(&self, _destination: &str) -> bool {
+        false
     }
 
     /// Checks the sink's health for `/readyz` and `outbox check`, and returns a one-line summary.

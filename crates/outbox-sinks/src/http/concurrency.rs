@@ -1,253 +1,301 @@
-//! Adapts the number of concurrent requests to the receiver's capacity.
+//! Shares the sink's connections among all batches, so that one slow or failing destination cannot use them all.
 //!
-//! Each overload response, such as 429 or 503, lowers the limit by one. Successes raise it again gradually.
+//! Requests wait in *lanes*, one for each queue and destination. A free connection goes to the lane with the
+//! fewest requests in flight. Within a lane, the oldest event goes first.
 
-use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::{Semaphore, SemaphorePermit};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::{Poll, Waker};
+use std::time::Duration;
+
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::classify::OUTAGE_THRESHOLD;
+use super::adaptive_limit::AdaptiveLimit;
+use crate::sink::SLOW_RESPONSE_TIME;
+use crate::{ErrorKind, Message, SendResult};
 
-/// Slows growth once the concurrency limit has reached the receiver's estimated capacity. Each further
-/// increase takes `GROWTH_FACTOR * limit` successful requests.
-const GROWTH_FACTOR: usize = 4;
+/// A request that has waited this long goes before those of older events, so that busy keys cannot starve it.
+const MAX_OVERTAKEN_TIME: Duration = Duration::from_secs(1);
 
-/// Limits the requests in flight to one receiver, across all batches.
-#[derive(Debug)]
-pub(super) struct ConcurrencyLimiter {
-    /// The configured `concurrency`, which the limit never exceeds.
-    max_limit: usize,
-    /// Grants slots in FIFO order, so that a busy queue cannot starve the others.
-    permits: Semaphore,
-    state: Mutex<State>,
+/// Connections stay reserved for a destination for this long after its last request.
+const RESERVATION_TIME: Duration = Duration::from_secs(60);
+
+/// One in this many connections is kept free for destinations that respond promptly.
+const RESERVE_DIVISOR: usize = 8;
+
+/// The number of idle lanes that may accumulate before they are dropped.
+const MAX_IDLE_LANES: usize = 64;
+
+/// The queue and the destination of a lane. The destination is empty for events that have none.
+pub(super) type LaneKey = Arc<(String, String)>;
+
+pub(super) fn lane_key(message: &Message<'_>) -> LaneKey {
+    Arc::new((message.queue.to_owned(), message.destination.as_deref().unwrap_or_default().to_owned()))
 }
+
+/// Limits the requests in flight to one receiver.
+#[derive(Debug)]
+pub(super) struct ConcurrencyLimiter(Mutex<State>);
 
 #[derive(Debug)]
 struct State {
-    /// The current limit on requests in flight.
-    limit: usize,
-    /// How many semaphore permits must still be removed after `limit` was lowered. While this is above zero,
-    /// a finished request discards its permit instead of returning it.
-    surplus: usize,
-    /// The estimated number of concurrent requests that the receiver can handle. Every success raises `limit`
-    /// until it reaches this value.
-    capacity: usize,
-    /// The value of `limit` before requests started failing.
-    previous_limit: usize,
-    /// The number of successful requests since the limit last changed.
-    accepted: usize,
-    /// The number of failures since the last success.
-    consecutive_failures: usize,
-    accepted_at: Option<Instant>,
+    /// The configured `concurrency`.
+    max: usize,
+    limit: AdaptiveLimit,
+    in_flight: usize,
+    lanes: HashMap<LaneKey, Lane>,
+    /// The number of lanes at which the idle ones are dropped.
+    max_lanes: usize,
+    /// The number of requests so far. Each request gets the next number as its ticket.
+    tickets: u64,
 }
 
-/// A permit for one request, released on drop.
 #[derive(Debug)]
-pub(super) struct Slot<'p> {
-    limiter: &'p ConcurrencyLimiter,
-    permit: Option<SemaphorePermit<'p>>,
+struct Lane {
+    limit: AdaptiveLimit,
+    /// The waiting requests by ticket, and the same requests by rank and ticket.
+    waiting: BTreeMap<u64, Waiter>,
+    ranked: BTreeSet<(i64, u64)>,
+    /// The start time and ticket of each request in flight.
+    in_flight: BTreeSet<(Instant, u64)>,
+    used_at: Instant,
+    /// When a request last finished within [`SLOW_RESPONSE_TIME`].
+    prompt_at: Option<Instant>,
+    was_last_slow: bool,
+}
+
+#[derive(Debug)]
+struct Waiter {
+    rank: i64,
+    since: Instant,
+    waker: Waker,
+}
+
+/// A request's place in its lane, and later its connection. Dropping it frees either one.
+#[derive(Debug)]
+pub(super) struct Slot<'l> {
+    limiter: &'l ConcurrencyLimiter,
+    lane: &'l LaneKey,
+    ticket: u64,
+    started: Option<Instant>,
 }
 
 impl ConcurrencyLimiter {
-    pub(super) fn new(max_limit: usize) -> Self {
-        let state = State {
-            limit: max_limit,
-            surplus: 0,
-            capacity: max_limit,
-            previous_limit: max_limit,
-            accepted: 0,
-            consecutive_failures: 0,
-            accepted_at: None,
-        };
-        Self { max_limit, permits: Semaphore::new(max_limit), state: Mutex::new(state) }
+    pub(super) fn new(max: usize) -> Self {
+        let (limit, lanes) = (AdaptiveLimit::new(max), HashMap::new());
+        Self(Mutex::new(State { max, limit, in_flight: 0, lanes, max_lanes: MAX_IDLE_LANES, tickets: 0 }))
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
+    /// Waits for a free connection. Within a lane, the lowest `rank` goes first.
+    ///
+    /// A freed connection is not handed over, only announced. The next event of the key that freed it can
+    /// therefore compete for it, and a busy key does not wait for a full round after every event.
+    pub(super) async fn slot<'l>(&'l self, lane: &'l LaneKey, rank: i64) -> Slot<'l> {
+        let ticket = self.0.lock().enqueue(lane, rank);
+        let mut slot = Slot { limiter: self, lane, ticket, started: None };
+        let started = poll_fn(|context| self.0.lock().try_start(lane, ticket, context.waker())).await;
+        slot.started = Some(started);
+        slot
     }
 
-    /// Waits for a free slot.
-    pub(super) async fn slot(&self) -> Slot<'_> {
-        // Acquiring cannot fail, because the semaphore is never closed.
-        Slot { limiter: self, permit: self.permits.acquire().await.ok() }
+    /// Returns whether requests to `destination` currently take long.
+    pub(super) fn is_slow(&self, destination: &str) -> bool {
+        let now = Instant::now();
+        self.0.lock().lanes.iter().any(|(key, lane)| key.1 == destination && lane.is_slow(now))
     }
+}
 
-    /// Records a successful request, which may raise the limit.
-    pub(super) fn record_success(&self) {
-        let mut state = self.state();
-        let refused = std::mem::take(&mut state.consecutive_failures);
-        if refused > 0 {
-            // If the receiver was down rather than overloaded, assume that it can handle as many concurrent
-            // requests as before the outage.
-            state.capacity =
-                if refused >= self.outage_threshold() { state.previous_limit } else { state.limit };
+impl State {
+    fn enqueue(&mut self, key: &LaneKey, rank: i64) -> u64 {
+        if self.lanes.len() > self.max_lanes {
+            self.lanes.retain(|_, lane| !lane.waiting.is_empty() || !lane.in_flight.is_empty());
+            self.max_lanes = 2 * self.lanes.len() + MAX_IDLE_LANES;
         }
-        state.accepted += 1;
-        state.accepted_at = Some(Instant::now());
-        let should_grow = state.limit < state.capacity || state.accepted >= GROWTH_FACTOR * state.limit;
-        if should_grow && state.limit < self.max_limit {
-            state.limit += 1;
-            state.capacity = state.capacity.max(state.limit);
-            state.accepted = 0;
-            match state.surplus.checked_sub(1) {
-                Some(less) => state.surplus = less,
-                None => self.permits.add_permits(1),
+        let (max, now) = (self.max, Instant::now());
+        let lane = self.lanes.entry(Arc::clone(key)).or_insert_with(|| Lane::new(max, now));
+        self.tickets += 1;
+        lane.used_at = now;
+        lane.waiting.insert(self.tickets, Waiter { rank, since: now, waker: Waker::noop().clone() });
+        lane.ranked.insert((rank, self.tickets));
+        self.tickets
+    }
+
+    fn try_start(&mut self, key: &LaneKey, ticket: u64, waker: &Waker) -> Poll<Instant> {
+        let now = Instant::now();
+        let is_next = self.next(now).is_some_and(|(next, _)| next == ticket);
+        let lane = self.lane(key);
+        if is_next {
+            lane.remove_waiter(ticket);
+            lane.in_flight.insert((now, ticket));
+            self.in_flight += 1;
+        } else if let Some(waiter) = lane.waiting.get_mut(&ticket) {
+            waiter.waker.clone_from(waker);
+        }
+        self.wake_next(now);
+        if is_next { Poll::Ready(now) } else { Poll::Pending }
+    }
+
+    fn lane(&mut self, key: &LaneKey) -> &mut Lane {
+        self.lanes.get_mut(key).expect("a lane is kept while it has requests")
+    }
+
+    fn wake_next(&self, now: Instant) {
+        if let Some((_, waiter)) = self.next(now) {
+            waiter.waker.wake_by_ref();
+        }
+    }
+
+    /// Returns the waiting request that may start now, with its ticket.
+    fn next(&self, now: Instant) -> Option<(u64, &Waiter)> {
+        if self.in_flight >= self.limit.get() {
+            return None;
+        }
+        let usage = Usage::of(self, now);
+        let lanes = self.lanes.iter().filter(|(key, lane)| {
+            lane.in_flight.len() < lane.limit.get() && (key.1.is_empty() || self.has_share(lane, &usage, now))
+        });
+        let firsts = lanes.filter_map(|(_, lane)| Some((lane.in_flight.len(), lane.next(now)?)));
+        firsts.min_by_key(|(in_flight, (ticket, _))| (*in_flight, *ticket)).map(|(_, next)| next)
+    }
+
+    /// Returns whether a destination may take another connection and still leave enough for the others.
+    fn has_share(&self, lane: &Lane, usage: &Usage, now: Instant) -> bool {
+        let unreserved = (self.max - self.max.div_ceil(RESERVE_DIVISOR)).max(1);
+        if lane.is_slow(now) {
+            let share = if usage.has_prompt_lanes { self.max.div_ceil(2) } else { unreserved };
+            return usage.slow_requests < share;
+        }
+        match lane.prompt_at {
+            Some(_) => !usage.has_several_destinations || lane.in_flight.len() < unreserved,
+            // The destination may turn out to be slow.
+            None => lane.in_flight.is_empty() || self.in_flight < unreserved,
+        }
+    }
+}
+
+/// A summary of the lanes that were used recently.
+#[derive(Default)]
+struct Usage {
+    slow_requests: usize,
+    has_prompt_lanes: bool,
+    has_several_destinations: bool,
+}
+
+impl Usage {
+    fn of(state: &State, now: Instant) -> Self {
+        let (mut usage, mut first) = (Self::default(), None);
+        for (key, lane) in &state.lanes {
+            if lane.is_slow(now) {
+                usage.slow_requests += lane.in_flight.len();
+            }
+            if now - lane.used_at < RESERVATION_TIME {
+                usage.has_prompt_lanes |= !lane.is_slow(now);
+                usage.has_several_destinations |= *first.get_or_insert(&key.1) != &key.1;
             }
         }
+        usage
+    }
+}
+
+impl Lane {
+    fn new(max: usize, now: Instant) -> Self {
+        Self {
+            limit: AdaptiveLimit::new(max),
+            waiting: BTreeMap::new(),
+            ranked: BTreeSet::new(),
+            in_flight: BTreeSet::new(),
+            used_at: now,
+            prompt_at: None,
+            was_last_slow: false,
+        }
     }
 
-    /// Records an overload response and lowers the limit. Call this before releasing the request's slot.
-    pub(super) fn record_overload(&self) {
-        let mut state = self.state();
-        if state.consecutive_failures == 0 {
-            state.previous_limit = state.limit;
-        }
-        state.consecutive_failures += 1;
-        state.accepted = 0;
-        if state.limit > 1 {
-            state.limit -= 1;
-            state.surplus += 1;
+    fn next(&self, now: Instant) -> Option<(u64, &Waiter)> {
+        let (first, longest) = self.waiting.first_key_value()?;
+        let ticket = if now - longest.since >= MAX_OVERTAKEN_TIME { *first } else { self.ranked.first()?.1 };
+        Some((ticket, &self.waiting[&ticket]))
+    }
+
+    fn remove_waiter(&mut self, ticket: u64) {
+        if let Some(waiter) = self.waiting.remove(&ticket) {
+            self.ranked.remove(&(waiter.rank, ticket));
         }
     }
 
-    /// Returns whether only some of the concurrent requests failed, which suggests overload and not an
-    /// outage.
+    /// A few slow requests among prompt ones do not make a lane slow.
+    fn is_slow(&self, now: Instant) -> bool {
+        let is_old = |at: Instant| now - at >= SLOW_RESPONSE_TIME;
+        let has_slow_request =
+            self.was_last_slow || self.in_flight.first().is_some_and(|(at, _)| is_old(*at));
+        has_slow_request && self.prompt_at.is_none_or(is_old)
+    }
+}
+
+impl Slot<'_> {
+    /// Adapts the concurrency limits to the request's result.
+    pub(super) fn record(&self, result: &SendResult) {
+        let mut state = self.limiter.0.lock();
+        let is_overload = match result {
+            SendResult::Accepted { .. } => {
+                state.lane(self.lane).limit.record_success();
+                return state.limit.record_success();
+            }
+            SendResult::Refused(error) => match error.about {
+                ErrorKind::Sink => return state.limit.record_unreachable(),
+                ErrorKind::Load => true,
+                ErrorKind::Server => false,
+                _ => return,
+            },
+            SendResult::Silent { .. } => false,
+            SendResult::Unsent => return,
+        };
+        // A destination that keeps failing counts only once against the receiver as a whole.
+        if self.lane.1.is_empty() || !state.lane(self.lane).limit.is_failing() {
+            state.limit.record_failure(is_overload);
+        }
+        state.lane(self.lane).limit.record_failure(is_overload);
+    }
+
+    /// Returns whether the receiver or this destination has been failing every request, even since `began`.
+    pub(super) fn is_unavailable(&self, began: Instant) -> bool {
+        let mut state = self.limiter.0.lock();
+        state.limit.is_unavailable(began) || state.lane(self.lane).limit.is_unavailable(began)
+    }
+
+    /// Returns whether the receiver and this destination may still accept some of the concurrent requests.
     pub(super) fn is_partly_available(&self) -> bool {
-        let state = self.state();
-        state.consecutive_failures < state.previous_limit
+        let mut state = self.limiter.0.lock();
+        state.limit.is_partly_available() && state.lane(self.lane).limit.is_partly_available()
     }
 
-    /// Returns whether a request has succeeded after `then`.
-    pub(super) fn has_accepted_since(&self, then: Instant) -> bool {
-        self.state().accepted_at.is_some_and(|at| at > then)
-    }
-
-    /// Records a failure that is unrelated to load.
-    pub(super) fn record_failure(&self) {
-        self.add_failures(1);
-    }
-
-    /// Records that the receiver is unreachable, so that current batches stop sending immediately.
-    pub(super) fn record_unreachable(&self) {
-        self.add_failures(self.outage_threshold());
-    }
-
-    fn add_failures(&self, times: usize) {
-        let mut state = self.state();
-        if state.consecutive_failures == 0 {
-            state.previous_limit = state.limit;
+    /// Records how long the request took, which shows whether its destination is slow.
+    pub(super) fn finish(self) {
+        let (mut state, now) = (self.limiter.0.lock(), Instant::now());
+        let lane = state.lane(self.lane);
+        lane.used_at = now;
+        lane.was_last_slow = self.started.is_some_and(|started| now - started >= SLOW_RESPONSE_TIME);
+        if !lane.was_last_slow {
+            lane.prompt_at = Some(now);
         }
-        state.consecutive_failures += times;
-    }
-
-    /// Returns the number of consecutive failures that indicates an outage rather than overload.
-    fn outage_threshold(&self) -> usize {
-        self.max_limit.max(OUTAGE_THRESHOLD)
-    }
-
-    /// Returns the number of failures since the last successful request.
-    pub(super) fn consecutive_failures(&self) -> usize {
-        self.state().consecutive_failures
-    }
-
-    /// Returns whether a batch should stop sending because the receiver is unavailable.
-    ///
-    /// `baseline` is the failure count at the start of the batch. A new batch keeps sending until at least
-    /// one more request fails, because the receiver may have recovered.
-    pub(super) fn is_unavailable(&self, baseline: usize) -> bool {
-        let consecutive_failures = self.consecutive_failures();
-        consecutive_failures >= self.outage_threshold() && consecutive_failures > baseline
     }
 }
 
 impl Drop for Slot<'_> {
     fn drop(&mut self) {
-        let mut state = self.limiter.state();
-        if let (Some(less), Some(permit)) = (state.surplus.checked_sub(1), self.permit.take()) {
-            state.surplus = less;
-            permit.forget();
+        let mut state = self.limiter.0.lock();
+        match self.started {
+            Some(started) => {
+                state.lane(self.lane).in_flight.remove(&(started, self.ticket));
+                state.in_flight -= 1;
+            }
+            None => state.lane(self.lane).remove_waiter(self.ticket),
         }
+        state.wake_next(Instant::now());
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use futures_util::FutureExt;
-
-    use super::*;
-
-    /// Acquires all slots that are currently free.
-    fn take_all(limiter: &ConcurrencyLimiter) -> Vec<Slot<'_>> {
-        std::iter::from_fn(|| limiter.slot().now_or_never()).collect()
-    }
-
-    fn refuse(limiter: &ConcurrencyLimiter, times: usize) {
-        for _ in 0..times {
-            let _slot = limiter.slot().now_or_never().expect("a slot should be free");
-            limiter.record_overload();
-        }
-    }
-
-    #[test]
-    fn overload_lowers_the_limit_and_success_raises_it() {
-        let limiter = ConcurrencyLimiter::new(16);
-        assert_eq!(take_all(&limiter).len(), 16);
-        refuse(&limiter, 8);
-        assert_eq!(take_all(&limiter).len(), 8, "each overload response removes one slot");
-        for _ in 0..GROWTH_FACTOR * 8 {
-            assert_eq!(take_all(&limiter).len(), 8, "the limit does not grow immediately");
-            limiter.record_success();
-        }
-        assert_eq!(take_all(&limiter).len(), 9, "the limit grows by one");
-        refuse(&limiter, 100);
-        assert_eq!(take_all(&limiter).len(), 1, "the limit is at least one");
-        for _ in 0..8 {
-            limiter.record_success();
-        }
-        assert_eq!(take_all(&limiter).len(), 9, "the limit recovers quickly after an outage");
-    }
-
-    #[test]
-    fn surplus_permits_are_discarded_on_release() {
-        let limiter = ConcurrencyLimiter::new(4);
-        let mut slots = take_all(&limiter);
-        limiter.record_overload();
-        limiter.record_overload();
-        slots.truncate(2);
-        assert_eq!(take_all(&limiter).len(), 0);
-        (0..GROWTH_FACTOR * 2).for_each(|_| limiter.record_success());
-        assert_eq!(take_all(&limiter).len(), 1);
-        drop(slots);
-        assert_eq!(take_all(&limiter).len(), 3);
-    }
-
-    #[test]
-    fn an_outage_stops_the_batch_and_the_next_batch_sends_once() {
-        let limiter = ConcurrencyLimiter::new(4);
-        let baseline = limiter.consecutive_failures();
-        for _ in 0..OUTAGE_THRESHOLD {
-            assert!(!limiter.is_unavailable(baseline));
-            limiter.record_failure();
-        }
-        assert!(limiter.is_unavailable(baseline));
-        let baseline = limiter.consecutive_failures();
-        assert!(!limiter.is_unavailable(baseline));
-        limiter.record_overload();
-        assert!(limiter.is_unavailable(baseline));
-        limiter.record_success();
-        assert!(!limiter.is_unavailable(baseline));
-        limiter.record_unreachable();
-        assert!(limiter.is_unavailable(0));
-    }
-
-    #[tokio::test]
-    async fn slots_are_granted_in_fifo_order() {
-        let limiter = ConcurrencyLimiter::new(1);
-        let slot = limiter.slot().await;
-        let mut waiting = Box::pin(limiter.slot());
-        assert!(waiting.as_mut().now_or_never().is_none());
-        drop(slot);
-        assert!(limiter.slot().now_or_never().is_none());
-        assert!(waiting.now_or_never().is_some());
-    }
-}
+#[path = "concurrency_tests.rs"]
+mod tests;

@@ -12,22 +12,21 @@ use super::resolver::PrivateAddress;
 use crate::options::tls_hint;
 use crate::{ErrorKind, SendError, SendResult};
 
-/// Returns the error kind for a non-2xx status, or `None` if the event may have been processed anyway.
-fn error_kind(status: StatusCode) -> Option<ErrorKind> {
+/// Returns the error kind for a non-2xx status.
+fn error_kind(status: StatusCode) -> ErrorKind {
     match status.as_u16() {
-        413 | 431 => Some(ErrorKind::Message),
+        413 | 431 => ErrorKind::Message,
         // These statuses can mean an invalid event, or a signature that the receiver cannot verify.
-        400 | 415 | 422 => Some(ErrorKind::Content),
+        400 | 415 | 422 => ErrorKind::Content,
         // A web application firewall may block a single event, so these statuses do not prove that all events
         // will fail.
-        401 | 403 | 407 => Some(ErrorKind::Access),
-        300..=399 | 404 | 405 => Some(ErrorKind::Place),
-        408 | 425 | 429 | 503 => Some(ErrorKind::Load),
-        // 410 Gone means that the endpoint has been retired and should receive no more events.
-        410 => Some(ErrorKind::Sink),
-        400..=499 => Some(ErrorKind::Unclear),
-        // Treat other server errors like a timeout, because the receiver may have processed the event.
-        _ => None,
+        401 | 403 | 407 => ErrorKind::Access,
+        300..=399 | 404 | 405 => ErrorKind::Place,
+        408 | 425 | 429 | 503 => ErrorKind::Load,
+        // 410 Gone can refer to the endpoint, to one destination or to the event's subject.
+        410 => ErrorKind::Server,
+        400..=499 => ErrorKind::Unclear,
+        _ => ErrorKind::Server,
     }
 }
 
@@ -41,16 +40,11 @@ pub(super) fn response_result(
     if status.is_success() {
         return SendResult::Accepted { receipt: Some(status.as_str().to_owned()) };
     }
-    let error = format!("{}{}", status_text(status), hint(status));
-    match (error_kind(status), destination) {
-        (None, _) => SendResult::Silent { error },
-        (Some(ErrorKind::Place), Some(destination)) => {
-            SendResult::refused(ErrorKind::Place, format!("{error}; the destination is {destination:?}"))
-        }
-        (Some(about), _) => {
-            SendResult::Refused(SendError::new(about, error).until(retry_after(headers, now)))
-        }
+    let (kind, mut error) = (error_kind(status), format!("{}{}", status_text(status), hint(status)));
+    if let (ErrorKind::Place, Some(destination)) = (kind, destination) {
+        error = format!("{error}; the destination is {destination:?}");
     }
+    SendResult::Refused(SendError::new(kind, error).until(retry_after(headers, now)))
 }
 
 /// Converts a transport error to a send result.
@@ -189,26 +183,24 @@ mod tests {
 
     #[test]
     fn each_status_maps_to_its_error_kind() {
-        for (about, statuses) in [
-            (Some(ErrorKind::Message), &[413, 431][..]),
-            (Some(ErrorKind::Content), &[400, 415, 422]),
-            (Some(ErrorKind::Access), &[401, 403, 407]),
-            (Some(ErrorKind::Place), &[300, 301, 302, 304, 307, 308, 404, 405]),
-            (Some(ErrorKind::Load), &[408, 425, 429, 503]),
-            (Some(ErrorKind::Sink), &[410]),
-            (Some(ErrorKind::Unclear), &[402, 406, 409, 412, 417, 418, 423, 424, 451, 499]),
-            (None, &[500, 501, 502, 504, 505, 507, 599]),
+        for (kind, statuses) in [
+            (ErrorKind::Message, &[413, 431][..]),
+            (ErrorKind::Content, &[400, 415, 422]),
+            (ErrorKind::Access, &[401, 403, 407]),
+            (ErrorKind::Place, &[300, 301, 302, 304, 307, 308, 404, 405]),
+            (ErrorKind::Load, &[408, 425, 429, 503]),
+            (ErrorKind::Unclear, &[402, 406, 409, 412, 417, 418, 423, 424, 451, 499]),
+            (ErrorKind::Server, &[410, 500, 501, 502, 504, 505, 507, 599]),
         ] {
             for status in statuses {
-                let (found, error) = match answered(*status, &[]) {
-                    SendResult::Refused(SendError { about, error, .. }) => (Some(about), error),
-                    SendResult::Silent { error } => (None, error),
-                    other => panic!("{status}: {other:?}"),
+                let result = answered(*status, &[("retry-after", "7")]);
+                let SendResult::Refused(SendError { about, error, retry_after }) = result else {
+                    panic!("{status}: {result:?}")
                 };
-                assert_eq!(found, about, "{status}");
+                assert_eq!((about, retry_after), (kind, Some(Duration::from_secs(7))), "{status}");
                 assert!(error.starts_with(&format!("HTTP {status}")), "{error}");
                 let names_it = error.ends_with("the destination is \"o\\\"x\"");
-                assert_eq!(names_it, about == Some(ErrorKind::Place), "{error}");
+                assert_eq!(names_it, kind == ErrorKind::Place, "{error}");
             }
         }
         for status in [200, 201, 202, 204, 299] {

@@ -1,10 +1,11 @@
 //! The `http` sink, which posts each event to one URL and signs it according to Standard Webhooks.
 //!
-//! At most one event per key is in flight, so ordering needs no support from the receiver. Only a 2xx
+//! In an ordered queue, one event per key is in flight, so ordering needs no support from the receiver. Only a 2xx
 //! response counts as delivered. The `errors` module classifies all other results. Redirects are not
 //! followed. Non-public addresses are blocked on every connect, so a later DNS change cannot bypass the
 //! check.
 
+mod adaptive_limit;
 mod check;
 mod concurrency;
 mod config;
@@ -74,6 +75,10 @@ impl Sink for Http {
 
     fn send_mode(&self) -> SendMode {
         SendMode::Requests(self.concurrency)
+    }
+
+    fn is_slow(&self, destination: &str) -> bool {
+        self.limiter.is_slow(destination)
     }
 
     async fn check(&self, deadline: Instant) -> Result<String, String> {

@@ -6,12 +6,13 @@ use std::time::Duration;
 use reqwest::{Client, Request, Response};
 use time::OffsetDateTime;
 use tokio::time::error::Elapsed;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
+use super::concurrency::lane_key;
 use super::connection::Endpoint;
 use super::{Http, errors};
 use crate::batch::deliver_all_keys;
-use crate::{ErrorKind, Message, Progress, Report, Scope, SendError, SendResult, Sink};
+use crate::{ErrorKind, Message, Progress, Report, Scope, SendResult, Sink};
 
 /// The maximum number of response body bytes to read. The body is read only to make the connection reusable.
 const MAX_DRAIN_BYTES: usize = 64 * 1024;
@@ -32,8 +33,6 @@ struct BatchContext<'u> {
     /// reject inaccurate timestamps.
     began: Instant,
     progress: &'u Progress,
-    /// The receiver's number of consecutive failures when the batch started.
-    failures_at_start: usize,
     /// Whether to test the receiver with a HEAD request after a connection is lost. Set if the batch is very
     /// small or has only one key, because there are then too few other results to compare with.
     needs_probe: bool,
@@ -51,12 +50,6 @@ impl BatchContext<'_> {
         self.progress.is_over() || self.is_expired()
     }
 
-    /// Returns whether the deadline has passed and `sent` is closer to the deadline than to the batch's
-    /// start.
-    fn is_late(&self, sent: Instant) -> bool {
-        self.is_expired() && sent - self.began > self.end().saturating_duration_since(sent)
-    }
-
     fn is_expired(&self) -> bool {
         Instant::now() >= self.end()
     }
@@ -68,55 +61,65 @@ impl Http {
             endpoint: self.endpoint.get(),
             began: Instant::now(),
             progress,
-            failures_at_start: self.limiter.consecutive_failures(),
             needs_probe: batch.len() <= SMALL_BATCH_SIZE
                 || batch.windows(2).all(|two| two[0].event.key() == two[1].event.key()),
         };
-        deliver_all_keys(batch, progress, |message| self.send(message, &context)).await
+        let context = &context;
+        let send = |message| async move {
+            let report = self.send(message, context).await;
+            if !report.seen.is_accepted() {
+                progress.failed(message, &report);
+            }
+            report
+        };
+        deliver_all_keys(batch, progress, send).await
     }
 
     /// Sends one message, retrying at lower concurrency if the receiver is overloaded.
     ///
     /// Leaves the message unsent if many consecutive requests have already failed.
     async fn send(&self, message: &Message<'_>, batch: &BatchContext<'_>) -> Report {
+        let lane = lane_key(message);
+        // An unordered queue is claimed by priority, so its events keep the order in which they arrive here.
+        let rank = if batch.progress.is_ordered() { message.event.seq } else { 0 };
         let mut tries = 0;
         loop {
-            let slot = timeout_at(batch.progress.deadline(), self.limiter.slot()).await;
-            let sent = Instant::now();
-            if slot.is_err() || batch.is_over() || self.limiter.is_unavailable(batch.failures_at_start) {
-                return Report::new(SendResult::Unsent, sent);
-            }
-            let mut result = self.post(message, batch).await;
-            self.update_limiter(&result);
-            drop(slot);
-            tries += 1;
-            let is_unavailable = self.limiter.is_unavailable(batch.failures_at_start);
-            if let SendResult::Refused(send_error @ SendError { about: ErrorKind::Load, .. }) = &mut result {
-                if is_unavailable {
-                    send_error.about = ErrorKind::Sink;
-                } else if tries < MAX_OVERLOAD_SENDS
-                    && send_error.retry_after.is_none()
-                    && self.limiter.is_partly_available()
-                {
-                    continue;
-                }
-            }
-            let place = match &result {
-                // Attribute these results to the message's destination, because the receiver may forward
-                // events to several destinations that fail independently.
-                SendResult::Accepted { .. }
-                | SendResult::Silent { .. }
-                | SendResult::Refused(SendError { about: ErrorKind::Place, .. }) => self.place(message),
-                _ => Scope::Sink,
+            let slot = tokio::select! {
+                biased;
+                slot = self.limiter.slot(&lane, rank) => Some(slot),
+                () = batch.progress.stopped() => None,
+                () = sleep_until(batch.end()) => None,
             };
-            return Report::new(result, sent).at(place);
+            let sent = Instant::now();
+            let Some(slot) = slot.filter(|slot| !batch.is_over() && !slot.is_unavailable(batch.began)) else {
+                return Report::new(SendResult::Unsent, sent);
+            };
+            let result = self.post(message, batch).await;
+            slot.record(&result);
+            let has_capacity = slot.is_partly_available();
+            slot.finish();
+            tries += 1;
+            let scope = match &result {
+                SendResult::Refused(error) => match error.about {
+                    ErrorKind::Load
+                        if has_capacity && tries < MAX_OVERLOAD_SENDS && error.retry_after.is_none() =>
+                    {
+                        continue;
+                    }
+                    // Only a connection failure concerns the whole receiver. It may forward events to several
+                    // destinations that fail independently.
+                    ErrorKind::Sink => Scope::Sink,
+                    _ => self.place(message),
+                },
+                _ => self.place(message),
+            };
+            return Report::new(result, sent).at(scope);
         }
     }
 
     async fn post(&self, message: &Message<'_>, batch: &BatchContext<'_>) -> SendResult {
         let Endpoint { client, unpooled_client, template, .. } = &*batch.endpoint;
         let request = || template.request(message, message.claimed_at + batch.began.elapsed());
-        let sent = Instant::now();
         let mut response = match request() {
             Ok(request) => self.execute(client, request, batch).await,
             Err(error) => return SendResult::Refused(error.into()),
@@ -131,9 +134,6 @@ impl Http {
             response = self.execute(unpooled_client, again, batch).await;
         }
         match response {
-            // Do not count this timeout as a failure. The request started late in the batch, and the receiver
-            // was still accepting other requests.
-            Err(_) if batch.is_late(sent) && self.limiter.has_accepted_since(sent) => SendResult::Unsent,
             Err(_) if batch.is_expired() => {
                 SendResult::Silent { error: "no response before the deadline".to_owned() }
             }
@@ -149,19 +149,6 @@ impl Http {
                 drain(response, batch.progress.deadline()).await;
                 result
             }
-        }
-    }
-
-    /// Updates the concurrency limiter with the result of a request.
-    fn update_limiter(&self, result: &SendResult) {
-        match result {
-            SendResult::Accepted { .. } => self.limiter.record_success(),
-            SendResult::Refused(SendError { about: ErrorKind::Load, .. }) => self.limiter.record_overload(),
-            SendResult::Refused(SendError { about: ErrorKind::Sink, .. }) => {
-                self.limiter.record_unreachable();
-            }
-            SendResult::Silent { .. } => self.limiter.record_failure(),
-            _ => {}
         }
     }
 

@@ -1,6 +1,7 @@
 //! Combines a sink with its circuit breakers, failure history and latency statistics.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use outbox_sinks::Sink;
 use outbox_sinks::classify::Classifier;
@@ -19,6 +20,31 @@ pub(crate) struct BoundSink {
     pub(crate) breaker: Arc<Breaker>,
     pub(crate) failures: Mutex<FailureState>,
     pub(crate) latency: Mutex<SendLatency>,
+    has_many_destinations: AtomicBool,
+}
+
+impl BoundSink {
+    pub(crate) fn new(name: String, sink: Arc<dyn Sink>, envelope: EnvelopeFormat) -> Self {
+        let (breaker, failures, latency) = (Breaker::new(), Mutex::default(), Mutex::default());
+        Self {
+            name,
+            sink,
+            envelope,
+            breaker,
+            failures,
+            latency,
+            has_many_destinations: AtomicBool::new(false),
+        }
+    }
+
+    /// Returns whether events may go to different destinations. If so, one that fails does not prove an outage.
+    pub(crate) fn has_many_destinations(&self) -> bool {
+        self.has_many_destinations.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn record_many_destinations(&self) {
+        self.has_many_destinations.store(true, Ordering::Relaxed);
+    }
 }
 
 /// The failure history of a sink's events and destinations.

@@ -24,7 +24,7 @@ const CONNECTIVITY_BACKOFF: ExponentialBackoff =
 const PROBE_YIELD_DELAY: Duration = Duration::from_millis(50);
 
 /// The longest delay that a sink can request, for example with `Retry-After`.
-const MAX_RETRY_AFTER: Duration = Duration::from_secs(60 * 60);
+pub(super) const MAX_RETRY_AFTER: Duration = Duration::from_secs(60 * 60);
 
 /// The availability of a sink, according to the results of one batch.
 #[derive(Clone, Debug, PartialEq, Eq)]

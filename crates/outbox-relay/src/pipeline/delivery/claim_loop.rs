@@ -1,35 +1,34 @@
 //! The claim loop of one queue. It claims batches and spawns a delivery task for each one. The loop waits
-//! when the sink is unavailable or too many batches are in flight.
+//! when the sink is unavailable or has no free capacity.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use outbox_store::{Claim, Claimed, Claimer, StoreError};
+use outbox_store::{Claim, ClaimLimits, Claimed, Claimer, StoreError};
 use outbox_worker::internal::claim_pacing::{
     ClaimPacing, IDLE_POLL_INTERVAL, MIN_DELAY, PAUSED_POLL_INTERVAL,
 };
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{trace, warn};
 
-use super::batch::{BatchPermits, Delivery};
+use super::batch::Delivery;
+use super::capacity::Capacity;
 use super::deliver::deliver;
 use crate::metrics::QueueMetrics;
 use crate::pipeline::availability::breaker::Permit;
 use crate::pipeline::state::{Queue, Shared};
 use crate::pipeline::store_backoff::StoreBackoff;
 
-/// The number of concurrency slots per queue. Each batch needs one slot, so two slots let the relay claim one
-/// batch while it publishes another. Adding slots would make claims slower, because each claim scans past all
-/// rows in flight. In benchmarks, a third slot used 1.3 times the database CPU time without improving
-/// throughput.
-const MAX_IN_FLIGHT: usize = 2;
+/// How often a queue without free capacity checks again. A destination can turn out to be slow without any event.
+const CAPACITY_POLL_INTERVAL: Duration = Duration::from_millis(25);
 
-/// The maximum number of unfinished batches per queue. This includes stalled batches, which no longer count
-/// toward `MAX_IN_FLIGHT`. A queue's payload memory is bounded by this number times `batch_bytes`.
-const MAX_BATCHES: usize = 6;
+/// After a claim that found only keys in flight, new events wait at least this long, and at least
+/// [`HELD_PAUSE_FACTOR`] times as long as that claim took. They often belong to the same keys.
+const MIN_HELD_PAUSE: Duration = Duration::from_millis(3);
+const HELD_PAUSE_FACTOR: u32 = 2;
 
 /// How often the loop reports liveness while it waits for an unavailable sink to recover.
 const PERMIT_POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -60,7 +59,9 @@ pub(crate) struct QueueLoop {
     metrics: Arc<QueueMetrics>,
     claimer: Box<dyn Claimer>,
     in_flight: JoinSet<()>,
-    slots: Arc<Semaphore>,
+    capacity: Arc<Capacity>,
+    /// Reports that this relay has settled events since the last claim began.
+    settled: watch::Receiver<()>,
     pacing: ClaimPacing,
     backoff: StoreBackoff,
     mode: Mode,
@@ -70,9 +71,10 @@ impl QueueLoop {
     pub(crate) fn new(shared: Arc<Shared>, queue: Arc<Queue>, mode: Mode) -> Self {
         let claimer = shared.store.claimer(Arc::clone(&queue.settings.policy));
         let metrics = Arc::new(QueueMetrics::new(queue.name(), &queue.sink.name));
-        let (in_flight, slots) = (JoinSet::new(), Arc::new(Semaphore::new(MAX_IN_FLIGHT)));
+        let capacity = Capacity::new(Arc::clone(&queue));
+        let (in_flight, settled) = (JoinSet::new(), capacity.subscribe());
         let (pacing, backoff) = (ClaimPacing::default(), StoreBackoff::default());
-        Self { shared, queue, metrics, claimer, in_flight, slots, pacing, backoff, mode }
+        Self { shared, queue, metrics, claimer, in_flight, capacity, settled, pacing, backoff, mode }
     }
 
     /// Runs the claim loop, and then waits for the batches that are still in flight.
@@ -90,7 +92,7 @@ impl QueueLoop {
             if self.shared.stop.is_cancelled() {
                 return Ok(QueueEnd::Stopped);
             }
-            let Some(slot) = self.acquire_slot().await? else { continue };
+            let Some(mut limits) = self.free_capacity().await else { continue };
             if self.mode == Mode::Once && !self.queue.sink.breaker.is_closed() {
                 if self.in_flight.is_empty() {
                     return Ok(QueueEnd::SinkDown);
@@ -99,17 +101,22 @@ impl QueueLoop {
                 continue;
             }
             let Some(permit) = self.permit().await else { continue };
+            if permit.is_probe() {
+                // The events that a failed probe does not send are postponed. A full batch gets past a backlog of
+                // invalid events sooner.
+                limits.rows = ClaimLimits::of(&self.queue.settings.policy).rows;
+            }
+            self.settled.mark_unchanged();
             let began = Instant::now();
             let claimed = tokio::select! {
                 biased;
-                claimed = self.claimer.claim() => claimed,
+                claimed = self.claimer.claim_within(limits) => claimed,
                 () = self.shared.abort.cancelled() => {
                     warn!(queue = self.queue.name(), "claim did not finish before shutdown; any claimed events will be requeued when the lease expires");
                     return Ok(QueueEnd::Stopped);
                 }
             };
-            let permits = BatchPermits { permit, slot: Some(slot) };
-            if let Some(end) = self.handle_claim(claimed, began.elapsed(), permits).await? {
+            if let Some(end) = self.handle_claim(claimed, began.elapsed(), permit).await? {
                 return Ok(end);
             }
         }
@@ -120,25 +127,25 @@ impl QueueLoop {
         &mut self,
         claimed: Result<Claimed, StoreError>,
         took: Duration,
-        permits: BatchPermits,
+        permit: Permit,
     ) -> anyhow::Result<Option<QueueEnd>> {
         if claimed.is_ok() {
             self.backoff.succeeded(&self.shared.health);
         }
-        // If no events were claimed, drop the permits before sleeping. Holding the circuit breaker permit
-        // would prevent other queues from probing the sink.
-        let permits = matches!(claimed, Ok(Claimed::Rows(_))).then_some(permits);
-        match (claimed, permits) {
-            (Ok(Claimed::Rows(claim)), Some(permits)) => {
+        // If no events were claimed, drop the circuit breaker permit before sleeping. Holding it would
+        // prevent other queues from probing the sink.
+        let permit = matches!(claimed, Ok(Claimed::Rows(_))).then_some(permit);
+        match (claimed, permit) {
+            (Ok(Claimed::Rows(claim)), Some(permit)) => {
                 let began = Instant::now() - took;
                 let is_small =
                     !claim.more && claim.events.len() * 2 < self.queue.settings.policy.batch as usize;
-                self.start(claim, took, permits);
+                self.start(claim, took, permit);
                 let next_claim_at = began + self.pacing.after_rows(began, is_small);
                 self.pause_until(next_claim_at).await;
             }
             (Ok(Claimed::Rows(_)), None) => {
-                unreachable!("permits are dropped only if no events were claimed")
+                unreachable!("the permit is dropped only if no events were claimed")
             }
             (Ok(Claimed::Empty { next_due }), _) => {
                 if self.mode == Mode::Once && next_due.is_none_or(|due| !due.is_zero()) {
@@ -152,7 +159,7 @@ impl QueueLoop {
                 let pause = self.pacing.after_busy();
                 self.pause(pause).await;
             }
-            (Ok(Claimed::Held), _) => self.wait_for_settle().await?,
+            (Ok(Claimed::Held), _) => self.wait_for_other_keys(took).await,
             (Ok(Claimed::Paused), _) if self.mode == Mode::Once => return self.drained().await,
             (Ok(Claimed::Paused), _) => self.pause(PAUSED_POLL_INTERVAL).await,
             (Err(error), _) => self.wait_for_store(error).await?,
@@ -160,39 +167,42 @@ impl QueueLoop {
         Ok(None)
     }
 
-    fn start(&mut self, claim: Claim, took: Duration, permits: BatchPermits) {
+    fn start(&mut self, claim: Claim, took: Duration, permit: Permit) {
         self.metrics.claimed(took, claim.events.iter().map(|event| claim.claimed_at - event.created_at));
         let delivery = Delivery {
             shared: Arc::clone(&self.shared),
             queue: Arc::clone(&self.queue),
             metrics: Arc::clone(&self.metrics),
+            reservation: self.capacity.reserve(claim.token, &claim.events),
             claim,
             is_drain: self.mode == Mode::Once,
         };
-        self.in_flight.spawn(deliver(delivery, permits));
+        self.in_flight.spawn(deliver(delivery, permit));
     }
 
-    /// Returns [`QueueEnd::Drained`] if no batch is in flight. Otherwise waits for one batch to finish and
+    /// Ends the drain if no batch is in flight. Otherwise waits for one batch to finish and
     /// returns `None`. The caller must then claim again, in case that batch put events back in the queue.
     async fn drained(&mut self) -> anyhow::Result<Option<QueueEnd>> {
         if self.in_flight.is_empty() {
-            return Ok(Some(QueueEnd::Drained));
+            let may_be_outage = self.queue.sink.failures.lock().classifier.may_be_outage();
+            return Ok(Some(if may_be_outage { QueueEnd::SinkDown } else { QueueEnd::Drained }));
         }
         self.join_one_or_stop().await?;
         Ok(None)
     }
 
-    /// Waits until the concurrency limit allows another batch. Returns `None` if the wait is interrupted by
-    /// shutdown or by a batch finishing.
-    async fn acquire_slot(&mut self) -> anyhow::Result<Option<OwnedSemaphorePermit>> {
-        let has_room = self.in_flight.len() < MAX_BATCHES;
-        let joined = tokio::select! {
-            biased;
-            () = self.shared.stop.cancelled() => return Ok(None),
-            slot = Arc::clone(&self.slots).acquire_owned(), if has_room => return Ok(slot.ok()),
-            joined = self.in_flight.join_next(), if !self.in_flight.is_empty() => joined,
-        };
-        self.propagate_panic(joined).map(|()| None)
+    /// Returns the limits of the next claim. If the sink has no free capacity, waits briefly and returns `None`.
+    async fn free_capacity(&mut self) -> Option<ClaimLimits> {
+        self.settled.mark_unchanged();
+        let limits = self.capacity.claim_limits();
+        if limits.is_none() {
+            tokio::select! {
+                () = self.shared.stop.cancelled() => {}
+                _ = self.settled.changed() => {}
+                () = sleep(CAPACITY_POLL_INTERVAL) => {}
+            }
+        }
+        limits
     }
 
     async fn permit(&mut self) -> Option<Permit> {
@@ -218,24 +228,19 @@ impl QueueLoop {
         self.pause_until(began + MIN_DELAY).await;
     }
 
-    async fn wait_for_settle(&mut self) -> anyhow::Result<()> {
-        let (shortest, claimer) = (self.pacing.after_in_flight(), &mut self.claimer);
-        // Waiting for this relay's own batches is not enough. Events also become claimable when another relay
-        // finishes a batch, or when events with other keys are written.
+    /// Waits until a key in flight is settled, by this relay or another, or until events with other keys are written.
+    async fn wait_for_other_keys(&mut self, claim_took: Duration) {
+        let claimer = &mut self.claimer;
+        let at_most =
+            if claimer.hears_settles() { IDLE_POLL_INTERVAL } else { self.pacing.after_in_flight() };
         let more = async {
-            sleep(shortest).await;
-            // Wait for a notification instead of polling if possible, because every claim takes the queue
-            // lock.
-            if claimer.hears_settles() {
-                claimer.wait(IDLE_POLL_INTERVAL).await;
-            }
+            tokio::join!(claimer.wait(at_most), sleep(MIN_HELD_PAUSE.max(claim_took * HELD_PAUSE_FACTOR)));
         };
-        let joined = tokio::select! {
-            joined = self.in_flight.join_next(), if !self.in_flight.is_empty() => joined,
-            () = self.shared.stop.cancelled() => None,
-            () = more => None,
-        };
-        self.propagate_panic(joined)
+        tokio::select! {
+            () = self.shared.stop.cancelled() => {}
+            _ = self.settled.changed() => {}
+            () = more => {}
+        }
     }
 
     async fn wait_for_store(&mut self, error: StoreError) -> anyhow::Result<()> {

@@ -32,7 +32,7 @@ pub(crate) enum Outcome {
     /// The event was not sent, for example because an earlier event with the same key failed or
     /// `publish_timeout` expired.
     NotSent,
-    /// The event was not sent, because its destination is unavailable. `after` is the minimum time to wait.
+    /// The event was not sent, because its destination is unavailable or slow. `after` is the minimum time to wait.
     DestinationUnavailable { after: Duration, error: String },
     /// The sink acknowledged the event.
     Accepted { receipt: Option<String> },
@@ -134,7 +134,10 @@ fn failure_verdict(event: &Event, failure: &Failure, context: &RetryContext<'_>,
                 after: after_probe(next),
                 error: sanitize(&format!("{SINK_IS_DOWN}: {error}")),
             },
-            None => Verdict::Release,
+            None if requested_delay.is_zero() => Verdict::Release,
+            None => {
+                Verdict::Hold { after: requested_delay, error: sanitize(&format!("{SINK_IS_DOWN}: {error}")) }
+            }
         },
         _ => {
             let snooze =

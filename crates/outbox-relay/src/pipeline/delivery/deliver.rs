@@ -2,18 +2,29 @@
 
 use outbox_worker::internal::dispatch::unset_empty;
 
-use super::batch::{BatchPermits, Delivery};
+use super::batch::Delivery;
+use super::decide::sink_health;
 use super::prepare::prepare;
-use super::publish::{Sent, publish};
+use super::publish::publish;
+use crate::pipeline::availability::breaker::Permit;
 
 /// Sends a claimed batch to the sink and records each event's result in the database.
-pub(super) async fn deliver(mut delivery: Delivery, permits: BatchPermits) {
+pub(super) async fn deliver(mut delivery: Delivery, permit: Permit) {
     delivery.claim.events.iter_mut().for_each(unset_empty);
-    let mut permits = Some(permits);
-    let prepared = prepare(&delivery.queue, &delivery.claim);
-    let Sent { outcomes, remainder } = publish(&delivery, prepared, &mut permits).await;
-    if let Some(remainder) = remainder {
-        delivery.claim = remainder;
+    let is_probe = permit.is_probe();
+    let mut batch = prepare(&delivery.queue, &delivery.claim);
+    let is_owned = publish(&delivery, &mut batch, is_probe).await;
+    let (mut outcomes, settled) = batch.into_results().into_outcomes();
+    let queue = &delivery.queue;
+    queue.sink.report(queue.name(), &delivery.shared.health, permit, &sink_health(&outcomes));
+    if is_owned {
+        remove_marked(&mut outcomes, &settled);
+        remove_marked(&mut delivery.claim.events, &settled);
+        delivery.settle_rest(&outcomes, is_probe).await;
     }
-    delivery.finish(outcomes, permits).await;
+}
+
+fn remove_marked<T>(items: &mut Vec<T>, marks: &[bool]) {
+    let mut marks = marks.iter();
+    items.retain(|_| marks.next() != Some(&true));
 }

@@ -1,47 +1,55 @@
-//! Converts claimed events to messages, and removes any messages that are blocked by an open circuit breaker.
+//! Converts claimed events to messages, and removes the messages for unavailable or slow destinations.
 
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
 
 use outbox_sinks::{Message, Scope};
 use outbox_store::{Claim, Event, Ordering};
 use tokio::time::Instant;
 
+use super::capacity::Target;
 use super::decide::Outcome;
 use super::encode::{Unsendable, encode};
-use crate::pipeline::availability::destination_breaker::Availability;
+use super::results::Results;
+use crate::pipeline::availability::destination_breaker::{Availability, PROBE_WAIT_DELAY};
 use crate::pipeline::state::Queue;
 
 /// The maximum number of events in a probe of a sink or destination.
 const PROBE_SIZE: usize = 2;
 
-/// The messages to send for a claim, and the provisional outcome of each claimed event.
+/// The messages to send for a claim, and the outcomes of its events so far.
 pub(super) struct Prepared<'a> {
     pub(super) messages: Vec<Message<'a>>,
-    /// For each message, the index of its event in the claim.
+    /// For each message, the position of its event in the claim.
     pub(super) positions: Vec<usize>,
-    pub(super) outcomes: Vec<Outcome>,
+    pub(super) results: Results<'a>,
+    is_ordered: bool,
+    /// For each event, the part of the sink that it is sent to, if that can be slow independently of the others.
+    targets: Vec<Option<Target>>,
 }
 
-/// An event that is not sent because its destination is unavailable.
-pub(super) struct Waiting {
-    pub(super) position: usize,
-    pub(super) scope: Scope,
-    pub(super) destination: String,
+/// The probes of unavailable destinations that a batch sends.
+#[derive(Default)]
+pub(super) struct Probes {
+    targets: Vec<(Scope, String)>,
+    /// The position and target of each event that waits for the result of a probe.
+    waiting: Vec<(usize, Scope, String)>,
 }
 
 /// Routes and encodes each event. Events that cannot be converted get [`Outcome::Invalid`].
 pub(super) fn prepare<'a>(queue: &'a Queue, claim: &'a Claim) -> Prepared<'a> {
-    let events = &claim.events;
-    let blocks = queue.settings.policy.failed_blocks_key();
-    let mut blocked: HashSet<(&str, &str)> = HashSet::new();
+    let (events, policy) = (&claim.events, &queue.settings.policy);
     let mut prepared = Prepared {
         messages: Vec::with_capacity(events.len()),
         positions: Vec::with_capacity(events.len()),
-        outcomes: vec![Outcome::NotSent; events.len()],
+        results: Results::new(events, policy.ordering),
+        is_ordered: policy.ordering == Ordering::Key,
+        targets: vec![None; events.len()],
     };
     for (position, event) in events.iter().enumerate() {
-        if blocks && blocked.contains(&event.key()) {
+        if !prepared.results.is_open(position) {
             continue;
         }
         match message(queue, claim, event) {
@@ -49,100 +57,143 @@ pub(super) fn prepare<'a>(queue: &'a Queue, claim: &'a Claim) -> Prepared<'a> {
                 prepared.messages.push(message);
                 prepared.positions.push(position);
             }
-            Err(error) => {
-                blocked.insert(event.key());
-                prepared.outcomes[position] = Outcome::Invalid(error.0);
+            Err(error) if policy.failed_blocks_key() => {
+                prepared.results.stop_key(position, Outcome::Invalid(error.0))
             }
+            Err(error) => prepared.results.set(position, Outcome::Invalid(error.0)),
         }
     }
     prepared
 }
 
-impl Prepared<'_> {
-    fn keep(&mut self, which: &[bool]) {
-        let mut index = 0;
-        self.messages.retain(|_| {
-            index += 1;
-            which[index - 1]
-        });
-        let mut kept = which.iter();
-        self.positions.retain(|_| kept.next().is_some_and(|keep| *keep));
+impl<'a> Prepared<'a> {
+    pub(super) fn into_results(self) -> Results<'a> {
+        self.results
     }
 
-    /// Removes the messages for unavailable destinations, and returns the events to postpone.
+    pub(super) fn target(&self, position: usize) -> Option<&Target> {
+        self.targets[position].as_ref()
+    }
+
+    /// Keeps the messages for which `may_send` returns true, unless an earlier message of their key is removed.
+    /// `may_send` gets the message's index.
+    fn retain(&mut self, mut may_send: impl FnMut(&mut Self, usize) -> bool) {
+        let mut blocked = HashSet::new();
+        let mut keep = Vec::with_capacity(self.messages.len());
+        for index in 0..self.messages.len() {
+            let key = self.messages[index].event.key();
+            let is_kept = !blocked.contains(&key) && may_send(self, index);
+            if !is_kept && self.is_ordered {
+                blocked.insert(key);
+            }
+            keep.push(is_kept);
+        }
+        let (mut for_messages, mut for_positions) = (keep.iter(), keep.iter());
+        self.messages.retain(|_| for_messages.next() == Some(&true));
+        self.positions.retain(|_| for_positions.next() == Some(&true));
+    }
+
+    /// Postpones the events for unavailable destinations.
     ///
     /// If it is time to probe a destination, up to two of its messages are kept as the probe. No other batch
     /// may send to that destination until the probe ends or `deadline` passes.
-    pub(super) fn remove_unavailable(&mut self, queue: &Queue, deadline: Instant) -> Vec<Waiting> {
-        let mut failures = queue.sink.failures.lock();
-        if failures.destinations.is_empty() {
-            return Vec::new();
+    pub(super) fn remove_unavailable(&mut self, queue: &Queue, deadline: Instant) -> Probes {
+        let mut probes = Probes::default();
+        let destinations = &mut queue.sink.failures.lock().destinations;
+        if destinations.is_empty() {
+            return probes;
         }
-        let ordering = queue.settings.policy.ordering;
-        let targets =
-            self.messages.iter().map(|message| (queue.sink.sink.place(message), destination_of(message)));
-        let targets: Vec<(Scope, &str)> = targets.collect();
-        let mut heads: HashMap<(Scope, &str), Vec<usize>> = HashMap::new();
-        self.heads(ordering)
-            .into_iter()
-            .for_each(|index| heads.entry(targets[index]).or_default().push(index));
-        let probes: HashMap<(Scope, &str), [usize; PROBE_SIZE]> =
-            heads.into_iter().map(|(target, heads)| (target, choose_probe(&heads))).collect();
-        let mut blocked: HashSet<(&str, &str)> = HashSet::new();
-        let mut waiting = Vec::new();
-        let mut keep = Vec::with_capacity(self.messages.len());
-        for (index, (message, &position)) in self.messages.iter().zip(&self.positions).enumerate() {
-            let (scope, destination) = targets[index];
-            if ordering == Ordering::Key && blocked.contains(&message.event.key()) {
-                keep.push(false);
-                continue;
-            }
-            let may_send = match failures.destinations.availability(scope, destination) {
-                Availability::Available => true,
-                Availability::ProbeDue { .. } => {
-                    probes.get(&targets[index]).is_some_and(|probe| probe.contains(&index))
+        let target = |message| (queue.sink.sink.place(message), destination_of(message).to_owned());
+        let targets: Vec<(Scope, String)> = self.messages.iter().map(target).collect();
+        let mut heads: HashMap<&(Scope, String), Vec<usize>> = HashMap::new();
+        self.heads().into_iter().for_each(|index| heads.entry(&targets[index]).or_default().push(index));
+        let chosen: HashSet<usize> = heads.values().flat_map(|heads| choose_probe(heads)).collect();
+        self.retain(|batch, index| {
+            let ((scope, destination), position) = (&targets[index], batch.positions[index]);
+            match destinations.availability(*scope, destination) {
+                Availability::Available => return true,
+                Availability::ProbeDue { .. } if chosen.contains(&index) => {
+                    probes.targets.push(targets[index].clone());
+                    return true;
                 }
-                Availability::Unavailable { .. } => false,
+                Availability::ProbeDue { .. } => probes.waiting.push((position, *scope, destination.clone())),
+                Availability::Unavailable { after, error } => {
+                    batch.results.stop_key(position, Outcome::DestinationUnavailable { after, error });
+                }
+            }
+            false
+        });
+        probes
+            .targets
+            .iter()
+            .for_each(|(scope, destination)| destinations.begin_probe(*scope, destination, deadline));
+        probes
+    }
+
+    /// Ends the batch's probes, and postpones the events that waited for a probe that did not succeed.
+    pub(super) fn finish_probes(&mut self, queue: &Queue, probes: Probes) {
+        let destinations = &mut queue.sink.failures.lock().destinations;
+        probes.targets.iter().for_each(|(scope, destination)| destinations.end_probe(*scope, destination));
+        for (position, scope, destination) in probes.waiting {
+            let (after, error) = match destinations.availability(scope, &destination) {
+                Availability::Available => continue,
+                Availability::Unavailable { after, error } => (after, error),
+                // The probe did not show whether the destination has recovered, so postpone the event briefly.
+                Availability::ProbeDue { error } => (PROBE_WAIT_DELAY, error),
             };
-            if !may_send {
-                blocked.insert(message.event.key());
-                waiting.push(Waiting { position, scope, destination: destination.to_owned() });
-            }
-            keep.push(may_send);
+            self.results.set(position, Outcome::DestinationUnavailable { after, error });
         }
-        for ((scope, destination), probe) in probes {
-            let is_probed = probe.iter().any(|index| keep[*index]);
-            if is_probed
-                && matches!(
-                    failures.destinations.availability(scope, destination),
-                    Availability::ProbeDue { .. }
-                )
-            {
-                failures.destinations.begin_probe(scope, destination, deadline);
+    }
+
+    /// Determines the target of each message that goes to a partition, or to one of several destinations.
+    pub(super) fn find_targets(&mut self, queue: &Queue) {
+        let mut known: HashMap<(Scope, &str), Target> = HashMap::new();
+        for (message, &position) in self.messages.iter().zip(&self.positions) {
+            let (scope, destination) = (queue.sink.sink.place(message), destination_of(message));
+            let varies = queue.has_varying_destination() || message.event.destination.is_some();
+            if varies {
+                queue.sink.record_many_destinations();
+            }
+            if varies || matches!(scope, Scope::Partition(_)) {
+                let target = known
+                    .entry((scope, destination))
+                    .or_insert_with(|| Arc::new((scope, destination.to_owned())));
+                self.targets[position] = Some(Arc::clone(target));
             }
         }
-        drop(failures);
-        self.keep(&keep);
-        waiting
+    }
+
+    /// Postpones the events for which `delay` returns a time.
+    pub(super) fn postpone_slow(&mut self, mut delay: impl FnMut(&Target) -> Option<Duration>) {
+        if self.targets.iter().all(Option::is_none) {
+            return;
+        }
+        self.retain(|batch, index| {
+            let position = batch.positions[index];
+            let Some(after) = batch.target(position).and_then(&mut delay) else { return true };
+            let error = format!(
+                "destination {:?} is slow to respond; the event was postponed so that other destinations are not delayed",
+                destination_of(&batch.messages[index])
+            );
+            batch.results.stop_key(position, Outcome::DestinationUnavailable { after, error });
+            false
+        });
     }
 
     /// Removes all messages except those chosen to probe the sink.
-    pub(super) fn keep_probe(&mut self, ordering: Ordering) {
-        let heads = self.heads(ordering);
-        if heads.is_empty() {
-            return;
+    pub(super) fn keep_probe(&mut self) {
+        let heads = self.heads();
+        if !heads.is_empty() {
+            let probe = choose_probe(&heads);
+            self.retain(|_, index| probe.contains(&index));
         }
-        let probe = choose_probe(&heads);
-        let keep: Vec<bool> = (0..self.messages.len()).map(|index| probe.contains(&index)).collect();
-        self.keep(&keep);
     }
 
     /// Returns the index of the first message of each key, or all indexes if the queue is unordered.
-    fn heads(&self, ordering: Ordering) -> Vec<usize> {
+    fn heads(&self) -> Vec<usize> {
         let mut seen = HashSet::new();
         let all = 0..self.messages.len();
-        all.filter(|index| seen.insert(self.messages[*index].event.key()) || ordering == Ordering::None)
-            .collect()
+        all.filter(|index| seen.insert(self.messages[*index].event.key()) || !self.is_ordered).collect()
     }
 }
 
@@ -176,6 +227,10 @@ fn message<'a>(queue: &'a Queue, claim: &Claim, event: &'a Event) -> Result<Mess
 }
 
 impl Queue {
+    fn has_varying_destination(&self) -> bool {
+        self.template.as_ref().is_some_and(|template| !template.is_fixed())
+    }
+
     /// Returns the event's own destination if it has one. Otherwise renders the queue's template.
     fn destination<'a>(&self, event: &'a Event) -> Result<Option<Cow<'a, str>>, Unsendable> {
         let needed = self.sink.sink.needs_destination();

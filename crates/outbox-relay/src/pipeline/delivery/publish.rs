@@ -1,175 +1,191 @@
-//! Sends a claim's messages to the sink, classifies failures and updates the destination circuit breakers.
+//! Sends a claim's messages to the sink, and settles finished events while other sends are still in flight.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
-use outbox_sinks::classify::{FailureClass, Finding};
-use outbox_sinks::{Message, Progress, Report, Scope, SendResult};
-use outbox_store::Claim;
-use tokio::time::{Instant, sleep_until};
+use outbox_sinks::classify::FailureClass;
+use outbox_sinks::{Message, Report, SendResult};
+use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
-use tracing::{error, info};
 
-use super::batch::{BatchPermits, Delivery};
+use super::batch::Delivery;
 use super::decide::Outcome;
-use super::prepare::{Prepared, Waiting, destination_of};
-use super::split::{Remainder, split_when_stalled};
-use crate::pipeline::availability::bound_sink::FailureState;
-use crate::pipeline::availability::destination_breaker::{
-    Availability, DestinationBreakers, PROBE_WAIT_DELAY,
-};
-use crate::pipeline::state::{Queue, Shared};
-use crate::settings::{Backoff, settle_margin};
+use super::prepare::Prepared;
+use super::send::SinkCall;
+use super::settle::Stored;
 
-/// The maximum time to keep waiting after the publish deadline, so that the sink can report its own timeouts.
-const MAX_DEADLINE_SLACK: Duration = Duration::from_secs(1);
+/// Finished events wait for others for this long, plus [`GROUP_DELAY_PER_EVENT`] for each unsettled event. A batch
+/// that is acknowledged quickly is therefore settled in one transaction.
+const MIN_GROUP_DELAY: Duration = Duration::from_millis(3);
+const GROUP_DELAY_PER_EVENT: Duration = Duration::from_micros(100);
 
-/// The result of publishing a claim.
-pub(super) struct Sent {
-    /// One outcome for each event that has not been settled yet.
-    pub(super) outcomes: Vec<Outcome>,
-    /// The part of the claim that still needs to be settled, if the acknowledged events were settled early.
-    pub(super) remainder: Option<Claim>,
-}
+/// How long results wait if settling them would not free a key. Failures also wait this long, because the results
+/// of later sends help to classify them.
+const MAX_GROUP_DELAY: Duration = Duration::from_millis(250);
 
-/// Sends the prepared messages and classifies the results. If the batch is probing an unavailable sink, at
-/// most two messages are sent.
-pub(super) async fn publish(
-    delivery: &Delivery,
-    mut prepared: Prepared<'_>,
-    permits: &mut Option<BatchPermits>,
-) -> Sent {
+/// Sends the prepared messages and records their outcomes. A probe of an unavailable sink sends at most two
+/// messages. Returns `false` if the relay has lost the claim.
+pub(super) async fn publish(delivery: &Delivery, batch: &mut Prepared<'_>, is_probe: bool) -> bool {
     let Delivery { shared, queue, claim, .. } = delivery;
-    let is_probe = permits.as_ref().is_some_and(|permits| permits.permit.is_probe());
-    let progress = Progress::new(Instant::from_std(claim.sent_at) + queue.settings.publish_timeout);
-    // Send nothing if shutdown has begun or the deadline has already passed.
-    if prepared.messages.is_empty() || shared.stop.is_cancelled() || progress.is_over() {
-        return Sent { outcomes: prepared.outcomes, remainder: None };
-    }
-    let waiting = prepared.remove_unavailable(queue, progress.deadline());
+    let call = SinkCall::new(&queue.settings, queue.sink.sink.send_mode(), Instant::from_std(claim.sent_at));
+    let Some(call) = call.filter(|_| !shared.stop.is_cancelled()) else { return true };
+    let probes = batch.remove_unavailable(queue, call.progress.deadline());
     if is_probe {
-        prepared.keep_probe(queue.settings.policy.ordering);
+        batch.keep_probe();
     }
-    let Prepared { messages, positions, mut outcomes } = prepared;
-    let (reports, remainder) = match messages.is_empty() {
-        true => (Vec::new(), None),
-        false => {
-            let finished = CancellationToken::new();
-            let sent = async {
-                let began = Instant::now();
-                let reports = send(shared, queue, &messages, &progress).await;
-                let took = began.elapsed();
-                delivery.metrics.sent(took);
-                queue.sink.latency.lock().add(took);
-                finished.cancel();
-                reports
+    batch.find_targets(queue);
+    // A drain must send every due event before it exits.
+    if !delivery.is_drain {
+        batch.postpone_slow(delivery.reservation.admission());
+    }
+    let messages = std::mem::take(&mut batch.messages);
+    let mut is_owned = true;
+    if !messages.is_empty() {
+        let mut run = Publishing { delivery, call: &call, messages: &messages, batch, accepted: 0, ended: 0 };
+        run.update_reservation();
+        let finished = CancellationToken::new();
+        let send = async {
+            let began = Instant::now();
+            let reports = call.run(delivery, &messages).await;
+            delivery.metrics.sent(began.elapsed());
+            queue.sink.latency.lock().add(began.elapsed());
+            finished.cancel();
+            reports
+        };
+        // The result of a probe decides the outcomes of the whole batch.
+        let settle_early = async { is_probe || run.settle_early(&finished).await };
+        let reports;
+        (reports, is_owned) = tokio::join!(send, settle_early);
+        run.record_latencies();
+        let outcomes = run.classify(reports).await;
+        for (&position, outcome) in batch.positions.iter().zip(outcomes) {
+            batch.results.set(position, outcome);
+        }
+    }
+    batch.finish_probes(queue, probes);
+    is_owned
+}
+
+/// A batch whose sends are in flight.
+struct Publishing<'p, 'a> {
+    delivery: &'p Delivery,
+    call: &'p SinkCall,
+    messages: &'p [Message<'a>],
+    batch: &'p mut Prepared<'a>,
+    /// How many of the accepted and of the failed messages in the call's progress have been processed.
+    accepted: usize,
+    ended: usize,
+}
+
+impl Publishing<'_, '_> {
+    /// Settles finished events in groups until `finished` is cancelled. Returns `false` if the claim is lost.
+    async fn settle_early(&mut self, finished: &CancellationToken) -> bool {
+        let progress = &self.call.progress;
+        // Invalid and postponed events have their outcomes from the start.
+        let mut waiting_since = (self.messages.len() < self.delivery.claim.events.len()).then(Instant::now);
+        let mut seen = 0;
+        loop {
+            let unsettled = self.batch.results.unsettled().count();
+            let wait = async {
+                match waiting_since {
+                    Some(_) if seen == 0 => {}
+                    Some(since) => tokio::select! {
+                        () = progress.more_results_than(seen) => {}
+                        () = sleep_until(since + MAX_GROUP_DELAY) => {}
+                    },
+                    None => progress.more_results_than(seen).await,
+                }
+                sleep(MIN_GROUP_DELAY + GROUP_DELAY_PER_EVENT * unsettled as u32).await;
             };
-            let split = split_when_stalled(delivery, &messages, &positions, &progress, &finished, permits);
-            tokio::join!(sent, split)
-        }
-    };
-    let mut failures = queue.sink.failures.lock();
-    for (position, outcome) in positions.into_iter().zip(failures.classify(queue, &messages, reports)) {
-        outcomes[position] = outcome;
-    }
-    for Waiting { position, scope, destination } in waiting {
-        match failures.destinations.availability(scope, &destination) {
-            Availability::Available => {}
-            Availability::Unavailable { after, error } => {
-                outcomes[position] = Outcome::DestinationUnavailable { after, error };
+            if finished.run_until_cancelled(wait).await.is_none() {
+                return true;
             }
-            // The probe did not show whether the destination has recovered, so postpone the event briefly.
-            Availability::ProbeDue { error } => {
-                outcomes[position] = Outcome::DestinationUnavailable { after: PROBE_WAIT_DELAY, error };
+            seen = progress.results();
+            let is_overdue = waiting_since.get_or_insert_with(Instant::now).elapsed() >= MAX_GROUP_DELAY;
+            self.collect(is_overdue).await;
+            let group = self.batch.results.finished();
+            let has_unclassified = !progress.failures(self.ended).is_empty();
+            if !group.frees_key && !is_overdue && seen > 0 {
+                continue;
             }
+            if !has_unclassified {
+                waiting_since = None;
+            }
+            if group.positions.is_empty() || group.positions.len() == unsettled {
+                continue;
+            }
+            match self.delivery.settle_part(&group.positions, &self.batch.results, unsettled).await {
+                Stored::Yes => self.batch.results.mark_settled(&group.positions),
+                // The final settle will try again, and report any error.
+                Stored::Rejected => return true,
+                Stored::ClaimLost => {
+                    progress.stop();
+                    return false;
+                }
+            }
+            self.update_reservation();
+            self.delivery.reservation.announce_settled();
         }
     }
-    let Some(Remainder { claim, in_remainder }) = remainder else {
-        return Sent { outcomes, remainder: None };
-    };
-    let mut in_remainder = in_remainder.into_iter();
-    outcomes.retain(|_| in_remainder.next().unwrap_or(true));
-    Sent { outcomes, remainder: Some(claim) }
-}
 
-/// Calls the sink and returns one report per message. The sink should enforce the deadline itself. If it does
-/// not, the call is cancelled shortly afterwards and unacknowledged messages count as timeouts.
-async fn send(shared: &Shared, queue: &Queue, messages: &[Message<'_>], progress: &Progress) -> Vec<Report> {
-    let sink = &queue.sink;
-    let slack = (settle_margin(queue.settings.policy.lease) / 4).min(MAX_DEADLINE_SLACK);
-    let began = Instant::now();
-    // Builds the reports for a cancelled call, using `seen` for every message that has no result yet.
-    let partial_reports = |seen: SendResult| {
-        let mut reports = vec![Report::new(seen, began); messages.len()];
-        progress.so_far(messages).into_iter().for_each(|(index, report)| reports[index] = report);
-        reports
-    };
-    let timed_out = || SendResult::Silent { error: "no response before the deadline".to_owned() };
-    let mut delivering = sink.sink.deliver(messages, progress);
-    let mut reports = loop {
-        tokio::select! {
-            biased;
-            reports = &mut delivering => break reports,
-            // On shutdown, wait for the sends in flight but start no new ones.
-            () = shared.stop.cancelled(), if !progress.is_over() => progress.stop(),
-            () = shared.abort.cancelled() => break partial_reports(SendResult::Unsent),
-            () = sleep_until(progress.deadline() + slack) => break partial_reports(timed_out()),
-        }
-    };
-    if reports.len() != messages.len() {
-        error!(
-            sink = sink.name,
-            kind = sink.sink.kind(),
-            messages = messages.len(),
-            answers = reports.len(),
-            "sink returned the wrong number of results; treating missing results as timeouts"
-        );
-        reports.resize(messages.len(), Report::new(timed_out(), began));
-    }
-    reports
-}
-
-impl FailureState {
-    /// Classifies each send result, and opens or closes the circuit breaker of its destination.
-    fn classify(&mut self, queue: &Queue, messages: &[Message<'_>], reports: Vec<Report>) -> Vec<Outcome> {
-        let scopes: Vec<Scope> = reports.iter().map(|report| report.place).collect();
-        let findings = self.classifier.judge(messages, reports);
-        let backoff = &queue.settings.retry;
-        messages
-            .iter()
-            .zip(scopes)
-            .zip(findings)
-            .map(|((message, scope), finding)| {
-                outcome(&mut self.destinations, message, scope, finding, backoff)
-            })
-            .collect()
-    }
-}
-
-fn outcome(
-    destinations: &mut DestinationBreakers,
-    message: &Message<'_>,
-    scope: Scope,
-    finding: Finding,
-    backoff: &Backoff,
-) -> Outcome {
-    if !destinations.is_empty() {
-        destinations.end_probe(scope, destination_of(message));
-    }
-    match finding {
-        Finding::Accepted { receipt } => {
-            if !destinations.is_empty() && destinations.record_success(scope, destination_of(message)) {
-                info!(destination = destination_of(message), "destination available again");
+    /// Records the outcomes of the sends that have ended.
+    async fn collect(&mut self, with_failures: bool) {
+        // Read the failures first, so that the accepted messages include all earlier ones of their keys.
+        let failures = if with_failures { self.call.progress.failures(self.ended) } else { Vec::new() };
+        self.record_latencies();
+        let accepted = self.call.progress.so_far(self.messages);
+        self.delivery.queue.sink.failures.lock().classifier.record_accepted(self.messages, &accepted);
+        for (index, report) in &accepted {
+            if let SendResult::Accepted { receipt } = &report.seen {
+                self.batch
+                    .results
+                    .set(self.batch.positions[*index], Outcome::Accepted { receipt: receipt.clone() });
             }
-            Outcome::Accepted { receipt }
         }
-        Finding::Refused(mut failure) => {
-            if failure.fault == FailureClass::Place {
-                let wait =
-                    destinations.record_failure(scope, destination_of(message), backoff, &failure.error);
-                failure.retry_after = failure.retry_after.max(Some(wait));
+        if failures.is_empty() {
+            return;
+        }
+        self.ended += failures.len();
+        let index_of: HashMap<_, _> = self.messages.iter().map(|message| message.event.id).zip(0..).collect();
+        let failures: Vec<(usize, Report)> =
+            failures.into_iter().map(|(id, report)| (index_of[&id], report)).collect();
+        let failed: Vec<usize> = failures.iter().map(|(index, _)| *index).collect();
+        let mut reports = vec![Report::new(SendResult::Unsent, Instant::now()); self.messages.len()];
+        accepted.into_iter().chain(failures).for_each(|(index, report)| reports[index] = report);
+        let outcomes = self.classify(reports).await;
+        for index in failed {
+            // The verdict for an outage depends on the circuit breaker, which opens when the batch ends.
+            if outcomes[index].failure_class() == Some(FailureClass::Sink) {
+                self.call.progress.stop();
+            } else {
+                self.batch.results.stop_key(self.batch.positions[index], outcomes[index].clone());
             }
-            Outcome::Refused(failure)
         }
-        _ => Outcome::NotSent,
+    }
+
+    /// Classifies the reports, except for failures that already have their outcomes.
+    async fn classify(&self, mut reports: Vec<Report>) -> Vec<Outcome> {
+        for (report, &position) in reports.iter_mut().zip(&self.batch.positions) {
+            if !self.batch.results.is_open(position) && !report.seen.is_accepted() {
+                report.seen = SendResult::Unsent;
+            }
+            self.call.excuse_own_delay(report);
+        }
+        self.delivery.classify(self.messages, reports).await
+    }
+
+    fn record_latencies(&mut self) {
+        let latencies = self.call.progress.latencies(self.accepted);
+        self.accepted += latencies.len();
+        let target = |index: usize| self.batch.target(self.batch.positions[index]);
+        let latencies = latencies.into_iter().map(|(index, latency)| (target(index), latency));
+        self.delivery.reservation.record_latencies(latencies);
+    }
+
+    fn update_reservation(&self) {
+        let events = &self.delivery.claim.events;
+        let unsettled =
+            self.batch.results.unsettled().map(|position| (&events[position], self.batch.target(position)));
+        self.delivery.reservation.set_events(unsettled);
     }
 }

@@ -1,14 +1,15 @@
-//! Settles a claim by writing each event's result to the database, and then updates logs and metrics.
+//! Settles a claim, or a part of it, by writing each event's result to the database, and then updates logs and metrics.
 
 use std::time::Duration;
 
 use outbox_sinks::classify::FailureClass;
-use outbox_store::{Event, ExponentialBackoff, Settled, StoreError, Verdict};
+use outbox_store::{Claim, Event, ExponentialBackoff, Settled, StoreError, Verdict};
 use tokio::time::{Instant, sleep};
 use tracing::{debug, error, info, warn};
 
-use super::batch::{BatchPermits, Delivery};
-use super::decide::{Outcome, RetryContext, decide, sink_health};
+use super::batch::Delivery;
+use super::decide::{Outcome, RetryContext, decide};
+use super::results::Results;
 
 /// The backoff between retries when a batch's results cannot be written to the database.
 const RETRY_BACKOFF: ExponentialBackoff =
@@ -34,34 +35,74 @@ fn postpone_dead_letters(verdicts: &[Verdict], refusal: &StoreError) -> Option<V
     failed.then(|| verdicts.iter().map(postpone).collect())
 }
 
+/// The result of settling events.
+pub(super) enum Stored {
+    Yes,
+    /// The database rejected the results, and nothing was changed.
+    Rejected,
+    /// The lease has expired, so the events will be delivered again.
+    ClaimLost,
+}
+
 impl Delivery {
-    /// Reports the outcomes to the circuit breaker, applies the retry policy and settles the claim.
-    pub(super) async fn finish(&self, outcomes: Vec<Outcome>, permits: Option<BatchPermits>) {
-        self.record_outcomes(&outcomes);
-        let was_probe = permits.as_ref().is_some_and(|permits| permits.permit.is_probe());
-        let slot = permits.map(|BatchPermits { permit, slot }| {
-            self.queue.sink.report(self.queue.name(), &self.shared.health, permit, &sink_health(&outcomes));
-            slot
-        });
+    /// Settles the events at `positions`, and keeps the claim for the rest of its `unsettled` events.
+    pub(super) async fn settle_part(
+        &self,
+        positions: &[usize],
+        results: &Results<'_>,
+        unsettled: usize,
+    ) -> Stored {
+        let events = positions.iter().map(|position| self.claim.events[*position].clone()).collect();
+        let outcomes: Vec<Outcome> =
+            positions.iter().map(|position| results.outcome(*position).clone()).collect();
+        self.settle(&Claim { events, ..self.claim }, &outcomes, unsettled - positions.len(), false).await
+    }
+
+    /// Settles the remaining events and ends the claim. `was_probe` means that the batch probed an unavailable sink.
+    pub(super) async fn settle_rest(&self, outcomes: &[Outcome], was_probe: bool) {
+        self.settle(&self.claim, outcomes, 0, was_probe).await;
+    }
+
+    /// Applies the retry policy, writes the verdicts to the database, and updates logs and metrics.
+    async fn settle(&self, claim: &Claim, outcomes: &[Outcome], remaining: usize, was_probe: bool) -> Stored {
         // With `--once`, the relay does not wait for an unavailable sink. The next run should be able to send
         // the failed events immediately, so do not postpone them.
         let next_probe = self.queue.sink.breaker.next_probe().filter(|_| !self.is_drain);
         let settings = &self.queue.settings;
         let context =
             RetryContext { policy: &settings.policy, retry: &settings.retry, next_probe, was_probe };
-        let verdicts = decide(&self.claim.events, &outcomes, &context, rand::random);
-        self.settle(&outcomes, verdicts).await;
-        drop(slot);
+        let mut verdicts = decide(&claim.events, outcomes, &context, rand::random);
+        // This estimates the current time on the database's clock.
+        let now = claim.claimed_at + claim.sent_at.elapsed();
+        let mut settled = self.settle_in_lease(claim, &verdicts, remaining).await;
+        if let Err(error) = &settled
+            && let Some(postponed) = postpone_dead_letters(&verdicts, error)
+        {
+            verdicts = postponed;
+            settled = self.settle_in_lease(claim, &verdicts, remaining).await;
+        }
+        let (queue, rows) = (self.queue.name(), verdicts.len());
+        let stored = match settled {
+            Ok(true) => {
+                self.record(claim, outcomes, &verdicts);
+                Stored::Yes
+            }
+            Ok(false) => Stored::ClaimLost,
+            Err(error) if remaining > 0 => {
+                debug!(queue, rows, %error, "cannot settle a part of the batch; settling it as a whole instead");
+                return Stored::Rejected;
+            }
+            Err(error) => {
+                error!(queue, rows, %error, "cannot settle the batch; its events will be redelivered when the lease expires");
+                Stored::Rejected
+            }
+        };
+        self.record_outcomes(claim, outcomes, now);
+        stored
     }
 
-    /// Estimates the current time on the database's clock.
-    fn database_now(&self) -> time::OffsetDateTime {
-        self.claim.claimed_at + self.claim.sent_at.elapsed()
-    }
-
-    fn record_outcomes(&self, outcomes: &[Outcome]) {
-        let now = self.database_now();
-        for (event, outcome) in self.claim.events.iter().zip(outcomes) {
+    fn record_outcomes(&self, claim: &Claim, outcomes: &[Outcome], now: time::OffsetDateTime) {
+        for (event, outcome) in claim.events.iter().zip(outcomes) {
             match outcome {
                 Outcome::Accepted { .. } => self.metrics.acked(now - event.created_at),
                 Outcome::Refused(failure) => self.metrics.publish_errors(failure.fault).increment(1),
@@ -71,36 +112,26 @@ impl Delivery {
         }
     }
 
-    /// Writes each event's delivery result to the database, and updates logs and metrics.
-    async fn settle(&self, outcomes: &[Outcome], mut verdicts: Vec<Verdict>) {
-        let mut settled = self.settle_in_lease(&verdicts).await;
-        if let Err(error) = &settled
-            && let Some(postponed) = postpone_dead_letters(&verdicts, error)
-        {
-            verdicts = postponed;
-            settled = self.settle_in_lease(&verdicts).await;
-        }
-        match settled {
-            Ok(true) => self.record(outcomes, &verdicts),
-            Ok(false) => {}
-            Err(error) => {
-                let queue = self.queue.name();
-                error!(queue, rows = verdicts.len(), %error, "cannot settle the batch; its events will be redelivered when the lease expires");
-            }
-        }
-    }
-
     /// Settles the claim, retrying transient errors until the lease expires. Retrying is safe, because the
-    /// store never settles the same claim twice.
+    /// store never settles the same events twice.
     ///
     /// Returns whether the delivery results were stored, or an error if the database rejects them.
-    async fn settle_in_lease(&self, verdicts: &[Verdict]) -> Result<bool, StoreError> {
+    async fn settle_in_lease(
+        &self,
+        claim: &Claim,
+        verdicts: &[Verdict],
+        remaining: usize,
+    ) -> Result<bool, StoreError> {
         let policy = &self.queue.settings.policy;
         let lease_ends = Instant::from_std(self.claim.sent_at) + policy.lease;
         let (mut tries, mut response_lost) = (0, false);
         loop {
             let began = Instant::now();
-            let error = match self.shared.store.settle(policy, &self.claim, verdicts).await {
+            let settled = match remaining {
+                0 => self.shared.store.settle(policy, claim, verdicts).await,
+                _ => self.shared.store.settle_part(policy, claim, verdicts, remaining).await,
+            };
+            let error = match settled {
                 Ok(Settled::Done) => {
                     self.metrics.settled(began.elapsed());
                     return Ok(true);
@@ -111,7 +142,8 @@ impl Delivery {
                 }
                 Err(error) => error,
             };
-            response_lost |= matches!(error, StoreError::Unavailable(_));
+            // Settling a part keeps the claim, so a lost response cannot explain that the claim is gone.
+            response_lost |= remaining == 0 && matches!(error, StoreError::Unavailable(_));
             if !matches!(error, StoreError::Unavailable(_) | StoreError::Conflict(_)) {
                 return Err(error);
             }
@@ -150,10 +182,10 @@ impl Delivery {
     }
 
     /// Updates metrics and logs after a batch's results have been saved.
-    fn record(&self, outcomes: &[Outcome], verdicts: &[Verdict]) {
+    fn record(&self, claim: &Claim, outcomes: &[Outcome], verdicts: &[Verdict]) {
         let queue = self.queue.name();
         let (mut published, mut failed, mut retried, mut held) = (0, 0, Vec::new(), Vec::new());
-        for ((event, outcome), verdict) in self.claim.events.iter().zip(outcomes).zip(verdicts) {
+        for ((event, outcome), verdict) in claim.events.iter().zip(outcomes).zip(verdicts) {
             match verdict {
                 Verdict::Published { .. } => published += 1,
                 Verdict::Retry { error, .. } => retried.push((event, error)),

@@ -14,7 +14,6 @@ use tokio_util::task::TaskTracker;
 use super::relay::Relay;
 use crate::health::Health;
 use crate::pipeline::availability::bound_sink::BoundSink;
-use crate::pipeline::availability::breaker::Breaker;
 use crate::pipeline::state::{Queue, Shared};
 use crate::settings::{DEFAULT_SHUTDOWN_GRACE, Envelope, EnvelopeFormat, QueueSettings, ResolvedQueue};
 
@@ -42,9 +41,7 @@ impl RelayBuilder {
         sink: Arc<dyn Sink>,
         envelope: EnvelopeFormat,
     ) -> Self {
-        let (breaker, failures, latency) = (Breaker::new(), Mutex::default(), Mutex::default());
-        self.sinks
-            .insert(name.clone(), Arc::new(BoundSink { name, sink, envelope, breaker, failures, latency }));
+        self.sinks.insert(name.clone(), Arc::new(BoundSink::new(name, sink, envelope)));
         self
     }
 
@@ -79,7 +76,15 @@ impl RelayBuilder {
     /// Returns a one-line message if a queue names an undefined sink or has an invalid destination template.
     pub fn build(self) -> Result<Relay, String> {
         let Self { name, store, queues, job_queues, sinks, sweeper, shutdown_grace } = self;
-        let queues = queues.into_iter().map(|queue| Queue::new(queue, &sinks)).collect::<Result<_, _>>()?;
+        let queues: Vec<_> =
+            queues.into_iter().map(|queue| Queue::new(queue, &sinks)).collect::<Result<_, _>>()?;
+        let mut destinations = BTreeMap::new();
+        for queue in &queues {
+            let ResolvedQueue { sink, destination, .. } = &queue.settings;
+            if *destinations.entry(sink).or_insert(destination) != destination {
+                queue.sink.record_many_destinations();
+            }
+        }
         let shared = Shared {
             name,
             store,

@@ -1,0 +1,79 @@
+//! Classifies a batch's reports, and updates the destination circuit breakers.
+
+use outbox_sinks::classify::{BatchFacts, Failure, FailureClass, Finding};
+use outbox_sinks::{Message, Report, Scope};
+use tokio::time::Instant;
+use tracing::{debug, info};
+
+use super::batch::Delivery;
+use super::decide::Outcome;
+use super::prepare::destination_of;
+use crate::pipeline::availability::destination_breaker::DestinationBreakers;
+
+impl Delivery {
+    /// Returns one outcome per message.
+    pub(super) async fn classify(&self, messages: &[Message<'_>], reports: Vec<Report>) -> Vec<Outcome> {
+        let facts = self.facts(messages, &reports).await;
+        let sends: Vec<(Scope, Instant)> = reports.iter().map(|report| (report.place, report.sent)).collect();
+        let failures = &mut *self.queue.sink.failures.lock();
+        let findings = failures.classifier.classify(messages, reports, &facts);
+        let outcome = |((message, (scope, sent)), finding)| match finding {
+            Finding::Accepted { receipt } => {
+                let destination = destination_of(message);
+                if failures.destinations.record_success(scope, destination, sent) {
+                    info!(destination, "destination available again");
+                }
+                Outcome::Accepted { receipt }
+            }
+            Finding::Refused(mut failure) => {
+                self.record_failure(&mut failures.destinations, message, scope, &mut failure, &facts);
+                Outcome::Refused(failure)
+            }
+            _ => Outcome::NotSent,
+        };
+        messages.iter().zip(sends).zip(findings).map(outcome).collect()
+    }
+
+    /// Gathers the evidence that the reports lack. Earlier failures are read from the events' rows, because
+    /// another process may have seen them.
+    async fn facts(&self, messages: &[Message<'_>], reports: &[Report]) -> BatchFacts {
+        let mut facts = BatchFacts::default();
+        facts.has_many_destinations = self.queue.sink.has_many_destinations();
+        let failed = messages.iter().zip(reports).filter(|(_, report)| report.seen.error().is_some());
+        let ids: Vec<_> = failed.map(|(message, _)| message.event.id).collect();
+        if !ids.is_empty() {
+            match self.shared.abort.run_until_cancelled(self.shared.store.snooze_errors(&ids)).await {
+                Some(Ok(errors)) => facts.snooze_errors = errors,
+                Some(Err(error)) => debug!(queue = self.queue.name(), %error, "cannot read earlier errors"),
+                None => {}
+            }
+        }
+        facts
+    }
+
+    fn record_failure(
+        &self,
+        destinations: &mut DestinationBreakers,
+        message: &Message<'_>,
+        scope: Scope,
+        failure: &mut Failure,
+        facts: &BatchFacts,
+    ) {
+        let (destination, backoff) = (destination_of(message), &self.queue.settings.retry);
+        match failure.fault {
+            FailureClass::Place => {
+                let wait =
+                    destinations.record_failure(scope, destination, message.event.key(), failure, backoff);
+                failure.retry_after = failure.retry_after.max(wait);
+            }
+            // Other destinations may still work, so a requested delay pauses only this one.
+            FailureClass::Sink
+                if facts.has_many_destinations && scope != Scope::Sink && failure.retry_after.is_some() =>
+            {
+                destinations.open(scope, destination, failure, backoff);
+                failure.retry_after = None;
+            }
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,104 @@
+//! The rules behind the table in the documentation of the parent module.
+
+use super::{FailureClass, OUTAGE_THRESHOLD};
+use crate::ErrorKind;
+
+/// Failures of up to this many events, keys or destinations are too few to suggest an outage.
+pub(super) const FEW: usize = 2;
+
+/// The facts used to classify one failed send, gathered from other sends at around the same time.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Evidence {
+    /// The same target accepted other messages around the same time.
+    pub(super) target_accepts: bool,
+    /// The number of consecutive failures, including this one.
+    pub(super) streak: usize,
+    /// The number of keys that have failed since the last success, including this one.
+    pub(super) failing_keys: usize,
+    /// Only a few sends failed in a row, and successful sends from around the same time show that the
+    /// failures are not part of an outage.
+    pub(super) isolated: bool,
+    /// The sink has accepted a message before, or has requested a retry delay for this one.
+    pub(super) sink_has_worked: bool,
+    /// The sink was classified as unavailable and has accepted nothing since.
+    pub(super) in_outage: bool,
+    /// This message has failed before, and the target has accepted others since.
+    pub(super) accepted_since: bool,
+    /// The event's row shows that it was snoozed for the same error, possibly by another process.
+    pub(super) was_snoozed: bool,
+    /// The event's row shows that an earlier failure counted as an attempt.
+    pub(super) used_attempt: bool,
+    /// The target has accepted a message that was sent after an earlier failure of this one.
+    pub(super) was_overtaken: bool,
+    /// Another target accepted messages around the same time.
+    pub(super) elsewhere: bool,
+    /// The same target accepted a message that was sent later.
+    pub(super) accepted_later: bool,
+    /// Another target accepted a message that was sent later.
+    pub(super) accepted_later_elsewhere: bool,
+}
+
+/// Returns the class of a failure. `kind` is `None` if there was no response.
+pub(super) fn failure_class(kind: Option<ErrorKind>, facts: Evidence) -> FailureClass {
+    match kind {
+        Some(ErrorKind::Message) => FailureClass::Message,
+        Some(ErrorKind::Unclear) => FailureClass::Attempt,
+        Some(ErrorKind::Place) if facts.target_accepts || facts.was_overtaken => FailureClass::Nobody,
+        Some(ErrorKind::Place) => FailureClass::Place,
+        Some(ErrorKind::Sink) if facts.accepted_later => FailureClass::Nobody,
+        Some(ErrorKind::Sink) if facts.accepted_later_elsewhere => FailureClass::Place,
+        Some(ErrorKind::Sink | ErrorKind::Authentication) => FailureClass::Sink,
+        _ => caused_by_message(kind, facts).unwrap_or_else(|| not_caused_by_message(kind, facts)),
+    }
+}
+
+/// Classifies an ambiguous failure if the evidence points to the message.
+fn caused_by_message(kind: Option<ErrorKind>, facts: Evidence) -> Option<FailureClass> {
+    let Evidence { target_accepts, streak, accepted_since, .. } = facts;
+    let is_short_streak = streak < OUTAGE_THRESHOLD;
+    let among_successes = target_accepts && facts.isolated;
+    let others_pass = accepted_since
+        || among_successes
+        || (facts.accepted_later_elsewhere && streak <= FEW && !facts.in_outage);
+    let is_repeated = accepted_since || (among_successes && (facts.was_snoozed || facts.used_attempt));
+    Some(match kind {
+        // The message has failed again, but as one of many consecutive failures. The cause may be a new
+        // outage, so do not make the event a dead letter yet.
+        Some(ErrorKind::Content) if accepted_since && !target_accepts && !is_short_streak => {
+            FailureClass::Attempt
+        }
+        Some(ErrorKind::Content) if others_pass => FailureClass::Message,
+        Some(ErrorKind::Content) if facts.sink_has_worked && streak <= FEW && !target_accepts => {
+            FailureClass::Attempt
+        }
+        Some(ErrorKind::Access) if others_pass => FailureClass::Attempt,
+        // A repeated failure alone does not show that the message is the cause. The message may have been sent
+        // during two separate outages, with a recovery in between.
+        Some(ErrorKind::Load) if is_repeated && (target_accepts || is_short_streak) => FailureClass::Attempt,
+        // Many timeouts suggest a slow connection, even if messages succeeded on another connection.
+        None | Some(ErrorKind::Server) if is_repeated && is_short_streak => FailureClass::Attempt,
+        // Without this rule, a poison event on a quiet system would need new traffic for each of its attempts.
+        _ if facts.used_attempt && facts.failing_keys == 1 && !facts.in_outage => FailureClass::Attempt,
+        _ => return None,
+    })
+}
+
+/// Classifies an ambiguous failure that must not count as an attempt.
+fn not_caused_by_message(kind: Option<ErrorKind>, facts: Evidence) -> FailureClass {
+    let are_few = match kind {
+        Some(ErrorKind::Content) => false,
+        Some(ErrorKind::Load) => facts.streak < OUTAGE_THRESHOLD,
+        // Events that are known to fail on their own say little about the sink.
+        _ if facts.used_attempt => facts.failing_keys < OUTAGE_THRESHOLD && !facts.in_outage,
+        _ => facts.failing_keys <= FEW && !facts.in_outage,
+    };
+    if facts.target_accepts {
+        FailureClass::Nobody
+    } else if facts.elsewhere {
+        FailureClass::Place
+    } else if are_few && facts.sink_has_worked {
+        FailureClass::Nobody
+    } else {
+        FailureClass::Sink
+    }
+}
