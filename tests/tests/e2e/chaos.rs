@@ -79,12 +79,15 @@ impl ChaosRun {
     async fn run(self) -> Result<()> {
         eprintln!("OUTBOX_TEST_SEED={}", self.load.seed);
         let mut rng = StdRng::seed_from_u64(self.load.seed);
-        let script = move |_: &_| {
-            if rng.random_bool(0.02) { Reply::Nack("scripted".to_owned()) } else { Reply::Ack }
+        // A slow acknowledgement makes the relay settle the rest of its claim early.
+        let script = move |_: &_| match rng.random_range(0..100) {
+            0..2 => Reply::Nack("scripted".to_owned()),
+            2..4 => Reply::AckAfter(Duration::from_millis(100)),
+            _ => Reply::AckAfter(Duration::from_millis(2)),
         };
         let sink = Controller::bind(script).await?;
         let config = format!(
-            "[queues.default]\nsink = \"scripted\"\nbatch = 100\nlease = \"{}ms\"\npublish_timeout = \"1500ms\"\n\
+            "[queues.default]\nsink = \"scripted\"\nbatch = 100\nmax_retries = 20\nlease = \"{}ms\"\npublish_timeout = \"1500ms\"\n\
              retry = {{ initial = \"100ms\", factor = 2.0, max = \"1s\", jitter = 0.2 }}\n\
              [sinks.scripted]\ntype = \"scripted\"\naddress = \"{}\"\nrelay = \"RELAY\"\n[sweeper]\ninterval = \"{}ms\"\n",
             LEASE.as_millis(),
@@ -93,17 +96,27 @@ impl ChaosRun {
         );
         let mut fixture = Fixture::new(self.engine, config).await?;
         let stop = CancellationToken::new();
-        let writers = {
-            let (url, load, stop) = (fixture.url.clone(), self.load, stop.clone());
+        // These few keys build up a backlog after each kill, which claims then park.
+        let busy = Load {
+            prefix: "busy",
+            keys: 2,
+            writers: 1,
+            late: 0.0,
+            pause: Duration::from_millis(5),
+            ..self.load
+        };
+        let [writers, busy_writer] = [self.load, busy].map(|load| {
+            let (url, stop) = (fixture.url.clone(), stop.clone());
             match self.engine {
                 Engine::Postgres => tokio::spawn(async move { write_postgres(&url, load, stop).await }),
                 Engine::Sqlite => tokio::spawn(async move { write_sqlite(&url, load, stop).await }),
             }
-        };
+        });
         let (mut relays, killed_holding) = self.kill_relays(&mut fixture).await?;
         check_claims_recovered(&mut fixture).await?;
         stop.cancel();
-        let attempts = writers.await?;
+        let mut attempts = writers.await?;
+        attempts.extend(busy_writer.await?);
         fixture.check_invariants().await?;
         drain(&mut fixture).await?;
         fixture.check_invariants().await?;

@@ -18,6 +18,7 @@ mod operate;
 mod orders;
 mod poolers;
 mod privileges;
+mod receivers;
 mod released;
 mod repairs;
 mod restored;

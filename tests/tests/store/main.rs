@@ -2,9 +2,11 @@
 //! libraries.
 
 mod blocked;
+mod busy_keys;
 mod contract;
 mod copies;
 mod dead_letter_defaults;
+mod engines;
 mod enqueue;
 mod enqueue_function;
 mod enqueue_rusqlite;

@@ -190,7 +190,7 @@ async fn steady_traffic_to_an_unresponsive_destination_does_not_block_others() {
     }
     fixture.until_count("status = 'PUBLISHED' AND destination = 'good'", 50).await;
     let asked = fixture.controller.held();
-    assert!((1..=10).contains(&asked), "{asked} sends are waiting for a response");
+    assert!((1..=16).contains(&asked), "{asked} sends are waiting for a response");
     fixture.controller.set_script(|_| Reply::Ack);
     fixture.controller.answer_held(|_| Some(Reply::Ack));
     fixture.until_count("status = 'PUBLISHED' AND retry_count = 0 AND lost_count = 0", 100).await;

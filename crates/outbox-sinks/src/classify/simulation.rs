@@ -61,7 +61,10 @@ impl Simulation {
         let row = |number: usize| {
             let written = number as f64 * 0.5;
             let bad = rng.random_bool(bad_share).then(|| reasons[rng.random_range(0..reasons.len())]);
-            let event = Event { id: Uuid::from_u128(number as u128 + 1), ..Event::bare(number as i64, "k") };
+            let event = Event {
+                id: Uuid::from_u128(number as u128 + 1),
+                ..Event::bare(number as i64, number.to_string())
+            };
             Row { event, bad, written, settled: None, due: written, attempts: 0, failed: false }
         };
         let rows = (0..EVENTS).map(row).collect();
@@ -146,6 +149,7 @@ impl Simulation {
                 }
                 FailureClass::Attempt => {
                     row.attempts += 1;
+                    row.event.retry_count = row.attempts;
                     row.due = now + 10.0 * f64::from(row.attempts);
                 }
                 FailureClass::Sink => row.due = snooze_until,

@@ -9,11 +9,14 @@ use super::*;
 ///
 /// Each message is one character, optionally followed by an event id. `+` is accepted, `-` is unsent and `.`
 /// is a timeout. The errors are `c` (content), `u` (access), `l` (load), `p` (destination), `s` (sink), `m`
-/// (message) and `?` (unclear).
+/// (message), `5` (server) and `?` (unclear). Each event has its own key.
 struct Scenario {
     classifier: Classifier,
     now: Instant,
     next: i64,
+    facts: BatchFacts,
+    /// The events whose rows have a `retry_count` above 0.
+    retried: Vec<i64>,
 }
 
 impl Scenario {
@@ -22,6 +25,8 @@ impl Scenario {
             classifier: Classifier::default(),
             now: Instant::now() - Duration::from_secs(3600),
             next: 1000,
+            facts: BatchFacts::default(),
+            retried: Vec::new(),
         }
     }
 
@@ -47,7 +52,10 @@ impl Scenario {
                     sent.push((
                         *destination,
                         &message[..1],
-                        Event { id: Uuid::from_u128(id as u128), ..Event::bare(id, "k") },
+                        Event {
+                            retry_count: self.retried.contains(&id).into(),
+                            ..Event::bare(id, id.to_string())
+                        },
                     ));
                 }
             }
@@ -60,7 +68,7 @@ impl Scenario {
             Report::new(send_result(kind), self.now).at(part)
         };
         let reports: Vec<Report> = sent.iter().map(report).collect();
-        let findings = self.classifier.judge(&messages, reports);
+        let findings = self.classifier.classify(&messages, reports, &self.facts);
         self.wait(5);
         findings.iter().map(letter).collect()
     }
@@ -92,6 +100,7 @@ fn send_result(kind: &str) -> SendResult {
         "p" => ErrorKind::Place,
         "s" => ErrorKind::Sink,
         "m" => ErrorKind::Message,
+        "5" => ErrorKind::Server,
         _ => ErrorKind::Unclear,
     };
     SendResult::refused(about, "")
@@ -115,16 +124,20 @@ fn letter(finding: &Finding) -> char {
 #[test]
 fn classes_match_the_documented_table() {
     // The columns match the table in the documentation of the `classify` module.
-    for (kind, among, again, elsewhere, alone) in [
-        ("m", 'F', 'F', 'F', 'F'),
-        ("?", 'a', 'a', 'a', 'a'),
-        ("c", 'F', 'F', 'p', 's'),
-        ("u", 'a', 'a', 'p', 's'),
-        ("l", 'n', 'a', 'p', 's'),
-        (".", 'n', 'a', 'p', 's'),
-        ("p", 'n', 'n', 'p', 'p'),
-        ("s", 'n', 's', 'p', 's'),
+    for (kind, among, again, quiet, elsewhere, alone) in [
+        ("m", 'F', 'F', 'F', 'F', 'F'),
+        ("?", 'a', 'a', 'a', 'a', 'a'),
+        ("c", 'F', 'F', 'a', 'p', 's'),
+        ("u", 'a', 'a', 'n', 'p', 's'),
+        ("l", 'n', 'a', 'n', 'p', 's'),
+        ("5", 'n', 'a', 'n', 'p', 's'),
+        (".", 'n', 'a', 'n', 'p', 's'),
+        ("p", 'n', 'n', 'p', 'p', 'p'),
+        ("s", 'n', 's', 's', 'p', 's'),
     ] {
+        let mut scenario = Scenario::new();
+        scenario.batch("+");
+        assert_eq!(scenario.batch(&format!("{kind}1")), quiet.to_string(), "{kind} on a quiet system");
         assert_eq!(
             Scenario::new().batch(&format!("+ {kind}1 +")),
             format!("+{among}+"),
@@ -135,12 +148,61 @@ fn classes_match_the_documented_table() {
         scenario.batch("+ + +");
         assert_eq!(scenario.batch(&format!("{kind}1")), again.to_string(), "{kind} again");
         assert_eq!(
-            Scenario::new().batch(&format!("a: {kind}1, b: +")),
-            format!("{elsewhere}+"),
+            Scenario::new().batch(&format!("a: {kind} {kind} {kind}, b: + + +")),
+            format!("{elsewhere}+").repeat(3),
             "{kind} elsewhere"
         );
         assert_eq!(Scenario::new().batch(&format!("{kind}1")), alone.to_string(), "{kind} alone");
     }
+}
+
+#[test]
+fn an_event_that_used_an_attempt_keeps_counting_until_another_key_fails() {
+    for kind in ["5", ".", "l", "u"] {
+        let mut scenario = Scenario::new();
+        scenario.retried.push(1);
+        let mut classify = |batch: &str| scenario.batch(&batch.replace('x', kind));
+        assert_eq!(["x1", "x1", "x2", "x1"].map(&mut classify), ["a", "a", "s", "s"], "{kind}");
+        assert_eq!(["+", "x1", "x1", "s1", "x1"].map(&mut classify), ["+", "a", "a", "s", "s"], "{kind}");
+    }
+}
+
+#[test]
+fn a_snooze_recorded_in_the_row_counts_as_the_first_failure() {
+    for (last_error, expected) in [("", "+a+"), ("another error", "+n+")] {
+        let mut scenario = Scenario::new();
+        scenario.facts.snooze_errors.insert(Uuid::from_u128(1), last_error.to_owned());
+        assert_eq!(scenario.batch("+ 51 +"), expected);
+    }
+}
+
+#[test]
+fn three_failing_keys_on_a_quiet_system_are_an_outage() {
+    let mut scenario = Scenario::new();
+    assert_eq!(
+        ["+", "51", "52", "51", "53", "51"].map(|batch| scenario.batch(batch)),
+        ["+", "n", "n", "n", "s", "s"]
+    );
+}
+
+#[test]
+fn a_sink_with_many_destinations_is_down_only_if_three_of_them_fail() {
+    for kind in ["5", ".", "l", "u", "c"] {
+        let mut scenario = Scenario::new();
+        scenario.facts.has_many_destinations = true;
+        let classes =
+            ["a", "a", "b", "c"].map(|destination| scenario.batch(&format!("{destination}: {kind}")));
+        assert_eq!(classes, ["p", "p", "p", "s"], "{kind}");
+    }
+    let mut scenario = Scenario::new();
+    scenario.facts.has_many_destinations = true;
+    assert_eq!(scenario.batch("a: s"), "s", "a connection failure concerns every destination");
+}
+
+#[test]
+fn an_event_whose_destination_accepted_others_no_longer_counts_against_it() {
+    let mut scenario = Scenario::new();
+    assert_eq!(["p1", "+", "p1", "p1"].map(|batch| scenario.batch(batch)), ["p", "+", "n", "n"]);
 }
 
 #[test]

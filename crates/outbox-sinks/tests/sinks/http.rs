@@ -224,7 +224,7 @@ async fn persistent_throttling_stops_the_batch() {
     assert_eq!(answers[10..], [Answer::Unsent, Answer::Unsent], "ten rejections stop the batch");
     assert_eq!(log.count(), 10);
     let answers = sink.publish(&messages(&first[10..]), soon()).await;
-    assert_eq!(refusal(&answers[0]).cause, Cause::Sink);
+    assert_eq!(refusal(&answers[0]).retry_after, Some(Duration::from_secs(7)));
     assert_eq!(answers[1], Answer::Unsent);
     assert_eq!(log.count(), 11, "the next batch stops after one rejection");
 }

@@ -7,8 +7,8 @@ use outbox_store::jobs::Report;
 use outbox_store::{JobPolicy, Ordering};
 use outbox_tests::harness::SqlHarness;
 
-use super::engines::on_each_engine;
 use super::worker::{ACK, HOUR, Worker};
+use crate::engines::on_each_engine;
 
 fn backlog() -> usize {
     if std::env::var_os("OUTBOX_TEST_LONG").is_some() { 100_000 } else { 5000 }

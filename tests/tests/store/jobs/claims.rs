@@ -3,8 +3,8 @@
 use outbox_store::contract::{When, insert, row};
 use outbox_store::jobs::{JobsClaimed, LeaseRequest, Report};
 
-use super::engines::on_each_engine;
 use super::worker::{ACK, HOUR, REQUEUE, Worker};
+use crate::engines::on_each_engine;
 
 #[tokio::test]
 async fn earlier_delayed_jobs_wait_for_the_running_job_of_their_key() {

@@ -4,8 +4,8 @@ use outbox_store::contract::{Harness, insert, row};
 use outbox_store::jobs::{JobStatus, Report};
 use outbox_tests::harness::SqlHarness;
 
-use super::engines::on_each_postgres;
 use super::worker::{ACK, REQUEUE, SNOOZE, Worker, nack};
+use crate::engines::on_each_postgres;
 
 #[tokio::test]
 async fn an_open_ack_makes_only_its_own_job_busy() {

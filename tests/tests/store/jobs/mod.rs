@@ -3,7 +3,6 @@
 
 mod backlog;
 mod claims;
-mod engines;
 mod locks;
 mod policy;
 mod postgres;

@@ -4,8 +4,8 @@ use outbox_store::contract::{insert, row};
 use outbox_store::jobs::{JobQueue, JobsClaimed, PolicyChange};
 use outbox_store::{JobPolicy, Ordering};
 
-use super::engines::on_each_engine;
 use super::worker::{ACK, Worker, nack};
+use crate::engines::on_each_engine;
 
 async fn replace(worker: &Worker, old: Option<&JobPolicy>, new: Option<&JobPolicy>) -> PolicyChange {
     worker.jobs().replace_policy("default", old.map(JobPolicy::to_json).as_deref(), new).await.unwrap()

@@ -10,8 +10,8 @@ use outbox_tests::harness::SqlHarness;
 use sqlx::{AssertSqlSafe, Connection, PgConnection, raw_sql};
 use uuid::Uuid;
 
-use super::engines::{on_each_postgres, servers};
 use super::worker::{ACK, HOUR, REQUEUE, SNOOZE, Worker, nack};
+use crate::engines::{on_each_postgres, servers};
 use crate::enqueue::database;
 
 async fn run(db: &mut PgConnection, sql: &str) {

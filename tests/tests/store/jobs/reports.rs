@@ -4,8 +4,8 @@ use outbox_store::contract::{insert, row};
 use outbox_store::jobs::{JobStatus, JobToken, Report};
 use outbox_tests::harness::{SqlHarness, SqliteHarness};
 
-use super::engines::on_each_engine;
 use super::worker::{ACK, REQUEUE, SNOOZE, Worker, nack};
+use crate::engines::on_each_engine;
 
 #[tokio::test]
 async fn only_an_ack_can_be_repeated_and_it_changes_nothing() {

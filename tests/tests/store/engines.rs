@@ -1,4 +1,4 @@
-//! The databases that the job tests run on.
+//! Runs a test on every supported database.
 
 use outbox_tests::harness::{PostgresHarness, SqlHarness, SqliteHarness};
 use outbox_tests::postgres::{Postgres, oldest, shared};

@@ -1,0 +1,166 @@
+//! Tests claims that are limited per key, and claims that are settled in parts.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use outbox_store::contract::{Relay, insert, labels, published, row};
+use outbox_store::{Claim, Claimed, Published, Settled, Verdict};
+use outbox_tests::harness::SqlHarness;
+
+use crate::engines::{on_each_engine, on_each_postgres};
+
+const BATCH: u32 = 20;
+
+/// More rows than the largest scan reads, which is 64 batches.
+const BACKLOG: u32 = 100 * BATCH;
+
+/// Inserts `count` events. `key` is a SQL expression that may use the event's number `n`, which starts at 0.
+async fn insert_bulk(h: &dyn SqlHarness, count: u32, key: &str) {
+    h.sql(&format!(
+        "WITH RECURSIVE numbers(n) AS (SELECT 0 UNION ALL SELECT n + 1 FROM numbers WHERE n + 1 < {count})
+         INSERT INTO outbox_tasks (aggregate_type, aggregate_id, event_type) SELECT 'Order', {key}, 'bulk' FROM numbers"
+    ))
+    .await;
+}
+
+async fn slow_relay(h: &dyn SqlHarness, rows_per_key: usize) -> Relay {
+    let mut relay = Relay::new(h, BATCH).await;
+    relay.limit_claims(BATCH as usize, rows_per_key);
+    relay
+}
+
+/// Delivers all events, checks their order per key, and returns their number.
+async fn drain_in_order(relay: &mut Relay) -> usize {
+    let (mut last, mut count) = (HashMap::new(), 0);
+    while let Claimed::Rows(claim) = relay.claim().await {
+        for event in &claim.events {
+            assert!(
+                last.insert(event.aggregate_id.clone(), event.seq) < Some(event.seq),
+                "row {}",
+                event.seq
+            );
+        }
+        count += claim.events.len();
+        relay.publish(&claim).await;
+    }
+    count
+}
+
+#[tokio::test]
+async fn a_backlog_behind_an_event_in_flight_does_not_hide_other_keys() {
+    on_each_engine(async |h| {
+        let mut relay = slow_relay(h, 5).await;
+        insert(h, &[row("A", "A1")]).await;
+        let slow = relay.expect(&["A1"]).await;
+        insert_bulk(h, BACKLOG, "'A'").await;
+        insert(h, &[row("B", "B1")]).await;
+        let other = relay.expect(&["B1"]).await;
+        relay.publish(&other).await;
+        h.assert_invariants().await;
+        assert_eq!(relay.store.stats().await.unwrap()[0].blocked_keys, 0, "a busy key is not a failure");
+
+        relay.settle_all(&slow, Verdict::Release).await;
+        // A relay of an earlier release takes whole batches.
+        assert_eq!(drain_in_order(&mut Relay::new(h, BATCH).await).await, BACKLOG as usize + 1);
+        assert_eq!(h.blocks().await, []);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn claims_get_past_a_backlog_whose_events_finish_at_once() {
+    on_each_engine(async |h| {
+        let mut relay = slow_relay(h, 2).await;
+        insert_bulk(h, BACKLOG, "'A'").await;
+        insert(h, &[row("B", "B1")]).await;
+        for claims in 1.. {
+            let claim = relay.rows().await;
+            relay.publish(&claim).await;
+            if labels(&claim.events).contains(&"B1") {
+                break;
+            }
+            assert!(claims < BACKLOG / BATCH, "key B is still hidden after {claims} claims");
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_backlog_written_key_after_key_is_claimed_across_keys() {
+    on_each_engine(async |h| {
+        let mut relay = slow_relay(h, 5).await;
+        insert_bulk(h, 16 * 40, "CAST(n / 40 AS TEXT)").await;
+        // The second round claims parked rows.
+        for _ in 0..2 {
+            let (mut claims, mut per_key) = (Vec::new(), HashMap::new());
+            while let Claimed::Rows(claim) = relay.claim().await {
+                claim
+                    .events
+                    .iter()
+                    .for_each(|event| *per_key.entry(event.aggregate_id.clone()).or_insert(0) += 1);
+                claims.push(claim);
+            }
+            assert!(per_key.len() == 16 && per_key.values().all(|count| *count <= 5), "{per_key:?}");
+            for claim in claims {
+                relay.publish(&claim).await;
+            }
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_parked_backlog_still_counts_toward_the_oldest_age() {
+    on_each_engine(async |h| {
+        let mut relay = slow_relay(h, 1).await;
+        insert_bulk(h, 10 * BATCH, "'A'").await;
+        let an_hour = if h.concurrent_writers() { "interval '1 hour'" } else { "3600000" };
+        h.sql(&format!("UPDATE outbox_tasks SET created_at = created_at - {an_hour}")).await;
+        relay.rows().await;
+        relay.expect_held().await;
+        let age = relay.store.stats().await.unwrap()[0].oldest_pending_age;
+        assert!(age > Some(Duration::from_secs(3500)), "{age:?}");
+    })
+    .await;
+}
+
+async fn publish_part(relay: &Relay, part: &Claim, rest: &Claim) {
+    let verdicts = vec![published(); part.events.len()];
+    let settled = relay.store.settle_part(&relay.policy, part, &verdicts, rest.events.len()).await;
+    assert_eq!(settled.unwrap(), Settled::Done);
+}
+
+#[tokio::test]
+async fn a_settled_part_frees_its_keys_and_the_rest_keeps_its_lease() {
+    on_each_engine(async |h| {
+        let mut relay = Relay::new(h, BATCH).await;
+        insert(h, &[row("A", "A1"), row("B", "B1")]).await;
+        let claim = relay.expect(&["A1", "B1"]).await;
+        insert(h, &[row("A", "A2"), row("B", "B2")]).await;
+        let (part, rest) = claim.split(claim.token, &[true, false]);
+        publish_part(&relay, &part, &rest).await;
+        let next = relay.expect(&["B2"]).await;
+        relay.publish(&next).await;
+        h.expire_claims().await;
+        assert_eq!(relay.sweep().await[0].recovered, 1);
+        assert_eq!(relay.drain().await, ["A1", "A2"]);
+    })
+    .await;
+}
+
+/// `VACUUM FULL` can give a row the former location of another row of its claim.
+#[tokio::test]
+async fn settling_a_part_never_deletes_a_row_that_is_still_in_flight() {
+    on_each_postgres(async |h| {
+        let h: &dyn SqlHarness = h;
+        let mut relay = Relay::with(h, |policy| policy.published = Published::Delete).await;
+        insert(h, &[row("A", "A1"), row("B", "B1")]).await;
+        let claim = relay.expect(&["A1", "B1"]).await;
+        let (mut part, rest) = claim.split(claim.token, &[false, true]);
+        part.events[0].row = rest.events[0].row;
+        publish_part(&relay, &part, &rest).await;
+        relay.settle_all(&rest, Verdict::Release).await;
+        assert_eq!(relay.drain().await, ["B1"]);
+    })
+    .await;
+}
