@@ -153,9 +153,7 @@ where
     let report = |sent| match sent {
         None => Report::new(SendResult::Unsent, progress.deadline()),
         Some(Sent { result: Some(report), .. }) => report,
-        Some(Sent { at, result: None, .. }) => {
-            Report::new(SendResult::Silent { error: "no response before the deadline".to_owned() }, at)
-        }
+        Some(Sent { at, result: None, .. }) => Report::new(SendResult::timed_out(), at),
     };
     sent.into_iter().map(report).collect()
 }

@@ -5,7 +5,7 @@
 //! line with a newline, and the event is written again.
 
 use std::fs::{File, OpenOptions};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, Write};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::path::{Path, PathBuf};
@@ -21,7 +21,7 @@ use tokio::time::Instant;
 
 use crate::json_lines::{Lines, lines};
 use crate::progress::StopWhenDropped;
-use crate::{Answer, Cause, Message, Progress, Sink};
+use crate::{Answer, ErrorKind, Message, Progress, Report, SendResult, Sink};
 
 /// How often to retry the lock. A blocking `flock` could not be interrupted at the deadline.
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -80,16 +80,25 @@ impl Sink for AppendFile {
     }
 
     async fn publish(&self, batch: &[Message<'_>], deadline: Instant) -> Vec<Answer> {
+        Answer::from_reports(self.deliver(batch, &Progress::new(deadline)).await)
+    }
+
+    async fn deliver(&self, batch: &[Message<'_>], progress: &Progress) -> Vec<Report> {
+        let sent = Instant::now();
         let lines = lines(batch);
         let count = batch.len();
         let (path, file) = (Arc::clone(&self.path), Arc::clone(&self.file));
-        let progress = Progress::new(deadline);
+        // The writer gets its own tracker, so that only the deadline or a cancellation interrupts it.
+        let progress = Progress::new(progress.deadline());
         let _guard = StopWhenDropped(progress.clone());
         let append = move || append_batch(&path, &file, &lines, &progress);
-        match tokio::task::spawn_blocking(append).await {
-            Ok(answers) => answers,
-            Err(error) => vec![Answer::refused(Cause::Sink, format!("the writer failed: {error}")); count],
-        }
+        let results = match tokio::task::spawn_blocking(append).await {
+            Ok(results) => results,
+            Err(error) => {
+                vec![SendResult::refused(ErrorKind::Sink, format!("the writer failed: {error}")); count]
+            }
+        };
+        Report::all(results, sent)
     }
 
     async fn check(&self, _deadline: Instant) -> Result<String, String> {
@@ -111,18 +120,18 @@ fn append_batch(
     shared: &Mutex<Option<File>>,
     lines: &Lines,
     progress: &Progress,
-) -> Vec<Answer> {
+) -> Vec<SendResult> {
     let count = lines.starts.len();
     let Some(mut guard) = lock_before_deadline(shared, progress).filter(|_| !progress.is_over()) else {
-        return vec![Answer::Unsent; count];
+        return vec![SendResult::Unsent; count];
     };
     match append(path, &mut guard, lines, progress) {
         Ok(Some(offset)) => receipts(path, offset, lines),
-        Ok(None) => vec![Answer::Unsent; count],
+        Ok(None) => vec![SendResult::Unsent; count],
         Err(error) => {
             // Reopen the file next time. After a failed sync, the same descriptor may wrongly report success.
             guard.take();
-            vec![Answer::refused(Cause::Sink, describe(path, &error)); count]
+            vec![SendResult::refused(ErrorKind::Sink, describe(path, &error)); count]
         }
     }
 }
@@ -184,7 +193,7 @@ fn lock_file(file: &File, progress: &Progress) -> io::Result<()> {
             Ok(()) => return Ok(()),
             Err(Errno::WOULDBLOCK | Errno::INTR) if progress.is_over() => {
                 return Err(io::Error::new(
-                    ErrorKind::WouldBlock,
+                    io::ErrorKind::WouldBlock,
                     "the file is locked by another process, such as a suspended or hung relay; find it with `lslocks`",
                 ));
             }
@@ -198,7 +207,7 @@ fn is_still_at(file: &File, path: &Path) -> io::Result<bool> {
     let open = file.metadata()?;
     match std::fs::metadata(path) {
         Ok(named) => Ok(named.dev() == open.dev() && named.ino() == open.ino()),
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
         Err(error) => Err(error),
     }
 }
@@ -208,12 +217,12 @@ fn open(path: &Path) -> io::Result<File> {
     // Read access is needed to check whether the file ends with a newline.
     options.read(true).append(true);
     let file = match options.open(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => create(&options, path)?,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => create(&options, path)?,
         opened => opened?,
     };
     if !file.metadata()?.is_file() {
         return Err(io::Error::new(
-            ErrorKind::InvalidInput,
+            io::ErrorKind::InvalidInput,
             "not a regular file; use `type = \"stdout\"` for a pipe",
         ));
     }
@@ -231,9 +240,9 @@ fn create(options: &OpenOptions, path: &Path) -> io::Result<File> {
     Ok(file)
 }
 
-fn receipts(path: &Path, offset: u64, lines: &Lines) -> Vec<Answer> {
+fn receipts(path: &Path, offset: u64, lines: &Lines) -> Vec<SendResult> {
     let receipt = |start: &usize| format!("{}@{}", path.display(), offset + *start as u64);
-    lines.starts.iter().map(|start| Answer::Acked { receipt: Some(receipt(start)) }).collect()
+    lines.starts.iter().map(|start| SendResult::Accepted { receipt: Some(receipt(start)) }).collect()
 }
 
 fn describe(path: &Path, error: &io::Error) -> String {

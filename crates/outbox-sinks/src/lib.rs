@@ -3,7 +3,6 @@
 //! Each built-in sink has its own module and Cargo feature. Deserialize a [`SinkSpec`] to build one from its
 //! configuration. A sink returns a [`Report`] for each message, and [`classify`] determines the cause of failures.
 
-mod answer;
 #[allow(dead_code, reason = "unused in builds without a sink that sends messages one at a time")]
 pub mod batch;
 #[allow(dead_code, reason = "only some sinks classify their own results")]
@@ -54,8 +53,7 @@ pub mod scripted;
 #[cfg(feature = "stdout")]
 pub mod stdout;
 
-pub use answer::{Answer, Cause, Refusal};
-pub use compat::{About, Complaint, Place, Seen, SinkConfig, blame, build};
+pub use compat::{About, Answer, Cause, Complaint, Place, Refusal, Seen, SinkConfig, blame, build};
 #[doc(hidden)]
 pub use event_json::push_event_fields;
 pub use headers::Header;

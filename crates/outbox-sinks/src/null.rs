@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::{Answer, Message, Sink};
+use crate::{Answer, Message, Progress, Report, SendResult, Sink};
 
 /// The configuration of the null sink, which has no options.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
@@ -40,10 +40,17 @@ impl Sink for Null {
     }
 
     async fn publish(&self, batch: &[Message<'_>], deadline: Instant) -> Vec<Answer> {
-        if Instant::now() >= deadline {
-            return vec![Answer::Unsent; batch.len()];
-        }
-        vec![Answer::Acked { receipt: None }; batch.len()]
+        Answer::from_reports(self.deliver(batch, &Progress::new(deadline)).await)
+    }
+
+    async fn deliver(&self, batch: &[Message<'_>], progress: &Progress) -> Vec<Report> {
+        let now = Instant::now();
+        let result = if now < progress.deadline() {
+            SendResult::Accepted { receipt: None }
+        } else {
+            SendResult::Unsent
+        };
+        vec![Report::new(result, now); batch.len()]
     }
 
     async fn check(&self, _deadline: Instant) -> Result<String, String> {

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::{Answer, Cause, Refusal};
+/// The error text for a send that was still pending at the deadline.
+pub(crate) const TIMEOUT_ERROR: &str = "no response before the deadline";
 
 /// The result of sending one message, with where and when it was sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -103,34 +104,10 @@ impl Report {
         Self { place, ..self }
     }
 
-    /// Converts a result of [`Sink::publish`](crate::Sink::publish) to a report.
-    #[must_use]
-    pub fn translated(answer: Answer, sent: Instant) -> Self {
-        let seen = match answer {
-            Answer::Acked { receipt } => SendResult::Accepted { receipt },
-            Answer::Unsent => SendResult::Unsent,
-            // Ignore the cause that the sink chose for a timeout, because the sink saw only one batch. If
-            // that cause were kept, a slow response could count toward `max_retries`.
-            Answer::Refused(Refusal { cause: Cause::Sink | Cause::Unclear, error, silent: true, .. }) => {
-                SendResult::Silent { error }
-            }
-            Answer::Refused(Refusal { cause, error, retry_after, .. }) => {
-                let about = match cause {
-                    Cause::Message => ErrorKind::Message,
-                    Cause::Unclear => ErrorKind::Unclear,
-                    Cause::Destination => ErrorKind::Place,
-                    Cause::Sink => ErrorKind::Sink,
-                };
-                SendResult::Refused(SendError { about, error, retry_after })
-            }
-        };
-        Self::new(seen, sent)
-    }
-
-    /// Converts the results of a batch to reports, using `sent` as the send time of every message.
-    #[must_use]
-    pub fn translated_all(answers: Vec<Answer>, sent: Instant) -> Vec<Self> {
-        answers.into_iter().map(|answer| Self::translated(answer, sent)).collect()
+    /// Creates one report per result, for messages that were sent together.
+    #[allow(dead_code, reason = "unused in builds without a sink that sends a whole batch at once")]
+    pub(crate) fn all(results: Vec<SendResult>, sent: Instant) -> Vec<Self> {
+        results.into_iter().map(|result| Self::new(result, sent)).collect()
     }
 }
 
@@ -139,6 +116,11 @@ impl SendResult {
     #[must_use]
     pub fn refused(about: ErrorKind, error: impl Into<String>) -> Self {
         Self::Refused(SendError::new(about, error))
+    }
+
+    /// Creates the result for a send that was still pending at the deadline.
+    pub(crate) fn timed_out() -> Self {
+        Self::Silent { error: TIMEOUT_ERROR.to_owned() }
     }
 
     /// Returns whether the sink responded, either by accepting or by rejecting the message.

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::json_lines::{Lines, lines};
 use crate::progress::StopWhenDropped;
-use crate::{Answer, Cause, Message, Progress, Sink};
+use crate::{Answer, ErrorKind, Message, Progress, Report, SendResult, Sink};
 
 /// How often a blocked writer checks whether its batch was cancelled.
 const CANCEL_POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -78,19 +78,28 @@ impl Sink for Stdout {
     }
 
     async fn publish(&self, batch: &[Message<'_>], deadline: Instant) -> Vec<Answer> {
+        Answer::from_reports(self.deliver(batch, &Progress::new(deadline)).await)
+    }
+
+    async fn deliver(&self, batch: &[Message<'_>], progress: &Progress) -> Vec<Report> {
+        let sent = Instant::now();
         let lines = lines(batch);
         let output = Arc::clone(&self.output);
-        let progress = Progress::new(deadline);
+        // The writer gets its own tracker, so that only the deadline or a cancellation interrupts it.
+        let progress = Progress::new(progress.deadline());
         let _guard = StopWhenDropped(progress.clone());
         let count = batch.len();
         let write = move || {
             let mut output = output.lock();
             write_lines(&mut output, &lines, &progress)
         };
-        match tokio::task::spawn_blocking(write).await {
-            Ok(answers) => answers,
-            Err(error) => vec![Answer::refused(Cause::Sink, format!("the writer failed: {error}")); count],
-        }
+        let results = match tokio::task::spawn_blocking(write).await {
+            Ok(results) => results,
+            Err(error) => {
+                vec![SendResult::refused(ErrorKind::Sink, format!("the writer failed: {error}")); count]
+            }
+        };
+        Report::all(results, sent)
     }
 
     async fn check(&self, _deadline: Instant) -> Result<String, String> {
@@ -100,27 +109,29 @@ impl Sink for Stdout {
     async fn close(&self) {}
 }
 
-fn write_lines(output: &mut Output, lines: &Lines, progress: &Progress) -> Vec<Answer> {
-    let mut answers = Vec::with_capacity(lines.starts.len());
+fn write_lines(output: &mut Output, lines: &Lines, progress: &Progress) -> Vec<SendResult> {
+    let mut results = Vec::with_capacity(lines.starts.len());
     for index in 0..lines.starts.len() {
         if progress.is_over() {
             break;
         }
         match write_line(output, lines.line(index), progress) {
-            Ok(()) => answers.push(Answer::Acked { receipt: None }),
+            Ok(()) => results.push(SendResult::Accepted { receipt: None }),
             Err(Errno::TIMEDOUT) => {
-                answers.push(Answer::silence(Cause::Sink));
+                results.push(SendResult::timed_out());
                 break;
             }
             Err(error) => {
-                answers
-                    .push(Answer::refused(Cause::Sink, format!("cannot write to standard output: {error}")));
+                results.push(SendResult::refused(
+                    ErrorKind::Sink,
+                    format!("cannot write to standard output: {error}"),
+                ));
                 break;
             }
         }
     }
-    answers.resize(lines.starts.len(), Answer::Unsent);
-    answers
+    results.resize(lines.starts.len(), SendResult::Unsent);
+    results
 }
 
 fn write_line(output: &mut Output, line: &[u8], progress: &Progress) -> Result<(), Errno> {
