@@ -7,132 +7,73 @@ use std::collections::{HashMap, VecDeque};
 use std::future::Future;
 use std::hash::Hash;
 
-use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
 
-use crate::{Answer, Cause, Message, Progress, Refusal, Report, SendResult};
+pub use crate::compat::batch::{publish_keyed, publish_keyed_to, silence_cause};
+use crate::{Message, Progress, Report, SendResult};
 
-/// Sends a batch with up to `concurrency` messages in flight, but only one at a time for each key.
-///
-/// The deadline is checked before each send. Sends that are still pending at the deadline are dropped and
-/// reported as timeouts. Dropping the future returned by `send` must therefore cancel any queued write. If a
-/// message is not acknowledged, later messages with the same key are [`Answer::Unsent`].
-pub async fn publish_keyed<'m, F, Fut>(
-    batch: &'m [Message<'m>],
-    deadline: Instant,
-    concurrency: usize,
-    send: F,
-) -> Vec<Answer>
-where
-    F: Fn(&'m Message<'m>) -> Fut,
-    Fut: Future<Output = Answer>,
-{
-    publish_keyed_to(batch, deadline, concurrency, destination, send).await
+/// The reports of a batch, with the evidence that is needed to interpret its timeouts.
+pub(crate) struct BatchReports {
+    /// One report per message. Sends that were still pending at the deadline are [`SendResult::Silent`].
+    pub(crate) reports: Vec<Report>,
+    /// For each message, what its target did while the message was in flight.
+    pub(crate) activity: Vec<TargetActivity>,
 }
 
-/// Sends a batch like [`publish_keyed`], but groups messages by `target` instead of by destination.
-///
-/// If `send` returns a [`Refusal`] with `silent` set and [`Cause::Unclear`], it is classified like a timeout:
-/// the cause becomes [`Cause::Sink`] unless a later send to the same target was acknowledged. The error text
-/// is kept.
-pub async fn publish_keyed_to<'m, P, F, Fut>(
-    batch: &'m [Message<'m>],
-    deadline: Instant,
-    concurrency: usize,
-    target: impl Fn(&'m Message<'m>) -> P,
-    send: F,
-) -> Vec<Answer>
-where
-    P: Eq + Hash,
-    F: Fn(&'m Message<'m>) -> Fut,
-    Fut: Future<Output = Answer>,
-{
-    let targets: Vec<P> = batch.iter().map(target).collect();
-    publish_to(batch, targets, &Progress::new(deadline), concurrency, send).await.answers
+/// What a target did after a message was sent to it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TargetActivity {
+    /// The target accepted a message that was sent later.
+    AcceptedLater,
+    /// The target was still accepting earlier messages in the last quarter of the time between the batch's
+    /// first send and the deadline.
+    Busy,
+    /// The target did neither.
+    Idle,
 }
 
-/// The result and send time of each message in a batch.
-pub(crate) struct Published {
-    pub(crate) answers: Vec<Answer>,
-    sent: Vec<Instant>,
-    /// For each message, whether it timed out only because its destination was busy with earlier messages.
-    cut_off: Vec<bool>,
-}
-
-impl Published {
-    /// Wraps the results of a batch, using `sent` as the send time of every message.
-    pub(crate) fn at_once(sent: Instant, answers: Vec<Answer>) -> Self {
-        let count = answers.len();
-        Self { answers, sent: vec![sent; count], cut_off: vec![false; count] }
+impl BatchReports {
+    /// Gives every message of a batch the same result, for example because connecting failed.
+    pub(crate) fn uniform(result: SendResult, sent: Instant, count: usize) -> Self {
+        Self { reports: vec![Report::new(result, sent); count], activity: vec![TargetActivity::Idle; count] }
     }
 
-    /// Converts the results to [`Report`]s for the classifier, which compares them with earlier batches.
-    pub(crate) fn reports(self) -> Vec<Report> {
-        let report = |((answer, sent), cut_off)| match answer {
-            Answer::Refused(Refusal { silent: true, .. }) if cut_off => Report::new(SendResult::Unsent, sent),
-            answer => Report::translated(answer, sent),
-        };
-        self.answers.into_iter().zip(self.sent).zip(self.cut_off).map(report).collect()
-    }
-}
-
-/// Sends a batch like [`publish_keyed`], and records each accepted message in `progress` immediately.
-pub(crate) async fn publish_with_progress<'m, F, Fut>(
-    batch: &'m [Message<'m>],
-    progress: &Progress,
-    concurrency: usize,
-    send: F,
-) -> Published
-where
-    F: Fn(&'m Message<'m>) -> Fut,
-    Fut: Future<Output = Answer>,
-{
-    publish_to(batch, batch.iter().map(destination).collect(), progress, concurrency, send).await
-}
-
-async fn publish_to<'m, P, F, Fut>(
-    batch: &'m [Message<'m>],
-    targets: Vec<P>,
-    progress: &Progress,
-    concurrency: usize,
-    send: F,
-) -> Published
-where
-    P: Eq + Hash,
-    F: Fn(&'m Message<'m>) -> Fut,
-    Fut: Future<Output = Answer>,
-{
-    let report = |answer: &Answer, at| Report::translated(answer.clone(), at);
-    let sends = send_keyed(batch, &targets, progress, concurrency, report, send).await;
-    let sent = sends.iter().map(|sent| sent.as_ref().map_or(progress.deadline(), |sent| sent.at)).collect();
-    let cut_off = cut_off(&targets, &sends, progress.deadline());
-    Published { answers: classify_timeouts(targets, sends), sent, cut_off }
-}
-
-/// Returns, for each message, whether it timed out only because its target was busy with earlier messages.
-///
-/// A target counts as busy if it acknowledged a message in the last quarter of the time between the first
-/// send and the deadline.
-fn cut_off<P: Eq + Hash>(targets: &[P], sends: &[Option<Sent<Answer>>], deadline: Instant) -> Vec<bool> {
-    let began = sends.iter().flatten().map(|sent| sent.at).min().unwrap_or(deadline);
-    let late = deadline - deadline.saturating_duration_since(began) / 4;
-    // For each target, record the highest `order` among its acknowledged sends, and whether the target was
-    // still acknowledging messages close to the deadline.
-    let mut acked: HashMap<&P, (u64, bool)> = HashMap::new();
-    for (target, sent) in targets.iter().zip(sends) {
-        if let Some(Sent { order, ended, result: Some(Answer::Acked { .. }), .. }) = sent {
-            let (last, is_busy) = acked.entry(target).or_default();
-            *last = (*last).max(*order);
-            *is_busy |= *ended >= late;
+    /// Returns the reports for the classifier. A message that timed out only because its target was busy with
+    /// earlier messages has not failed, so it becomes [`SendResult::Unsent`].
+    pub(crate) fn into_reports(mut self) -> Vec<Report> {
+        for (report, activity) in self.reports.iter_mut().zip(self.activity) {
+            if activity == TargetActivity::Busy && matches!(report.seen, SendResult::Silent { .. }) {
+                report.seen = SendResult::Unsent;
+            }
         }
+        self.reports
     }
-    let is_cut_off = |(target, sent): (&P, &Option<Sent<Answer>>)| match (sent, acked.get(target)) {
-        (Some(Sent { order, result: None, .. }), Some((last, is_busy))) => *is_busy && order > last,
-        _ => false,
+}
+
+/// Sends a batch with up to `concurrency` messages in flight, and records each accepted message in `progress`
+/// immediately. Each destination is a target.
+///
+/// Sends that are still pending at the deadline are dropped, so dropping the future returned by `send` must
+/// cancel any queued write.
+pub(crate) async fn deliver_keyed<'m, F, Fut>(
+    batch: &'m [Message<'m>],
+    progress: &Progress,
+    concurrency: usize,
+    send: F,
+) -> BatchReports
+where
+    F: Fn(&'m Message<'m>) -> Fut,
+    Fut: Future<Output = SendResult>,
+{
+    let targets: Vec<_> = batch.iter().map(destination).collect();
+    let send = |index: usize| {
+        let sent = Instant::now();
+        send(&batch[index]).map(move |result| Report::new(result, sent))
     };
-    targets.iter().zip(sends).map(is_cut_off).collect()
+    send_keyed(batch, &targets, progress, concurrency, send).await
 }
 
 /// Starts all keys of a batch at once, for a sink that limits concurrency itself, across all of its batches.
@@ -148,71 +89,51 @@ where
     Fut: Future<Output = Report>,
 {
     let targets = vec![(); batch.len()];
-    let sent = send_keyed(batch, &targets, progress, batch.len(), |report: &Report, _| report.clone(), send);
-    let sent = sent.await;
-    let report = |sent| match sent {
-        None => Report::new(SendResult::Unsent, progress.deadline()),
-        Some(Sent { result: Some(report), .. }) => report,
-        Some(Sent { at, result: None, .. }) => Report::new(SendResult::timed_out(), at),
-    };
-    sent.into_iter().map(report).collect()
-}
-
-/// Classifies a send that timed out. Returns [`Cause::Unclear`] if the same target acknowledged a later send,
-/// and [`Cause::Sink`] otherwise.
-///
-/// Both arguments are sequence numbers that increase with each send.
-#[must_use]
-pub fn silence_cause(sent: u64, last_acked_at_same_target: Option<u64>) -> Cause {
-    match last_acked_at_same_target {
-        Some(acked) if acked > sent => Cause::Unclear,
-        _ => Cause::Sink,
-    }
+    send_keyed(batch, &targets, progress, batch.len(), |index| send(&batch[index])).await.reports
 }
 
 /// How many keys may initially be in flight to each target. Applies only to batches with several targets.
 const INITIAL_RUNS_PER_TARGET: usize = 2;
 
 /// A message that was sent.
-struct Sent<T> {
+struct Sent {
     at: Instant,
     /// The position of this message in the order of sending.
     order: u64,
     /// When the response arrived. Holds the send time while the response is pending.
     ended: Instant,
     /// The result of the send, or `None` if it has not completed.
-    result: Option<T>,
+    report: Option<Report>,
 }
 
 /// The state shared by the concurrent sends of a batch.
-struct BatchState<'p, P, T> {
+struct BatchState<'p, P> {
     scheduler: Scheduler<'p, P>,
     /// Whether the concurrency limit has been reached.
     is_full: bool,
     /// The number of messages sent so far.
     count: u64,
     /// One entry per message in the batch. `None` if the message has not been sent.
-    sends: Vec<Option<Sent<T>>>,
+    sends: Vec<Option<Sent>>,
 }
 
-fn destination<'m>(message: &'m Message<'m>) -> Option<&'m str> {
+pub(crate) fn destination<'m>(message: &'m Message<'m>) -> Option<&'m str> {
     message.destination.as_deref()
 }
 
-/// Sends a batch concurrently, one message per key at a time. A single timer cancels all pending sends at the
-/// deadline.
-async fn send_keyed<'m, T, P, F, Fut>(
-    batch: &'m [Message<'m>],
+/// Sends a batch concurrently, one message per key at a time. `send` takes the index of a message. A single
+/// timer cancels all pending sends at the deadline.
+pub(crate) async fn send_keyed<P, F, Fut>(
+    batch: &[Message<'_>],
     targets: &[P],
     progress: &Progress,
     concurrency: usize,
-    report: impl Fn(&T, Instant) -> Report,
     send: F,
-) -> Vec<Option<Sent<T>>>
+) -> BatchReports
 where
     P: Eq + Hash,
-    F: Fn(&'m Message<'m>) -> Fut,
-    Fut: Future<Output = T>,
+    F: Fn(usize) -> Fut,
+    Fut: Future<Output = Report>,
 {
     let runs = match progress.is_ordered() {
         true => runs_by_key(batch),
@@ -224,7 +145,7 @@ where
         count: 0,
         sends: batch.iter().map(|_| None).collect(),
     });
-    let start = |run| send_runs(batch, targets, run, progress, &state, &report, &send);
+    let start = |run| send_runs(targets, run, progress, &state, &send);
     let sending = async {
         let mut running = FuturesUnordered::new();
         let mut target = None;
@@ -241,9 +162,43 @@ where
             }
         }
     };
-    // A timeout needs no handling here, because each unfinished send is already recorded with `result: None`.
+    // A timeout needs no handling here, because each unfinished send is already recorded with `report: None`.
     let _ = timeout_at(progress.deadline(), sending).await;
-    state.into_inner().sends
+    let sends = state.into_inner().sends;
+    let activity = target_activity(targets, &sends, progress.deadline());
+    let report = |sent| match sent {
+        None => Report::new(SendResult::Unsent, progress.deadline()),
+        Some(Sent { report: Some(report), .. }) => report,
+        Some(Sent { at, report: None, .. }) => Report::new(SendResult::timed_out(), at),
+    };
+    BatchReports { reports: sends.into_iter().map(report).collect(), activity }
+}
+
+fn target_activity<P: Eq + Hash>(
+    targets: &[P],
+    sends: &[Option<Sent>],
+    deadline: Instant,
+) -> Vec<TargetActivity> {
+    let began = sends.iter().flatten().map(|sent| sent.at).min().unwrap_or(deadline);
+    let late = deadline - deadline.saturating_duration_since(began) / 4;
+    // For each target, record the highest `order` among its accepted sends, and whether the target was still
+    // accepting messages close to the deadline.
+    let mut accepted: HashMap<&P, (u64, bool)> = HashMap::new();
+    for (target, sent) in targets.iter().zip(sends) {
+        if let Some(Sent { order, ended, report: Some(report), .. }) = sent
+            && report.seen.is_accepted()
+        {
+            let (last, is_busy) = accepted.entry(target).or_default();
+            *last = (*last).max(*order);
+            *is_busy |= *ended >= late;
+        }
+    }
+    let activity = |(target, sent): (&P, &Option<Sent>)| match (sent, accepted.get(target)) {
+        (Some(sent), Some((last, _))) if *last > sent.order => TargetActivity::AcceptedLater,
+        (Some(_), Some((_, true))) => TargetActivity::Busy,
+        _ => TargetActivity::Idle,
+    };
+    targets.iter().zip(sends).map(activity).collect()
 }
 
 /// Groups the message indices by key, in batch order. The groups are ordered by their first message.
@@ -345,19 +300,17 @@ impl<'p, P: Eq + Hash> Scheduler<'p, P> {
 ///
 /// Continues with further groups of messages as long as all other concurrency slots are busy. Then returns
 /// the last target used, and leaves the caller to fill the free slots.
-async fn send_runs<'m, 'p, T, P, F, Fut>(
-    batch: &'m [Message<'m>],
+async fn send_runs<'p, P, F, Fut>(
     targets: &'p [P],
     mut run: Vec<usize>,
     progress: &Progress,
-    state: &Mutex<BatchState<'p, P, T>>,
-    report: &impl Fn(&T, Instant) -> Report,
+    state: &Mutex<BatchState<'p, P>>,
     send: &F,
 ) -> &'p P
 where
     P: Eq + Hash,
-    F: Fn(&'m Message<'m>) -> Fut,
-    Fut: Future<Output = T>,
+    F: Fn(usize) -> Fut,
+    Fut: Future<Output = Report>,
 {
     loop {
         let target = &targets[run[0]];
@@ -374,12 +327,12 @@ where
             let order = {
                 let mut state = state.lock();
                 state.count += 1;
-                state.sends[index] = Some(Sent { at, order: state.count, ended: at, result: None });
+                state.sends[index] = Some(Sent { at, order: state.count, ended: at, report: None });
                 state.count
             };
-            let result = send(&batch[index]).await;
-            let report = report(&result, at);
-            state.lock().sends[index] = Some(Sent { at, order, ended: Instant::now(), result: Some(result) });
+            let report = send(index).await;
+            let sent = Sent { at, order, ended: Instant::now(), report: Some(report.clone()) };
+            state.lock().sends[index] = Some(sent);
             answers += usize::from(report.seen.is_answer());
             if !report.seen.is_accepted() {
                 break;
@@ -395,28 +348,6 @@ where
             None => return target,
         }
     }
-}
-
-fn classify_timeouts<P: Eq + Hash>(targets: Vec<P>, sends: Vec<Option<Sent<Answer>>>) -> Vec<Answer> {
-    let mut last_acked: HashMap<&P, u64> = HashMap::new();
-    for (target, sent) in targets.iter().zip(&sends) {
-        if let Some(Sent { order, result: Some(Answer::Acked { .. }), .. }) = sent {
-            let last = last_acked.entry(target).or_default();
-            *last = (*last).max(*order);
-        }
-    }
-    let answer = |(target, sent): (&P, Option<Sent<Answer>>)| {
-        let Some(Sent { order, result, .. }) = sent else { return Answer::Unsent };
-        // The cause of a timeout depends on whether later sends were acknowledged.
-        let silent = match result {
-            None => Refusal::silence(Cause::Unclear),
-            Some(Answer::Refused(refusal)) if refusal.silent && refusal.cause == Cause::Unclear => refusal,
-            Some(answer) => return answer,
-        };
-        let cause = silence_cause(order, last_acked.get(target).copied());
-        Answer::Refused(Refusal { cause, ..silent })
-    };
-    targets.iter().zip(sends).map(answer).collect()
 }
 
 #[cfg(test)]
@@ -447,11 +378,11 @@ mod tests {
         let send = async |message: &Message<'_>| match answered_after[message.event.seq as usize] {
             Some(millis) => {
                 tokio::time::sleep(Duration::from_millis(millis)).await;
-                Answer::Acked { receipt: None }
+                SendResult::Accepted { receipt: None }
             }
             None => std::future::pending().await,
         };
-        let reports = publish_with_progress(&batch, &progress, 3, send).await.reports();
+        let reports = deliver_keyed(&batch, &progress, 3, send).await.into_reports();
         let letter = |report: Report| match report.seen {
             SendResult::Accepted { .. } => '+',
             SendResult::Silent { .. } => '.',

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::ops::Deref;
 
-use crate::{Answer, Cause, ErrorKind, SendError};
+use crate::{ErrorKind, SendError, SendResult};
 
 macro_rules! string_errors {
     ($(#[$doc:meta] $name:ident;)*) => {$(
@@ -55,18 +55,6 @@ string_errors! {
     Unreachable;
 }
 
-impl From<Unsendable> for Answer {
-    fn from(error: Unsendable) -> Self {
-        Self::refused(Cause::Message, error)
-    }
-}
-
-impl From<Unreachable> for Answer {
-    fn from(error: Unreachable) -> Self {
-        Self::refused(Cause::Sink, error)
-    }
-}
-
 impl From<Unsendable> for SendError {
     fn from(error: Unsendable) -> Self {
         Self::new(ErrorKind::Message, error)
@@ -76,5 +64,17 @@ impl From<Unsendable> for SendError {
 impl From<Unreachable> for SendError {
     fn from(error: Unreachable) -> Self {
         Self::new(ErrorKind::Sink, error)
+    }
+}
+
+impl From<Unsendable> for SendResult {
+    fn from(error: Unsendable) -> Self {
+        Self::Refused(error.into())
+    }
+}
+
+impl From<Unreachable> for SendResult {
+    fn from(error: Unreachable) -> Self {
+        Self::Refused(error.into())
     }
 }

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use crate::error::Unreachable;
 use crate::options::tls_hint;
 use crate::reconnect::Backoff;
-use crate::{Answer, Cause, Refusal};
+use crate::{ErrorKind, Report, SendResult};
 
 /// The maximum number of idle connections to keep.
 const MAX_IDLE_CONNECTIONS: usize = 64;
@@ -194,14 +194,17 @@ impl<C: Connector> Pool<C> {
 impl<C: Connector> Pooled<'_, C> {
     /// Releases the connection at the end of a batch.
     ///
-    /// The connection is reused if no responses are pending and no send failed with [`Cause::Sink`].
-    /// Otherwise it is closed, along with all idle connections. Reconnecting resolves the host name again,
-    /// which may lead to a healthy server. The old connections could stay attached to a server that still
-    /// responds but was demoted or isolated from its cluster.
-    pub(crate) fn end(self, answers: &[Answer], no_pending_responses: bool) {
-        let is_sink_failure =
-            |answer: &Answer| matches!(answer, Answer::Refused(Refusal { cause: Cause::Sink, .. }));
-        if no_pending_responses && !answers.iter().any(is_sink_failure) {
+    /// The connection is reused if no responses are pending and no send timed out or failed with a
+    /// sink-wide error. Otherwise it is closed, along with all idle connections. Reconnecting resolves the
+    /// host name again, which may lead to a healthy server. The old connections could stay attached to a
+    /// server that still responds but was demoted or isolated from its cluster.
+    pub(crate) fn end(self, reports: &[Report], no_pending_responses: bool) {
+        let is_sink_failure = |report: &Report| match &report.seen {
+            SendResult::Refused(error) => error.about == ErrorKind::Sink,
+            SendResult::Silent { .. } => true,
+            SendResult::Accepted { .. } | SendResult::Unsent => false,
+        };
+        if no_pending_responses && !reports.iter().any(is_sink_failure) {
             self.release();
         } else {
             drop(self.pool.take_idle());
@@ -287,12 +290,14 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_sink_failure_closes_all_idle_connections() {
         let pool = Pool::new(FakeConnector::default());
-        let (refused, ended) = (|cause| [Answer::refused(cause, "READONLY")], [Answer::Unsent]);
-        pooled(&pool).await.end(&refused(Cause::Destination), true);
+        let reports = |result| [Report::new(result, Instant::now())];
+        let (refused, ended) =
+            (|kind| reports(SendResult::refused(kind, "READONLY")), reports(SendResult::Unsent));
+        pooled(&pool).await.end(&refused(ErrorKind::Place), true);
         let (zero, one) = (pooled(&pool).await, pooled(&pool).await);
         assert_eq!((*zero, *one), (0, 1));
         zero.end(&ended, true);
-        one.end(&refused(Cause::Sink), true);
+        one.end(&refused(ErrorKind::Sink), true);
         let two = pooled(&pool).await;
         assert_eq!(*two, 2, "both the failed and the idle connection are closed");
         two.end(&ended, false);

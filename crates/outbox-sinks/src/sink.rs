@@ -51,6 +51,7 @@ pub trait Sink: Send + Sync {
     ///
     /// This is the method that the relay calls. The deadline and ordering rules of [`Sink::publish`] apply.
     /// Implementations should record each accepted message in `progress` while others are still in flight.
+    /// The default implementation converts the result of [`Sink::publish`].
     async fn deliver(&self, batch: &[Message<'_>], progress: &Progress) -> Vec<Report> {
         let sent = Instant::now();
         let answers = self.publish(batch, progress.deadline()).await;

@@ -2,6 +2,7 @@
 
 #[allow(dead_code, reason = "a build with few sinks uses only some of the conversions")]
 mod answer;
+pub(crate) mod batch;
 
 use std::sync::Arc;
 

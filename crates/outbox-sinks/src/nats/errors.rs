@@ -3,7 +3,7 @@
 use async_nats::jetstream::{Error, ErrorCode};
 use serde::Deserialize;
 
-use crate::{Answer, Cause};
+use crate::{ErrorKind, SendResult};
 
 /// A publish response, with either a stream position or an error. This struct is parsed in one pass, unlike
 /// the untagged enum that `async_nats` provides.
@@ -14,19 +14,19 @@ struct Reply {
     error: Option<Error>,
 }
 
-/// Converts a publish response to an [`Answer`]. A duplicate is acknowledged with the position of the
+/// Converts a publish response to a [`SendResult`]. A duplicate is acknowledged with the position of the
 /// original message.
-pub(super) fn answer(subject: &str, payload: &[u8]) -> Answer {
+pub(super) fn send_result(subject: &str, payload: &[u8]) -> SendResult {
     match serde_json::from_slice(payload) {
         Ok(Reply { error: Some(error), .. }) => {
-            let cause = cause(error.code(), error.error_code(), &error.to_string());
-            Answer::refused(cause, format!("subject `{subject}`: {error}"))
+            let kind = error_kind(error.code(), error.error_code(), &error.to_string());
+            SendResult::refused(kind, format!("subject `{subject}`: {error}"))
         }
         Ok(Reply { stream: Some(stream), seq: Some(seq), .. }) => {
-            Answer::Acked { receipt: Some(format!("{stream}@{seq}")) }
+            SendResult::Accepted { receipt: Some(format!("{stream}@{seq}")) }
         }
-        _ => Answer::refused(
-            Cause::Unclear,
+        _ => SendResult::refused(
+            ErrorKind::Unclear,
             format!("subject `{subject}`: the response is not a JetStream acknowledgement"),
         ),
     }
@@ -57,65 +57,69 @@ const SINK_ERRORS: &[ErrorCode] = &[
 /// The server is still storing an earlier copy of the message. This error is transient.
 const DUPLICATE_IN_PROCESS: ErrorCode = ErrorCode(10158);
 
-fn cause(status: usize, code: ErrorCode, text: &str) -> Cause {
+fn error_kind(status: usize, code: ErrorCode, text: &str) -> ErrorKind {
     match code {
-        code if MESSAGE_ERRORS.contains(&code) => Cause::Message,
-        code if DESTINATION_ERRORS.contains(&code) => Cause::Destination,
-        code if SINK_ERRORS.contains(&code) => Cause::Sink,
+        code if MESSAGE_ERRORS.contains(&code) => ErrorKind::Message,
+        code if DESTINATION_ERRORS.contains(&code) => ErrorKind::Place,
+        code if SINK_ERRORS.contains(&code) => ErrorKind::Sink,
         // "maximum messages exceeded" or "maximum bytes exceeded": the stream is full and rejects new
         // messages.
-        ErrorCode::STREAM_STORE_FAILED if text.starts_with("maximum ") => Cause::Destination,
-        ErrorCode::STREAM_STORE_FAILED if text.starts_with("message too large") => Cause::Message,
-        ErrorCode::STREAM_STORE_FAILED => Cause::Sink,
-        _ if status == 503 || status == 429 => Cause::Sink,
-        _ if status == 404 => Cause::Destination,
-        _ => Cause::Unclear,
+        ErrorCode::STREAM_STORE_FAILED if text.starts_with("maximum ") => ErrorKind::Place,
+        ErrorCode::STREAM_STORE_FAILED if text.starts_with("message too large") => ErrorKind::Message,
+        ErrorCode::STREAM_STORE_FAILED => ErrorKind::Sink,
+        _ if status == 503 || status == 429 => ErrorKind::Sink,
+        _ if status == 404 => ErrorKind::Place,
+        _ => ErrorKind::Unclear,
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Refusal;
+    use crate::SendError;
 
     #[test]
     fn receipts_contain_the_stream_and_sequence_number() {
         for json in
             [r#"{"stream":"ORDERS","seq":7}"#, r#"{"stream":"ORDERS","seq":7,"duplicate":true,"domain":"d"}"#]
         {
-            assert_eq!(answer("a", json.as_bytes()), Answer::Acked { receipt: Some("ORDERS@7".into()) });
+            assert_eq!(
+                send_result("a", json.as_bytes()),
+                SendResult::Accepted { receipt: Some("ORDERS@7".into()) }
+            );
         }
     }
 
     #[test]
-    fn server_errors_map_to_causes() {
+    fn server_errors_map_to_error_kinds() {
         let error = |code: u64, err_code: u64, text: &str| {
             format!(
                 r#"{{"error":{{"code":{code},"err_code":{err_code},"description":"{text}"}},"stream":"S","seq":0}}"#
             )
         };
         for (json, expected) in [
-            (error(400, 10054, "message size exceeds maximum allowed"), Cause::Message),
-            (error(400, 10097, "header size exceeds maximum allowed of 64k"), Cause::Message),
-            (error(503, 10077, "maximum messages exceeded"), Cause::Destination),
-            (error(503, 10077, "maximum bytes exceeded"), Cause::Destination),
-            (error(503, 10077, "message too large"), Cause::Message),
-            (error(400, 10109, "invalid operation on sealed stream"), Cause::Destination),
-            (error(404, 10059, "stream not found"), Cause::Destination),
-            (error(503, 10077, "write /data/1.blk: no space left on device"), Cause::Sink),
-            (error(503, 10023, "insufficient resources"), Cause::Sink),
-            (error(500, 10047, "insufficient storage resources available"), Cause::Sink),
-            (error(503, 10039, "jetstream not enabled for account"), Cause::Sink),
-            (error(409, 10158, "duplicate message id is in process"), Cause::Sink),
-            (error(429, 10167, "too many requests"), Cause::Sink),
-            (error(400, 99999, "something new"), Cause::Unclear),
-            ("pong".to_owned(), Cause::Unclear),
+            (error(400, 10054, "message size exceeds maximum allowed"), ErrorKind::Message),
+            (error(400, 10097, "header size exceeds maximum allowed of 64k"), ErrorKind::Message),
+            (error(503, 10077, "maximum messages exceeded"), ErrorKind::Place),
+            (error(503, 10077, "maximum bytes exceeded"), ErrorKind::Place),
+            (error(503, 10077, "message too large"), ErrorKind::Message),
+            (error(400, 10109, "invalid operation on sealed stream"), ErrorKind::Place),
+            (error(404, 10059, "stream not found"), ErrorKind::Place),
+            (error(503, 10077, "write /data/1.blk: no space left on device"), ErrorKind::Sink),
+            (error(503, 10023, "insufficient resources"), ErrorKind::Sink),
+            (error(500, 10047, "insufficient storage resources available"), ErrorKind::Sink),
+            (error(503, 10039, "jetstream not enabled for account"), ErrorKind::Sink),
+            (error(409, 10158, "duplicate message id is in process"), ErrorKind::Sink),
+            (error(429, 10167, "too many requests"), ErrorKind::Sink),
+            (error(400, 99999, "something new"), ErrorKind::Unclear),
+            ("pong".to_owned(), ErrorKind::Unclear),
         ] {
-            let Answer::Refused(Refusal { cause, error, .. }) = answer("orders.created", json.as_bytes())
+            let SendResult::Refused(SendError { about, error, .. }) =
+                send_result("orders.created", json.as_bytes())
             else {
                 panic!("{json}")
             };
-            assert_eq!(cause, expected, "{json}");
+            assert_eq!(about, expected, "{json}");
             assert!(error.contains("`orders.created`"), "{error}");
         }
     }

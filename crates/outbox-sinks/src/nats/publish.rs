@@ -17,9 +17,9 @@ use tokio::time::{Instant, timeout};
 
 use super::connection::{Connection, LOOKUP_TIMEOUT, RequestError};
 use super::{JetStream, check, errors, message};
-use crate::batch::{Published, publish_with_progress};
+use crate::batch::{BatchReports, deliver_keyed};
 use crate::error::Unreachable;
-use crate::{Answer, Cause, Message, Progress};
+use crate::{ErrorKind, Message, Progress, SendResult};
 
 /// Maximum number of unacknowledged messages per batch.
 const MAX_IN_FLIGHT: usize = 512;
@@ -61,17 +61,17 @@ enum Lookup {
 }
 
 impl JetStream {
-    pub(super) async fn send_all(&self, batch: &[Message<'_>], progress: &Progress) -> Published {
+    pub(super) async fn send_all(&self, batch: &[Message<'_>], progress: &Progress) -> BatchReports {
         let connection = match self.pool.get(progress.deadline()).await {
             Ok(connection) => connection,
-            Err(error) => return Published::at_once(Instant::now(), vec![error.into(); batch.len()]),
+            Err(error) => return BatchReports::uniform(error.into(), Instant::now(), batch.len()),
         };
         let publisher = self.publisher(&connection);
         let send = |message| publisher.send(message);
-        let published = publish_with_progress(batch, progress, MAX_IN_FLIGHT, send).await;
+        let sent = deliver_keyed(batch, progress, MAX_IN_FLIGHT, send).await;
         let is_idle = connection.is_idle();
-        connection.end(&published.answers, is_idle);
-        published
+        connection.end(&sent.reports, is_idle);
+        sent
     }
 
     pub(super) fn publisher<'a>(&'a self, connection: &'a Connection) -> Publisher<'a> {
@@ -89,16 +89,16 @@ impl Publisher<'_> {
     ///
     /// Rare error paths are boxed to keep the future small, because there is one future per in-flight
     /// message.
-    pub(super) async fn send(&self, message: &Message<'_>) -> Answer {
+    pub(super) async fn send(&self, message: &Message<'_>) -> SendResult {
         match self.request(message).await {
-            Ok(answer) => answer,
+            Ok(result) => result,
             Err((subject, RequestError::NoResponders)) => Box::pin(self.send_again(message, subject)).await,
             Err((subject, error)) => request_failure(subject, error),
         }
     }
 
     /// Validates and sends a message. If there is no response, returns the subject and the reason.
-    async fn request<'m>(&self, message: &'m Message<'_>) -> Result<Answer, (&'m str, RequestError)> {
+    async fn request<'m>(&self, message: &'m Message<'_>) -> Result<SendResult, (&'m str, RequestError)> {
         let checked = message::subject(message).and_then(|subject| Ok((subject, message::headers(message)?)));
         let (subject, headers) = match checked {
             Ok(checked) => checked,
@@ -106,25 +106,25 @@ impl Publisher<'_> {
         };
         let body = message.body.clone().unwrap_or_default();
         if let Some(error) = message::too_large(subject, &headers, &body) {
-            return Ok(Answer::refused(Cause::Message, error));
+            return Ok(SendResult::refused(ErrorKind::Message, error));
         }
         self.send_and_wait(subject, headers, body).await.map_err(|error| (subject, error))
     }
 
     /// Handles a "no responders" error. Resends the message if a stream now exists or can be created.
-    async fn send_again(&self, message: &Message<'_>, subject: &str) -> Answer {
+    async fn send_again(&self, message: &Message<'_>, subject: &str) -> SendResult {
         match (self.look_up(subject).await, self.create) {
             // An operator, or another send in this batch, has just created the stream.
             (Lookup::Stream(_), _) => {}
             (Lookup::NoStream, Some(new)) => {
-                if let Err(answer) = self.create_stream(subject, new).await {
-                    return answer;
+                if let Err(result) = self.create_stream(subject, new).await {
+                    return result;
                 }
             }
             (found, _) => return lookup_failure(subject, found),
         }
         match self.request(message).await {
-            Ok(answer) => answer,
+            Ok(result) => result,
             Err((_, RequestError::NoResponders)) => match (self.look_up(subject).await, self.create) {
                 (Lookup::NoStream, Some(new)) => new.subject_mismatch(subject),
                 (found, _) => lookup_failure(subject, found),
@@ -136,15 +136,15 @@ impl Publisher<'_> {
     /// Describes the stream that captures `subject`. Returns `None` if the lookup is inconclusive or the sink
     /// will create the stream.
     pub(super) async fn find(&self, subject: &str) -> Result<Option<String>, Unreachable> {
-        let answer = match (self.look_up_with_ack_check(subject).await, self.create) {
+        let result = match (self.look_up_with_ack_check(subject).await, self.create) {
             (Lookup::Stream(stream), _) => {
                 return Ok(Some(format!("stream `{stream}` captures subject `{subject}`")));
             }
             (Lookup::NoStream, Some(_)) | (Lookup::Unknown(_), _) => return Ok(None),
             (found, _) => lookup_failure(subject, found),
         };
-        match answer {
-            Answer::Refused(refusal) => Err(refusal.error.into()),
+        match result {
+            SendResult::Refused(refused) => Err(refused.error.into()),
             _ => Ok(None),
         }
     }
@@ -156,7 +156,7 @@ impl Publisher<'_> {
         subject: &str,
         headers: HeaderMap,
         body: Bytes,
-    ) -> Result<Answer, RequestError> {
+    ) -> Result<SendResult, RequestError> {
         // Do not send to a `no_ack` stream. It never confirms delivery, so every retry would store another
         // copy.
         if self.is_no_ack(subject)
@@ -172,7 +172,7 @@ impl Publisher<'_> {
                 _ => request.await,
             },
         };
-        answered.map(|payload| errors::answer(subject, &payload))
+        answered.map(|payload| errors::send_result(subject, &payload))
     }
 
     fn is_no_ack(&self, subject: &str) -> bool {
@@ -212,7 +212,7 @@ impl Publisher<'_> {
         }
     }
 
-    async fn create_stream(&self, subject: &str, new: &NewStream) -> Result<(), Answer> {
+    async fn create_stream(&self, subject: &str, new: &NewStream) -> Result<(), SendResult> {
         let config = stream::Config {
             name: new.name.clone(),
             subjects: new.subjects.clone(),
@@ -221,8 +221,8 @@ impl Publisher<'_> {
             ..stream::Config::default()
         };
         let refused = |error: String| {
-            Answer::refused(
-                Cause::Destination,
+            SendResult::refused(
+                ErrorKind::Place,
                 format!(
                     "no stream captures subject `{subject}`, and stream `{}` cannot be created: {error}",
                     new.name
@@ -239,10 +239,10 @@ impl Publisher<'_> {
 
 impl NewStream {
     /// Builds the error for a newly created stream whose subjects do not match `subject`.
-    fn subject_mismatch(&self, subject: &str) -> Answer {
+    fn subject_mismatch(&self, subject: &str) -> SendResult {
         let (name, subjects) = (&self.name, self.subjects.join(", "));
-        Answer::refused(
-            Cause::Destination,
+        SendResult::refused(
+            ErrorKind::Place,
             format!(
                 "no stream captures subject `{subject}`: it does not match `subjects` = \"{subjects}\" of \
                  the new stream `{name}`; a wildcard must be a whole token, as in orders.* or orders.>"
@@ -251,49 +251,51 @@ impl NewStream {
     }
 }
 
-fn lookup_failure(subject: &str, found: Lookup) -> Answer {
-    let (cause, error) = match found {
+fn lookup_failure(subject: &str, found: Lookup) -> SendResult {
+    let (kind, error) = match found {
         Lookup::Stream(stream) => (
-            Cause::Destination,
+            ErrorKind::Place,
             format!(
                 "stream `{stream}` captures subject `{subject}` but is not responding; check that it has a \
                  leader"
             ),
         ),
         Lookup::NoAck(stream) => (
-            Cause::Destination,
+            ErrorKind::Place,
             format!(
                 "stream `{stream}` captures subject `{subject}` but has `no_ack` set, so delivery cannot be \
                  confirmed; enable acknowledgements (nats stream edit {stream} --ack)"
             ),
         ),
         Lookup::NoStream => (
-            Cause::Destination,
+            ErrorKind::Place,
             format!(
                 "no stream captures subject `{subject}`; create one (nats stream add), or set `create = \
                  true`"
             ),
         ),
-        Lookup::NoJetStream(error) => (Cause::Sink, error),
+        Lookup::NoJetStream(error) => (ErrorKind::Sink, error),
         Lookup::Unknown(error) => (
-            Cause::Destination,
+            ErrorKind::Place,
             format!("no responders for subject `{subject}`; check that a stream captures it ({error})"),
         ),
     };
-    Answer::refused(cause, error)
+    SendResult::refused(kind, error)
 }
 
-fn request_failure(subject: &str, error: RequestError) -> Answer {
+fn request_failure(subject: &str, error: RequestError) -> SendResult {
     match error {
         RequestError::NoResponders => {
             lookup_failure(subject, Lookup::Unknown("the stream was not looked up".to_owned()))
         }
         RequestError::Denied => {
-            Answer::refused(Cause::Destination, format!("this user may not publish to subject `{subject}`"))
+            SendResult::refused(ErrorKind::Place, format!("this user may not publish to subject `{subject}`"))
         }
-        RequestError::TooLarge(error) => Answer::refused(Cause::Message, format!("too large: {error}")),
+        RequestError::TooLarge(error) => {
+            SendResult::refused(ErrorKind::Message, format!("too large: {error}"))
+        }
         RequestError::Lost(error) => {
-            Answer::refused(Cause::Sink, format!("the connection was lost: {error}"))
+            SendResult::refused(ErrorKind::Sink, format!("the connection was lost: {error}"))
         }
     }
 }

@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
 use super::*;
-use crate::{Refusal, Sink};
+use crate::{Answer, Cause, Refusal, Sink};
 
 const BODIES: usize = 64;
 const BODY_BYTES: usize = 1 << 20;

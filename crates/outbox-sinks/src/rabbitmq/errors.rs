@@ -1,24 +1,23 @@
 //! Classifies and formats RabbitMQ channel and connection errors.
 
-use lapin::ErrorKind;
 use lapin::protocol::AMQPErrorKind;
 
 use super::address::Address;
-use crate::{Answer, Cause};
+use crate::{ErrorKind, SendResult};
 
 const CONTENT_TOO_LARGE: u16 = 311;
 const ACCESS_REFUSED: u16 = 403;
 const NOT_FOUND: u16 = 404;
 const PRECONDITION_FAILED: u16 = 406;
 
-/// Converts a channel or connection error to an [`Answer`].
+/// Converts a channel or connection error to a [`SendResult`].
 ///
 /// When a shared channel fails, each of its messages is resent on a separate channel. A channel error that
 /// reaches this function therefore concerns a single message.
-pub(super) fn answer(address: &Address, error: &lapin::Error) -> Answer {
-    match cause(error) {
-        Cause::Sink => Answer::refused(Cause::Sink, describe(error)),
-        cause => Answer::refused(cause, format!("{address}: {}", describe(error))),
+pub(super) fn send_result(address: &Address, error: &lapin::Error) -> SendResult {
+    match error_kind(error) {
+        ErrorKind::Sink => SendResult::refused(ErrorKind::Sink, describe(error)),
+        kind => SendResult::refused(kind, format!("{address}: {}", describe(error))),
     }
 }
 
@@ -27,20 +26,20 @@ pub(super) fn is_missing(error: &lapin::Error) -> bool {
     closed_by(error) == Some(NOT_FOUND)
 }
 
-fn cause(error: &lapin::Error) -> Cause {
+fn error_kind(error: &lapin::Error) -> ErrorKind {
     match closed_by(error) {
-        Some(NOT_FOUND | ACCESS_REFUSED) => Cause::Destination,
+        Some(NOT_FOUND | ACCESS_REFUSED) => ErrorKind::Place,
         // The message exceeds `max_message_size`, or a header that RabbitMQ interprets is invalid.
-        Some(PRECONDITION_FAILED | CONTENT_TOO_LARGE) => Cause::Message,
-        Some(_) => Cause::Unclear,
-        None => Cause::Sink,
+        Some(PRECONDITION_FAILED | CONTENT_TOO_LARGE) => ErrorKind::Message,
+        Some(_) => ErrorKind::Unclear,
+        None => ErrorKind::Sink,
     }
 }
 
 /// Returns the reply code if the server closed only the channel, and `None` for any other error.
 fn closed_by(error: &lapin::Error) -> Option<u16> {
     match error.kind() {
-        ErrorKind::ProtocolError(error) if matches!(error.kind(), AMQPErrorKind::Soft(_)) => {
+        lapin::ErrorKind::ProtocolError(error) if matches!(error.kind(), AMQPErrorKind::Soft(_)) => {
             Some(error.get_id())
         }
         _ => None,
@@ -50,12 +49,12 @@ fn closed_by(error: &lapin::Error) -> Option<u16> {
 /// Formats the error on one line, including the server's reply text if there is one.
 pub(super) fn describe(error: &lapin::Error) -> String {
     match error.kind() {
-        ErrorKind::ProtocolError(error) => {
+        lapin::ErrorKind::ProtocolError(error) => {
             let (code, text) = (error.get_id(), error.get_message().as_str());
             format!("RabbitMQ returned {code} {text}")
         }
-        ErrorKind::IOError(error) => format!("the connection to RabbitMQ was lost: {error}"),
-        ErrorKind::InvalidChannelState(..) | ErrorKind::InvalidConnectionState(_) => {
+        lapin::ErrorKind::IOError(error) => format!("the connection to RabbitMQ was lost: {error}"),
+        lapin::ErrorKind::InvalidChannelState(..) | lapin::ErrorKind::InvalidConnectionState(_) => {
             "the connection to RabbitMQ was lost".to_owned()
         }
         _ => format!("the connection to RabbitMQ was lost: {error}"),
@@ -69,31 +68,31 @@ mod tests {
     use super::*;
 
     fn closed(code: u16, text: &str) -> lapin::Error {
-        ErrorKind::ProtocolError(AMQPError::from_id(code, text.into()).unwrap()).into()
+        lapin::ErrorKind::ProtocolError(AMQPError::from_id(code, text.into()).unwrap()).into()
     }
 
     #[test]
-    fn reply_codes_map_to_causes() {
+    fn reply_codes_map_to_error_kinds() {
         let address = Address::parse("created", "orders").unwrap();
         for (code, expected) in [
-            (404, Cause::Destination),
-            (403, Cause::Destination),
-            (406, Cause::Message),
-            (311, Cause::Message),
-            (405, Cause::Unclear),
-            (320, Cause::Sink),
-            (501, Cause::Sink),
-            (530, Cause::Sink),
-            (541, Cause::Sink),
+            (404, ErrorKind::Place),
+            (403, ErrorKind::Place),
+            (406, ErrorKind::Message),
+            (311, ErrorKind::Message),
+            (405, ErrorKind::Unclear),
+            (320, ErrorKind::Sink),
+            (501, ErrorKind::Sink),
+            (530, ErrorKind::Sink),
+            (541, ErrorKind::Sink),
         ] {
             let error = closed(code, "SOMETHING - happened");
-            let Answer::Refused(refusal) = answer(&address, &error) else { panic!("{code}") };
-            assert_eq!(refusal.cause, expected, "{code}");
+            let SendResult::Refused(refusal) = send_result(&address, &error) else { panic!("{code}") };
+            assert_eq!(refusal.about, expected, "{code}");
             let suffix = format!("RabbitMQ returned {code} SOMETHING - happened");
             assert!(refusal.error.ends_with(&suffix), "{}", refusal.error);
-            assert_eq!(refusal.error.starts_with("/exchanges/orders/"), expected != Cause::Sink);
+            assert_eq!(refusal.error.starts_with("/exchanges/orders/"), expected != ErrorKind::Sink);
         }
         let lost = lapin::Error::from(std::io::Error::from(std::io::ErrorKind::ConnectionReset));
-        assert_eq!(cause(&lost), Cause::Sink);
+        assert_eq!(error_kind(&lost), ErrorKind::Sink);
     }
 }

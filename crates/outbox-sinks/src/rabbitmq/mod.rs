@@ -52,11 +52,11 @@ impl Sink for RabbitMq {
     }
 
     async fn publish(&self, batch: &[Message<'_>], deadline: Instant) -> Vec<Answer> {
-        self.send_all(batch, &Progress::new(deadline)).await.answers
+        self.send_all(batch, &Progress::new(deadline)).await.into_answers()
     }
 
     async fn deliver(&self, batch: &[Message<'_>], progress: &Progress) -> Vec<Report> {
-        self.send_all(batch, progress).await.reports()
+        self.send_all(batch, progress).await.into_reports()
     }
 
     fn send_mode(&self) -> SendMode {

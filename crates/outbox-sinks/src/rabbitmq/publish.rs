@@ -11,37 +11,36 @@ use super::connection::Link;
 use super::message::Outgoing;
 use super::shared_channel::Outcome;
 use super::{BLOCKED, RabbitMq, errors};
-use crate::batch::{Published, publish_with_progress};
-use crate::{Answer, Cause, Message, Progress, Refusal};
+use crate::batch::{BatchReports, deliver_keyed};
+use crate::error::Unreachable;
+use crate::{ErrorKind, Message, Progress, Report, SendResult};
 
 /// The sink normally waits for all confirms on a channel before it reports any result. When only this much
 /// time is left before the deadline, it reports the results that are already certain.
 const RESOLVE_MARGIN: Duration = Duration::from_millis(50);
 
 impl RabbitMq {
-    pub(super) async fn send_all(&self, batch: &[Message<'_>], progress: &Progress) -> Published {
-        let all = |error: &str| {
-            Published::at_once(Instant::now(), vec![Answer::refused(Cause::Sink, error); batch.len()])
-        };
+    pub(super) async fn send_all(&self, batch: &[Message<'_>], progress: &Progress) -> BatchReports {
+        let all = |error: Unreachable| BatchReports::uniform(error.into(), Instant::now(), batch.len());
         let deadline = progress.deadline();
         let link = match self.pool.get(deadline).await {
             Ok(link) => link,
-            Err(error) => return all(&error),
+            Err(error) => return all(error),
         };
         if link.is_blocked() {
             link.release();
-            return all(BLOCKED);
+            return all(BLOCKED.into());
         }
         let (routed, concurrency) =
             (RoutingLog::default(), self.config.max_in_flight.min(link.channel_limit()));
         let resolve_by = deadline.checked_sub(RESOLVE_MARGIN).unwrap_or(deadline);
         let send = |message| self.send(&link, message, resolve_by, &routed);
-        let mut published = publish_with_progress(batch, progress, concurrency, send).await;
-        routed.reclassify(batch, &mut published.answers);
+        let mut sent = deliver_keyed(batch, progress, concurrency, send).await;
+        routed.reclassify(batch, &mut sent.reports);
         // Discard the connection if any message timed out, because the message may still be in a send buffer.
-        let any_timed_out = explain_timeouts(&mut published.answers, link.is_blocked());
-        link.end(&published.answers, !any_timed_out);
-        published
+        let any_timed_out = explain_timeouts(&mut sent.reports, link.is_blocked());
+        link.end(&sent.reports, !any_timed_out);
+        sent
     }
 
     async fn send(
@@ -50,7 +49,7 @@ impl RabbitMq {
         message: &Message<'_>,
         resolve_by: Instant,
         routed: &RoutingLog,
-    ) -> Answer {
+    ) -> SendResult {
         let outgoing = match Outgoing::new(message, &self.config.exchange, link.frame_max()) {
             Ok(outgoing) => outgoing,
             Err(error) => return error.into(),
@@ -59,12 +58,12 @@ impl RabbitMq {
         if self.config.create && is_missing(&outgoing, &outcome) {
             if let Err(error) = self.declare(link, &outgoing).await {
                 let error = format!("{} cannot be created: {}", outgoing.address, errors::describe(&error));
-                return Answer::refused(Cause::Destination, error);
+                return SendResult::refused(ErrorKind::Place, error);
             }
             outcome = link.publish(&outgoing, resolve_by).await;
         }
         routed.record(&outgoing, &outcome);
-        answer(&outgoing, outcome)
+        send_result(&outgoing, outcome)
     }
 
     async fn declare(&self, link: &Link, outgoing: &Outgoing) -> lapin::Result<()> {
@@ -92,38 +91,38 @@ fn is_missing(outgoing: &Outgoing, outcome: &Outcome) -> bool {
     }
 }
 
-fn answer(outgoing: &Outgoing, outcome: Outcome) -> Answer {
+fn send_result(outgoing: &Outgoing, outcome: Outcome) -> SendResult {
     let address = &outgoing.address;
     match outcome {
-        Outcome::Acked => Answer::Acked { receipt: Some(address.to_string()) },
+        Outcome::Acked => SendResult::Accepted { receipt: Some(address.to_string()) },
         // A nack reflects the state of the queue, never the content of the message.
-        Outcome::Nacked => Answer::refused(
-            Cause::Destination,
+        Outcome::Nacked => SendResult::refused(
+            ErrorKind::Place,
             format!(
                 "a queue for {address} rejected the message (nack); check whether the queue is full or its \
                  nodes are down"
             ),
         ),
-        Outcome::Returned { reason } if address.is_queue() => Answer::refused(
-            Cause::Destination,
+        Outcome::Returned { reason } if address.is_queue() => SendResult::refused(
+            ErrorKind::Place,
             format!(
                 "{address} is unroutable ({reason}): the queue does not exist, or its node is down; \
                  declare a durable queue, or set `create = true`"
             ),
         ),
         // Keep the failure retryable, because messages are also unroutable during a restart of the queue's
-        // node. `RoutingLog::reclassify` may later change the cause to `Destination`.
-        Outcome::Returned { reason } => Answer::refused(
-            Cause::Unclear,
+        // node. `RoutingLog::reclassify` may later change the kind to `Place`.
+        Outcome::Returned { reason } => SendResult::refused(
+            ErrorKind::Unclear,
             format!(
                 "{address} is unroutable ({reason}): no queue is bound to this routing key, or the queue's \
                  node is down; bind a queue"
             ),
         ),
         Outcome::Unmatched => {
-            Answer::refused(Cause::Sink, "cannot match RabbitMQ's response to the published message")
+            SendResult::refused(ErrorKind::Sink, "cannot match RabbitMQ's response to the published message")
         }
-        Outcome::Failed(error) => errors::answer(address, &error),
+        Outcome::Failed(error) => errors::send_result(address, &error),
     }
 }
 
@@ -159,12 +158,12 @@ impl RoutingLog {
         }
     }
 
-    fn reclassify(self, batch: &[Message<'_>], answers: &mut [Answer]) {
+    fn reclassify(self, batch: &[Message<'_>], reports: &mut [Report]) {
         let Routes { exchanges, returned } = self.0.into_inner();
-        for (message, answer) in batch.iter().zip(answers) {
-            let Answer::Refused(refusal) = answer else { continue };
+        for (message, report) in batch.iter().zip(reports) {
+            let SendResult::Refused(error) = &mut report.seen else { continue };
             match returned.get(&message.event.id.to_string()) {
-                Some(exchange) if !exchanges.contains(exchange) => refusal.cause = Cause::Destination,
+                Some(exchange) if !exchanges.contains(exchange) => error.about = ErrorKind::Place,
                 _ => {}
             }
         }
@@ -173,21 +172,12 @@ impl RoutingLog {
 
 /// Returns whether any message timed out. If RabbitMQ is blocking publishers because of a memory or disk
 /// alarm, also replaces each timeout with an error that mentions the alarm.
-fn explain_timeouts(answers: &mut [Answer], blocked: bool) -> bool {
+fn explain_timeouts(reports: &mut [Report], blocked: bool) -> bool {
     let mut any = false;
-    for answer in answers {
-        if let Answer::Refused(refusal) = answer
-            && refusal.silent
-        {
-            any = true;
-            if blocked {
-                *refusal = Refusal {
-                    cause: Cause::Sink,
-                    error: BLOCKED.to_owned(),
-                    retry_after: None,
-                    silent: false,
-                };
-            }
+    for report in reports.iter_mut().filter(|report| matches!(report.seen, SendResult::Silent { .. })) {
+        any = true;
+        if blocked {
+            report.seen = SendResult::refused(ErrorKind::Sink, BLOCKED);
         }
     }
     any

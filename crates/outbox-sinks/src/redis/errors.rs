@@ -2,7 +2,7 @@
 
 use ::redis::ServerError;
 
-use crate::{Answer, Cause};
+use crate::{ErrorKind, SendResult};
 
 /// Errors that prevent all writes to the server.
 const SINK_ERRORS: &[&str] = &[
@@ -25,34 +25,34 @@ const DESTINATION_ERRORS: &[&str] = &["ASK", "CROSSSLOT", "MOVED", "TRYAGAIN", "
 /// The text that precedes the underlying error in an `EXECABORT` reply.
 const DISCARDED_PREFIX: &str = "Transaction discarded because of: ";
 
-/// Converts the error from an `XADD` or its transaction to an [`Answer`].
-pub(super) fn refused(stream: &str, error: &ServerError) -> Answer {
+/// Converts the error from an `XADD` or its transaction to a [`SendResult`].
+pub(super) fn refused(stream: &str, error: &ServerError) -> SendResult {
     let text = text(error);
     let text = text.split_once(DISCARDED_PREFIX).map_or(text.as_str(), |(_, reason)| reason);
     let (code, details) = text.split_once(' ').unwrap_or((text, ""));
-    let cause = cause(code, details);
-    let error = match (cause, code) {
-        (Cause::Destination, "MOVED" | "ASK" | "TRYAGAIN" | "CROSSSLOT") => {
+    let kind = error_kind(code, details);
+    let error = match (kind, code) {
+        (ErrorKind::Place, "MOVED" | "ASK" | "TRYAGAIN" | "CROSSSLOT") => {
             format!(
                 "stream `{stream}`: {text}; the stream is on another cluster node, and this sink only \
                  writes to one node"
             )
         }
-        (Cause::Destination, "WRONGTYPE") => format!("`{stream}` is not a stream: {text}"),
-        (Cause::Sink, _) => text.to_owned(),
+        (ErrorKind::Place, "WRONGTYPE") => format!("`{stream}` is not a stream: {text}"),
+        (ErrorKind::Sink, _) => text.to_owned(),
         _ => format!("stream `{stream}`: {text}"),
     };
-    Answer::refused(cause, error)
+    SendResult::refused(kind, error)
 }
 
-fn cause(code: &str, details: &str) -> Cause {
+fn error_kind(code: &str, details: &str) -> ErrorKind {
     match code {
-        "NOPERM" if details.contains("command") => Cause::Sink,
-        "NOPERM" => Cause::Destination,
-        code if SINK_ERRORS.contains(&code) => Cause::Sink,
-        code if DESTINATION_ERRORS.contains(&code) => Cause::Destination,
-        _ if details.starts_with("Elements are too large") => Cause::Message,
-        _ => Cause::Unclear,
+        "NOPERM" if details.contains("command") => ErrorKind::Sink,
+        "NOPERM" => ErrorKind::Place,
+        code if SINK_ERRORS.contains(&code) => ErrorKind::Sink,
+        code if DESTINATION_ERRORS.contains(&code) => ErrorKind::Place,
+        _ if details.starts_with("Elements are too large") => ErrorKind::Message,
+        _ => ErrorKind::Unclear,
     }
 }
 
@@ -69,7 +69,7 @@ mod tests {
     use ::redis::{Value, parse_redis_value};
 
     use super::*;
-    use crate::Refusal;
+    use crate::SendError;
 
     fn error(line: &str) -> ServerError {
         match parse_redis_value(format!("-{line}\r\n").as_bytes()) {
@@ -79,37 +79,40 @@ mod tests {
     }
 
     #[test]
-    fn server_errors_map_to_causes() {
+    fn server_errors_map_to_error_kinds() {
         for (line, expected) in [
-            ("WRONGTYPE Operation against a key holding the wrong kind of value", Cause::Destination),
-            ("NOPERM No permissions to access a key", Cause::Destination),
-            ("NOPERM this user has no permissions to access the 'x' key", Cause::Destination),
-            ("MOVED 3999 127.0.0.1:6381", Cause::Destination),
-            ("TRYAGAIN Multiple keys request during rehashing of slot", Cause::Destination),
-            ("NOPERM this user has no permissions to run the 'xadd' command", Cause::Sink),
-            ("NOAUTH Authentication required.", Cause::Sink),
-            ("WRONGPASS invalid username-password pair or user is disabled.", Cause::Sink),
-            ("OOM command not allowed when used memory > 'maxmemory'.", Cause::Sink),
-            ("READONLY You can't write against a read only replica.", Cause::Sink),
-            ("MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.", Cause::Sink),
-            ("LOADING Redis is loading the dataset in memory", Cause::Sink),
-            ("CLUSTERDOWN The cluster is down", Cause::Sink),
-            ("NOREPLICAS Not enough good replicas to write.", Cause::Sink),
-            ("MISCONF Errors writing to the AOF file: No space left on device", Cause::Sink),
-            ("BUSY Redis is busy running a script.", Cause::Sink),
-            ("ERR Elements are too large to be stored", Cause::Message),
-            ("ERR something new", Cause::Unclear),
+            ("WRONGTYPE Operation against a key holding the wrong kind of value", ErrorKind::Place),
+            ("NOPERM No permissions to access a key", ErrorKind::Place),
+            ("NOPERM this user has no permissions to access the 'x' key", ErrorKind::Place),
+            ("MOVED 3999 127.0.0.1:6381", ErrorKind::Place),
+            ("TRYAGAIN Multiple keys request during rehashing of slot", ErrorKind::Place),
+            ("NOPERM this user has no permissions to run the 'xadd' command", ErrorKind::Sink),
+            ("NOAUTH Authentication required.", ErrorKind::Sink),
+            ("WRONGPASS invalid username-password pair or user is disabled.", ErrorKind::Sink),
+            ("OOM command not allowed when used memory > 'maxmemory'.", ErrorKind::Sink),
+            ("READONLY You can't write against a read only replica.", ErrorKind::Sink),
+            (
+                "MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.",
+                ErrorKind::Sink,
+            ),
+            ("LOADING Redis is loading the dataset in memory", ErrorKind::Sink),
+            ("CLUSTERDOWN The cluster is down", ErrorKind::Sink),
+            ("NOREPLICAS Not enough good replicas to write.", ErrorKind::Sink),
+            ("MISCONF Errors writing to the AOF file: No space left on device", ErrorKind::Sink),
+            ("BUSY Redis is busy running a script.", ErrorKind::Sink),
+            ("ERR Elements are too large to be stored", ErrorKind::Message),
+            ("ERR something new", ErrorKind::Unclear),
             (
                 "EXECABORT Transaction discarded because of: OOM command not allowed when used memory > 'maxmemory'.",
-                Cause::Sink,
+                ErrorKind::Sink,
             ),
-            ("EXECABORT Transaction discarded because of previous errors.", Cause::Unclear),
+            ("EXECABORT Transaction discarded because of previous errors.", ErrorKind::Unclear),
         ] {
-            let Answer::Refused(Refusal { cause, error, .. }) = refused("orders", &error(line)) else {
+            let SendResult::Refused(SendError { about, error, .. }) = refused("orders", &error(line)) else {
                 panic!("{line}")
             };
-            assert_eq!(cause, expected, "{line}");
-            assert_eq!(error.contains("`orders`"), cause != Cause::Sink, "{error}");
+            assert_eq!(about, expected, "{line}");
+            assert_eq!(error.contains("`orders`"), about != ErrorKind::Sink, "{error}");
         }
     }
 

@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout_at};
 pub use config::Config;
 
 use crate::pool::Pool;
-use crate::{Answer, Message, Sink};
+use crate::{Answer, Message, Progress, Report, Sink};
 use connection::Server;
 use message::Trim;
 
@@ -41,7 +41,11 @@ impl Sink for Streams {
     }
 
     async fn publish(&self, batch: &[Message<'_>], deadline: Instant) -> Vec<Answer> {
-        self.send_all(batch, deadline).await
+        Answer::from_reports(self.send_all(batch, deadline).await)
+    }
+
+    async fn deliver(&self, batch: &[Message<'_>], progress: &Progress) -> Vec<Report> {
+        self.send_all(batch, progress.deadline()).await
     }
 
     async fn check(&self, deadline: Instant) -> Result<String, String> {

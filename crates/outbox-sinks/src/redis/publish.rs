@@ -17,7 +17,7 @@ use super::connection::{Pooled, describe};
 use super::message::{self, Trim};
 use super::{Streams, errors};
 use crate::error::Unreachable;
-use crate::{Answer, Cause, Message};
+use crate::{ErrorKind, Message, Report, SendResult};
 
 /// Maximum entries per transaction. Redis serves no other client while it runs a transaction.
 const MAX_SEGMENT_ENTRIES: usize = 128;
@@ -42,10 +42,11 @@ const MAX_PIPELINE_BYTES: usize = 16 << 10;
 const MAX_CONNECTIONS: usize = 8;
 
 impl Streams {
-    pub(super) async fn send_all(&self, batch: &[Message<'_>], deadline: Instant) -> Vec<Answer> {
+    pub(super) async fn send_all(&self, batch: &[Message<'_>], deadline: Instant) -> Vec<Report> {
+        let began = Instant::now();
         let connections = match self.connections(connections(batch), deadline).await {
             Ok(connections) => connections,
-            Err(error) => return vec![error.into(); batch.len()],
+            Err(error) => return vec![Report::new(error.into(), began); batch.len()],
         };
         let shares = distribute_keys(batch, connections[0].max_value_bytes, connections.len());
         let parts = connections
@@ -53,12 +54,13 @@ impl Streams {
             .zip(shares)
             .map(|(connection, keys)| self.add(connection, batch, keys, deadline));
         let sent = BatchResult::merge(batch.len(), join_all(parts).await);
+        let reports = Report::all(sent.results, began);
         // Reuse the connections only if every reply has arrived. A late reply could be mistaken for a reply
         // to the next batch.
         for connection in connections {
-            connection.end(&sent.answers, sent.all_answered);
+            connection.end(&reports, sent.all_answered);
         }
-        sent.answers
+        reports
     }
 
     /// Checks out at least one and at most `wanted` connections.
@@ -101,7 +103,7 @@ pub(super) struct Appender<'a> {
 /// One result per message of a batch. In the results of a single connection, messages that were assigned to
 /// other connections are marked as unsent.
 pub(super) struct BatchResult {
-    pub(super) answers: Vec<Answer>,
+    pub(super) results: Vec<SendResult>,
     /// Whether every command that was sent received a reply.
     pub(super) all_answered: bool,
 }
@@ -118,7 +120,7 @@ pub(super) struct Segment {
 }
 
 /// A list of `(message index, result)` pairs, and a flag that is true if every command received a reply.
-type Answers = (Vec<(usize, Answer)>, bool);
+type PipelineResults = (Vec<(usize, SendResult)>, bool);
 
 impl Appender<'_> {
     /// Sends the messages in `keys`. Different keys are sent concurrently, and each key's messages are sent
@@ -127,10 +129,10 @@ impl Appender<'_> {
         let mut sent = BatchResult::unsent(batch.len());
         let mut running: FuturesUnordered<_> =
             pipelines(batch, keys).into_iter().map(|keys| self.send_pipeline(batch, keys)).collect();
-        while let Some((answers, answered)) = running.next().await {
+        while let Some((results, answered)) = running.next().await {
             sent.all_answered &= answered;
-            for (index, answer) in answers {
-                sent.answers[index] = answer;
+            for (index, result) in results {
+                sent.results[index] = result;
             }
         }
         sent
@@ -138,15 +140,15 @@ impl Appender<'_> {
 
     /// Sends the next [`Segment`] of every key in each round trip. If a segment fails, the remaining segments
     /// of that key are not sent.
-    async fn send_pipeline(&self, batch: &[Message<'_>], keys: SegmentsByKey) -> Answers {
-        let mut answers = Vec::new();
+    async fn send_pipeline(&self, batch: &[Message<'_>], keys: SegmentsByKey) -> PipelineResults {
+        let mut results = Vec::new();
         let mut keys: Vec<_> = keys.into_iter().map(Vec::into_iter).collect();
         while Instant::now() < self.deadline {
             let mut sent = Vec::with_capacity(keys.len());
             for mut key in keys.drain(..) {
                 match key.next() {
                     Some(Segment { messages, unsendable: Some(error) }) => {
-                        answers.push((messages[0], Answer::refused(Cause::Message, error)));
+                        results.push((messages[0], SendResult::refused(ErrorKind::Message, error)));
                     }
                     Some(segment) => sent.push((segment, key)),
                     None => {}
@@ -157,35 +159,35 @@ impl Appender<'_> {
             }
             let values = match self.execute(batch, sent.iter().map(|(segment, _)| segment)).await {
                 Ok(values) => values,
-                Err(answer) => {
+                Err(result) => {
                     let messages = sent.into_iter().flat_map(|(segment, _)| segment.messages);
-                    answers.extend(messages.map(|index| (index, answer.clone())));
-                    return (answers, false);
+                    results.extend(messages.map(|index| (index, result.clone())));
+                    return (results, false);
                 }
             };
             let mut values = values.as_slice();
             for (segment, key) in sent {
                 let (own, others) = values.split_at(segment.commands().min(values.len()));
                 values = others;
-                let results = segment.answers(batch, own);
-                if results.iter().all(Answer::is_acked) {
+                let of_segment = segment.results(batch, own);
+                if of_segment.iter().all(SendResult::is_accepted) {
                     keys.push(key);
                 }
-                answers.extend(segment.messages.into_iter().zip(results));
+                results.extend(segment.messages.into_iter().zip(of_segment));
             }
         }
-        (answers, true)
+        (results, true)
     }
 
     /// Sends the segments as one pipeline and returns the reply to each command.
     ///
     /// # Errors
-    /// On a timeout or a lost connection, returns the [`Answer`] that applies to all of the messages.
+    /// On a timeout or a lost connection, returns the [`SendResult`] that applies to all of the messages.
     async fn execute(
         &self,
         batch: &[Message<'_>],
         segments: impl Iterator<Item = &Segment>,
-    ) -> Result<Vec<Value>, Answer> {
+    ) -> Result<Vec<Value>, SendResult> {
         let mut commands = pipe();
         for segment in segments {
             if segment.is_transaction() {
@@ -200,7 +202,7 @@ impl Appender<'_> {
         }
         match timeout_at(self.deadline, self.connection.execute(&commands)).await {
             Ok(answered) => answered.map_err(|error| lost(&error)),
-            Err(_) => Err(Answer::silence(Cause::Sink)),
+            Err(_) => Err(SendResult::timed_out()),
         }
     }
 }
@@ -216,12 +218,12 @@ impl Segment {
     }
 
     /// Converts the replies to this segment's commands into one result per message.
-    fn answers(&self, batch: &[Message<'_>], values: &[Value]) -> Vec<Answer> {
+    fn results(&self, batch: &[Message<'_>], values: &[Value]) -> Vec<SendResult> {
         let stream = batch[self.messages[0]].destination.as_deref().unwrap_or_default();
         if self.is_transaction() {
-            transaction_answers(stream, values, self.messages.len())
+            transaction_results(stream, values, self.messages.len())
         } else {
-            plain_answers(stream, values)
+            plain_results(stream, values)
         }
     }
 }
@@ -248,7 +250,7 @@ fn pipelines(batch: &[Message<'_>], keys: SegmentsByKey) -> Vec<SegmentsByKey> {
 
 impl BatchResult {
     fn unsent(messages: usize) -> Self {
-        Self { answers: vec![Answer::Unsent; messages], all_answered: true }
+        Self { results: vec![SendResult::Unsent; messages], all_answered: true }
     }
 
     /// Merges the per-connection results into the result for the whole batch.
@@ -256,9 +258,9 @@ impl BatchResult {
         let mut sent = Self::unsent(messages);
         for part in parts {
             sent.all_answered &= part.all_answered;
-            for (answer, of_part) in sent.answers.iter_mut().zip(part.answers) {
-                if of_part != Answer::Unsent {
-                    *answer = of_part;
+            for (result, of_part) in sent.results.iter_mut().zip(part.results) {
+                if of_part != SendResult::Unsent {
+                    *result = of_part;
                 }
             }
         }
@@ -285,8 +287,8 @@ pub(super) fn distribute_keys(
     shares
 }
 
-fn lost(error: &RedisError) -> Answer {
-    Answer::refused(Cause::Sink, format!("the connection was lost: {}", describe(error)))
+fn lost(error: &RedisError) -> SendResult {
+    SendResult::refused(ErrorKind::Sink, format!("the connection was lost: {}", describe(error)))
 }
 
 /// Splits each key's messages into segments, preserving batch order. A change of stream starts a new segment,
@@ -328,52 +330,57 @@ pub(super) fn missing(stream: &str) -> String {
     )
 }
 
-fn plain_answers(stream: &str, values: &[Value]) -> Vec<Answer> {
-    values.iter().map(|value| entry_answer(stream, value)).collect()
+fn plain_results(stream: &str, values: &[Value]) -> Vec<SendResult> {
+    values.iter().map(|value| entry_result(stream, value)).collect()
 }
 
-fn entry_answer(stream: &str, value: &Value) -> Answer {
+fn entry_result(stream: &str, value: &Value) -> SendResult {
     match value {
         Value::BulkString(id) => {
-            Answer::Acked { receipt: Some(format!("{stream}@{}", String::from_utf8_lossy(id))) }
+            SendResult::Accepted { receipt: Some(format!("{stream}@{}", String::from_utf8_lossy(id))) }
         }
-        Value::Nil => Answer::refused(Cause::Destination, missing(stream)),
+        Value::Nil => SendResult::refused(ErrorKind::Place, missing(stream)),
         Value::ServerError(error) => errors::refused(stream, error),
-        _ => Answer::refused(Cause::Unclear, format!("stream `{stream}`: unexpected reply to XADD")),
+        _ => SendResult::refused(ErrorKind::Unclear, format!("stream `{stream}`: unexpected reply to XADD")),
     }
 }
 
 /// Converts the replies to `MULTI`, the `XADD` commands and `EXEC` into one result per message.
-fn transaction_answers(stream: &str, values: &[Value], count: usize) -> Vec<Answer> {
+fn transaction_results(stream: &str, values: &[Value], count: usize) -> Vec<SendResult> {
     let (queued, executed) = match values {
         [multi, queued @ .., executed] if queued.len() == count => {
             if matches!(multi, Value::ServerError(_)) {
                 // `MULTI` failed, so each `XADD` ran on its own and has its own result.
-                return plain_answers(stream, queued);
+                return plain_results(stream, queued);
             }
             (queued, executed)
         }
-        _ => return first_refused(Answer::refused(Cause::Unclear, "unexpected reply to MULTI/EXEC"), count),
+        _ => {
+            return first_refused(
+                SendResult::refused(ErrorKind::Unclear, "unexpected reply to MULTI/EXEC"),
+                count,
+            );
+        }
     };
     if let Value::Array(entries) = executed
         && entries.len() == count
     {
-        return plain_answers(stream, entries);
+        return plain_results(stream, entries);
     }
     let reason = queued.iter().chain([executed]).find_map(|value| match value {
         Value::ServerError(error) => Some(errors::refused(stream, error)),
         _ => None,
     });
     let unclear =
-        || Answer::refused(Cause::Unclear, format!("stream `{stream}`: the transaction was not run"));
+        || SendResult::refused(ErrorKind::Unclear, format!("stream `{stream}`: the transaction was not run"));
     first_refused(reason.unwrap_or_else(unclear), count)
 }
 
 /// Builds the results for an aborted transaction: the first message gets the error, and the rest are unsent.
-fn first_refused(answer: Answer, count: usize) -> Vec<Answer> {
-    let mut answers = vec![Answer::Unsent; count];
-    answers[0] = answer;
-    answers
+fn first_refused(result: SendResult, count: usize) -> Vec<SendResult> {
+    let mut results = vec![SendResult::Unsent; count];
+    results[0] = result;
+    results
 }
 
 /// The replication and disk flush that a batch must wait for (`WAIT` or `WAITAOF`).
@@ -394,7 +401,7 @@ impl Confirmation {
         sent: BatchResult,
         deadline: Instant,
     ) -> BatchResult {
-        if !sent.answers.iter().any(Answer::is_acked) {
+        if !sent.results.iter().any(SendResult::is_accepted) {
             return sent;
         }
         let (refused, answered) = match sent.all_answered {
@@ -402,10 +409,10 @@ impl Confirmation {
             false => (Some("the connection was lost before replicas confirmed".to_owned()), false),
         };
         let Some(error) = refused else { return BatchResult { all_answered: answered, ..sent } };
-        let unconfirmed = |answer: Answer| {
-            if answer.is_acked() { Answer::refused(Cause::Sink, error.as_str()) } else { answer }
+        let unconfirmed = |result: SendResult| {
+            if result.is_accepted() { SendResult::refused(ErrorKind::Sink, error.as_str()) } else { result }
         };
-        BatchResult { answers: sent.answers.into_iter().map(unconfirmed).collect(), all_answered: answered }
+        BatchResult { results: sent.results.into_iter().map(unconfirmed).collect(), all_answered: answered }
     }
 
     /// Sends `WAIT` or `WAITAOF`. Returns the failure reason, if any, and whether the server replied.

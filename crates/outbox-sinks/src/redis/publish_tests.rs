@@ -9,7 +9,7 @@ use tokio::net::{TcpListener, TcpStream};
 use uuid::Uuid;
 
 use super::*;
-use crate::{Refusal, Sink};
+use crate::{Answer, Cause, Refusal, Sink};
 
 fn event(key: &str) -> Event {
     Event { id: Uuid::nil(), ..Event::bare(1, key) }

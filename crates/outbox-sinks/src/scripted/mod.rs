@@ -23,9 +23,9 @@ use tokio::time::{Instant, timeout_at};
 pub use controller::{Controller, Recorded, Script};
 pub use wire::{Delivery, Reply};
 
-use crate::batch::{Published, publish_with_progress};
+use crate::batch::{BatchReports, TargetActivity, deliver_keyed};
 use crate::error::Unreachable;
-use crate::{Answer, Cause, Message, Progress, Report, SendMode, Sink};
+use crate::{Answer, ErrorKind, Message, Progress, Report, SendMode, SendResult, Sink};
 use wire::WireReply;
 
 /// The configuration of the scripted sink.
@@ -79,10 +79,10 @@ struct Link {
 struct Request {
     delivery: Delivery,
     deadline: Instant,
-    answer: oneshot::Sender<Answer>,
+    answer: oneshot::Sender<SendResult>,
 }
 
-type PendingReplies = Arc<Mutex<HashMap<u64, oneshot::Sender<Answer>>>>;
+type PendingReplies = Arc<Mutex<HashMap<u64, oneshot::Sender<SendResult>>>>;
 
 #[async_trait]
 impl Sink for Scripted {
@@ -95,11 +95,11 @@ impl Sink for Scripted {
     }
 
     async fn publish(&self, batch: &[Message<'_>], deadline: Instant) -> Vec<Answer> {
-        self.send(batch, &Progress::new(deadline)).await.answers
+        self.send(batch, &Progress::new(deadline)).await.into_answers()
     }
 
     async fn deliver(&self, batch: &[Message<'_>], progress: &Progress) -> Vec<Report> {
-        self.send(batch, progress).await.reports()
+        self.send(batch, progress).await.into_reports()
     }
 
     fn send_mode(&self) -> SendMode {
@@ -124,12 +124,12 @@ impl Sink for Scripted {
 }
 
 impl Scripted {
-    async fn send(&self, batch: &[Message<'_>], progress: &Progress) -> Published {
+    async fn send(&self, batch: &[Message<'_>], progress: &Progress) -> BatchReports {
         let (began, deadline) = (Instant::now(), progress.deadline());
         let link = match timeout_at(deadline, self.link()).await {
             Ok(Ok(link)) => link,
-            Ok(Err(error)) => return Published::at_once(began, refused_all(batch, &error)),
-            Err(_) => return Published::at_once(began, vec![Answer::silence(Cause::Sink); batch.len()]),
+            Ok(Err(error)) => return BatchReports::uniform(error.into(), began, batch.len()),
+            Err(_) => return BatchReports::uniform(SendResult::timed_out(), began, batch.len()),
         };
         let send = |message: &Message<'_>| {
             let delivery = wire::delivery(&self.relay, message);
@@ -137,32 +137,32 @@ impl Scripted {
             async move { link.send(delivery, deadline).await }
         };
         if self.pipelined {
-            return Published::at_once(began, send_all(batch, deadline, send).await);
+            return send_all(batch, began, deadline, send).await;
         }
-        publish_with_progress(batch, progress, batch.len(), send).await
+        deliver_keyed(batch, progress, batch.len(), send).await
     }
 }
 
-fn refused_all(batch: &[Message<'_>], error: &str) -> Vec<Answer> {
-    batch.iter().map(|_| Answer::refused(Cause::Sink, error)).collect()
-}
-
 /// Sends every message at once, in the batch's order.
-async fn send_all<'m, F, Fut>(batch: &'m [Message<'m>], deadline: Instant, send: F) -> Vec<Answer>
+async fn send_all<'m, F, Fut>(
+    batch: &'m [Message<'m>],
+    began: Instant,
+    deadline: Instant,
+    send: F,
+) -> BatchReports
 where
     F: Fn(&'m Message<'m>) -> Fut,
-    Fut: Future<Output = Answer>,
+    Fut: Future<Output = SendResult>,
 {
-    let answer = async |message| timeout_at(deadline, send(message)).await;
-    let answers = futures_util::future::join_all(batch.iter().map(answer)).await;
-    let last_acked = answers.iter().rposition(|answer| matches!(answer, Ok(Answer::Acked { .. })));
-    let timeout_cause =
-        |index: usize| if last_acked.is_some_and(|last| last > index) { Cause::Unclear } else { Cause::Sink };
-    answers
-        .into_iter()
-        .enumerate()
-        .map(|(index, answer)| answer.unwrap_or_else(|_| Answer::silence(timeout_cause(index))))
-        .collect()
+    let result =
+        async |message| timeout_at(deadline, send(message)).await.unwrap_or_else(|_| SendResult::timed_out());
+    let results = futures_util::future::join_all(batch.iter().map(result)).await;
+    let last_accepted = results.iter().rposition(SendResult::is_accepted);
+    let activity = |index| match last_accepted {
+        Some(last) if last > index => TargetActivity::AcceptedLater,
+        _ => TargetActivity::Idle,
+    };
+    BatchReports { reports: Report::all(results, began), activity: (0..batch.len()).map(activity).collect() }
 }
 
 impl Scripted {
@@ -195,9 +195,10 @@ impl Link {
         self.tasks.iter().all(|task| !task.is_finished())
     }
 
-    async fn send(&self, delivery: Delivery, deadline: Instant) -> Answer {
+    async fn send(&self, delivery: Delivery, deadline: Instant) -> SendResult {
         let (answer, answered) = oneshot::channel();
-        let lost = || Answer::refused(Cause::Sink, "the connection was lost before the reply arrived");
+        let lost =
+            || SendResult::refused(ErrorKind::Sink, "the connection was lost before the reply arrived");
         if self.requests.send(Request { delivery, deadline, answer }).is_err() {
             return lost();
         }
@@ -220,7 +221,7 @@ async fn write_requests(
     let mut socket = BufWriter::new(write);
     while let Some(mut request) = queue.recv().await {
         if request.answer.is_closed() || Instant::now() >= request.deadline {
-            let _ = request.answer.send(Answer::Unsent);
+            let _ = request.answer.send(SendResult::Unsent);
             continue;
         }
         request.delivery.number = NUMBER.fetch_add(1, Ordering::Relaxed);
@@ -239,7 +240,7 @@ async fn read_answers(read: OwnedReadHalf, waiting: PendingReplies) {
     let mut lines = BufReader::new(read).lines();
     while let Ok(Some(line)) = lines.next_line().await {
         let Ok(WireReply { number, reply }) = serde_json::from_str(&line) else { break };
-        let (Some(waiter), Some(answer)) = (waiting.lock().remove(&number), reply.answer()) else { continue };
+        let (Some(waiter), Some(answer)) = (waiting.lock().remove(&number), reply.result()) else { continue };
         let _ = waiter.send(answer);
     }
     waiting.lock().clear();

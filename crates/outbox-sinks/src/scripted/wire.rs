@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::{Answer, Cause, Message, Refusal};
+use crate::{ErrorKind, Message, SendResult};
 
 /// One message as a relay sent it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -92,16 +92,16 @@ impl Reply {
     }
 
     /// Returns the result that the sink reports, or `None` if this variant sends no reply.
-    pub(super) fn answer(&self) -> Option<Answer> {
-        let refused = |cause, error: &String| {
-            Some(Answer::Refused(Refusal { cause, error: error.clone(), retry_after: None, silent: false }))
-        };
+    pub(super) fn result(&self) -> Option<SendResult> {
+        let refused = |kind, error: &String| Some(SendResult::refused(kind, error));
         match self {
-            Self::Ack | Self::AckAfter(_) => Some(Answer::Acked { receipt: Some("scripted".to_owned()) }),
-            Self::Nack(error) => refused(Cause::Unclear, error),
-            Self::Refuse(error) => refused(Cause::Sink, error),
-            Self::Reject(error) => refused(Cause::Message, error),
-            Self::Miss(error) => refused(Cause::Destination, error),
+            Self::Ack | Self::AckAfter(_) => {
+                Some(SendResult::Accepted { receipt: Some("scripted".to_owned()) })
+            }
+            Self::Nack(error) => refused(ErrorKind::Unclear, error),
+            Self::Refuse(error) => refused(ErrorKind::Sink, error),
+            Self::Reject(error) => refused(ErrorKind::Message, error),
+            Self::Miss(error) => refused(ErrorKind::Place, error),
             Self::Hold | Self::Lose | Self::Ignore | Self::Cut => None,
         }
     }
