@@ -51,8 +51,59 @@ string_errors! {
     OptionError;
     /// A message cannot be encoded for its sink.
     Unsendable;
-    /// A server, or a part of it, is currently unavailable.
-    Unreachable;
+}
+
+/// A server, or a part of it, is currently unavailable or rejects the sink's credentials.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Unreachable {
+    pub(crate) kind: ErrorKind,
+    pub(crate) message: String,
+}
+
+impl Unreachable {
+    /// Creates the error for a server that rejects the credentials.
+    #[allow(dead_code, reason = "unused in builds without a broker sink")]
+    pub(crate) fn authentication(message: String) -> Self {
+        Self { kind: ErrorKind::Authentication, message }
+    }
+
+    /// Rewrites the message and keeps the kind.
+    #[allow(dead_code, reason = "unused in builds without a connection pool")]
+    pub(crate) fn map_message(self, rewrite: impl FnOnce(&str) -> String) -> Self {
+        Self { message: rewrite(&self.message), ..self }
+    }
+}
+
+impl From<String> for Unreachable {
+    fn from(message: String) -> Self {
+        Self { kind: ErrorKind::Sink, message }
+    }
+}
+
+impl From<&str> for Unreachable {
+    fn from(message: &str) -> Self {
+        message.to_owned().into()
+    }
+}
+
+impl From<Unreachable> for String {
+    fn from(error: Unreachable) -> Self {
+        error.message
+    }
+}
+
+impl Deref for Unreachable {
+    type Target = str;
+
+    fn deref(&self) -> &str {
+        &self.message
+    }
+}
+
+impl fmt::Display for Unreachable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)
+    }
 }
 
 impl From<Unsendable> for SendError {
@@ -63,7 +114,7 @@ impl From<Unsendable> for SendError {
 
 impl From<Unreachable> for SendError {
     fn from(error: Unreachable) -> Self {
-        Self::new(ErrorKind::Sink, error)
+        Self::new(error.kind, error.message)
     }
 }
 

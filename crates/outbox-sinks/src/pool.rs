@@ -77,7 +77,7 @@ struct State<T> {
     idle: Vec<(T, Instant)>,
     backoff: Backoff,
     /// The error of the last connection attempt, if it failed.
-    error: Option<String>,
+    error: Option<Unreachable>,
 }
 
 /// A connection borrowed by one batch. Dropping it closes the connection.
@@ -133,7 +133,8 @@ impl<C: Connector> Pool<C> {
             Ok(connected) => connected,
             Err(_) => Err(format!("{CONNECT_TIMEOUT_PREFIX} {timeout:?}").into()),
         };
-        let connected = connected.map_err(|error| format!("{error}{}", self.hint(&error)));
+        let connected =
+            connected.map_err(|error| error.map_message(|error| format!("{error}{}", self.hint(error))));
         self.state(|state| match &connected {
             Ok(_) => {
                 state.backoff.succeeded();
@@ -147,7 +148,7 @@ impl<C: Connector> Pool<C> {
         match connected {
             Ok(connection) => Ok(Pooled { pool: self, connection }),
             Err(_) if Instant::now() >= deadline => Err(self.deadline_error()),
-            Err(error) => Err(format!("{}: {error}", self.address()).into()),
+            Err(error) => Err(error.map_message(|error| format!("{}: {error}", self.address()))),
         }
     }
 
@@ -155,7 +156,7 @@ impl<C: Connector> Pool<C> {
     ///
     /// # Errors
     /// Returns an error if connecting fails or the deadline passes.
-    pub(crate) async fn reach(&self, deadline: Instant) -> Result<(), String> {
+    pub(crate) async fn reach(&self, deadline: Instant) -> Result<(), Unreachable> {
         self.get(deadline).await?.release();
         Ok(())
     }
@@ -185,9 +186,11 @@ impl<C: Connector> Pool<C> {
     }
 
     fn deadline_error(&self) -> Unreachable {
-        let error = self.state(|state| state.error.clone());
-        let why = error.map(|error| format!("; last error: {error}")).unwrap_or_default();
-        format!("{}: no connection before the deadline{why}", self.address()).into()
+        let timeout = format!("{}: no connection before the deadline", self.address());
+        match self.state(|state| state.error.clone()) {
+            Some(error) => error.map_message(|error| format!("{timeout}; last error: {error}")),
+            None => timeout.into(),
+        }
     }
 }
 
@@ -200,7 +203,7 @@ impl<C: Connector> Pooled<'_, C> {
     /// server that still responds but was demoted or isolated from its cluster.
     pub(crate) fn end(self, reports: &[Report], no_pending_responses: bool) {
         let is_sink_failure = |report: &Report| match &report.seen {
-            SendResult::Refused(error) => error.about == ErrorKind::Sink,
+            SendResult::Refused(error) => matches!(error.about, ErrorKind::Sink | ErrorKind::Authentication),
             SendResult::Silent { .. } => true,
             SendResult::Accepted { .. } | SendResult::Unsent => false,
         };
@@ -253,7 +256,11 @@ mod tests {
 
         async fn connect(&self) -> Result<u32, Unreachable> {
             let attempt = self.attempts.fetch_add(1, Ordering::Relaxed);
-            if attempt < self.refusals { Err("refused".into()) } else { Ok(attempt) }
+            if attempt < self.refusals {
+                Err(Unreachable::authentication("refused".to_owned()))
+            } else {
+                Ok(attempt)
+            }
         }
 
         async fn is_alive(&self, connection: &mut u32, idle: Duration) -> bool {
@@ -307,10 +314,12 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn reconnecting_waits_for_the_backoff() {
         let pool = Pool::new(FakeConnector { refusals: 1, ..FakeConnector::default() });
-        assert_eq!(&*pool.get(soon()).await.err().unwrap(), "h:1: refused");
+        let error = pool.get(soon()).await.err().unwrap();
+        assert_eq!((error.kind, &*error), (ErrorKind::Authentication, "h:1: refused"));
         let began = Instant::now();
         let error = pool.get(began + Duration::from_millis(10)).await.err().unwrap();
         assert!(error.contains("before the deadline; last error: refused"), "{error}");
+        assert_eq!(error.kind, ErrorKind::Authentication, "the backoff must not hide the kind");
         assert_eq!(pool.connector.attempts.load(Ordering::Relaxed), 1);
         assert!(pool.get(soon()).await.is_ok());
         assert!(began.elapsed() >= Duration::from_millis(50));

@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use tokio::time::Instant;
 
-use crate::{Answer, Message, Progress, Report, Scope};
+use crate::{Answer, ErrorKind, Message, Progress, Report, Scope, SendError};
 
 /// How a sink sends the messages of a batch. The relay sizes its claims accordingly.
 #[doc(hidden)]
@@ -76,6 +76,12 @@ pub trait Sink: Send + Sync {
     /// Returns a one-line description of the problem if the sink cannot be used.
     async fn check(&self, deadline: Instant) -> Result<String, String>;
 
+    /// Runs [`Sink::check`] and also returns the kind of the error, which is [`ErrorKind::Sink`] by default.
+    #[doc(hidden)]
+    async fn check_with_kind(&self, deadline: Instant) -> Result<String, SendError> {
+        self.check(deadline).await.map_err(|error| SendError::new(ErrorKind::Sink, error))
+    }
+
     /// Checks connectivity without sending an event.
     ///
     /// During a sink outage, the relay calls this method before it claims events for a trial delivery.
@@ -85,6 +91,12 @@ pub trait Sink: Send + Sync {
     /// authentication failure.
     async fn reach(&self, _deadline: Instant) -> Result<(), String> {
         Ok(())
+    }
+
+    /// Runs [`Sink::reach`] and also returns the kind of the error, which is [`ErrorKind::Sink`] by default.
+    #[doc(hidden)]
+    async fn reach_with_kind(&self, deadline: Instant) -> Result<(), SendError> {
+        self.reach(deadline).await.map_err(|error| SendError::new(ErrorKind::Sink, error))
     }
 
     /// Checks that a destination exists. Returns a one-line summary, or `None` if the sink cannot check this.

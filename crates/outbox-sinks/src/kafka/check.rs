@@ -109,14 +109,16 @@ async fn fetch_metadata(
     let response = producer.metadata(topic, left);
     let denied = async {
         loop {
-            if let Event::AuthFailed(error) | Event::Fatal(error) = producer.event().await {
-                return error;
+            match producer.event().await {
+                Event::AuthFailed(error) => return error,
+                Event::Fatal(error) => return error.into(),
+                Event::Report(_) => {}
             }
         }
     };
     let response = tokio::select! {
         response = response => response,
-        error = denied => return Err(error.into()),
+        error = denied => return Err(error),
         () = tokio::time::sleep_until(end) => return Err(no_broker_error(producer, "no response before the deadline").into()),
     };
     match response {
@@ -194,6 +196,7 @@ async fn create(
                     // A missing permission to create topics normally maps to a sink-wide error. Treat it as a
                     // topic error here, so that events for existing topics are still delivered.
                     ErrorKind::Sink if code != Code::ClusterAuthorizationFailed => ErrorKind::Sink,
+                    ErrorKind::Authentication => ErrorKind::Authentication,
                     _ => ErrorKind::Place,
                 };
                 let error =

@@ -21,7 +21,7 @@ use rdkafka::types::RDKafkaErrorCode as Code;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
-use super::errors::is_auth_error;
+use super::errors::{error_kind, is_auth_error};
 use super::kerberos;
 use super::message::{headers, millis};
 use crate::Message;
@@ -56,7 +56,7 @@ pub(super) struct Delivery {
 pub(super) enum Event {
     Report(Delivery),
     /// SASL authentication or the TLS handshake failed.
-    AuthFailed(String),
+    AuthFailed(Unreachable),
     /// The producer hit a fatal error and cannot send any more messages.
     Fatal(String),
 }
@@ -92,7 +92,9 @@ impl ClientContext for Listener {
         let reason = format!("{}{}{login_hint}", reason.replace(['\r', '\n'], " "), tls_hint(reason));
         match error.rdkafka_error_code() {
             Some(Code::Fatal) => self.emit(Event::Fatal(reason.clone())),
-            Some(code) if is_auth_error(code) => self.emit(Event::AuthFailed(reason.clone())),
+            Some(code) if is_auth_error(code) => {
+                self.emit(Event::AuthFailed(Unreachable { kind: error_kind(code), message: reason.clone() }))
+            }
             _ => {}
         }
         // Do not let "all brokers are down" overwrite the previous error, which is more specific.

@@ -21,9 +21,8 @@ pub(super) fn error_kind(code: Code) -> ErrorKind {
         | Code::PolicyViolation
         | Code::UnsupportedForMessageFormat
         | Code::UnsupportedCompressionType => ErrorKind::Place,
-        Code::Authentication
-        | Code::SaslAuthenticationFailed
-        | Code::UnsupportedSASLMechanism
+        Code::Authentication | Code::SaslAuthenticationFailed => ErrorKind::Authentication,
+        Code::UnsupportedSASLMechanism
         | Code::IllegalSASLState
         | Code::ClusterAuthorizationFailed
         | Code::TransactionalIdAuthorizationFailed
@@ -111,7 +110,8 @@ mod tests {
             (Code::UnknownTopicOrPartition, ErrorKind::Place),
             (Code::UnknownTopic, ErrorKind::Place),
             (Code::ClusterAuthorizationFailed, ErrorKind::Sink),
-            (Code::SaslAuthenticationFailed, ErrorKind::Sink),
+            (Code::SaslAuthenticationFailed, ErrorKind::Authentication),
+            (Code::SSL, ErrorKind::Sink),
             (Code::AllBrokersDown, ErrorKind::Sink),
             (Code::Fatal, ErrorKind::Sink),
             (Code::InvalidTimestamp, ErrorKind::Place),

@@ -28,7 +28,7 @@ use self::connection::Pool;
 pub use self::properties::Properties;
 use crate::classify::answers;
 use crate::reload::Reloading;
-use crate::{Answer, Message, Progress, Report, Scope, Sink};
+use crate::{Answer, Message, Progress, Report, Scope, SendError, Sink};
 
 /// Settings for topics that the sink creates. A value of -1 selects the broker default.
 #[derive(Clone, Copy, Debug)]
@@ -112,10 +112,18 @@ impl Sink for Kafka {
     }
 
     async fn check(&self, deadline: Instant) -> Result<String, String> {
+        self.check_with_kind(deadline).await.map_err(|error| error.error)
+    }
+
+    async fn check_with_kind(&self, deadline: Instant) -> Result<String, SendError> {
         Ok(check::check(&self.pool, &self.warnings, deadline).await?)
     }
 
     async fn reach(&self, deadline: Instant) -> Result<(), String> {
+        self.reach_with_kind(deadline).await.map_err(|error| error.error)
+    }
+
+    async fn reach_with_kind(&self, deadline: Instant) -> Result<(), SendError> {
         Ok(check::reach(&self.pool, deadline).await?)
     }
 

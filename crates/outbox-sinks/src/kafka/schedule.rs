@@ -279,7 +279,7 @@ impl<'m> Schedule<'m> {
                 // If the error affects the whole sink or topic, do not resend other messages that would fail
                 // in the same way.
                 match send_error.about {
-                    ErrorKind::Sink => self.suspects.clear(),
+                    ErrorKind::Sink | ErrorKind::Authentication => self.suspects.clear(),
                     ErrorKind::Place => self.refuse_suspects(index, &send_error),
                     _ => {}
                 }

@@ -120,9 +120,12 @@ impl Connector for Servers {
         let connected = connecting.await.map_err(|error| error.to_string())?;
         let client = connected.map_err(|error| match error.kind() {
             ConnectErrorKind::AuthorizationViolation | ConnectErrorKind::Authentication => {
-                format!("authentication failed: {} (authorization violation)", settings.auth_hint)
+                let hint = &settings.auth_hint;
+                Unreachable::authentication(format!(
+                    "authentication failed: {hint} (authorization violation)"
+                ))
             }
-            _ => describe(&error.to_string()),
+            _ => describe(&error.to_string()).into(),
         })?;
         was_connected.store(true, Ordering::Release);
         let jetstream = match &self.domain {

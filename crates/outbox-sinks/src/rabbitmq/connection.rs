@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
 use super::address::Address;
-use super::errors::describe;
+use super::errors::{describe, is_authentication_failure};
 use super::message::Outgoing;
 use super::shared_channel::{Outcome, SharedChannel};
 use crate::error::Unreachable;
@@ -74,7 +74,14 @@ impl Connector for Endpoint {
         let abort = AbortOnDrop::default();
         let settings = self.settings.get();
         let opened = self.open(&settings, abort.0.clone()).await;
-        let connection = opened.map_err(|error| describe_connect(&error, &settings))?;
+        let connection = opened.map_err(|error| {
+            let message = describe_connect(&error, &settings);
+            if is_authentication_failure(&error) {
+                Unreachable::authentication(message)
+            } else {
+                message.into()
+            }
+        })?;
         Ok(Link {
             connection,
             _abort: abort,

@@ -26,6 +26,11 @@ pub(super) fn is_missing(error: &lapin::Error) -> bool {
     closed_by(error) == Some(NOT_FOUND)
 }
 
+/// Returns whether an error from opening a connection means that the server rejected the credentials.
+pub(super) fn is_authentication_failure(error: &lapin::Error) -> bool {
+    matches!(error.kind(), lapin::ErrorKind::ProtocolError(error) if error.get_id() == ACCESS_REFUSED)
+}
+
 fn error_kind(error: &lapin::Error) -> ErrorKind {
     match closed_by(error) {
         Some(NOT_FOUND | ACCESS_REFUSED) => ErrorKind::Place,

@@ -28,8 +28,9 @@ pub use self::config::Config;
 use self::address::Address;
 use self::check::Target;
 use self::connection::{Endpoint, Link};
+use crate::error::Unreachable;
 use crate::pool::Pool;
-use crate::{Answer, Message, Progress, Report, SendMode, Sink};
+use crate::{Answer, Message, Progress, Report, SendError, SendMode, Sink};
 
 const BLOCKED: &str = "RabbitMQ is blocking publishers because of a memory or disk alarm";
 
@@ -64,19 +65,28 @@ impl Sink for RabbitMq {
     }
 
     async fn check(&self, deadline: Instant) -> Result<String, String> {
+        self.check_with_kind(deadline).await.map_err(|error| error.error)
+    }
+
+    async fn check_with_kind(&self, deadline: Instant) -> Result<String, SendError> {
         let server = self.pool.address();
         let link = self.pool.get(deadline).await?;
         let Ok(found) = timeout_at(deadline, self.inspect(&link)).await else {
-            return Err(format!("{server}: the check timed out"));
+            return Err(Unreachable::from(format!("{server}: the check timed out")).into());
         };
         link.release();
         let version = server_version::version(&self.pool.connector.settings.get().uri, deadline).await;
         let version = version.map(|version| format!(" (version {version})")).unwrap_or_default();
-        found.map(|found| format!("{server}{version}: {found}")).map_err(|error| format!("{server}: {error}"))
+        let found = found.map_err(|error| error.map_message(|error| format!("{server}: {error}")))?;
+        Ok(format!("{server}{version}: {found}"))
     }
 
     async fn reach(&self, deadline: Instant) -> Result<(), String> {
-        self.pool.reach(deadline).await
+        self.reach_with_kind(deadline).await.map_err(|error| error.error)
+    }
+
+    async fn reach_with_kind(&self, deadline: Instant) -> Result<(), SendError> {
+        Ok(self.pool.reach(deadline).await?)
     }
 
     async fn look_up(&self, destination: &str, deadline: Instant) -> Result<Option<String>, String> {

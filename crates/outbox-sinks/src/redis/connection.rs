@@ -75,10 +75,10 @@ impl Connector for Server {
             .set_connection_timeout(None)
             .set_pipeline_buffer_size(COMMAND_QUEUE_CAPACITY);
         let connected = self.client.get().get_multiplexed_async_connection_with_config(&config).await;
-        let mut commands = connected.map_err(|error| describe(&error))?;
+        let mut commands = connected.map_err(|error| connect_error(&error))?;
         let mut queries = pipe();
         queries.cmd("INFO").arg("server").cmd("CONFIG").arg("GET").arg("proto-max-bulk-len");
-        let answers = execute(&mut commands, &queries).await.map_err(|error| describe(&error))?;
+        let answers = execute(&mut commands, &queries).await.map_err(|error| connect_error(&error))?;
         if let Some(Value::ServerError(error)) = answers.first()
             && error.code() != "NOPERM"
         {
@@ -87,7 +87,11 @@ impl Connector for Server {
             } else {
                 ""
             };
-            return Err(format!("{}{hint}", errors::text(error).trim_end_matches('.')).into());
+            let message = format!("{}{hint}", errors::text(error).trim_end_matches('.'));
+            return Err(match errors::AUTHENTICATION_ERRORS.contains(&error.code()) {
+                true => Unreachable::authentication(message),
+                false => message.into(),
+            });
         }
         let version = answers.first().and_then(text_of).and_then(|info| version(&info));
         for requirement in &self.requirements {
@@ -127,6 +131,14 @@ impl Requirement {
         )
         .into())
     }
+}
+
+fn connect_error(error: &RedisError) -> Unreachable {
+    // Without a password, selecting a database fails with a client error that quotes the server's message.
+    let is_rejected = error.kind() == ErrorKind::AuthenticationFailed
+        || error.code().is_some_and(|code| errors::AUTHENTICATION_ERRORS.contains(&code))
+        || error.detail().is_some_and(|detail| detail.starts_with("Authentication required"));
+    if is_rejected { Unreachable::authentication(describe(error)) } else { describe(error).into() }
 }
 
 /// Formats the error on one line.

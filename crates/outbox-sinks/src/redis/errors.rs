@@ -5,18 +5,11 @@ use ::redis::ServerError;
 use crate::{ErrorKind, SendResult};
 
 /// Errors that prevent all writes to the server.
-const SINK_ERRORS: &[&str] = &[
-    "BUSY",
-    "CLUSTERDOWN",
-    "LOADING",
-    "MASTERDOWN",
-    "MISCONF",
-    "NOAUTH",
-    "NOREPLICAS",
-    "OOM",
-    "READONLY",
-    "WRONGPASS",
-];
+const SINK_ERRORS: &[&str] =
+    &["BUSY", "CLUSTERDOWN", "LOADING", "MASTERDOWN", "MISCONF", "NOREPLICAS", "OOM", "READONLY"];
+
+/// Errors for missing or wrong credentials.
+pub(super) const AUTHENTICATION_ERRORS: &[&str] = &["NOAUTH", "WRONGPASS"];
 
 /// Errors that affect one stream. `MOVED`, `ASK` and `TRYAGAIN` mean that the stream is on another cluster
 /// node.
@@ -39,7 +32,7 @@ pub(super) fn refused(stream: &str, error: &ServerError) -> SendResult {
             )
         }
         (ErrorKind::Place, "WRONGTYPE") => format!("`{stream}` is not a stream: {text}"),
-        (ErrorKind::Sink, _) => text.to_owned(),
+        (ErrorKind::Sink | ErrorKind::Authentication, _) => text.to_owned(),
         _ => format!("stream `{stream}`: {text}"),
     };
     SendResult::refused(kind, error)
@@ -49,6 +42,7 @@ fn error_kind(code: &str, details: &str) -> ErrorKind {
     match code {
         "NOPERM" if details.contains("command") => ErrorKind::Sink,
         "NOPERM" => ErrorKind::Place,
+        code if AUTHENTICATION_ERRORS.contains(&code) => ErrorKind::Authentication,
         code if SINK_ERRORS.contains(&code) => ErrorKind::Sink,
         code if DESTINATION_ERRORS.contains(&code) => ErrorKind::Place,
         _ if details.starts_with("Elements are too large") => ErrorKind::Message,
@@ -87,8 +81,8 @@ mod tests {
             ("MOVED 3999 127.0.0.1:6381", ErrorKind::Place),
             ("TRYAGAIN Multiple keys request during rehashing of slot", ErrorKind::Place),
             ("NOPERM this user has no permissions to run the 'xadd' command", ErrorKind::Sink),
-            ("NOAUTH Authentication required.", ErrorKind::Sink),
-            ("WRONGPASS invalid username-password pair or user is disabled.", ErrorKind::Sink),
+            ("NOAUTH Authentication required.", ErrorKind::Authentication),
+            ("WRONGPASS invalid username-password pair or user is disabled.", ErrorKind::Authentication),
             ("OOM command not allowed when used memory > 'maxmemory'.", ErrorKind::Sink),
             ("READONLY You can't write against a read only replica.", ErrorKind::Sink),
             (
@@ -112,7 +106,8 @@ mod tests {
                 panic!("{line}")
             };
             assert_eq!(about, expected, "{line}");
-            assert_eq!(error.contains("`orders`"), about != ErrorKind::Sink, "{error}");
+            let is_sink_wide = matches!(about, ErrorKind::Sink | ErrorKind::Authentication);
+            assert_eq!(error.contains("`orders`"), !is_sink_wide, "{error}");
         }
     }
 

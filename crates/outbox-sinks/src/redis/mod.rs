@@ -17,8 +17,9 @@ use tokio::time::{Instant, timeout_at};
 
 pub use config::Config;
 
+use crate::error::Unreachable;
 use crate::pool::Pool;
-use crate::{Answer, Message, Progress, Report, Sink};
+use crate::{Answer, Message, Progress, Report, SendError, Sink};
 use connection::Server;
 use message::Trim;
 
@@ -49,11 +50,15 @@ impl Sink for Streams {
     }
 
     async fn check(&self, deadline: Instant) -> Result<String, String> {
+        self.check_with_kind(deadline).await.map_err(|error| error.error)
+    }
+
+    async fn check_with_kind(&self, deadline: Instant) -> Result<String, SendError> {
         let connection = self.pool.get(deadline).await?;
         let address = self.pool.address();
         let found = timeout_at(deadline, check::inspect(&connection)).await;
-        let found = found.map_err(|_| format!("{address}: the check timed out"))?;
-        let found = found.map_err(|error| format!("{address}: {error}"))?;
+        let found = found.map_err(|_| Unreachable::from(format!("{address}: the check timed out")))?;
+        let found = found.map_err(|error| error.map_message(|error| format!("{address}: {error}")))?;
         let (replicas, aof) = self.confirmation.as_ref().map_or((0, false), |wait| (wait.replicas, wait.aof));
         let described = found.describe(&address, replicas, aof);
         match &described {
@@ -66,7 +71,11 @@ impl Sink for Streams {
     }
 
     async fn reach(&self, deadline: Instant) -> Result<(), String> {
-        self.pool.reach(deadline).await
+        self.reach_with_kind(deadline).await.map_err(|error| error.error)
+    }
+
+    async fn reach_with_kind(&self, deadline: Instant) -> Result<(), SendError> {
+        Ok(self.pool.reach(deadline).await?)
     }
 
     async fn look_up(&self, destination: &str, deadline: Instant) -> Result<Option<String>, String> {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use async_trait::async_trait;
 use outbox_schema::NewEvent;
-use outbox_sinks::{Answer, Cause, Message, Progress, SendResult, Sink, SinkSpec};
+use outbox_sinks::{Answer, Cause, ErrorKind, Message, Progress, SendResult, Sink, SinkSpec};
 use outbox_store::{Event, Payload, RowRef};
 use outbox_tests::brokers::rabbitmq::{MAX_MESSAGE_BYTES, RabbitMq, Vhost, shared};
 use tokio::time::Instant;
@@ -515,9 +515,9 @@ async fn denied_writes_are_destination_errors_and_failed_logins_are_outages() ->
         ensure!(right, "{n}: {answer:?}");
     }
     let good = node.vhost.url();
-    for (url, fragment) in [
-        (good.replace("guest:guest", "guest:hunter2"), "ACCESS_REFUSED"),
-        (format!("amqp://guest:guest@127.0.0.1:{}/no-such", node.node.port()), "no-such"),
+    for (url, fragment, kind) in [
+        (good.replace("guest:guest", "guest:hunter2"), "ACCESS_REFUSED", ErrorKind::Authentication),
+        (format!("amqp://guest:guest@127.0.0.1:{}/no-such", node.node.port()), "no-such", ErrorKind::Sink),
     ] {
         let (sink, began) = (direct(&url)?, Instant::now());
         let answers = sink.publish(&batch, Instant::now() + Duration::from_secs(30)).await;
@@ -531,6 +531,8 @@ async fn denied_writes_are_destination_errors_and_failed_logins_are_outages() ->
         let error =
             sink.check(Instant::now() + TIMEOUT).await.err().context("the sink check should have failed")?;
         ensure!(error.contains(fragment) && !error.contains("hunter2"), "{error}");
+        let reached = sink.reach_with_kind(Instant::now() + TIMEOUT).await;
+        ensure!(reached.as_ref().is_err_and(|error| error.about == kind), "{reached:?}");
     }
     let found = node.direct()?.check(Instant::now() + TIMEOUT).await.map_err(anyhow::Error::msg)?;
     ensure!(found.contains("version 3.") || found.contains("version 4."), "{found}");

@@ -186,3 +186,17 @@ async fn check_reports_unreachable_advertised_addresses() {
         assert!(error.contains(&expected) && error.contains("`advertised.listeners`"), "{error}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rejected_credentials_are_an_authentication_error() {
+    let (broker, _) = rejecting_broker();
+    let sink = || {
+        sink_with(&format!(
+            r#"{{"type":"kafka","brokers":"{broker}","sasl_mechanism":"PLAIN","sasl_username":"u","sasl_password":"p"}}"#
+        ))
+    };
+    let reports = sink().deliver(&to(TOPIC, &run_of("a", 1..2)), &Progress::new(soon())).await;
+    assert_eq!(error_kinds(&reports), [Some(ErrorKind::Authentication)], "{reports:?}");
+    assert_eq!(sink().check_with_kind(soon()).await.unwrap_err().about, ErrorKind::Authentication);
+    assert_eq!(sink().reach_with_kind(soon()).await.unwrap_err().about, ErrorKind::Authentication);
+}
