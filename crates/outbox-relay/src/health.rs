@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use outbox_sinks::ErrorKind;
 use serde::Serialize;
 use time::OffsetDateTime;
 use tokio::sync::Notify;
@@ -39,12 +40,21 @@ struct LoopProgress {
 #[derive(Debug, Default)]
 struct SinkState {
     /// The sink's latest error, or `None` if its circuit breaker is closed.
-    breaker_error: Option<String>,
-    checked: Option<ComponentHealth>,
+    breaker_error: Option<SinkError>,
+    /// The result of the latest health check.
+    checked: Option<Result<String, SinkError>>,
     /// When the sink's availability last changed.
     since: Option<OffsetDateTime>,
     /// The start and end of the last outage, as Unix timestamps.
     last_outage: Option<(i64, i64)>,
+}
+
+/// The reason that a sink is unavailable.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct SinkError {
+    pub(crate) message: String,
+    /// The kind of error, or `None` if the sink gave no definite response.
+    pub(crate) kind: Option<ErrorKind>,
 }
 
 /// The relay's health at one point in time.
@@ -163,17 +173,17 @@ impl Health {
         self.lock().rejected.remove(operation);
     }
 
-    pub(crate) fn sink_breaker(&self, name: &str, breaker_error: Option<String>) {
+    pub(crate) fn sink_breaker(&self, name: &str, breaker_error: Option<SinkError>) {
         self.update_sink(name, |sink| {
             // The circuit breaker has just closed, so the sink is responding. Clear any failed health check.
             if sink.breaker_error.is_some() && breaker_error.is_none() {
-                sink.checked = Some(ComponentHealth::up("available"));
+                sink.checked = Some(Ok("available".to_owned()));
             }
             sink.breaker_error = breaker_error;
         });
     }
 
-    pub(crate) fn sink_checked(&self, name: &str, checked: ComponentHealth) {
+    pub(crate) fn sink_checked(&self, name: &str, checked: Result<String, SinkError>) {
         self.update_sink(name, |sink| sink.checked = Some(checked));
     }
 
@@ -200,6 +210,13 @@ impl Health {
     pub(crate) fn sink_times(&self, name: &str) -> (Option<OffsetDateTime>, Option<(i64, i64)>) {
         let state = self.lock();
         state.sinks.get(name).map_or((None, None), |sink| (sink.since, sink.last_outage))
+    }
+
+    /// Returns the sink's latest error, or `None` if the sink is available or has not been checked yet.
+    pub(crate) fn sink_error(&self, name: &str) -> Option<SinkError> {
+        let state = self.lock();
+        let sink = state.sinks.get(name)?;
+        sink.breaker_error.clone().or_else(|| sink.checked.clone()?.err())
     }
 
     /// Waits until a sink's availability has changed since the previous call.
@@ -235,9 +252,10 @@ impl LoopProgress {
 
 impl SinkState {
     fn health(&self) -> ComponentHealth {
-        match &self.breaker_error {
-            Some(error) => ComponentHealth::down(error),
-            None => self.checked.clone().unwrap_or_else(ComponentHealth::unknown),
+        match (&self.breaker_error, &self.checked) {
+            (Some(error), _) | (None, Some(Err(error))) => ComponentHealth::down(&error.message),
+            (None, Some(Ok(summary))) => ComponentHealth::up(summary),
+            (None, None) => ComponentHealth::unknown(),
         }
     }
 }
@@ -253,5 +271,24 @@ impl ComponentHealth {
 
     fn unknown() -> Self {
         Self::down("not checked yet")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_breaker_error_takes_precedence_over_the_health_check() {
+        let error = |kind| SinkError { message: format!("{kind:?}"), kind: Some(kind) };
+        let health = Health::default();
+        health.sink_breaker("a", None);
+        assert_eq!(health.sink_error("a"), None, "the sink has not been checked yet");
+        health.sink_checked("a", Err(error(ErrorKind::Authentication)));
+        assert_eq!(health.sink_error("a"), Some(error(ErrorKind::Authentication)));
+        health.sink_breaker("a", Some(error(ErrorKind::Load)));
+        assert_eq!(health.sink_error("a"), Some(error(ErrorKind::Load)));
+        health.sink_breaker("a", None);
+        assert_eq!(health.sink_error("a"), None, "closing the breaker clears the failed check");
     }
 }

@@ -1,4 +1,22 @@
 //! The status that each heartbeat stores for the CLI and the web console. Worker processes write it too, so
 //! `outbox-worker` defines the types.
 
+use outbox_sinks::ErrorKind;
 pub(crate) use outbox_worker::internal::status::*;
+
+/// Returns the value of [`SinkReport::error_kind`]. `kind` is `None` if the sink gave no definite response.
+///
+/// The values are stored in the database and printed by `outbox relays`, so they must not change.
+pub(crate) fn error_kind_name(kind: Option<ErrorKind>) -> &'static str {
+    match kind {
+        None => "timeout",
+        Some(ErrorKind::Message) => "event",
+        Some(ErrorKind::Content) => "content",
+        Some(ErrorKind::Access) => "access",
+        Some(ErrorKind::Authentication) => "authentication",
+        Some(ErrorKind::Place) => "destination",
+        Some(ErrorKind::Load) => "load",
+        Some(ErrorKind::Sink) => "sink",
+        Some(_) => "unknown",
+    }
+}

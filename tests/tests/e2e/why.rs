@@ -38,6 +38,19 @@ async fn wait_for_reason(fixture: &Fixture, code: &str) -> Result<Value> {
     }
 }
 
+/// Waits until `outbox why` reports that authentication to a sink failed.
+pub(crate) async fn wait_for_authentication_failure(fixture: &Fixture) -> Result<()> {
+    let end = tokio::time::Instant::now() + TIMEOUT;
+    loop {
+        let output = fixture.outbox(&["why", "--format", "json"])?;
+        if output.contains("authentication to sink") {
+            return Ok(());
+        }
+        ensure!(tokio::time::Instant::now() < end, "expected an authentication failure, got {output}");
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+}
+
 /// Runs the command that `outbox why` suggests as the fix for `reason`.
 fn apply_fix(fixture: &Fixture, reason: &Value) -> Result<()> {
     let command = reason["command"].as_str().context("the reason suggests no command")?;
@@ -66,8 +79,9 @@ async fn faults(engine: Engine) -> Result<()> {
     let mut fixture = Fixture::new(engine, config).await?;
     let mut relay = fixture.relay("relay")?;
     fixture.insert("a", 2).await?;
-    let login = wait_for_reason(&fixture, "sink-down").await?;
-    ensure!(login["title"].as_str().is_some_and(|title| title.contains("authentication to sink")), "{login}");
+    let down = wait_for_reason(&fixture, "sink-down").await?;
+    // The error text suggests an authentication failure, but only the error kind counts.
+    ensure!(down["title"].as_str().is_some_and(|title| title.contains("is unavailable")), "{down}");
     sink.set_script(|_| Reply::Ack);
     fixture.until(UNSETTLED, 0, TIMEOUT).await.with_context(|| relay.log())?;
 

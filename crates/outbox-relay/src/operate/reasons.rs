@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use anyhow::anyhow;
+use outbox_sinks::ErrorKind;
 use outbox_store::{BlockedKey, EventState, QueueStats, Session};
 
 use super::format::{counted, duration, events_are, events_waiting, number, sentence, since};
@@ -16,6 +17,7 @@ use super::reason::{Reason, Remedy, Severity};
 use super::relay_view::RelayView;
 use super::view::{MAX_BLOCKED_KEYS, View};
 use crate::command::CommandLine;
+use crate::status_report::error_kind_name;
 
 /// How long events must wait before a missing relay is reported. This allows time for a restart.
 const NO_RELAY_THRESHOLD: Duration = Duration::from_secs(30);
@@ -253,7 +255,8 @@ fn unserved(view: &View, queue: &QueueStats) -> Option<Reason> {
     Some(Reason::new("no-relay", Severity::Stopped, title, text).of(queue).command(&CommandLine::new("run")))
 }
 
-/// Lowercase fragments of sink errors that indicate an authentication failure.
+/// Lowercase fragments of sink errors that indicate an authentication failure. They apply only to the
+/// heartbeats of older relays, which have no error kind.
 const REFUSED_LOGINS: [&str; 10] = [
     "http 401",
     "http 403",
@@ -267,16 +270,27 @@ const REFUSED_LOGINS: [&str; 10] = [
     "noauth",
 ];
 
+fn is_authentication_failure(error: &str, kind: Option<&str>) -> bool {
+    let Some(kind) = kind else {
+        let lowercase = error.to_lowercase();
+        return REFUSED_LOGINS.iter().any(|words| lowercase.contains(words));
+    };
+    // An access error causes a sink outage only if all events get it, which points to the credentials.
+    [ErrorKind::Authentication, ErrorKind::Access]
+        .into_iter()
+        .any(|known| kind == error_kind_name(Some(known)))
+}
+
 /// Reports a sink that is unavailable to some or all of the queue's relays.
 fn sink_down(view: &View, queue: &QueueStats, relays: &[&RelayView]) -> Option<Reason> {
     let name = queue.queue.as_str();
     let down: Vec<_> = relays
         .iter()
         .filter_map(|relay| relay.sink_of(name))
-        .filter_map(|(sink, report)| report.error.as_deref().map(|error| (sink, error, report.since)))
+        .filter_map(|(sink, report)| report.error.as_deref().map(|error| (sink, error, report)))
         .collect();
-    let (sink, error, since) = down.first()?;
-    let outage = duration(view.elapsed_since(*since));
+    let (sink, error, report) = down.first()?;
+    let outage = duration(view.elapsed_since(report.since));
     if down.len() < relays.len() {
         let title = format!(
             "Queue {name:?}: sink {sink:?} is unavailable to {} of {} relays",
@@ -287,9 +301,7 @@ fn sink_down(view: &View, queue: &QueueStats, relays: &[&RelayView]) -> Option<R
         let reason = Reason::new("sink-partly-down", Severity::NeedsAttention, title, text);
         return Some(Reason { waiting: 0, ..reason.of(queue).command(&CommandLine::new("relays")) });
     }
-    let lowercase = error.to_lowercase();
-    let is_auth_failure = REFUSED_LOGINS.iter().any(|words| lowercase.contains(words));
-    let (title, hint) = match is_auth_failure {
+    let (title, hint) = match is_authentication_failure(error, report.error_kind.as_deref()) {
         true => (
             format!("Queue {name:?}: authentication to sink {sink:?} failed"),
             "Update the credentials. The relay reloads secret files automatically. If the credentials are not in a secret file, restart the relay.",

@@ -110,6 +110,23 @@ fn each_problem_is_reported_with_the_expected_code() {
 }
 
 #[test]
+fn an_authentication_failure_is_recognised_by_its_kind_or_by_the_text_of_an_older_relay() {
+    for (kind, error, expected) in [
+        (Some("authentication"), "wrong password", true),
+        (Some("access"), "HTTP 407", true),
+        (Some("sink"), "noauth.example.com: connection refused", false),
+        (Some("from-a-later-version"), "HTTP 401", false),
+        (None, "WRONGPASS invalid username-password pair", true),
+        (None, "connection refused", false),
+    ] {
+        let mut relay = relay(3, Some(error));
+        relay.report.sinks.get_mut("kafka").unwrap().error_kind = kind.map(str::to_owned);
+        let title = &reasons(&view(vec![queue("orders", 5, 100)], vec![relay]))[0].title;
+        assert_eq!(title.contains("authentication to sink"), expected, "{kind:?}, {error}: {title}");
+    }
+}
+
+#[test]
 fn only_similar_queue_names_are_suggested() {
     let served = ["orders", "orders-us", "shipments", "mailing"];
     for (name, expected) in [

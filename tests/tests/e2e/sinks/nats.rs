@@ -14,6 +14,7 @@ use uuid::Uuid;
 
 use super::{Broker, Received, consume, fidelity, missing, outage, relay_config, tls};
 use crate::fixture::{Engine, Fixture};
+use crate::why::wait_for_authentication_failure;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const PUBLISHED: &str = "SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'";
@@ -117,14 +118,16 @@ async fn credentials_are_used_and_authentication_failures_are_reported() -> Resu
         fixture.outbox(&["run", "--once"])?;
         ensure!(fixture.number(PUBLISHED).await? == 1, "{login}");
     }
-    let fixture = Fixture::new(Engine::Sqlite, relay_config(&url("me:hunter2@"))).await?;
+    let mut fixture = Fixture::new(Engine::Sqlite, relay_config(&url("me:hunter2@"))).await?;
     let output = fixture.outbox(&["check"]).err().context("`outbox check` should have failed")?.to_string();
     ensure!(
         output.contains("authentication failed: check the credentials in `url`")
             && !output.contains("hunter2"),
         "{output}"
     );
-    Ok(())
+    fixture.insert("a", 1).await?;
+    let relay = fixture.relay("relay")?;
+    wait_for_authentication_failure(&fixture).await.with_context(|| relay.log())
 }
 
 fn event(key: &str, n: i64) -> NewEvent {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use async_trait::async_trait;
 use outbox_schema::NewEvent;
+use outbox_sinks::{ErrorKind, SinkSpec};
 use outbox_tests::brokers::free_port;
 use outbox_tests::brokers::redis::Redis;
 use outbox_tests::certificates::make_certificates;
@@ -15,6 +16,7 @@ use uuid::Uuid;
 
 use super::{Broker, Received, consume, fidelity, missing, outage, relay_config, tls};
 use crate::fixture::{Engine, Fixture};
+use crate::why::wait_for_authentication_failure;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -112,10 +114,26 @@ async fn a_rotated_password_needs_no_restart() -> Result<()> {
     fixture.insert("a", 1).await?;
     let refused = fixture.outbox(&["check"]).err().context("`outbox check` should have failed")?.to_string();
     ensure!(refused.contains("authentication failed"), "{refused}");
+    wait_for_authentication_failure(&fixture).await.with_context(|| relay.log())?;
     fs::write(&file, "second\n")?;
     fixture.until(published, 2, TIMEOUT).await.with_context(|| relay.log())?;
     let output = relay.log();
     ensure!(!output.contains("first") && !output.contains("second"), "a password is shown: {output}");
+    Ok(())
+}
+
+/// Without a password, the first command that fails is `INFO`, or `SELECT` if the URL names a database.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_missing_password_is_an_authentication_error() -> Result<()> {
+    let server = Server::start(&[])?;
+    server.redis.command("CONFIG SET requirepass secret")?;
+    for database in [0, 1] {
+        let url = format!("redis://127.0.0.1:{}/{database}", server.redis.port());
+        let spec: SinkSpec = serde_json::from_value(serde_json::json!({ "type": "redis", "url": url }))?;
+        let sink = spec.build("broker").map_err(anyhow::Error::msg)?;
+        let reached = sink.reach_with_kind(tokio::time::Instant::now() + TIMEOUT).await;
+        ensure!(reached.as_ref().is_err_and(|error| error.about == ErrorKind::Authentication), "{reached:?}");
+    }
     Ok(())
 }
 

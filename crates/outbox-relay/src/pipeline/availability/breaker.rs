@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use outbox_sinks::ErrorKind;
 use outbox_store::ExponentialBackoff;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -35,6 +36,8 @@ pub(crate) enum SinkHealth {
     Down {
         /// The first outage error in the batch.
         error: String,
+        /// The kind of that error, or `None` if the sink gave no definite response.
+        kind: Option<ErrorKind>,
         /// The longest delay that the sink requested.
         retry_after: Option<Duration>,
     },
@@ -248,7 +251,7 @@ mod tests {
     use super::*;
 
     fn down() -> SinkHealth {
-        SinkHealth::Down { error: "refused".into(), retry_after: None }
+        SinkHealth::Down { error: "refused".into(), kind: Some(ErrorKind::Sink), retry_after: None }
     }
 
     #[tokio::test(start_paused = true)]
@@ -344,7 +347,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn retry_after_delays_the_next_probe() {
         let breaker = Breaker::new();
-        let throttled = SinkHealth::Down { error: "429".into(), retry_after: Some(Duration::from_secs(30)) };
+        let throttled = SinkHealth::Down {
+            error: "429".into(),
+            kind: Some(ErrorKind::Load),
+            retry_after: Some(Duration::from_secs(30)),
+        };
         breaker.permit("a").await.report(&throttled, 0.5);
         let began = Instant::now();
         assert!(breaker.permit("a").await.is_probe());

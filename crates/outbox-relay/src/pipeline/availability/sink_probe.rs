@@ -11,7 +11,7 @@ use tracing::{debug, info, warn};
 
 use super::bound_sink::BoundSink;
 use super::breaker::{Change, Permit, SinkHealth};
-use crate::health::Health;
+use crate::health::{Health, SinkError};
 use crate::metrics;
 use crate::settings::ResolvedQueue;
 
@@ -32,15 +32,16 @@ impl BoundSink {
         }
         // The connectivity check uses the same timeout as publishing a batch.
         let deadline = Instant::now() + queue.publish_timeout;
-        let error = match timeout_at(deadline + DEADLINE_SLACK, self.sink.reach(deadline)).await {
-            Ok(Ok(())) => {
-                permit.mark_reachable();
-                return Some(permit);
-            }
-            Ok(Err(error)) => error,
-            Err(_) => "cannot reach the sink: no response before the deadline".to_owned(),
-        };
-        self.report(&queue.policy.name, health, permit, &SinkHealth::Down { error, retry_after: None });
+        let (error, kind) =
+            match timeout_at(deadline + DEADLINE_SLACK, self.sink.reach_with_kind(deadline)).await {
+                Ok(Ok(())) => {
+                    permit.mark_reachable();
+                    return Some(permit);
+                }
+                Ok(Err(error)) => (error.error, Some(error.about)),
+                Err(_) => ("cannot reach the sink: no response before the deadline".to_owned(), None),
+            };
+        self.report(&queue.policy.name, health, permit, &SinkHealth::Down { error, kind, retry_after: None });
         None
     }
 
@@ -50,9 +51,9 @@ impl BoundSink {
         let is_probe = permit.is_probe();
         let change = permit.report(result, rand::random());
         match (change, result) {
-            (Change::Opened, SinkHealth::Down { error, .. }) => {
+            (Change::Opened, SinkHealth::Down { error, kind, .. }) => {
                 warn!(sink, queue, error, "sink unavailable; circuit breaker open");
-                health.sink_breaker(sink, Some(error.clone()));
+                health.sink_breaker(sink, Some(SinkError { message: error.clone(), kind: *kind }));
                 metrics::sink_up(sink, false);
             }
             (Change::Closed, _) => {
@@ -62,8 +63,8 @@ impl BoundSink {
             }
             // Update the health status only for a failed probe. A regular batch may report its failure late,
             // after the sink has already recovered.
-            (_, SinkHealth::Down { error, .. }) if is_probe => {
-                health.sink_breaker(sink, Some(error.clone()));
+            (_, SinkHealth::Down { error, kind, .. }) if is_probe => {
+                health.sink_breaker(sink, Some(SinkError { message: error.clone(), kind: *kind }));
                 debug!(sink, queue, error, "sink still unavailable");
             }
             _ => {}

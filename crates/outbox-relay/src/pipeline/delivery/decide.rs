@@ -161,12 +161,16 @@ pub(crate) fn sink_health(outcomes: &[Outcome]) -> SinkHealth {
     let mut health = SinkHealth::Unknown;
     for outcome in outcomes {
         match (outcome, &mut health) {
-            (Outcome::Refused(Failure { fault: FailureClass::Sink, error, retry_after, .. }), health) => {
-                match health {
-                    SinkHealth::Down { retry_after: longest, .. } => *longest = (*longest).max(*retry_after),
-                    _ => *health = SinkHealth::Down { error: sanitize(error), retry_after: *retry_after },
+            (
+                Outcome::Refused(Failure { fault: FailureClass::Sink, error, kind, retry_after, .. }),
+                health,
+            ) => match health {
+                SinkHealth::Down { retry_after: longest, .. } => *longest = (*longest).max(*retry_after),
+                _ => {
+                    *health =
+                        SinkHealth::Down { error: sanitize(error), kind: *kind, retry_after: *retry_after }
                 }
-            }
+            },
             // Neither a timeout nor a failure with an unknown cause shows that the sink is up.
             (
                 Outcome::Refused(Failure { fault: FailureClass::Nobody, .. } | Failure { silent: true, .. }),

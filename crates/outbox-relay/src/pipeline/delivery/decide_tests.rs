@@ -240,8 +240,18 @@ fn retry_after_is_capped_at_the_maximum_delay() {
 #[test]
 fn one_sink_failure_marks_the_sink_as_down() {
     let requested_delay = |seconds| failed_with(FailureClass::Sink, 1, Some(seconds));
-    let expected = SinkHealth::Down { error: "why".into(), retry_after: Some(Duration::from_secs(7)) };
+    let expected =
+        SinkHealth::Down { error: "why".into(), kind: None, retry_after: Some(Duration::from_secs(7)) };
     assert_eq!(sink_health(&[acked(), requested_delay(3), requested_delay(7), acked()]), expected);
+}
+
+#[test]
+fn an_outage_keeps_the_kind_of_its_error() {
+    let mut failure = Failure::new(FailureClass::Sink, "HTTP 401");
+    let kind = Some(outbox_sinks::ErrorKind::Access);
+    failure.kind = kind;
+    let expected = SinkHealth::Down { error: "HTTP 401".into(), kind, retry_after: None };
+    assert_eq!(sink_health(&[Outcome::Refused(failure), failed(FailureClass::Sink)]), expected);
 }
 
 #[test]

@@ -10,7 +10,7 @@ use time::OffsetDateTime;
 use tracing::info;
 
 use crate::pipeline::state::{Queue, Shared};
-use crate::status_report::{QueueReport, RelayReport, SinkReport};
+use crate::status_report::{QueueReport, RelayReport, SinkReport, error_kind_name};
 
 /// The delay before the early heartbeat that reports a new worker, a job's result or a change in a sink's
 /// availability. Waiting lets one heartbeat report several changes.
@@ -99,13 +99,15 @@ impl Heartbeats {
         let health = self.shared.health.snapshot();
         let sinks = self.shared.sinks.iter().map(|(name, sink)| {
             let (since, last_outage) = self.shared.health.sink_times(name);
-            let status = health.sinks.get(name).filter(|status| !status.up && since.is_some());
             // Ignore a failed health check if the sink is accepting events. Some receivers reject health
             // checks but still accept events.
             let is_down = !sink.breaker.is_closed() || !working.contains(name);
             let mut report = SinkReport::default();
             (report.since, report.last_outage) = (since, last_outage);
-            report.error = status.filter(|_| is_down).map(|status| status.detail.clone());
+            if let Some(error) = self.shared.health.sink_error(name).filter(|_| is_down) {
+                report.error = Some(error.message);
+                report.error_kind = Some(error_kind_name(error.kind).to_owned());
+            }
             sink.sink.kind().clone_into(&mut report.kind);
             report.within =
                 sink.latency.lock().percentiles().map(|(p50, p99)| (p50.as_secs_f64(), p99.as_secs_f64()));

@@ -10,7 +10,7 @@ use outbox_worker::internal::status::{Gauges, POLL_INTERVAL};
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
-use crate::health::ComponentHealth;
+use crate::health::SinkError;
 use crate::metrics;
 use crate::pipeline::availability::bound_sink::BoundSink;
 use crate::pipeline::state::Shared;
@@ -52,10 +52,14 @@ pub(super) async fn run(shared: Arc<Shared>, served: BTreeSet<String>) {
 
 async fn check(shared: &Shared, sink: &BoundSink) {
     let deadline = Instant::now() + CHECK_TIMEOUT;
-    let checked = timeout_at(deadline + CHECK_TIMEOUT / 10, sink.sink.check(deadline)).await;
-    let checked =
-        checked.unwrap_or_else(|_| Err(format!("no response within {} s", CHECK_TIMEOUT.as_secs())));
-    let found = checked.map_or_else(ComponentHealth::down, ComponentHealth::up);
+    let checked = timeout_at(deadline + CHECK_TIMEOUT / 10, sink.sink.check_with_kind(deadline)).await;
+    let found = match checked {
+        Ok(found) => found.map_err(|error| SinkError { message: error.error, kind: Some(error.about) }),
+        Err(_) => Err(SinkError {
+            message: format!("no response within {} s", CHECK_TIMEOUT.as_secs()),
+            kind: None,
+        }),
+    };
     shared.health.sink_checked(&sink.name, found);
 }
 

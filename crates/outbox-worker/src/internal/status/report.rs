@@ -64,6 +64,10 @@ pub struct SinkReport {
     pub kind: String,
     /// The latest error, if the sink is unavailable.
     pub error: Option<String>,
+    /// The kind of `error`, such as `authentication`. Older relays omit it. It is a string so that a kind from
+    /// a later version does not make the report unreadable.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error_kind: Option<String>,
     /// When the sink's availability last changed.
     #[serde(with = "time::serde::timestamp::option")]
     pub since: Option<OffsetDateTime>,
@@ -181,8 +185,11 @@ mod tests {
 
     #[test]
     fn a_report_of_another_version_is_read() {
-        let text = r#"{"queues": {"a": {"sink": "x", "new": 1}}, "more": []}"#;
+        let text = r#"{"queues": {"a": {"sink": "x", "new": 1}}, "more": [],
+            "sinks": {"old": {"error": "down"}, "new": {"error": "down", "error_kind": "later"}}}"#;
         let report: RelayReport = serde_json::from_str(text).unwrap();
         assert_eq!(report.queues["a"].sink, "x");
+        let kinds = ["old", "new"].map(|sink| report.sinks[sink].error_kind.as_deref());
+        assert_eq!(kinds, [None, Some("later")]);
     }
 }
