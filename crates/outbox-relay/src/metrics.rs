@@ -32,7 +32,7 @@ const METRICS: &[(Kind, &str, &str)] = &[
     (
         Kind::Gauge,
         "outbox_blocked_keys",
-        "Ordering keys blocked by an event that has failed or is awaiting a retry or a late response.",
+        "Ordering keys blocked by an event that has failed or is awaiting a retry.",
     ),
     (
         Kind::Gauge,

@@ -67,7 +67,8 @@ pub struct QueueSettings {
     pub sink: String,
     /// The destination template. An event's own destination overrides it.
     pub destination: Option<String>,
-    /// The time limit for publishing a batch, measured from when the relay starts to claim the batch.
+    /// The time limit for publishing a batch, measured from when the relay starts to claim the batch. The HTTP,
+    /// NATS and RabbitMQ sinks get this much time for each send.
     pub publish_timeout: Duration,
     /// The backoff between retries.
     pub retry: Backoff,

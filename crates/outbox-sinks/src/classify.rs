@@ -23,8 +23,7 @@
 //! | `Load` | `Nobody` | `Attempt` (5) | `Nobody` (3) | `Place` | `Sink` |
 //! | `Server`, no response | `Nobody` | `Attempt` (5) | `Nobody` | `Place` | `Sink` |
 //! | `Place` | `Nobody` | `Nobody` | `Place` | `Place` | `Place` |
-//! | `Sink` | `Nobody` (4) | `Sink` | `Sink` | `Place` (4) | `Sink` |
-//! | `Authentication` | `Sink` | `Sink` | `Sink` | `Sink` | `Sink` |
+//! | `Sink`, `Authentication` | `Nobody` (4) | `Sink` | `Sink` | `Place` (4) | `Sink` |
 //!
 //! 1. Only for fewer than ten consecutive failures. Ten or more suggest an outage, such as a secret rotation
 //!    or a deployment. The class is then `Nobody` until the same message fails again.

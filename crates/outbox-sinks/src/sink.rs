@@ -5,7 +5,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use tokio::time::Instant;
 
-use crate::{Answer, Message, Progress, Report, Scope};
+use crate::{Answer, ErrorKind, Message, Progress, Report, Scope, SendError};
 
 /// A destination is slow if it has accepted nothing within this time for at least as long.
 #[doc(hidden)]
@@ -57,6 +57,7 @@ pub trait Sink: Send + Sync {
     ///
     /// This is the method that the relay calls. The deadline and ordering rules of [`Sink::publish`] apply.
     /// Implementations should record each accepted message in `progress` while others are still in flight.
+    /// The default implementation converts the result of [`Sink::publish`].
     async fn deliver(&self, batch: &[Message<'_>], progress: &Progress) -> Vec<Report> {
         let sent = Instant::now();
         let answers = self.publish(batch, progress.deadline()).await;
@@ -88,6 +89,12 @@ pub trait Sink: Send + Sync {
     /// Returns a one-line description of the problem if the sink cannot be used.
     async fn check(&self, deadline: Instant) -> Result<String, String>;
 
+    /// Runs [`Sink::check`] and also returns the kind of the error, which is [`ErrorKind::Sink`] by default.
+    #[doc(hidden)]
+    async fn check_with_kind(&self, deadline: Instant) -> Result<String, SendError> {
+        self.check(deadline).await.map_err(|error| SendError::new(ErrorKind::Sink, error))
+    }
+
     /// Checks connectivity without sending an event.
     ///
     /// During a sink outage, the relay calls this method before it claims events for a trial delivery.
@@ -97,6 +104,12 @@ pub trait Sink: Send + Sync {
     /// authentication failure.
     async fn reach(&self, _deadline: Instant) -> Result<(), String> {
         Ok(())
+    }
+
+    /// Runs [`Sink::reach`] and also returns the kind of the error, which is [`ErrorKind::Sink`] by default.
+    #[doc(hidden)]
+    async fn reach_with_kind(&self, deadline: Instant) -> Result<(), SendError> {
+        self.reach(deadline).await.map_err(|error| SendError::new(ErrorKind::Sink, error))
     }
 
     /// Checks that a destination exists. Returns a one-line summary, or `None` if the sink cannot check this.

@@ -45,8 +45,10 @@ pub(super) fn failure_class(kind: Option<ErrorKind>, facts: Evidence) -> Failure
         Some(ErrorKind::Unclear) => FailureClass::Attempt,
         Some(ErrorKind::Place) if facts.target_accepts || facts.was_overtaken => FailureClass::Nobody,
         Some(ErrorKind::Place) => FailureClass::Place,
-        Some(ErrorKind::Sink) if facts.accepted_later => FailureClass::Nobody,
-        Some(ErrorKind::Sink) if facts.accepted_later_elsewhere => FailureClass::Place,
+        Some(ErrorKind::Sink | ErrorKind::Authentication) if facts.accepted_later => FailureClass::Nobody,
+        Some(ErrorKind::Sink | ErrorKind::Authentication) if facts.accepted_later_elsewhere => {
+            FailureClass::Place
+        }
         Some(ErrorKind::Sink | ErrorKind::Authentication) => FailureClass::Sink,
         _ => caused_by_message(kind, facts).unwrap_or_else(|| not_caused_by_message(kind, facts)),
     }

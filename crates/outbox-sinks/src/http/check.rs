@@ -6,8 +6,9 @@ use reqwest::StatusCode;
 use tokio::time::{Instant, timeout_at};
 
 use super::connection::Endpoint;
-use super::errors::{describe, hint, is_connection_lost, status_text};
+use super::errors::{describe, error_kind, hint, is_connection_lost, status_text};
 use crate::error::Unreachable;
+use crate::{ErrorKind, SendError};
 
 /// Extra time after `connect_timeout`, so that the client can report its own timeout error first.
 const CONNECT_TIMEOUT_MARGIN: Duration = Duration::from_millis(100);
@@ -16,11 +17,11 @@ const CONNECT_TIMEOUT_MARGIN: Duration = Duration::from_millis(100);
 ///
 /// # Errors
 /// Returns an error if the request fails or its status suggests that events cannot be delivered.
-pub(super) async fn health(endpoint: &Endpoint, deadline: Instant) -> Result<String, Unreachable> {
+pub(super) async fn health(endpoint: &Endpoint, deadline: Instant) -> Result<String, SendError> {
     let (request, origin) = (endpoint.template.probe(), &endpoint.origin);
     match timeout_at(deadline, endpoint.unpooled_client.execute(request)).await {
-        Err(_) => Err(format!("{origin} did not respond in time").into()),
-        Ok(Err(error)) => Err(describe(origin, &error).into()),
+        Err(_) => Err(SendError::new(ErrorKind::Sink, format!("{origin} did not respond in time"))),
+        Ok(Err(error)) => Err(SendError::new(ErrorKind::Sink, describe(origin, &error))),
         Ok(Ok(response)) => check_status(origin, response.status())
             .map(|found| format!("{found}{}", security_warnings(endpoint))),
     }
@@ -43,13 +44,13 @@ pub(super) async fn reach(endpoint: &Endpoint, deadline: Instant) -> Result<(), 
 ///
 /// # Errors
 /// Returns an error if the status suggests that events cannot be delivered.
-fn check_status(origin: &str, status: StatusCode) -> Result<String, Unreachable> {
+fn check_status(origin: &str, status: StatusCode) -> Result<String, SendError> {
     let found =
         format!("{origin} responded to HEAD with {}", status_text(status).trim_start_matches("HTTP "));
     match status.as_u16() {
         // A working receiver may not support HEAD, or may reject a request without a body.
         200..=299 | 400 | 404 | 405 | 415 | 422 | 501 => Ok(found),
-        _ => Err(format!("{found}{}", hint(status)).into()),
+        _ => Err(SendError::new(error_kind(status), format!("{found}{}", hint(status)))),
     }
 }
 

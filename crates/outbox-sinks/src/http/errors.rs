@@ -13,7 +13,7 @@ use crate::options::tls_hint;
 use crate::{ErrorKind, SendError, SendResult};
 
 /// Returns the error kind for a non-2xx status.
-fn error_kind(status: StatusCode) -> ErrorKind {
+pub(super) fn error_kind(status: StatusCode) -> ErrorKind {
     match status.as_u16() {
         413 | 431 => ErrorKind::Message,
         // These statuses can mean an invalid event, or a signature that the receiver cannot verify.

@@ -25,7 +25,7 @@ pub use config::Config;
 
 use crate::error::OptionError;
 use crate::reload::Reloading;
-use crate::{Answer, Message, Progress, Report, Scope, SendMode, Sink, classify};
+use crate::{Answer, Message, Progress, Report, Scope, SendError, SendMode, Sink, classify};
 use concurrency::ConcurrencyLimiter;
 use connection::Endpoint;
 
@@ -82,7 +82,11 @@ impl Sink for Http {
     }
 
     async fn check(&self, deadline: Instant) -> Result<String, String> {
-        Ok(check::health(&self.endpoint.get(), deadline).await?)
+        self.check_with_kind(deadline).await.map_err(|error| error.error)
+    }
+
+    async fn check_with_kind(&self, deadline: Instant) -> Result<String, SendError> {
+        check::health(&self.endpoint.get(), deadline).await
     }
 
     async fn reach(&self, deadline: Instant) -> Result<(), String> {
