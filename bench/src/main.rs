@@ -10,6 +10,7 @@ mod drain;
 mod engine;
 mod enqueue;
 mod failures;
+mod http_receiver;
 mod idle;
 mod in_process;
 mod peers;
@@ -22,13 +23,16 @@ mod sqlite_contention;
 mod sustained;
 mod textbook;
 mod timed_relay;
+mod traffic;
 mod work;
 mod workload;
 
-use std::path::PathBuf;
+use std::fmt::Display;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use clap::{Parser, Subcommand};
+use serde::Serialize;
 
 use crate::engine::Engine;
 use crate::report::Report;
@@ -48,6 +52,13 @@ struct Arguments {
 enum Command {
     #[command(flatten)]
     Benchmark(Benchmark),
+    /// Measure how long events wait with slow receivers and uneven keys, compared with an ideal scheduler.
+    Traffic {
+        /// The database engine.
+        engine: Engine,
+        #[command(flatten)]
+        options: traffic::Options,
+    },
     /// The child process of `work --variant memory`.
     #[command(hide = true)]
     MemoryWorker(work::memory::Child),
@@ -158,13 +169,18 @@ enum Benchmark {
 #[tokio::main]
 async fn main() -> Result<()> {
     let arguments = Arguments::parse();
-    let report = match arguments.command {
-        Command::Benchmark(benchmark) => measure(benchmark).await?,
-        Command::MemoryWorker(child) => return child.run().await,
-    };
+    let json = arguments.json.as_deref();
+    match arguments.command {
+        Command::Benchmark(benchmark) => print(&measure(benchmark).await?, json),
+        Command::Traffic { engine, options } => print(&traffic::run(engine, options).await?, json),
+        Command::MemoryWorker(child) => child.run().await,
+    }
+}
+
+fn print(report: &(impl Display + Serialize), json: Option<&Path>) -> Result<()> {
     println!("{report}");
-    if let Some(path) = arguments.json {
-        std::fs::write(&path, serde_json::to_vec_pretty(&report)?)
+    if let Some(path) = json {
+        std::fs::write(path, serde_json::to_vec_pretty(report)?)
             .with_context(|| format!("writing {}", path.display()))?;
     }
     Ok(())

@@ -1,5 +1,6 @@
 //! A TCP proxy that injects network faults between a relay and a server.
 
+use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
+use tokio::time::{Instant, sleep_until};
 
 /// The network condition that the proxy simulates.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -17,6 +19,9 @@ pub enum Condition {
     Healthy,
     /// Delays each chunk of up to 4 KiB by the given duration.
     Slow(Duration),
+    /// Delays all data by the given duration in each direction. Unlike [`Condition::Slow`], this does not limit
+    /// the bandwidth, so pipelined requests do not wait for each other.
+    Latency(Duration),
     /// Forwards requests but drops responses. Affected connections never recover.
     DropResponses,
     /// Drops all traffic but keeps connections open, which leaves them half-open. Affected connections never
@@ -112,12 +117,16 @@ async fn forward(
     is_response: bool,
 ) {
     let (mut chunk, mut dead) = (vec![0; 4096], false);
+    // Chunks that were read but not written yet, with the time at which each is due.
+    let mut in_transit: VecDeque<(Instant, Vec<u8>)> = VecDeque::new();
     loop {
+        let next_due = in_transit.front().map(|(due, _)| *due);
         let length = tokio::select! {
             read = from.read(&mut chunk) => match read {
                 Ok(length) if length > 0 => length,
-                _ => return,
+                _ => break,
             },
+            () = sleep_until(next_due.unwrap_or_else(Instant::now)), if next_due.is_some() => 0,
             // Wake up whenever the network condition changes, so that a fault also breaks idle connections.
             Ok(()) = conditions.changed() => 0,
         };
@@ -126,7 +135,24 @@ async fn forward(
         if let Condition::Slow(delay) = condition {
             tokio::time::sleep(delay).await;
         }
-        if !dead && to.write_all(&chunk[..length]).await.is_err() {
+        if dead {
+            in_transit.clear();
+        } else if length > 0 {
+            let latency = if let Condition::Latency(latency) = condition { latency } else { Duration::ZERO };
+            in_transit.push_back((Instant::now() + latency, chunk[..length].to_vec()));
+        }
+        while let Some((due, data)) = in_transit.front()
+            && *due <= Instant::now()
+        {
+            if to.write_all(data).await.is_err() {
+                return;
+            }
+            in_transit.pop_front();
+        }
+    }
+    for (due, data) in in_transit {
+        sleep_until(due).await;
+        if to.write_all(&data).await.is_err() {
             return;
         }
     }
@@ -153,6 +179,21 @@ mod tests {
     async fn round_trip(stream: &mut TcpStream) -> std::io::Result<u8> {
         stream.write_u8(7).await?;
         stream.read_u8().await
+    }
+
+    #[tokio::test]
+    async fn latency_delays_data_without_limiting_bandwidth() {
+        let proxy = Proxy::to(echo().await).await.expect("start proxy");
+        proxy.set_condition(Condition::Latency(Duration::from_millis(200)));
+        let mut connection = TcpStream::connect(("127.0.0.1", proxy.port())).await.expect("connect");
+        let sent: Vec<u8> = (0..=250).cycle().take(100 * 4096).collect();
+        let mut received = vec![0; sent.len()];
+        let (mut read, mut write) = connection.split();
+        let started = Instant::now();
+        tokio::try_join!(write.write_all(&sent), read.read_exact(&mut received)).expect("echo");
+        assert!(received == sent, "the data should arrive unchanged");
+        assert!(started.elapsed() >= Duration::from_millis(400), "both directions should be delayed");
+        assert!(started.elapsed() < Duration::from_secs(10), "the delays of 100 chunks should not add up");
     }
 
     #[tokio::test]

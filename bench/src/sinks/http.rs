@@ -1,15 +1,16 @@
 //! The `http` benchmark: compares the HTTP sink with plain reqwest. The receiver runs in this process and
 //! responds immediately.
 
+use std::time::Duration;
+
 use anyhow::{Result, ensure};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use outbox_store::Event;
 use serde_json::json;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::{TcpListener, TcpStream};
 
 use super::harness::{BATCHES_IN_FLIGHT, Batches, Runs, events, sink, time_sink};
+use crate::http_receiver::HttpReceiver;
 use crate::report::Report;
 use crate::workload::Workload;
 
@@ -17,14 +18,8 @@ use crate::workload::Workload;
 const CONCURRENCY: usize = 16;
 
 pub(crate) async fn run(work: Workload) -> Result<Report> {
-    let listener = TcpListener::bind("127.0.0.1:0").await?;
-    let url = format!("http://{}/hook", listener.local_addr()?);
-    tokio::spawn(async move {
-        while let Ok((stream, _)) = listener.accept().await {
-            // Ignore errors, which occur when the client disconnects.
-            tokio::spawn(async move { serve(stream).await.ok() });
-        }
-    });
+    let receiver = HttpReceiver::start(|_| Duration::ZERO).await?;
+    let url = format!("http://127.0.0.1:{}/hook", receiver.port());
     let events = events(&work);
     let sink = sink(
         json!({ "type": "http", "url": url, "allow_private_addresses": true, "concurrency": CONCURRENCY }),
@@ -66,29 +61,4 @@ async fn post_all(client: &reqwest::Client, url: &str, batch: &[Event]) -> Resul
         running.extend(waiting.next().map(post));
     }
     Ok(())
-}
-
-async fn serve(stream: TcpStream) -> Result<()> {
-    stream.set_nodelay(true)?;
-    let mut stream = BufReader::new(stream);
-    let (mut line, mut body) = (String::new(), Vec::new());
-    loop {
-        let mut length = 0;
-        loop {
-            line.clear();
-            if stream.read_line(&mut line).await? == 0 {
-                return Ok(());
-            }
-            let text = line.trim_end().to_ascii_lowercase();
-            if text.is_empty() {
-                break;
-            }
-            if let Some(value) = text.strip_prefix("content-length:") {
-                length = value.trim().parse()?;
-            }
-        }
-        body.resize(length, 0);
-        stream.read_exact(&mut body).await?;
-        stream.get_mut().write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await?;
-    }
 }

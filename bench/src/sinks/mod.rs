@@ -9,7 +9,7 @@ mod rabbitmq;
 mod redis;
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use clap::ValueEnum;
@@ -60,7 +60,7 @@ impl Broker {
         })
     }
 
-    fn url(&self) -> String {
+    pub(crate) fn url(&self) -> String {
         match self {
             Self::Kafka(kafka) => kafka.brokers(),
             Self::RabbitMq { url, .. } => url.clone(),
@@ -86,6 +86,22 @@ impl Broker {
             server.create_stream(destination, serde_json::Value::Null)?;
         }
         publish(sink, &[event(work, 0)], destination).await
+    }
+
+    /// Creates a destination, and returns the median time that a sink with the given `options` needs to publish
+    /// one event to it and receive the acknowledgement.
+    pub(crate) async fn round_trip(&self, options: serde_json::Value, destination: &str) -> Result<Duration> {
+        let (sink, work) = (sink(options)?, Workload { rows: 21, keys: 1, payload: 30, batch: 1, runs: 1 });
+        self.create_destination(&*sink, &work, destination).await?;
+        let mut times = Vec::new();
+        for event in events(&work).chunks(1) {
+            let start = Instant::now();
+            publish(&*sink, event, destination).await?;
+            times.push(start.elapsed());
+        }
+        sink.close().await;
+        times.sort();
+        Ok(times[times.len() / 2])
     }
 
     /// Publishes `events` directly through the client library, and returns the time until all are
