@@ -60,6 +60,12 @@ pub(crate) struct Options {
     /// Other libraries to compare with, named by their directory in bench/peers.
     #[arg(long = "peer", value_delimiter = ',', conflicts_with = "sink")]
     peers: Vec<String>,
+    /// The `outbox` binary to measure [default: the one in this program's directory].
+    #[arg(long, value_name = "PATH")]
+    relay: Option<PathBuf>,
+    /// Also measure this `outbox` binary, such as an earlier release.
+    #[arg(long, value_name = "PATH")]
+    other_relay: Option<PathBuf>,
 }
 
 /// A way to drain the backlog: either the relay or one of the baselines.
@@ -67,6 +73,8 @@ pub(crate) struct Options {
 enum Variant {
     /// The given number of concurrent relays.
     Relays(u32),
+    /// One relay that runs another `outbox` binary.
+    OtherRelay(PathBuf),
     /// One relay, on a table that retains many delivered events.
     WithRetainedRows,
     /// A loop that calls the store's `claim` and `settle` methods directly, without a relay.
@@ -86,6 +94,7 @@ impl Variant {
         match self {
             Self::Relays(1) => "relay".to_owned(),
             Self::Relays(relays) => format!("{relays} relays"),
+            Self::OtherRelay(_) => "other relay".to_owned(),
             Self::WithRetainedRows => "relay with retained rows".to_owned(),
             Self::Statements => "store loop".to_owned(),
             Self::Sketch => "minimal protocol".to_owned(),
@@ -103,6 +112,7 @@ impl Variant {
 
     fn all(engine: Engine, work: &Workload, options: &Options, peers: Vec<Peer>) -> Vec<Self> {
         let mut all: Vec<_> = options.relays.iter().copied().map(Self::Relays).collect();
+        all.extend(options.other_relay.clone().map(Self::OtherRelay));
         if options.kept > 0 {
             all.push(Self::WithRetainedRows);
         }
@@ -132,6 +142,7 @@ struct Destination {
 
 /// The servers and settings that all runs share.
 struct Fixture {
+    binary: PathBuf,
     server: Server,
     work: Workload,
     published: Published,
@@ -143,6 +154,10 @@ struct Fixture {
 }
 
 pub(crate) async fn run(engine: Engine, work: Workload, options: Options) -> Result<Report> {
+    let binary = options.relay.clone().map_or_else(binary, Ok)?;
+    for path in options.other_relay.iter().chain([&binary]) {
+        ensure!(path.is_file(), "cannot run the relay: {} is not a file", path.display());
+    }
     let peers = options.peers.iter().map(|name| Peer::build(name)).collect::<Result<_>>()?;
     let server = Server::start(engine)?;
     let kept =
@@ -152,7 +167,8 @@ pub(crate) async fn run(engine: Engine, work: Workload, options: Options) -> Res
     let broker_processes = children()?.into_iter().filter(|pid| !before.contains(pid)).collect();
     let destination = Destination { sink: json!({ "type": "null" }), name: "nowhere".to_owned() };
     let published = options.published;
-    let mut fixture = Fixture { server, work, published, kept, broker, broker_processes, destination };
+    let mut fixture =
+        Fixture { binary, server, work, published, kept, broker, broker_processes, destination };
     let variants = Variant::all(engine, &work, &options, peers);
     let mut costs = vec![Vec::new(); variants.len()];
     let (mut clients, mut hot, mut dead) = (Vec::new(), Vec::new(), Vec::new());
@@ -233,9 +249,10 @@ impl Fixture {
         let Self { server, work, .. } = self;
         let cost = match variant {
             Variant::Relays(relays) => return self.relays(*relays).await,
+            Variant::OtherRelay(binary) => self.drain(binary, &server.fresh_database().await?, 1).await?,
             Variant::WithRetainedRows => {
                 let kept = self.kept.as_ref().context("the database with retained rows was not created")?;
-                self.drain(kept, 1).await?
+                self.drain(&self.binary, kept, 1).await?
             }
             Variant::Statements => roofline::store_loop(server, work, self.published.policy()).await?,
             Variant::Sketch => roofline::sketch(server, work).await?,
@@ -248,18 +265,19 @@ impl Fixture {
 
     async fn relays(&self, relays: u32) -> Result<(Cost, Option<Database>)> {
         let database = self.server.fresh_database().await?;
-        let cost = self.drain(&database, relays).await?;
+        let cost = self.drain(&self.binary, &database, relays).await?;
         Ok((cost, (relays == 1).then_some(database)))
     }
 
     /// Drains a backlog with `outbox run --once`. The measurement includes process startup and shutdown.
-    async fn drain(&self, database: &Database, relays: u32) -> Result<Cost> {
+    async fn drain(&self, binary: &Path, database: &Database, relays: u32) -> Result<Cost> {
         let directory = tempfile::tempdir()?;
         let config = self.config(directory.path(), &database.url)?;
-        outbox(&config, &["migrate", "up"])?;
+        check_status(command_for(binary, &config, &["migrate", "up"]))?;
         fill(self.server.engine(), &database.url, &self.work).await?;
         let meter = Meter::start(&self.server).await?.with_broker(&self.broker_processes)?;
-        let running = (0..relays).map(|_| command(&config, &["run", "--once"])?.spawn().map_err(Into::into));
+        let running =
+            (0..relays).map(|_| command_for(binary, &config, &["run", "--once"]).spawn().map_err(Into::into));
         for relay in running.collect::<Result<Vec<_>>>()?.iter_mut() {
             let status = relay.wait()?;
             ensure!(status.success(), "a relay exited with {status}");
@@ -338,16 +356,24 @@ pub(crate) fn binary() -> Result<PathBuf> {
 
 /// Builds an `outbox` command with the given configuration file and arguments.
 pub(crate) fn command(config: &Path, arguments: &[&str]) -> Result<Command> {
-    let mut command = Command::new(binary()?);
+    Ok(command_for(&binary()?, config, arguments))
+}
+
+fn command_for(binary: &Path, config: &Path, arguments: &[&str]) -> Command {
+    let mut command = Command::new(binary);
     command.arg("--config").arg(config).args(arguments).env("RUST_LOG", "warn").stdout(Stdio::null());
     // The relay would treat this variable as an unknown setting and log a warning.
     command.env_remove("OUTBOX_TEST_KAFKA_LIBS");
-    Ok(command)
+    command
 }
 
 /// Runs an `outbox` command and checks that it succeeds.
 pub(crate) fn outbox(config: &Path, arguments: &[&str]) -> Result<()> {
-    let status = command(config, arguments)?.status().context("starting the relay")?;
-    ensure!(status.success(), "outbox {arguments:?} exited with {status}");
+    check_status(command(config, arguments)?)
+}
+
+fn check_status(mut command: Command) -> Result<()> {
+    let status = command.status().context("starting the relay")?;
+    ensure!(status.success(), "{command:?} exited with {status}");
     Ok(())
 }
