@@ -37,7 +37,9 @@ impl Server {
         if engine == Engine::Sqlite {
             return Ok(Self::Sqlite);
         }
-        let settings = settings.iter().map(ToString::to_string).collect();
+        // Test servers use `wal_level = logical`, which logs the whole row for every update. With PostgreSQL's
+        // default, an update within one page logs only the bytes that changed.
+        let settings = ["wal_level=replica"].iter().chain(settings).map(ToString::to_string).collect();
         let options = Options { settings, ..Options::installed()? };
         Ok(Self::Postgres(Box::new(Postgres::start(options)?)))
     }
