@@ -74,7 +74,14 @@ begin
     get diagnostics v_n = row_count; v_done := v_done + v_n;
   end if;
   if p_ok <> '{}' then
-    if p_keep then
+    if p_keep and array_remove(p_receipts, p_receipts[1]) = '{}' then
+      -- All receipts are equal, as with HTTP or a single RabbitMQ destination, so one TID scan can replace the join, which
+      -- restarts a scan for every row. The ids are not needed, for the same reason as in the DELETE below.
+      update {schema}.outbox_tasks set
+        status = 'PUBLISHED', settled_at = now(), updated_at = now(), receipt = p_receipts[1],
+        last_error = nullif(last_error, 'no answer yet') -- of outbox_split_v1
+      where ctid = any(p_ok) and claim_token = p_token;
+    elsif p_keep then
       update {schema}.outbox_tasks t set
         status = 'PUBLISHED', settled_at = now(), updated_at = now(), receipt = x.receipt,
         last_error = nullif(last_error, 'no answer yet') -- of outbox_split_v1

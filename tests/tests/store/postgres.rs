@@ -117,8 +117,14 @@ async fn rows_whose_ctid_changed_are_settled() {
 #[tokio::test]
 async fn rows_that_swap_ctids_keep_their_verdicts() {
     const SELECT_CTIDS: &str = "SELECT ctid::text FROM outbox_tasks ORDER BY seq";
-    for (server, published) in
-        shared().iter().flat_map(|one| [(one, Published::Keep), (one, Published::Delete)])
+    // Settling uses a different statement for each of these cases.
+    let cases = [
+        (Published::Keep, ["second", "fifth", "sixth"]),
+        (Published::Keep, ["200"; 3]),
+        (Published::Delete, ["200"; 3]),
+    ];
+    for (server, (published, [second, fifth, sixth])) in
+        shared().iter().flat_map(|one| cases.map(|case| (one, case)))
     {
         let h = PostgresHarness::new(server).await;
         let mut db = PgConnection::connect(h.url()).await.expect("connect");
@@ -163,11 +169,11 @@ async fn rows_that_swap_ctids_keep_their_verdicts() {
         let error = || "refused".to_owned();
         let verdicts = [
             Verdict::Failed { error: error() },
-            receipt("second"),
+            receipt(second),
             Verdict::Retry { after: Duration::ZERO, error: error() },
             Verdict::Release,
-            receipt("fifth"),
-            receipt("sixth"),
+            receipt(fifth),
+            receipt(sixth),
         ];
         assert_eq!(store.settle(&policy, &claim, &verdicts).await.expect("settle"), Settled::Done);
         let rows = h.rows().await;
@@ -177,11 +183,11 @@ async fn rows_that_swap_ctids_keep_their_verdicts() {
             .collect();
         let expected = [
             ("A1", "FAILED", 1, None),
-            ("A2", "PUBLISHED", 0, Some("second")),
+            ("A2", "PUBLISHED", 0, Some(second)),
             ("A3", "PENDING", 1, None),
             ("A4", "PENDING", 0, None),
-            ("A5", "PUBLISHED", 0, Some("fifth")),
-            ("A6", "PUBLISHED", 0, Some("sixth")),
+            ("A5", "PUBLISHED", 0, Some(fifth)),
+            ("A6", "PUBLISHED", 0, Some(sixth)),
         ];
         let is_retained =
             |row: &&(&str, &str, i64, Option<&str>)| published == Published::Keep || row.3.is_none();
