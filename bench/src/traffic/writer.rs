@@ -36,8 +36,8 @@ impl Writer {
                 tokio::time::sleep_until((start + transaction[0].at).into()).await;
             }
             match self {
-                Self::Postgres(db) => drop(insert.execute(db).await?),
-                Self::Sqlite(db) => drop(insert.execute(db).await?),
+                Self::Postgres(db) => _ = insert.execute(db).await?,
+                Self::Sqlite(db) => _ = insert.execute(db).await?,
             }
             commits.resize(commits.len() + transaction.len(), Instant::now());
         }
