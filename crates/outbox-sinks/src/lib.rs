@@ -3,6 +3,8 @@
 //! Each built-in sink has its own module and Cargo feature. Deserialize a [`SinkSpec`] to build one from its
 //! configuration. A sink returns a [`Report`] for each message, and [`classify`] determines the cause of failures.
 
+#[allow(dead_code, reason = "a build with few sinks uses only some of the conversions")]
+mod answer;
 #[allow(dead_code, reason = "unused in builds without a sink that sends messages one at a time")]
 pub mod batch;
 #[allow(dead_code, reason = "only some sinks classify their own results")]
@@ -53,7 +55,8 @@ pub mod scripted;
 #[cfg(feature = "stdout")]
 pub mod stdout;
 
-pub use compat::{About, Answer, Cause, Complaint, Place, Refusal, Seen, SinkConfig, blame, build};
+pub use answer::{Answer, Cause, Refusal};
+pub use compat::{About, Complaint, Place, Seen, SinkConfig, blame, build};
 #[doc(hidden)]
 pub use event_json::push_event_fields;
 pub use headers::Header;

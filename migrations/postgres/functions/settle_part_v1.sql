@@ -15,9 +15,9 @@ begin
   select * into v_claim from {schema}.outbox_claims where token = p_token for update;
   if not found then return -1; end if;
   if v_claim.task_count = p_remaining then return 0; end if;
-  -- outbox_settle_v2 deletes rows by location alone. That is safe only for a whole claim, because VACUUM FULL may have
+  -- outbox_settle_v2 may find delivered rows by location alone. That is safe only for a whole claim, because VACUUM FULL may have
   -- swapped a delivered row with one that is still in flight.
-  if not p_keep and cardinality(p_ok) <> (
+  if cardinality(p_ok) <> (
       select count(*) from unnest(p_ok, p_ok_ids) x(c, id) join {schema}.outbox_tasks t on t.ctid = x.c and t.id = x.id) then
     raise exception 'rows changed since they were claimed' using errcode = '40001';
   end if;

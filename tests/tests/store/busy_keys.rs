@@ -150,17 +150,19 @@ async fn a_settled_part_frees_its_keys_and_the_rest_keeps_its_lease() {
 
 /// `VACUUM FULL` can give a row the former location of another row of its claim.
 #[tokio::test]
-async fn settling_a_part_never_deletes_a_row_that_is_still_in_flight() {
-    on_each_postgres(async |h| {
-        let h: &dyn SqlHarness = h;
-        let mut relay = Relay::with(h, |policy| policy.published = Published::Delete).await;
-        insert(h, &[row("A", "A1"), row("B", "B1")]).await;
-        let claim = relay.expect(&["A1", "B1"]).await;
-        let (mut part, rest) = claim.split(claim.token, &[false, true]);
-        part.events[0].row = rest.events[0].row;
-        publish_part(&relay, &part, &rest).await;
-        relay.settle_all(&rest, Verdict::Release).await;
-        assert_eq!(relay.drain().await, ["B1"]);
-    })
-    .await;
+async fn settling_a_part_never_settles_a_row_that_is_still_in_flight() {
+    for published in [Published::Keep, Published::Delete] {
+        on_each_postgres(async |h| {
+            let h: &dyn SqlHarness = h;
+            let mut relay = Relay::with(h, |policy| policy.published = published).await;
+            insert(h, &[row("A", "A1"), row("B", "B1")]).await;
+            let claim = relay.expect(&["A1", "B1"]).await;
+            let (mut part, rest) = claim.split(claim.token, &[false, true]);
+            part.events[0].row = rest.events[0].row;
+            publish_part(&relay, &part, &rest).await;
+            relay.settle_all(&rest, Verdict::Release).await;
+            assert_eq!(relay.drain().await, ["B1"]);
+        })
+        .await;
+    }
 }

@@ -3,9 +3,9 @@
 use outbox_tests::harness::{PostgresHarness, SqlHarness, SqliteHarness};
 use outbox_tests::postgres::{Postgres, oldest, shared};
 
-/// Returns one server of each PostgreSQL version, including the oldest.
+/// Returns one server of each installed PostgreSQL version. The `oldest_postgres` tests report a missing one.
 pub(super) fn servers() -> impl Iterator<Item = &'static Postgres> {
-    shared().iter().chain(oldest())
+    shared().iter().chain(std::env::var_os("OUTBOX_TEST_POSTGRES13_BIN").and_then(|_| oldest()))
 }
 
 /// Runs `test` on a fresh database of each engine and version, and then checks the table invariants.

@@ -23,6 +23,7 @@ struct Row {
     bad: Option<Option<ErrorKind>>,
     /// When the event was enqueued, in seconds since the start.
     written: f64,
+    first_sent: Option<f64>,
     settled: Option<f64>,
     due: f64,
     attempts: u32,
@@ -65,7 +66,16 @@ impl Simulation {
                 id: Uuid::from_u128(number as u128 + 1),
                 ..Event::bare(number as i64, number.to_string())
             };
-            Row { event, bad, written, settled: None, due: written, attempts: 0, failed: false }
+            Row {
+                event,
+                bad,
+                written,
+                first_sent: None,
+                settled: None,
+                due: written,
+                attempts: 0,
+                failed: false,
+            }
         };
         let rows = (0..EVENTS).map(row).collect();
         let mut rng = StdRng::seed_from_u64(seed + 1_000_000);
@@ -140,6 +150,7 @@ impl Simulation {
     fn settle(&mut self, row: usize, finding: &Finding, snooze_until: f64) {
         let now = self.now;
         let row = &mut self.rows[row];
+        row.first_sent.get_or_insert(now);
         match finding {
             Finding::Accepted { .. } => row.settled = Some(now),
             Finding::Refused(failure) => match failure.fault {
@@ -201,16 +212,17 @@ fn valid_events_rarely_use_up_attempts_or_wait_long() {
             good[kind] += 1;
             penalized[kind] += usize::from(row.attempts > 0);
         }
-        // Every invalid event must use up an attempt or become a dead letter. Skip the last ten events,
-        // because the classifier may have no later success to compare them with. Also skip timeouts and load
-        // errors, which can look like an outage.
-        let is_detectable = |row: &Row| matches!(row.bad, Some(Some(about)) if about != ErrorKind::Load);
+        // Every invalid event must use up an attempt or become a dead letter. Skip events that have no later
+        // success to be compared with. Also skip timeouts and load errors, which can look like an outage.
+        let delivered = simulation.rows.iter().filter(|row| row.bad.is_none()).filter_map(|row| row.settled);
+        let last_success = delivered.fold(0.0, f64::max);
+        let is_detectable = |row: &Row| {
+            matches!(row.bad, Some(Some(about)) if about != ErrorKind::Load)
+                && row.first_sent.is_some_and(|at| at < last_success)
+        };
         let undetected = |row: &&Row| is_detectable(row) && row.attempts == 0 && !row.failed;
-        let undetected: Vec<_> = simulation.rows[..EVENTS - 10]
-            .iter()
-            .filter(undetected)
-            .map(|row| (row.event.seq, row.bad.flatten()))
-            .collect();
+        let undetected: Vec<_> =
+            simulation.rows.iter().filter(undetected).map(|row| (row.event.seq, row.bad.flatten())).collect();
         assert!(undetected.is_empty(), "seed {seed}: invalid events used no attempt: {undetected:?}");
     }
     let late = waits.range(60..).map(|(_, count)| count).sum::<usize>();

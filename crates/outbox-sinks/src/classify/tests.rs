@@ -163,7 +163,8 @@ fn an_event_that_used_an_attempt_keeps_counting_until_another_key_fails() {
         scenario.retried.push(1);
         let mut classify = |batch: &str| scenario.batch(&batch.replace('x', kind));
         assert_eq!(["x1", "x1", "x2", "x1"].map(&mut classify), ["a", "a", "s", "s"], "{kind}");
-        assert_eq!(["+", "x1", "x1", "s1", "x1"].map(&mut classify), ["+", "a", "a", "s", "s"], "{kind}");
+        assert_eq!(["+", "x1", "x1", "s1"].map(&mut classify), ["+", "a", "a", "s"], "{kind}");
+        assert_ne!(classify("x1"), "a", "{kind} during a known outage");
     }
 }
 

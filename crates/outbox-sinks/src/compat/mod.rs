@@ -1,14 +1,11 @@
 //! Names and types from earlier releases, kept for backward compatibility.
 
-#[allow(dead_code, reason = "a build with few sinks uses only some of the conversions")]
-mod answer;
 pub(crate) mod batch;
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::answer::{Answer, Cause, Refusal};
 use crate::Sink;
 use crate::registry::{Kind, SinkSpec};
 pub use crate::report::{ErrorKind as About, Scope as Place, SendError as Complaint, SendResult as Seen};

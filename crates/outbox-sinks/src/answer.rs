@@ -92,7 +92,7 @@ impl Answer {
     }
 
     /// Converts the result of a send. `timeout_cause` applies if the sink gave no definite response.
-    pub(super) fn from_result(result: SendResult, timeout_cause: Cause) -> Self {
+    pub(crate) fn from_result(result: SendResult, timeout_cause: Cause) -> Self {
         match result {
             SendResult::Accepted { receipt } => Self::Acked { receipt },
             SendResult::Unsent => Self::Unsent,
