@@ -1,7 +1,7 @@
 //! Shares the sink's connections among all batches, so that one slow or failing destination cannot use them all.
 //!
 //! Requests wait in *lanes*, one for each queue and destination. A free connection goes to the lane with the
-//! fewest requests in flight. Within a lane, the oldest event goes first.
+//! fewest requests in flight. Within a lane, the request with the lowest [`Rank`] goes first.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::future::poll_fn;
@@ -16,13 +16,16 @@ use super::adaptive_limit::AdaptiveLimit;
 use crate::sink::SLOW_RESPONSE_TIME;
 use crate::{ErrorKind, Message, SendResult};
 
-/// A request that has waited this long goes before those of older events, so that busy keys cannot starve it.
-const MAX_OVERTAKEN_TIME: Duration = Duration::from_secs(1);
+/// A request that has waited this long goes before those of a lower rank, so that they cannot starve it.
+const MAX_OVERTAKEN_TIME: Duration = Duration::from_millis(2500);
 
 /// Connections stay reserved for a destination for this long after its last request.
 const RESERVATION_TIME: Duration = Duration::from_secs(60);
 
-/// One in this many connections is kept free for destinations that respond promptly.
+/// In an unordered queue, connections stay reserved for quiet keys for this long after a request of one.
+const QUIET_KEY_RESERVATION_TIME: Duration = Duration::from_secs(1);
+
+/// One in this many connections is kept free for prompt destinations and quiet keys.
 const RESERVE_DIVISOR: usize = 8;
 
 /// The number of idle lanes that may accumulate before they are dropped.
@@ -33,6 +36,15 @@ pub(super) type LaneKey = Arc<(String, String)>;
 
 pub(super) fn lane_key(message: &Message<'_>) -> LaneKey {
     Arc::new((message.queue.to_owned(), message.destination.as_deref().unwrap_or_default().to_owned()))
+}
+
+/// Determines a request's position in its lane.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Rank {
+    /// In an ordered queue, the event's `seq`. The oldest event goes first.
+    Seq(i64),
+    /// In an unordered queue, a hash of the event's key. The key with the fewest earlier requests goes first.
+    Key(u64),
 }
 
 /// Limits the requests in flight to one receiver.
@@ -55,7 +67,7 @@ struct State {
 #[derive(Debug)]
 struct Lane {
     limit: AdaptiveLimit,
-    /// The waiting requests by ticket, and the same requests by rank and ticket.
+    /// The waiting requests by ticket, and the same requests by position and ticket.
     waiting: BTreeMap<u64, Waiter>,
     ranked: BTreeSet<(i64, u64)>,
     /// The start time and ticket of each request in flight.
@@ -64,11 +76,15 @@ struct Lane {
     /// When a request last finished within [`SLOW_RESPONSE_TIME`].
     prompt_at: Option<Instant>,
     was_last_slow: bool,
+    /// The number of unfinished requests for each [`Rank::Key`].
+    keys: HashMap<u64, i64>,
+    /// When a request last finished that was the only one of its key throughout.
+    quiet_key_at: Option<Instant>,
 }
 
 #[derive(Debug)]
 struct Waiter {
-    rank: i64,
+    position: i64,
     since: Instant,
     waker: Waker,
 }
@@ -78,6 +94,9 @@ struct Waiter {
 pub(super) struct Slot<'l> {
     limiter: &'l ConcurrencyLimiter,
     lane: &'l LaneKey,
+    rank: Rank,
+    /// Whether the request's key had no earlier requests, in an unordered queue.
+    is_first_of_key: bool,
     ticket: u64,
     started: Option<Instant>,
 }
@@ -88,13 +107,14 @@ impl ConcurrencyLimiter {
         Self(Mutex::new(State { max, limit, in_flight: 0, lanes, max_lanes: MAX_IDLE_LANES, tickets: 0 }))
     }
 
-    /// Waits for a free connection. Within a lane, the lowest `rank` goes first.
+    /// Waits for a free connection.
     ///
     /// A freed connection is not handed over, only announced. The next event of the key that freed it can
     /// therefore compete for it, and a busy key does not wait for a full round after every event.
-    pub(super) async fn slot<'l>(&'l self, lane: &'l LaneKey, rank: i64) -> Slot<'l> {
-        let ticket = self.0.lock().enqueue(lane, rank);
-        let mut slot = Slot { limiter: self, lane, ticket, started: None };
+    pub(super) async fn slot<'l>(&'l self, lane: &'l LaneKey, rank: Rank) -> Slot<'l> {
+        let (position, ticket) = self.0.lock().enqueue(lane, rank);
+        let mut slot =
+            Slot { limiter: self, lane, rank, is_first_of_key: position == 0, ticket, started: None };
         let started = poll_fn(|context| self.0.lock().try_start(lane, ticket, context.waker())).await;
         slot.started = Some(started);
         slot
@@ -108,7 +128,8 @@ impl ConcurrencyLimiter {
 }
 
 impl State {
-    fn enqueue(&mut self, key: &LaneKey, rank: i64) -> u64 {
+    /// Adds a waiting request, and returns its position and ticket. Only a key's first request has position 0.
+    fn enqueue(&mut self, key: &LaneKey, rank: Rank) -> (i64, u64) {
         if self.lanes.len() > self.max_lanes {
             self.lanes.retain(|_, lane| !lane.waiting.is_empty() || !lane.in_flight.is_empty());
             self.max_lanes = 2 * self.lanes.len() + MAX_IDLE_LANES;
@@ -117,9 +138,13 @@ impl State {
         let lane = self.lanes.entry(Arc::clone(key)).or_insert_with(|| Lane::new(max, now));
         self.tickets += 1;
         lane.used_at = now;
-        lane.waiting.insert(self.tickets, Waiter { rank, since: now, waker: Waker::noop().clone() });
-        lane.ranked.insert((rank, self.tickets));
-        self.tickets
+        let position = match rank {
+            Rank::Seq(seq) => seq.max(1),
+            Rank::Key(key) => *lane.keys.entry(key).and_modify(|count| *count += 1).or_insert(1) - 1,
+        };
+        lane.waiting.insert(self.tickets, Waiter { position, since: now, waker: Waker::noop().clone() });
+        lane.ranked.insert((position, self.tickets));
+        (position, self.tickets)
     }
 
     fn try_start(&mut self, key: &LaneKey, ticket: u64, waker: &Waker) -> Poll<Instant> {
@@ -156,13 +181,18 @@ impl State {
         let lanes = self.lanes.iter().filter(|(key, lane)| {
             lane.in_flight.len() < lane.limit.get() && (key.1.is_empty() || self.has_share(lane, &usage, now))
         });
-        let firsts = lanes.filter_map(|(_, lane)| Some((lane.in_flight.len(), lane.next(now)?)));
+        let is_reserved = self.in_flight >= self.unreserved();
+        let firsts = lanes.filter_map(|(_, lane)| Some((lane.in_flight.len(), lane.next(now, is_reserved)?)));
         firsts.min_by_key(|(in_flight, (ticket, _))| (*in_flight, *ticket)).map(|(_, next)| next)
+    }
+
+    fn unreserved(&self) -> usize {
+        (self.max - self.max.div_ceil(RESERVE_DIVISOR)).max(1)
     }
 
     /// Returns whether a destination may take another connection and still leave enough for the others.
     fn has_share(&self, lane: &Lane, usage: &Usage, now: Instant) -> bool {
-        let unreserved = (self.max - self.max.div_ceil(RESERVE_DIVISOR)).max(1);
+        let unreserved = self.unreserved();
         if lane.is_slow(now) {
             let share = if usage.has_prompt_lanes { self.max.div_ceil(2) } else { unreserved };
             return usage.slow_requests < share;
@@ -209,18 +239,28 @@ impl Lane {
             used_at: now,
             prompt_at: None,
             was_last_slow: false,
+            keys: HashMap::new(),
+            quiet_key_at: None,
         }
     }
 
-    fn next(&self, now: Instant) -> Option<(u64, &Waiter)> {
-        let (first, longest) = self.waiting.first_key_value()?;
-        let ticket = if now - longest.since >= MAX_OVERTAKEN_TIME { *first } else { self.ranked.first()?.1 };
+    /// Returns the lane's next request. `is_reserved` means that only reserved connections are free.
+    fn next(&self, now: Instant, is_reserved: bool) -> Option<(u64, &Waiter)> {
+        let (&(position, lowest), (&first, longest)) =
+            (self.ranked.first()?, self.waiting.first_key_value()?);
+        let has_quiet_keys = self.quiet_key_at.is_some_and(|at| now - at < QUIET_KEY_RESERVATION_TIME);
+        let ticket = match position {
+            0 => lowest,
+            _ if is_reserved && has_quiet_keys => return None,
+            _ if now - longest.since >= MAX_OVERTAKEN_TIME => first,
+            _ => lowest,
+        };
         Some((ticket, &self.waiting[&ticket]))
     }
 
     fn remove_waiter(&mut self, ticket: u64) {
         if let Some(waiter) = self.waiting.remove(&ticket) {
-            self.ranked.remove(&(waiter.rank, ticket));
+            self.ranked.remove(&(waiter.position, ticket));
         }
     }
 
@@ -275,6 +315,9 @@ impl Slot<'_> {
         let (mut state, now) = (self.limiter.0.lock(), Instant::now());
         let lane = state.lane(self.lane);
         lane.used_at = now;
+        if self.is_first_of_key && matches!(self.rank, Rank::Key(key) if lane.keys[&key] == 1) {
+            lane.quiet_key_at = Some(now);
+        }
         lane.was_last_slow = self.started.is_some_and(|started| now - started >= SLOW_RESPONSE_TIME);
         if !lane.was_last_slow {
             lane.prompt_at = Some(now);
@@ -285,6 +328,13 @@ impl Slot<'_> {
 impl Drop for Slot<'_> {
     fn drop(&mut self) {
         let mut state = self.limiter.0.lock();
+        if let Rank::Key(key) = self.rank {
+            let keys = &mut state.lane(self.lane).keys;
+            match keys.get_mut(&key) {
+                Some(count) if *count > 1 => *count -= 1,
+                _ => drop(keys.remove(&key)),
+            }
+        }
         match self.started {
             Some(started) => {
                 state.lane(self.lane).in_flight.remove(&(started, self.ticket));

@@ -1,5 +1,6 @@
 //! Sends a batch as HTTP requests, with immediate retries after overload or a lost connection.
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use time::OffsetDateTime;
 use tokio::time::error::Elapsed;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::concurrency::lane_key;
+use super::concurrency::{Rank, lane_key};
 use super::connection::Endpoint;
 use super::{Http, errors};
 use crate::batch::deliver_all_keys;
@@ -80,8 +81,10 @@ impl Http {
     /// Leaves the message unsent if many consecutive requests have already failed.
     async fn send(&self, message: &Message<'_>, batch: &BatchContext<'_>) -> Report {
         let lane = lane_key(message);
-        // An unordered queue is claimed by priority, so its events keep the order in which they arrive here.
-        let rank = if batch.progress.is_ordered() { message.event.seq } else { 0 };
+        let rank = match batch.progress.is_ordered() {
+            true => Rank::Seq(message.event.seq),
+            false => Rank::Key(BuildHasherDefault::<DefaultHasher>::default().hash_one(message.event.key())),
+        };
         let mut tries = 0;
         loop {
             let slot = tokio::select! {

@@ -26,6 +26,9 @@ const LATENCY_SAMPLES: u32 = 16;
 /// each claim scans past all rows in flight.
 const BATCHES_IN_FLIGHT: usize = 2;
 
+/// The keys in flight share this many times `batch` events among them.
+const SHARED_BATCHES: usize = 4;
+
 /// A queue never holds more than this many times `batch` events or `batch_bytes` of payload.
 const MAX_BATCHES_IN_FLIGHT: usize = 6;
 
@@ -42,7 +45,7 @@ const EXTRA_BATCH_INTERVAL: Duration = Duration::from_millis(25);
 pub(super) struct InFlight {
     pub(super) events: usize,
     pub(super) bytes: u64,
-    /// The number of events that can be sent concurrently. In an ordered queue, that is one per key.
+    /// The number of different keys, or the number of events if the sink ignores their keys.
     pub(super) keys: usize,
     pub(super) batches: usize,
     pub(super) slow_events: usize,
@@ -146,7 +149,7 @@ impl Budget {
         }
         let sent_within = |work: Duration| (work.as_secs_f64() / self.log_latency.exp()).round() as usize;
         // Leave room for as many keys as the sink can serve.
-        let fair_share = BATCHES_IN_FLIGHT * self.batch / (keys_in_flight.min(self.concurrency()) + 1);
+        let fair_share = SHARED_BATCHES * self.batch / (keys_in_flight.min(self.concurrency()) + 1);
         fair_share.max(sent_within(MIN_KEY_WORK)).min(sent_within(self.claim_work)).clamp(1, self.batch)
     }
 }

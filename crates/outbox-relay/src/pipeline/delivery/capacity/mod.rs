@@ -91,7 +91,12 @@ impl Capacity {
 
     fn usage<'e>(&self, events: impl Iterator<Item = (&'e Event, Option<&'e Target>)>) -> Usage {
         let policy = &self.queue.settings.policy;
-        let has_keys = policy.ordering == Ordering::Key && self.mode != SendMode::Pipelined;
+        let has_keys = match self.mode {
+            // Even in an unordered queue, the sink lets other keys go ahead of a busy one.
+            SendMode::Requests(_) => true,
+            SendMode::OnePerKey => policy.ordering == Ordering::Key,
+            _ => false,
+        };
         let (mut usage, mut keys) = (Usage::default(), HashSet::new());
         for (event, target) in events {
             usage.volume.add(event);
