@@ -157,7 +157,8 @@ impl Tasks {
         let served = relay.queues.iter().map(|queue| queue.name().to_owned()).collect();
         let shared = Arc::clone(&relay.shared);
         tasks.spawn(monitor::NAME.to_owned(), async move {
-            monitor::run(shared, served).await;
+            // A query on an unresponsive connection can take longer than the grace period.
+            shared.abort.run_until_cancelled(monitor::run(Arc::clone(&shared), served)).await;
             Ok(TaskEnd::Service)
         });
         tasks.spawn(SWEEPER.to_owned(), sweep(relay));
