@@ -29,7 +29,7 @@ async fn sleeper(engine: Engine) -> Result<()> {
         Controller::bind(|delivery| if delivery.relay == "sleeper" { Reply::Hold } else { Reply::Ack })
             .await?;
     let config = format!(
-        "[queues.default]\nsink = \"scripted\"\nlease = \"2s\"\npublish_timeout = \"1500ms\"\n\
+        "[queues.default]\nsink = \"scripted\"\nlease = \"5s\"\npublish_timeout = \"4s\"\n\
          [sinks.scripted]\ntype = \"scripted\"\naddress = \"{}\"\nrelay = \"RELAY\"\n[sweeper]\ninterval = \"200ms\"\n",
         sink.address()
     );

@@ -13,6 +13,9 @@ use crate::fixture::{Database, Engine, Fixture};
 /// How long to wait for a relay to hold a claim before injecting the fault anyway.
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// How often to repeat a full disk that no relay has noticed.
+const FULL_DISK_REPEATS: usize = 5;
+
 /// Injects faults until `duration` has elapsed and every fault has occurred. Returns the number injected.
 pub(crate) async fn run_plans(system: &mut System, plans: [Plan; 2], duration: Duration) -> Result<usize> {
     let System { fixture, targets, servers, .. } = system;
@@ -137,6 +140,18 @@ async fn requeue_in_sql(servers: &Servers, duration: Duration) -> Result<()> {
         .execute("UPDATE outbox_tasks SET queue = 'default', status = 'PENDING' WHERE queue = 'aside'")
         .await?;
     shell.execute("COMMIT").await
+}
+
+/// Fills the disk again if no relay has hit a full disk yet. A planned fault can fall into a period in which
+/// every relay is suspended or waiting for the broker.
+pub(crate) async fn repeat_full_disk_until_noticed(system: &System) -> Result<()> {
+    for _ in 0..FULL_DISK_REPEATS {
+        if system.servers.disk.is_none() || system.logged("disk is full") > 0 {
+            break;
+        }
+        fill_disk_for(&system.servers, Duration::from_secs(1)).await?;
+    }
+    Ok(())
 }
 
 /// Fills the disk for long enough that a sweep tries to delete rows. Truncates the WAL first, because SQLite

@@ -114,6 +114,7 @@ async fn run_soak(engine: Engine, seed: u64) -> Result<()> {
     let (for_relays, for_servers) = system.faults();
     let plans = [Plan::new(seed, for_relays), Plan::new(seed.rotate_left(32), for_servers)];
     let done = inject::run_plans(&mut system, plans, soak_duration()).await?;
+    inject::repeat_full_disk_until_noticed(&system).await?;
     wait_for_safety_scans(&system).await?;
     stop.cancel();
     let mut attempts = Vec::new();
