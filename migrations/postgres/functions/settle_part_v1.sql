@@ -13,7 +13,11 @@ as $outbox$
 declare v_claim {schema}.outbox_claims; v_done int;
 begin
   select * into v_claim from {schema}.outbox_claims where token = p_token for update;
-  if not found then return -1; end if;
+  if not found then
+    -- An earlier attempt may have replaced the row while this one waited for it. Only a new statement sees the new row.
+    select * into v_claim from {schema}.outbox_claims where token = p_token for update;
+    if not found then return -1; end if;
+  end if;
   if v_claim.task_count = p_remaining then return 0; end if;
   -- outbox_settle_v2 may find delivered rows by location alone. That is safe only for a whole claim, because VACUUM FULL may have
   -- swapped a delivered row with one that is still in flight.
