@@ -213,7 +213,7 @@ impl EventDetails {
         let known = known.or_else(|| self.head().map(|head| (head.id, head.event_type.clone(), head.state)));
         let Some((id, event_type, state)) = known else {
             let text = format!(
-                "Events with key {} are delivered in order. This event is next, unless an earlier event is still waiting.",
+                "Events with key {} are delivered in order. This event follows any earlier events that are still waiting.",
                 event.key()
             );
             return Explanation { title: format!("{name} is waiting for its turn"), text, command: None };
