@@ -31,7 +31,8 @@
 //! 3. For up to nine failures, and also if the sink has not worked before but requests a delay.
 //! 4. Only successes after the failed send count, because the sink may have just become unavailable.
 //! 5. Only for fewer than ten consecutive failures. With ten or more, the message may simply have been caught
-//!    in two separate outages. This limit does not apply to `Load` if other messages are being accepted.
+//!    in two separate outages. This limit does not apply to `Load` if other messages are being accepted. However,
+//!    `Load` with a requested delay is a rate limit if ten of the destination's events are waiting for a retry.
 //!
 //! A backlog of invalid events must not look like an outage. Once ten `Content` or `Access` errors have been
 //! attributed to individual messages, further errors of those kinds are `Attempt` instead of `Sink`. The
@@ -60,6 +61,9 @@ const SIMULTANEOUS_WINDOW: Duration = Duration::from_secs(1);
 /// After a series of invalid messages, the classifier assumes for this long that further rejections are also
 /// caused by invalid messages and not by an outage.
 const INVALID_SERIES_WINDOW: Duration = Duration::from_secs(60);
+
+/// A failed event is assumed to be waiting for a retry for this long, unless it is seen to succeed.
+const RETRY_WINDOW: Duration = Duration::from_secs(60);
 
 /// The maximum number of events whose failure history is kept.
 const MAX_TRACKED_EVENTS: usize = 50_000;
@@ -165,6 +169,45 @@ struct RecentFailures {
     earlier: usize,
     keys: HashSet<u64>,
     destinations: HashSet<u64>,
+    /// The destinations that have a failure in the batch.
+    by_destination: HashMap<u64, DestinationFailures>,
+}
+
+#[derive(Default)]
+struct DestinationFailures {
+    /// The destination's last success, and the keys that have failed there since.
+    accepted: Option<Instant>,
+    keys: HashSet<u64>,
+    /// The send time of a failure in the batch.
+    failed: Option<Instant>,
+    /// The number of events that failed within [`RETRY_WINDOW`] and have not succeeded since.
+    waiting: usize,
+}
+
+impl RecentFailures {
+    /// Adds a failure that happened `at` the given time, or in the current batch. `is_recent` means that no
+    /// destination has accepted a message since.
+    fn add(&mut self, (key, destination): (u64, u64), at: Option<Instant>, is_recent: bool) {
+        // Larger counts make no difference.
+        let add_key = |keys: &mut HashSet<u64>| keys.extend((keys.len() < OUTAGE_THRESHOLD).then_some(key));
+        if is_recent {
+            add_key(&mut self.keys);
+            self.destinations.extend((self.destinations.len() <= FEW).then_some(destination));
+        }
+        let Some(failures) = self.by_destination.get_mut(&destination) else { return };
+        failures.waiting += usize::from(at.is_some_and(|at| Some(at + RETRY_WINDOW) > failures.failed));
+        if at.is_none_or(|at| Some(at) > failures.accepted) {
+            add_key(&mut failures.keys);
+        }
+    }
+
+    fn failing_keys(&self, destination: u64) -> usize {
+        self.keys.len().max(self.by_destination.get(&destination).map_or(0, |failures| failures.keys.len()))
+    }
+
+    fn has_many_waiting(&self, destination: u64) -> bool {
+        self.by_destination.get(&destination).is_some_and(|failures| failures.waiting >= OUTAGE_THRESHOLD)
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -276,7 +319,9 @@ impl Classifier {
             streak,
             isolated: is_short_streak && is_stable,
             sink_has_worked: self.accepted.is_some(),
-            failing_keys: recent.keys.len(),
+            failing_keys: recent.failing_keys(self.hashes(message).1),
+            is_rate_limited: matches!(&report.seen, SendResult::Refused(error) if error.retry_after.is_some())
+                && recent.has_many_waiting(self.hashes(message).1),
             in_outage: self.in_outage,
             accepted_since,
             was_snoozed: false,
@@ -291,18 +336,19 @@ impl Classifier {
     fn recent_failures(&self, batch: &[Message<'_>], reports: &[Report]) -> RecentFailures {
         let is_recent = |history: &&FailureHistory| self.accepted.is_none_or(|at| history.last > at);
         let mut recent = RecentFailures::default();
-        let mut add = |(key, destination)| {
-            // Larger counts make no difference.
-            recent.keys.extend((recent.keys.len() < OUTAGE_THRESHOLD).then_some(key));
-            recent.destinations.extend((recent.destinations.len() <= FEW).then_some(destination));
-        };
-        let mut all = 0;
-        for history in self.failures.values().filter(is_recent) {
-            add((history.key, history.destination));
-            all += 1;
+        for (message, report) in batch.iter().zip(reports).filter(|(_, report)| report.seen.error().is_some())
+        {
+            let hashes = self.hashes(message);
+            let accepted = self.last_accepted((report.place, destination(message, report.place)));
+            let failures = recent.by_destination.entry(hashes.1).or_default();
+            (failures.accepted, failures.failed) = (accepted, Some(report.sent));
+            recent.add(hashes, None, true);
         }
-        let failed = batch.iter().zip(reports).filter(|(_, report)| report.seen.error().is_some());
-        failed.for_each(|(message, _)| add(self.hashes(message)));
+        let mut all = 0;
+        for history in self.failures.values() {
+            recent.add((history.key, history.destination), Some(history.last), is_recent(&history));
+            all += usize::from(is_recent(&history));
+        }
         let in_batch =
             batch.iter().filter_map(|message| self.failures.get(&message.event.id)).filter(is_recent);
         RecentFailures { earlier: all - in_batch.count(), ..recent }
@@ -391,7 +437,12 @@ impl Classifier {
             self.last_invalid_at = Some(report.sent);
         }
         let send_error = send_error.with_hint(fault);
-        let doubts = self.record_failure(message, report.sent, fault, evidence.was_overtaken);
+        let times = self.record_failure(message, report.sent, evidence.was_overtaken);
+        // An ambiguous rejection stays in the history, so that further ones at its destination show an outage.
+        if fault == FailureClass::Message && (others_accepted || about != Some(ErrorKind::Content)) {
+            self.failures.remove(&message.event.id);
+        }
+        let doubts = if fault == FailureClass::Message { 0 } else { times };
         let SendError { error, retry_after, .. } = send_error;
         Finding::Refused(Failure { fault, error, retry_after, silent, doubts, kind: about })
     }
@@ -401,27 +452,15 @@ impl Classifier {
             && self.last_invalid_at.is_some_and(|at| at + INVALID_SERIES_WINDOW >= now)
     }
 
-    /// Records a failure and returns the event's failure count. A permanent failure clears the event's
-    /// history.
-    fn record_failure(
-        &mut self,
-        message: &Message<'_>,
-        sent: Instant,
-        fault: FailureClass,
-        was_overtaken: bool,
-    ) -> u32 {
-        let id = message.event.id;
-        if fault == FailureClass::Message {
-            self.failures.remove(&id);
-            return 0;
-        }
+    /// Records a failure and returns the event's failure count.
+    fn record_failure(&mut self, message: &Message<'_>, sent: Instant, was_overtaken: bool) -> u32 {
         if self.failures.len() >= MAX_TRACKED_EVENTS {
             // Clearing the history is safe. It only makes each event's next failure count as a first failure.
             self.failures.clear();
         }
         let (key, destination) = self.hashes(message);
         let first = FailureHistory { key, destination, was_overtaken, last: sent, times: 0 };
-        let history = self.failures.entry(id).or_insert(first);
+        let history = self.failures.entry(message.event.id).or_insert(first);
         history.was_overtaken = was_overtaken;
         history.last = history.last.max(sent);
         history.times = history.times.saturating_add(1);

@@ -76,10 +76,10 @@ pub trait Sink: Send + Sync {
         SendMode::Pipelined
     }
 
-    /// Returns whether requests to `destination` currently take long. The relay asks only in [`SendMode::Requests`],
-    /// where it cannot tell a slow request from one that is waiting for a connection.
+    /// Returns whether a queue's requests to `destination` currently take long. The relay asks only in
+    /// [`SendMode::Requests`], where it cannot tell a slow request from one that is waiting for a connection.
     #[doc(hidden)]
-    fn is_slow(&self, _destination: &str) -> bool {
+    fn is_slow(&self, _queue: &str, _destination: &str) -> bool {
         false
     }
 

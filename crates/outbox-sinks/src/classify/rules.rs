@@ -13,8 +13,10 @@ pub(super) struct Evidence {
     pub(super) target_accepts: bool,
     /// The number of consecutive failures, including this one.
     pub(super) streak: usize,
-    /// The number of keys that have failed since the last success, including this one.
+    /// The number of keys that have failed since the last success, in the whole sink or at this destination.
     pub(super) failing_keys: usize,
+    /// The receiver has requested a delay, and many other events for this destination are waiting for a retry.
+    pub(super) is_rate_limited: bool,
     /// Only a few sends failed in a row, and successful sends from around the same time show that the
     /// failures are not part of an outage.
     pub(super) isolated: bool,
@@ -50,6 +52,7 @@ pub(super) fn failure_class(kind: Option<ErrorKind>, facts: Evidence) -> Failure
             FailureClass::Place
         }
         Some(ErrorKind::Sink | ErrorKind::Authentication) => FailureClass::Sink,
+        Some(ErrorKind::Load) if facts.is_rate_limited => not_caused_by_message(kind, facts),
         _ => caused_by_message(kind, facts).unwrap_or_else(|| not_caused_by_message(kind, facts)),
     }
 }
@@ -59,9 +62,9 @@ fn caused_by_message(kind: Option<ErrorKind>, facts: Evidence) -> Option<Failure
     let Evidence { target_accepts, streak, accepted_since, .. } = facts;
     let is_short_streak = streak < OUTAGE_THRESHOLD;
     let among_successes = target_accepts && facts.isolated;
-    let others_pass = accepted_since
-        || among_successes
-        || (facts.accepted_later_elsewhere && streak <= FEW && !facts.in_outage);
+    let are_few = streak <= FEW && facts.failing_keys <= FEW;
+    let others_pass =
+        accepted_since || among_successes || (facts.accepted_later_elsewhere && are_few && !facts.in_outage);
     let is_repeated = accepted_since || (among_successes && (facts.was_snoozed || facts.used_attempt));
     Some(match kind {
         // The message has failed again, but as one of many consecutive failures. The cause may be a new
@@ -70,7 +73,7 @@ fn caused_by_message(kind: Option<ErrorKind>, facts: Evidence) -> Option<Failure
             FailureClass::Attempt
         }
         Some(ErrorKind::Content) if others_pass => FailureClass::Message,
-        Some(ErrorKind::Content) if facts.sink_has_worked && streak <= FEW && !target_accepts => {
+        Some(ErrorKind::Content) if facts.sink_has_worked && are_few && !target_accepts => {
             FailureClass::Attempt
         }
         Some(ErrorKind::Access) if others_pass => FailureClass::Attempt,

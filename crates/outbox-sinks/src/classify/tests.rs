@@ -9,7 +9,7 @@ use super::*;
 ///
 /// Each message is one character, optionally followed by an event id. `+` is accepted, `-` is unsent and `.`
 /// is a timeout. The errors are `c` (content), `u` (access), `l` (load), `p` (destination), `s` (sink), `m`
-/// (message), `5` (server) and `?` (unclear). Each event has its own key.
+/// (message), `5` (server), `r` (load with a requested delay) and `?` (unclear). Each event has its own key.
 struct Scenario {
     classifier: Classifier,
     now: Instant,
@@ -94,6 +94,7 @@ fn send_result(kind: &str) -> SendResult {
         "+" => return SendResult::Accepted { receipt: None },
         "-" => return SendResult::Unsent,
         "." => return SendResult::Silent { error: String::new() },
+        "r" => return SendResult::Refused(SendError::new(ErrorKind::Load, "").until(Some(Duration::ZERO))),
         "c" => ErrorKind::Content,
         "u" => ErrorKind::Access,
         "l" => ErrorKind::Load,
@@ -166,6 +167,32 @@ fn an_event_that_used_an_attempt_keeps_counting_until_another_key_fails() {
         assert_eq!(["+", "x1", "x1", "s1"].map(&mut classify), ["+", "a", "a", "s"], "{kind}");
         assert_ne!(classify("x1"), "a", "{kind} during a known outage");
     }
+}
+
+#[test]
+fn a_destination_outage_uses_no_attempts_while_other_destinations_work() {
+    let mut scenario = Scenario::new();
+    scenario.retried.push(1);
+    let classes = ["a: 52", "b: +", "a: 51, b: +", "b: +", "a: 51, b: +"].map(|batch| scenario.batch(batch));
+    assert_eq!(classes, ["s", "+", "p+", "+", "p+"]);
+}
+
+#[test]
+fn a_destination_that_rejects_one_event_after_another_is_an_outage() {
+    for (error, expected) in [("c", ["F+", "F+", "p+", "p+"]), ("u", ["a+", "a+", "p+", "p+"])] {
+        let mut scenario = Scenario::new();
+        assert_eq!([(); 4].map(|()| scenario.batch(&format!("a: {error}, b: +"))), expected);
+    }
+}
+
+#[test]
+fn a_rate_limit_on_a_backlog_uses_no_attempts() {
+    let mut scenario = Scenario::new();
+    assert_eq!([(); 2].map(|()| scenario.batch("+ r1 +")), ["+n+", "+a+"], "one event is throttled");
+    scenario.batch("+ r2 r3 r4 r5 r6 r7 r8 r9 r10 +");
+    assert_eq!(scenario.batch("+ r2 l3 +"), "+na+");
+    scenario.wait(60);
+    assert_eq!(scenario.batch("+ r2 +"), "+a+", "the other events are gone");
 }
 
 #[test]

@@ -2,6 +2,8 @@
 //!
 //! Each overload response, such as 429 or 503, lowers the limit by one. Successes raise it again gradually.
 
+use std::time::Duration;
+
 use tokio::time::Instant;
 
 use crate::classify::OUTAGE_THRESHOLD;
@@ -64,7 +66,7 @@ impl AdaptiveLimit {
 
     /// Records a failed request. An overload response also lowers the limit.
     pub(super) fn record_failure(&mut self, is_overload: bool) {
-        if !self.is_failing() {
+        if self.consecutive_failures == 0 {
             self.previous_limit = self.limit;
         }
         self.consecutive_failures += 1;
@@ -81,9 +83,8 @@ impl AdaptiveLimit {
         self.consecutive_failures += self.outage_threshold();
     }
 
-    /// Returns whether the last request failed.
-    pub(super) fn is_failing(&self) -> bool {
-        self.consecutive_failures > 0
+    pub(super) fn has_failed_within(&self, period: Duration) -> bool {
+        self.failed_at.is_some_and(|at| at.elapsed() < period)
     }
 
     /// Returns whether only some of the concurrent requests failed, which suggests overload and not an
@@ -106,8 +107,6 @@ impl AdaptiveLimit {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     #[test]

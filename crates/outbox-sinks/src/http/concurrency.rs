@@ -28,6 +28,10 @@ const QUIET_KEY_RESERVATION_TIME: Duration = Duration::from_secs(1);
 /// One in this many connections is kept free for prompt destinations and quiet keys.
 const RESERVE_DIVISOR: usize = 8;
 
+/// A destination's failure counts against the whole receiver only if this many lanes have failed within this time.
+const SHARED_FAILURE_LANES: usize = 3;
+const SHARED_FAILURE_WINDOW: Duration = Duration::from_secs(1);
+
 /// The number of idle lanes that may accumulate before they are dropped.
 const MAX_IDLE_LANES: usize = 64;
 
@@ -120,10 +124,10 @@ impl ConcurrencyLimiter {
         slot
     }
 
-    /// Returns whether requests to `destination` currently take long.
-    pub(super) fn is_slow(&self, destination: &str) -> bool {
-        let now = Instant::now();
-        self.0.lock().lanes.iter().any(|(key, lane)| key.1 == destination && lane.is_slow(now))
+    /// Returns whether a queue's requests to `destination` currently take long.
+    pub(super) fn is_slow(&self, queue: &str, destination: &str) -> bool {
+        let key = (queue.to_owned(), destination.to_owned());
+        self.0.lock().lanes.get(&key).is_some_and(|lane| lane.is_slow(Instant::now()))
     }
 }
 
@@ -197,7 +201,7 @@ impl State {
             let share = if usage.has_prompt_lanes { self.max.div_ceil(2) } else { unreserved };
             return usage.slow_requests < share;
         }
-        match lane.prompt_at {
+        match lane.prompt_at.filter(|at| now - *at < SLOW_RESPONSE_TIME) {
             Some(_) => !usage.has_several_destinations || lane.in_flight.len() < unreserved,
             // The destination may turn out to be slow.
             None => lane.in_flight.is_empty() || self.in_flight < unreserved,
@@ -291,11 +295,11 @@ impl Slot<'_> {
             SendResult::Silent { .. } => false,
             SendResult::Unsent => return,
         };
-        // A destination that keeps failing counts only once against the receiver as a whole.
-        if self.lane.1.is_empty() || !state.lane(self.lane).limit.is_failing() {
+        state.lane(self.lane).limit.record_failure(is_overload);
+        let failing = state.lanes.values().filter(|lane| lane.limit.has_failed_within(SHARED_FAILURE_WINDOW));
+        if self.lane.1.is_empty() || failing.count() >= SHARED_FAILURE_LANES {
             state.limit.record_failure(is_overload);
         }
-        state.lane(self.lane).limit.record_failure(is_overload);
     }
 
     /// Returns whether the receiver or this destination has been failing every request, even since `began`.

@@ -65,7 +65,7 @@ async fn a_slow_destination_leaves_connections_for_the_others() {
     let slots = take_all(&limiter, &slow);
     assert_eq!(slots.len(), 14, "two connections are reserved");
     advance(Duration::from_secs(5)).await;
-    assert!(limiter.is_slow("slow") && !limiter.is_slow("prompt"));
+    assert!(limiter.is_slow("q", "slow") && !limiter.is_slow("q", "prompt"));
     limiter.slot(&prompt, Rank::Seq(0)).now_or_never().expect("a reserved connection").finish();
     slots.into_iter().for_each(Slot::finish);
     assert_eq!(take_all(&limiter, &slow).len(), 8, "another destination is in use");
@@ -79,6 +79,8 @@ async fn a_single_prompt_destination_uses_all_connections() {
     let (limiter, only) = (ConcurrencyLimiter::new(16), lane("q", "only"));
     limiter.slot(&only, Rank::Seq(0)).await.finish();
     assert_eq!(take_all(&limiter, &only).len(), 16);
+    advance(SLOW_RESPONSE_TIME).await;
+    assert_eq!(take_all(&limiter, &only).len(), 14, "it may have become slow while it was idle");
 }
 
 #[tokio::test(start_paused = true)]
@@ -86,13 +88,27 @@ async fn one_destinations_rate_limit_does_not_throttle_the_others() {
     let (limiter, limited, other) = (ConcurrencyLimiter::new(16), lane("q", "limited"), lane("q", ""));
     let began = Instant::now();
     advance(Duration::from_millis(1)).await;
+    // A rate limiter accepts a request now and then.
+    for _ in 0..100 {
+        limiter.slot(&limited, Rank::Seq(0)).await.record(&SendResult::Accepted { receipt: None });
+        limiter.slot(&limited, Rank::Seq(0)).await.record(&overload());
+    }
     for _ in 0..100 {
         limiter.slot(&limited, Rank::Seq(0)).await.record(&overload());
     }
     assert_eq!(take_all(&limiter, &limited).len(), 1);
     assert!(limiter.slot(&limited, Rank::Seq(0)).await.is_unavailable(began));
-    assert_eq!(take_all(&limiter, &other).len(), 15);
+    assert_eq!(take_all(&limiter, &other).len(), 16);
     assert!(!limiter.slot(&other, Rank::Seq(0)).await.is_unavailable(began));
+}
+
+#[tokio::test(start_paused = true)]
+async fn overload_at_several_destinations_lowers_the_shared_limit() {
+    let limiter = ConcurrencyLimiter::new(16);
+    for destination in ["a", "b", "c", "d"] {
+        limiter.slot(&lane("q", destination), Rank::Seq(0)).await.record(&overload());
+    }
+    assert_eq!(take_all(&limiter, &lane("q", "")).len(), 14);
 }
 
 #[tokio::test(start_paused = true)]

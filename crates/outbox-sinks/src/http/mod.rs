@@ -77,8 +77,8 @@ impl Sink for Http {
         SendMode::Requests(self.concurrency)
     }
 
-    fn is_slow(&self, destination: &str) -> bool {
-        self.limiter.is_slow(destination)
+    fn is_slow(&self, queue: &str, destination: &str) -> bool {
+        self.limiter.is_slow(queue, destination)
     }
 
     async fn check(&self, deadline: Instant) -> Result<String, String> {

@@ -93,7 +93,7 @@ impl ClientContext for Listener {
         match error.rdkafka_error_code() {
             Some(Code::Fatal) => self.emit(Event::Fatal(reason.clone())),
             Some(code) if is_auth_error(code) => {
-                self.emit(Event::AuthFailed(Unreachable { kind: error_kind(code), message: reason.clone() }))
+                self.emit(Event::AuthFailed(Unreachable { kind: error_kind(code), message: reason.clone() }));
             }
             _ => {}
         }

@@ -366,10 +366,15 @@ async fn retry_after_for_all_events_pauses_the_sink() -> Result<()> {
     fixture.until(PUBLISHED, 20, TIMEOUT).await?;
     ensure!(fixture.number(WITH_FAILED_ATTEMPTS).await? == 0, "an event's retry_count increased");
     let attempts = receiver.attempts()?;
-    ensure!(attempts.len() == 20 + THROTTLED_REQUESTS, "{} requests", attempts.len());
-    let pause = attempts[THROTTLED_REQUESTS].seconds - attempts[THROTTLED_REQUESTS - 1].seconds;
+    // A second batch can start a request while the last failure of the first is being classified.
+    let throttled = attempts.len() - 20;
     ensure!(
-        attempts[THROTTLED_REQUESTS - 1].status == 429 && pause >= RETRY_AFTER_SECS,
+        (THROTTLED_REQUESTS..=THROTTLED_REQUESTS + 1).contains(&throttled),
+        "{throttled} requests were throttled"
+    );
+    let pause = attempts[throttled].seconds - attempts[THROTTLED_REQUESTS - 1].seconds;
+    ensure!(
+        attempts[throttled - 1].status == 429 && pause >= RETRY_AFTER_SECS,
         "the relay paused for only {pause} s"
     );
     relay.terminate();

@@ -19,10 +19,7 @@ impl Delivery {
         let findings = failures.classifier.classify(messages, reports, &facts);
         let outcome = |((message, (scope, sent)), finding)| match finding {
             Finding::Accepted { receipt } => {
-                let destination = destination_of(message);
-                if failures.destinations.record_success(scope, destination, sent) {
-                    info!(destination, "destination available again");
-                }
+                record_success(&mut failures.destinations, message, scope, sent);
                 Outcome::Accepted { receipt }
             }
             Finding::Refused(mut failure) => {
@@ -32,6 +29,15 @@ impl Delivery {
             _ => Outcome::NotSent,
         };
         messages.iter().zip(sends).zip(findings).map(outcome).collect()
+    }
+
+    /// Records messages that were accepted while the rest of their batch is still in flight.
+    pub(super) fn record_accepted(&self, messages: &[Message<'_>], accepted: &[(usize, Report)]) {
+        let failures = &mut *self.queue.sink.failures.lock();
+        failures.classifier.record_accepted(messages, accepted);
+        for (index, report) in accepted {
+            record_success(&mut failures.destinations, &messages[*index], report.place, report.sent);
+        }
     }
 
     /// Gathers the evidence that the reports lack. Earlier failures are read from the events' rows, because
@@ -71,9 +77,20 @@ impl Delivery {
                 if facts.has_many_destinations && scope != Scope::Sink && failure.retry_after.is_some() =>
             {
                 destinations.open(scope, destination, failure, backoff);
-                failure.retry_after = None;
             }
             _ => {}
         }
+    }
+}
+
+fn record_success(
+    destinations: &mut DestinationBreakers,
+    message: &Message<'_>,
+    scope: Scope,
+    sent: Instant,
+) {
+    let destination = destination_of(message);
+    if destinations.record_success(scope, destination, sent) {
+        info!(destination, "destination available again");
     }
 }

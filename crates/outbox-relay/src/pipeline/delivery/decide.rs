@@ -129,16 +129,12 @@ fn failure_verdict(event: &Event, failure: &Failure, context: &RetryContext<'_>,
         FailureClass::Place => {
             Verdict::Hold { after: after_probe(delay(backoff, 0, random, requested_delay)), error }
         }
-        FailureClass::Sink => match context.next_probe {
-            Some(next) => Verdict::Hold {
-                after: after_probe(next),
-                error: sanitize(&format!("{SINK_IS_DOWN}: {error}")),
-            },
-            None if requested_delay.is_zero() => Verdict::Release,
-            None => {
-                Verdict::Hold { after: requested_delay, error: sanitize(&format!("{SINK_IS_DOWN}: {error}")) }
+        FailureClass::Sink => {
+            match context.next_probe.map(after_probe).unwrap_or_default().max(requested_delay) {
+                Duration::ZERO => Verdict::Release,
+                after => Verdict::Hold { after, error: sanitize(&format!("{SINK_IS_DOWN}: {error}")) },
             }
-        },
+        }
         _ => {
             let snooze =
                 ExponentialBackoff { longest: SNOOZE_BACKOFF.longest.min(backoff.max), ..SNOOZE_BACKOFF };

@@ -6,7 +6,7 @@ use super::batch::Delivery;
 use super::decide::sink_health;
 use super::prepare::prepare;
 use super::publish::publish;
-use crate::pipeline::availability::breaker::Permit;
+use crate::pipeline::availability::breaker::{Permit, SinkHealth};
 
 /// Sends a claimed batch to the sink and records each event's result in the database.
 pub(super) async fn deliver(mut delivery: Delivery, permit: Permit) {
@@ -16,7 +16,14 @@ pub(super) async fn deliver(mut delivery: Delivery, permit: Permit) {
     let is_owned = publish(&delivery, &mut batch, is_probe).await;
     let (mut outcomes, settled) = batch.into_results().into_outcomes();
     let queue = &delivery.queue;
-    queue.sink.report(queue.name(), &delivery.shared.health, permit, &sink_health(&outcomes));
+    let mut health = sink_health(&outcomes);
+    // The breakers of the destinations that requested a delay are open instead.
+    if let SinkHealth::Down { retry_after, .. } = &mut health
+        && queue.sink.has_many_destinations()
+    {
+        *retry_after = None;
+    }
+    queue.sink.report(queue.name(), &delivery.shared.health, permit, &health);
     if is_owned {
         remove_marked(&mut outcomes, &settled);
         remove_marked(&mut delivery.claim.events, &settled);

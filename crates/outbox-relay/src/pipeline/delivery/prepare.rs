@@ -30,14 +30,6 @@ pub(super) struct Prepared<'a> {
     targets: Vec<Option<Target>>,
 }
 
-/// The probes of unavailable destinations that a batch sends.
-#[derive(Default)]
-pub(super) struct Probes {
-    targets: Vec<(Scope, String)>,
-    /// The position and target of each event that waits for the result of a probe.
-    waiting: Vec<(usize, Scope, String)>,
-}
-
 /// Routes and encodes each event. Events that cannot be converted get [`Outcome::Invalid`].
 pub(super) fn prepare<'a>(queue: &'a Queue, claim: &'a Claim) -> Prepared<'a> {
     let (events, policy) = (&claim.events, &queue.settings.policy);
@@ -58,7 +50,7 @@ pub(super) fn prepare<'a>(queue: &'a Queue, claim: &'a Claim) -> Prepared<'a> {
                 prepared.positions.push(position);
             }
             Err(error) if policy.failed_blocks_key() => {
-                prepared.results.stop_key(position, Outcome::Invalid(error.0))
+                prepared.results.stop_key(position, Outcome::Invalid(error.0));
             }
             Err(error) => prepared.results.set(position, Outcome::Invalid(error.0)),
         }
@@ -96,12 +88,12 @@ impl<'a> Prepared<'a> {
     /// Postpones the events for unavailable destinations.
     ///
     /// If it is time to probe a destination, up to two of its messages are kept as the probe. No other batch
-    /// may send to that destination until the probe ends or `deadline` passes.
-    pub(super) fn remove_unavailable(&mut self, queue: &Queue, deadline: Instant) -> Probes {
-        let mut probes = Probes::default();
+    /// may send to that destination until the probe ends or `deadline` passes. Returns the probed targets.
+    pub(super) fn remove_unavailable(&mut self, queue: &Queue, deadline: Instant) -> Vec<(Scope, String)> {
+        let mut probed = Vec::new();
         let destinations = &mut queue.sink.failures.lock().destinations;
         if destinations.is_empty() {
-            return probes;
+            return probed;
         }
         let target = |message| (queue.sink.sink.place(message), destination_of(message).to_owned());
         let targets: Vec<(Scope, String)> = self.messages.iter().map(target).collect();
@@ -109,40 +101,22 @@ impl<'a> Prepared<'a> {
         self.heads().into_iter().for_each(|index| heads.entry(&targets[index]).or_default().push(index));
         let chosen: HashSet<usize> = heads.values().flat_map(|heads| choose_probe(heads)).collect();
         self.retain(|batch, index| {
-            let ((scope, destination), position) = (&targets[index], batch.positions[index]);
-            match destinations.availability(*scope, destination) {
+            let (after, error) = match destinations.availability(targets[index].0, &targets[index].1) {
                 Availability::Available => return true,
                 Availability::ProbeDue { .. } if chosen.contains(&index) => {
-                    probes.targets.push(targets[index].clone());
+                    probed.push(targets[index].clone());
                     return true;
                 }
-                Availability::ProbeDue { .. } => probes.waiting.push((position, *scope, destination.clone())),
-                Availability::Unavailable { after, error } => {
-                    batch.results.stop_key(position, Outcome::DestinationUnavailable { after, error });
-                }
-            }
+                Availability::ProbeDue { error } => (PROBE_WAIT_DELAY, error),
+                Availability::Unavailable { after, error } => (after, error),
+            };
+            batch.results.stop_key(batch.positions[index], Outcome::DestinationUnavailable { after, error });
             false
         });
-        probes
-            .targets
+        probed
             .iter()
             .for_each(|(scope, destination)| destinations.begin_probe(*scope, destination, deadline));
-        probes
-    }
-
-    /// Ends the batch's probes, and postpones the events that waited for a probe that did not succeed.
-    pub(super) fn finish_probes(&mut self, queue: &Queue, probes: Probes) {
-        let destinations = &mut queue.sink.failures.lock().destinations;
-        probes.targets.iter().for_each(|(scope, destination)| destinations.end_probe(*scope, destination));
-        for (position, scope, destination) in probes.waiting {
-            let (after, error) = match destinations.availability(scope, &destination) {
-                Availability::Available => continue,
-                Availability::Unavailable { after, error } => (after, error),
-                // The probe did not show whether the destination has recovered, so postpone the event briefly.
-                Availability::ProbeDue { error } => (PROBE_WAIT_DELAY, error),
-            };
-            self.results.set(position, Outcome::DestinationUnavailable { after, error });
-        }
+        probed
     }
 
     /// Determines the target of each message that goes to a partition, or to one of several destinations.

@@ -28,8 +28,10 @@ const MAX_GROUP_DELAY: Duration = Duration::from_millis(250);
 pub(super) async fn publish(delivery: &Delivery, batch: &mut Prepared<'_>, is_probe: bool) -> bool {
     let Delivery { shared, queue, claim, .. } = delivery;
     let call = SinkCall::new(&queue.settings, queue.sink.sink.send_mode(), Instant::from_std(claim.sent_at));
-    let Some(call) = call.filter(|_| !shared.stop.is_cancelled()) else { return true };
-    let probes = batch.remove_unavailable(queue, call.progress.deadline());
+    // Another batch may have opened the circuit breaker while this one was being claimed.
+    let may_send = !shared.stop.is_cancelled() && (is_probe || queue.sink.breaker.is_closed());
+    let Some(call) = call.filter(|_| may_send) else { return true };
+    let probed = batch.remove_unavailable(queue, call.progress.deadline());
     if is_probe {
         batch.keep_probe();
     }
@@ -62,7 +64,9 @@ pub(super) async fn publish(delivery: &Delivery, batch: &mut Prepared<'_>, is_pr
             batch.results.set(position, outcome);
         }
     }
-    batch.finish_probes(queue, probes);
+    for (scope, destination) in probed {
+        queue.sink.failures.lock().destinations.end_probe(scope, &destination);
+    }
     is_owned
 }
 
@@ -134,7 +138,7 @@ impl Publishing<'_, '_> {
         let failures = if with_failures { self.call.progress.failures(self.ended) } else { Vec::new() };
         self.record_latencies();
         let accepted = self.call.progress.so_far(self.messages);
-        self.delivery.queue.sink.failures.lock().classifier.record_accepted(self.messages, &accepted);
+        self.delivery.record_accepted(self.messages, &accepted);
         for (index, report) in &accepted {
             if let SendResult::Accepted { receipt } = &report.seen {
                 self.batch

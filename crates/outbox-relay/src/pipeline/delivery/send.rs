@@ -34,8 +34,29 @@ pub(super) struct SinkCall {
     pub(super) progress: Progress,
     /// No send starts after this time, so that each has the whole `publish_timeout` before the deadline.
     stop_at: Instant,
-    /// The time of the next delay check, and how late the earlier ones were in total.
-    delay: Mutex<(Instant, Duration)>,
+    delays: Mutex<OwnDelays>,
+}
+
+/// The periods in which the relay was not running, found by timers that fired late.
+struct OwnDelays {
+    /// `None` once the call has ended.
+    next_check: Option<Instant>,
+    /// The start and end of each period.
+    periods: Vec<(Instant, Instant)>,
+}
+
+impl OwnDelays {
+    fn check(&mut self) {
+        let now = Instant::now();
+        if let Some(due) = self.next_check.filter(|due| *due <= now) {
+            self.periods.extend((now - due >= DELAY_CHECK_INTERVAL).then_some((due, now)));
+            self.next_check = Some(now + DELAY_CHECK_INTERVAL);
+        }
+    }
+
+    fn total_since(&self, since: Instant) -> Duration {
+        self.periods.iter().map(|(start, end)| end.saturating_duration_since(since.max(*start))).sum()
+    }
 }
 
 impl SinkCall {
@@ -55,7 +76,8 @@ impl SinkCall {
             ((deadline - timeout).max(now + start_time / MAX_START_TIME_REDUCTION), deadline)
         };
         let progress = Progress::new(deadline).ordered(queue.policy.ordering == Ordering::Key);
-        Some(Self { progress, stop_at, delay: Mutex::new((now + DELAY_CHECK_INTERVAL, Duration::ZERO)) })
+        let delays = OwnDelays { next_check: Some(now + DELAY_CHECK_INTERVAL), periods: Vec::new() };
+        Some(Self { progress, stop_at, delays: Mutex::new(delays) })
     }
 
     /// Calls the sink and returns one report per message. The sink should enforce the deadline itself. If it does
@@ -74,7 +96,7 @@ impl SinkCall {
         let timed_out = || SendResult::Silent { error: "no response before the deadline".to_owned() };
         let mut delivering = sink.sink.deliver(messages, progress);
         let mut reports = loop {
-            let next_check = self.delay.lock().0;
+            let next_check = self.delays.lock().next_check.unwrap_or(began);
             tokio::select! {
                 biased;
                 reports = &mut delivering => break reports,
@@ -83,12 +105,12 @@ impl SinkCall {
                 () = sleep_until(self.stop_at), if !progress.is_over() => progress.stop(),
                 () = shared.abort.cancelled() => break partial_reports(SendResult::Unsent),
                 () = sleep_until(progress.deadline() + slack) => break partial_reports(timed_out()),
-                () = sleep_until(next_check) => {
-                    let delay = self.own_delay();
-                    *self.delay.lock() = (Instant::now() + DELAY_CHECK_INTERVAL, delay);
-                }
+                () = sleep_until(next_check) => self.delays.lock().check(),
             }
         };
+        let mut delays = self.delays.lock();
+        delays.check();
+        delays.next_check = None;
         if reports.len() != messages.len() {
             error!(
                 sink = sink.name,
@@ -107,17 +129,13 @@ impl SinkCall {
     pub(super) fn excuse_own_delay(&self, report: &mut Report) {
         if matches!(report.seen, SendResult::Silent { .. }) {
             let explaining = report.sent.elapsed() / EXPLAINING_DELAY_DIVISOR;
-            if self.own_delay() >= explaining.clamp(DELAY_CHECK_INTERVAL, MAX_EXPLAINING_DELAY) {
+            let mut delays = self.delays.lock();
+            delays.check();
+            if delays.total_since(report.sent) >= explaining.clamp(DELAY_CHECK_INTERVAL, MAX_EXPLAINING_DELAY)
+            {
                 report.seen = SendResult::Unsent;
             }
         }
-    }
-
-    /// Returns for how long the relay has not been running since the call began.
-    fn own_delay(&self) -> Duration {
-        let (next_check, earlier) = *self.delay.lock();
-        let late = next_check.elapsed();
-        earlier + if late >= DELAY_CHECK_INTERVAL { late } else { Duration::ZERO }
     }
 }
 
@@ -143,6 +161,19 @@ mod tests {
             retry: Backoff::default(),
         };
         SinkCall::new(&queue, mode, claimed_at)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_delay_during_a_send_excuses_its_timeout() {
+        let call = call(SendMode::OnePerKey, 60, Instant::now()).unwrap();
+        let is_excused = |sent| {
+            let mut report = Report::new(SendResult::Silent { error: String::new() }, sent);
+            call.excuse_own_delay(&mut report);
+            report.seen == SendResult::Unsent
+        };
+        let before = Instant::now();
+        advance(Duration::from_secs(5)).await;
+        assert!(is_excused(before) && !is_excused(Instant::now()));
     }
 
     #[tokio::test(start_paused = true)]

@@ -37,8 +37,9 @@ const MAX_BATCHES_IN_FLIGHT: usize = 6;
 const MAX_CONNECTIONS_ONE_PER_KEY: usize = 16;
 const MAX_CONNECTIONS_PIPELINED: usize = 6;
 
-/// A pipelining sink gets more than two batches only at this interval, because each needs its own connection.
-const EXTRA_BATCH_INTERVAL: Duration = Duration::from_millis(25);
+/// The interval between claims that may cost more than they gain. A pipelining sink needs another connection for
+/// each batch beyond two, and postponing a slow destination's backlog would keep the database busy.
+const THROTTLED_CLAIM_INTERVAL: Duration = Duration::from_millis(25);
 
 /// A summary of a queue's unsettled events. Only the fields that say so include events for slow destinations.
 #[derive(Clone, Copy, Debug, Default)]
@@ -55,6 +56,8 @@ pub(super) struct InFlight {
     /// The total weight of all events that may be poison messages.
     pub(super) suspect_weight: u64,
     pub(super) since_claim: Duration,
+    /// Whether recent claims have found only events for slow destinations.
+    pub(super) is_only_postponing: bool,
 }
 
 /// The limits on a queue's events in flight.
@@ -123,10 +126,9 @@ impl Budget {
 
     fn is_at_hard_limit(&self, in_flight: &InFlight) -> bool {
         let others = MAX_BATCHES_IN_FLIGHT - 1;
-        let is_too_soon = self.mode == SendMode::Pipelined
-            && in_flight.batches >= BATCHES_IN_FLIGHT
-            && in_flight.since_claim < EXTRA_BATCH_INTERVAL;
-        is_too_soon
+        let is_throttled = in_flight.is_only_postponing
+            || (self.mode == SendMode::Pipelined && in_flight.batches >= BATCHES_IN_FLIGHT);
+        (is_throttled && in_flight.since_claim < THROTTLED_CLAIM_INTERVAL)
             || in_flight.events + in_flight.slow_events > others * self.batch
             || in_flight.retained_bytes > self.batch_bytes.saturating_mul(others as u64)
             || in_flight.batches >= self.max_connections()
@@ -227,6 +229,7 @@ mod tests {
             InFlight { slow_events: 2500, ..idle },
             InFlight { retained_bytes: 81 << 20, ..idle },
             InFlight { batches: 16, ..idle },
+            InFlight { is_only_postponing: true, ..idle },
             InFlight { slow_batches: 31, ..idle },
             InFlight { suspect_weight: 1000, ..idle },
         ] {

@@ -23,6 +23,9 @@ pub(super) use self::slow_targets::Target;
 use self::slow_targets::{SlowTargets, Volume};
 use crate::pipeline::state::Queue;
 
+/// In an unordered queue, a key with this many events in one batch is busy.
+const BUSY_KEY_EVENTS: usize = 8;
+
 /// The events in flight of one queue.
 pub(super) struct Capacity {
     queue: Arc<Queue>,
@@ -91,16 +94,17 @@ impl Capacity {
 
     fn usage<'e>(&self, events: impl Iterator<Item = (&'e Event, Option<&'e Target>)>) -> Usage {
         let policy = &self.queue.settings.policy;
-        let has_keys = match self.mode {
-            // Even in an unordered queue, the sink lets other keys go ahead of a busy one.
+        let counts_keys = match self.mode {
             SendMode::Requests(_) => true,
             SendMode::OnePerKey => policy.ordering == Ordering::Key,
             _ => false,
         };
-        let (mut usage, mut keys) = (Usage::default(), HashSet::new());
+        let (mut usage, mut keys) = (Usage::default(), HashMap::new());
         for (event, target) in events {
             usage.volume.add(event);
-            usage.keys += usize::from(!has_keys || keys.insert(event.key()));
+            if counts_keys {
+                *keys.entry(event.key()).or_insert(0) += 1;
+            }
             if event.lost_count >= SUSPECT_LOST_COUNT {
                 usage.suspect_weight += weight(event.lost_count);
             }
@@ -108,6 +112,12 @@ impl Capacity {
                 usage.by_target.entry(Arc::clone(target)).or_default().add(event);
             }
         }
+        usage.keys = match policy.ordering {
+            _ if !counts_keys => usage.volume.events,
+            Ordering::Key => keys.len(),
+            // The sink lets other keys go ahead of a busy one, so keep looking for them.
+            Ordering::None => keys.values().filter(|events| **events < BUSY_KEY_EVENTS).count(),
+        };
         // An event that exceeds a limit is claimed on its own, and counts as one full batch.
         usage.volume.bytes = usage.volume.bytes.min(policy.batch_bytes);
         usage.suspect_weight = usage.suspect_weight.min(policy.batch.into());
@@ -117,7 +127,11 @@ impl Capacity {
     fn in_flight(&self, state: &State) -> InFlight {
         let slow: HashSet<&Target> =
             state.targets.waiting().filter(|target| self.is_slow(state, target)).collect();
-        let mut total = InFlight { since_claim: state.claimed_at.elapsed(), ..InFlight::default() };
+        let mut total = InFlight {
+            since_claim: state.claimed_at.elapsed(),
+            is_only_postponing: state.targets.is_only_postponing(),
+            ..InFlight::default()
+        };
         for usage in state.batches.values() {
             let mut slow_part = Volume::default();
             for (_, volume) in usage.by_target.iter().filter(|(target, _)| slow.contains(target)) {
@@ -140,7 +154,7 @@ impl Capacity {
     fn is_slow(&self, state: &State, target: &Target) -> bool {
         state.targets.is_overdue(target)
             && match self.mode {
-                SendMode::Requests(_) => self.queue.sink.sink.is_slow(&target.1),
+                SendMode::Requests(_) => self.queue.sink.sink.is_slow(self.queue.name(), &target.1),
                 // If the whole broker is slow, the queue must wait instead of claiming more.
                 _ => state.targets.was_overtaken(target),
             }

@@ -34,6 +34,7 @@ pub(super) struct SlowTargets {
     targets: HashMap<Target, Wait>,
     /// The send time of the latest message that any target accepted promptly.
     prompt_sent: Option<Instant>,
+    postponed_at: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -80,6 +81,12 @@ impl SlowTargets {
         self.targets.get(target).is_some_and(|wait| self.prompt_sent > Some(wait.since))
     }
 
+    /// Returns whether events are being postponed although no target is accepting others promptly.
+    pub(super) fn is_only_postponing(&self) -> bool {
+        let is_recent = |at: Option<Instant>| at.is_some_and(|at| at.elapsed() < 2 * SLOW_RESPONSE_TIME);
+        is_recent(self.postponed_at) && !is_recent(self.prompt_sent)
+    }
+
     /// Returns the delay for an event that is not sent now. `random` is a number from 0 to 1.
     ///
     /// Postponed events return about as fast as the target could accept them, so few are claimed in vain. No event
@@ -87,6 +94,7 @@ impl SlowTargets {
     pub(super) fn postpone(&mut self, target: &Target, concurrency: usize, random: f64) -> Duration {
         let Some(wait) = self.targets.get_mut(target) else { return Duration::ZERO };
         let now = Instant::now();
+        self.postponed_at = Some(now);
         let longest = (now - wait.since).min(MAX_POSTPONEMENT);
         let booked = wait.booked_until.saturating_duration_since(now).max(SLOW_RESPONSE_TIME);
         if booked >= longest {
