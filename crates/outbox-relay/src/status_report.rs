@@ -9,7 +9,7 @@ pub(crate) use outbox_worker::internal::status::*;
 /// The values are stored in the database and printed by `outbox relays`, so they must not change.
 pub(crate) fn error_kind_name(kind: Option<ErrorKind>) -> &'static str {
     match kind {
-        None => "timeout",
+        None | Some(ErrorKind::Server) => "timeout",
         Some(ErrorKind::Message) => "event",
         Some(ErrorKind::Content) => "content",
         Some(ErrorKind::Access) => "access",
@@ -18,5 +18,15 @@ pub(crate) fn error_kind_name(kind: Option<ErrorKind>) -> &'static str {
         Some(ErrorKind::Load) => "load",
         Some(ErrorKind::Sink) => "sink",
         Some(_) => "unknown",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_server_error_has_the_class_of_a_timeout() {
+        assert_eq!([None, Some(ErrorKind::Server)].map(error_kind_name), ["timeout"; 2]);
     }
 }
