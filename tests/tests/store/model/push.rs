@@ -161,13 +161,14 @@ impl PushCase<'_> {
         self.settle(&batch, &verdicts).await;
     }
 
-    /// Settles the first few rows of each key as delivered, while the rest of their claim stays in flight.
+    /// Settles the first few rows of each key, while the rest of their claim stays in flight. As in the real
+    /// pipeline, only a key without rows in flight can get a verdict other than delivered.
     async fn settle_part(&mut self) {
         if self.batches.is_empty() {
             return;
         }
         let position = self.case.rng.random_range(0..self.batches.len());
-        let Batch { relay, claim } = &self.batches[position];
+        let Batch { relay, ref claim } = self.batches[position];
         let mut stopped = HashMap::new();
         let in_flight = claim.events.iter().map(|event| {
             let is_stopped = stopped.entry(event.key()).or_insert(false);
@@ -179,11 +180,15 @@ impl PushCase<'_> {
             return;
         }
         let seqs: Vec<i64> = part.events.iter().map(|event| event.seq).collect();
-        self.case.log_step(format!("relay {relay} settles {seqs:?} of {}", claim.token));
-        seqs.iter().for_each(|seq| self.case.model.deliver(*seq));
-        let Relay { store, policy, .. } = &self.case.relays[*relay];
-        let verdicts = vec![published(); seqs.len()];
-        let is_active = self.case.model.active_claims.contains_key(&claim.token);
+        let is_open: Vec<bool> = part.events.iter().map(|event| stopped[&event.key()]).collect();
+        let (finished, open) = part.split(part.token, &is_open);
+        open.events.iter().for_each(|event| self.case.model.deliver(event.seq));
+        let mut of_finished = self.verdicts(&finished).into_iter();
+        let verdict = |is_open| if is_open { published() } else { of_finished.next().expect("one per row") };
+        let verdicts: Vec<Verdict> = is_open.into_iter().map(verdict).collect();
+        self.case.log_step(format!("relay {relay} settles {seqs:?} of {}: {verdicts:?}", part.token));
+        let Relay { store, policy, .. } = &self.case.relays[relay];
+        let is_active = self.case.model.active_claims.contains_key(&part.token);
         // A relay repeats the call if the response is lost.
         for _ in 0..self.case.rng.random_range(1..=2) {
             let settled = store.settle_part(policy, &part, &verdicts, rest.events.len()).await;
@@ -193,7 +198,7 @@ impl PushCase<'_> {
             );
         }
         if is_active {
-            self.case.model.published_part(claim.token, &seqs);
+            self.case.model.settled_part(part.token, &seqs, &verdicts);
         }
         self.batches[position].claim = rest;
     }

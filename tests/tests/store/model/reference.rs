@@ -219,10 +219,10 @@ impl Reference {
         }
     }
 
-    /// Records that some rows of an active claim were settled as delivered.
-    pub(super) fn published_part(&mut self, token: i64, seqs: &[i64]) {
+    /// Records that some rows of an active claim were settled.
+    pub(super) fn settled_part(&mut self, token: i64, seqs: &[i64], verdicts: &[Verdict]) {
         let mut rest = self.active_claims.insert(token, seqs.to_vec()).expect("the claim is active");
-        self.settled(token, &vec![Verdict::Published { receipt: None }; seqs.len()]);
+        self.settled(token, verdicts);
         rest.retain(|seq| !seqs.contains(seq));
         self.active_claims.insert(token, rest);
     }
