@@ -1,11 +1,14 @@
 //! The result types of [`Sink::publish`](crate::Sink::publish), and their conversions to and from [`Report`].
+//!
+//! They exist for backward compatibility. The relay and the classifier use only [`Report`].
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::classify::{Classifier, Failure, FailureClass, Finding};
 use crate::report::TIMEOUT_ERROR;
-use crate::{ErrorKind, Report, SendError, SendResult};
+use crate::{ErrorKind, Message, Report, SendError, SendResult};
 
 /// The cause of a failed send, which determines how the event is retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -149,4 +152,29 @@ impl Report {
     pub fn translated_all(answers: Vec<Answer>, sent: Instant) -> Vec<Self> {
         answers.into_iter().map(|answer| Self::translated(answer, sent)).collect()
     }
+}
+
+impl FailureClass {
+    /// Returns the corresponding [`Cause`] for an [`Answer`].
+    #[must_use]
+    pub fn cause(self) -> Cause {
+        match self {
+            Self::Message => Cause::Message,
+            Self::Attempt => Cause::Unclear,
+            Self::Place | Self::Nobody => Cause::Destination,
+            Self::Sink => Cause::Sink,
+        }
+    }
+}
+
+/// Classifies a batch without any history and converts the findings to [`Answer`]s.
+pub(crate) fn answers(batch: &[Message<'_>], reports: Vec<Report>) -> Vec<Answer> {
+    let answer = |finding| match finding {
+        Finding::Accepted { receipt } => Answer::Acked { receipt },
+        Finding::Unsent => Answer::Unsent,
+        Finding::Refused(Failure { fault, error, retry_after, silent, .. }) => {
+            Answer::Refused(Refusal { cause: fault.cause(), error, retry_after, silent })
+        }
+    };
+    Classifier::default().judge(batch, reports).into_iter().map(answer).collect()
 }

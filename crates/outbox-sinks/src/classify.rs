@@ -34,11 +34,16 @@
 //!    in two separate outages. This limit does not apply to `Load` if other messages are being accepted. However,
 //!    `Load` with a requested delay is a rate limit if ten of the destination's events are waiting for a retry.
 //!
+//! Some brokers apply one check to many messages: a Kafka topic validates records, and a RabbitMQ exchange routes
+//! them. A message that fails such a check is classified like a `Place` error, unless another message has passed
+//! the check in the same batch or since this one last failed.
+//!
 //! A backlog of invalid events must not look like an outage. Once ten `Content` or `Access` errors have been
 //! attributed to individual messages, further errors of those kinds are `Attempt` instead of `Sink`. The
 //! table applies again once a batch succeeds, or one minute after an error was last attributed to a message.
 
 mod rules;
+pub(crate) mod shared_checks;
 mod timelines;
 
 use std::collections::{HashMap, HashSet};
@@ -49,8 +54,9 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use self::rules::{Evidence, FEW, failure_class};
+use self::shared_checks::{LastPassed, PassedInBatch};
 use self::timelines::{Timelines, destination};
-use crate::{Answer, Cause, ErrorKind, Message, Refusal, Report, Scope, SendError, SendResult};
+use crate::{ErrorKind, Message, Report, Scope, SendError, SendResult};
 
 /// The number of consecutive failures that suggests an outage rather than problems with individual messages.
 pub(crate) const OUTAGE_THRESHOLD: usize = 10;
@@ -136,6 +142,7 @@ pub struct Classifier {
     accepted_by_target: HashMap<(Scope, String), Instant>,
     /// The send time of the last accepted message, across all targets.
     accepted: Option<Instant>,
+    shared_checks: LastPassed,
     /// The failure history of events that may be retried.
     failures: HashMap<Uuid, FailureHistory>,
     /// Whether the sink was classified as unavailable and has accepted nothing since.
@@ -231,6 +238,7 @@ impl Classifier {
     /// Records messages that were accepted while the rest of their batch is still in flight.
     #[doc(hidden)]
     pub fn record_accepted(&mut self, batch: &[Message<'_>], accepted: &[(usize, Report)]) {
+        self.shared_checks.record(accepted.iter().map(|(_, report)| report));
         self.remember_accepted(accepted.iter().map(|(index, report)| (&batch[*index], report)));
     }
 
@@ -249,10 +257,11 @@ impl Classifier {
         reports: Vec<Report>,
         facts: &BatchFacts,
     ) -> Vec<Finding> {
-        let (timelines, recent) = match reports.iter().any(|report| report.seen.error().is_some()) {
+        let (timelines, recent, passed) = match reports.iter().any(|report| report.seen.error().is_some()) {
             true => (
                 Timelines::new(batch, &reports, &self.accepted_by_target),
                 self.recent_failures(batch, &reports),
+                PassedInBatch::of(&reports),
             ),
             false => Default::default(),
         };
@@ -262,11 +271,12 @@ impl Classifier {
             .map(|(message, report)| match report.seen.error() {
                 Some(error) => Evidence {
                     was_snoozed: facts.snooze_errors.get(&message.event.id).is_some_and(|last| last == error),
-                    ..self.evidence(&timelines, &recent, message, report)
+                    ..self.evidence(&timelines, &recent, &passed, message, report)
                 },
                 None => Evidence::default(),
             })
             .collect();
+        self.shared_checks.record(reports.iter());
         let is_confined = facts.has_many_destinations && recent.destinations.len() <= FEW;
         self.remember_accepted(batch.iter().zip(&reports).filter(|(_, report)| report.seen.is_accepted()));
         let findings: Vec<Finding> = batch
@@ -288,6 +298,7 @@ impl Classifier {
         &self,
         timelines: &Timelines<'_>,
         recent: &RecentFailures,
+        passed: &PassedInBatch,
         message: &Message<'_>,
         report: &Report,
     ) -> Evidence {
@@ -313,8 +324,12 @@ impl Classifier {
         // successes from earlier batches, because an outage may have begun since then.
         let is_stable = (!self.in_outage && after) || is_simultaneous(in_batch);
         let history = self.failures.get(&message.event.id);
-        let accepted_since = history.is_some_and(|history| last_before.is_some_and(|at| at > history.last));
+        let passed_since =
+            history.is_some_and(|history| self.shared_checks.passed_since(report, history.last));
+        let accepted_since =
+            passed_since || history.is_some_and(|history| last_before.is_some_and(|at| at > history.last));
         Evidence {
+            check_rejects_all: passed.rejects_all(report) && !passed_since,
             target_accepts: after || (is_short_streak && is_simultaneous(last_before)) || cut_off,
             streak,
             isolated: is_short_streak && is_stable,
@@ -511,33 +526,13 @@ impl FailureClass {
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
+            Self::Message => "message",
+            Self::Attempt => "unclear",
+            Self::Place => "destination",
+            Self::Sink => "sink",
             Self::Nobody => "nobody",
-            fault => fault.cause().as_str(),
         }
     }
-
-    /// Returns the corresponding [`Cause`] for an [`Answer`].
-    #[must_use]
-    pub fn cause(self) -> Cause {
-        match self {
-            Self::Message => Cause::Message,
-            Self::Attempt => Cause::Unclear,
-            Self::Place | Self::Nobody => Cause::Destination,
-            Self::Sink => Cause::Sink,
-        }
-    }
-}
-
-/// Classifies a batch without any history and converts the findings to [`Answer`]s.
-pub(crate) fn answers(batch: &[Message<'_>], reports: Vec<Report>) -> Vec<Answer> {
-    let answer = |finding| match finding {
-        Finding::Accepted { receipt } => Answer::Acked { receipt },
-        Finding::Unsent => Answer::Unsent,
-        Finding::Refused(Failure { fault, error, retry_after, silent, .. }) => {
-            Answer::Refused(Refusal { cause: fault.cause(), error, retry_after, silent })
-        }
-    };
-    Classifier::default().judge(batch, reports).into_iter().map(answer).collect()
 }
 
 #[cfg(test)]

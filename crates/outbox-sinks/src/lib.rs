@@ -7,7 +7,6 @@
 mod answer;
 #[allow(dead_code, reason = "unused in builds without a sink that sends messages one at a time")]
 pub mod batch;
-#[allow(dead_code, reason = "only some sinks classify their own results")]
 pub mod classify;
 mod compat;
 mod error;

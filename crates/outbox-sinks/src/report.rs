@@ -20,6 +20,24 @@ pub struct Report {
     pub place: Scope,
     /// When the message was sent. The classifier uses this to compare a failure with earlier and later sends.
     pub sent: Instant,
+    pub(crate) check: Option<SharedCheck>,
+}
+
+/// The result of a check that the broker applies to many messages, such as a topic's record validation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct SharedCheck {
+    /// The hash of the name of the topic or exchange.
+    pub(crate) id: u64,
+    pub(crate) passed: bool,
+}
+
+impl SharedCheck {
+    #[cfg(any(test, feature = "kafka", feature = "rabbitmq"))]
+    pub(crate) fn new(name: &str, passed: bool) -> Self {
+        use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+
+        Self { id: BuildHasherDefault::<DefaultHasher>::new().hash_one(name), passed }
+    }
 }
 
 /// The part of a sink that a message goes to. An outage of that part affects all of its messages.
@@ -97,7 +115,7 @@ impl Report {
     /// Creates a report with the default scope, [`Scope::Destination`].
     #[must_use]
     pub fn new(seen: SendResult, sent: Instant) -> Self {
-        Self { seen, place: Scope::default(), sent }
+        Self { seen, place: Scope::default(), sent, check: None }
     }
 
     /// Sets the part of the sink that the result applies to.

@@ -11,6 +11,8 @@ pub(super) const FEW: usize = 2;
 pub(super) struct Evidence {
     /// The same target accepted other messages around the same time.
     pub(super) target_accepts: bool,
+    /// The message failed a check that no other has passed, in this batch or since this message last failed.
+    pub(super) check_rejects_all: bool,
     /// The number of consecutive failures, including this one.
     pub(super) streak: usize,
     /// The number of keys that have failed since the last success, in the whole sink or at this destination.
@@ -40,8 +42,18 @@ pub(super) struct Evidence {
     pub(super) accepted_later_elsewhere: bool,
 }
 
+impl Evidence {
+    /// Returns whether the event has already used an attempt, and no other key is failing. Such an event keeps using
+    /// attempts, because a poison event on a quiet system would otherwise need new traffic for each of them.
+    fn keeps_failing_alone(self) -> bool {
+        self.used_attempt && self.failing_keys == 1 && !self.in_outage
+    }
+}
+
 /// Returns the class of a failure. `kind` is `None` if there was no response.
 pub(super) fn failure_class(kind: Option<ErrorKind>, facts: Evidence) -> FailureClass {
+    let kind =
+        if facts.check_rejects_all && !facts.keeps_failing_alone() { Some(ErrorKind::Place) } else { kind };
     match kind {
         Some(ErrorKind::Message) => FailureClass::Message,
         Some(ErrorKind::Unclear) => FailureClass::Attempt,
@@ -82,8 +94,7 @@ fn caused_by_message(kind: Option<ErrorKind>, facts: Evidence) -> Option<Failure
         Some(ErrorKind::Load) if is_repeated && (target_accepts || is_short_streak) => FailureClass::Attempt,
         // Many timeouts suggest a slow connection, even if messages succeeded on another connection.
         None | Some(ErrorKind::Server) if is_repeated && is_short_streak => FailureClass::Attempt,
-        // Without this rule, a poison event on a quiet system would need new traffic for each of its attempts.
-        _ if facts.used_attempt && facts.failing_keys == 1 && !facts.in_outage => FailureClass::Attempt,
+        _ if facts.keeps_failing_alone() => FailureClass::Attempt,
         _ => return None,
     })
 }

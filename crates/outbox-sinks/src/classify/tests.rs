@@ -4,12 +4,14 @@ use outbox_store::Event;
 use time::OffsetDateTime;
 
 use super::*;
+use crate::report::SharedCheck;
 
 /// A test harness that classifies batches written in a compact notation.
 ///
 /// Each message is one character, optionally followed by an event id. `+` is accepted, `-` is unsent and `.`
 /// is a timeout. The errors are `c` (content), `u` (access), `l` (load), `p` (destination), `s` (sink), `m`
-/// (message), `5` (server), `r` (load with a requested delay) and `?` (unclear). Each event has its own key.
+/// (message), `5` (server), `r` (load with a requested delay) and `?` (unclear). `P` passes a shared check, `V` fails
+/// it with a content error, and `R` fails it with an unclear error. Each event has its own key.
 struct Scenario {
     classifier: Classifier,
     now: Instant,
@@ -65,7 +67,8 @@ impl Scenario {
         let report = |(destination, kind, _): &(&str, &str, Event)| {
             self.now += Duration::from_millis(1);
             let part = if destination.is_empty() { Scope::Sink } else { Scope::Destination };
-            Report::new(send_result(kind), self.now).at(part)
+            let check = "PVR".contains(kind).then(|| SharedCheck::new("check", *kind == "P"));
+            Report { check, ..Report::new(send_result(kind), self.now).at(part) }
         };
         let reports: Vec<Report> = sent.iter().map(report).collect();
         let findings = self.classifier.classify(&messages, reports, &self.facts);
@@ -91,11 +94,11 @@ fn message<'m>(destination: &'m str, event: &'m Event) -> Message<'m> {
 
 fn send_result(kind: &str) -> SendResult {
     let about = match kind {
-        "+" => return SendResult::Accepted { receipt: None },
+        "+" | "P" => return SendResult::Accepted { receipt: None },
         "-" => return SendResult::Unsent,
         "." => return SendResult::Silent { error: String::new() },
         "r" => return SendResult::Refused(SendError::new(ErrorKind::Load, "").until(Some(Duration::ZERO))),
-        "c" => ErrorKind::Content,
+        "c" | "V" => ErrorKind::Content,
         "u" => ErrorKind::Access,
         "l" => ErrorKind::Load,
         "p" => ErrorKind::Place,
@@ -340,4 +343,26 @@ fn a_second_outage_after_a_short_recovery_creates_no_dead_letters() {
     for _ in 0..10 {
         assert_eq!(scenario.batch(&left_over), "s".repeat(20), "no further attempts are counted");
     }
+}
+
+#[test]
+fn a_shared_check_that_nothing_passes_uses_no_attempts() {
+    let mut scenario = Scenario::new();
+    assert_eq!(scenario.batch("a: P"), "+");
+    assert_eq!(scenario.batch("a: V1, b: R2"), "pp");
+    assert_eq!(scenario.batch("a: + V1, b: + R2"), "++nn", "the accepted messages skipped the check");
+    assert_eq!(scenario.batch("a: P V1, b: + R2"), "++Fa");
+}
+
+#[test]
+fn a_message_that_fails_a_shared_check_alone_still_becomes_a_dead_letter() {
+    let mut scenario = Scenario::new();
+    assert_eq!(scenario.batch("a: V1, b: R2"), "pp");
+    assert_eq!(scenario.batch("c: P"), "+");
+    assert_eq!(scenario.batch("a: V1"), "F");
+    assert_eq!(scenario.batch("c: P"), "+");
+    assert_eq!(scenario.batch("b: R2"), "a");
+    scenario.retried.push(2);
+    assert_eq!(scenario.batch("b: R2"), "a");
+    assert_eq!(scenario.batch("b: R2 R3"), "np", "a second key suggests an outage");
 }

@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::batch::{BatchReports, TargetActivity, destination, send_keyed};
+use crate::classify::shared_checks::PassedInBatch;
 use crate::{Answer, Cause, Message, Progress, Refusal, Report};
 
 /// Sends a batch with up to `concurrency` messages in flight, but only one at a time for each key.
@@ -83,8 +84,11 @@ impl BatchReports {
     /// Converts the reports to the result of [`Sink::publish`](crate::Sink::publish).
     #[allow(dead_code, reason = "unused in builds without a sink that sends messages one at a time")]
     pub(crate) fn into_answers(self) -> Vec<Answer> {
-        let answer =
-            |(report, activity): (Report, _)| Answer::from_result(report.seen, timeout_cause(activity));
+        let passed = PassedInBatch::of(&self.reports);
+        let answer = |(report, activity): (Report, _)| match report.seen.error() {
+            Some(error) if passed.rejects_all(&report) => Answer::refused(Cause::Destination, error),
+            _ => Answer::from_result(report.seen, timeout_cause(activity)),
+        };
         self.reports.into_iter().zip(self.activity).map(answer).collect()
     }
 }

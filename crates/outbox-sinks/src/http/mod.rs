@@ -23,9 +23,10 @@ use tokio::time::Instant;
 
 pub use config::Config;
 
+use crate::answer::answers;
 use crate::error::OptionError;
 use crate::reload::Reloading;
-use crate::{Answer, Message, Progress, Report, Scope, SendError, SendMode, Sink, classify};
+use crate::{Answer, Message, Progress, Report, Scope, SendError, SendMode, Sink};
 use concurrency::ConcurrencyLimiter;
 use connection::Endpoint;
 
@@ -60,7 +61,7 @@ impl Sink for Http {
     }
 
     async fn publish(&self, batch: &[Message<'_>], deadline: Instant) -> Vec<Answer> {
-        classify::answers(batch, self.deliver(batch, &Progress::new(deadline)).await)
+        answers(batch, self.deliver(batch, &Progress::new(deadline)).await)
     }
 
     async fn deliver(&self, batch: &[Message<'_>], progress: &Progress) -> Vec<Report> {

@@ -26,7 +26,7 @@ use tokio::time::Instant;
 pub use self::config::{Compression, Config, Partitioner, SaslMechanism};
 use self::connection::Pool;
 pub use self::properties::Properties;
-use crate::classify::answers;
+use crate::answer::answers;
 use crate::reload::Reloading;
 use crate::{Answer, Message, Progress, Report, Scope, SendError, Sink};
 

@@ -2,7 +2,7 @@
 //!
 //! This module performs no I/O and does not read the clock.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{HashMap, VecDeque};
 
 use rdkafka::types::RDKafkaErrorCode as Code;
 use tokio::time::Instant;
@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use super::RecordSettings;
 use super::connection::Delivery;
 use super::errors::{error_kind, is_batch_error, is_unacknowledged};
+use crate::report::SharedCheck;
 use crate::{ErrorKind, Message, Report, Scope, SendError, SendResult};
 
 /// Upper bounds on the encoding overhead of a record and of each header, in bytes.
@@ -333,6 +334,16 @@ impl<'m> Schedule<'m> {
             let topic = self.batch[index].destination.as_deref().unwrap_or_default();
             let gap = &mut gaps[self.key_of[index]];
             let MessageState { status, sent, partition } = state;
+            let check = match &status {
+                // Schema validation does not apply to tombstones.
+                Status::Accepted { .. } if self.batch[index].body.is_some() => {
+                    Some(SharedCheck::new(topic, true))
+                }
+                Status::Refused(error) if error.about == ErrorKind::Content => {
+                    Some(SharedCheck::new(topic, false))
+                }
+                _ => None,
+            };
             let result = match status {
                 // An earlier message with this key was not accepted. Report this one as unsent, so that both
                 // are resent in order.
@@ -344,7 +355,7 @@ impl<'m> Schedule<'m> {
                     SendResult::Accepted { receipt: Some(receipt(topic, partition, offset)) }
                 }
                 Status::Unsent | Status::Sent => SendResult::Unsent,
-                Status::Refused(send_error) => SendResult::Refused(accepted.reclassify(topic, send_error)),
+                Status::Refused(send_error) => SendResult::Refused(send_error),
                 Status::TimedOut => timeout_result(producer_errors),
             };
             // An earlier message with this key was resent after this one, so the two were written out of
@@ -358,7 +369,7 @@ impl<'m> Schedule<'m> {
                 _ if partition < 0 => Scope::Destination,
                 _ => Scope::Partition(partition),
             };
-            reports.push(Report::new(result, sent).at(scope));
+            reports.push(Report { check, ..Report::new(result, sent).at(scope) });
         }
         reports
     }
@@ -407,6 +418,9 @@ impl<'m> Schedule<'m> {
             Code::TopicAuthorizationFailed => {
                 format!("no permission to write to topic {topic}; grant WRITE and DESCRIBE ({code})")
             }
+            Code::InvalidRecord => format!(
+                "topic {topic}: {code}; if it rejects every record, check whether the topic enforces schema validation"
+            ),
             code => format!("topic {topic}: {code}"),
         };
         SendError::new(error_kind(code), error)
@@ -429,8 +443,6 @@ impl<'m> Schedule<'m> {
 struct AcceptedRecords<'m> {
     /// For each topic and partition, the latest send time of a message that was acknowledged with an offset.
     written: HashMap<(&'m str, i32), Instant>,
-    /// Topics that accepted at least one record other than a tombstone.
-    topics_with_payloads: HashSet<&'m str>,
 }
 
 impl<'m> AcceptedRecords<'m> {
@@ -439,9 +451,6 @@ impl<'m> AcceptedRecords<'m> {
         for (message, state) in batch.iter().zip(states) {
             let Status::Accepted { offset } = state.status else { continue };
             let topic = message.destination.as_deref().unwrap_or_default();
-            if message.body.is_some() {
-                accepted.topics_with_payloads.insert(topic);
-            }
             if offset >= 0 {
                 let last = accepted.written.entry((topic, state.partition)).or_insert(state.sent);
                 *last = state.sent.max(*last);
@@ -457,20 +466,6 @@ impl<'m> AcceptedRecords<'m> {
     /// accepts any sequence number from a new producer, so the earlier messages may be missing.
     fn may_be_lost(&self, topic: &str, partition: i32, sent: Instant) -> bool {
         self.written.get(&(topic, partition)).is_some_and(|written| *written >= sent)
-    }
-
-    /// Decides whether an "invalid record" error was caused by the record or by the topic. The topic's
-    /// configuration is the likely cause if the topic accepted nothing from this batch, or only tombstones.
-    fn reclassify(&self, topic: &str, refused: SendError) -> SendError {
-        if refused.about != ErrorKind::Content || self.topics_with_payloads.contains(topic) {
-            return refused;
-        }
-        let error = format!(
-            "{}; the topic accepted no record with a payload in this batch. Check whether the topic \
-             enforces schema validation",
-            refused.error
-        );
-        SendError::new(ErrorKind::Place, error)
     }
 }
 

@@ -8,6 +8,7 @@ use outbox_store::{Event, Payload};
 use uuid::Uuid;
 
 use super::*;
+use crate::classify::{Classifier, FailureClass};
 use crate::kafka::Partitioner;
 
 const RECORDS: RecordSettings =
@@ -162,9 +163,9 @@ fn a_timeout_is_reported_with_its_partition() {
 }
 
 #[test]
-fn invalid_records_are_topic_errors_if_only_tombstones_are_accepted() {
+fn an_accepted_tombstone_does_not_show_that_a_record_is_invalid() {
     for (body, expected) in
-        [(None, ErrorKind::Place), (Some(Bytes::from_static(b"taken")), ErrorKind::Content)]
+        [(None, FailureClass::Nobody), (Some(Bytes::from_static(b"valid")), FailureClass::Message)]
     {
         let events = events(&["a", "b"], 10);
         let mut batch = messages(&events);
@@ -175,7 +176,8 @@ fn invalid_records_are_topic_errors_if_only_tombstones_are_accepted() {
         report(&mut schedule, 1, 0, Err(Code::InvalidRecord));
         assert_eq!(send_all(&mut schedule), [1], "the rejected message must be resent individually");
         report(&mut schedule, 1, 0, Err(Code::InvalidRecord));
-        assert_eq!(error_kind(&schedule.reports(&ProducerErrors::default())[1]), Some(expected));
+        let findings = Classifier::default().judge(&batch, schedule.reports(&ProducerErrors::default()));
+        assert_eq!(findings[1].fault(), Some(expected));
     }
 }
 

@@ -1,18 +1,17 @@
 //! Publishes a batch to RabbitMQ and converts the server's responses to one result per message.
 
-use std::collections::HashMap;
 use std::time::Duration;
 
 use lapin::ExchangeKind;
-use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::connection::Link;
 use super::message::Outgoing;
 use super::shared_channel::Outcome;
 use super::{BLOCKED, RabbitMq, errors};
-use crate::batch::{BatchReports, deliver_keyed};
+use crate::batch::{BatchReports, destination, send_keyed};
 use crate::error::Unreachable;
+use crate::report::SharedCheck;
 use crate::{ErrorKind, Message, Progress, Report, SendResult};
 
 /// The sink normally waits for all confirms on a channel before it reports any result. When only this much
@@ -31,39 +30,33 @@ impl RabbitMq {
             link.release();
             return all(BLOCKED.into());
         }
-        let (routed, concurrency) =
-            (RoutingLog::default(), self.config.max_in_flight.min(link.channel_limit()));
+        let concurrency = self.config.max_in_flight.min(link.channel_limit());
         let resolve_by = deadline.checked_sub(RESOLVE_MARGIN).unwrap_or(deadline);
-        let send = |message| self.send(&link, message, resolve_by, &routed);
-        let mut sent = deliver_keyed(batch, progress, concurrency, send).await;
-        routed.reclassify(batch, &mut sent.reports);
+        let targets: Vec<_> = batch.iter().map(destination).collect();
+        let send = |index: usize| self.send(&link, &batch[index], resolve_by);
+        let mut sent = send_keyed(batch, &targets, progress, concurrency, send).await;
         // Discard the connection if any message timed out, because the message may still be in a send buffer.
         let any_timed_out = explain_timeouts(&mut sent.reports, link.is_blocked());
         link.end(&sent.reports, !any_timed_out);
         sent
     }
 
-    async fn send(
-        &self,
-        link: &Link,
-        message: &Message<'_>,
-        resolve_by: Instant,
-        routed: &RoutingLog,
-    ) -> SendResult {
+    async fn send(&self, link: &Link, message: &Message<'_>, resolve_by: Instant) -> Report {
+        let sent = Instant::now();
         let outgoing = match Outgoing::new(message, &self.config.exchange, link.frame_max()) {
             Ok(outgoing) => outgoing,
-            Err(error) => return error.into(),
+            Err(error) => return Report::new(error.into(), sent),
         };
         let mut outcome = link.publish(&outgoing, resolve_by).await;
         if self.config.create && is_missing(&outgoing, &outcome) {
             if let Err(error) = self.declare(link, &outgoing).await {
                 let error = format!("{} cannot be created: {}", outgoing.address, errors::describe(&error));
-                return SendResult::refused(ErrorKind::Place, error);
+                return Report::new(SendResult::refused(ErrorKind::Place, error), sent);
             }
             outcome = link.publish(&outgoing, resolve_by).await;
         }
-        routed.record(&outgoing, &outcome);
-        send_result(&outgoing, outcome)
+        let check = routing_check(&outgoing, &outcome);
+        Report { check, ..Report::new(send_result(&outgoing, outcome), sent) }
     }
 
     async fn declare(&self, link: &Link, outgoing: &Outgoing) -> lapin::Result<()> {
@@ -111,7 +104,7 @@ fn send_result(outgoing: &Outgoing, outcome: Outcome) -> SendResult {
             ),
         ),
         // Keep the failure retryable, because messages are also unroutable during a restart of the queue's
-        // node. `RoutingLog::reclassify` may later change the kind to `Place`.
+        // node.
         Outcome::Returned { reason } => SendResult::refused(
             ErrorKind::Unclear,
             format!(
@@ -126,48 +119,15 @@ fn send_result(outgoing: &Outgoing, outcome: Outcome) -> SendResult {
     }
 }
 
-/// Records which exchanges routed messages in a batch, and which messages came back as unroutable.
-///
-/// If an exchange routed no messages at all, the failures are attributed to the exchange instead of to the
-/// individual messages.
-#[derive(Debug, Default)]
-struct RoutingLog(Mutex<Routes>);
-
-#[derive(Debug, Default)]
-struct Routes {
-    /// Exchanges that routed a message. A `Vec` is enough, because there are rarely more than two.
-    exchanges: Vec<String>,
-    /// Maps the ID of each unroutable message to its exchange.
-    returned: HashMap<String, String>,
-}
-
-impl RoutingLog {
-    fn record(&self, outgoing: &Outgoing, outcome: &Outcome) {
-        let exchange = &outgoing.address.exchange;
-        let mut routes = self.0.lock();
-        match outcome {
-            Outcome::Acked | Outcome::Nacked => {
-                if !routes.exchanges.contains(exchange) {
-                    routes.exchanges.push(exchange.clone());
-                }
-            }
-            Outcome::Returned { .. } => {
-                routes.returned.insert(outgoing.message_id.to_string(), exchange.clone());
-            }
-            Outcome::Unmatched | Outcome::Failed(_) => {}
-        }
-    }
-
-    fn reclassify(self, batch: &[Message<'_>], reports: &mut [Report]) {
-        let Routes { exchanges, returned } = self.0.into_inner();
-        for (message, report) in batch.iter().zip(reports) {
-            let SendResult::Refused(error) = &mut report.seen else { continue };
-            match returned.get(&message.event.id.to_string()) {
-                Some(exchange) if !exchanges.contains(exchange) => error.about = ErrorKind::Place,
-                _ => {}
-            }
-        }
-    }
+/// Returns whether the exchange routed the message, if the outcome shows that.
+fn routing_check(outgoing: &Outgoing, outcome: &Outcome) -> Option<SharedCheck> {
+    let is_routed = match outcome {
+        _ if outgoing.address.is_queue() => return None,
+        Outcome::Acked | Outcome::Nacked => true,
+        Outcome::Returned { .. } => false,
+        Outcome::Unmatched | Outcome::Failed(_) => return None,
+    };
+    Some(SharedCheck::new(&outgoing.address.exchange, is_routed))
 }
 
 /// Returns whether any message timed out. If RabbitMQ is blocking publishers because of a memory or disk
