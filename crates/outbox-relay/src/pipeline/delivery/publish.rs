@@ -128,7 +128,10 @@ impl Publishing<'_, '_> {
                 }
             }
             self.update_reservation();
-            self.delivery.reservation.announce_settled();
+            // Otherwise the next claim would find only keys in flight.
+            if group.frees_key {
+                self.delivery.reservation.announce_settled();
+            }
         }
     }
 
