@@ -30,7 +30,7 @@ pub(super) fn event(work: &Workload, n: u32) -> Event {
     }
 }
 
-pub(super) fn sink(options: serde_json::Value) -> Result<Arc<dyn Sink>> {
+pub(crate) fn sink(options: serde_json::Value) -> Result<Arc<dyn Sink>> {
     let spec: SinkSpec = serde_json::from_value(options)?;
     spec.build("bench").map_err(anyhow::Error::msg)
 }
@@ -88,7 +88,7 @@ pub(super) async fn time_sink(
     Ok(start.elapsed())
 }
 
-pub(super) async fn publish(sink: &dyn Sink, batch: &[Event], destination: &str) -> Result<()> {
+pub(crate) async fn publish(sink: &dyn Sink, batch: &[Event], destination: &str) -> Result<()> {
     let message = |event| Message {
         event,
         queue: "default",

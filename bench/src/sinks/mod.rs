@@ -1,7 +1,7 @@
 //! The `sink` benchmark: measures a sink's overhead by publishing the same messages through the sink and
 //! directly through the broker's client library. No database is involved.
 
-mod harness;
+pub(crate) mod harness;
 pub(crate) mod http;
 mod kafka;
 mod nats;

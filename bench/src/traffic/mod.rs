@@ -8,6 +8,7 @@ mod outcome;
 mod play;
 mod receiver;
 mod relay;
+mod sink_alone;
 mod table;
 mod workloads;
 mod writer;

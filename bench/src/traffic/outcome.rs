@@ -22,6 +22,8 @@ pub(super) struct Recording {
     pub(super) commits: Vec<Duration>,
     /// When each event would have arrived with the ideal scheduler.
     pub(super) ideal_arrivals: Vec<Duration>,
+    /// The waits of the same events without a relay or database, if those were measured.
+    pub(super) sink_alone: Option<Vec<Duration>>,
     /// The event number and time of every arrival, in order.
     pub(super) arrivals: Vec<(usize, Duration)>,
     /// The events that were still pending or in flight at the end.
@@ -40,6 +42,7 @@ pub(super) struct Wait {
 pub(super) struct Outcome {
     pub(super) wait: Wait,
     pub(super) ideal_wait: Wait,
+    pub(super) sink_alone_wait: Option<Wait>,
     pub(super) limit_ms: f64,
     pub(super) duplicates: usize,
     pub(super) lost: usize,
@@ -58,14 +61,15 @@ impl Outcome {
         let missing = || (0..first.len()).filter(|&number| first[number].is_none());
         let wait = run.wait(|number| first[number].map_or(run.end, |position| run.arrivals[position].1));
         let ideal_wait = run.wait(|number| run.ideal_arrivals[number]);
-        let limit_ms = ALLOWED_FACTOR * ideal_wait.p95_ms + ALLOWED_OVERHEAD_MS;
+        let sink_alone_wait = run.sink_alone.as_ref().map(|waits| Wait::of(waits.iter().copied()));
+        let limit_ms = ALLOWED_FACTOR * sink_alone_wait.unwrap_or(ideal_wait).p95_ms + ALLOWED_OVERHEAD_MS;
         let duplicates = run.arrivals.len() - first.iter().flatten().count();
         let lost = missing().filter(|number| !run.unsettled.contains(number)).count();
         let overdue = missing().filter(|&n| run.events[n].is_measured && run.unsettled.contains(&n)).count();
         let out_of_order =
             if run.ordering == Ordering::Key { count_overtaking(&run.events, &first) } else { 0 };
         let passed = wait.p95_ms <= limit_ms && duplicates + lost + out_of_order + overdue == 0;
-        Self { wait, ideal_wait, limit_ms, duplicates, lost, out_of_order, overdue, passed }
+        Self { wait, ideal_wait, sink_alone_wait, limit_ms, duplicates, lost, out_of_order, overdue, passed }
     }
 }
 
@@ -74,10 +78,15 @@ impl Recording {
     fn wait(&self, arrival: impl Fn(usize) -> Duration) -> Wait {
         let measured = (0..self.events.len()).filter(|&number| self.events[number].is_measured);
         // An event can arrive before the writer learns that its commit succeeded.
-        let waits = measured.map(|number| arrival(number).saturating_sub(self.commits[number]));
+        Wait::of(measured.map(|number| arrival(number).saturating_sub(self.commits[number])))
+    }
+}
+
+impl Wait {
+    fn of(waits: impl Iterator<Item = Duration>) -> Self {
         let mut waits: Vec<_> = waits.map(|wait| wait.as_micros() as f64 / 1000.0).collect();
         waits.sort_by(f64::total_cmp);
-        Wait { p50_ms: percentile(&waits, 0.5), p95_ms: percentile(&waits, 0.95) }
+        Self { p50_ms: percentile(&waits, 0.5), p95_ms: percentile(&waits, 0.95) }
     }
 }
 
@@ -106,6 +115,7 @@ mod tests {
             ordering: Ordering::Key,
             commits: vec![ms(0); 3],
             ideal_arrivals: vec![ms(40); 3],
+            sink_alone: None,
             arrivals: arrivals.iter().map(|&(number, at)| (number, ms(at))).collect(),
             unsettled: HashSet::new(),
             end: ms(90),
@@ -121,6 +131,12 @@ mod tests {
         assert!(!Outcome::of(&late).passed);
         late.events[2].is_measured = false;
         assert!(Outcome::of(&late).passed);
+    }
+
+    #[test]
+    fn a_measured_baseline_replaces_the_simulated_one() {
+        let run = Recording { sink_alone: Some(vec![ms(80); 3]), ..recording(&[(0, 10), (1, 20), (2, 30)]) };
+        assert_eq!(Outcome::of(&run).limit_ms, 150.0);
     }
 
     #[test]

@@ -13,7 +13,7 @@ use super::outcome::{Outcome, Recording};
 use super::receiver::Receiver;
 use super::workloads::{Event, SLOW_DESTINATION, Scenario};
 use super::writer::Writer;
-use super::{Options, Ordering, relay};
+use super::{Options, Ordering, relay, sink_alone};
 use crate::engine::Server;
 use crate::sinks::Broker;
 
@@ -38,6 +38,7 @@ impl Fixture<'_> {
     pub(super) async fn play(&self, scenario: Scenario, run: usize) -> Result<Outcome> {
         let options = self.options;
         let (events, receiver) = self.prepare(scenario, run).await?;
+        let sink_alone = self.send_without_relay(&events, run).await?;
         let (database, directory) = (self.server.fresh_database().await?, tempfile::tempdir()?);
         let route = Route::to(&database.url, Duration::from_millis(options.database_delay.into())).await?;
         let mut relay =
@@ -65,6 +66,7 @@ impl Fixture<'_> {
             ordering: options.ordering,
             commits,
             ideal_arrivals: ideal_starts.iter().map(|start| *start + options.sink_delay() / 2).collect(),
+            sink_alone,
             arrivals: arrivals.map(|(number, at)| (number, at.saturating_duration_since(start))).collect(),
             unsettled: writer.unsettled().await?,
             end,
@@ -81,6 +83,16 @@ impl Fixture<'_> {
         let events = scenario.events(ordering, None);
         let receiver = Receiver::http(&events, delay).await?;
         Ok((events, receiver))
+    }
+
+    /// If the workload is a single backlog for a broker, returns the waits with the sink alone.
+    async fn send_without_relay(&self, events: &[Event], run: usize) -> Result<Option<Vec<Duration>>> {
+        let Some(broker) = self.broker.filter(|_| events.iter().all(|event| event.at.is_zero())) else {
+            return Ok(None);
+        };
+        let (receiver, _) =
+            Receiver::broker(broker, format!("alone-{run}"), self.options.sink_delay()).await?;
+        sink_alone::waits(events, self.options.ordering, &receiver).await.map(Some)
     }
 
     fn requests(&self, events: &[Event], commits: &[Duration]) -> Vec<Request> {

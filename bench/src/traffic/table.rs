@@ -35,16 +35,27 @@ impl Display for Table {
         writeln!(f, "**{}**\n", self.title)?;
         writeln!(
             f,
-            "| Workload | p50 (ms) | p95 (ms) | Ideal p50 | Ideal p95 | Limit | Duplicates | Lost | Out of order \
-             | Overdue | Result |\n|---|---:|---:|---:|---:|---:|---:|---:|---:|---:|---|"
+            "| Workload | p50 (ms) | p95 (ms) | Ideal p50 | Ideal p95 | Sink alone p95 | Limit | Duplicates \
+             | Lost | Out of order | Overdue | Result |\n|---|---:|---:|---:|---:|---:|---:|---:|---:|---:|---:|---|"
         )?;
         for Row { workload, outcome } in &self.rows {
-            let Outcome { wait, ideal_wait, limit_ms, duplicates, lost, out_of_order, overdue, passed } =
-                outcome;
+            let Outcome {
+                wait,
+                ideal_wait,
+                sink_alone_wait,
+                limit_ms,
+                duplicates,
+                lost,
+                out_of_order,
+                overdue,
+                passed,
+            } = outcome;
             write!(f, "| {workload} ")?;
-            for time in [wait.p50_ms, wait.p95_ms, ideal_wait.p50_ms, ideal_wait.p95_ms, *limit_ms] {
+            for time in [wait.p50_ms, wait.p95_ms, ideal_wait.p50_ms, ideal_wait.p95_ms] {
                 write!(f, "| {time:.0} ")?;
             }
+            let sink_alone = sink_alone_wait.map(|wait| format!("{:.0}", wait.p95_ms)).unwrap_or_default();
+            write!(f, "| {sink_alone} | {limit_ms:.0} ")?;
             let result = if *passed { "pass" } else { "FAIL" };
             writeln!(f, "| {duplicates} | {lost} | {out_of_order} | {overdue} | {result} |")?;
         }
