@@ -25,10 +25,11 @@ use crate::pipeline::store_backoff::StoreBackoff;
 /// How often a queue without free capacity checks again. A destination can turn out to be slow without any event.
 const CAPACITY_POLL_INTERVAL: Duration = Duration::from_millis(25);
 
-/// After a claim that found only keys in flight, new events wait at least this long, and at least
-/// [`HELD_PAUSE_FACTOR`] times as long as that claim took. They often belong to the same keys.
+/// After a claim that found only keys in flight, new events wait [`HELD_PAUSE_FACTOR`] times as long as that claim
+/// took, within these bounds. They often belong to the same keys, and each fruitless claim costs the database CPU time.
 const MIN_HELD_PAUSE: Duration = Duration::from_millis(3);
-const HELD_PAUSE_FACTOR: u32 = 2;
+const MAX_HELD_PAUSE: Duration = Duration::from_millis(35);
+const HELD_PAUSE_FACTOR: u32 = 6;
 
 /// How often the loop reports liveness while it waits for an unavailable sink to recover.
 const PERMIT_POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -233,8 +234,9 @@ impl QueueLoop {
         let claimer = &mut self.claimer;
         let at_most =
             if claimer.hears_settles() { IDLE_POLL_INTERVAL } else { self.pacing.after_in_flight() };
+        let pause = (claim_took * HELD_PAUSE_FACTOR).clamp(MIN_HELD_PAUSE, MAX_HELD_PAUSE).max(claim_took);
         let more = async {
-            tokio::join!(claimer.wait(at_most), sleep(MIN_HELD_PAUSE.max(claim_took * HELD_PAUSE_FACTOR)));
+            tokio::join!(claimer.wait(at_most), sleep(pause));
         };
         tokio::select! {
             () = self.shared.stop.cancelled() => {}

@@ -9,6 +9,9 @@ use crate::settings::ResolvedQueue;
 /// One claim takes at most as many events as the sink can send in this time.
 const MAX_CLAIM_WORK: Duration = Duration::from_millis(500);
 
+/// The same limit for a broker. It sends all keys at once, so longer claims do not make other keys wait.
+const MAX_BROKER_CLAIM_WORK: Duration = Duration::from_secs(1);
+
 /// With a short `publish_timeout`, a claim's work is limited to that timeout divided by this number. Two claims
 /// must fit well within the time for starting sends.
 const CLAIM_WORK_DIVISOR: u32 = 16;
@@ -75,11 +78,12 @@ pub(super) struct Budget {
 
 impl Budget {
     pub(super) fn new(queue: &ResolvedQueue, mode: SendMode) -> Self {
+        let max_work = if mode == SendMode::OnePerKey { MAX_BROKER_CLAIM_WORK } else { MAX_CLAIM_WORK };
         Self {
             mode,
             batch: queue.policy.batch.max(1) as usize,
             batch_bytes: queue.policy.batch_bytes,
-            claim_work: MAX_CLAIM_WORK.min(queue.publish_timeout / CLAIM_WORK_DIVISOR),
+            claim_work: max_work.min(queue.publish_timeout / CLAIM_WORK_DIVISOR),
             log_latency: INITIAL_LATENCY.as_secs_f64().ln(),
             samples: 0,
         }
@@ -190,7 +194,7 @@ mod tests {
         assert_eq!(first(HTTP, 10_000), Some((16, 1)));
         assert_eq!(first(HTTP, 100), Some((80, 5)));
         assert_eq!(first(HTTP, 0), Some((500, 500)));
-        assert_eq!(first(SendMode::OnePerKey, 5), Some((500, 100)));
+        assert_eq!(first(SendMode::OnePerKey, 5), Some((500, 200)));
         assert_eq!(first(SendMode::Pipelined, 10_000), Some((500, 500)));
     }
 
