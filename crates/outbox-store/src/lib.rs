@@ -29,7 +29,7 @@ mod store;
 mod sweep;
 mod text;
 
-pub use admin::audit::Action;
+pub use admin::audit::{Action, ActionState};
 pub use admin::change::{Change, turn_of_claims};
 pub use admin::dead_letters::{FailedEvent, Selection};
 pub use admin::diagnostics::{BlockedKey, Session};

@@ -7,8 +7,9 @@ use clap::{ArgGroup, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use outbox_store::EventState;
 use uuid::Uuid;
 
+use super::change_args::{ActionsArgs, ChangeArgs, MoveArgs, QueueArgs, ReplayArgs};
 use super::out::Format;
-use super::selection::{self, ChangeArgs, FILTER_HEADING, FilterArgs};
+use super::selection::{self, FILTER_HEADING, FilterArgs};
 use super::work::WorkArgs;
 use crate::command::decode_arguments;
 use crate::logging::LogFormat;
@@ -197,18 +198,26 @@ Examples:
     /// List, retry or discard failed events (dead letters)
     #[command(subcommand)]
     Failed(FailedCommand),
+    /// Retry events that are in backoff now, without waiting for their next attempt
+    #[command(after_help = "\
+The attempt counts stay unchanged. For dead letters, use `outbox failed retry`.
+
+Example:
+  outbox retry-now --queue webhooks")]
+    RetryNow(ChangeArgs),
     /// Queue delivered events for delivery again, oldest first
     #[command(after_help = "\
 Replayed events keep their ids, so consumers may drop them as duplicates. --new-ids avoids this.
 Once an event is delivered again, --since and --until match its new delivery time.
+If the command is interrupted, run it again to resume the replay.
 
 Example:
   outbox replay --queue orders --since \"2026-12-15 14:00\" --until \"2026-12-15 15:00\"")]
     Replay(ReplayArgs),
     /// Cancel waiting events so that they are not delivered
     #[command(after_help = "\
-Later events with the same key are still delivered.
-To undo, find the action's ID with `outbox actions`, then run `outbox actions undo ID`.
+The affected queues deliver nothing while the command runs. Afterwards, later events with the same key are delivered.
+The exit code is 1 if a selected event was already delivered or in flight.
 
 Example:
   outbox cancel --type OrderCreated --since 14:00")]
@@ -218,23 +227,14 @@ Example:
 Example:
   outbox move --queue ordres --to orders")]
     Move(MoveArgs),
-    /// Show the audit log of operator actions, or undo an action
+    /// Show the audit log of operator actions, or undo, resume or abort an action
     Actions(ActionsArgs),
     /// Pause delivery of a queue on all relays and workers
-    Pause {
-        /// The queue's name
-        queue: String,
-    },
+    Pause(QueueArgs),
     /// Resume delivery of a paused queue
-    Resume {
-        /// The queue's name
-        queue: String,
-    },
-    /// Remove an unused, empty queue from the list of queues
-    Forget {
-        /// The queue's name
-        queue: String,
-    },
+    Resume(QueueArgs),
+    /// Remove an unused queue, and delete its delivered, discarded and cancelled events
+    Forget(QueueArgs),
     /// Inspect the configuration
     #[command(subcommand)]
     Config(ConfigCommand),
@@ -270,7 +270,9 @@ impl Command {
             Self::Actions(args) => args.format,
             Self::Replay(ReplayArgs { change, .. })
             | Self::Move(MoveArgs { change, .. })
+            | Self::RetryNow(change)
             | Self::Cancel(change) => change.format,
+            Self::Pause(args) | Self::Resume(args) | Self::Forget(args) => args.format,
             Self::Failed(command) => match command {
                 FailedCommand::List { format, .. } | FailedCommand::Groups { format, .. } => *format,
                 FailedCommand::Retry(args) | FailedCommand::Discard(args) | FailedCommand::Restore(args) => {
@@ -334,63 +336,6 @@ pub(super) struct ShowArgs {
     /// Output format
     #[arg(long, value_name = "FORMAT", default_value = "table")]
     pub(super) format: Format,
-}
-
-#[derive(Debug, Args)]
-pub(super) struct ReplayArgs {
-    #[command(flatten)]
-    pub(super) change: ChangeArgs,
-
-    /// Maximum number of events to queue per second
-    #[arg(long, value_name = "N", value_parser = rate)]
-    pub(super) rate: Option<f64>,
-
-    /// Enqueue copies with new ids, so that consumers do not treat them as duplicates
-    #[arg(long)]
-    pub(super) new_ids: bool,
-}
-
-fn rate(text: &str) -> Result<f64, &'static str> {
-    let text = text.trim_end_matches("/s");
-    text.parse()
-        .ok()
-        .filter(|rate: &f64| rate.is_finite() && *rate >= 0.01)
-        .ok_or("expected a number of events per second, such as 50 (minimum 0.01)")
-}
-
-#[derive(Debug, Args)]
-pub(super) struct MoveArgs {
-    #[command(flatten)]
-    pub(super) change: ChangeArgs,
-
-    /// The target queue
-    #[arg(long, value_name = "NAME")]
-    pub(super) to: String,
-}
-
-#[derive(Debug, Args)]
-#[command(args_conflicts_with_subcommands = true)]
-pub(super) struct ActionsArgs {
-    #[command(subcommand)]
-    pub(super) command: Option<ActionsCommand>,
-
-    /// Maximum number of actions to show
-    #[arg(long, value_name = "N", default_value_t = 20)]
-    pub(super) limit: u32,
-
-    /// Output format
-    #[arg(long, value_name = "FORMAT", default_value = "table")]
-    pub(super) format: Format,
-}
-
-#[derive(Debug, Subcommand)]
-pub(super) enum ActionsCommand {
-    /// Undo a discard, cancel or move
-    Undo {
-        /// The action's id, as shown by `outbox actions`
-        #[arg(value_name = "ID")]
-        no: i64,
-    },
 }
 
 #[derive(Debug, Args)]

@@ -11,10 +11,11 @@ use serde::Serialize;
 use time::OffsetDateTime;
 use tokio::time::timeout;
 
+use super::announce;
+use super::change_args::ChangeArgs;
 use super::database;
 use super::failure::Failure;
 use super::out::{self, Format};
-use super::selection::ChangeArgs;
 use crate::command::CommandLine;
 use crate::config::ResolvedConfig;
 use crate::operate::bulk::{self, BulkOptions};
@@ -34,6 +35,8 @@ pub(super) async fn change(
     rate: Option<f64>,
 ) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
+    announce::database(settings);
+    announce::time_range(&args.events);
     let admin = admin(&*store)?;
     let filter = args.events.filter(Vec::new());
     let group = args.events.group.as_deref();

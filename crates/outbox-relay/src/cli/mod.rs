@@ -1,8 +1,10 @@
 //! The `outbox` command line: parses the arguments, runs a command and reports errors.
 
 mod actions;
+mod announce;
 mod args;
 mod change;
+mod change_args;
 mod check;
 mod console;
 mod database;
@@ -23,6 +25,7 @@ mod selection;
 mod shell;
 mod show;
 mod signals;
+mod status;
 mod sweep;
 mod why;
 mod work;
@@ -36,7 +39,8 @@ use crate::command::context;
 use crate::config::load::LoadedConfig;
 use crate::config::{ConfigError, ResolvedConfig};
 use crate::logging::{self, LogFormat};
-use args::{ActionsCommand, Cli, Command};
+use args::{Cli, Command};
+use change_args::ActionsCommand;
 use failure::{EXIT_CONFIG, EXIT_RUNTIME, Failure, one_line};
 use out::Format;
 
@@ -138,7 +142,7 @@ async fn execute(cli: Cli) -> Result<(), Failure> {
         Command::Migrate(command) => migrate::migrate(&settings, command).await,
         Command::Enqueue(args) => enqueue::enqueue(&settings, args).await,
         Command::Check { format } => check::check(&settings, format).await,
-        Command::Status { format, watch } => queues::status(&settings, format, watch).await,
+        Command::Status { format, watch } => status::status(&settings, format, watch).await,
         Command::Why { what, format } => why::why(&settings, what, format).await,
         Command::Relays { format } => relays::relays(&settings, format).await,
         Command::Workers { format } => jobs::workers(&settings, format).await,
@@ -149,6 +153,7 @@ async fn execute(cli: Cli) -> Result<(), Failure> {
             let kind = if args.new_ids { Change::Copy } else { Change::Replay };
             change::change(&settings, kind, &args.change, args.rate).await
         }
+        Command::RetryNow(args) => change::change(&settings, Change::RetryNow, &args, None).await,
         Command::Cancel(args) => change::change(&settings, Change::Cancel, &args, None).await,
         Command::Move(args) => {
             change::change(&settings, Change::Move { to: args.to }, &args.change, None).await
@@ -157,11 +162,11 @@ async fn execute(cli: Cli) -> Result<(), Failure> {
             Some(ActionsCommand::Undo { no }) => actions::undo(&settings, no).await,
             None => actions::list(&settings, args.limit, args.format).await,
         },
-        Command::Forget { queue } => queues::forget(&settings, &queue).await,
+        Command::Forget(args) => queues::forget(&settings, &args.queue).await,
         Command::Sweep { format } => sweep::sweep(&settings, format).await,
         Command::Failed(command) => failed::failed(&settings, command).await,
-        Command::Pause { queue } => queues::set_paused(&settings, &queue, true).await,
-        Command::Resume { queue } => queues::set_paused(&settings, &queue, false).await,
+        Command::Pause(args) => queues::set_paused(&settings, &args.queue, true).await,
+        Command::Resume(args) => queues::set_paused(&settings, &args.queue, false).await,
         Command::Dev(_) | Command::Config(_) | Command::Completions { .. } | Command::Man => Ok(()),
     }
 }

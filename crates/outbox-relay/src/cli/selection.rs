@@ -1,12 +1,12 @@
 //! Defines the filter and confirmation options that several commands share.
 
+use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-use clap::{ArgGroup, Args};
 use outbox_store::{EventFilter, EventState};
 use time::OffsetDateTime;
 use uuid::Uuid;
 
-use super::out::Format;
+use crate::command::CommandLine;
 use crate::operate::{filter, groups};
 
 pub(super) const FILTER_HEADING: &str = "Filters";
@@ -14,6 +14,17 @@ pub(super) const FILTER_HEADING: &str = "Filters";
 /// Parses an event id, ignoring surrounding whitespace from copy and paste.
 pub(super) fn id(text: &str) -> Result<Uuid, uuid::Error> {
     text.trim().parse()
+}
+
+/// A time, with the text that it was parsed from.
+#[derive(Clone, Debug)]
+pub(super) struct TypedTime {
+    pub(super) at: OffsetDateTime,
+    pub(super) text: String,
+}
+
+fn time(text: &str) -> Result<TypedTime, String> {
+    Ok(TypedTime { at: filter::time(text).map_err(|error| error.to_string())?, text: text.to_owned() })
 }
 
 /// Options that select events. An event must match all of them.
@@ -47,12 +58,12 @@ pub(super) struct FilterArgs {
     /// Match events at or after this time, such as 2h (two hours ago), 14:00, yesterday or "2026-12-24 14:00"
     /// (UTC). A time of day that is still in the future means that time yesterday. An event's time is when it
     /// was delivered or failed. For a waiting event, it is when the event was enqueued
-    #[arg(long, value_name = "TIME", value_parser = filter::time, help_heading = FILTER_HEADING)]
-    since: Option<OffsetDateTime>,
+    #[arg(long, value_name = "TIME", value_parser = time, help_heading = FILTER_HEADING)]
+    pub(super) since: Option<TypedTime>,
 
     /// Match events before this time
-    #[arg(long, value_name = "TIME", value_parser = filter::time, help_heading = FILTER_HEADING)]
-    until: Option<OffsetDateTime>,
+    #[arg(long, value_name = "TIME", value_parser = time, help_heading = FILTER_HEADING)]
+    pub(super) until: Option<TypedTime>,
 }
 
 impl FilterArgs {
@@ -63,36 +74,20 @@ impl FilterArgs {
         filter.event_type.clone_from(&self.event_type);
         filter.key.clone_from(&self.key);
         filter.error.clone_from(&self.error);
-        (filter.since, filter.until) = (self.since, self.until);
+        filter.since = self.since.as_ref().map(|time| time.at);
+        filter.until = self.until.as_ref().map(|time| time.at);
         filter.states = states;
         filter
     }
-}
 
-/// Commands that change events require at least one of these options, to avoid changing every event by
-/// accident.
-const SELECTORS: [&str; 9] = ["ids", "queue", "event_type", "key", "error", "group", "since", "until", "all"];
-
-/// Options of the commands that change events.
-#[derive(Clone, Debug, Args)]
-#[command(group(ArgGroup::new("which").required(true).multiple(true).args(SELECTORS)))]
-pub(super) struct ChangeArgs {
-    #[command(flatten)]
-    pub(super) events: FilterArgs,
-
-    /// Select all events
-    #[arg(long, conflicts_with_all = &SELECTORS[..8], help_heading = FILTER_HEADING)]
-    pub(super) all: bool,
-
-    /// Count the matching events without changing them
-    #[arg(long)]
-    pub(super) dry_run: bool,
-
-    /// Skip confirmation (implied when not on a terminal)
-    #[arg(long, short)]
-    pub(super) yes: bool,
-
-    /// Output format
-    #[arg(long, value_name = "FORMAT", default_value = "table")]
-    pub(super) format: Format,
+    /// Adds the options to `command`, with times as they were typed. The result is the same whenever the same command is
+    /// run, even if its times are relative.
+    pub(super) fn as_typed(&self, command: CommandLine) -> CommandLine {
+        let mut filter = self.filter(Vec::new());
+        (filter.since, filter.until) = (None, None);
+        command
+            .filter(&filter, self.group.as_deref())
+            .options("since", self.since.as_ref().map(|time| &time.text))
+            .options("until", self.until.as_ref().map(|time| &time.text))
+    }
 }

@@ -24,6 +24,8 @@ pub enum Change {
         /// The name of the target queue.
         to: String,
     },
+    /// Ends the backoff of waiting events, so that they are due immediately. Their attempt counts stay unchanged.
+    RetryNow,
 }
 
 impl Change {
@@ -38,6 +40,7 @@ impl Change {
             Self::Replay => "replay",
             Self::Copy => "copy",
             Self::Move { .. } => "move",
+            Self::RetryNow => "retry-now",
         }
     }
 

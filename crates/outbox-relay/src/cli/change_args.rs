@@ -1,0 +1,100 @@
+//! Defines the options of the commands that change events and queues.
+
+use clap::{ArgGroup, Args, Subcommand};
+
+use super::out::Format;
+use super::selection::{FILTER_HEADING, FilterArgs};
+
+/// Commands that change events require at least one of these options, to avoid changing every event by
+/// accident.
+const SELECTORS: [&str; 9] = ["ids", "queue", "event_type", "key", "error", "group", "since", "until", "all"];
+
+/// Options of the commands that change events.
+#[derive(Clone, Debug, Args)]
+#[command(group(ArgGroup::new("which").required(true).multiple(true).args(SELECTORS)))]
+pub(super) struct ChangeArgs {
+    #[command(flatten)]
+    pub(super) events: FilterArgs,
+
+    /// Select all events
+    #[arg(long, conflicts_with_all = &SELECTORS[..8], help_heading = FILTER_HEADING)]
+    pub(super) all: bool,
+
+    /// Count the matching events without changing them
+    #[arg(long)]
+    pub(super) dry_run: bool,
+
+    /// Skip confirmation (implied when not on a terminal)
+    #[arg(long, short)]
+    pub(super) yes: bool,
+
+    /// Output format
+    #[arg(long, value_name = "FORMAT", default_value = "table")]
+    pub(super) format: Format,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct ReplayArgs {
+    #[command(flatten)]
+    pub(super) change: ChangeArgs,
+
+    /// Maximum number of events to queue per second
+    #[arg(long, value_name = "N", value_parser = rate)]
+    pub(super) rate: Option<f64>,
+
+    /// Enqueue copies with new ids, so that consumers do not treat them as duplicates
+    #[arg(long)]
+    pub(super) new_ids: bool,
+}
+
+fn rate(text: &str) -> Result<f64, &'static str> {
+    let text = text.trim_end_matches("/s");
+    text.parse()
+        .ok()
+        .filter(|rate: &f64| rate.is_finite() && *rate >= 0.01)
+        .ok_or("expected a number of events per second, such as 50 (minimum 0.01)")
+}
+
+#[derive(Debug, Args)]
+pub(super) struct MoveArgs {
+    #[command(flatten)]
+    pub(super) change: ChangeArgs,
+
+    /// The target queue
+    #[arg(long, value_name = "NAME")]
+    pub(super) to: String,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct ActionsArgs {
+    #[command(subcommand)]
+    pub(super) command: Option<ActionsCommand>,
+
+    /// Maximum number of actions to show
+    #[arg(long, value_name = "N", default_value_t = 20)]
+    pub(super) limit: u32,
+
+    /// Output format
+    #[arg(long, global = true, value_name = "FORMAT", default_value = "table")]
+    pub(super) format: Format,
+}
+
+#[derive(Debug, Subcommand)]
+pub(super) enum ActionsCommand {
+    /// Undo a discard, cancel or move
+    Undo {
+        /// The action's id, as shown by `outbox actions`
+        #[arg(value_name = "ID")]
+        no: i64,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(super) struct QueueArgs {
+    /// The queue's name
+    pub(super) queue: String,
+
+    /// Output format
+    #[arg(long, value_name = "FORMAT", default_value = "table")]
+    pub(super) format: Format,
+}
