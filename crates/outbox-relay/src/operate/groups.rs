@@ -166,7 +166,7 @@ fn group(events: Vec<StoredEvent>) -> Vec<Group> {
 }
 
 /// Replaces numbers and ids with `#`, so that errors differing only in sizes, ids or times compare equal.
-fn without_numbers(error: &str) -> String {
+pub(super) fn without_numbers(error: &str) -> String {
     pieces(error).collect::<Vec<_>>().join("#")
 }
 
@@ -192,7 +192,7 @@ fn pieces(error: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Returns the longest part of an error that contains no variable number or id.
-fn common(error: &str) -> String {
+pub(super) fn common(error: &str) -> String {
     let longest = pieces(error).map(str::trim).max_by_key(|piece| piece.len()).unwrap_or_default();
     longest.to_owned()
 }
