@@ -10,12 +10,20 @@ use crate::migrations::TRIGGERS;
 use crate::shared::Inner;
 
 /// Returns a message for each missing privilege, and for each table whose rows are hidden by row-level
-/// security. Each message includes the SQL that fixes the problem.
+/// security. Each message includes the SQL that fixes the problem. A read-only role needs no write privileges.
 pub(crate) async fn missing_privileges(inner: &Inner) -> Result<Vec<String>, StoreError> {
     let query = inner.query(&inner.statements.missing_privileges).bind(inner.schema.name().to_owned());
+    let query = query.bind(is_read_only(inner).await?);
     let mut found = texts(&inner.rows(&inner.slow, query).await?)?;
     found.extend(hidden_tables(inner).await?);
     Ok(found)
+}
+
+/// Returns whether the role can read the outbox tables, but not write to any of them.
+pub(crate) async fn is_read_only(inner: &Inner) -> Result<bool, StoreError> {
+    let query = inner.query(&inner.statements.is_read_only).bind(inner.schema.name().to_owned());
+    let rows = inner.rows(&inner.slow, query).await?;
+    rows.first().map_or(Ok(false), |row| row.try_get(0)).map_err(store_error)
 }
 
 /// Returns problems with the triggers and the sequence. Requires a fully migrated schema and the relay's

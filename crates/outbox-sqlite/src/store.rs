@@ -11,9 +11,9 @@ use outbox_store::jobs::{
 };
 use outbox_store::{
     Action, AdminStore, BlockedKey, Change, Claim, Claimer, EventFilter, EventHistory, FailedEvent,
-    FoundEvents, HEADLESS_KEYS, JobPolicy, JobQueueStats, OrphansFrom, QueueAlarm, QueuePolicy, QueueStats,
-    RelayHeartbeat, SchemaState, Selection, Session, Settled, Store, StoreError, Swept, Verdict,
-    WalCheckpoint, find_job_ids, find_jobs,
+    FoundEvents, HEADLESS_KEYS, JobPolicy, JobQueueStats, OpenClaims, OrphansFrom, PostponedEvents,
+    QueueAlarm, QueuePolicy, QueueStats, RelayHeartbeat, SchemaState, Selection, Session, Settled, Store,
+    StoreError, Swept, Verdict, WalCheckpoint, find_job_ids, find_jobs,
 };
 use rusqlite::{Connection, Transaction};
 use tokio::sync::Mutex;
@@ -21,7 +21,7 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use crate::admin::change::change_events;
-use crate::admin::{audit_log, dead_letters, events, heartbeats, job_stats, queues};
+use crate::admin::{audit_log, dead_letters, diagnosis, events, heartbeats, job_stats, queues};
 use crate::claim::SqliteClaimer;
 use crate::error::Error;
 use crate::file_identity::FileIdentity;
@@ -467,7 +467,15 @@ impl AdminStore for SqliteStore {
     }
 
     async fn blocked_keys(&self, limit: u32) -> Result<Vec<BlockedKey>, StoreError> {
-        self.read(move |conn| queues::blocked_keys(conn, limit)).await
+        self.read(move |conn| diagnosis::blocked_keys(conn, limit)).await
+    }
+
+    async fn postponed(&self, window: u32) -> Result<Vec<PostponedEvents>, StoreError> {
+        self.read(move |conn| diagnosis::postponed(conn, window)).await
+    }
+
+    async fn open_claims(&self, overdue: Duration) -> Result<Vec<OpenClaims>, StoreError> {
+        self.read(move |conn| diagnosis::open_claims(conn, overdue)).await
     }
 
     async fn job_stats(&self) -> Result<Vec<JobQueueStats>, StoreError> {
@@ -477,7 +485,13 @@ impl AdminStore for SqliteStore {
     /// Returns one placeholder session if another connection holds the write lock. SQLite cannot identify
     /// that connection.
     async fn sessions(&self) -> Result<Vec<Session>, StoreError> {
-        match timeout(WRITE_LOCK_PROBE_TIMEOUT, self.write(|_| Ok(()))).await {
+        self.in_place()?;
+        // The probe has its own limit, so that closing the store need not wait for the whole busy timeout.
+        let probe = self.shared.writer.run(|writer| {
+            let conn = writer.conn()?;
+            retry_while_busy(WRITE_LOCK_PROBE_TIMEOUT, || conn.execute_batch("BEGIN IMMEDIATE; ROLLBACK"))
+        });
+        match timeout(WRITE_LOCK_PROBE_TIMEOUT, probe).await {
             Ok(Ok(())) => Ok(Vec::new()),
             Ok(Err(error)) if !matches!(error, StoreError::Conflict(_)) => Err(error),
             _ => {

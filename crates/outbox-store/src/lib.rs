@@ -32,7 +32,7 @@ mod text;
 pub use admin::audit::{Action, ActionState};
 pub use admin::change::{Change, turn_of_claims};
 pub use admin::dead_letters::{FailedEvent, Selection};
-pub use admin::diagnostics::{BlockedKey, Session};
+pub use admin::diagnostics::{BlockedKey, OpenClaims, PostponedEvents, RowLock, Session};
 pub use admin::heartbeat::RelayHeartbeat;
 pub use admin::history::{EventHistory, EventTry};
 #[doc(hidden)]

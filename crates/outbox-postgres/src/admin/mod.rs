@@ -1,6 +1,7 @@
 //! Implements [`AdminStore`]: event search, bulk changes, the audit log and relay heartbeats.
 
 mod dead_letters;
+mod diagnosis;
 mod job_stats;
 
 use std::time::Duration;
@@ -9,7 +10,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use outbox_store::{
     Action, AdminStore, BlockedKey, Change, EventFilter, EventHistory, EventState, EventTry, FoundEvents,
-    JobQueueStats, Payload, RelayHeartbeat, Session, Store, StoreError, StoredEvent, find_job_ids, find_jobs,
+    JobQueueStats, OpenClaims, Payload, PostponedEvents, RelayHeartbeat, RowLock, Session, Store, StoreError,
+    StoredEvent, find_job_ids, find_jobs,
 };
 use sqlx::postgres::{PgArguments, PgRow};
 use sqlx::query::Query;
@@ -158,19 +160,7 @@ impl AdminStore for PostgresStore {
     }
 
     async fn blocked_keys(&self, limit: u32) -> Result<Vec<BlockedKey>, StoreError> {
-        let inner = &self.inner;
-        let query = inner.query(&inner.statements.blocked_keys).bind(i64::from(limit));
-        read(&inner.rows(&inner.slow, query).await?, |row| {
-            let key = (row.try_get("aggregate_type")?, row.try_get("aggregate_id")?);
-            let mut blocked = BlockedKey::new(row.try_get("queue")?, key, seconds(row, "held_for")?);
-            blocked.reason = row.try_get("reason")?;
-            blocked.waiting = big_count(row, "waiting")?;
-            if let Some(id) = row.try_get("id")? {
-                let state = EventState::of(row.try_get("status")?, row.try_get("is_failed")?);
-                blocked.head = Some((id, row.try_get("event_type")?, state));
-            }
-            Ok(blocked)
-        })
+        diagnosis::blocked_keys(&self.inner, limit).await
     }
 
     async fn job_stats(&self) -> Result<Vec<JobQueueStats>, StoreError> {
@@ -184,16 +174,23 @@ impl AdminStore for PostgresStore {
     }
 
     async fn sessions(&self) -> Result<Vec<Session>, StoreError> {
-        let inner = &self.inner;
-        let query = inner.query(&inner.statements.sessions).bind(inner.schema.name().to_owned());
-        read(&inner.rows(&inner.slow, query).await?, |row| {
-            let mut session = Session::new(row.try_get("pid")?, seconds(row, "open_for")?);
-            session.application = row.try_get("application")?;
-            session.user = row.try_get("role")?;
-            session.query = row.try_get("query")?;
-            session.locks_table = row.try_get("locks_table")?;
-            Ok(session)
-        })
+        diagnosis::sessions(&self.inner).await
+    }
+
+    async fn row_locks(&self) -> Result<Vec<RowLock>, StoreError> {
+        diagnosis::row_locks(&self.inner).await
+    }
+
+    async fn postponed(&self, window: u32) -> Result<Vec<PostponedEvents>, StoreError> {
+        diagnosis::postponed(&self.inner, window).await
+    }
+
+    async fn open_claims(&self, overdue: Duration) -> Result<Vec<OpenClaims>, StoreError> {
+        diagnosis::open_claims(&self.inner, overdue).await
+    }
+
+    async fn is_read_only(&self) -> Result<bool, StoreError> {
+        crate::diagnostics::is_read_only(&self.inner).await
     }
 
     async fn tidy(&self) -> Result<bool, StoreError> {

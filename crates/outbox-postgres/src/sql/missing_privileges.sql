@@ -1,10 +1,11 @@
 -- Returns a GRANT statement for each privilege that a relay needs in the schema $1 and that the current role
--- lacks. It reads only the system catalogs, so any role can run it.
+-- lacks. If $2 is true, write privileges are not required. It reads only the system catalogs, so any role can
+-- run it.
 with outbox as (select oid, nspname from pg_catalog.pg_namespace where nspname = $1),
 tables as (
   select c.oid, format('%I.%I', nspname, relname) as name, relname,
     array(select r from unnest(string_to_array(rights, ',')) r
-      where not has_table_privilege(c.oid, r)) as lacks
+      where not has_table_privilege(c.oid, r) and (r = 'SELECT' or not $2)) as lacks
   from outbox n join pg_catalog.pg_class c on c.relnamespace = n.oid
     join (values
       ('outbox_tasks', 'SELECT,INSERT,UPDATE,DELETE'), ('outbox_queues', 'SELECT,INSERT,UPDATE'),

@@ -5,6 +5,7 @@
 pub(crate) mod audit_log;
 pub(crate) mod change;
 pub(crate) mod dead_letters;
+pub(crate) mod diagnosis;
 pub(crate) mod events;
 pub(crate) mod heartbeats;
 pub(crate) mod job_stats;

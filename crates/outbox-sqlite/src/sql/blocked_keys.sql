@@ -3,14 +3,10 @@
 --
 -- In a job queue, a key is blocked only if it waits for a retry or a dead letter. Running, snoozed and requeued
 -- jobs have entries too, as do jobs without a key, so up to 20,000 entries are read.
-SELECT b.queue, b.aggregate_type, b.aggregate_id, ?2 - b.since, b.reason, b.id, b.event_type, b.status, b.is_failed,
-    (SELECT count(*) FROM (
-        SELECT 1 FROM outbox_tasks AS f INDEXED BY outbox_parked
-        WHERE f.queue = b.queue AND f.aggregate_type = b.aggregate_type AND f.aggregate_id = b.aggregate_id
-          AND f.seq > b.hold_after AND f.settled_at IS NULL AND f.available_at IS NOT NULL
-        LIMIT 1000))
+SELECT b.queue, b.aggregate_type, b.aggregate_id, ?2 - b.since, coalesce(b.last_error, b.reason), b.id, b.event_type,
+    b.status, b.is_failed, b.hold_after
 FROM (
-    SELECT k.*, t.id, t.event_type, t.status, t.failed_at IS NOT NULL AS is_failed
+    SELECT k.*, t.id, t.event_type, t.status, t.failed_at IS NOT NULL AS is_failed, t.last_error
     FROM (
         SELECT * FROM (SELECT * FROM outbox_blocked_keys WHERE released = 0 LIMIT 20000)
         WHERE queue NOT IN (SELECT queue FROM outbox_queues WHERE job_policy IS NOT NULL) OR aggregate_type <> 'outbox-job' AND (

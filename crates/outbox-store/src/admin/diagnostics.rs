@@ -1,5 +1,5 @@
-//! Reports that explain why delivery is stuck: ordering keys that wait for an undelivered event, and database
-//! sessions that hold locks or long transactions.
+//! Reports that explain why delivery is stuck: blocked ordering keys, postponed events, open claims, and
+//! database sessions that hold locks.
 
 use std::time::Duration;
 
@@ -17,21 +17,24 @@ pub struct BlockedKey {
     pub queue: String,
     /// The aggregate type and the aggregate id.
     pub key: (String, String),
-    /// How long the key has been blocked.
+    /// How long the key has been blocked, including the time that the blocking event waited for its first attempt.
     pub held_for: Duration,
     /// Why the blocking event could not be delivered.
     pub reason: Option<String>,
     /// The id, type and state of the blocking event. `None` if that event no longer exists.
     pub head: Option<(Uuid, Option<String>, EventState)>,
-    /// The number of events waiting behind the blocking event, capped at 1,000.
+    /// The number of events waiting behind the blocking event, capped at 1,000. The cap is lower if more than
+    /// 100 keys are returned.
     pub waiting: u64,
+    /// Whether `waiting` has reached its cap, so that more events may be waiting.
+    pub is_capped: bool,
 }
 
 impl BlockedKey {
     /// Creates a report entry for a blocked key. The store fills in the details of the blocking event.
     #[must_use]
     pub fn new(queue: String, key: (String, String), held_for: Duration) -> Self {
-        Self { queue, key, held_for, reason: None, head: None, waiting: 0 }
+        Self { queue, key, held_for, reason: None, head: None, waiting: 0, is_capped: false }
     }
 }
 
@@ -45,12 +48,18 @@ pub struct Session {
     pub application: String,
     /// The database user that the session runs as.
     pub user: String,
-    /// How long the session's transaction has been open.
+    /// How long the session's transaction has been open, or zero if `is_hidden` is set.
     pub open_for: Duration,
     /// The session's most recent statement.
     pub query: String,
     /// Whether the session holds a lock that blocks other sessions from using the outbox table.
     pub locks_table: bool,
+    /// Whether the lock also blocks queries that only read.
+    pub blocks_reads: bool,
+    /// Whether the lock affects only tables that delivery does not need, such as the audit log.
+    pub spares_delivery: bool,
+    /// Whether the database hides the session's statement and transaction age from the current role.
+    pub is_hidden: bool,
 }
 
 impl Session {
@@ -59,6 +68,76 @@ impl Session {
     #[must_use]
     pub fn new(pid: i64, open_for: Duration) -> Self {
         let (application, user, query) = (String::new(), String::new(), String::new());
-        Self { pid, application, user, open_for, query, locks_table: false }
+        Self {
+            pid,
+            application,
+            user,
+            open_for,
+            query,
+            locks_table: false,
+            blocks_reads: false,
+            spares_delivery: false,
+            is_hidden: false,
+        }
     }
+}
+
+/// A transaction whose row locks keep events of a queue from being claimed or recovered.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RowLock {
+    /// The affected queue.
+    pub queue: String,
+    /// The session that holds the locks.
+    pub session: Session,
+    /// The number of locked events that were found, or `None` if the whole queue is locked.
+    pub events: Option<u64>,
+}
+
+impl RowLock {
+    /// Creates a report entry for a session that has locked the whole queue.
+    #[must_use]
+    pub fn new(queue: String, session: Session) -> Self {
+        Self { queue, session, events: None }
+    }
+}
+
+/// The events of a queue that wait for another attempt after the same error.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PostponedEvents {
+    /// The events' queue.
+    pub queue: String,
+    /// The error of their last attempt.
+    pub error: String,
+    /// The value of their `destination` column.
+    pub destination: Option<String>,
+    /// Whether they are snoozed, which means that their last attempt did not count toward `max_retries`.
+    pub is_snoozed: bool,
+    /// The number of events.
+    pub events: u64,
+    /// The highest number of failed attempts among them.
+    pub attempts: u32,
+    /// The longest time that any of them has waited since its last attempt.
+    pub waited: Duration,
+    /// The time until the first of them is due.
+    pub due_in: Duration,
+    /// Whether the scan of the queue reached its limit, so that there may be more such events.
+    pub is_capped: bool,
+}
+
+/// The open claims of one relay or worker process in one queue.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct OpenClaims {
+    /// The claims' queue.
+    pub queue: String,
+    /// The name of the process that holds them.
+    pub relay: String,
+    /// The number of claimed events.
+    pub events: u64,
+    /// The number of expired claims that a sweep should already have recovered.
+    pub overdue: u64,
+    /// The time until the last lease expires.
+    pub expires_in: Duration,
 }

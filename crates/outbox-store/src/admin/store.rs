@@ -1,11 +1,13 @@
 //! The [`AdminStore`] trait, which provides the database operations behind the CLI and the web console.
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 use uuid::Uuid;
 
 use crate::{
-    Action, BlockedKey, Change, EventFilter, EventHistory, FoundEvents, JobQueueStats, RelayHeartbeat,
-    Session, StoreError,
+    Action, BlockedKey, Change, EventFilter, EventHistory, FoundEvents, JobQueueStats, OpenClaims,
+    PostponedEvents, RelayHeartbeat, RowLock, Session, StoreError,
 };
 
 /// The administrative operations of a store. Event delivery does not depend on any of them.
@@ -70,6 +72,31 @@ pub trait AdminStore: Send + Sync {
     /// transaction. The default implementation returns an empty list.
     async fn sessions(&self) -> Result<Vec<Session>, StoreError> {
         Ok(Vec::new())
+    }
+
+    /// Returns the long transactions that have locked events which could otherwise be claimed or recovered.
+    /// Only the front of each queue is inspected. The default implementation returns an empty list.
+    async fn row_locks(&self) -> Result<Vec<RowLock>, StoreError> {
+        Ok(Vec::new())
+    }
+
+    /// Returns the events that wait for another attempt, grouped by queue, error and destination. At most
+    /// `window` snoozed and `window` other events of each queue are scanned. The default implementation
+    /// returns an empty list.
+    async fn postponed(&self, _window: u32) -> Result<Vec<PostponedEvents>, StoreError> {
+        Ok(Vec::new())
+    }
+
+    /// Returns the open claims, grouped by queue and relay. A claim is overdue if it expired more than
+    /// `overdue` ago. The default implementation returns an empty list.
+    async fn open_claims(&self, _overdue: Duration) -> Result<Vec<OpenClaims>, StoreError> {
+        Ok(Vec::new())
+    }
+
+    /// Returns whether the database user may read the outbox tables, but not write to any of them. The default
+    /// implementation returns `false`.
+    async fn is_read_only(&self) -> Result<bool, StoreError> {
+        Ok(false)
     }
 
     /// Deletes one batch of old heartbeats, attempt history and audit log data. Returns `true` if more may

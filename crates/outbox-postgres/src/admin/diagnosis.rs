@@ -1,0 +1,99 @@
+//! Reads the evidence for `outbox why`: blocked keys, postponed events, open claims and locks.
+
+use std::time::Duration;
+
+use outbox_store::{BlockedKey, EventState, OpenClaims, PostponedEvents, RowLock, Session, StoreError};
+use sqlx::Row;
+use sqlx::postgres::PgRow;
+
+use super::seconds;
+use crate::shared::Inner;
+use crate::wire::{big_count, count, millis, read};
+
+/// The number of rows of each kind, per queue, that are inspected for row locks.
+const ROW_LOCK_WINDOW: i64 = 1000;
+
+/// A transaction of unknown age is reported only if it still holds its row locks after this delay. Otherwise
+/// it could be a relay's claim.
+const HIDDEN_LOCK_DELAY: Duration = Duration::from_millis(500);
+
+pub(super) async fn blocked_keys(inner: &Inner, limit: u32) -> Result<Vec<BlockedKey>, StoreError> {
+    let query = inner.query(&inner.statements.blocked_keys).bind(i64::from(limit));
+    read(&inner.rows(&inner.slow, query).await?, |row| {
+        let key = (row.try_get("aggregate_type")?, row.try_get("aggregate_id")?);
+        let mut blocked = BlockedKey::new(row.try_get("queue")?, key, seconds(row, "held_for")?);
+        blocked.reason = row.try_get("reason")?;
+        blocked.waiting = big_count(row, "waiting")?;
+        blocked.is_capped = blocked.waiting >= big_count(row, "cap")?;
+        if let Some(id) = row.try_get("id")? {
+            let state = EventState::of(row.try_get("status")?, row.try_get("is_failed")?);
+            blocked.head = Some((id, row.try_get("event_type")?, state));
+        }
+        Ok(blocked)
+    })
+}
+
+pub(super) async fn postponed(inner: &Inner, window: u32) -> Result<Vec<PostponedEvents>, StoreError> {
+    let query = inner.query(&inner.statements.postponed).bind(i64::from(window));
+    read(&inner.rows(&inner.slow, query).await?, |row| {
+        let mut group = PostponedEvents::default();
+        (group.queue, group.error) = (row.try_get("queue")?, row.try_get("error")?);
+        (group.destination, group.is_snoozed) = (row.try_get("destination")?, row.try_get("is_snoozed")?);
+        (group.events, group.attempts) = (big_count(row, "events")?, count(row, "attempts")?);
+        (group.waited, group.due_in) = (seconds(row, "waited")?, seconds(row, "due_in")?);
+        group.is_capped = row.try_get("is_capped")?;
+        Ok(group)
+    })
+}
+
+pub(super) async fn open_claims(inner: &Inner, overdue: Duration) -> Result<Vec<OpenClaims>, StoreError> {
+    let query = inner.query(&inner.statements.open_claims).bind(millis(overdue));
+    read(&inner.rows(&inner.slow, query).await?, |row| {
+        let mut claims = OpenClaims::default();
+        (claims.queue, claims.relay) = (row.try_get("queue")?, row.try_get("relay")?);
+        (claims.events, claims.overdue) = (big_count(row, "events")?, big_count(row, "overdue")?);
+        claims.expires_in = seconds(row, "expires_in")?;
+        Ok(claims)
+    })
+}
+
+pub(super) async fn sessions(inner: &Inner) -> Result<Vec<Session>, StoreError> {
+    let query = inner.query(&inner.statements.sessions).bind(inner.schema.name().to_owned());
+    read(&inner.rows(&inner.slow, query).await?, |row| {
+        let mut session = read_session(row)?;
+        session.locks_table = row.try_get("locks_table")?;
+        session.blocks_reads = row.try_get("blocks_reads")?;
+        session.spares_delivery = row.try_get("spares_delivery")?;
+        Ok(session)
+    })
+}
+
+pub(super) async fn row_locks(inner: &Inner) -> Result<Vec<RowLock>, StoreError> {
+    let mut locks = sample_row_locks(inner).await?;
+    if locks.iter().any(|(_, lock)| lock.session.is_hidden) {
+        tokio::time::sleep(HIDDEN_LOCK_DELAY).await;
+        let later = sample_row_locks(inner).await?;
+        locks.retain(|(transaction, _)| later.iter().any(|(other, _)| other == transaction));
+    }
+    Ok(locks.into_iter().map(|(_, lock)| lock).collect())
+}
+
+/// Returns the current row locks, each with the id of its transaction.
+async fn sample_row_locks(inner: &Inner) -> Result<Vec<(String, RowLock)>, StoreError> {
+    let query = inner.query(&inner.statements.row_locks).bind(ROW_LOCK_WINDOW);
+    read(&inner.rows(&inner.slow, query).await?, |row| {
+        let mut lock = RowLock::new(row.try_get("queue")?, read_session(row)?);
+        lock.events = row.try_get::<Option<i64>, _>("events")?.map(i64::cast_unsigned);
+        Ok((row.try_get("xid")?, lock))
+    })
+}
+
+fn read_session(row: &PgRow) -> Result<Session, sqlx::Error> {
+    let mut session = Session::new(row.try_get("pid")?, Duration::ZERO);
+    (session.application, session.user) = (row.try_get("application")?, row.try_get("role")?);
+    session.is_hidden = row.try_get::<Option<f64>, _>("open_for")?.is_none();
+    if !session.is_hidden {
+        (session.open_for, session.query) = (seconds(row, "open_for")?, row.try_get("query")?);
+    }
+    Ok(session)
+}

@@ -1,0 +1,77 @@
+//! Reads the evidence for `outbox why`: blocked keys, postponed events and open claims.
+
+use std::time::Duration;
+
+use outbox_store::{BlockedKey, EventState, OpenClaims, PostponedEvents};
+use rusqlite::types::ValueRef;
+use rusqlite::{Connection, Row, params};
+
+use crate::error::Error;
+use crate::keys::RawText;
+use crate::rows::{self, query_all};
+use crate::stats::queues;
+
+/// The limits on counting the events that wait behind blocked keys: for one key, and for all keys together.
+const MAX_WAITING_PER_KEY: u64 = 1000;
+const MAX_WAITING: u64 = 100_000;
+
+/// Returns up to `limit` blocked keys, starting with those that need operator action.
+pub(crate) fn blocked_keys(conn: &Connection, limit: u32) -> Result<Vec<BlockedKey>, Error> {
+    let arguments = [i64::from(limit), rows::now(conn)?];
+    let found = query_all(conn, include_str!("../sql/blocked_keys.sql"), arguments, |row| {
+        let key = (rows::text(row, 1)?, rows::text(row, 2)?);
+        let mut blocked = BlockedKey::new(rows::text(row, 0)?, key, duration(row, 3)?);
+        blocked.reason = rows::optional_text(row, 4)?;
+        if row.get_ref(5)? != ValueRef::Null {
+            let state = EventState::of(&rows::text(row, 7)?, row.get(8)?);
+            blocked.head = Some((rows::id(row, 5)?, rows::optional_text(row, 6)?, state));
+        }
+        let raw = |column| rows::bytes(row, column).map(|bytes| RawText(bytes.to_vec()));
+        Ok((blocked, [raw(0)?, raw(1)?, raw(2)?], row.get::<_, i64>(9)?))
+    })?;
+    let cap = (MAX_WAITING / found.len().max(1) as u64).min(MAX_WAITING_PER_KEY);
+    let mut count = conn.prepare_cached(include_str!("../sql/blocked_key_waiting.sql"))?;
+    let mut keys = Vec::with_capacity(found.len());
+    for (mut blocked, [queue, kind, id], after) in found {
+        blocked.waiting = count.query_row(params![queue, kind, id, after, cap], |row| row.get(0))?;
+        blocked.is_capped = blocked.waiting >= cap;
+        keys.push(blocked);
+    }
+    Ok(keys)
+}
+
+/// Returns the events that wait for another attempt, grouped by queue, error and destination.
+pub(crate) fn postponed(conn: &Connection, window: u32) -> Result<Vec<PostponedEvents>, Error> {
+    let (now, mut groups) = (rows::now(conn)?, Vec::new());
+    for queue in queues(conn)? {
+        let sql = include_str!("../sql/postponed.sql");
+        groups.extend(query_all(conn, sql, params![queue, window, now], |row| {
+            let mut group = PostponedEvents::default();
+            group.queue = String::from_utf8_lossy(&queue.0).into_owned();
+            (group.is_snoozed, group.error) = (row.get(0)?, rows::text(row, 1)?);
+            group.destination = rows::optional_text(row, 2)?;
+            (group.events, group.attempts) = (row.get(3)?, rows::count(row.get(4)?));
+            (group.waited, group.due_in, group.is_capped) =
+                (duration(row, 5)?, duration(row, 6)?, row.get(7)?);
+            Ok(group)
+        })?);
+    }
+    Ok(groups)
+}
+
+/// Returns the open claims, grouped by queue and relay.
+pub(crate) fn open_claims(conn: &Connection, overdue: Duration) -> Result<Vec<OpenClaims>, Error> {
+    let arguments = [rows::milliseconds(overdue), rows::now(conn)?];
+    query_all(conn, include_str!("../sql/open_claims.sql"), arguments, |row| {
+        let mut claims = OpenClaims::default();
+        (claims.queue, claims.relay) = (rows::text(row, 0)?, rows::text(row, 1)?);
+        (claims.events, claims.overdue, claims.expires_in) = (row.get(2)?, row.get(3)?, duration(row, 4)?);
+        Ok(claims)
+    })
+}
+
+/// Reads a number of milliseconds. A negative number becomes zero. It is read as a float, because SQLite
+/// returns one if a subtraction overflows.
+fn duration(row: &Row<'_>, column: usize) -> Result<Duration, Error> {
+    Ok(Duration::try_from_secs_f64(row.get::<_, f64>(column)? / 1000.0).unwrap_or_default())
+}

@@ -1,0 +1,20 @@
+-- Returns the events of queue ?1 that wait for another attempt, grouped by error and destination. Scans at most ?2
+-- snoozed rows and ?2 rows with a due time. ?3 is the current time.
+-- An event stays in its group during an attempt, but a running job does not.
+SELECT * FROM (
+    SELECT is_snoozed, CASE WHEN is_postponed THEN last_error END AS error, CASE WHEN is_postponed THEN destination END,
+        count(*), max(retry_count), ?3 - min(updated_at), coalesce(min(available_at), ?3) - ?3,
+        sum(count(*)) OVER (PARTITION BY is_snoozed) >= ?2
+    FROM (
+        SELECT * FROM (
+            SELECT 1 AS is_snoozed, 1 AS is_postponed, last_error, destination, retry_count, updated_at, available_at
+            FROM outbox_tasks INDEXED BY outbox_held
+            WHERE queue = ?1 AND settled_at IS NULL AND held_since IS NOT NULL ORDER BY held_since LIMIT ?2)
+        UNION ALL SELECT * FROM (
+            SELECT 0, retry_count > 0 AND held_since IS NULL
+                    AND (status = 'PENDING' OR (SELECT count(job_policy) = 0 FROM outbox_queues WHERE queue = ?1)),
+                last_error, destination, retry_count, updated_at, available_at
+            FROM outbox_tasks INDEXED BY outbox_due
+            WHERE queue = ?1 AND settled_at IS NULL AND available_at < 9223372036854775807 ORDER BY available_at LIMIT ?2))
+    GROUP BY 1, 2, 3)
+WHERE error IS NOT NULL
