@@ -5,9 +5,13 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use outbox_sinks::ErrorKind;
+use outbox_store::StoreError;
 use serde::Serialize;
 use time::OffsetDateTime;
 use tokio::sync::Notify;
+
+use crate::database_errors::DatabaseErrors;
+use crate::status_report::DatabaseErrorReport;
 
 /// The minimum time between log messages about the same ongoing problem.
 pub(crate) const LOG_REPEAT_INTERVAL: Duration = Duration::from_secs(60);
@@ -16,7 +20,7 @@ pub(crate) const LOG_REPEAT_INTERVAL: Duration = Duration::from_secs(60);
 #[derive(Debug, Default)]
 pub struct Health {
     state: Mutex<State>,
-    /// Notified when a sink's availability changes.
+    /// Notified when a sink's availability or the list of failing database operations changes.
     changed: Notify,
 }
 
@@ -28,6 +32,7 @@ struct State {
     rejected: BTreeMap<String, String>,
     /// When a rejected database connection was last logged.
     rejection_logged_at: Option<Instant>,
+    database_errors: DatabaseErrors,
     sinks: BTreeMap<String, SinkState>,
 }
 
@@ -173,6 +178,22 @@ impl Health {
         self.lock().rejected.remove(operation);
     }
 
+    /// Records the result of a database operation for the heartbeat. `queue` is empty for a relay-wide one.
+    pub(crate) fn record_operation(&self, operation: &str, queue: &str, error: Option<&StoreError>) {
+        let has_changed = match error {
+            Some(error) => self.lock().database_errors.failed(operation, queue, error),
+            None => self.lock().database_errors.succeeded(operation, queue),
+        };
+        if has_changed {
+            self.changed.notify_one();
+        }
+    }
+
+    /// Returns the database operations that keep failing.
+    pub(crate) fn database_errors(&self) -> Vec<DatabaseErrorReport> {
+        self.lock().database_errors.report()
+    }
+
     pub(crate) fn sink_breaker(&self, name: &str, breaker_error: Option<SinkError>) {
         self.update_sink(name, |sink| {
             // The circuit breaker has just closed, so the sink is responding. Clear any failed health check.
@@ -219,7 +240,7 @@ impl Health {
         sink.breaker_error.clone().or_else(|| sink.checked.clone()?.err())
     }
 
-    /// Waits until a sink's availability has changed since the previous call.
+    /// Waits until a sink's availability or the list of failing operations has changed since the previous call.
     pub(crate) async fn changed(&self) {
         self.changed.notified().await;
     }

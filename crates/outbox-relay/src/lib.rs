@@ -57,6 +57,7 @@ mod command;
 mod compat;
 pub mod config;
 mod console;
+mod database_errors;
 pub mod health;
 mod hints;
 pub mod http;

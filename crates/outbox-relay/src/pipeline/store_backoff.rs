@@ -32,6 +32,8 @@ const DRAIN_CONFLICT_TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) struct StoreBackoff {
     failures: u32,
     began: Option<Instant>,
+    /// The failing operation and its queue.
+    failing: Option<(String, String)>,
     /// The operation that the database is rejecting, and when the rejection was last logged.
     rejected: Option<(String, Instant)>,
     conflict_logged_at: Option<Instant>,
@@ -50,6 +52,8 @@ impl StoreBackoff {
     ) -> Duration {
         self.failures = self.failures.saturating_add(1);
         self.began.get_or_insert_with(Instant::now);
+        self.failing.get_or_insert_with(|| (doing.to_owned(), queue.to_owned()));
+        health.record_operation(doing, queue, Some(error));
         self.conflicts_began = matches!(error, StoreError::Conflict(_))
             .then(|| self.conflicts_began.unwrap_or_else(Instant::now));
         match error {
@@ -121,6 +125,9 @@ impl StoreBackoff {
         self.failures = 0;
         self.began = None;
         self.conflicts_began = None;
+        if let Some((operation, queue)) = self.failing.take() {
+            health.record_operation(&operation, &queue, None);
+        }
         if let Some((operation, _)) = self.rejected.take() {
             health.store_accepts(&operation);
         }

@@ -17,6 +17,7 @@ use tracing::{trace, warn};
 use super::batch::Delivery;
 use super::capacity::Capacity;
 use super::deliver::deliver;
+use crate::database_errors::CLAIMING;
 use crate::metrics::QueueMetrics;
 use crate::pipeline::availability::breaker::Permit;
 use crate::pipeline::state::{Queue, Shared};
@@ -246,7 +247,7 @@ impl QueueLoop {
     }
 
     async fn wait_for_store(&mut self, error: StoreError) -> anyhow::Result<()> {
-        let pause = self.backoff.failed(&self.shared.health, self.queue.name(), "claiming", &error);
+        let pause = self.backoff.failed(&self.shared.health, self.queue.name(), CLAIMING, &error);
         if self.mode == Mode::Once && self.backoff.should_abort_drain(&error) {
             return Err(error).with_context(|| format!("queue {}: cannot claim events", self.queue.name()));
         }

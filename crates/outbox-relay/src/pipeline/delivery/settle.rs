@@ -10,6 +10,7 @@ use tracing::{debug, error, info, warn};
 use super::batch::Delivery;
 use super::decide::{Outcome, RetryContext, decide};
 use super::results::Results;
+use crate::database_errors::SETTLING;
 
 /// The backoff between retries when a batch's results cannot be written to the database.
 const RETRY_BACKOFF: ExponentialBackoff =
@@ -131,6 +132,7 @@ impl Delivery {
                 0 => self.shared.store.settle(policy, claim, verdicts).await,
                 _ => self.shared.store.settle_part(policy, claim, verdicts, remaining).await,
             };
+            self.shared.health.record_operation(SETTLING, &policy.name, settled.as_ref().err());
             let error = match settled {
                 Ok(Settled::Done) => {
                     self.metrics.settled(began.elapsed());

@@ -12,8 +12,8 @@ use tracing::info;
 use crate::pipeline::state::{Queue, Shared};
 use crate::status_report::{QueueReport, RelayReport, SinkReport, error_kind_name};
 
-/// The delay before the early heartbeat that reports a new worker, a job's result or a change in a sink's
-/// availability. Waiting lets one heartbeat report several changes.
+/// The delay before the early heartbeat that reports a new worker, a job's result, a database error or a
+/// change in a sink's availability. Waiting lets one heartbeat report several changes.
 const DEBOUNCE_DELAY: Duration = Duration::from_millis(500);
 
 /// The timeout for the final heartbeat, so that a database outage does not delay shutdown.
@@ -116,6 +116,7 @@ impl Heartbeats {
         let mut report = RelayReport::default();
         report.queues.clone_from(&self.reports);
         report.sinks = sinks.collect();
+        report.database_errors = self.shared.health.database_errors();
         report.stalled =
             health.loops.into_iter().filter(|(_, one)| !one.alive).map(|(name, _)| name).collect();
         report

@@ -29,6 +29,24 @@ pub struct RelayReport {
     /// Whether the process runs jobs itself instead of being a relay. Both stores' `relays.sql` match the
     /// name of this field.
     pub is_worker: bool,
+    /// The database operations that keep failing.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub database_errors: Vec<DatabaseErrorReport>,
+}
+
+/// A database operation that keeps failing in the reporting process.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct DatabaseErrorReport {
+    /// The operation, such as `claiming`.
+    pub operation: String,
+    /// The affected queue, if the operation belongs to one.
+    pub queue: Option<String>,
+    /// The latest error.
+    pub error: String,
+    /// How long the operation has been failing, in seconds.
+    pub failing_for: u64,
 }
 
 /// The recent activity of one queue that the relay serves.
