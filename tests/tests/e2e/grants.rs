@@ -49,7 +49,10 @@ async fn a_role_with_the_documented_grants_delivers() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_read_only_role_can_inspect_but_not_modify() -> Result<()> {
     let (mut db, role, cli) = unprivileged_role().await?;
-    sql(&mut db, &documented_grants(&role)?.replace("SELECT, INSERT, UPDATE, DELETE", "SELECT")).await?;
+    let (_, grants) = GUIDE.split_once("### Read-only role").context("no read-only role in the guide")?;
+    let grants =
+        grants.split("```").nth(1).and_then(|block| block.strip_prefix("sql")).context("no grants")?;
+    sql(&mut db, &grants.replace(" readonly;", &format!(" {role};"))).await?;
     sql(&mut db, "insert into outbox_tasks (aggregate_type, aggregate_id) values ('Order', '1')").await?;
     for command in [
         &["status"][..],
@@ -62,7 +65,19 @@ async fn a_read_only_role_can_inspect_but_not_modify() -> Result<()> {
     ] {
         cli.succeeds(command)?;
     }
+    ensure!(cli.succeeds(&["check"])?.contains("This role is read-only"));
     cli.fails(&["cancel", "--all"], &["permission denied"])?;
+
+    // Another role's session is named even if its details are hidden.
+    sql(&mut db, &format!("revoke pg_read_all_stats from {role}")).await?;
+    sql(&mut db, "update outbox_tasks set created_at = now() - interval '10 seconds'").await?;
+    let pid: i32 = sqlx::query_scalar("select pg_backend_pid()").fetch_one(&mut db).await?;
+    sql(&mut db, "begin").await?;
+    for lock in ["select from outbox_tasks for update", "lock table outbox_tasks"] {
+        sql(&mut db, lock).await?;
+        let found = cli.succeeds(&["why"])?;
+        ensure!(found.contains(&format!("pid {pid} ")) && found.contains("pg_read_all_stats"), "{found}");
+    }
     Ok(())
 }
 

@@ -1,14 +1,16 @@
 //! Tests that `outbox why` and `outbox check` diagnose each cause of stuck events, and that the suggested
 //! fixes work.
 
-use std::time::Duration;
+use std::process::Command;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use outbox_sinks::scripted::{Controller, Reply};
-use serde_json::Value;
-use sqlx::{Connection, PgConnection, Row};
+use outbox_sinks::scripted::{Controller, Delivery, Reply};
+use outbox_tests::process::{Relay, wait_until};
+use serde_json::{Value, json};
+use sqlx::{AssertSqlSafe, Connection, PgConnection, Row};
 
-use crate::fixture::{Engine, Fixture};
+use crate::fixture::{Database, Engine, Fixture};
 use crate::zombie::{free_address, get};
 
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -51,11 +53,65 @@ pub(crate) async fn wait_for_authentication_failure(fixture: &Fixture) -> Result
     }
 }
 
+fn why(fixture: &Fixture, arguments: &[&str]) -> Result<Value> {
+    let output = fixture.outbox(&[&["why", "--format", "json"], arguments].concat())?;
+    serde_json::from_str(&output).with_context(|| output.clone())
+}
+
+/// Lets a shell split a suggested command into its arguments.
+fn arguments(command: &str) -> Result<Vec<String>> {
+    let command = command.strip_prefix("outbox ").with_context(|| format!("not a command: {command}"))?;
+    let words = Command::new("sh").args(["-c", &format!("printf '%s\\n' {command}")]).output()?;
+    Ok(String::from_utf8(words.stdout)?.lines().map(str::to_owned).collect())
+}
+
+fn run(fixture: &Fixture, command: &str) -> Result<String> {
+    fixture.outbox(&arguments(command)?.iter().map(String::as_str).collect::<Vec<_>>())
+}
+
+fn command(reason: &Value) -> Result<&str> {
+    reason["command"].as_str().with_context(|| format!("no command is suggested: {reason}"))
+}
+
 /// Runs the command that `outbox why` suggests as the fix for `reason`.
 fn apply_fix(fixture: &Fixture, reason: &Value) -> Result<()> {
-    let command = reason["command"].as_str().context("the reason suggests no command")?;
-    let arguments: Vec<&str> = command.split(' ').skip(1).collect();
-    fixture.outbox(&arguments).map(|_| ())
+    run(fixture, command(reason)?).map(drop)
+}
+
+/// Waits until every event is settled and `outbox why` reports nothing.
+async fn wait_until_clear(fixture: &mut Fixture) -> Result<()> {
+    fixture.until(UNSETTLED, 0, TIMEOUT).await?;
+    wait_until("`outbox why` to report nothing", TIMEOUT, || {
+        why(fixture, &[]).is_ok_and(|found| found == json!([]))
+    })
+    .with_context(|| format!("{:?}", why(fixture, &[])))
+}
+
+/// Returns a statement that moves a column of all rows ten minutes into the past.
+fn backdate(engine: Engine, table: &str, column: &str) -> String {
+    let ten_minutes = if engine == Engine::Postgres { "interval '10 minutes'" } else { "600000" };
+    format!("UPDATE {table} SET {column} = {column} - {ten_minutes}")
+}
+
+/// Returns a statement that inserts `count` events into a queue, spread over `keys` keys.
+fn bulk_insert(queue: &str, count: u32, keys: u32) -> String {
+    format!(
+        "WITH RECURSIVE n(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM n WHERE n < {count})
+         INSERT INTO outbox_tasks (queue, aggregate_type, aggregate_id)
+         SELECT '{queue}', 'Order', CAST(n % {keys} AS TEXT) FROM n ORDER BY n"
+    )
+}
+
+/// Creates a database with the queues `default`, which blocks keys, and `loose`, which has no ordering. The first
+/// retry is an hour after a failure.
+async fn with_two_queues(engine: Engine, sink: &Controller) -> Result<Fixture> {
+    let queue = "sink = \"scripted\"\nretry = { initial = \"1h\" }";
+    let config = format!(
+        "[queues.default]\n{queue}\non_failed = \"block\"\n[queues.loose]\n{queue}\nordering = \"none\"\n\
+         [sinks.scripted]\ntype = \"scripted\"\naddress = \"{}\"\nrelay = \"RELAY\"\n",
+        sink.address()
+    );
+    Fixture::new(engine, config).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -87,7 +143,8 @@ async fn faults(engine: Engine) -> Result<()> {
 
     sink.set_script(|_| Reply::Miss("no such topic".to_owned()));
     fixture.insert("b", 2).await?;
-    wait_for_reason(&fixture, "destination").await?;
+    let listed = run(&fixture, command(&wait_for_reason(&fixture, "destination").await?)?)?;
+    ensure!(listed.contains("no such topic"), "{listed}");
     sink.set_script(|_| Reply::Ack);
     fixture.until(UNSETTLED, 0, TIMEOUT).await.with_context(|| relay.log())?;
 
@@ -112,6 +169,7 @@ async fn faults(engine: Engine) -> Result<()> {
     let paused = wait_for_reason(&fixture, "paused").await?;
     apply_fix(&fixture, &paused)?;
     fixture.until(UNSETTLED, 0, TIMEOUT).await.with_context(|| relay.log())?;
+    rejected_claims(engine, &mut fixture).await.with_context(|| relay.log())?;
     fixture.outbox(&["check"])?;
     match engine {
         Engine::Postgres => locks(&mut fixture, &console).await?,
@@ -122,19 +180,41 @@ async fn faults(engine: Engine) -> Result<()> {
         }
     }
 
+    // A crashed relay is reported even while its queue is empty, and before any event is old.
     relay.kill();
+    fixture.execute(&backdate(engine, "outbox_relays", "seen_at")).await?;
+    wait_for_reason(&fixture, "no-relay").await?;
     fixture.insert("f", 1).await?;
-    let (long_ago, seen) = match engine {
-        Engine::Postgres => ("created_at - interval '10 minutes'", "seen_at - interval '10 minutes'"),
-        Engine::Sqlite => ("created_at - 600000", "seen_at - 600000"),
-    };
-    fixture
-        .execute(&format!("UPDATE outbox_tasks SET created_at = {long_ago} WHERE settled_at IS NULL"))
-        .await?;
-    fixture.execute(&format!("UPDATE outbox_relays SET seen_at = {seen}")).await?;
-    let gone = wait_for_reason(&fixture, "no-relay").await?;
+    let gone = why(&fixture, &[])?[0].take();
     ensure!(gone["text"].as_str().is_some_and(|text| text.contains("no heartbeat for 10 min")), "{gone}");
-    Ok(())
+    ensure!(fixture.outbox(&["status"])?.contains("no relay"));
+    let words = arguments(command(&gone)?)?;
+    let words: Vec<&str> = words.iter().map(String::as_str).collect();
+    let _relay = Relay::start(&fixture.path("command.toml"), &words, &fixture.path("restarted.log"))?;
+    wait_until_clear(&mut fixture).await
+}
+
+/// Checks that `outbox why` shows the database's error if the relay cannot claim events.
+async fn rejected_claims(engine: Engine, fixture: &mut Fixture) -> Result<()> {
+    let (reject, accept) = match engine {
+        Engine::Postgres => (
+            "ALTER TABLE outbox_claims ADD CONSTRAINT no_more_claims CHECK (false) NOT VALID",
+            "ALTER TABLE outbox_claims DROP CONSTRAINT no_more_claims",
+        ),
+        Engine::Sqlite => (
+            "CREATE TRIGGER reject BEFORE INSERT ON outbox_claims BEGIN SELECT RAISE(ABORT, 'no_more_claims'); END",
+            "DROP TRIGGER reject",
+        ),
+    };
+    fixture.execute(reject).await?;
+    fixture.insert("unclaimable", 1).await?;
+    let reason = wait_for_reason(fixture, "database-error").await?;
+    ensure!(
+        reason["severity"] == "stopped" && reason["text"].to_string().contains("no_more_claims"),
+        "{reason}"
+    );
+    fixture.execute(accept).await?;
+    wait_until_clear(fixture).await
 }
 
 /// Checks the diagnosis when another session holds a row lock or a table lock.
@@ -155,10 +235,32 @@ async fn locks(fixture: &mut Fixture, console: &str) -> Result<()> {
     let next: String = next.fetch_one(&mut *transaction).await?.try_get(0)?;
     let behind = fixture.outbox(&["why", &next])?;
     ensure!(behind.contains(&format!("outbox why {id}")), "{behind}");
-    wait_for_reason(fixture, "open-transaction").await?;
-    transaction.rollback().await?;
-    fixture.until(UNSETTLED, 0, TIMEOUT).await?;
+    let mut innocent = PgConnection::connect(&fixture.url).await?;
+    let insert =
+        "BEGIN; INSERT INTO outbox_tasks (aggregate_type, aggregate_id) VALUES ('Order', 'innocent')";
+    sqlx::raw_sql(insert).execute(&mut innocent).await?;
+    tokio::time::sleep(Duration::from_secs(6)).await;
+    let reason = wait_for_reason(fixture, "open-transaction").await?;
+    ensure!(why(fixture, &[])?[1].is_null(), "only the session that locks an event may be named");
+    innocent.close().await?;
+    let text = reason["text"].as_str().unwrap_or_default();
+    let terminate = text.split('`').find(|part| part.contains("pg_terminate_backend"));
+    ensure!(text.contains("rolls back"), "{text}");
+    fixture.execute(terminate.with_context(|| text.to_owned())?).await?;
+    ensure!(transaction.rollback().await.is_err(), "the wrong session was terminated");
+    wait_until_clear(fixture).await?;
 
+    let mut other_session = PgConnection::connect(&fixture.url).await?;
+    for table in ["outbox_relays", "outbox_migrations"] {
+        let lock = format!("BEGIN; LOCK TABLE outbox_tasks, {table}");
+        sqlx::raw_sql(AssertSqlSafe(lock)).execute(&mut other_session).await?;
+        let started = Instant::now();
+        ensure!(why(fixture, &[])?[0]["code"] == "table-lock", "{table}");
+        ensure!(started.elapsed() < Duration::from_secs(9), "{table}: {:?}", started.elapsed());
+        ensure!(fixture.outbox_fails(&["relays"])?.contains("LOCK TABLE"), "{table}");
+        ensure!(fixture.outbox_fails(&["check"])?.contains("LOCK TABLE"), "{table}");
+        sqlx::raw_sql("ROLLBACK").execute(&mut other_session).await?;
+    }
     let mut transaction = other_session.begin().await?;
     sqlx::query("LOCK TABLE outbox_tasks IN ACCESS EXCLUSIVE MODE").execute(&mut *transaction).await?;
     wait_for_reason(fixture, "table-lock").await?;
@@ -174,5 +276,194 @@ async fn locks(fixture: &mut Fixture, console: &str) -> Result<()> {
         );
     }
     transaction.rollback().await?;
-    fixture.outbox(&["check"]).map(|_| ())
+    wait_until_clear(fixture).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_command_fixes_all_events_with_one_cause() -> Result<()> {
+    for engine in [Engine::Sqlite, Engine::Postgres] {
+        bulk_faults(engine).await.with_context(|| format!("{engine:?}"))?;
+    }
+    Ok(())
+}
+
+async fn bulk_faults(engine: Engine) -> Result<()> {
+    let sink = Controller::bind(|_| Reply::Reject("it's too large".to_owned())).await?;
+    let mut fixture = with_two_queues(engine, &sink).await?;
+    let _relay = fixture.relay("relay")?;
+    let parked = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL AND available_at IS NOT NULL";
+    fixture.execute(&bulk_insert("default", 900, 300)).await?;
+    fixture.until(parked, 600, TIMEOUT).await?;
+    let blocked = wait_for_reason(&fixture, "blocked-key").await?;
+    ensure!(blocked["waiting"] == 600 && blocked["title"].to_string().contains("300 keys"), "{blocked}");
+    ensure!(why(&fixture, &["loose"])? == json!([]), "another queue's failures were reported");
+    let key = why(&fixture, &["Order/7"])?;
+    ensure!(key == why(&fixture, &[&format!(" {} ", key["id"].as_str().context("no id")?)])?, "{key}");
+    ensure!(key["text"].to_string().contains("too large"), "{key}");
+    sink.set_script(|_| Reply::Ack);
+    apply_fix(&fixture, &blocked)?;
+    wait_until_clear(&mut fixture).await?;
+
+    sink.set_script(|_| Reply::Reject("too large".to_owned()));
+    fixture.execute(&bulk_insert("loose", 3, 3)).await?;
+    fixture.until(UNSETTLED, 0, TIMEOUT).await?;
+    let groups = run(&fixture, command(&wait_for_reason(&fixture, "failed").await?)?)?;
+    sink.set_script(|_| Reply::Ack);
+    run(&fixture, groups[groups.find("outbox failed retry").context("no command")?..].trim_end())?;
+    wait_until_clear(&mut fixture).await?;
+
+    fixture.execute(&bulk_insert("webhooks", 3, 3)).await?;
+    run(&fixture, &command(&wait_for_reason(&fixture, "unserved").await?)?.replace("QUEUE", "default"))?;
+    wait_until_clear(&mut fixture).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rejected_events_are_reported_and_can_be_retried_now() -> Result<()> {
+    for engine in [Engine::Sqlite, Engine::Postgres] {
+        retries(engine).await.with_context(|| format!("{engine:?}"))?;
+    }
+    Ok(())
+}
+
+async fn retries(engine: Engine) -> Result<()> {
+    let receiver = Controller::bind(|_| Reply::Ack).await?;
+    let mut fixture = with_two_queues(engine, &receiver).await?;
+    let retried = "SELECT count(*) FROM outbox_tasks WHERE retry_count = 1 AND status = 'PENDING'";
+    // A failure counts as an attempt only if the sink accepts other events at the same time.
+    let reject_some = |delivery: &Delivery| match delivery.key().1 {
+        "0" => Reply::Ack,
+        _ => Reply::Nack("out of stock".to_owned()),
+    };
+    for (queue, failing, waiting) in [("default", 4, 8), ("loose", 8, 8)] {
+        receiver.set_script(reject_some);
+        fixture.execute(&bulk_insert(queue, 10, 5)).await?;
+        fixture.execute(&backdate(engine, "outbox_tasks", "created_at")).await?;
+        let _relay = fixture.relay("relay")?;
+        fixture.until(retried, failing, TIMEOUT).await?;
+        fixture.until(UNSETTLED, waiting, TIMEOUT).await?;
+        let reason = why(&fixture, &[])?[0].take();
+        ensure!(reason["code"] == "retried-key" && reason["waiting"] == waiting, "{reason}");
+        ensure!(reason["text"].to_string().contains("out of stock"), "{reason}");
+        if queue == "default" {
+            let status: Value = serde_json::from_str(&fixture.outbox(&["status", "--format", "json"])?)?;
+            let age = status[0]["oldest_pending_age"].as_f64();
+            ensure!(age > Some(590.0), "a failed attempt reset the age: {status}");
+        }
+
+        // An event's own cause is shown even while its queue has a problem.
+        fixture.outbox(&["pause", queue])?;
+        let id = fixture.texts(&retried.replace("count(*)", "CAST(id AS TEXT)")).await?.remove(0);
+        let own = why(&fixture, &[&id])?;
+        ensure!(
+            ["out of stock", "is paused"].iter().all(|part| own["text"].to_string().contains(part)),
+            "{own}"
+        );
+        fixture.outbox(&["resume", queue])?;
+
+        receiver.set_script(|_| Reply::Ack);
+        apply_fix(&fixture, &own)?;
+        fixture.until(retried, failing - 1, TIMEOUT).await?;
+        apply_fix(&fixture, &reason)?;
+        wait_until_clear(&mut fixture).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_sweep_fixes_what_a_crashed_relay_left_behind() -> Result<()> {
+    for engine in [Engine::Sqlite, Engine::Postgres] {
+        crashed_relay(engine).await.with_context(|| format!("{engine:?}"))?;
+    }
+    Ok(())
+}
+
+async fn crashed_relay(engine: Engine) -> Result<()> {
+    let sink = Controller::bind(|_| Reply::Hold).await?;
+    let mut fixture = with_two_queues(engine, &sink).await?;
+    let mut crashed = fixture.relay("crashed")?;
+    fixture.insert("a", 1).await?;
+    wait_until("the event to be sent", TIMEOUT, || sink.held() == 1)?;
+    fixture.until("SELECT count(*) FROM outbox_relays", 1, TIMEOUT).await?;
+    crashed.kill();
+    sink.set_script(|_| Reply::Ack);
+    for (table, column) in [("outbox_relays", "seen_at"), ("outbox_claims", "claimed_at")] {
+        fixture.execute(&backdate(engine, table, column)).await?;
+    }
+    let mut other = fixture.relay("other")?;
+    let reason = wait_for_reason(&fixture, "unresponsive-relay").await?;
+    ensure!(reason["text"].to_string().contains("Relay crashed"), "{reason}");
+    other.terminate();
+    other.wait(TIMEOUT)?;
+
+    fixture.execute(&backdate(engine, "outbox_claims", "lease_until")).await?;
+    apply_fix(&fixture, &wait_for_reason(&fixture, "expired-claims").await?)?;
+    fixture.outbox(&["run", "--once"])?;
+    wait_until_clear(&mut fixture).await?;
+
+    sink.set_script(|_| Reply::Reject("too large".to_owned()));
+    fixture.insert("b", 2).await?;
+    fixture.outbox(&["run", "--once"])?;
+    sink.set_script(|_| Reply::Ack);
+    fixture.execute("DELETE FROM outbox_tasks WHERE status = 'FAILED'").await?;
+    fixture.execute(&backdate(engine, "outbox_blocked_keys", "since")).await?;
+    apply_fix(&fixture, &wait_for_reason(&fixture, "headless-key").await?)?;
+    fixture.outbox(&["run", "--once"])?;
+    wait_until_clear(&mut fixture).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_healthy_busy_system_raises_no_alarm() -> Result<()> {
+    tokio::try_join!(tokio::spawn(busy(Engine::Sqlite)), tokio::spawn(busy(Engine::Postgres)))
+        .map(|(sqlite, postgres)| sqlite.context("SQLite").and(postgres.context("PostgreSQL")))?
+}
+
+/// Keeps two relays busy with a backlog for longer than a heartbeat interval. On PostgreSQL, an application
+/// transaction that has written an event stays open all the time.
+async fn busy(engine: Engine) -> Result<()> {
+    let sink = Controller::bind(|_| Reply::AckAfter(Duration::from_millis(100))).await?;
+    let mut fixture = with_two_queues(engine, &sink).await?;
+    let _relays = [fixture.relay("one")?, fixture.relay("two")?];
+    fixture.until("SELECT count(*) FROM outbox_relays", 2, TIMEOUT).await?;
+    let mut application = Database::connect(engine, &fixture.url).await?;
+    if engine == Engine::Postgres {
+        application.execute("BEGIN").await?;
+        application.execute(&bulk_insert("default", 1, 1)).await?;
+    }
+    let end = Instant::now() + Duration::from_secs(18);
+    while Instant::now() < end {
+        fixture.execute(&bulk_insert("default", 100, 5)).await?;
+        fixture.execute(&bulk_insert("loose", 50, 5)).await?;
+        tokio::task::block_in_place(|| {
+            let found = why(&fixture, &[])?;
+            // The snapshot may fall between two batches, which is noted but is no alarm.
+            let is_calm =
+                found.as_array().is_some_and(|all| all.iter().all(|one| one["code"] == "no-progress"));
+            ensure!(is_calm, "{found}");
+            fixture.outbox(&["check"])
+        })?;
+        tokio::time::sleep(Duration::from_millis(500)).await;
+    }
+    ensure!(fixture.count("PUBLISHED").await? > 100, "the relays were not busy");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn status_keeps_watching_through_a_database_outage() -> Result<()> {
+    let sink = Controller::bind(|_| Reply::Ack).await?;
+    let mut fixture = with_two_queues(Engine::Postgres, &sink).await?;
+    let watch =
+        Relay::start(&fixture.path("migrate.toml"), &["status", "--watch"], &fixture.path("watch.log"))?;
+    watch.wait_for_log("default", TIMEOUT).await?;
+    let (server, name) = fixture.url.rsplit_once('/').context("the URL has no database")?;
+    let mut admin = Database::connect(Engine::Postgres, &format!("{server}/postgres")).await?;
+    let allow = |is_allowed| format!("ALTER DATABASE {name} ALLOW_CONNECTIONS {is_allowed}");
+    let (refuse, accept) = (allow(false), allow(true));
+    admin.execute(&refuse).await?;
+    let disconnect = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+                      WHERE datname = current_database() AND pid <> pg_backend_pid()";
+    fixture.execute(disconnect).await?;
+    watch.wait_for_log("retrying", TIMEOUT).await?;
+    admin.execute(&accept).await?;
+    fixture.execute(&bulk_insert("after-the-outage", 1, 1)).await?;
+    watch.wait_for_log("after-the-outage", TIMEOUT).await.map(drop)
 }

@@ -1,5 +1,6 @@
 //! `outbox check`: checks the configuration, database, queues and sinks.
 
+use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 use outbox_sinks::Sink;
@@ -9,12 +10,13 @@ use tokio::time::Instant;
 
 use super::failure::{Failure, one_line};
 use super::out::{self, Format};
-use super::{database, why};
+use super::{database, why, wrap};
 use crate::command::{CommandLine, context};
 use crate::config::{ConfigError, ResolvedConfig};
 use crate::operate::format::{counted, number};
 use crate::operate::reason::{Reason, Severity};
-use crate::operate::view::View;
+use crate::operate::verdict::QueueState;
+use crate::operate::view::{View, with_timeout};
 use crate::worker_api::BearerTokens;
 
 /// Time limit for checking one sink or destination.
@@ -42,14 +44,22 @@ impl Finding {
         Self { what: what.into(), ok: true, detail: detail.into(), severity: None, command: None }
     }
 
+    fn note(what: impl Into<String>, detail: impl Into<String>) -> Self {
+        Self { severity: Some(Severity::Notice), ..Self::passed(what, detail) }
+    }
+
     fn failed(what: impl Into<String>, detail: impl Into<String>) -> Self {
         let detail = context::add_to_message(&detail.into());
         Self { ok: false, severity: Some(Severity::Stopped), ..Self::passed(what, detail) }
     }
 
     fn of(reason: &Reason) -> Self {
-        let what =
-            reason.queue.as_ref().map_or_else(|| "database".to_owned(), |queue| format!("queue {queue}"));
+        let what = match (&reason.queue, &reason.relay) {
+            (Some(queue), _) => format!("queue {queue}"),
+            (None, Some(relay)) => format!("relay {relay}"),
+            (None, None) if reason.code == "unfinished-action" => "actions".to_owned(),
+            (None, None) => "database".to_owned(),
+        };
         let command =
             reason.command.clone().filter(|command| *command != CommandLine::new("check").to_string());
         let suggestion =
@@ -90,9 +100,25 @@ fn print(findings: &[Finding], format: Format) -> Result<(), Failure> {
                 };
                 [state.to_owned(), finding.what.clone(), finding.detail.clone()]
             };
-            out::table(["RESULT", "CHECK", "DETAILS"], &findings.iter().map(row).collect::<Vec<_>>())
+            let rows: Vec<[String; 3]> = findings.iter().map(row).collect();
+            // Scripts get one line per finding, so that they can search the output.
+            if !io::stdout().is_terminal() {
+                return out::table(["RESULT", "CHECK", "DETAILS"], &rows);
+            }
+            rows.iter().flat_map(|row| wrapped(row, wrap::terminal_width())).try_for_each(out::single_line)
         }
     }
+}
+
+/// Formats a finding for a terminal. Details that do not fit on its first line are wrapped below it.
+fn wrapped([state, what, detail]: &[String; 3], width: usize) -> Vec<String> {
+    const INDENT: usize = 6;
+    let (heading, detail) = (format!("{state:INDENT$}{what}:"), crate::terminal::escape(detail));
+    if heading.chars().count() + detail.chars().count() < width {
+        return vec![format!("{heading} {detail}")];
+    }
+    let lines = wrap::lines(&detail, width - INDENT).into_iter().map(|line| format!("{:INDENT$}{line}", ""));
+    [heading].into_iter().chain(lines).collect()
 }
 
 fn configuration(settings: &ResolvedConfig, view: Option<&View>) -> Finding {
@@ -124,15 +150,22 @@ async fn database(settings: &ResolvedConfig) -> (Vec<Finding>, Option<View>) {
     };
     let mut findings = vec![Finding::passed(what, "connected")];
     let schema = schema(&*store).await;
-    let is_current = schema.ok;
-    findings.push(schema);
+    // If a lock hides the schema version, continue so that the diagnosis reports the lock.
+    let is_current = schema.as_ref().is_none_or(|schema| schema.ok);
+    findings.extend(schema);
+    if let Some(admin) = store.operate()
+        && with_timeout(admin.is_read_only()).await.unwrap_or(false)
+    {
+        let detail = "This role is read-only. It can inspect the outbox, but cannot run a relay or change events. See \"Privileges\" in docs/databases/postgres.md.";
+        findings.push(Finding::note("privileges", detail));
+    }
     let (queues, view) = match is_current {
         true => queues(&*store, settings).await,
         false => (Vec::new(), None),
     };
     // Skip the schema inspection if a table is locked, because the inspection would wait for the lock.
     if view.as_ref().is_none_or(|view| !view.is_locked) {
-        match store.flaws().await {
+        match database::unless_blocked(&*store, store.flaws()).await {
             Ok(problems) => {
                 findings.extend(problems.into_iter().map(|problem| Finding::failed("schema", problem)));
             }
@@ -146,8 +179,8 @@ async fn database(settings: &ResolvedConfig) -> (Vec<Finding>, Option<View>) {
     (findings, view)
 }
 
-async fn schema(store: &dyn Store) -> Finding {
-    match store.schema_state().await {
+async fn schema(store: &dyn Store) -> Option<Finding> {
+    Some(match database::schema_state_unless_locked(store).await.transpose()? {
         Ok(state) => match database::require_current(&state) {
             Ok(()) => match state {
                 SchemaState::Current { applied } => Finding::passed("schema", format!("version {applied}")),
@@ -156,7 +189,7 @@ async fn schema(store: &dyn Store) -> Finding {
             Err(error) => Finding::failed("schema", error.to_string()),
         },
         Err(error) => Finding::failed("schema", error.to_string()),
-    }
+    })
 }
 
 /// Returns one finding per healthy queue and one per problem, and the snapshot that they are based on.
@@ -178,7 +211,14 @@ async fn queues(store: &dyn Store, settings: &ResolvedConfig) -> (Vec<Finding>, 
         if let Some(jobs) = view.jobs.get(queue) {
             detail += &format!(", {}", counted(jobs.workers.len() as u64, "worker"));
         }
-        Finding::passed(format!("queue {queue}"), detail)
+        let what = format!("queue {queue}");
+        match QueueState::of(&view, &reasons, stats) {
+            QueueState::NoRelay if settings.queue_names().contains(&queue.as_str()) => {
+                Finding::note(what, detail + ", no relay is running")
+            }
+            QueueState::Locked => Finding::note(what, detail + ", locked"),
+            _ => Finding::passed(what, detail),
+        }
     });
     (passed.chain(reasons.iter().map(Finding::of)).collect(), Some(view))
 }

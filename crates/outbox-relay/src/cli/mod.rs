@@ -29,6 +29,7 @@ mod status;
 mod sweep;
 mod why;
 mod work;
+mod wrap;
 
 use std::process::ExitCode;
 

@@ -15,7 +15,7 @@ use crate::status_report::WORKERS_SINK;
 /// Runs `outbox relays`.
 pub(super) async fn relays(settings: &ResolvedConfig, format: Format) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
-    let mut relays = View::relays(admin(&*store)?).await?;
+    let mut relays = database::unless_blocked(&*store, View::relays(admin(&*store)?)).await?;
     relays.retain(|relay| !relay.is_finished_worker());
     store.close().await;
     match format {

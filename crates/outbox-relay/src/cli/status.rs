@@ -7,12 +7,15 @@ use outbox_store::{QueueStats, Store};
 use serde_json::json;
 use time::OffsetDateTime;
 
-use super::failure::Failure;
+use super::failure::{Failure, one_line};
 use super::out::{self, Format};
 use super::{database, jobs};
 use crate::config::ResolvedConfig;
-use crate::operate::format::{duration, number};
+use crate::operate::format::{duration, number, timestamp};
 use crate::operate::job_tables::COUNTS_NOTE;
+use crate::operate::reasons::reasons;
+use crate::operate::sink_reasons::sink_error;
+use crate::operate::verdict::QueueState;
 use crate::operate::view::{Configured, View};
 use crate::status_report::WORKERS_SINK;
 
@@ -23,29 +26,43 @@ const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 pub(super) async fn status(settings: &ResolvedConfig, format: Format, watch: bool) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     loop {
-        let shown = show(settings, &*store, format, watch).await;
-        if !watch || shown.is_err() {
+        match load(settings, &*store).await {
+            Ok(view) => show(&view, format, watch)?,
+            // Keep watching, because an outage is when the status matters most.
+            Err(error) if watch => {
+                out::note(format_args!(
+                    "{} error: {}; retrying",
+                    timestamp(OffsetDateTime::now_utc()),
+                    one_line(&error)
+                ));
+            }
+            Err(error) => return Err(error.into()),
+        }
+        if !watch {
             store.close().await;
-            return shown;
+            return Ok(());
         }
         tokio::time::sleep(WATCH_INTERVAL).await;
     }
 }
 
-async fn show(
-    settings: &ResolvedConfig,
-    store: &dyn Store,
-    format: Format,
-    watch: bool,
-) -> Result<(), Failure> {
+async fn load(settings: &ResolvedConfig, store: &dyn Store) -> anyhow::Result<View> {
     let view = View::of(store, Configured::of(settings)).await?;
     view.require_unlocked()?;
+    Ok(view)
+}
+
+fn show(view: &View, format: Format, watch: bool) -> Result<(), Failure> {
+    let found = reasons(view);
+    let queues = view.queues.iter().map(|stats| (stats, QueueState::of(view, &found, stats)));
     if watch && io::stdout().is_terminal() {
         out::clear_screen()?;
-        out::line(crate::operate::format::timestamp(view.now))?;
+        out::line(timestamp(view.now))?;
     }
     match format {
-        Format::Json => out::json(&view.queues.iter().map(|stats| as_json(&view, stats)).collect::<Vec<_>>()),
+        Format::Json => {
+            out::json(&queues.map(|(stats, state)| as_json(view, stats, state)).collect::<Vec<_>>())
+        }
         Format::Table => {
             let headings = [
                 "QUEUE",
@@ -60,7 +77,7 @@ async fn show(
                 "SINK",
                 "STATE",
             ];
-            out::table(headings, &view.queues.iter().map(|stats| row(&view, stats)).collect::<Vec<_>>())?;
+            out::table(headings, &queues.map(|(stats, state)| row(view, stats, state)).collect::<Vec<_>>())?;
             if !view.jobs.is_empty() {
                 out::note(format_args!("DELIVERED: {COUNTS_NOTE}"));
             }
@@ -76,7 +93,6 @@ struct DeliveryStatus {
     rate: u64,
     relays: usize,
     sink: Option<String>,
-    sink_error: Option<String>,
 }
 
 fn served(view: &View, queue: &str) -> DeliveryStatus {
@@ -91,32 +107,26 @@ fn served(view: &View, queue: &str) -> DeliveryStatus {
             true => Some(WORKERS_SINK.to_owned()),
             false => sinks.first().map(|(name, _)| (*name).to_owned()),
         },
-        sink_error: sinks.iter().find_map(|(_, sink)| sink.error.clone()),
     }
 }
 
-fn as_json(view: &View, stats: &QueueStats) -> serde_json::Value {
+fn as_json(view: &View, stats: &QueueStats, state: QueueState) -> serde_json::Value {
     let served = served(view, &stats.queue);
     let mut value = json!(stats);
     value["delivered"] = json!(served.delivered);
     value["delivered_last_minute"] = json!(served.rate);
     value["relays"] = json!(served.relays);
     value["sink"] = json!(served.sink);
-    value["sink_error"] = json!(served.sink_error);
+    value["sink_error"] = json!(sink_error(view, &stats.queue));
+    value["state"] = json!(state.label());
     if let Some(queue) = view.jobs.get(&stats.queue) {
         jobs::add_figures(&mut value, queue);
     }
     value
 }
 
-fn row(view: &View, stats: &QueueStats) -> [String; 11] {
+fn row(view: &View, stats: &QueueStats, state: QueueState) -> [String; 11] {
     let served = served(view, &stats.queue);
-    let state = match &served.sink_error {
-        _ if stats.paused => "paused",
-        Some(_) => "sink unavailable",
-        None if view.jobs.get(&stats.queue).is_some_and(|jobs| jobs.workers.is_empty()) => "no worker",
-        None => "enabled",
-    };
     [
         stats.queue.clone(),
         number(stats.pending),
@@ -128,6 +138,6 @@ fn row(view: &View, stats: &QueueStats) -> [String; 11] {
         number(served.rate),
         served.relays.to_string(),
         served.sink.unwrap_or_else(|| "-".to_owned()),
-        state.to_owned(),
+        state.label().to_owned(),
     ]
 }

@@ -1,7 +1,8 @@
 //! `outbox why`: explains why events are not being delivered.
 
 use anyhow::anyhow;
-use outbox_store::StoreError;
+use outbox_store::{Store, StoreError};
+use serde_json::json;
 use uuid::Uuid;
 
 use super::change::{admin, require_known_queue};
@@ -10,9 +11,12 @@ use super::failure::Failure;
 use super::out::{self, Format};
 use crate::config::ResolvedConfig;
 use crate::operate::explain::EventDetails;
-use crate::operate::reason::{Reason, Severity};
+use crate::operate::filter;
+use crate::operate::format::number;
+use crate::operate::reason::Reason;
 use crate::operate::reasons::reasons;
-use crate::operate::view::{Configured, View};
+use crate::operate::verdict::Verdict;
+use crate::operate::view::{Configured, SEARCH_WINDOW, View};
 
 /// Runs `outbox why`.
 pub(super) async fn why(
@@ -20,38 +24,95 @@ pub(super) async fn why(
     what: Option<String>,
     format: Format,
 ) -> Result<(), Failure> {
-    let store = database::migrated(settings).await?;
-    let view = View::of(&*store, Configured::of(settings)).await?;
-    if let Some(id) = what.as_deref().and_then(|what| Uuid::parse_str(what).ok()).filter(|_| !view.is_locked)
-    {
-        let Some(details) = EventDetails::of(admin(&*store)?, &view, id).await? else {
-            return Err(
-                anyhow!("event {id} not found: it was never committed, or it has been deleted").into()
-            );
-        };
-        store.close().await;
-        let explanation = details.why(&view);
-        return match format {
-            Format::Json => out::json(&explanation),
-            Format::Table => print(&explanation.title, &explanation.text, explanation.command.as_deref()),
-        };
-    }
-    if !view.is_locked {
-        require_known_queue(&*store, settings, what.as_deref()).await?;
-    }
+    let store = database::for_diagnosis(settings).await?;
+    let (view, found) = diagnose(&*store, settings).await?;
+    let subject = match what.as_deref() {
+        Some(what) if !view.is_locked => subject(&*store, settings, &view, what).await?,
+        _ => Subject::Queues(None),
+    };
     store.close().await;
-    let mut found = reasons(&view);
-    if let Some(queue) = &what {
-        found.retain(|reason| reason.queue.as_ref().is_none_or(|of| of == queue));
+    match subject {
+        Subject::Queues(only) => print_reasons(&view, found, only, format),
+        Subject::Event(details) => print_event(&view, &details, false, format),
+        Subject::Key(details) => print_event(&view, &details, true, format),
     }
-    match format {
-        Format::Json => out::json(&found),
-        Format::Table if found.is_empty() => out::line("No delivery problems found."),
-        Format::Table if found.iter().all(|reason| reason.severity == Severity::Notice) => {
-            found.iter().try_for_each(print_reason)?;
-            out::line("No other delivery problems found.")
+}
+
+/// What the argument of `outbox why` refers to.
+enum Subject<'a> {
+    /// One queue, or all queues.
+    Queues(Option<&'a str>),
+    Event(EventDetails),
+    /// An ordering key, represented by one of its events.
+    Key(EventDetails),
+}
+
+async fn subject<'a>(
+    store: &dyn Store,
+    settings: &ResolvedConfig,
+    view: &View,
+    what: &'a str,
+) -> Result<Subject<'a>, Failure> {
+    if let Ok(id) = Uuid::parse_str(what.trim()) {
+        let details = EventDetails::of(admin(store)?, view, id).await?;
+        let missing = || anyhow!("event {id} not found: it was never committed, or it has been deleted");
+        return Ok(Subject::Event(details.ok_or_else(missing)?));
+    }
+    // A queue name or key may itself begin or end with a space, so try the exact text first.
+    let spellings = [what, what.trim()];
+    let is_queue = |name: &&str| view.queue(name).is_some() || settings.queue_names().contains(name);
+    if let Some(queue) = spellings.into_iter().find(is_queue) {
+        return Ok(Subject::Queues(Some(queue)));
+    }
+    let mut keys: Vec<_> = spellings.into_iter().filter_map(|text| filter::key(text).ok()).collect();
+    keys.dedup();
+    if keys.is_empty() {
+        require_known_queue(store, settings, Some(what)).await?;
+        return Ok(Subject::Queues(Some(what)));
+    }
+    for key in keys {
+        if let Some(details) = EventDetails::of_key(admin(store)?, view, key).await? {
+            return Ok(Subject::Key(details));
         }
-        Format::Table => found.iter().try_for_each(print_reason),
+    }
+    let window = number(SEARCH_WINDOW.into());
+    Err(anyhow!("no queue {what:?} exists, and none of the latest {window} events of any queue has that key")
+        .into())
+}
+
+fn print_event(view: &View, details: &EventDetails, is_key: bool, format: Format) -> Result<(), Failure> {
+    let (event, explanation) = (&details.history.event, details.why(view));
+    if format == Format::Json {
+        let mut value = json!(explanation);
+        value["id"] = json!(event.id);
+        return out::json(&value);
+    }
+    if is_key {
+        out::single_line(format_args!(
+            "Key {} in queue {:?}, event {}:",
+            event.key(),
+            event.queue,
+            event.id
+        ))?;
+    }
+    print(&explanation.title, &explanation.text, explanation.command.as_deref())
+}
+
+fn print_reasons(
+    view: &View,
+    mut found: Vec<Reason>,
+    only: Option<&str>,
+    format: Format,
+) -> Result<(), Failure> {
+    found.retain(|reason| only.is_none_or(|queue| view.affects(reason, queue)));
+    if format == Format::Json {
+        return out::json(&found);
+    }
+    found.iter().try_for_each(print_reason)?;
+    match Verdict::of(view, &found, only) {
+        Verdict::Problems { .. } => Ok(()),
+        Verdict::Healthy if !found.is_empty() => out::line("No other delivery problems found."),
+        verdict => out::single_line(verdict.headline()),
     }
 }
 
@@ -65,9 +126,9 @@ fn print(title: &str, text: &str, command: Option<&str>) -> Result<(), Failure> 
     command.map_or(Ok(()), |command| out::single_line(format_args!("  $ {command}")))
 }
 
-/// Returns a snapshot of the outbox's status and the delivery problems found in it. Used by `outbox check`.
+/// Returns a snapshot of the outbox's status and the delivery problems found in it.
 pub(super) async fn diagnose(
-    store: &dyn outbox_store::Store,
+    store: &dyn Store,
     settings: &ResolvedConfig,
 ) -> Result<(View, Vec<Reason>), StoreError> {
     let view = View::of(store, Configured::of(settings)).await?;

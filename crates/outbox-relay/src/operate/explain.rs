@@ -1,13 +1,16 @@
 //! Explains the current state of a single event, for `outbox why ID`, `outbox show` and the web console.
 
-use outbox_store::{AdminStore, EventFilter, EventHistory, EventState, Ordering, StoreError, StoredEvent};
+use outbox_store::{
+    AdminStore, EventFilter, EventHistory, EventState, Ordering, SINK_IS_DOWN, StoreError, StoredEvent,
+};
 
 use super::filter::state_label;
 use super::format::{counted, duration, events_waiting, number, sentence, since, timestamp};
-use super::job_details::{JobDetails, hide_markers};
+use super::job_details::{JobDetails, hide_markers, is_snoozed};
+use super::lock_reasons::unlock_advice;
 use super::reason::{Explanation, Severity};
 use super::reasons::reasons;
-use super::view::View;
+use super::view::{SEARCH_WINDOW, View, with_timeout};
 use crate::command::CommandLine;
 
 /// Maximum number of rows to scan when a search for events with the same key cannot use an index.
@@ -21,6 +24,8 @@ pub(crate) struct EventDetails {
     pub(crate) history: EventHistory,
     /// The latest events with the same key, including this event. They are sorted by `seq`.
     pub(crate) key: Vec<StoredEvent>,
+    /// Whether `key` has all of the key's events that are still in the database.
+    pub(crate) is_key_complete: bool,
 }
 
 impl EventDetails {
@@ -30,11 +35,12 @@ impl EventDetails {
         view: &View,
         id: uuid::Uuid,
     ) -> Result<Option<Self>, StoreError> {
-        let Some(mut history) = admin.story(id).await? else { return Ok(None) };
+        let Some(mut history) = with_timeout(admin.story(id)).await? else { return Ok(None) };
         let mut filter = EventFilter::default();
         filter.queue = Some(history.event.queue.clone());
         filter.key = Some((history.event.aggregate_type.clone(), history.event.aggregate_id.clone()));
-        let mut key = admin.find(&filter, KEY_SEARCH_WINDOW, MAX_KEY_EVENTS).await?.events;
+        let found = with_timeout(admin.find(&filter, KEY_SEARCH_WINDOW, MAX_KEY_EVENTS)).await?;
+        let (mut key, is_key_complete) = (found.events, found.is_complete);
         if key.iter().all(|event| event.id != id) {
             key.push(history.event.clone());
         }
@@ -42,7 +48,49 @@ impl EventDetails {
         if view.jobs.contains_key(&history.event.queue) {
             key.iter_mut().chain([&mut history.event]).for_each(hide_markers);
         }
-        Ok(Some(Self { history, key }))
+        Ok(Some(Self { history, key, is_key_complete }))
+    }
+
+    /// Finds the event that best explains the state of a key: its blocking event, its oldest waiting event, or
+    /// else its latest event.
+    pub(crate) async fn of_key(
+        admin: &dyn AdminStore,
+        view: &View,
+        key: (String, String),
+    ) -> Result<Option<Self>, StoreError> {
+        let blocked = view.blocked.iter().filter(|blocked| blocked.key == key);
+        let mut id = blocked.filter_map(|blocked| blocked.head.as_ref()).map(|head| head.0).next();
+        let mut filter = EventFilter::default();
+        (filter.key, filter.states) = (Some(key), vec![EventState::Waiting, EventState::InFlight]);
+        if id.is_none() {
+            let waiting = with_timeout(admin.find(&filter, SEARCH_WINDOW, MAX_KEY_EVENTS)).await?.events;
+            id = waiting.iter().min_by_key(|event| event.seq).map(|event| event.id);
+        }
+        if id.is_none() {
+            filter.states = vec![EventState::Failed, EventState::Delivered, EventState::Discarded];
+            id = with_timeout(admin.find(&filter, SEARCH_WINDOW, 1))
+                .await?
+                .events
+                .first()
+                .map(|event| event.id);
+        }
+        match id {
+            Some(id) => Self::of(admin, view, id).await,
+            None => Ok(None),
+        }
+    }
+
+    /// Returns a warning if the list of the key's events may be incomplete.
+    pub(crate) fn key_note(&self) -> Option<String> {
+        let event = &self.history.event;
+        (!self.is_key_complete).then(|| {
+            format!(
+                "This key may have more events. At most {} are listed, from among the queue's latest {}. To search further, run `{}`.",
+                number(MAX_KEY_EVENTS.into()),
+                number(KEY_SEARCH_WINDOW.into()),
+                CommandLine::new("list").option("queue", &event.queue).option("key", event.key())
+            )
+        })
     }
 
     /// Returns the event as a job, if it is in a job queue.
@@ -136,52 +184,83 @@ impl EventDetails {
 
     fn why_waiting(&self, view: &View, name: &str) -> Explanation {
         let event = &self.history.event;
-        // If a problem stops the whole queue, report that problem instead of anything specific to this event.
         let queue_problem = reasons(view).into_iter().find(|reason| {
-            reason.queue.as_ref() == Some(&event.queue)
-                && (reason.severity == Severity::Stopped
-                    || ["paused", "unknown-queue"].contains(&reason.code))
-                || reason.code == "table-lock"
+            let stops_queue = reason.severity == Severity::Stopped
+                || ["paused", "unknown-queue", "no-relay", "sink-down", "action-running"]
+                    .contains(&reason.code);
+            stops_queue && view.affects(reason, &event.queue)
         });
-        if let Some(reason) = queue_problem {
-            return Explanation {
-                title: format!("{name} is waiting. {}", reason.title),
-                text: reason.text,
-                command: reason.command,
-            };
-        }
-        let due = event.due_at.filter(|due| *due > view.now);
-        let due_time = due
-            .map(|due| format!("{} (in {})", timestamp(due), duration(since(due, view.now))))
-            .unwrap_or_default();
-        if let (Some(_), Some(error)) = (due, &event.last_error) {
-            if let Some(job) = self.job(view) {
-                return job.why_postponed(name, &due_time);
+        // An event that was postponed by a sink outage has no cause of its own.
+        let is_outage = event.last_error.as_deref().is_some_and(|error| error.starts_with(SINK_IS_DOWN));
+        match (self.own_cause(view, name), queue_problem) {
+            (Some(own), Some(reason)) if !is_outage => {
+                let text = format!("{} Its queue has a problem too. {}", own.text, reason.paragraph());
+                Explanation { text, command: own.command.or(reason.command), ..own }
             }
+            (_, Some(reason)) => {
+                let error =
+                    event.last_error.as_deref().filter(|error| !reason.text.contains(bare_error(error)));
+                let error = error.filter(|error| *error != SINK_IS_DOWN);
+                let error =
+                    error.map(|error| format!(" This event's last error: {}", sentence(bare_error(error))));
+                let text = reason.text + &error.unwrap_or_default();
+                Explanation {
+                    title: format!("{name} is waiting. {}", reason.title),
+                    text,
+                    command: reason.command,
+                }
+            }
+            (Some(own), None) => own,
+            (None, None) => self.why_unclaimed(view, name),
+        }
+    }
+
+    /// Explains what would keep the event waiting even if its queue had no problem.
+    fn own_cause(&self, view: &View, name: &str) -> Option<Explanation> {
+        let event = &self.history.event;
+        let due = event.due_at.filter(|due| *due > view.now);
+        let due = due.map(|due| format!("{} (in {})", timestamp(due), duration(since(due, view.now))));
+        if let (Some(due), Some(error)) = (&due, &event.last_error) {
+            let command = Some(CommandLine::for_action("retry-now").option("id", event.id).to_string());
+            if let Some(job) = self.job(view) {
+                let command = command.filter(|_| !is_snoozed(event));
+                return Some(Explanation { command, ..job.why_postponed(name, due) });
+            }
+            let destination = view.destination(&event.queue, self.history.destination.as_deref());
             let text = format!(
-                "Failed attempts so far: {}. Last error: {}",
+                "Failed attempts so far: {}.{} Last error: {} Once you have fixed the cause, you can end the backoff and retry now.",
                 number(event.retry_count.into()),
+                destination.map(|destination| format!(" Destination: {destination:?}.")).unwrap_or_default(),
                 sentence(error)
             );
-            return Explanation {
-                title: format!("{name} is waiting for a retry at {due_time}"),
+            return Some(Explanation {
+                title: format!("{name} is waiting for a retry at {due}"),
                 text,
-                command: None,
-            };
+                command,
+            });
         }
         if event.is_behind {
-            return self.why_behind(view, name);
+            return Some(self.why_behind(view, name));
         }
-        if due.is_some() {
+        if let Some(due) = due {
             let text = "The event was scheduled for delivery at that time.".to_owned();
-            return Explanation { title: format!("{name} is delayed until {due_time}"), text, command: None };
+            return Some(Explanation {
+                title: format!("{name} is delayed until {due}"),
+                text,
+                command: None,
+            });
         }
-        if let Some(pid) = self.history.locked_by {
-            let text = format!(
-                "The event cannot be delivered because a database session has locked its row. Commit or roll back the transaction, or terminate the session with `SELECT pg_terminate_backend({pid})`."
-            );
-            return Explanation { title: format!("{name} is locked by pid {pid}"), text, command: None };
-        }
+        let pid = self.history.locked_by?;
+        let text = format!(
+            "The event cannot be delivered because a database session has locked its row. {}",
+            unlock_advice(pid)
+        );
+        Some(Explanation { title: format!("{name} is locked by pid {pid}"), text, command: None })
+    }
+
+    /// Explains an event that is due, in a queue that has not stopped.
+    fn why_unclaimed(&self, view: &View, name: &str) -> Explanation {
+        let event = &self.history.event;
         if let Some(job) = self.job(view) {
             // A job is only marked as waiting behind another once a claim has seen it.
             let is_ordered =
@@ -231,4 +310,9 @@ impl EventDetails {
         let title = format!("{name} is waiting behind {other} ({id})");
         Explanation { title, text, command: Some(CommandLine::new("why").operand(id).to_string()) }
     }
+}
+
+/// Returns a stored error without the prefix that marks a sink outage.
+fn bare_error(error: &str) -> &str {
+    error.strip_prefix(SINK_IS_DOWN).map_or(error, |rest| rest.trim_start_matches([':', ' ']))
 }

@@ -122,16 +122,15 @@ fn mixed_consumers(view: &View, queue: &QueueStats) -> Option<Reason> {
 
 fn expired_leases(view: &View, queue: &QueueStats) -> Option<Reason> {
     let name = &queue.queue;
-    let alarm = view.alarms.iter().find(|alarm| alarm.queue == *name && alarm.expired_claims > 0)?;
+    let expired = Some(view.overdue_claims(name)).filter(|count| *count > 0)?;
     let advice = match view.serving(name).next() {
         Some(_) => "An open transaction may have locked the jobs. End it, then run a sweep.",
         None => "No running process sweeps this queue. Start a worker, or run a sweep now.",
     };
     let title = format!("Queue {name:?}: jobs are stuck with expired leases");
-    let text =
-        format!("{} expired without being recovered. {advice}", counted(alarm.expired_claims, "lease"));
+    let text = format!("{} expired without being recovered. {advice}", counted(expired, "lease"));
     let reason = Reason::new("expired-claims", Severity::NeedsAttention, title, text);
-    Some(Reason { waiting: alarm.expired_claims, ..reason.of(queue).command(&CommandLine::new("sweep")) })
+    Some(Reason { waiting: expired, ..reason.of(queue).command(&CommandLine::new("sweep")) })
 }
 
 fn last_attempt(JobQueueView { stats, .. }: &JobQueueView) -> Option<Reason> {

@@ -46,15 +46,40 @@ pub(crate) struct Reason {
     pub(crate) command: Option<String>,
     /// The fix in structured form, if the web console can apply it.
     pub(crate) remedy: Option<Remedy>,
+    /// The relay that the problem is about, if it affects that relay's queues rather than one queue.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) relay: Option<String>,
 }
 
 impl Reason {
     pub(super) fn new(code: &'static str, severity: Severity, title: String, text: String) -> Self {
-        Self { code, severity, queue: None, title, text, waiting: 0, command: None, remedy: None }
+        Self {
+            code,
+            severity,
+            queue: None,
+            title,
+            text,
+            waiting: 0,
+            command: None,
+            remedy: None,
+            relay: None,
+        }
     }
 
     pub(super) fn of(self, queue: &QueueStats) -> Self {
         Self { queue: Some(queue.queue.clone()), waiting: queue.pending + queue.processing, ..self }
+    }
+
+    /// Sets the queue, and the number of its events that the problem holds up.
+    pub(super) fn holding(self, queue: &str, waiting: u64) -> Self {
+        Self { queue: Some(queue.to_owned()), waiting, ..self }
+    }
+
+    /// Returns whether events are not being delivered as usual. That includes delays which are too recent to need
+    /// an operator's attention.
+    pub(crate) fn is_delay(&self) -> bool {
+        self.severity != Severity::Notice
+            || ["no-relay", "no-progress", "retried-key", "action-running"].contains(&self.code)
     }
 
     /// Joins the title and the text into one paragraph.

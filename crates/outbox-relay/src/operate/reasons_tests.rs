@@ -2,13 +2,21 @@
 
 use std::collections::BTreeMap;
 
-use outbox_store::{BusyWorker, JobQueueStats, QueueAlarm, RelayHeartbeat};
+use outbox_store::{
+    Action, ActionState, BlockedKey, BusyWorker, EventState, JobQueueStats, OpenClaims, PostponedEvents,
+    RelayHeartbeat, RowLock, SINK_IS_DOWN, Session,
+};
 use time::OffsetDateTime;
 use uuid::Uuid;
 
 use super::*;
+use crate::operate::lock_reasons::describe_session;
+use crate::operate::relay_reasons::similar_queue;
+use crate::operate::relay_view::RelayView;
+use crate::operate::retry_reasons::RETRY_THRESHOLD;
+use crate::operate::verdict::{QueueState, Verdict};
 use crate::operate::view::Configured;
-use crate::status_report::{JobsReport, RelayReport};
+use crate::status_report::{DatabaseErrorReport, JobsReport, RelayReport};
 
 fn queue(name: &str, pending: u64, age: u64) -> QueueStats {
     let oldest_pending_age = (age > 0).then(|| Duration::from_secs(age));
@@ -28,22 +36,55 @@ fn relay(silent_for: u64, error: Option<&str>) -> RelayView {
 }
 
 fn view(queues: Vec<QueueStats>, relays: Vec<RelayView>) -> View {
-    View {
-        now: OffsetDateTime::now_utc(),
-        queues,
-        jobs: BTreeMap::new(),
-        relays,
-        alarms: Vec::new(),
-        blocked: Vec::new(),
-        sessions: Vec::new(),
-        is_locked: false,
-        configured: Configured {
-            queues: vec!["orders".to_owned()],
-            job_queues: Vec::new(),
-            sweep_interval: Duration::from_secs(5),
-        },
-        pauses: BTreeMap::new(),
-    }
+    let configured = Configured {
+        queues: vec!["orders".to_owned()],
+        job_queues: Vec::new(),
+        destinations: BTreeMap::new(),
+        sweep_interval: Duration::from_secs(5),
+    };
+    View { queues, relays, ..View::empty(configured) }
+}
+
+/// Returns a relay that has recently delivered events.
+fn busy_relay(silent_for: u64) -> RelayView {
+    let mut relay = relay(silent_for, None);
+    relay.report.queues.get_mut("orders").unwrap().record(1, 500, 0, None);
+    relay
+}
+
+fn postponed(error: &str, events: u64, is_snoozed: bool) -> PostponedEvents {
+    let mut group = PostponedEvents::default();
+    (group.queue, group.error, group.events) = ("orders".to_owned(), error.to_owned(), events);
+    (group.is_snoozed, group.attempts) = (is_snoozed, u32::from(!is_snoozed));
+    group
+}
+
+fn claims(overdue: u64) -> OpenClaims {
+    let mut claims = OpenClaims::default();
+    (claims.queue, claims.relay) = ("orders".to_owned(), "relay-1".to_owned());
+    (claims.events, claims.overdue) = (5, overdue);
+    claims
+}
+
+fn row_lock() -> RowLock {
+    let mut lock = RowLock::new("orders".to_owned(), Session::new(7, Duration::from_secs(90)));
+    lock.events = Some(1);
+    lock
+}
+
+/// Returns a key with two events behind its blocking event.
+fn blocked_key(id: u64, state: EventState, error: &str) -> BlockedKey {
+    let mut key = BlockedKey::new("orders".to_owned(), ("Order".to_owned(), id.to_string()), Duration::ZERO);
+    (key.head, key.reason, key.waiting) = (Some((Uuid::now_v7(), None, state)), Some(error.to_owned()), 2);
+    key
+}
+
+fn verdict(view: &View) -> Verdict {
+    Verdict::of(view, &reasons(view), None)
+}
+
+fn states(view: &View) -> Vec<&'static str> {
+    view.queues.iter().map(|queue| QueueState::of(view, &reasons(view), queue).label()).collect()
 }
 
 fn codes(view: &View) -> Vec<&'static str> {
@@ -51,22 +92,41 @@ fn codes(view: &View) -> Vec<&'static str> {
 }
 
 #[test]
-fn healthy_queues_report_no_problems() {
-    assert_eq!(codes(&view(vec![queue("orders", 5, 1)], vec![relay(3, None)])), [""; 0]);
-    assert_eq!(codes(&view(vec![queue("orders", 5, 1)], vec![])), [""; 0], "a relay may still be starting");
+fn a_queue_is_healthy_only_if_a_live_relay_makes_progress_or_has_nothing_to_do() {
+    let mut sending = view(vec![queue("orders", 5, 20)], vec![relay(3, None)]);
+    sending.queues[0].processing = 1;
+    for view in [
+        sending,
+        view(vec![queue("orders", 0, 0)], vec![relay(20, None)]),
+        view(vec![queue("orders", 5, 1)], vec![relay(3, None)]),
+        view(vec![queue("orders", 5000, 40)], vec![busy_relay(3)]),
+    ] {
+        assert_eq!((codes(&view), verdict(&view)), (vec![], Verdict::Healthy), "{view:?}");
+    }
+    let idle = view(vec![queue("orders", 0, 0)], vec![]);
     assert_eq!(
-        codes(&view(vec![queue("orders", 0, 0)], vec![relay(900, None)])),
-        [""; 0],
-        "a missing relay is not reported for an empty queue"
+        (verdict(&idle), states(&idle)),
+        (Verdict::NoRelay(vec!["orders".to_owned()]), vec!["no relay"])
     );
+    for (waiting, age, relays, expected) in [
+        (5, 1, vec![], ("no-relay", Severity::Notice)),
+        (5, 4, vec![busy_relay(6)], ("no-progress", Severity::Notice)),
+        (5, 4, vec![busy_relay(15)], ("no-relay", Severity::Stopped)),
+        (0, 0, vec![busy_relay(30)], ("no-relay", Severity::Stopped)),
+    ] {
+        let view = view(vec![queue("orders", waiting, age)], relays);
+        let found: Vec<_> = reasons(&view).iter().map(|reason| (reason.code, reason.severity)).collect();
+        assert_eq!(found, [expected], "{view:?}");
+        assert!(matches!(verdict(&view), Verdict::Problems { .. }), "{view:?}");
+    }
 }
 
 #[test]
 fn each_problem_is_reported_with_the_expected_code() {
     let mut held = view(vec![queue("orders", 5, 100)], vec![relay(3, None)]);
-    let mut alarm = QueueAlarm::of("orders");
-    (alarm.snoozed, alarm.reason, alarm.expired_claims) = (2, Some("no topic x".to_owned()), 1);
-    held.alarms = vec![alarm];
+    (held.postponed, held.claims) = (vec![postponed("no topic x", 2, true)], vec![claims(1)]);
+    let mut frozen = view(vec![queue("orders", 0, 0)], vec![relay(45, None), relay(3, None)]);
+    (frozen.claims, frozen.relays[1].heartbeat.relay) = (vec![claims(0)], "relay-2".to_owned());
     let mut paused = view(vec![queue("orders", 5, 100)], vec![relay(3, None)]);
     paused.queues[0].paused = true;
     let mut failed = view(vec![queue("orders", 0, 0)], vec![relay(3, None)]);
@@ -75,15 +135,27 @@ fn each_problem_is_reported_with_the_expected_code() {
     stalled.relays[0].report.stalled = vec!["queue orders".to_owned()];
     let mut locked = view(vec![], vec![]);
     locked.is_locked = true;
+    let mut innocent = view(vec![queue("orders", 5, 100)], vec![relay(3, None)]);
+    innocent.sessions = vec![Session::new(7, Duration::from_secs(90))];
     let mut open = view(vec![queue("orders", 5, 100)], vec![relay(3, None)]);
-    open.sessions = vec![Session::new(7, Duration::from_secs(90))];
+    open.row_locks = vec![row_lock()];
     let mut retried = view(vec![queue("orders", 5, 100)], vec![relay(3, None)]);
-    let mut key = BlockedKey::new("orders".to_owned(), ("Order".to_owned(), "1".to_owned()), RETRY_THRESHOLD);
-    key.head = Some((Uuid::now_v7(), None, EventState::Waiting));
-    retried.blocked = vec![key.clone()];
-    let mut retried_lately = view(vec![queue("orders", 5, 100)], vec![relay(3, None)]);
-    key.held_for = BACKLOG_THRESHOLD;
-    retried_lately.blocked = vec![key];
+    retried.blocked = vec![blocked_key(1, EventState::Waiting, "HTTP 409")];
+    retried.blocked[0].held_for = RETRY_THRESHOLD;
+    let mut sqlite_lock = view(vec![queue("orders", 5, 100)], vec![relay(50, None)]);
+    sqlite_lock.sessions = vec![Session::new(0, Duration::ZERO)];
+    sqlite_lock.sessions[0].locks_table = true;
+    let mut rejected = view(vec![queue("orders", 5, 100)], vec![relay(3, None)]);
+    let mut error = DatabaseErrorReport::default();
+    (error.operation, error.queue) = ("claiming".to_owned(), Some("orders".to_owned()));
+    rejected.relays[0].report.database_errors = vec![error];
+    let with_cancel = |state, filter: &str| {
+        let mut view = view(vec![queue("orders", 5, 100)], vec![relay(3, None)]);
+        let mut action = Action::new(1, view.now, "alice".to_owned(), "cancel".to_owned(), filter.to_owned());
+        action.state = state;
+        view.unfinished = vec![action];
+        view
+    };
     let partly = view(vec![queue("orders", 5, 1)], vec![relay(3, None), relay(3, Some("no route"))]);
     let mut old = view(vec![queue("orders", 5, 40)], vec![relay(3, None)]);
     (old.relays[0].heartbeat.version, old.relays[0].report) = (None, RelayReport::default());
@@ -101,7 +173,13 @@ fn each_problem_is_reported_with_the_expected_code() {
         (locked, &["slow-database"]),
         (open, &["open-transaction"]),
         (retried, &["retried-key"]),
-        (retried_lately, &[]),
+        (innocent, &["behind"]),
+        (frozen, &["unresponsive-relay"]),
+        (sqlite_lock, &["table-lock"]),
+        (rejected, &["database-error"]),
+        (with_cancel(ActionState::Running, "--queue orders --type A"), &["action-running"]),
+        (with_cancel(ActionState::Running, "--queue orders-eu"), &["behind"]),
+        (with_cancel(ActionState::Interrupted, "--all"), &["behind", "unfinished-action"]),
         (partly, &["sink-partly-down"]),
         (old, &[]),
     ] {
@@ -195,15 +273,14 @@ fn each_job_problem_is_reported_with_the_expected_code() {
     let mut paused = job_view(vec![], make_overdue);
     paused.queues[0].paused = true;
     let mut expired = job_view(vec![], |_| {});
-    expired.alarms = vec![QueueAlarm::of("orders")];
-    expired.alarms[0].expired_claims = 1;
+    expired.claims = vec![claims(1)];
     let mut idle = job_view(vec![worker(3)], make_overdue);
-    idle.sessions = vec![Session::new(7, Duration::from_secs(90))];
+    idle.row_locks = vec![row_lock()];
     let mut busy = job_view(vec![], |stats| {
         make_overdue(stats);
         (stats.running, stats.workers) = (1, vec![BusyWorker::default()]);
     });
-    busy.sessions = idle.sessions.clone();
+    busy.sessions = vec![Session::new(7, Duration::from_secs(90))];
     let mut misspelt = job_view(vec![], |_| {});
     misspelt.queues.push(queue("ordres", 1, 1));
     misspelt.jobs.insert("ordres".to_owned(), JobQueueView::unstored("ordres", None));
@@ -288,8 +365,11 @@ fn assert_documented(names: &[&str]) {
 /// Reads the reason codes from the source, so that there is no separate list to keep up to date.
 #[test]
 fn every_reason_code_has_a_troubleshooting_section() {
-    let calls =
-        concat!(include_str!("reasons.rs"), include_str!("job_reasons.rs")).split("Reason::new(").skip(1);
+    let files = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/src/operate")).unwrap();
+    let rules =
+        files.map(|file| file.unwrap().path()).filter(|path| path.to_string_lossy().ends_with("reasons.rs"));
+    let source: String = rules.map(|path| std::fs::read_to_string(path).unwrap()).collect();
+    let calls = source.split("Reason::new(").skip(1);
     let codes: Vec<&str> = calls
         .map(|call| call.trim_start().strip_prefix('"').expect("a reason code must be a string literal"))
         .map(|literal| literal.split_once('"').unwrap().0)
@@ -305,16 +385,68 @@ fn every_alert_has_a_troubleshooting_section() {
 }
 
 #[test]
-fn the_summary_of_blocked_keys_has_the_total_and_an_error() {
-    let mut view = view(vec![queue("orders", 0, 0)], vec![relay(3, None)]);
-    let mut key = BlockedKey::new("orders".to_owned(), ("Order".to_owned(), "1".to_owned()), Duration::ZERO);
-    (key.head, key.reason) = (Some((Uuid::now_v7(), None, EventState::Failed)), Some("HTTP 413".to_owned()));
-    view.blocked = vec![key; MAX_BLOCKED_KEYS as usize];
-    view.queues[0].blocked_keys = 300;
+fn blocked_keys_are_reported_once_per_error_with_totals_and_one_command() {
+    let mut view = view(vec![queue("orders", 620, 0)], vec![busy_relay(3)]);
+    let too_large = |id| blocked_key(id, EventState::Failed, &format!("HTTP 413 for {} bytes", id + 1000));
+    let others = (0..10).map(|id| blocked_key(id, EventState::Failed, &format!("HTTP {}", 420 + id)));
+    view.blocked = (0..300).map(too_large).chain(others).collect();
+    let found = reasons(&view);
     assert_eq!(
-        reasons(&view)[MAX_LISTED_KEYS].paragraph(),
-        "At least 95 more keys blocked by failed events. In total, 300 keys are blocked. Example error: HTTP 413."
+        found[0].title,
+        "Queue \"orders\": 300 keys are blocked by failed events, and 600 events are waiting"
     );
+    assert_eq!(
+        found[0].command.as_deref(),
+        Some("outbox failed retry --queue orders --error 'HTTP 413 for'")
+    );
+    assert!(found[1].text.starts_with("They have 8 different errors"), "{found:?}");
+    assert_eq!(found[1].command.as_deref(), Some("outbox failed retry --queue orders"));
+    assert_eq!(verdict(&view).headline(), "620 events are waiting. 4 problems found.");
+    view.blocked[0].is_capped = true;
+    assert!(reasons(&view)[0].title.ends_with("at least 600 events are waiting"));
+}
+
+#[test]
+fn retries_are_reported_at_once_and_need_attention_if_they_persist_or_nothing_is_delivered() {
+    for (relay, attempts, waited, expected) in [
+        (relay(3, None), 1, 1, Severity::Notice),
+        (relay(3, None), 1, 15, Severity::NeedsAttention),
+        (relay(3, None), 2, 1, Severity::NeedsAttention),
+        (busy_relay(3), 3, 200, Severity::Notice),
+        (busy_relay(3), 4, 1, Severity::NeedsAttention),
+        (busy_relay(3), 1, 300, Severity::NeedsAttention),
+    ] {
+        let mut view = view(vec![queue("orders", 150, 1)], vec![relay]);
+        view.postponed = vec![postponed("HTTP 409", 50, false)];
+        (view.postponed[0].attempts, view.postponed[0].waited) = (attempts, Duration::from_secs(waited));
+        view.blocked = (0..50).map(|id| blocked_key(id, EventState::Waiting, "HTTP 409")).collect();
+        let [reason] = &reasons(&view)[..] else { panic!("{view:?}") };
+        assert_eq!((reason.severity, reason.waiting), (expected, 150), "{attempts} attempts, {waited} s");
+        assert_eq!(reason.command.as_deref(), Some("outbox retry-now --queue orders --error 'HTTP 409'"));
+    }
+}
+
+#[test]
+fn a_failing_destination_is_named() {
+    let mut view = view(vec![queue("orders", 5, 1)], vec![relay(3, None)]);
+    view.postponed = vec![postponed("HTTP 503", 2, true), postponed("HTTP 503", 3, true)];
+    view.postponed[0].destination = Some("a".to_owned());
+    view.configured.destinations.insert("orders".to_owned(), "b".to_owned());
+    let [reason] = &reasons(&view)[..] else { panic!("{view:?}") };
+    assert_eq!(reason.title, r#"Queue "orders": destinations "a", "b" are unavailable or slow"#);
+    assert_eq!((reason.waiting, states(&view)), (5, vec!["destination unavailable"]));
+}
+
+#[test]
+fn one_server_error_is_not_an_outage_of_the_sinks_other_queues() {
+    let mut relay = relay(3, Some("HTTP 500"));
+    relay.report.sinks.get_mut("kafka").unwrap().error_kind = Some("timeout".to_owned());
+    relay.report.queues.entry("billing".to_owned()).or_default().sink = "kafka".to_owned();
+    let mut view = view(vec![queue("orders", 1, 1), queue("billing", 0, 0)], vec![relay]);
+    view.postponed = vec![postponed(&format!("{SINK_IS_DOWN}: HTTP 500"), 1, true)];
+    assert_eq!((reasons(&view)[0].severity, states(&view)[1]), (Severity::NeedsAttention, "enabled"));
+    view.postponed[0].events = 2;
+    assert_eq!((reasons(&view)[0].severity, states(&view)[1]), (Severity::Stopped, "sink unavailable"));
 }
 
 #[test]

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use outbox_schema::KEYLESS_JOB_TYPE;
 use outbox_store::{
-    AdminStore, BlockedKey, EventFilter, EventState, QueueAlarm, QueueStats, RelayHeartbeat, Session, Store,
-    StoreError,
+    Action, ActionState, AdminStore, BlockedKey, EventFilter, EventState, OpenClaims, PostponedEvents,
+    QueueStats, RelayHeartbeat, RowLock, Session, Store, StoreError,
 };
 use time::OffsetDateTime;
 use tokio::time::timeout;
@@ -20,17 +20,23 @@ use crate::status_report::RelayReport;
 /// Maximum number of events scanned per queue when a search cannot use an index.
 pub(crate) const SEARCH_WINDOW: u32 = 100_000;
 
-/// If reading the statistics takes longer than this, the tables are assumed to be locked.
-const STATS_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time limit for diagnostic queries. If loading a snapshot takes longer, the tables are assumed to be locked.
+pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// Row locks are looked for only in a queue whose oldest event has waited for this long.
+pub(super) const ROW_LOCK_THRESHOLD: Duration = Duration::from_secs(5);
 
 /// An expired claim is reported once it has gone unrecovered for this many sweep intervals.
 const OVERDUE_SWEEPS: u32 = 3;
 
-/// Number of audit log entries that are searched for a queue's latest pause.
+/// Number of audit log entries that are searched for unfinished actions and for a queue's latest pause.
 const MAX_SEARCHED_ACTIONS: u32 = 1000;
 
 /// Maximum number of blocked keys in a snapshot.
-pub(super) const MAX_BLOCKED_KEYS: u32 = 100;
+pub(super) const MAX_BLOCKED_KEYS: u32 = 2000;
+
+/// Maximum number of snoozed events, and of events with a due time, that are scanned per queue.
+const POSTPONED_WINDOW: u32 = 10_000;
 
 /// Number of rows that are read to decide whether an unserved queue holds jobs.
 const SAMPLE_SIZE: u32 = 10;
@@ -42,6 +48,8 @@ pub(crate) struct Configured {
     pub(crate) queues: Vec<String>,
     /// Those of `queues` that have `workers = true`.
     pub(crate) job_queues: Vec<String>,
+    /// The `destination` setting of each queue that has one. It may be a template.
+    pub(crate) destinations: BTreeMap<String, String>,
     pub(crate) sweep_interval: Duration,
 }
 
@@ -49,7 +57,12 @@ impl Configured {
     pub(crate) fn of(settings: &ResolvedConfig) -> Self {
         let queues = settings.queue_names().into_iter().map(str::to_owned).collect();
         let job_queues = settings.job_queues.keys().cloned().collect();
-        Self { queues, job_queues, sweep_interval: settings.sweep_interval }
+        let destinations = settings
+            .queues
+            .iter()
+            .filter_map(|queue| Some((queue.policy.name.clone(), queue.destination.clone()?)))
+            .collect();
+        Self { queues, job_queues, destinations, sweep_interval: settings.sweep_interval }
     }
 }
 
@@ -61,64 +74,125 @@ pub(crate) struct View {
     /// The job queues, by name.
     pub(crate) jobs: BTreeMap<String, JobQueueView>,
     pub(crate) relays: Vec<RelayView>,
-    pub(crate) alarms: Vec<QueueAlarm>,
+    pub(crate) claims: Vec<OpenClaims>,
+    pub(crate) postponed: Vec<PostponedEvents>,
     pub(crate) blocked: Vec<BlockedKey>,
     pub(crate) sessions: Vec<Session>,
-    /// Whether the queries for queue statistics timed out. If true, only `sessions` and `relays` are
-    /// complete.
+    pub(crate) row_locks: Vec<RowLock>,
+    /// Whether the tables could not be read in time. If true, only `sessions` is complete.
     pub(crate) is_locked: bool,
     pub(crate) configured: Configured,
     /// Who last paused each queue, and when.
     pub(crate) pauses: BTreeMap<String, (String, OffsetDateTime)>,
+    /// The operator actions that are running or can be resumed.
+    pub(crate) unfinished: Vec<Action>,
+}
+
+/// Awaits diagnostic queries for at most [`QUERY_TIMEOUT`].
+pub(crate) async fn with_timeout<T>(
+    queries: impl Future<Output = Result<T, StoreError>>,
+) -> Result<T, StoreError> {
+    timeout(QUERY_TIMEOUT, queries).await.unwrap_or_else(|_| {
+        Err(StoreError::Unavailable(format!("a query timed out after {} s", QUERY_TIMEOUT.as_secs()).into()))
+    })
 }
 
 impl View {
+    /// Creates a snapshot that has no queues, relays or sessions.
+    pub(super) fn empty(configured: Configured) -> Self {
+        Self {
+            now: OffsetDateTime::now_utc(),
+            queues: Vec::new(),
+            jobs: BTreeMap::new(),
+            relays: Vec::new(),
+            claims: Vec::new(),
+            postponed: Vec::new(),
+            blocked: Vec::new(),
+            sessions: Vec::new(),
+            row_locks: Vec::new(),
+            is_locked: false,
+            configured,
+            pauses: BTreeMap::new(),
+            unfinished: Vec::new(),
+        }
+    }
+
     /// Loads a snapshot from the database.
     ///
     /// # Errors
     /// Fails if the database is unavailable or rejects a query. A locked table is not an error: the snapshot
     /// is returned with `is_locked` set.
     pub(crate) async fn of(store: &dyn Store, configured: Configured) -> Result<Self, StoreError> {
-        let mut view = Self {
-            now: OffsetDateTime::now_utc(),
-            queues: Vec::new(),
-            jobs: BTreeMap::new(),
-            relays: Vec::new(),
-            alarms: Vec::new(),
-            blocked: Vec::new(),
-            sessions: Vec::new(),
-            is_locked: false,
-            configured,
-            pauses: BTreeMap::new(),
+        let mut view = Self::empty(configured);
+        let Some(admin) = store.operate() else {
+            view.queues = with_timeout(store.stats()).await?;
+            return Ok(view);
         };
-        let admin = store.operate();
-        if let Some(admin) = admin {
-            view.sessions = admin.sessions().await?;
-            view.relays = Self::relays(admin).await?;
+        view.sessions = with_timeout(admin.sessions()).await?;
+        // Do not start queries that would only wait for the lock. Each would keep a server connection busy.
+        view.is_locked = view.sessions.iter().any(|session| session.blocks_reads);
+        if view.is_locked {
+            return Ok(view);
         }
-        let result = timeout(STATS_TIMEOUT, async {
-            view.queues = store.stats().await?;
-            view.alarms = store.alarms(view.configured.sweep_interval * OVERDUE_SWEEPS).await?;
-            if let Some(admin) = admin {
-                view.jobs = view.job_queues(admin).await?;
-                view.blocked = admin.blocked_keys(MAX_BLOCKED_KEYS).await?;
-                if view.queues.iter().any(|queue| queue.paused) {
-                    view.pauses = pauses(admin).await?;
-                }
-            }
-            Ok::<_, StoreError>(())
-        })
-        .await;
-        match result {
-            Ok(result) => result?,
+        match timeout(QUERY_TIMEOUT, view.load(store, admin)).await {
+            Ok(loaded) => loaded?,
             Err(_) => {
-                view.is_locked = true;
-                if let Some(admin) = admin {
-                    view.sessions = admin.sessions().await?;
-                }
+                view = Self::empty(view.configured);
+                (view.is_locked, view.sessions) = (true, with_timeout(admin.sessions()).await?);
             }
         }
         Ok(view)
+    }
+
+    async fn load(&mut self, store: &dyn Store, admin: &dyn AdminStore) -> Result<(), StoreError> {
+        self.relays = Self::relays(admin).await?;
+        self.queues = store.stats().await?;
+        self.claims = admin.open_claims(self.configured.sweep_interval * OVERDUE_SWEEPS).await?;
+        self.jobs = self.job_queues(admin).await?;
+        self.blocked = admin.blocked_keys(MAX_BLOCKED_KEYS).await?;
+        if self.queues.iter().any(|queue| queue.pending + queue.processing > 0) {
+            self.postponed = admin.postponed(POSTPONED_WINDOW).await?;
+        }
+        if self.queues.iter().any(|queue| self.is_held_up(queue)) {
+            self.row_locks = admin.row_locks().await?;
+        }
+        for action in admin.actions(MAX_SEARCHED_ACTIONS).await? {
+            if action.what == "pause" {
+                self.pauses.entry(action.filter).or_insert((action.who, action.at));
+            } else if action.can_resume || action.state == ActionState::Running {
+                self.unfinished.push(action);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether the queue has a delay that a row lock could explain.
+    pub(super) fn is_held_up(&self, queue: &QueueStats) -> bool {
+        let is_late = queue.oldest_pending_age.is_some_and(|age| age >= ROW_LOCK_THRESHOLD);
+        is_late && !queue.paused || self.overdue_claims(&queue.queue) > 0
+    }
+
+    /// Returns the number of the queue's expired claims that a sweep should already have recovered.
+    pub(super) fn overdue_claims(&self, queue: &str) -> u64 {
+        self.claims.iter().filter(|claims| claims.queue == queue).map(|claims| claims.overdue).sum()
+    }
+
+    /// Returns the number of events that running relays report as delivered in the last one to two minutes.
+    pub(super) fn recent_deliveries(&self, queue: &str) -> u64 {
+        let reports = self.serving(queue).filter_map(|relay| relay.report.queues.get(queue));
+        reports.flat_map(|report| report.minutes.iter().rev().take(2)).map(|minute| minute.0).sum()
+    }
+
+    /// Returns the destination of an event whose `destination` column is `own`, unless a template determines it.
+    pub(super) fn destination<'a>(&'a self, queue: &str, own: Option<&'a str>) -> Option<&'a str> {
+        let configured = self.configured.destinations.get(queue).map(String::as_str);
+        own.or(configured.filter(|destination| !destination.contains('{')))
+    }
+
+    /// Returns whether any running relay has a version that predates heartbeats. The queues of such a relay
+    /// are unknown, so it could be serving any queue.
+    pub(super) fn has_legacy_relay(&self) -> bool {
+        self.relays.iter().any(|relay| relay.heartbeat.version.is_none() && relay.is_alive())
     }
 
     /// Loads the queues that have a stored policy, and those that are waiting for their first worker.
@@ -185,15 +259,4 @@ impl View {
     pub(crate) fn queue(&self, name: &str) -> Option<&QueueStats> {
         self.queues.iter().find(|queue| queue.queue == name)
     }
-}
-
-/// Finds the latest pause of each queue in the audit log.
-async fn pauses(admin: &dyn AdminStore) -> Result<BTreeMap<String, (String, OffsetDateTime)>, StoreError> {
-    let mut pauses = BTreeMap::new();
-    for action in
-        admin.actions(MAX_SEARCHED_ACTIONS).await?.into_iter().filter(|action| action.what == "pause")
-    {
-        pauses.entry(action.filter).or_insert((action.who, action.at));
-    }
-    Ok(pauses)
 }

@@ -157,3 +157,18 @@ fn output_and_logs_escape_control_characters() {
     }
     assert_eq!(sandbox.json(&["list"])[0]["event_type"], HOSTILE);
 }
+
+#[test]
+fn a_truncated_key_history_says_how_to_search_further() {
+    let sandbox = Sandbox::migrated();
+    let id = sandbox.enqueue("1");
+    assert_eq!(sandbox.json(&["show", &id])["key_is_complete"], true);
+    sandbox.sql(
+        "WITH RECURSIVE n(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM n WHERE n < 5001)
+         INSERT INTO outbox_tasks (aggregate_type, aggregate_id, status, settled_at)
+         SELECT 'Order', n, 'PUBLISHED', n FROM n",
+    );
+    let note = sandbox.run(&["show", &id]).stderr;
+    let listed = sandbox.paste(note.split('`').nth(1).expect(&note)).success();
+    assert!(listed.contains("waiting") && listed.contains("delivered"), "{listed}");
+}
