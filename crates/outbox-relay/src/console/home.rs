@@ -1,6 +1,5 @@
 //! The overview page: current problems, their fixes and the status of each queue.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::extract::State;
@@ -14,16 +13,16 @@ use super::charts::{spark, throughput};
 use super::render::{Banner, PageResult};
 use super::state::Console;
 use crate::command::CommandLine;
-use crate::operate::format::{counted, duration, events, events_waiting, sentence};
+use crate::operate::format::{duration, events};
 use crate::operate::reason::{Reason, Remedy, Severity};
 use crate::operate::reasons::reasons;
+use crate::operate::verdict::{QueueState, Verdict};
 use crate::operate::view::View;
 use crate::status_report::{MINUTES, WORKERS_SINK};
 
 pub(super) async fn page(State(console): State<Arc<Console>>) -> PageResult {
     let view = console.view().await.map_err(|error| console.error_page(error.into()))?;
-    let (rest, active): (Vec<_>, Vec<_>) =
-        reasons(&view).into_iter().partition(|reason| reason.severity == Severity::Notice);
+    let (active, rest): (Vec<_>, Vec<_>) = reasons(&view).into_iter().partition(Reason::is_delay);
     let queues: Vec<QueueRow> = view
         .queues
         .iter()
@@ -59,6 +58,12 @@ fn banner(view: &View, active: &[Reason], queues: &[QueueRow]) -> Banner {
     }
     let out: u64 = queues.iter().map(|queue| queue.out).sum();
     let failed: u64 = queues.iter().map(|queue| queue.failed).sum();
+    let verdict = Verdict::of(view, active, None);
+    if let Verdict::NoRelay(_) = verdict {
+        let failures = if failed > 0 { format!("{} failed. ", events(failed)) } else { String::new() };
+        let text = format!("{failures}Start a relay with: {}", CommandLine::new("run"));
+        return Banner::new("warn", verdict.headline(), text);
+    }
     if active.is_empty() && failed > 0 {
         let title = format!("{} failed. No other problems found.", events(failed));
         return Banner::new("warn", title, "Review the errors, then retry or discard the events.");
@@ -71,41 +76,22 @@ fn banner(view: &View, active: &[Reason], queues: &[QueueRow]) -> Banner {
         );
         return Banner::new(
             "ok",
-            "No delivery problems found.",
+            verdict.headline(),
             format!("Delivered {} in the last hour. {waits}", events(out)),
         );
     }
-    // Several problems can delay the same events. To avoid counting an event twice, use each queue's largest
-    // count instead of the sum.
-    let mut waits: BTreeMap<&Option<String>, u64> = BTreeMap::new();
-    for reason in active {
-        let maximum = waits.entry(&reason.queue).or_default();
-        *maximum = reason.waiting.max(*maximum);
-    }
-    let waiting: u64 = waits.values().sum();
-    let problems = counted(active.len() as u64, "problem");
-    let title = match (waiting, active) {
-        (0, [only]) => sentence(&only.title),
-        (0, _) => format!("{problems} found."),
-        _ => format!("{problems} found. {}.", events_waiting(waiting)),
-    };
-    let healthy: Vec<&str> = queues
-        .iter()
-        .filter(|queue| queue.state == "flow" && !waits.contains_key(&Some(queue.name.clone())))
-        .map(|queue| queue.name.as_str())
-        .collect();
+    let healthy: Vec<&str> =
+        queues.iter().filter(|queue| queue.state == "flow").map(|queue| queue.name.as_str()).collect();
     let others = match healthy.as_slice() {
         [] => String::new(),
-        // A problem that names no queue may affect all of them.
-        _ if waits.contains_key(&None) => String::new(),
         [one] => format!(" No delays were found in queue {one}."),
         [first @ .., last] => {
             format!(" No delays were found in queues {} and {last}.", first.join(", "))
         }
     };
     Banner::new(
-        if active[0].severity == Severity::Stopped { "bad" } else { "warn" },
-        title,
+        if matches!(verdict, Verdict::Problems { severity: Severity::Stopped, .. }) { "bad" } else { "warn" },
+        verdict.headline(),
         format!("See below for causes and fixes.{others}"),
     )
 }
@@ -127,7 +113,7 @@ impl<'r> ReasonRow<'r> {
     fn of(reason: &'r Reason) -> Self {
         let (icon, cls, word) = match (reason.severity, reason.code) {
             (Severity::Stopped, _) => ("bad", "bad", "Stopped"),
-            (_, "blocked-key" | "paused") => ("wait", "warn", "Waiting"),
+            (Severity::Notice, _) | (_, "blocked-key" | "paused") => ("wait", "warn", "Waiting"),
             _ => ("warn", "warn", "Needs attention"),
         };
         let (button, fields) = match &reason.remedy {
@@ -203,7 +189,7 @@ impl QueueRow {
             true => Some(WORKERS_SINK),
             false => view.serving(name).find_map(|relay| relay.sink_of(name)).map(|(sink, _)| sink),
         };
-        let (state, means, note, cls) = flow(active, stats, served.is_some());
+        let (state, means, note, cls) = flow(QueueState::of(view, active, stats));
         let age_class =
             if stats.oldest_pending_age.is_some_and(|age| age.as_secs() > 60) { "warn" } else { "" };
         Self {
@@ -233,33 +219,16 @@ impl QueueRow {
 }
 
 /// Returns the symbol between a queue and its sink, the symbol's label, a note, and the note's CSS class.
-fn flow(
-    active: &[Reason],
-    stats: &QueueStats,
-    is_served: bool,
-) -> (&'static str, &'static str, &'static str, &'static str) {
-    let has = |codes: &[&str]| {
-        active
-            .iter()
-            .any(|reason| reason.queue.as_ref() == Some(&stats.queue) && codes.contains(&reason.code))
-    };
-    match () {
-        () if stats.paused => ("paused", "delivery paused to", "paused", "warn"),
-        () if has(&["sink-down"]) => ("refused", "cannot deliver to", "sink unavailable", "bad"),
-        () if has(&["no-worker"]) => ("nobody", "is waiting for", "no worker is running", "bad"),
-        () if !is_served => (
-            "nobody",
-            "is served by",
-            if stats.pending > 0 { "no relay serves this queue" } else { "" },
-            "warn",
-        ),
-        () if has(&["blocked-key", "headless-key"]) => {
-            ("blocked", "partly blocked, delivers to", "a key is blocked", "warn")
+fn flow(state: QueueState) -> (&'static str, &'static str, &'static str, &'static str) {
+    match state {
+        QueueState::Enabled => ("flow", "delivers to", "", ""),
+        QueueState::Paused => ("paused", "delivery paused to", "paused", "warn"),
+        QueueState::NoWorker => ("nobody", "is waiting for", "no worker is running", "warn"),
+        QueueState::NoRelay => ("nobody", "is served by", "no relay serves this queue", "warn"),
+        QueueState::SinkUnavailable | QueueState::Locked | QueueState::DatabaseError => {
+            ("refused", "cannot deliver to", state.label(), "bad")
         }
-        () if has(&["destination"]) => {
-            ("blocked", "partly blocked, delivers to", "destination unavailable", "warn")
-        }
-        () => ("flow", "delivers to", "", ""),
+        _ => ("blocked", "partly blocked, delivers to", state.label(), "warn"),
     }
 }
 
