@@ -138,10 +138,11 @@ Examples:
 Examples:
   outbox why                                            # all problems, most severe first
   outbox why orders                                     # one queue
+  outbox why Order/101                                  # one ordering key
   outbox why 0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90       # one event")]
     Why {
-        /// Explain only this queue or event
-        #[arg(value_name = "QUEUE|ID")]
+        /// Explain only this queue, ordering key or event
+        #[arg(value_name = "QUEUE|KEY|ID")]
         what: Option<String>,
 
         /// Output format

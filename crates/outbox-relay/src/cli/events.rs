@@ -103,6 +103,7 @@ fn as_json(found: &EventDetails, view: &View, with_payload: bool) -> serde_json:
         "tries": history.tries,
         "actions": history.actions,
         "key": found.key,
+        "key_is_complete": found.is_key_complete,
     });
     if let Some(job) = found.job(view) {
         value["job"] = job.as_json();
@@ -161,6 +162,9 @@ fn print(found: &EventDetails, view: &View, with_payload: bool) -> Result<(), Fa
             })
             .collect();
         out::table(["EVENTS WITH THIS KEY", "STATE", "TIME", "ID"], &rows)?;
+    }
+    if let Some(note) = found.key_note() {
+        out::note(note);
     }
     if with_payload {
         out::line("")?;

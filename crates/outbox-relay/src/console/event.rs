@@ -42,6 +42,7 @@ pub(super) async fn page(State(console): State<Arc<Console>>, Path(id): Path<Str
         payload => payload(&found.history.payload, found.history.content_type.as_deref(), console.settings.payloads),
         key => event.key(),
         chain,
+        chain_note => found.key_note(),
         job => job.map(|job| job.facts()),
         facts => facts(&found),
         headers => headers(found.history.headers.as_deref()),
