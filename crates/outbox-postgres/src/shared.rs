@@ -11,7 +11,7 @@ use sqlx::query::Query;
 use sqlx::{Postgres, Row, SqlStr};
 use tokio::time::timeout;
 
-use crate::encoding::with_escaping;
+use crate::encoding::{to_ascii, with_escaping};
 use crate::error::store_error;
 use crate::pool::Pool;
 use crate::sql::{Schema, Statements};
@@ -90,6 +90,11 @@ impl Inner {
             return Ok(query);
         }
         with_escaping(&self.schema, query)
+    }
+
+    /// Returns `text` in a form that the database's encoding can store.
+    pub(crate) fn storable(&self, text: &str) -> String {
+        if self.quick.is_utf8() { text.to_owned() } else { to_ascii(text) }
     }
 
     pub(crate) async fn rows(

@@ -61,8 +61,13 @@ macro_rules! statements {
 }
 
 statements!(
+    action_add_events,
+    action_apply_next,
     action_begin,
     action_events,
+    action_open,
+    action_remaining,
+    action_set_state,
     action_undone,
     actions,
     alarms,
@@ -73,6 +78,7 @@ statements!(
     claim_unordered,
     event_actions,
     event_attempts,
+    event_deliveries,
     event_history,
     events_by_id,
     failed,

@@ -155,6 +155,10 @@ pub(crate) fn time_at<I: ColumnIndex<PgRow> + std::fmt::Display>(
     Ok(from_micros(i64::from_be_bytes(micros)))
 }
 
+pub(crate) fn optional_time(row: &PgRow, column: &str) -> Result<Option<OffsetDateTime>, sqlx::Error> {
+    bytes_at(row, column)?.map(|_| time_at(row, column)).transpose()
+}
+
 /// Decodes every row with `read_row`.
 pub(crate) fn read<T>(
     rows: &[PgRow],

@@ -52,6 +52,12 @@ const MIGRATIONS: &[Migration] = &[
         breaking: false,
         sql: include_str!("../../../migrations/sqlite/0006_jobs.sql"),
     },
+    Migration {
+        version: 7,
+        name: "durable_actions",
+        breaking: false,
+        sql: include_str!("../../../migrations/sqlite/0007_durable_actions.sql"),
+    },
 ];
 
 const TABLE: &str = include_str!("sql/migrations_table.sql");

@@ -31,9 +31,10 @@ pub(crate) fn select(
     policy: &QueuePolicy,
     limits: BatchLimits,
 ) -> Result<Selection, Error> {
+    let now = rows::now(conn)?;
     let (paused, was_ordered): (bool, Option<bool>) = conn
         .prepare_cached(include_str!("sql/queue_state.sql"))?
-        .query_row([&policy.name], |row| row.try_into())
+        .query_row(params![policy.name, now], |row| row.try_into())
         .optional()?
         .unwrap_or_default();
     record_ordering(conn, policy, was_ordered)?;
@@ -42,6 +43,7 @@ pub(crate) fn select(
     }
     conn.prepare_cached(include_str!("sql/requeue_inserted.sql"))?
         .execute(params![policy.name, policy.batch])?;
+    // Read the clock again, so that the rows that were just requeued are due.
     let now = rows::now(conn)?;
     let found = match policy.ordering {
         Ordering::Key => select_ordered(conn, policy, limits, now)?,

@@ -10,10 +10,10 @@ use outbox_store::jobs::{
     FinishedJob, JobClaimer, JobQueue, JobStore, JobToken, PolicyChange, Reply, Report,
 };
 use outbox_store::{
-    Action, AdminStore, BlockedKey, Change, Claim, Claimer, EventFilter, EventHistory, FailedEvent,
-    FoundEvents, HEADLESS_KEYS, JobPolicy, JobQueueStats, OrphansFrom, QueueAlarm, QueuePolicy, QueueStats,
-    RelayHeartbeat, SchemaState, Selection, Session, Settled, Store, StoreError, Swept, Verdict,
-    WalCheckpoint, find_job_ids, find_jobs,
+    Action, ActionLease, ActionStore, ActionUpdate, AdminStore, BlockedKey, Change, Claim, Claimer,
+    EventFilter, EventHistory, FailedEvent, FoundEvents, HEADLESS_KEYS, JobPolicy, JobQueueStats, NewAction,
+    OrphansFrom, QueueAlarm, QueuePolicy, QueueStats, RelayHeartbeat, SchemaState, Selection, Session,
+    Settled, Store, StoreError, Swept, Verdict, WalCheckpoint, find_job_ids, find_jobs,
 };
 use rusqlite::{Connection, Transaction};
 use tokio::sync::Mutex;
@@ -21,7 +21,7 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use crate::admin::change::change_events;
-use crate::admin::{audit_log, dead_letters, events, heartbeats, job_stats, queues};
+use crate::admin::{actions, audit_log, dead_letters, events, heartbeats, job_stats, queues};
 use crate::claim::SqliteClaimer;
 use crate::error::Error;
 use crate::file_identity::FileIdentity;
@@ -441,7 +441,11 @@ impl AdminStore for SqliteStore {
     }
 
     async fn actions(&self, limit: u32) -> Result<Vec<Action>, StoreError> {
-        self.read(move |conn| audit_log::list(conn, limit)).await
+        self.find_actions(i64::MAX, None, limit).await
+    }
+
+    fn action_store(&self) -> Option<&dyn ActionStore> {
+        Some(self)
     }
 
     async fn events_of(&self, action: i64) -> Result<Vec<(Uuid, String)>, StoreError> {
@@ -490,5 +494,48 @@ impl AdminStore for SqliteStore {
 
     async fn tidy(&self) -> Result<bool, StoreError> {
         self.write(|conn| sweep::purge_history(conn)).await
+    }
+}
+
+#[async_trait]
+impl ActionStore for SqliteStore {
+    async fn open_action(&self, action: &NewAction, runner: i64) -> Result<i64, StoreError> {
+        let action = action.clone();
+        self.write(move |conn| actions::open(conn, &action, runner)).await
+    }
+
+    async fn add_events(
+        &self,
+        lease: ActionLease,
+        ids: &[Uuid],
+        target: Option<&str>,
+    ) -> Result<bool, StoreError> {
+        let (ids, target) = (ids.to_vec(), target.map(str::to_owned));
+        self.write(move |conn| actions::add_events(conn, lease, &ids, target.as_deref())).await
+    }
+
+    async fn apply_next(&self, lease: ActionLease, limit: u32) -> Result<Option<(u64, u64)>, StoreError> {
+        let counts = self.write(move |conn| actions::apply_next(conn, lease, limit)).await?;
+        self.wake_claimers();
+        Ok(counts)
+    }
+
+    async fn update_action(&self, lease: ActionLease, update: &ActionUpdate) -> Result<bool, StoreError> {
+        let update = update.clone();
+        self.write(move |conn| actions::update(conn, lease, &update)).await
+    }
+
+    async fn remaining_events(&self, no: i64) -> Result<Vec<(Uuid, Option<String>)>, StoreError> {
+        self.read(move |conn| actions::remaining(conn, no, i64::MAX)).await
+    }
+
+    async fn find_actions(
+        &self,
+        newest: i64,
+        command: Option<&str>,
+        limit: u32,
+    ) -> Result<Vec<Action>, StoreError> {
+        let command = command.map(str::to_owned);
+        self.read(move |conn| audit_log::list(conn, newest, command.as_deref(), limit)).await
     }
 }

@@ -269,6 +269,16 @@ pub(crate) fn purge_history(conn: &Connection) -> Result<bool, Error> {
     let now = rows::now(conn)?;
     let delete = |sql: &str| -> Result<usize, Error> { Ok(conn.prepare_cached(sql)?.execute([now])?) };
     delete(include_str!("sql/tidy_relays.sql"))?;
+    for no in
+        rows::query_all(
+            conn,
+            include_str!("sql/tidy_unfinished.sql"),
+            [now],
+            |row| Ok(row.get::<_, i64>(0)?),
+        )?
+    {
+        conn.prepare_cached(include_str!("sql/action_unselect.sql"))?.execute([no])?;
+    }
     let attempts = delete(include_str!("sql/tidy_attempts.sql"))?;
     let events = delete(include_str!("sql/tidy_actions.sql"))?;
     Ok(attempts.max(events) == 1000)

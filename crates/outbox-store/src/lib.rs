@@ -29,12 +29,14 @@ mod store;
 mod sweep;
 mod text;
 
+#[doc(hidden)]
+pub use admin::action_store::{ACTION_LEASE, ActionLease, ActionStore, ActionUpdate, NewAction};
 pub use admin::audit::{Action, ActionState};
 pub use admin::change::{Change, turn_of_claims};
 pub use admin::dead_letters::{FailedEvent, Selection};
 pub use admin::diagnostics::{BlockedKey, Session};
 pub use admin::heartbeat::RelayHeartbeat;
-pub use admin::history::{EventHistory, EventTry};
+pub use admin::history::{Delivery, EventHistory, EventTry};
 #[doc(hidden)]
 pub use admin::job_search::{find_job_ids, find_jobs};
 pub use admin::job_stats::{BusyWorker, JobQueueStats, JobRun};
@@ -65,6 +67,10 @@ pub const MAX_RETRIES_EXCEEDED: &str = "Max retries exceeded without ACK";
 /// [`Store::alarms`] ignores these events, because the sink outage is reported separately. Do not change this
 /// text, because the SQL for `alarms` matches it.
 pub const SINK_IS_DOWN: &str = "the sink is down";
+
+/// The header that a replay adds to an event. Its value differs for each replay.
+#[doc(hidden)]
+pub const REPLAY_HEADER: &str = "x-outbox-replay";
 
 /// The value of the `receipt` column for a dead letter that an operator discarded.
 pub const DISCARDED: &str = "discarded";

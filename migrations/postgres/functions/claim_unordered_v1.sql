@@ -27,7 +27,7 @@ declare
 begin
   perform set_config('synchronous_commit', 'off', true);
   select case when is_called then last_value else 0 end into v_drawn from {schema}.outbox_tasks_seq_seq;
-  select paused, ordered into v_paused, v_ordered from {schema}.outbox_queues where queue = p_queue;
+  select paused or held_until > now(), ordered into v_paused, v_ordered from {schema}.outbox_queues where queue = p_queue;
   if not found then outcome := 'Unknown'; return next; return; end if;
   if v_ordered is not false then perform {schema}.outbox_set_ordering_v1(p_queue, false); end if;
   if v_paused then outcome := 'Paused'; return next; return; end if;

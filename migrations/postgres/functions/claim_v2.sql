@@ -66,7 +66,8 @@ begin
   select case when is_called then last_value else 0 end,
     set_config('synchronous_commit', 'off', true) || set_config('lock_timeout', '200ms', true)
   into v_drawn, v_settings from {schema}.outbox_tasks_seq_seq;
-  select paused, ordered into v_paused, v_ordered from {schema}.outbox_queues where queue = p_queue for update skip locked;
+  select paused or held_until > now(), ordered into v_paused, v_ordered from {schema}.outbox_queues
+  where queue = p_queue for update skip locked;
   if not found then
     outcome := case when exists (select from {schema}.outbox_queues where queue = p_queue) then 'Busy' else 'Unknown' end;
     return next; return;

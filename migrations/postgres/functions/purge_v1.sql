@@ -8,10 +8,7 @@ as $outbox$
 declare v_rows tid[]; v_n bigint; v_done bigint := 0;
 begin
   perform set_config('synchronous_commit', 'off', true);
-  v_rows := array(
-    select ctid from {schema}.outbox_tasks
-    where queue = p_queue and settled_at < now() - p_keep_ms * interval '1 ms' and failed_at is null
-    order by settled_at limit p_limit for update skip locked);
+  v_rows := {schema}.outbox_expired_rows_v1(p_queue, now() - p_keep_ms * interval '1 ms', false, p_limit);
   delete from {schema}.outbox_tasks where ctid = any(v_rows) and status in ('PUBLISHED', 'FAILED');
   get diagnostics v_done = row_count;
   if v_done < cardinality(v_rows) then
@@ -25,12 +22,9 @@ begin
         and status in ('PUBLISHED', 'FAILED')) then
     -- Where a FAILED row holds its key, its going releases the key.
     perform from {schema}.outbox_queues where queue = p_queue for update;
+    v_rows := {schema}.outbox_expired_rows_v1(p_queue, now() - p_failed_keep_ms * interval '1 ms', true, p_limit - v_done);
     with gone as (
-      delete from {schema}.outbox_tasks where ctid = any(array(
-        select ctid from {schema}.outbox_tasks
-        where queue = p_queue and failed_at is not null and failed_at < now() - p_failed_keep_ms * interval '1 ms'
-          and status in ('PUBLISHED', 'FAILED')
-        limit p_limit - v_done for update skip locked))
+      delete from {schema}.outbox_tasks where ctid = any(v_rows)
       returning aggregate_type a, aggregate_id i, seq),
     released as (
       update {schema}.outbox_blocked_keys b set released = true from gone

@@ -13,6 +13,13 @@ begin
     select e.ctid from {schema}.outbox_action_events e
     where e.action in (select no from {schema}.outbox_actions where at < now() - interval '90 days') limit 10000));
   get diagnostics v_events = row_count;
+  -- End the actions that have not run for 7 days, or whose process died while it stored their selection.
+  with expired as (
+    update {schema}.outbox_actions set command = null, runner = null
+    where command is not null
+      and lease_until < now() - case when selected = total then interval '7 days' else interval '10 minutes' end
+    returning no)
+  delete from {schema}.outbox_action_selection where action in (select no from expired);
   -- No claim processes the plain SQL changes of a paused or unserved queue.
   for v_queue in
     select queue from {schema}.outbox_queues

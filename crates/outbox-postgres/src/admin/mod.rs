@@ -1,5 +1,6 @@
 //! Implements [`AdminStore`]: event search, bulk changes, the audit log and relay heartbeats.
 
+mod actions;
 mod dead_letters;
 mod job_stats;
 
@@ -8,8 +9,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use outbox_store::{
-    Action, AdminStore, BlockedKey, Change, EventFilter, EventHistory, EventState, EventTry, FoundEvents,
-    JobQueueStats, Payload, RelayHeartbeat, Session, Store, StoreError, StoredEvent, find_job_ids, find_jobs,
+    Action, ActionStore, AdminStore, BlockedKey, Change, Delivery, EventFilter, EventHistory, EventState,
+    EventTry, FoundEvents, JobQueueStats, Payload, RelayHeartbeat, Session, Store, StoreError, StoredEvent,
+    find_job_ids, find_jobs,
 };
 use sqlx::postgres::{PgArguments, PgRow};
 use sqlx::query::Query;
@@ -17,11 +19,11 @@ use sqlx::{Postgres, Row, SqlStr};
 use time::OffsetDateTime;
 use uuid::Uuid;
 
-use crate::encoding::{ESCAPED_PREFIX, to_ascii};
+use crate::encoding::ESCAPED_PREFIX;
 use crate::error::store_error;
 use crate::shared::Inner;
 use crate::store::PostgresStore;
-use crate::wire::{big_count, bytes_at, count, read, time_at};
+use crate::wire::{big_count, bytes_at, count, optional_time, read, time_at};
 
 /// A row limit that no queue can reach.
 const NO_LIMIT: i64 = i64::MAX;
@@ -80,6 +82,12 @@ impl AdminStore for PostgresStore {
         })?;
         let query = inner.query(&inner.statements.event_actions).bind(id);
         history.actions = read(&inner.rows(&inner.slow, query).await?, |row| row.try_get(0))?;
+        if !history.actions.is_empty() {
+            let query = inner.query(&inner.statements.event_deliveries).bind(id);
+            history.deliveries = read(&inner.rows(&inner.slow, query).await?, |row| {
+                Ok(Delivery::new(time_at(row, "delivered_at")?, row.try_get("receipt")?))
+            })?;
+        }
         if history.claim.is_some() {
             history.run =
                 job_stats::runs(inner, &history.event.queue, Some(id)).await?.pop().map(|(.., run)| run);
@@ -100,16 +108,11 @@ impl AdminStore for PostgresStore {
     }
 
     async fn actions(&self, limit: u32) -> Result<Vec<Action>, StoreError> {
-        let inner = &self.inner;
-        let query = inner.query(&inner.statements.actions).bind(i64::from(limit));
-        read(&inner.rows(&inner.slow, query).await?, |row| {
-            let at = time_at(row, "at")?;
-            let (who, what, filter) = (row.try_get("who")?, row.try_get("what")?, row.try_get("filter")?);
-            let mut action = Action::new(row.try_get("no")?, at, who, what, filter);
-            action.events = big_count(row, "events")?;
-            action.undone_at = optional_time(row, "undone_at")?;
-            Ok(action)
-        })
+        self.find_actions(i64::MAX, None, limit).await
+    }
+
+    fn action_store(&self) -> Option<&dyn ActionStore> {
+        Some(self)
     }
 
     async fn events_of(&self, action: i64) -> Result<Vec<(Uuid, String)>, StoreError> {
@@ -134,7 +137,7 @@ impl AdminStore for PostgresStore {
             .bind(micros(Some(relay.started_at)))
             .bind(relay.has_stopped)
             // The report is JSON, and may quote errors with characters that the database's encoding lacks.
-            .bind(if inner.quick.is_utf8() { relay.report.clone() } else { to_ascii(&relay.report) });
+            .bind(inner.storable(&relay.report));
         inner.rows(&inner.quick, query).await.map(|_| ())
     }
 
@@ -278,10 +281,6 @@ fn read_history(row: &PgRow) -> Result<EventHistory, sqlx::Error> {
     };
     history.locked_by = row.try_get::<Option<i32>, _>("locked_by")?.map(i64::from);
     Ok(history)
-}
-
-fn optional_time(row: &PgRow, column: &str) -> Result<Option<OffsetDateTime>, sqlx::Error> {
-    bytes_at(row, column)?.map(|_| time_at(row, column)).transpose()
 }
 
 /// Converts a time to microseconds since the Unix epoch, the form that the statements expect.

@@ -55,6 +55,7 @@ pub(super) const TABLES: &[&str] = &[
     "outbox_tries",
     "outbox_action_events",
     "outbox_actions",
+    "outbox_action_selection",
     "outbox_relays",
 ];
 
@@ -102,6 +103,8 @@ pub(super) const MIGRATIONS: &[Migration] = &[
     migration!(21, "0021_jobs", breaking: false, locks: &["outbox_queues", "outbox_claims"]),
     Migration { version: 22, name: "0022_functions", breaking: false, change: Change::Functions },
     Migration { version: 23, name: "0023_functions", breaking: false, change: Change::Functions },
+    migration!(24, "0024_durable_actions", breaking: false),
+    Migration { version: 25, name: "0025_functions", breaking: false, change: Change::Functions },
 ];
 
 /// The triggers on `outbox_tasks`. They must fire regardless of `session_replication_role`.
@@ -122,6 +125,7 @@ macro_rules! functions {
 pub(super) const FUNCTIONS: &[&str] = functions![
     "ack",
     "ack_jobs_v1",
+    "add_action_events_v1",
     "affects_block_v1",
     "claim_followers_v2",
     "claim_park_busy_v1",
@@ -134,6 +138,7 @@ pub(super) const FUNCTIONS: &[&str] = functions![
     "enqueue",
     "enqueue_job",
     "escape_text_v1",
+    "expired_rows_v1",
     "failed_v1",
     "find_events_v1",
     "has_changed_keys_v1",
@@ -145,6 +150,7 @@ pub(super) const FUNCTIONS: &[&str] = functions![
     "idle_queues_v1",
     "look_back_v1",
     "next_due_us_v1",
+    "on_delete",
     "on_insert",
     "on_update",
     "payload_size_v1",
@@ -155,6 +161,7 @@ pub(super) const FUNCTIONS: &[&str] = functions![
     "release_failed_heads_v1",
     "require_own_table",
     "require_privilege",
+    "set_action_state_v1",
     "set_ordering_v1",
     "settle_job_v1",
     "settle_part_v1",
@@ -163,6 +170,7 @@ pub(super) const FUNCTIONS: &[&str] = functions![
     "split_v1",
     "strange_queues_v1",
     "sweep_v1",
+    "take_action_events_v1",
     "transition_v1",
     "unescape_text_v1",
     "unescape_texts_v1",
@@ -170,6 +178,7 @@ pub(super) const FUNCTIONS: &[&str] = functions![
     // `language sql` functions come last, because the functions they call must exist when they are created.
     "action_events_v1",
     "actions_v1",
+    "actions_v2",
     "begin_action_v1",
     "change_events_v1",
     "claim_followers_v1",
@@ -177,15 +186,20 @@ pub(super) const FUNCTIONS: &[&str] = functions![
     "discard_failed_v1",
     "lock_failed_v1",
     "note_action_v1",
+    "note_replayed_events_v1",
     "note_tries_v1",
+    "open_action_v1",
     "relays_v1",
+    "replayed_events_v1",
     "retry_failed_v1",
+    "selected_events_v1",
     "take_acked_v1",
     "take_changed_keys_v1",
     "tell_v1",
     "tidy_v1",
     "tries_v1",
     "undo_action_v1",
+    "with_header_v1",
 ];
 
 pub(super) fn newest() -> i64 {

@@ -1,9 +1,14 @@
-//! `outbox actions`: shows the audit log and undoes actions.
+//! `outbox actions`: shows the audit log and undoes, resumes or aborts actions.
 
+use anyhow::anyhow;
+use outbox_store::{Action, Store};
+
+use super::action_run::run_and_report;
 use super::change::admin;
-use super::database;
+use super::change_args::ActionsCommand;
 use super::failure::Failure;
 use super::out::{self, Format};
+use super::{announce, database};
 use crate::config::ResolvedConfig;
 use crate::operate::format::{number, timestamp};
 use crate::operate::job_tables::policy_change;
@@ -18,30 +23,70 @@ pub(super) async fn list(settings: &ResolvedConfig, limit: u32, format: Format) 
     match format {
         Format::Json => out::json(&actions),
         Format::Table => {
-            let rows: Vec<[String; 7]> = actions
+            let rows: Vec<[String; 8]> = actions
                 .into_iter()
                 .map(|action| {
                     let undone = action.undone_at.map(timestamp).unwrap_or_default();
-                    let (no, events) = (action.no.to_string(), number(action.events));
+                    let (no, events) = (action.no.to_string(), changed_events(&action));
                     let policy = policy_change(&action).map(|(queue, policy)| format!("{queue}: {policy}"));
                     let filter = policy.unwrap_or(action.filter);
-                    [no, timestamp(action.at), action.who, action.what, events, filter, undone]
+                    [
+                        no,
+                        timestamp(action.at),
+                        action.who,
+                        action.what,
+                        events,
+                        action.state.name().to_owned(),
+                        filter,
+                        undone,
+                    ]
                 })
                 .collect();
-            out::table(["ID", "TIME", "USER", "ACTION", "EVENTS", "FILTER", "UNDONE AT"], &rows)
+            out::table(["ID", "TIME", "USER", "ACTION", "EVENTS", "STATE", "FILTER", "UNDONE AT"], &rows)
         }
     }
 }
 
-/// Runs `outbox actions undo`.
-pub(super) async fn undo(settings: &ResolvedConfig, no: i64) -> Result<(), Failure> {
+/// Runs `outbox actions undo`, `resume` or `abort`.
+pub(super) async fn change(
+    settings: &ResolvedConfig,
+    command: ActionsCommand,
+    format: Format,
+) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
-    let view = View::of(&*store, Configured::of(settings)).await?;
-    let (done, summary) = undo::undo(admin(&*store)?, &view, no, &bulk::operator_name(), out::note).await?;
+    announce::database(settings);
+    let (admin, view) = (admin(&*store)?, View::of(&*store, Configured::of(settings)).await?);
+    view.require_unlocked()?;
+    let runner = match command {
+        ActionsCommand::Undo { no } => {
+            undo::start(admin, &view, no, &bulk::operator_name(), out::note).await?
+        }
+        ActionsCommand::Resume { no } => {
+            bulk::resume(admin, &view, &bulk::find(admin, no).await?, out::note).await?
+        }
+        ActionsCommand::Abort { no } => return abort(&*store, no, format).await,
+    };
+    run_and_report(&*store, runner, format).await
+}
+
+async fn abort(store: &dyn Store, no: i64, format: Format) -> Result<(), Failure> {
+    let was_unfinished = bulk::abort(admin(store)?, no).await?;
+    let action = bulk::find(admin(store)?, no).await?;
     store.close().await;
-    out::single_line(summary)?;
-    if let Some(note) = undo::skipped_note(&done) {
-        out::note(note);
+    match format {
+        _ if !was_unfinished => Err(anyhow!("action {no} has already ended").into()),
+        Format::Json => out::json(&action),
+        Format::Table => out::line(format_args!(
+            "Aborted action {no}, which has changed {} events",
+            changed_events(&action)
+        )),
     }
-    Ok(())
+}
+
+/// Formats the number of changed events, with the number of selected events if that differs.
+fn changed_events(action: &Action) -> String {
+    match action.total.filter(|total| *total != action.events) {
+        Some(total) => format!("{} of {}", number(action.events), number(total)),
+        None => number(action.events),
+    }
 }

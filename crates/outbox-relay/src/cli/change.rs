@@ -1,4 +1,4 @@
-//! Implements the commands that change events: retry, discard, restore, cancel, move and replay.
+//! Implements the commands that change events: retry, retry-now, discard, restore, cancel, move and replay.
 
 use std::io::{self, BufRead, IsTerminal};
 use std::pin::pin;
@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use outbox_store::jobs::JobQueue;
-use outbox_store::{AdminStore, Change, EventFilter, Published, QueuePolicy, Store};
-use serde::Serialize;
+use outbox_store::{Action, AdminStore, Change, EventFilter, Published, QueuePolicy, Store};
+use serde_json::json;
 use time::OffsetDateTime;
 use tokio::time::timeout;
+use uuid::Uuid;
 
+use super::action_run::{report, run, run_and_report};
 use super::announce;
 use super::change_args::ChangeArgs;
 use super::database;
@@ -19,7 +21,7 @@ use super::out::{self, Format};
 use crate::command::CommandLine;
 use crate::config::ResolvedConfig;
 use crate::operate::bulk::{self, BulkOptions};
-use crate::operate::format::{completed_action, events_are, number, proposed_action, timestamp};
+use crate::operate::format::{number, proposed_action, timestamp};
 use crate::operate::moves;
 use crate::operate::reasons::table_lock;
 use crate::operate::view::{Configured, View};
@@ -27,7 +29,8 @@ use crate::operate::view::{Configured, View};
 /// On a terminal, changing more events than this requires confirmation.
 const CONFIRMATION_THRESHOLD: usize = 100;
 
-/// Selects the events, asks for confirmation if necessary, applies the change and prints the result.
+/// Selects the events, asks for confirmation if necessary, applies the change and prints the result. If the same command
+/// has an unfinished action, resumes that instead.
 pub(super) async fn change(
     settings: &ResolvedConfig,
     kind: Change,
@@ -36,82 +39,84 @@ pub(super) async fn change(
 ) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     announce::database(settings);
-    announce::time_range(&args.events);
     let admin = admin(&*store)?;
-    let filter = args.events.filter(Vec::new());
-    let group = args.events.group.as_deref();
-    if filter.since.zip(filter.until).is_some_and(|(since, until)| since >= until) {
-        return Err(anyhow!("--since must be earlier than --until").into());
-    }
-    let ids = unless_locked(admin, async {
-        require_known_queue(&*store, settings, args.events.queue.as_deref()).await?;
-        let ids = bulk::select(admin, &kind, &filter, group).await?;
-        if let Some(to) = kind.to() {
-            let view = View::of(&*store, Configured::of(settings)).await?;
-            moves::require_known_target(&view, to)?;
-            if let Some(warning) = moves::check_order(admin, &view, &ids, to).await? {
-                out::note(warning);
-            }
+    let options = CommandLine::for_action(kind.name()).flag("all", args.all);
+    let command = format!(
+        "{} {}",
+        kind.name(),
+        args.events.as_typed(options.clone()).options("to", kind.to()).recorded()
+    );
+    if let Some(action) = unless_locked(admin, async { Ok(bulk::unfinished(admin, &command).await?) }).await?
+    {
+        note_resuming(&action);
+        if args.dry_run {
+            let left = action.total.unwrap_or_default() - action.events - action.skipped;
+            return print_dry_run(args.format, &kind, left);
         }
-        Ok(ids)
-    })
-    .await?;
-    let policies = policies(settings, &*store).await?;
+        let view = View::of(&*store, Configured::of(settings)).await?;
+        let runner = bulk::resume(admin, &view, &action, out::note).await?;
+        return run_and_report(&*store, runner.with_interval(bulk::interval(rate)), args.format).await;
+    }
+
+    announce::time_range(&args.events);
+    let (filter, group) = (args.events.filter(Vec::new()), args.events.group.as_deref());
+    let ids = unless_locked(admin, select(settings, &*store, &kind, &filter, group)).await?;
+    warn_about_retention(&policies(settings, &*store).await?, &kind, &filter);
     if args.dry_run {
-        warn_about_retention(&policies, &kind, &filter);
         store.close().await;
-        let result = ChangeSummary { events: ids.len() as u64, action: None, in_flight: 0, error: None };
-        let summary = format!("Would {}", proposed_action(kind.name(), result.events).to_lowercase());
-        return print_summary(args.format, &result, &summary);
+        return print_dry_run(args.format, &kind, ids.len() as u64);
     }
     if !args.yes && ids.len() > CONFIRMATION_THRESHOLD && !confirm(&kind, ids.len() as u64)? {
         return Err(anyhow!("aborted: no events were changed").into());
     }
-    let progress = |done| {
-        if io::stderr().is_terminal() && ids.len() > CONFIRMATION_THRESHOLD {
-            out::progress(done, ids.len() as u64);
-        }
-    };
-    let command = CommandLine::for_action(kind.name()).flag("all", args.all);
-    let text = command.filter(&filter, group).options("to", kind.to()).recorded();
-    let options = BulkOptions { who: &bulk::operator_name(), filter: &text, rate, progress: &progress };
-    let done = bulk::change(admin, &kind, &ids, &options).await?;
-    warn_about_retention(&policies, &kind, &filter);
+    let recorded = options.filter(&filter, group).options("to", kind.to()).recorded();
+    let options = BulkOptions { who: &bulk::operator_name(), filter: &recorded, command: &command, rate };
+    let action = run(admin, bulk::start(admin, &kind, ids, &options).await?).await?;
     let in_flight = match kind {
         Change::Cancel | Change::Move { .. } if group.is_none() => bulk::in_flight(admin, &filter).await?,
         _ => 0,
     };
     store.close().await;
-    let missing = missing(&kind, &filter, done.events);
-    let result = ChangeSummary {
-        events: done.events,
-        action: Some(done.action),
-        in_flight,
-        error: missing.as_deref(),
-    };
-    print_summary(args.format, &result, &completed_action(kind.name(), done.events))?;
-    match missing {
-        Some(error) if args.format == Format::Table => Err(anyhow!(error).into()),
-        Some(_) => Err(Failure::Reported),
-        None => Ok(()),
+    report(args.format, &action, in_flight, missing(&kind, &filter, &action))
+}
+
+/// Returns the ids of the events to change, after checking that the change is safe.
+async fn select(
+    settings: &ResolvedConfig,
+    store: &dyn Store,
+    kind: &Change,
+    filter: &EventFilter,
+    group: Option<&str>,
+) -> Result<Vec<Uuid>, Failure> {
+    if filter.since.zip(filter.until).is_some_and(|(since, until)| since >= until) {
+        return Err(anyhow!("--since must be earlier than --until").into());
     }
+    require_known_queue(store, settings, filter.queue.as_deref()).await?;
+    let ids = bulk::select(admin(store)?, kind, filter, group).await?;
+    if let Some(to) = kind.to() {
+        let view = View::of(store, Configured::of(settings)).await?;
+        moves::require_known_target(&view, to)?;
+        moves::check_order(admin(store)?, &view, &ids, to).await?.into_iter().for_each(out::note);
+    }
+    Ok(ids)
 }
 
-/// The result of a change, as `--format json` prints it.
-#[derive(Serialize)]
-struct ChangeSummary<'a> {
-    events: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    action: Option<i64>,
-    #[serde(skip_serializing_if = "is_zero")]
-    in_flight: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    error: Option<&'a str>,
+fn note_resuming(action: &Action) {
+    out::note(format_args!(
+        "This command resumes action {}, with the events that it selected at {}. To start over instead, first run `{}`.",
+        action.no,
+        timestamp(action.at),
+        CommandLine::new("actions abort").operand(action.no)
+    ));
 }
 
-#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
-fn is_zero(count: &u64) -> bool {
-    *count == 0
+fn print_dry_run(format: Format, kind: &Change, events: u64) -> Result<(), Failure> {
+    match format {
+        Format::Json => out::json(&json!({ "events": events })),
+        Format::Table => {
+            out::line(format_args!("Would {}", proposed_action(kind.name(), events).to_lowercase()))
+        }
+    }
 }
 
 /// How often a slow command checks whether it is waiting for a table lock.
@@ -174,30 +179,17 @@ fn confirm(kind: &Change, count: u64) -> Result<bool, Failure> {
     Ok(["y", "yes"].contains(&result.trim().to_lowercase().as_str()))
 }
 
-fn print_summary(format: Format, result: &ChangeSummary<'_>, summary: &str) -> Result<(), Failure> {
-    if format == Format::Json {
-        return out::json(result);
-    }
-    out::line(summary)?;
-    if result.in_flight > 0 {
-        out::note(format_args!(
-            "{} in flight and could not be changed. If any return to the queue, repeat the command to change them.",
-            events_are(result.in_flight)
-        ));
-    }
-    Ok(())
-}
-
-/// Returns an error message if an event selected with `--id` was not changed. Without this check, a mistyped
+/// Returns an error message if an event given with `--id` was not selected. Without this check, a mistyped
 /// id would go unnoticed.
-fn missing(kind: &Change, filter: &EventFilter, count: u64) -> Option<String> {
-    let named = filter.ids.len() as u64;
+fn missing(kind: &Change, filter: &EventFilter, action: &Action) -> Option<String> {
+    let (named, count) = (filter.ids.len() as u64, action.total.unwrap_or_default());
     if count >= named {
         return None;
     }
     let state = match kind {
         Change::Retry | Change::Discard => "failed",
         Change::Cancel => "waiting",
+        Change::RetryNow => "waiting for a retry",
         Change::Restore => "discarded or cancelled",
         Change::Replay | Change::Copy => "delivered",
         _ => "waiting or failed",
@@ -232,8 +224,12 @@ fn warn_about_retention(policies: &[QueuePolicy], kind: &Change, filter: &EventF
             ));
             continue;
         }
-        let oldest = OffsetDateTime::now_utc() - policy.keep_for;
-        if filter.since.is_none_or(|since| since < oldest) {
+        let Some(oldest) =
+            policy.keep_for.try_into().ok().and_then(|kept| OffsetDateTime::now_utc().checked_sub(kept))
+        else {
+            continue;
+        };
+        if oldest > OffsetDateTime::UNIX_EPOCH && filter.since.is_none_or(|since| since < oldest) {
             let kept = humantime::format_duration(policy.keep_for);
             let cutoff = timestamp(oldest);
             out::note(format_args!(

@@ -81,8 +81,20 @@ pub(super) struct ActionsArgs {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ActionsCommand {
-    /// Undo a discard, cancel or move
+    /// Undo a discard, cancel or move, and stop it first if it is still running
     Undo {
+        /// The action's id, as shown by `outbox actions`
+        #[arg(value_name = "ID")]
+        no: i64,
+    },
+    /// Finish an action that was interrupted or has failed
+    Resume {
+        /// The action's id, as shown by `outbox actions`
+        #[arg(value_name = "ID")]
+        no: i64,
+    },
+    /// End an unfinished action for good, and keep the changes that it has made
+    Abort {
         /// The action's id, as shown by `outbox actions`
         #[arg(value_name = "ID")]
         no: i64,

@@ -102,6 +102,7 @@ fn as_json(found: &EventDetails, view: &View, with_payload: bool) -> serde_json:
         "payload_bytes": history.payload.len(),
         "tries": history.tries,
         "actions": history.actions,
+        "deliveries": history.deliveries,
         "key": found.key,
     });
     if let Some(job) = found.job(view) {
@@ -144,6 +145,12 @@ fn print(found: &EventDetails, view: &View, with_payload: bool) -> Result<(), Fa
     }
     for one in &history.tries {
         fact("error", Some(&format!("{}  {}", timestamp(one.at), one.error)));
+    }
+    for one in &history.deliveries {
+        fact(
+            "delivered before",
+            Some(&format!("{}  {}", timestamp(one.at), one.receipt.as_deref().unwrap_or_default())),
+        );
     }
     for action in &history.actions {
         fact("action", Some(&format!("{action} (see `{}`)", CommandLine::new("actions"))));

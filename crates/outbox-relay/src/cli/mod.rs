@@ -1,5 +1,6 @@
 //! The `outbox` command line: parses the arguments, runs a command and reports errors.
 
+mod action_run;
 mod actions;
 mod announce;
 mod args;
@@ -40,7 +41,6 @@ use crate::config::load::LoadedConfig;
 use crate::config::{ConfigError, ResolvedConfig};
 use crate::logging::{self, LogFormat};
 use args::{Cli, Command};
-use change_args::ActionsCommand;
 use failure::{EXIT_CONFIG, EXIT_RUNTIME, Failure, one_line};
 use out::Format;
 
@@ -159,14 +159,14 @@ async fn execute(cli: Cli) -> Result<(), Failure> {
             change::change(&settings, Change::Move { to: args.to }, &args.change, None).await
         }
         Command::Actions(args) => match args.command {
-            Some(ActionsCommand::Undo { no }) => actions::undo(&settings, no).await,
+            Some(command) => actions::change(&settings, command, args.format).await,
             None => actions::list(&settings, args.limit, args.format).await,
         },
-        Command::Forget(args) => queues::forget(&settings, &args.queue).await,
+        Command::Forget(args) => queues::forget(&settings, &args).await,
         Command::Sweep { format } => sweep::sweep(&settings, format).await,
         Command::Failed(command) => failed::failed(&settings, command).await,
-        Command::Pause(args) => queues::set_paused(&settings, &args.queue, true).await,
-        Command::Resume(args) => queues::set_paused(&settings, &args.queue, false).await,
+        Command::Pause(args) => queues::set_paused(&settings, &args, true).await,
+        Command::Resume(args) => queues::set_paused(&settings, &args, false).await,
         Command::Dev(_) | Command::Config(_) | Command::Completions { .. } | Command::Man => Ok(()),
     }
 }

@@ -13,6 +13,7 @@ use axum::response::Response;
 use minijinja::context;
 use outbox_store::{Change, EventFilter};
 use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::done;
@@ -215,8 +216,10 @@ async fn undo(console: &Arc<Console>, params: &Params) -> Result<Response, PageE
     in_background(async move {
         let warn = |warning| tracing::warn!(action, warning, "undoing a move changes the delivery order");
         let view = own.fresh_view().await?;
-        let (outcome, summary) = undo::undo(own.admin()?, &view, action, &who(), warn).await?;
-        Ok(done::undo_result(&own, action, &outcome, &summary))
+        let runner = undo::start(own.admin()?, &view, action, &who(), warn).await?;
+        Ok(done::redirect_to_result(
+            runner.run(own.admin()?, &CancellationToken::new(), &|_, _| {}).await?.no,
+        ))
     })
     .await
 }
@@ -230,9 +233,11 @@ async fn change(console: &Arc<Console>, params: &Params) -> Result<Response, Pag
     let own = Arc::clone(console);
     in_background(async move {
         let flags = request.command().recorded();
-        let options = BulkOptions { who: &who(), filter: &flags, rate: None, progress: &|_| {} };
-        let outcome = bulk::change(own.admin()?, &request.change, &ids, &options).await?;
-        Ok(done::redirect_to_result(outcome.action))
+        let options = BulkOptions { who: &who(), filter: &flags, command: &flags, rate: None };
+        let runner = bulk::start(own.admin()?, &request.change, ids, &options).await?;
+        Ok(done::redirect_to_result(
+            runner.run(own.admin()?, &CancellationToken::new(), &|_, _| {}).await?.no,
+        ))
     })
     .await
 }

@@ -11,9 +11,7 @@ use super::home::failed_count;
 use super::render::{Banner, PageResult};
 use super::state::Console;
 use crate::command::CommandLine;
-use crate::operate::bulk::BulkOutcome;
-use crate::operate::format::completed_action;
-use crate::operate::undo::skipped_note;
+use crate::operate::outcome::{shortfall, summary};
 
 /// How many recent audit log entries to search when looking up an action by its id.
 const MAX_SEARCHED_ACTIONS: u32 = 200;
@@ -33,28 +31,16 @@ pub(super) async fn page(State(console): State<Arc<Console>>, Path(no): Path<i64
         }
         _ => "You can follow the queue's progress on the overview.",
     };
-    let banner = Banner::new("ok", format!("{}.", completed_action(&action.what, action.events)), text);
+    let banner = match shortfall(&action) {
+        Some(problem) => Banner::new("warn", format!("{}.", summary(&action)), problem),
+        None => Banner::new("ok", format!("{}.", summary(&action)), text),
+    };
     let question = undo_fields(&action).filter(|_| console.settings.actions && action.undone_at.is_none());
     let question = question.map(|fields| context! { fields, button => "Undo", back => "/", is_undo => true });
     let command = question.as_ref().map(|_| CommandLine::new("actions undo").operand(no));
     let failed = failed_count(&console).await?;
     let values = context! { question, command };
     Ok(console.page("message.html", "", &CommandLine::new("actions"), &banner, failed, values))
-}
-
-/// Reports the outcome of undoing action `no`.
-///
-/// The usual result page is built from the audit log, which does not record skipped events. An undo that
-/// skipped events or changed nothing therefore gets its own page.
-pub(super) fn undo_result(console: &Console, no: i64, outcome: &BulkOutcome, summary: &str) -> Response {
-    let text = match skipped_note(outcome) {
-        Some(note) => note,
-        None if outcome.events == 0 => "No events were changed.".to_owned(),
-        None => return redirect_to_result(outcome.action),
-    };
-    let banner = Banner::new("warn", format!("{summary}."), text);
-    let equivalent = CommandLine::new("actions undo").operand(no);
-    console.page("message.html", "", &equivalent, &banner, 0, context! { is_result => true })
 }
 
 /// Redirects to the result page of action `no`.

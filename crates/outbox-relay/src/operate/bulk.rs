@@ -1,27 +1,29 @@
-//! Applies an operator action to many events in batches, and records it in the audit log.
+//! Selects the events of a bulk action, and starts, resumes or aborts the action.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::Context;
-use outbox_store::{AdminStore, Change, EventFilter, EventState, StoreError, turn_of_claims};
-use tokio::time::sleep;
+use anyhow::{Context, ensure};
+use outbox_store::{
+    Action, ActionLease, ActionUpdate, AdminStore, Change, EventFilter, EventState, NewAction, StoreError,
+};
+use time::OffsetDateTime;
 use uuid::Uuid;
 
-use super::{format, groups};
+use super::runner::{Runner, action_store};
+use super::view::View;
+use super::{groups, moves};
+use crate::command::CommandLine;
 
-/// Maximum number of events changed per transaction. Relays cannot claim events from the affected queues
-/// until the transaction ends.
-const BATCH_SIZE: usize = 500;
-
-/// How long a batch is retried while another session holds a conflicting lock.
-const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
-const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(100);
+/// Maximum number of events read per query.
+const PAGE_SIZE: u32 = 5_000;
 
 /// Returns the event states that a change applies to.
 fn states(change: &Change) -> &'static [EventState] {
     match change {
         Change::Retry | Change::Discard => &[EventState::Failed],
-        Change::Cancel => &[EventState::Waiting],
+        // An event in flight cannot be cancelled, but it returns to the queue if its delivery fails.
+        Change::Cancel => &[EventState::Waiting, EventState::InFlight],
+        Change::RetryNow => &[EventState::Waiting],
         Change::Restore => &[EventState::Discarded],
         Change::Replay | Change::Copy => &[EventState::Delivered],
         _ => &[EventState::Waiting, EventState::Failed],
@@ -49,8 +51,24 @@ pub(crate) async fn select(
     }
     match group {
         Some(group_id) => groups::members(admin, &filter, group_id).await,
+        None if *change == Change::RetryNow => in_backoff(admin, filter).await,
         None => admin.ids(&filter).await,
     }
+}
+
+/// Returns the matching events that have failed, and whose next attempt is in the future.
+async fn in_backoff(admin: &dyn AdminStore, mut filter: EventFilter) -> Result<Vec<Uuid>, StoreError> {
+    // The empty text matches every event that has an error.
+    filter.error.get_or_insert_default();
+    let (mut found, now) = (Vec::new(), OffsetDateTime::now_utc());
+    for page in admin.ids(&filter).await?.chunks(PAGE_SIZE as usize) {
+        let events = admin.find(&EventFilter::ids(page.to_vec()), PAGE_SIZE, PAGE_SIZE).await?.events;
+        found.extend(
+            events.into_iter().filter(|event| event.due_at > Some(now)).map(|event| (event.seq, event.id)),
+        );
+    }
+    found.sort_unstable();
+    Ok(found.into_iter().map(|(_, id)| id).collect())
 }
 
 /// Counts the matching events that cannot be changed because they are in flight.
@@ -66,76 +84,72 @@ pub(crate) struct BulkOptions<'a> {
     pub(crate) who: &'a str,
     /// The event filter, formatted as command-line options, for the audit log.
     pub(crate) filter: &'a str,
+    /// Identifies the request. [`unfinished`] finds the action by this text.
+    pub(crate) command: &'a str,
     /// Maximum number of events per second.
     pub(crate) rate: Option<f64>,
-    /// Called after each batch with the number of events changed so far.
-    pub(crate) progress: &'a (dyn Fn(u64) + Send + Sync),
 }
 
-/// The result of a bulk change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct BulkOutcome {
-    pub(crate) events: u64,
-    /// The number of selected events that were skipped because their state had changed.
-    pub(crate) skipped: u64,
-    pub(crate) action: i64,
+/// Converts a number of events per second to the time per event.
+pub(crate) fn interval(rate: Option<f64>) -> Option<Duration> {
+    rate.map(|rate| Duration::from_secs_f64(1.0 / rate))
 }
 
-/// Applies the change in batches. Completed batches stay committed if a later one fails or the future is
-/// dropped.
-pub(crate) async fn change(
+/// Records an action that applies `change` to the events with these ids, which must be in `seq` order.
+pub(crate) async fn start(
     admin: &dyn AdminStore,
     change: &Change,
-    ids: &[Uuid],
+    mut ids: Vec<Uuid>,
     options: &BulkOptions<'_>,
-) -> anyhow::Result<BulkOutcome> {
-    let action = admin.begin_action(options.who, change.name(), options.filter).await?;
-    let batch_size = options.rate.map_or(BATCH_SIZE, |rate| as_count(rate).clamp(1, BATCH_SIZE));
-    let mut events = 0;
-    for ids in ids.chunks(batch_size) {
-        let started = Instant::now();
-        events += change_batch(admin, change, ids, action).await.with_context(|| match change {
-            Change::Replay | Change::Copy => {
-format!("replay stopped after queuing {} (if you repeat the command, those events are replayed a second time)", format::events(events))
-            }
-_ => format!("stopped after changing {} (repeat the command to change the rest)", format::events(events)),
-        })?;
-        (options.progress)(events);
-        let pause = match options.rate {
-            Some(rate) => Duration::from_secs_f64(ids.len() as f64 / rate).saturating_sub(started.elapsed()),
-            None if ids.len() == batch_size => turn_of_claims(started.elapsed(), rand::random()),
-            None => Duration::ZERO,
-        };
-        sleep(pause).await;
+) -> anyhow::Result<Runner> {
+    if *change == Change::Cancel {
+        // The oldest events may be in flight. Cancelling them last gives them time to return to the queue.
+        ids.reverse();
     }
-    Ok(BulkOutcome { events, skipped: ids.len() as u64 - events, action })
+    Runner::open(action_store(admin)?, new_action(change.name(), options), &[(change.to(), &ids)]).await
 }
 
-#[allow(
-    clippy::cast_possible_truncation,
-    clippy::cast_sign_loss,
-    reason = "the rate is positive, and the caller clamps the result"
-)]
-fn as_count(rate: f64) -> usize {
-    rate as usize
+pub(super) fn new_action(what: &str, options: &BulkOptions<'_>) -> NewAction {
+    let mut new = NewAction::default();
+    (new.who, new.what) = (options.who.to_owned(), what.to_owned());
+    (new.filter, new.command) = (options.filter.to_owned(), options.command.to_owned());
+    new.interval = interval(options.rate);
+    new
 }
 
-/// Changes one batch, retrying while another session holds a conflicting lock.
-async fn change_batch(
+/// Returns the action with this number.
+pub(crate) async fn find(admin: &dyn AdminStore, no: i64) -> anyhow::Result<Action> {
+    let action = action_store(admin)?.action(no).await?;
+    action.with_context(|| format!("there is no action {no}: see `{}`", CommandLine::new("actions")))
+}
+
+/// Returns the latest unfinished action that was started with this [`BulkOptions::command`].
+pub(crate) async fn unfinished(admin: &dyn AdminStore, command: &str) -> Result<Option<Action>, StoreError> {
+    Ok(action_store(admin)?.find_actions(i64::MAX, Some(command), 1).await?.pop())
+}
+
+/// Takes over an unfinished action. `warn` is called if moved events could be delivered out of order.
+pub(crate) async fn resume(
     admin: &dyn AdminStore,
-    change: &Change,
-    ids: &[Uuid],
-    action: i64,
-) -> Result<u64, StoreError> {
-    let started = Instant::now();
-    loop {
-        match admin.change(change, ids, Some(action)).await {
-            Err(StoreError::Conflict(_)) if started.elapsed() < LOCK_TIMEOUT => {
-                sleep(LOCK_RETRY_INTERVAL).await;
-            }
-            changed => return changed,
+    view: &View,
+    action: &Action,
+    warn: impl Fn(String),
+) -> anyhow::Result<Runner> {
+    let (store, no) = (action_store(admin)?, action.no);
+    ensure!(action.can_resume, "action {no} cannot be resumed: it is done, was aborted or has expired");
+    if action.what == "move" {
+        for group in store.remaining_events(no).await?.chunk_by(|one, other| one.1 == other.1) {
+            let ids: Vec<Uuid> = group.iter().map(|(id, _)| *id).collect();
+            let to = group[0].1.as_deref().unwrap_or_default();
+            moves::check_order(admin, view, &ids, to).await?.into_iter().for_each(&warn);
         }
     }
+    Runner::take_over(store, no).await
+}
+
+/// Ends an unfinished action for good, even while it is running. Its changes stay. Returns `false` if it had already ended.
+pub(crate) async fn abort(admin: &dyn AdminStore, no: i64) -> Result<bool, StoreError> {
+    action_store(admin)?.update_action(ActionLease::new(no, 0), &ActionUpdate::Abort).await
 }
 
 /// Returns `user@host`, which identifies the operator in the audit log.

@@ -43,6 +43,7 @@ pub(crate) fn proposed_action(action: &str, count: u64) -> String {
     match action {
         "copy" if count == 1 => "Replay 1 event with a new id".to_owned(),
         "copy" => format!("Replay {} with new ids", events(count)),
+        "retry-now" => format!("Retry {} now", events(count)),
         _ => format!("{} {}", capitalized(action), events(count)),
     }
 }
@@ -54,6 +55,7 @@ pub(crate) fn completed_action(action: &str, count: u64) -> String {
         "retry" | "replay" => format!("Queued {events} for {action}"),
         "copy" if count == 1 => "Queued 1 event for replay with a new id".to_owned(),
         "copy" => format!("Queued {events} for replay with new ids"),
+        "retry-now" => format!("Ended the backoff of {events}"),
         "discard" => format!("Discarded {events}"),
         "cancel" => format!("Cancelled {events}"),
         "restore" => format!("Restored {events}"),

@@ -2,97 +2,64 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use anyhow::{Context, ensure};
-use outbox_store::{Action, AdminStore, Change};
+use anyhow::ensure;
+use outbox_store::{Action, AdminStore};
 use uuid::Uuid;
 
-use super::bulk::{self, BulkOptions, BulkOutcome};
+use super::bulk::{self, BulkOptions};
+use super::moves;
+use super::outcome::{can_undo, undo_filter};
+use super::runner::{Runner, action_store};
 use super::view::View;
-use super::{format, moves};
-use crate::command::CommandLine;
 
-/// Undoes the action whose id is `no`, and returns the outcome with a one-line summary. Events that a later
-/// action has changed are skipped. `warn` is called if the events could be delivered out of order.
-pub(crate) async fn undo(
+/// Starts to undo the action whose id is `no`, or resumes an unfinished undo of it. If that action is itself unfinished,
+/// it is aborted first. Events that a later action has changed are skipped. `warn` is called if the events could be
+/// delivered out of order.
+///
+/// The action is marked as undone only if no event is skipped, so that an incomplete undo can be run again.
+pub(crate) async fn start(
     admin: &dyn AdminStore,
     view: &View,
     no: i64,
     who: &str,
     warn: impl Fn(String),
-) -> anyhow::Result<(BulkOutcome, String)> {
+) -> anyhow::Result<Runner> {
     view.require_unlocked()?;
-    let actions = admin.actions(u32::MAX).await?;
-    let action = actions.iter().find(|action| action.no == no);
-    let action =
-        action.with_context(|| format!("there is no action {no}: see `{}`", CommandLine::new("actions")))?;
+    let filter = undo_filter(no);
+    if let Some(undo) = bulk::unfinished(admin, &filter).await? {
+        return bulk::resume(admin, view, &undo, warn).await;
+    }
+    let action = bulk::find(admin, no).await?;
     ensure!(action.undone_at.is_none(), "action {no} has already been undone");
-    let what = action.what.as_str();
-    ensure!(
-        matches!(what, "discard" | "cancel" | "move"),
-        "{what} cannot be undone: only discard, cancel and move can"
-    );
+    ensure!(can_undo(&action), "{} cannot be undone: only discard, cancel and move can", action.what);
+    bulk::abort(admin, no).await?;
 
+    let is_move = action.what == "move";
+    let options = BulkOptions { who, filter: &filter, command: &filter, rate: None };
+    let mut undo = bulk::new_action(if is_move { "move" } else { "restore" }, &options);
     let events = admin.events_of(no).await?;
-    let in_effect = actions_in_effect(admin, action, &events, &actions).await?;
-    let mut done = BulkOutcome { events: 0, skipped: 0, action: no };
+    ensure!(
+        action.events == 0 || !events.is_empty(),
+        "action {no} cannot be undone: the list of its events was deleted after 90 days"
+    );
+    let in_effect = actions_in_effect(admin, &action, &events, &admin.actions(u32::MAX).await?).await?;
     // Group the events by the queue that they move back to. Discarded and cancelled events are grouped under
     // `None`.
     let mut groups: BTreeMap<Option<String>, Vec<Uuid>> = BTreeMap::new();
     for (id, queue) in events {
         match in_effect[&id][..] {
             [] => {} // An earlier, incomplete undo has already reverted this event.
-            [only] if only == no => groups.entry((what == "move").then_some(queue)).or_default().push(id),
-            _ => done.skipped += 1,
+            [only] if only == no => groups.entry(is_move.then_some(queue)).or_default().push(id),
+            _ => undo.skipped += 1,
         }
     }
+    let groups: Vec<_> = groups.iter().map(|(queue, ids)| (queue.as_deref(), &ids[..])).collect();
     for (queue, ids) in &groups {
-        if let Some(to) = queue
-            && let Some(warning) = moves::check_order(admin, view, ids, to).await?
-        {
-            warn(warning);
+        if let Some(to) = queue {
+            moves::check_order(admin, view, ids, to).await?.into_iter().for_each(&warn);
         }
     }
-    let targets: Vec<String> = groups.keys().flatten().map(|queue| format!("{queue:?}")).collect();
-    let options = BulkOptions { who, filter: &recorded_filter(no), rate: None, progress: &|_| {} };
-    for (queue, ids) in groups {
-        let change = queue.map_or(Change::Restore, |to| Change::Move { to });
-        let part = bulk::change(admin, &change, &ids, &options).await?;
-        done = BulkOutcome {
-            events: done.events + part.events,
-            skipped: done.skipped + part.skipped,
-            action: part.action,
-        };
-    }
-    // Mark the action as undone only if no event was skipped, so that an incomplete undo can be run again.
-    if done.skipped == 0 {
-        admin.undone(no).await?;
-    }
-    let count = format::events(done.events);
-    let effect = match targets.is_empty() {
-        true => format!("restored {count}"),
-        false => format!("moved {count} back to {}", targets.join(", ")),
-    };
-    let summary = match (done.events, done.skipped) {
-        (_, 0) => format!("Undid action {no}: {effect}"),
-        (0, _) => format!("Action {no} was not undone"),
-        _ => format!("Partly undid action {no}: {effect}"),
-    };
-    Ok((done, summary))
-}
-
-/// Explains why an undo skipped events. Returns `None` if no event was skipped.
-pub(crate) fn skipped_note(outcome: &BulkOutcome) -> Option<String> {
-    (outcome.skipped > 0).then(|| {
-        format!(
-            "Skipped {} that had been delivered, deleted or changed again since the original action.",
-            format::events(outcome.skipped)
-        )
-    })
-}
-
-/// Returns the text that identifies the undo of an action in the audit log.
-fn recorded_filter(no: i64) -> String {
-    format!("undo {no}")
+    Runner::open(action_store(admin)?, undo, &groups).await
 }
 
 /// Maps each event to the ids of the actions that changed it. Ignores actions that have been undone or are
@@ -112,7 +79,7 @@ async fn actions_in_effect(
     {
         for (id, _) in admin.events_of(later.no).await? {
             if let Some(actions) = in_effect.get_mut(&id)
-                && actions.pop_if(|last| later.filter == recorded_filter(*last)).is_none()
+                && actions.pop_if(|last| later.filter == undo_filter(*last)).is_none()
             {
                 actions.push(later.no);
             }

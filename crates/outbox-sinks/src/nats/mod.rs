@@ -3,7 +3,7 @@
 //!
 //! JetStream can reject one message and accept the next, for example at a stream limit or during a leader
 //! change. To preserve order, at most one message per ordering key is in flight. JetStream detects duplicates
-//! by the `Nats-Msg-Id` header, which is set to the event ID.
+//! by the `Nats-Msg-Id` header, which is the event ID, with a suffix if the event is replayed.
 
 mod check;
 mod config;

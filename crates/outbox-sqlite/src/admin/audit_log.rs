@@ -1,7 +1,9 @@
 //! Reads and writes the audit log of operator actions.
 
-use outbox_store::Action;
-use rusqlite::Connection;
+use std::time::Duration;
+
+use outbox_store::{Action, ActionState, Delivery};
+use rusqlite::{Connection, params};
 use uuid::Uuid;
 
 use crate::error::Error;
@@ -13,14 +15,35 @@ pub(crate) fn begin(conn: &Connection, actor: &str, operation: &str, filter: &st
     Ok(conn.last_insert_rowid())
 }
 
-/// Returns the latest actions, newest first.
-pub(crate) fn list(conn: &Connection, limit: u32) -> Result<Vec<Action>, Error> {
-    query_all(conn, include_str!("../sql/actions.sql"), [limit], |row| {
-        let (who, what, filter) = (rows::text(row, 2)?, rows::text(row, 3)?, rows::text(row, 4)?);
-        let mut action = Action::new(row.get(0)?, rows::date(row.get(1)?), who, what, filter);
-        action.events = row.get(5)?;
-        action.undone_at = optional_date(row, 6)?;
-        Ok(action)
+/// Returns the actions with a number up to `newest`, newest first. If `command` is set, returns only those that it can resume.
+pub(crate) fn list(
+    conn: &Connection,
+    newest: i64,
+    command: Option<&str>,
+    limit: u32,
+) -> Result<Vec<Action>, Error> {
+    query_all(
+        conn,
+        include_str!("../sql/actions.sql"),
+        params![newest, command, limit, rows::now(conn)?],
+        |row| {
+            let (who, what, filter) = (rows::text(row, 2)?, rows::text(row, 3)?, rows::text(row, 4)?);
+            let mut action = Action::new(row.get(0)?, rows::date(row.get(1)?), who, what, filter);
+            action.events = row.get(5)?;
+            action.undone_at = optional_date(row, 6)?;
+            action.state = ActionState::of(rows::optional_text(row, 7)?.as_deref());
+            action.error = rows::optional_text(row, 8)?;
+            (action.total, action.skipped, action.can_resume) = (row.get(9)?, row.get(10)?, row.get(11)?);
+            action.interval = row.get::<_, Option<u64>>(12)?.map(Duration::from_micros);
+            Ok(action)
+        },
+    )
+}
+
+/// Returns the deliveries that an event had before it was replayed, oldest first.
+pub(crate) fn deliveries(conn: &Connection, id: Uuid) -> Result<Vec<Delivery>, Error> {
+    query_all(conn, include_str!("../sql/event_deliveries.sql"), [id.to_string()], |row| {
+        Ok(Delivery::new(rows::date(row.get(0)?), rows::optional_text(row, 1)?))
     })
 }
 

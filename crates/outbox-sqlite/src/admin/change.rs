@@ -7,6 +7,7 @@ use outbox_store::{CANCELLED, Change, DISCARDED, EventState};
 use rusqlite::{Connection, ToSql, params};
 use uuid::Uuid;
 
+use super::audit_log;
 use crate::diagnostics::missing_triggers;
 use crate::error::Error;
 use crate::rows;
@@ -17,6 +18,7 @@ struct Target {
     queue: String,
     state: EventState,
     is_cancelled: bool,
+    is_in_backoff: bool,
 }
 
 /// Applies `change` to the given events and returns how many were changed. Skips events whose state does not
@@ -35,15 +37,30 @@ pub(crate) fn change_events(
     if let Some(to) = change.to() {
         register.execute([to])?;
     }
-    let mut changed = 0;
+    let (mut changed, replay_id) = (0, action.unwrap_or(now));
     for id in ids {
-        let Some(Target { seq, queue, state, is_cancelled }) = target(conn, id)? else { continue };
+        let Some(Target { seq, queue, state, is_cancelled, is_in_backoff }) = target(conn, id, now)? else {
+            continue;
+        };
+        let last_delivery = match change {
+            Change::Cancel => audit_log::deliveries(conn, *id)?.pop(),
+            _ => None,
+        };
+        let (delivered_at, receipt) =
+            last_delivery.map(|last| (rows::timestamp(last.at), last.receipt)).unzip();
         let (sql, arguments): (&str, &[&dyn ToSql]) = match (change, state) {
-            (Change::Retry, EventState::Failed) | (Change::Replay, EventState::Delivered) => {
-                (include_str!("../sql/change_requeue.sql"), params![seq])
+            (Change::Retry, EventState::Failed) => (include_str!("../sql/change_requeue.sql"), params![seq]),
+            (Change::RetryNow, EventState::Waiting) if is_in_backoff => {
+                (include_str!("../sql/change_retry_now.sql"), params![seq, now])
+            }
+            (Change::Replay, EventState::Delivered) => {
+                (include_str!("../sql/change_replay.sql"), params![seq, replay_id])
             }
             (Change::Discard, EventState::Failed) => {
                 (include_str!("../sql/change_cancel_or_discard.sql"), params![seq, now, DISCARDED])
+            }
+            (Change::Cancel, EventState::Waiting) if delivered_at.is_some() => {
+                (include_str!("../sql/change_cancel_replay.sql"), params![seq, delivered_at, receipt])
             }
             (Change::Cancel, EventState::Waiting) => {
                 (include_str!("../sql/change_cancel_or_discard.sql"), params![seq, now, CANCELLED])
@@ -61,7 +78,11 @@ pub(crate) fn change_events(
             _ => continue,
         };
         if let Some(action) = action {
-            conn.prepare_cached(include_str!("../sql/action_add_event.sql"))?.execute([action, seq])?;
+            conn.prepare_cached(include_str!("../sql/action_add_event.sql"))?.execute(params![
+                action,
+                seq,
+                *change == Change::Replay
+            ])?;
         }
         // Register the queue, so that searches can find its cancelled and discarded events.
         if matches!(change, Change::Cancel | Change::Discard) {
@@ -76,14 +97,15 @@ pub(crate) fn change_events(
     Ok(changed)
 }
 
-fn target(conn: &Connection, id: &Uuid) -> Result<Option<Target>, Error> {
+fn target(conn: &Connection, id: &Uuid, now: i64) -> Result<Option<Target>, Error> {
     let mut statement = conn.prepare_cached(include_str!("../sql/change_row.sql"))?;
-    let mut found = statement.query([id.to_string()])?;
+    let mut found = statement.query(params![id.to_string(), now])?;
     let Some(row) = found.next()? else { return Ok(None) };
     Ok(Some(Target {
         seq: row.get(0)?,
         queue: rows::text(row, 1)?,
         state: EventState::of(&rows::text(row, 2)?, row.get(3)?),
         is_cancelled: rows::optional_text(row, 4)?.as_deref() == Some(CANCELLED),
+        is_in_backoff: row.get(5)?,
     }))
 }

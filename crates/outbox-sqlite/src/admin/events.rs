@@ -141,5 +141,6 @@ pub(crate) fn history(conn: &Connection, id: Uuid) -> Result<Option<EventHistory
     })?;
     history.actions =
         query_all(conn, include_str!("../sql/event_actions.sql"), [id.to_string()], |row| Ok(row.get(0)?))?;
+    history.deliveries = super::audit_log::deliveries(conn, id)?;
     Ok(Some(history))
 }

@@ -2,6 +2,7 @@
 //!
 //! Each function runs in a transaction that the caller provides.
 
+pub(crate) mod actions;
 pub(crate) mod audit_log;
 pub(crate) mod change;
 pub(crate) mod dead_letters;

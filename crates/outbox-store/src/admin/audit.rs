@@ -1,5 +1,7 @@
 //! Entries of the audit log, which records operator actions.
 
+use std::time::Duration;
+
 use serde::Serialize;
 use time::OffsetDateTime;
 
@@ -33,6 +35,10 @@ pub struct Action {
     pub error: Option<String>,
     /// Whether the action is unfinished and still has its selection, so that it can be resumed or aborted.
     pub can_resume: bool,
+    /// The time per event, if the rate is limited.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub interval: Option<Duration>,
 }
 
 /// The state of an operator action.
@@ -88,6 +94,7 @@ impl Action {
             skipped: 0,
             error: None,
             can_resume: false,
+            interval: None,
         }
     }
 }

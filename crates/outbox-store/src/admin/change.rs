@@ -11,13 +11,15 @@ pub enum Change {
     Retry,
     /// Discards dead letters, so that later events with the same ordering key can be delivered.
     Discard,
-    /// Cancels waiting events, so that they are not delivered.
+    /// Cancels waiting events, so that they are not delivered. An event that an action has replayed becomes a
+    /// delivered event again.
     Cancel,
     /// Turns discarded events back into dead letters, and cancelled events back into waiting events.
     Restore,
-    /// Queues delivered events for delivery again, with their original ids.
+    /// Queues delivered events for delivery again, with their original ids and the header `x-outbox-replay`.
     Replay,
-    /// Queues copies of delivered events, with new ids.
+    /// Queues copies of delivered events, with new ids. The headers `x-outbox-original-id` and
+    /// `x-outbox-original-seq` name the original.
     Copy,
     /// Moves waiting events and dead letters to another queue.
     Move {
@@ -42,6 +44,24 @@ impl Change {
             Self::Move { .. } => "move",
             Self::RetryNow => "retry-now",
         }
+    }
+
+    /// Returns the change with this [name](Self::name). `to` is the target queue of a move.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn named(name: &str, to: Option<&str>) -> Option<Self> {
+        let all = [
+            Self::Retry,
+            Self::Discard,
+            Self::Cancel,
+            Self::Restore,
+            Self::Replay,
+            Self::Copy,
+            Self::RetryNow,
+        ];
+        all.into_iter()
+            .chain(to.map(|to| Self::Move { to: to.to_owned() }))
+            .find(|change| change.name() == name)
     }
 
     /// Returns the target queue of a move, or `None` for any other change.

@@ -29,6 +29,27 @@ pub struct EventHistory {
     pub tries: Vec<EventTry>,
     /// The audit log numbers of the operator actions that changed the event, oldest first.
     pub actions: Vec<i64>,
+    /// The deliveries that the event had before it was replayed, oldest first.
+    pub deliveries: Vec<Delivery>,
+}
+
+/// An earlier delivery of a replayed event.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Delivery {
+    /// When the event was delivered.
+    #[serde(with = "time::serde::rfc3339")]
+    pub at: OffsetDateTime,
+    /// Where the sink stored the event.
+    pub receipt: Option<String>,
+}
+
+impl Delivery {
+    /// Creates the record of a delivery.
+    #[must_use]
+    pub fn new(at: OffsetDateTime, receipt: Option<String>) -> Self {
+        Self { at, receipt }
+    }
 }
 
 impl EventHistory {
@@ -46,6 +67,7 @@ impl EventHistory {
             locked_by: None,
             tries: Vec::new(),
             actions: Vec::new(),
+            deliveries: Vec::new(),
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Administration: searching for events, changing them manually, the audit log and diagnostics.
 
+pub(crate) mod action_store;
 pub(crate) mod audit;
 pub(crate) mod change;
 pub(crate) mod dead_letters;

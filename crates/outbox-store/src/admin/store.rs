@@ -4,8 +4,8 @@ use async_trait::async_trait;
 use uuid::Uuid;
 
 use crate::{
-    Action, BlockedKey, Change, EventFilter, EventHistory, FoundEvents, JobQueueStats, RelayHeartbeat,
-    Session, StoreError,
+    Action, ActionStore, BlockedKey, Change, EventFilter, EventHistory, FoundEvents, JobQueueStats,
+    RelayHeartbeat, Session, StoreError,
 };
 
 /// The administrative operations of a store. Event delivery does not depend on any of them.
@@ -38,6 +38,12 @@ pub trait AdminStore: Send + Sync {
 
     /// Returns up to `limit` audit log entries, newest first.
     async fn actions(&self, limit: u32) -> Result<Vec<Action>, StoreError>;
+
+    /// Returns the storage of resumable bulk actions. The default implementation returns `None`.
+    #[doc(hidden)]
+    fn action_store(&self) -> Option<&dyn ActionStore> {
+        None
+    }
 
     /// Returns the id and original queue of each event that an action changed, in `seq` order.
     async fn events_of(&self, action: i64) -> Result<Vec<(Uuid, String)>, StoreError>;

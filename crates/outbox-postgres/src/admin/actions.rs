@@ -1,0 +1,120 @@
+//! Implements [`ActionStore`]: the selection, progress and state of bulk actions.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use outbox_store::{
+    ACTION_LEASE, Action, ActionLease, ActionState, ActionStore, ActionUpdate, NewAction, StoreError,
+};
+use sqlx::Row;
+use sqlx::postgres::PgRow;
+use uuid::Uuid;
+
+use crate::error::store_error;
+use crate::shared::{Inner, PgQuery};
+use crate::store::PostgresStore;
+use crate::wire::{big_count, optional_time, read, time_at};
+
+#[async_trait]
+impl ActionStore for PostgresStore {
+    async fn open_action(&self, action: &NewAction, runner: i64) -> Result<i64, StoreError> {
+        let inner = &self.inner;
+        let query = inner
+            .query(&inner.statements.action_open)
+            .bind(action.who.clone())
+            .bind(action.what.clone())
+            .bind(action.filter.clone())
+            .bind(action.command.clone())
+            .bind(bigint(action.total))
+            .bind(bigint(action.skipped))
+            .bind(action.interval.map(|interval| bigint(interval.as_micros())))
+            .bind(runner)
+            .bind(bigint(ACTION_LEASE.as_millis()));
+        Ok(inner.count(&inner.slow, query).await?.cast_signed())
+    }
+
+    async fn add_events(
+        &self,
+        lease: ActionLease,
+        ids: &[Uuid],
+        target: Option<&str>,
+    ) -> Result<bool, StoreError> {
+        let inner = &self.inner;
+        let query = inner
+            .query(&inner.statements.action_add_events)
+            .bind(lease.no)
+            .bind(lease.runner)
+            .bind(bigint(ACTION_LEASE.as_millis()))
+            .bind(ids.to_vec())
+            .bind(target.map(str::to_owned));
+        succeeds(inner, query).await
+    }
+
+    async fn apply_next(&self, lease: ActionLease, limit: u32) -> Result<Option<(u64, u64)>, StoreError> {
+        let inner = &self.inner;
+        let limit = i32::try_from(limit).unwrap_or(i32::MAX);
+        let query =
+            inner.query(&inner.statements.action_apply_next).bind(lease.no).bind(lease.runner).bind(limit);
+        let counts = |row: &PgRow| Ok((big_count(row, "processed")?, big_count(row, "changed")?));
+        Ok(read(&inner.rows(&inner.slow, query).await?, counts)?.pop())
+    }
+
+    async fn update_action(&self, lease: ActionLease, update: &ActionUpdate) -> Result<bool, StoreError> {
+        let inner = &self.inner;
+        let query = inner
+            .query(&inner.statements.action_set_state)
+            .bind(lease.no)
+            .bind(update.needs_lease().then_some(lease.runner))
+            .bind(update.keeps_selection().then_some(lease.runner))
+            .bind(update.state().name())
+            .bind(update.error().map(|error| inner.storable(error)))
+            .bind(bigint(ACTION_LEASE.as_millis()));
+        succeeds(inner, query).await
+    }
+
+    async fn remaining_events(&self, no: i64) -> Result<Vec<(Uuid, Option<String>)>, StoreError> {
+        let inner = &self.inner;
+        let query = inner.query(&inner.statements.action_remaining).bind(no);
+        read(&inner.rows(&inner.slow, query).await?, |row| Ok((row.try_get(0)?, row.try_get(1)?)))
+    }
+
+    async fn find_actions(
+        &self,
+        newest: i64,
+        command: Option<&str>,
+        limit: u32,
+    ) -> Result<Vec<Action>, StoreError> {
+        let inner = &self.inner;
+        let query = inner
+            .query(&inner.statements.actions)
+            .bind(newest)
+            .bind(command.map(str::to_owned))
+            .bind(i64::from(limit));
+        read(&inner.rows(&inner.slow, query).await?, read_action)
+    }
+}
+
+async fn succeeds(inner: &Inner, query: PgQuery) -> Result<bool, StoreError> {
+    let rows = inner.rows(&inner.slow, query).await?;
+    rows.first().map_or(Ok(false), |row| row.try_get(0)).map_err(store_error)
+}
+
+fn bigint(number: impl TryInto<i64>) -> i64 {
+    number.try_into().unwrap_or(i64::MAX)
+}
+
+fn read_action(row: &PgRow) -> Result<Action, sqlx::Error> {
+    let optional_count =
+        |column| Ok::<_, sqlx::Error>(row.try_get::<Option<i64>, _>(column)?.map(i64::unsigned_abs));
+    let (who, what, filter) = (row.try_get("who")?, row.try_get("what")?, row.try_get("filter")?);
+    let mut action = Action::new(row.try_get("no")?, time_at(row, "at")?, who, what, filter);
+    action.events = big_count(row, "events")?;
+    action.undone_at = optional_time(row, "undone_at")?;
+    action.state = ActionState::of(row.try_get("state")?);
+    action.error = row.try_get("error")?;
+    action.total = optional_count("total")?;
+    action.skipped = big_count(row, "skipped")?;
+    action.can_resume = row.try_get("can_resume")?;
+    action.interval = optional_count("interval_us")?.map(Duration::from_micros);
+    Ok(action)
+}

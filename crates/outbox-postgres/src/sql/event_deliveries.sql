@@ -1,0 +1,1 @@
+select delivered_at, /*escape*/(receipt) as receipt from {schema}.outbox_replayed_events_v1(array[$1::uuid]) order by action

@@ -1,0 +1,89 @@
+//! Stores the selection, progress and state of bulk actions.
+
+use outbox_store::{ACTION_LEASE, ActionLease, ActionState, ActionUpdate, Change, NewAction};
+use rusqlite::{Connection, OptionalExtension, params};
+use uuid::Uuid;
+
+use super::change::change_events;
+use crate::error::Error;
+use crate::rows::{self, query_all};
+
+/// Records a running action and returns its number.
+pub(crate) fn open(conn: &Connection, action: &NewAction, runner: i64) -> Result<i64, Error> {
+    let NewAction { who, what, filter, command, total, skipped, interval, .. } = action;
+    let interval_us = interval.map(|interval| i64::try_from(interval.as_micros()).unwrap_or(i64::MAX));
+    let lease_until = rows::after(rows::now(conn)?, ACTION_LEASE);
+    let arguments = params![who, what, filter, command, total, skipped, interval_us, runner, lease_until];
+    conn.prepare_cached(include_str!("../sql/action_open.sql"))?.execute(arguments)?;
+    Ok(conn.last_insert_rowid())
+}
+
+/// Appends events to the selection. Returns false if the lease is not valid.
+pub(crate) fn add_events(
+    conn: &Connection,
+    lease: ActionLease,
+    ids: &[Uuid],
+    target: Option<&str>,
+) -> Result<bool, Error> {
+    let json = serde_json::json!(ids).to_string();
+    let first: Option<i64> = conn
+        .prepare_cached(include_str!("../sql/action_grow.sql"))?
+        .query_row(params![lease.no, lease.runner, ids.len(), json], |row| row.get(0))
+        .optional()?;
+    let Some(first) = first else { return Ok(false) };
+    conn.prepare_cached(include_str!("../sql/action_select.sql"))?
+        .execute(params![lease.no, first, json, target])?;
+    update(conn, lease, &ActionUpdate::Renew)
+}
+
+/// Changes the next events that have the same target. Returns how many were processed and how many were changed, or
+/// `None` if the lease is not valid.
+pub(crate) fn apply_next(
+    conn: &Connection,
+    lease: ActionLease,
+    limit: u32,
+) -> Result<Option<(u64, u64)>, Error> {
+    let what: Option<String> = conn
+        .prepare_cached(include_str!("../sql/action_owned.sql"))?
+        .query_row([lease.no, lease.runner], |row| row.get(0))
+        .optional()?;
+    let Some(what) = what else { return Ok(None) };
+    let next = remaining(conn, lease.no, limit.into())?;
+    let Some((_, target)) = next.first() else { return Ok(Some((0, 0))) };
+    let change = Change::named(&what, target.as_deref())
+        .ok_or_else(|| Error::unfit(format!("action {} has the unknown kind {what:?}", lease.no)))?;
+    let ids: Vec<Uuid> = next.iter().take_while(|(_, other)| other == target).map(|(id, _)| *id).collect();
+    let changed = change_events(conn, &change, &ids, Some(lease.no))?;
+    conn.prepare_cached(include_str!("../sql/action_advance.sql"))?.execute(params![lease.no, ids.len()])?;
+    conn.prepare_cached(include_str!("../sql/action_unselect.sql"))?.execute([lease.no])?;
+    Ok(Some((ids.len() as u64, changed)))
+}
+
+/// Changes the state of an unfinished action, and the hold on its queues. Returns whether the update applied.
+pub(crate) fn update(conn: &Connection, lease: ActionLease, update: &ActionUpdate) -> Result<bool, Error> {
+    let (now, state) = (rows::now(conn)?, update.state());
+    let is_updated = conn.prepare_cached(include_str!("../sql/action_set_state.sql"))?.execute(params![
+        lease.no,
+        update.needs_lease().then_some(lease.runner),
+        update.keeps_selection().then_some(lease.runner),
+        state.name(),
+        update.error(),
+        if state == ActionState::Running { rows::after(now, ACTION_LEASE) } else { now },
+    ])? > 0;
+    if is_updated {
+        conn.prepare_cached(include_str!("../sql/action_unselect.sql"))?.execute([lease.no])?;
+        conn.prepare_cached(include_str!("../sql/action_hold_queues.sql"))?.execute([lease.no])?;
+    }
+    Ok(is_updated)
+}
+
+/// Returns up to `limit` of the events that an action has yet to change, each with its target queue.
+pub(crate) fn remaining(
+    conn: &Connection,
+    no: i64,
+    limit: i64,
+) -> Result<Vec<(Uuid, Option<String>)>, Error> {
+    query_all(conn, include_str!("../sql/action_remaining.sql"), [no, limit], |row| {
+        Ok((rows::id(row, 0)?, rows::optional_text(row, 1)?))
+    })
+}

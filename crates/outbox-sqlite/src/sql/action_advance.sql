@@ -1,0 +1,1 @@
+UPDATE outbox_actions SET processed = processed + ?2 WHERE no = ?1

@@ -1,0 +1,142 @@
+//! The storage of bulk actions. An action records its selection first, and then works through it in batches. Each batch
+//! changes its events and advances the action in one transaction, so no event is changed twice.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use uuid::Uuid;
+
+use crate::{Action, ActionState, StoreError};
+
+/// How long an action counts as running after its process last renewed the lease. A cancel holds its queues for as long.
+pub const ACTION_LEASE: Duration = Duration::from_secs(5);
+
+/// A bulk action that is about to start.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct NewAction {
+    /// See [`Action::who`].
+    pub who: String,
+    /// The name of the [`Change`](crate::Change).
+    pub what: String,
+    /// See [`Action::filter`].
+    pub filter: String,
+    /// Identifies the command, so that running it again resumes the action.
+    pub command: String,
+    /// The number of selected events, including `skipped`.
+    pub total: u64,
+    /// The number of events that are skipped from the start, and whose ids are therefore not stored.
+    pub skipped: u64,
+    /// The time per event, if the rate is limited.
+    pub interval: Option<Duration>,
+}
+
+/// Identifies an action and the process that works on it. A lease becomes invalid when another process takes over.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ActionLease {
+    /// The action's number.
+    pub no: i64,
+    /// A random fencing token.
+    pub runner: i64,
+}
+
+impl ActionLease {
+    /// Creates a lease, which is not valid until the store has recorded it.
+    #[must_use]
+    pub fn new(no: i64, runner: i64) -> Self {
+        Self { no, runner }
+    }
+}
+
+/// A change to the state of an unfinished action.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ActionUpdate {
+    /// Makes the lease valid, and invalidates any other.
+    TakeOver,
+    /// Extends the lease by [`ACTION_LEASE`].
+    Renew,
+    /// Stops working on the action, which can be resumed.
+    Interrupt,
+    /// Like `Interrupt`, but records an error.
+    Fail(String),
+    /// Ends the action after its last batch.
+    Finish,
+    /// Ends the action and deletes the rest of its selection, even if another process is working on it.
+    Abort,
+}
+
+impl ActionUpdate {
+    /// Returns whether the update applies only with a valid lease.
+    #[must_use]
+    pub fn needs_lease(&self) -> bool {
+        !matches!(self, Self::TakeOver | Self::Abort)
+    }
+
+    /// Returns whether the action can be resumed afterwards.
+    #[must_use]
+    pub fn keeps_selection(&self) -> bool {
+        !matches!(self, Self::Finish | Self::Abort)
+    }
+
+    /// Returns the action's new state.
+    #[must_use]
+    pub fn state(&self) -> ActionState {
+        match self {
+            Self::TakeOver | Self::Renew => ActionState::Running,
+            Self::Interrupt | Self::Abort => ActionState::Interrupted,
+            Self::Fail(_) => ActionState::Failed,
+            Self::Finish => ActionState::Done,
+        }
+    }
+
+    /// Returns the error to record.
+    #[must_use]
+    pub fn error(&self) -> Option<&str> {
+        match self {
+            Self::Fail(error) => Some(error),
+            _ => None,
+        }
+    }
+}
+
+/// The operations behind bulk actions. The methods that return `false` or `None` do so if the lease is not valid, or
+/// if the action has ended for good.
+#[async_trait]
+pub trait ActionStore: Send + Sync {
+    /// Adds a running action to the audit log, and returns its number.
+    async fn open_action(&self, action: &NewAction, runner: i64) -> Result<i64, StoreError>;
+
+    /// Appends events to the selection, which protects them from retention, and renews the lease. `target` is the queue
+    /// that a move takes them to. If the action is a cancel, their queues deliver nothing while it runs.
+    async fn add_events(
+        &self,
+        lease: ActionLease,
+        ids: &[Uuid],
+        target: Option<&str>,
+    ) -> Result<bool, StoreError>;
+
+    /// Changes up to `limit` of the remaining events. Returns how many were processed, and how many of those were changed.
+    async fn apply_next(&self, lease: ActionLease, limit: u32) -> Result<Option<(u64, u64)>, StoreError>;
+
+    /// Changes the state of an unfinished action.
+    async fn update_action(&self, lease: ActionLease, update: &ActionUpdate) -> Result<bool, StoreError>;
+
+    /// Returns the events that an action has yet to change, in order, each with its target queue.
+    async fn remaining_events(&self, no: i64) -> Result<Vec<(Uuid, Option<String>)>, StoreError>;
+
+    /// Returns up to `limit` audit log entries with a number up to `newest`, newest first. If `command` is set, returns
+    /// only the unfinished actions of that command.
+    async fn find_actions(
+        &self,
+        newest: i64,
+        command: Option<&str>,
+        limit: u32,
+    ) -> Result<Vec<Action>, StoreError>;
+
+    /// Returns one audit log entry.
+    async fn action(&self, no: i64) -> Result<Option<Action>, StoreError> {
+        Ok(self.find_actions(no, None, 1).await?.pop().filter(|action| action.no == no))
+    }
+}

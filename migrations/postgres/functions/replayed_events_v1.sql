@@ -1,0 +1,9 @@
+-- The deliveries that these events had before they were replayed.
+create or replace function {schema}.outbox_replayed_events_v1(p_ids uuid[])
+  returns table (id uuid, action bigint, delivered_at timestamptz, receipt text) language sql stable security definer
+  set search_path = pg_catalog, pg_temp set enable_seqscan = off set jit = off
+as $outbox$
+  select {schema}.outbox_require_privilege('SELECT');
+  select e.id, e.action, e.delivered_at, e.receipt from {schema}.outbox_action_events e
+  where e.id = any(p_ids) and e.delivered_at is not null;
+$outbox$;

@@ -1,0 +1,8 @@
+-- The events that an unfinished action has yet to change, in the order in which it will change them.
+create or replace function {schema}.outbox_selected_events_v1(p_action bigint) returns table (id uuid, target text)
+  language sql stable security definer
+  set search_path = pg_catalog, pg_temp
+as $outbox$
+  select {schema}.outbox_require_privilege('SELECT');
+  select s.id, s.target from {schema}.outbox_action_selection s where s.action = p_action order by s.ordinal;
+$outbox$;

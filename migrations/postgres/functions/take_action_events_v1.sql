@@ -1,0 +1,22 @@
+-- Removes up to p_limit events with the same target from the front of an action's selection, and counts them as processed. The
+-- caller must change them in the same transaction. `what` is NULL if p_runner has lost the action.
+create or replace function {schema}.outbox_take_action_events_v1(
+    p_action bigint, p_runner bigint, p_limit int, out what text, out ids uuid[], out target text)
+  language plpgsql security definer
+  set search_path = pg_catalog, pg_temp set enable_seqscan = off set jit = off
+as $outbox$
+declare v_first bigint; v_end bigint;
+begin
+  perform {schema}.outbox_require_privilege('UPDATE');
+  select a.what, processed into what, v_first from {schema}.outbox_actions a
+  where no = p_action and runner = p_runner and command is not null and selected = total for update;
+  if not found then return; end if;
+  select s.target into target from {schema}.outbox_action_selection s where action = p_action and ordinal = v_first;
+  select coalesce(min(ordinal), v_first + p_limit) into v_end from {schema}.outbox_action_selection s
+  where action = p_action and ordinal >= v_first and ordinal < v_first + p_limit
+    and s.target is distinct from outbox_take_action_events_v1.target;
+  with taken as (
+    delete from {schema}.outbox_action_selection where action = p_action and ordinal >= v_first and ordinal < v_end returning id)
+  select coalesce(array_agg(id), '{}') into ids from taken;
+  update {schema}.outbox_actions set processed = processed + cardinality(ids) where no = p_action;
+end $outbox$;
