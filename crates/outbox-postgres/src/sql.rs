@@ -85,6 +85,7 @@ statements!(
     failed_ids,
     find_events,
     find_ids,
+    held_queues,
     hidden_tables,
     idle_queues,
     is_read_only,

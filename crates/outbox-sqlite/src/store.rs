@@ -479,6 +479,10 @@ impl AdminStore for SqliteStore {
         self.read(move |conn| diagnosis::postponed(conn, window)).await
     }
 
+    async fn held_queues(&self) -> Result<Vec<String>, StoreError> {
+        self.read(diagnosis::held_queues).await
+    }
+
     async fn open_claims(&self, overdue: Duration) -> Result<Vec<OpenClaims>, StoreError> {
         self.read(move |conn| diagnosis::open_claims(conn, overdue)).await
     }

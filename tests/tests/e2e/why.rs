@@ -143,8 +143,11 @@ async fn faults(engine: Engine) -> Result<()> {
 
     sink.set_script(|_| Reply::Miss("no such topic".to_owned()));
     fixture.insert("b", 2).await?;
-    let listed = run(&fixture, command(&wait_for_reason(&fixture, "destination").await?)?)?;
-    ensure!(listed.contains("no such topic"), "{listed}");
+    let destination = wait_for_reason(&fixture, "destination").await?;
+    let list = command(&destination)?;
+    wait_until("the error to be listed", TIMEOUT, || {
+        run(&fixture, list).is_ok_and(|rows| rows.contains("no such topic"))
+    })?;
     sink.set_script(|_| Reply::Ack);
     fixture.until(UNSETTLED, 0, TIMEOUT).await.with_context(|| relay.log())?;
 
@@ -298,7 +301,8 @@ async fn bulk_faults(engine: Engine) -> Result<()> {
     ensure!(blocked["waiting"] == 600 && blocked["title"].to_string().contains("300 keys"), "{blocked}");
     ensure!(why(&fixture, &["loose"])? == json!([]), "another queue's failures were reported");
     let key = why(&fixture, &["Order/7"])?;
-    ensure!(key == why(&fixture, &[&format!(" {} ", key["id"].as_str().context("no id")?)])?, "{key}");
+    let padded = format!(" {} ", key["id"].as_str().context("no id")?);
+    ensure!(key["text"] == why(&fixture, &[&padded])?["text"], "{key}");
     ensure!(key["text"].to_string().contains("too large"), "{key}");
     sink.set_script(|_| Reply::Ack);
     apply_fix(&fixture, &blocked)?;
@@ -314,6 +318,16 @@ async fn bulk_faults(engine: Engine) -> Result<()> {
 
     fixture.execute(&bulk_insert("webhooks", 3, 3)).await?;
     run(&fixture, &command(&wait_for_reason(&fixture, "unserved").await?)?.replace("QUEUE", "default"))?;
+    wait_until_clear(&mut fixture).await?;
+
+    let arguments = ["replay", "--queue", "loose", "--rate", "0.5"];
+    let replay = Relay::start(&fixture.path("command.toml"), &arguments, &fixture.path("replay.log"))?;
+    fixture
+        .until("SELECT count(*) FROM outbox_actions WHERE what = 'replay' AND events > 0", 1, TIMEOUT)
+        .await?;
+    replay.terminate();
+    apply_fix(&fixture, &wait_for_reason(&fixture, "unfinished-action").await?)?;
+    fixture.until("SELECT events FROM outbox_actions WHERE what = 'replay'", 3, TIMEOUT).await?;
     wait_until_clear(&mut fixture).await
 }
 

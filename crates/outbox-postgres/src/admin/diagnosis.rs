@@ -57,6 +57,10 @@ pub(super) async fn open_claims(inner: &Inner, overdue: Duration) -> Result<Vec<
     })
 }
 
+pub(super) async fn held_queues(inner: &Inner) -> Result<Vec<String>, StoreError> {
+    read(&inner.rows(&inner.slow, inner.query(&inner.statements.held_queues)).await?, |row| row.try_get(0))
+}
+
 pub(super) async fn sessions(inner: &Inner) -> Result<Vec<Session>, StoreError> {
     let query = inner.query(&inner.statements.sessions).bind(inner.schema.name().to_owned());
     read(&inner.rows(&inner.slow, query).await?, |row| {

@@ -24,7 +24,7 @@ use crate::encoding::ESCAPED_PREFIX;
 use crate::error::store_error;
 use crate::shared::Inner;
 use crate::store::PostgresStore;
-use crate::wire::{big_count, bytes_at, count, optional_time, read, time_at};
+use crate::wire::{bytes_at, count, optional_time, read, time_at};
 
 /// A row limit that no queue can reach.
 const NO_LIMIT: i64 = i64::MAX;
@@ -189,6 +189,10 @@ impl AdminStore for PostgresStore {
 
     async fn open_claims(&self, overdue: Duration) -> Result<Vec<OpenClaims>, StoreError> {
         diagnosis::open_claims(&self.inner, overdue).await
+    }
+
+    async fn held_queues(&self) -> Result<Vec<String>, StoreError> {
+        diagnosis::held_queues(&self.inner).await
     }
 
     async fn is_read_only(&self) -> Result<bool, StoreError> {

@@ -30,14 +30,10 @@ pub(super) fn unfinished_actions(view: &View) -> Vec<Reason> {
 /// Explains a queue's delay with a running cancel, which holds the queues of its events until it has finished.
 pub(super) fn running_cancel(view: &View, queue: &QueueStats) -> Option<Reason> {
     let name = queue.queue.as_str();
-    let own_queue = CommandLine::new("cancel").option("queue", name).recorded();
-    let action = view.unfinished.iter().find(|action| {
-        let may_select = !action.filter.contains("--queue")
-            || format!("{} ", action.filter).contains(&format!("{own_queue} "));
-        action.state == ActionState::Running && action.what == "cancel" && may_select
-    })?;
-    let title = format!("Queue {name:?} may be held by a running cancel (action {})", action.no);
-    let text = format!("{} Delivery continues when the action ends.", progress(view, action));
+    let is_cancel = |action: &&Action| action.state == ActionState::Running && action.what == "cancel";
+    let action = view.unfinished.iter().find(is_cancel).filter(|_| view.held.contains(&queue.queue))?;
+    let title = format!("Queue {name:?} is held by a running cancel");
+    let text = format!("{} Delivery continues when the cancel ends.", progress(view, action));
     Some(
         Reason::new("action-running", Severity::Notice, title, text)
             .of(queue)
@@ -51,7 +47,8 @@ fn progress(view: &View, action: &Action) -> String {
         None => events(action.events),
     };
     format!(
-        "It was started {} ago by {} and has changed {changed}.",
+        "Action {} was started {} ago by {} and has changed {changed}.",
+        action.no,
         duration(since(view.now, action.at)),
         action.who
     )

@@ -79,7 +79,8 @@ impl Reason {
     /// an operator's attention.
     pub(crate) fn is_delay(&self) -> bool {
         self.severity != Severity::Notice
-            || ["no-relay", "no-progress", "retried-key", "action-running"].contains(&self.code)
+            || ["no-relay", "no-progress", "retried-key", "action-running", "database-error"]
+                .contains(&self.code)
     }
 
     /// Joins the title and the text into one paragraph.

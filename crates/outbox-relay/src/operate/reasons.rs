@@ -118,11 +118,11 @@ fn queue_reasons(view: &View, queue: &QueueStats) -> Vec<Reason> {
             reasons.extend(stuck_claims(view, queue));
         }
     }
-    let cancel = running_cancel(view, queue).filter(|_| view.is_held_up(queue));
+    let cancel = running_cancel(view, queue);
     if !locks.is_empty() || cancel.is_some() {
-        reasons.retain(|reason| reason.code != "workers-idle");
+        reasons.retain(|reason| !["workers-idle", "workers-busy"].contains(&reason.code));
     }
-    reasons.extend(cancel.filter(|_| reasons.is_empty()));
+    reasons.extend(cancel);
     reasons.extend(locks);
     reasons.extend(key_reasons(view, queue));
     reasons.extend(retry_reasons(view, queue));

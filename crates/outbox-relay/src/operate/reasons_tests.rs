@@ -149,9 +149,10 @@ fn each_problem_is_reported_with_the_expected_code() {
     let mut error = DatabaseErrorReport::default();
     (error.operation, error.queue) = ("claiming".to_owned(), Some("orders".to_owned()));
     rejected.relays[0].report.database_errors = vec![error];
-    let with_cancel = |state, filter: &str| {
+    let with_cancel = |state, held: &str| {
         let mut view = view(vec![queue("orders", 5, 100)], vec![relay(3, None)]);
-        let mut action = Action::new(1, view.now, "alice".to_owned(), "cancel".to_owned(), filter.to_owned());
+        let mut action = Action::new(1, view.now, "alice".to_owned(), "cancel".to_owned(), String::new());
+        view.held = vec![held.to_owned()];
         action.state = state;
         view.unfinished = vec![action];
         view
@@ -177,9 +178,9 @@ fn each_problem_is_reported_with_the_expected_code() {
         (frozen, &["unresponsive-relay"]),
         (sqlite_lock, &["table-lock"]),
         (rejected, &["database-error"]),
-        (with_cancel(ActionState::Running, "--queue orders --type A"), &["action-running"]),
-        (with_cancel(ActionState::Running, "--queue orders-eu"), &["behind"]),
-        (with_cancel(ActionState::Interrupted, "--all"), &["behind", "unfinished-action"]),
+        (with_cancel(ActionState::Running, "orders"), &["action-running"]),
+        (with_cancel(ActionState::Running, "billing"), &["behind"]),
+        (with_cancel(ActionState::Interrupted, ""), &["behind", "unfinished-action"]),
         (partly, &["sink-partly-down"]),
         (old, &[]),
     ] {

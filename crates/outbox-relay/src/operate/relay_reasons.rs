@@ -193,7 +193,12 @@ pub(super) fn database_errors(view: &View) -> Vec<Reason> {
         let queue = queue.and_then(|queue| view.queue(queue));
         let is_stopped = queue
             .is_some_and(|queue| operation == CLAIMING && view.serving(&queue.queue).count() <= relays.len());
-        let severity = if is_stopped { Severity::Stopped } else { Severity::NeedsAttention };
+        let severity = match queue {
+            _ if is_stopped => Severity::Stopped,
+            Some(_) => Severity::NeedsAttention,
+            // Delivery does not depend on relay-wide operations, such as counting rows.
+            None => Severity::Notice,
+        };
         let title = match queue {
             Some(queue) => format!("Queue {:?}: relay {relay} {problem}", queue.queue),
             None => format!("Relay {relay} {problem}"),

@@ -86,6 +86,8 @@ pub(crate) struct View {
     pub(crate) pauses: BTreeMap<String, (String, OffsetDateTime)>,
     /// The operator actions that are running or can be resumed.
     pub(crate) unfinished: Vec<Action>,
+    /// The queues that a running cancel holds.
+    pub(crate) held: Vec<String>,
 }
 
 /// Awaits diagnostic queries for at most [`QUERY_TIMEOUT`].
@@ -114,6 +116,7 @@ impl View {
             configured,
             pauses: BTreeMap::new(),
             unfinished: Vec::new(),
+            held: Vec::new(),
         }
     }
 
@@ -162,6 +165,9 @@ impl View {
             } else if action.can_resume || action.state == ActionState::Running {
                 self.unfinished.push(action);
             }
+        }
+        if !self.unfinished.is_empty() {
+            self.held = admin.held_queues().await?;
         }
         Ok(())
     }

@@ -99,6 +99,12 @@ pub trait AdminStore: Send + Sync {
         Ok(Vec::new())
     }
 
+    /// Returns the queues from which a running cancel prevents claims. The default implementation returns an empty
+    /// list.
+    async fn held_queues(&self) -> Result<Vec<String>, StoreError> {
+        Ok(Vec::new())
+    }
+
     /// Returns whether the database user may read the outbox tables, but not write to any of them. The default
     /// implementation returns `false`.
     async fn is_read_only(&self) -> Result<bool, StoreError> {

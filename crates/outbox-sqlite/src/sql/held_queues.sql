@@ -1,0 +1,1 @@
+SELECT queue FROM outbox_queues WHERE held_until > ?1
