@@ -36,7 +36,7 @@ const MAX_SEARCHED_ACTIONS: u32 = 1000;
 pub(super) const MAX_BLOCKED_KEYS: u32 = 2000;
 
 /// Maximum number of snoozed events, and of events with a due time, that are scanned per queue.
-const POSTPONED_WINDOW: u32 = 10_000;
+const POSTPONED_WINDOW: u32 = 5_000;
 
 /// Number of rows that are read to decide whether an unserved queue holds jobs.
 const SAMPLE_SIZE: u32 = 10;
