@@ -163,16 +163,19 @@ pub(super) fn stuck_claims(view: &View, queue: &QueueStats) -> Vec<Reason> {
         .collect()
 }
 
+/// The relays on which one operation fails, each with its error.
+type RelayErrors<'a> = Vec<(&'a str, &'a DatabaseErrorReport)>;
+
 /// Reports the database errors in the relays' heartbeats, once per queue and operation.
 pub(super) fn database_errors(view: &View) -> Vec<Reason> {
-    let mut failing: BTreeMap<_, Vec<(&str, &DatabaseErrorReport)>> = BTreeMap::new();
+    let mut failing: BTreeMap<_, RelayErrors<'_>> = BTreeMap::new();
     for relay in view.relays.iter().filter(|relay| relay.is_alive()) {
         for error in &relay.report.database_errors {
             let key = (error.queue.as_deref(), error.operation.as_str());
             failing.entry(key).or_default().push((&relay.heartbeat.relay, error));
         }
     }
-    let reason = |((queue, operation), relays): ((Option<&str>, &str), Vec<(&str, &DatabaseErrorReport)>)| {
+    let reason = |((queue, operation), relays): ((Option<&str>, &str), RelayErrors<'_>)| {
         let (relay, error) = relays[0];
         let problem = match operation {
             CLAIMING => "cannot claim events".to_owned(),

@@ -89,7 +89,7 @@ impl<'a> Totals<'a> {
         match self.destinations.len() {
             0 => None,
             1 => Some(format!("destination {names}")),
-            ..=MAX_NAMED_DESTINATIONS => Some(format!("destinations {names}")),
+            2..=MAX_NAMED_DESTINATIONS => Some(format!("destinations {names}")),
             count => Some(format!("destinations {names} and {} more", count - MAX_NAMED_DESTINATIONS)),
         }
     }
