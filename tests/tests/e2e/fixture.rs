@@ -172,10 +172,15 @@ impl Fixture {
         self.command(arguments, 1)
     }
 
-    fn command(&self, arguments: &[&str], code: i32) -> Result<String> {
+    /// Starts a command without waiting for it.
+    pub(crate) fn start(&self, arguments: &[&str]) -> Result<Relay> {
         let config = write_config(&self.directory, &self.url, &self.template, "command", "off")?;
         let log = self.path(&format!("{}.log", Uuid::now_v7()));
-        let mut command = Relay::start_with_env(&config, arguments, &log, &self.environment)?;
+        Relay::start_with_env(&config, arguments, &log, &self.environment)
+    }
+
+    fn command(&self, arguments: &[&str], code: i32) -> Result<String> {
+        let mut command = self.start(arguments)?;
         let exit_code = command.wait(Duration::from_secs(60))?.code();
         ensure!(exit_code == Some(code), "{arguments:?}: {exit_code:?} {}", command.log());
         Ok(command.log())

@@ -2,6 +2,7 @@
 //! scripted sink.
 
 mod authentication;
+mod bulk_actions;
 mod chaos;
 mod checker;
 mod cli;

@@ -24,7 +24,7 @@ const EVENTS_PER_ROUND: u32 = 300;
 
 /// The repair scenarios. Each step is either a CLI command or the SET and WHERE clauses of an update. The
 /// special step `undo` reverts the latest action that is still in effect.
-const REPAIRS: [&[&str]; 9] = [
+const REPAIRS: [&[&str]; 10] = [
     &["cancel --type a", "cancel --type b", "undo", "undo"],
     &["cancel --all", "failed restore --type b", "failed restore --all"],
     &["move --queue default --type a --to aside", "undo"],
@@ -40,6 +40,7 @@ const REPAIRS: [&[&str]; 9] = [
     ],
     &["SET queue = 'aside' WHERE event_type = 'b'", "SET queue = 'default' WHERE queue = 'aside'"],
     &["replay --type a"],
+    &["replay --type c", "cancel --type c", "failed restore --all"],
     &["replay --type b --new-ids"],
 ];
 
@@ -78,6 +79,7 @@ async fn run(engine: Engine, seed: u64) -> Result<()> {
         }
         fixture.outbox(&["resume", "default"])?;
         fixture.outbox(&["failed", "retry", "--all"])?;
+        fixture.outbox(&["retry-now", "--all"])?;
         sleep(Duration::from_millis(rng.random_range(50..400))).await;
         if let Some((n, relay)) = relays.iter_mut().enumerate().nth(rng.random_range(0..4)) {
             relay.kill();

@@ -352,3 +352,18 @@ async fn check_reports_server_status_and_errors() -> Result<()> {
     ensure!(output.contains("FAIL") && output.contains("no stream captures subject `orders`"), "{output}");
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replay_is_not_dropped_as_a_duplicate() -> Result<()> {
+    let server = Server::start("")?;
+    server.create("orders").await?;
+    let mut fixture = Fixture::new(Engine::Sqlite, relay_config(&server, "orders", "")).await?;
+    fixture.insert("1", 3).await?;
+    fixture.outbox(&["run", "--once"])?;
+    for expected in [6, 9] {
+        fixture.outbox(&["replay", "--all"])?;
+        fixture.outbox(&["run", "--once"])?;
+        assert_eq!(stable_message_count(&server.nats).await?, expected);
+    }
+    Ok(())
+}

@@ -141,16 +141,20 @@ impl<'a> Case<'a> {
             return;
         }
         let seqs = rows.iter().map(|row| row.seq.to_string()).collect::<Vec<_>>().join(", ");
-        self.log_step(format!("{manual:?} of {seqs}"));
+        let is_action = self.rng.random_bool(0.7);
+        self.log_step(format!("{manual:?} of {seqs}, as an action: {is_action}"));
         let ids: Vec<_> = rows.iter().map(|row| row.id).collect();
         rows.retain(|row| {
-            manual.apply(self.model.rows.get_mut(&row.seq).expect("the row exists in the model"))
+            manual.apply(self.model.rows.get_mut(&row.seq).expect("the row exists in the model"), is_action)
         });
         let update =
             |column, value| format!("UPDATE outbox_tasks SET {column} = '{value}' WHERE seq IN ({seqs})");
         match &manual {
             ManualChange::SetStatus(status) => self.h.sql(&update("status", status)).await,
             ManualChange::SetQueue(queue) => self.h.sql(&update("queue", queue)).await,
+            ManualChange::Command(change) if is_action => {
+                assert_eq!(self.run_action(change, &ids).await, rows.len() as u64);
+            }
             ManualChange::Command(change) => {
                 let operate = self.relays[0].store.operate().expect("operate");
                 assert_eq!(operate.change(change, &ids, None).await.expect("change"), rows.len() as u64);

@@ -16,7 +16,7 @@ pub(super) enum ManualChange {
 impl ManualChange {
     pub(super) fn random(rng: &mut impl Rng) -> Self {
         let queue = QUEUES.choose(rng).expect("QUEUES is not empty");
-        match rng.random_range(0..16) {
+        match rng.random_range(0..17) {
             0 => Self::Command(Change::Retry),
             1 => Self::Command(Change::Discard),
             2 | 3 => Self::Command(Change::Cancel),
@@ -27,16 +27,23 @@ impl ManualChange {
             10 | 11 => Self::SetStatus("PENDING"),
             12 => Self::SetStatus("PUBLISHED"),
             13 => Self::SetStatus("FAILED"),
+            14 => Self::Command(Change::RetryNow),
             _ => Self::SetQueue(queue),
         }
     }
 
     /// Applies the change to a row of the model. Returns `false` if the change does not affect rows in that
-    /// state.
-    pub(super) fn apply(&self, entry: &mut Entry) -> bool {
+    /// state. `is_action` means that the change is recorded in the audit log.
+    pub(super) fn apply(&self, entry: &mut Entry, is_action: bool) -> bool {
         use State::{Cancelled, Discarded, Failed, InFlight, Pending, Published, Waiting};
+        entry.was_replayed |=
+            is_action && matches!((self, entry.state), (Self::Command(Change::Replay), Published));
         match (self, entry.state) {
             (Self::Command(Change::Copy), Published) => return true,
+            (Self::Command(Change::RetryNow), Waiting) if !entry.delay_left => {
+                entry.state = Pending;
+                return true;
+            }
             (Self::Command(Change::Retry), Failed)
             | (Self::Command(Change::Replay), Published)
             | (Self::SetStatus("PENDING"), Published | Failed | Discarded | Cancelled) => {
@@ -47,6 +54,9 @@ impl ManualChange {
                 entry.requeue();
             }
             (Self::Command(Change::Discard), Failed) => entry.state = Discarded,
+            (Self::Command(Change::Cancel), Pending | Waiting) if entry.was_replayed => {
+                entry.state = Published
+            }
             (Self::Command(Change::Cancel), Pending | Waiting) => entry.state = Cancelled,
             (Self::Command(Change::Restore), Discarded)
             | (Self::SetStatus("FAILED"), Pending | Waiting | InFlight(_) | Published) => {

@@ -4,6 +4,7 @@
 //! `OUTBOX_TEST_CASES` sets the number of cases per engine, and `OUTBOX_TEST_SEED` sets the first seed. A
 //! failing case prints the seed that reproduces it.
 
+mod action;
 mod case;
 mod jobs;
 mod leases;

@@ -45,6 +45,8 @@ pub(super) struct Entry {
     /// rows.
     pub(super) out_of_order: bool,
     pub(super) delivered: bool,
+    /// Whether an action has replayed the row, and so has a record of its delivery.
+    pub(super) was_replayed: bool,
     pub(super) retry_count: i64,
     pub(super) lost_count: i64,
 }
@@ -100,6 +102,7 @@ impl Reference {
                 delay_left: delayed,
                 out_of_order: delayed,
                 delivered: false,
+                was_replayed: false,
                 retry_count: 0,
                 lost_count: 0,
             };

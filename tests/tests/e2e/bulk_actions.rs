@@ -1,0 +1,258 @@
+//! Tests that bulk actions survive their process, hold back and protect their events, and report any shortfall.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use outbox_tests::process::Relay;
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+use crate::chaos::seed;
+use crate::fixture::{Engine, Fixture};
+
+const TIMEOUT: Duration = Duration::from_secs(240);
+const CONFIG: &str = "[queues.default]\nsink = \"null\"\n[queues.aside]\nsink = \"null\"\nkeep_for = \"1s\"\n\
+                      [sinks.null]\ntype = \"null\"\n";
+
+macro_rules! on_both_engines {
+    ($($name:ident),* $(,)?) => {$(
+        mod $name {
+            use super::*;
+
+            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            async fn postgres() -> Result<()> {
+                super::$name(Fixture::new(Engine::Postgres, CONFIG.to_owned()).await?, Engine::Postgres).await
+            }
+
+            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            async fn sqlite() -> Result<()> {
+                super::$name(Fixture::new(Engine::Sqlite, CONFIG.to_owned()).await?, Engine::Sqlite).await
+            }
+        }
+    )*};
+}
+
+on_both_engines!(
+    a_killed_action_changes_each_event_exactly_once,
+    a_cancel_holds_its_queue_only_while_it_runs,
+    retention_spares_the_events_of_an_unfinished_action,
+    an_undo_stops_a_running_action,
+    a_replay_keeps_the_record_of_the_first_delivery,
+    deleting_events_leaves_nothing_behind,
+);
+
+async fn insert(fixture: &mut Fixture, queue: &str, count: i64) -> Result<()> {
+    let sql = format!(
+        "WITH RECURSIVE g(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM g WHERE i < {count})
+         INSERT INTO outbox_tasks (queue, aggregate_type, aggregate_id) SELECT '{queue}', 'Order', CAST(i % 997 AS TEXT) FROM g"
+    );
+    fixture.execute(&sql).await
+}
+
+fn words(command: &str) -> Vec<&str> {
+    command.split(' ').collect()
+}
+
+/// Parses the JSON document in a command's combined output.
+fn document(output: &str) -> Result<Value> {
+    let line = output
+        .lines()
+        .find(|line| line.starts_with(['{', '[']))
+        .with_context(|| format!("no JSON in {output}"))?;
+    Ok(serde_json::from_str(line)?)
+}
+
+fn latest_action(fixture: &Fixture) -> Result<Value> {
+    Ok(document(&fixture.outbox(&words("actions --format json"))?)?[0].take())
+}
+
+/// Starts a command, and waits until it has processed more than `events` events.
+async fn start_until(fixture: &mut Fixture, command: &str, events: i64) -> Result<Relay> {
+    let last =
+        fixture.number("SELECT coalesce(max(no), 0) FROM outbox_actions WHERE command IS NULL").await?;
+    let process = fixture.start(&words(command))?;
+    let sql = format!("SELECT count(*) FROM outbox_actions WHERE no > {last} AND processed > {events}");
+    fixture.until(&sql, 1, TIMEOUT).await.with_context(|| process.log())?;
+    Ok(process)
+}
+
+async fn a_killed_action_changes_each_event_exactly_once(mut fixture: Fixture, engine: Engine) -> Result<()> {
+    let events = if std::env::var_os("OUTBOX_TEST_LONG").is_some() { 50_000 } else { 5_000 };
+    let seed = seed();
+    eprintln!("OUTBOX_TEST_SEED={seed}");
+    let mut rng = StdRng::seed_from_u64(seed);
+    insert(&mut fixture, "default", events).await?;
+    let later = if engine == Engine::Postgres { "now() + interval '1 day'" } else { "created_at + 86400000" };
+    let backoff = format!("last_error = 'timeout', available_at = {later}");
+    // Each step has an optional SET clause that prepares the events, a command, and the condition that it establishes.
+    for (prepare, command, result) in [
+        ("", "cancel --since 1h", "receipt = 'cancelled'"),
+        ("", "actions undo 1", "status = 'PENDING'"),
+        ("", "move --queue default --to aside", "queue = 'aside'"),
+        ("", "actions undo 3", "queue = 'default'"),
+        (&backoff, "retry-now --all", &*format!("available_at < {later}")),
+        ("status = 'FAILED'", "failed discard --all", "receipt = 'discarded'"),
+        ("", "failed restore --all", "failed_at IS NOT NULL"),
+        ("", "failed retry --all", "status = 'PENDING'"),
+        ("status = 'PUBLISHED'", "replay --since 1h --new-ids", "status = 'PENDING'"),
+        ("", "replay --since 1h", "CAST(headers AS TEXT) LIKE '%x-outbox-replay%'"),
+    ] {
+        if !prepare.is_empty() {
+            fixture.execute(&format!("UPDATE outbox_tasks SET {prepare}")).await?;
+        }
+        let actions = fixture.number("SELECT count(*) FROM outbox_actions").await?;
+        let mut process = start_until(&mut fixture, command, rng.random_range(0..events / 2)).await?;
+        sleep(Duration::from_millis(rng.random_range(0..20))).await;
+        process.kill();
+        // On a busy machine, the action may have finished before the test could kill it.
+        if latest_action(&fixture)?["can_resume"] == true {
+            let mut process = fixture.start(&words(command))?;
+            ensure!(process.wait(TIMEOUT)?.success(), "{command}: {}", process.log());
+        }
+        let action = latest_action(&fixture)?;
+        let expected = json!([actions + 1, "done", events, events]);
+        assert_eq!(
+            json!([action["no"], action["state"], action["events"], action["total"]]),
+            expected,
+            "{command}"
+        );
+        let changed = fixture.number(&format!("SELECT count(*) FROM outbox_tasks WHERE {result}")).await?;
+        assert_eq!(changed, events, "{command}");
+    }
+    assert_eq!(fixture.number("SELECT count(*) FROM outbox_tasks").await?, 2 * events);
+    assert_eq!(fixture.number("SELECT count(*) FROM outbox_actions WHERE undone_at IS NOT NULL").await?, 2);
+    assert_eq!(fixture.number("SELECT count(*) FROM outbox_action_selection").await?, 0);
+    Ok(())
+}
+
+/// Starts a cancel of 3,000 events that takes many minutes, and waits until it has cancelled some.
+async fn start_slow_cancel(fixture: &mut Fixture) -> Result<Relay> {
+    insert(fixture, "default", 3000).await?;
+    // A cancel has no rate limit, so record one with a limit as if it had been interrupted.
+    for sql in [
+        "INSERT INTO outbox_actions (who, what, filter, command, state, total, selected, processed, interval_us)
+         VALUES ('test', 'cancel', '--all', 'cancel --all', 'interrupted', 3000, 3000, 0, 200000)",
+        "INSERT INTO outbox_action_selection (action, ordinal, id) SELECT 1, seq - 1, id FROM outbox_tasks",
+    ] {
+        fixture.execute(sql).await?;
+    }
+    start_until(fixture, "actions resume 1", 0).await
+}
+
+async fn a_cancel_holds_its_queue_only_while_it_runs(mut fixture: Fixture, _: Engine) -> Result<()> {
+    const EVENTS: i64 = 20_000;
+    insert(&mut fixture, "default", EVENTS).await?;
+    insert(&mut fixture, "aside", 1).await?;
+    fixture.outbox(&words("pause default"))?;
+    let relay = fixture.relay("relay")?;
+    fixture.until("SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED'", 1, TIMEOUT).await?;
+
+    let mut cancel = start_until(&mut fixture, "cancel --queue default", 0).await?;
+    fixture.execute("UPDATE outbox_queues SET paused = false").await?;
+    ensure!(cancel.wait(TIMEOUT)?.success(), "{}", cancel.log());
+    assert_eq!(fixture.count("FAILED").await?, EVENTS);
+    assert_eq!(fixture.number("SELECT count(*) FROM outbox_queues WHERE held_until IS NOT NULL").await?, 0);
+
+    fixture.outbox(&words("pause default"))?;
+    insert(&mut fixture, "default", EVENTS).await?;
+    start_until(&mut fixture, "cancel --queue default", 0).await?.kill();
+    fixture.outbox(&words("resume default"))?;
+    let unsettled = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";
+    fixture.until(unsettled, 0, TIMEOUT).await.with_context(|| relay.log())?;
+    let delivered = fixture
+        .number("SELECT count(*) FROM outbox_tasks WHERE status = 'PUBLISHED' AND queue = 'default'")
+        .await?;
+    let result = document(&fixture.outbox_fails(&words("cancel --queue default --format json"))?)?;
+    assert_eq!(
+        json!([result["events"], result["skipped"], result["state"]]),
+        json!([EVENTS - delivered, delivered, "done"])
+    );
+    assert!(result["error"].as_str().is_some_and(|error| error.contains("already delivered")), "{result}");
+    Ok(())
+}
+
+async fn retention_spares_the_events_of_an_unfinished_action(mut fixture: Fixture, _: Engine) -> Result<()> {
+    insert(&mut fixture, "aside", 100).await?;
+    fixture.execute("INSERT INTO outbox_queues (queue) VALUES ('aside')").await?;
+    fixture.execute("UPDATE outbox_tasks SET status = 'PUBLISHED'").await?;
+    let mut replay = start_until(&mut fixture, "replay --all --rate 0.01", 0).await?;
+    replay.terminate();
+    assert_eq!(replay.wait(TIMEOUT)?.code(), Some(1));
+    assert!(replay.log().contains("interrupted after 1 of 100 events"), "{}", replay.log());
+    assert_eq!(latest_action(&fixture)?["state"], "interrupted");
+
+    sleep(Duration::from_millis(1100)).await;
+    fixture.outbox(&["sweep"])?;
+    assert_eq!(fixture.count("PUBLISHED").await?, 99);
+    fixture.outbox(&words("actions abort 1"))?;
+    assert!(fixture.outbox_fails(&words("actions resume 1"))?.contains("cannot be resumed"));
+    fixture.outbox(&["sweep"])?;
+    assert_eq!(fixture.count("PUBLISHED").await?, 0);
+    Ok(())
+}
+
+async fn an_undo_stops_a_running_action(mut fixture: Fixture, _: Engine) -> Result<()> {
+    let mut cancel = start_slow_cancel(&mut fixture).await?;
+    assert_eq!(latest_action(&fixture)?["state"], "running");
+    fixture.outbox(&words("actions undo 1"))?;
+    assert_eq!(cancel.wait(TIMEOUT)?.code(), Some(1));
+    assert!(cancel.log().contains("action 1 was aborted after"), "{}", cancel.log());
+    assert_eq!(fixture.count("PENDING").await?, 3000);
+    fixture.check_invariants().await
+}
+
+async fn a_replay_keeps_the_record_of_the_first_delivery(mut fixture: Fixture, _: Engine) -> Result<()> {
+    let insert = r#"INSERT INTO outbox_tasks (aggregate_type, aggregate_id, headers) VALUES ('Order', '1', '{"b":"}","a":"1"}')"#;
+    fixture.execute(insert).await?;
+    fixture.execute("UPDATE outbox_tasks SET status = 'PUBLISHED', receipt = 'offset 7'").await?;
+    let id = fixture.texts("SELECT CAST(id AS TEXT) FROM outbox_tasks").await?.remove(0);
+    let show = |fixture: &Fixture| document(&fixture.outbox(&["show", &id, "--format", "json"])?);
+    let delivered = show(&fixture)?["event"].take();
+
+    fixture.outbox(&words("replay --all"))?;
+    assert_eq!(
+        show(&fixture)?["deliveries"],
+        json!([{ "at": delivered["settled_at"], "receipt": "offset 7" }])
+    );
+    assert!(fixture.outbox(&["show", &id])?.contains("offset 7"));
+    fixture.outbox(&words("cancel --all"))?;
+    assert_eq!(show(&fixture)?["event"], delivered);
+
+    fixture.outbox(&words("replay --all --new-ids"))?;
+    fixture.outbox(&words("replay --all"))?;
+    let headers = fixture.texts("SELECT CAST(headers AS TEXT) FROM outbox_tasks ORDER BY seq").await?;
+    assert_eq!(headers[0], r#"{"b":"}","a":"1","x-outbox-replay":"4"}"#);
+    assert!(
+        headers[1].ends_with(&format!(r#","x-outbox-original-id":"{id}","x-outbox-original-seq":"1"}}"#)),
+        "{headers:?}"
+    );
+    assert_eq!(fixture.number("SELECT count(DISTINCT created_at) FROM outbox_tasks").await?, 1);
+    fixture.outbox(&words("run --once"))?;
+    assert_eq!(fixture.count("PUBLISHED").await?, 2);
+    fixture.check_invariants().await
+}
+
+async fn deleting_events_leaves_nothing_behind(mut fixture: Fixture, _: Engine) -> Result<()> {
+    insert(&mut fixture, "removed", 1200).await?;
+    insert(&mut fixture, "default", 1).await?;
+    fixture.execute("UPDATE outbox_tasks SET status = 'FAILED', last_error = 'rejected'").await?;
+    fixture
+        .execute(
+            "INSERT INTO outbox_tries (seq, at, error) SELECT seq, created_at, last_error FROM outbox_tasks",
+        )
+        .await?;
+    assert!(fixture.outbox_fails(&words("forget removed"))?.contains("waiting or failed events"));
+    fixture.outbox(&words("failed discard --all"))?;
+
+    let result = document(&fixture.outbox(&words("forget removed --format json"))?)?;
+    assert_eq!(result, json!({ "queue": "removed", "deleted_events": 1200 }));
+    fixture.outbox(&words("forget default"))?;
+    for (table, rows) in
+        [("outbox_tasks", 1), ("outbox_tries", 1), ("outbox_blocked_keys", 0), ("outbox_queues", 0)]
+    {
+        assert_eq!(fixture.number(&format!("SELECT count(*) FROM {table}")).await?, rows, "{table}");
+    }
+    Ok(())
+}
