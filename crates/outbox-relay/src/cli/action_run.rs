@@ -3,7 +3,7 @@
 use std::io::{self, IsTerminal};
 
 use anyhow::anyhow;
-use outbox_store::{Action, ActionState, AdminStore, Store};
+use outbox_store::{Action, ActionState, AdminStore};
 use serde::Serialize;
 
 use super::failure::Failure;
@@ -46,14 +46,6 @@ pub(super) async fn run(admin: &dyn AdminStore, runner: Runner) -> Result<Action
         out::note("");
     }
     Ok(action?)
-}
-
-/// Runs the action, closes the store and prints the result.
-pub(super) async fn run_and_report(store: &dyn Store, runner: Runner, format: Format) -> Result<(), Failure> {
-    let admin = store.operate().ok_or_else(|| anyhow!("this store does not support operator commands"))?;
-    let action = run(admin, runner).await?;
-    store.close().await;
-    report(format, &action, 0, None)
 }
 
 /// Prints the result of an action. Fails if the action is incomplete, or if there is another `problem`. `in_flight` is the

@@ -3,7 +3,7 @@
 use anyhow::anyhow;
 use outbox_store::{Action, Store};
 
-use super::action_run::run_and_report;
+use super::action_run::{report, run};
 use super::change::admin;
 use super::change_args::ActionsCommand;
 use super::failure::Failure;
@@ -66,7 +66,9 @@ pub(super) async fn change(
         }
         ActionsCommand::Abort { no } => return abort(&*store, no, format).await,
     };
-    run_and_report(&*store, runner, format).await
+    let action = run(admin, runner).await?;
+    store.close().await;
+    report(format, &action, 0, None)
 }
 
 async fn abort(store: &dyn Store, no: i64, format: Format) -> Result<(), Failure> {

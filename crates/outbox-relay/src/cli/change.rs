@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use outbox_store::jobs::JobQueue;
-use outbox_store::{Action, AdminStore, Change, EventFilter, Published, QueuePolicy, Store};
+use outbox_store::{Action, ActionState, AdminStore, Change, EventFilter, Published, QueuePolicy, Store};
 use serde_json::json;
 use time::OffsetDateTime;
 use tokio::time::timeout;
 use uuid::Uuid;
 
-use super::action_run::{report, run, run_and_report};
+use super::action_run::{report, run};
 use super::announce;
 use super::change_args::ChangeArgs;
 use super::database;
@@ -21,7 +21,7 @@ use super::out::{self, Format};
 use crate::command::CommandLine;
 use crate::config::ResolvedConfig;
 use crate::operate::bulk::{self, BulkOptions};
-use crate::operate::format::{number, proposed_action, timestamp};
+use crate::operate::format::{events, number, proposed_action, timestamp};
 use crate::operate::moves;
 use crate::operate::reasons::table_lock;
 use crate::operate::view::{Configured, View};
@@ -48,14 +48,7 @@ pub(super) async fn change(
     );
     if let Some(action) = unless_locked(admin, async { Ok(bulk::unfinished(admin, &command).await?) }).await?
     {
-        note_resuming(&action);
-        if args.dry_run {
-            let left = action.total.unwrap_or_default() - action.events - action.skipped;
-            return print_dry_run(args.format, &kind, left);
-        }
-        let view = View::of(&*store, Configured::of(settings)).await?;
-        let runner = bulk::resume(admin, &view, &action, out::note).await?;
-        return run_and_report(&*store, runner.with_interval(bulk::interval(rate)), args.format).await;
+        return resume(settings, &*store, &action, &kind, args, rate).await;
     }
 
     announce::time_range(&args.events);
@@ -101,13 +94,44 @@ async fn select(
     Ok(ids)
 }
 
-fn note_resuming(action: &Action) {
+/// Resumes the unfinished action of an identical command.
+async fn resume(
+    settings: &ResolvedConfig,
+    store: &dyn Store,
+    action: &Action,
+    kind: &Change,
+    args: &ChangeArgs,
+    rate: Option<f64>,
+) -> Result<(), Failure> {
     out::note(format_args!(
         "This command resumes action {}, with the events that it selected at {}. To start over instead, first run `{}`.",
         action.no,
         timestamp(action.at),
         CommandLine::new("actions abort").operand(action.no)
     ));
+    if args.dry_run {
+        return print_dry_run(
+            args.format,
+            kind,
+            action.total.unwrap_or_default() - action.events - action.skipped,
+        );
+    }
+    let (admin, view) = (admin(store)?, View::of(store, Configured::of(settings)).await?);
+    let runner = bulk::resume(admin, &view, action, out::note).await?;
+    let action = run(admin, runner.with_interval(bulk::interval(rate))).await?;
+    // Events that these changes have processed no longer match the filter, so any that do are new.
+    if action.state == ActionState::Done && matches!(kind, Change::Cancel | Change::Discard) {
+        let new =
+            bulk::select(admin, kind, &args.events.filter(Vec::new()), args.events.group.as_deref()).await?;
+        if !new.is_empty() {
+            let new = events(new.len() as u64);
+            out::note(format_args!(
+                "The filter now also matches {new}. To change those too, run the command again."
+            ));
+        }
+    }
+    store.close().await;
+    report(args.format, &action, 0, None)
 }
 
 fn print_dry_run(format: Format, kind: &Change, events: u64) -> Result<(), Failure> {

@@ -55,7 +55,10 @@ fn a_misspelt_queue_is_reported_and_its_events_can_be_moved() {
 fn actions_are_logged_and_can_be_undone() {
     let sandbox = with_events();
     assert_eq!(sandbox.run(&["cancel", "--type", "Lost", "--dry-run"]).success(), "Would cancel 1 event\n");
-    assert_eq!(sandbox.json(&["cancel", "--type", "Lost"]), json!({ "events": 1, "action": 1 }));
+    assert_eq!(
+        sandbox.json(&["cancel", "--type", "Lost"]),
+        json!({ "events": 1, "action": 1, "state": "done", "total": 1, "skipped": 0 })
+    );
     assert_eq!(types(&sandbox.json(&["list", "--status", "discarded"])), ["Lost"]);
     let table = sandbox.run(&["list", "--status", "discarded"]).success();
     assert!(table.contains("cancelled") && !table.contains("discarded"), "{table}");

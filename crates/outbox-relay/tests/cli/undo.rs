@@ -29,7 +29,7 @@ fn undo_skips_an_event_that_a_later_action_changed() {
     run_all(&sandbox, &["cancel --all", "failed restore --key Order/1", "cancel --all"]);
     let outcome = run(&sandbox, "actions undo 1");
     assert_eq!(outcome.stdout, "Partly undid action 1: restored 1 event\n");
-    assert!(outcome.stderr.contains("Skipped 1 event "), "{}", outcome.stderr);
+    outcome.assert_error(1, &["skipped 1 of 2 events"]);
     run_all(&sandbox, &["run --once"]);
     assert_eq!(
         sandbox.delivered().iter().map(|event| &event["id"]).collect::<Vec<_>>(),
@@ -42,10 +42,7 @@ fn moves_are_undone_in_reverse_order() {
     let sandbox = misspelt();
     sandbox.sql("INSERT INTO outbox_queues (queue) VALUES ('other')");
     run_all(&sandbox, &["move --all --to default", "move --all --to other", "actions undo 2"]);
-    assert_eq!(
-        run(&sandbox, "actions undo 1").success(),
-        "Undid action 1: moved 2 events back to \"ordres\"\n"
-    );
+    assert_eq!(run(&sandbox, "actions undo 1").success(), "Undid action 1: moved 2 events back\n");
     assert_eq!(sandbox.json(&["cancel", "--queue", "ordres", "--dry-run"])["events"], 2);
 }
 
@@ -75,10 +72,9 @@ fn a_move_warns_when_later_events_were_delivered() {
 #[test]
 fn an_undo_that_skipped_events_can_be_run_again() {
     let sandbox = misspelt();
-    run_all(
-        &sandbox,
-        &["move --all --to default", "cancel --all", "actions undo 1", "actions undo 2", "actions undo 1"],
-    );
+    run_all(&sandbox, &["move --all --to default", "cancel --all"]);
+    run(&sandbox, "actions undo 1").assert_error(1, &["skipped 2 of 2 events"]);
+    run_all(&sandbox, &["actions undo 2", "actions undo 1"]);
     assert_eq!(sandbox.json(&["cancel", "--queue", "ordres", "--dry-run"])["events"], 2);
 }
 
@@ -88,4 +84,22 @@ fn a_missing_trigger_is_reported_before_anything_changes() {
     sandbox.sql("DROP TRIGGER outbox_changed");
     run(&sandbox, "move --all --to default").assert_error(1, &["outbox_changed"]);
     assert!(run(&sandbox, "check").stdout.contains("outbox_changed"));
+    let action = &sandbox.json(&["actions"])[0];
+    assert!(action["state"] == "failed" && action["can_resume"] == true, "{action}");
+}
+
+#[test]
+fn a_resumed_cancel_mentions_events_that_it_did_not_select() {
+    let sandbox = misspelt();
+    sandbox.sql(
+        "CREATE TRIGGER reject BEFORE UPDATE ON outbox_tasks BEGIN SELECT RAISE(ABORT, 'rejected'); END",
+    );
+    run(&sandbox, "cancel --all").assert_error(1, &["failed after 0 of 2 events", "outbox actions resume 1"]);
+    sandbox.sql("DROP TRIGGER reject");
+    sandbox.enqueue("2");
+    assert_eq!(sandbox.json(&["cancel", "--all", "--dry-run"])["events"], 2);
+    let outcome = run(&sandbox, "cancel --all");
+    assert!(outcome.stderr.contains("also matches 1 event"), "{outcome:?}");
+    assert_eq!(outcome.success(), "Cancelled 2 events\n");
+    assert_eq!(run(&sandbox, "cancel --all").success(), "Cancelled 1 event\n");
 }
