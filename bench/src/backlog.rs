@@ -57,6 +57,20 @@ pub(crate) async fn fill(engine: Engine, url: &str, work: &Workload) -> Result<(
     maintain(engine, url).await
 }
 
+/// Registers the queue and turns its oldest `count` pending events into dead letters. Then maintains the table as in [`fill`].
+pub(crate) async fn fail_oldest(engine: Engine, url: &str, count: u32) -> Result<()> {
+    let sql = sqlx::raw_sql(sqlx::AssertSqlSafe(format!(
+        "INSERT INTO outbox_queues (queue) VALUES ('default') ON CONFLICT DO NOTHING;
+         UPDATE outbox_tasks SET status = 'FAILED', last_error = 'HTTP 42' || (seq % 3)
+         WHERE id IN (SELECT id FROM outbox_tasks WHERE settled_at IS NULL ORDER BY seq LIMIT {count})"
+    )));
+    match engine {
+        Engine::Postgres => _ = sql.execute(&mut PgConnection::connect(url).await?).await?,
+        Engine::Sqlite => _ = sql.execute(&mut open_sqlite(url).await?).await?,
+    }
+    maintain(engine, url).await
+}
+
 async fn maintain(engine: Engine, url: &str) -> Result<()> {
     match engine {
         Engine::Postgres => {

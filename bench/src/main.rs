@@ -13,6 +13,7 @@ mod failures;
 mod http_receiver;
 mod idle;
 mod in_process;
+mod operate;
 mod peers;
 mod pinned;
 mod producers;
@@ -140,6 +141,17 @@ enum Benchmark {
         #[command(flatten)]
         load: enqueue::application::Load,
     },
+    /// Measure how long the diagnostic commands and the web console take on a large table.
+    Operate {
+        /// The database engine.
+        engine: Engine,
+        /// Number of events in the table.
+        #[arg(long, default_value_t = 2_000_000)]
+        rows: u32,
+        /// Number of runs.
+        #[arg(long, default_value_t = 5)]
+        runs: u32,
+    },
     /// Compare a broker sink with the broker's client library, without a database.
     Sink {
         /// The broker to publish to.
@@ -197,6 +209,7 @@ async fn measure(benchmark: Benchmark) -> Result<Report> {
         Benchmark::Pinned { load } => pinned::run(load).await,
         Benchmark::Idle { engine, events, runs } => idle::run(engine, events, runs).await,
         Benchmark::Enqueue { engine, load } => enqueue::run(engine, load).await,
+        Benchmark::Operate { engine, rows, runs } => operate::run(engine, rows, runs).await,
         Benchmark::Sink { broker, work } => sinks::run(broker, work).await,
         Benchmark::Http { work } => sinks::http::run(work).await,
         Benchmark::Bulkhead { engine, work } => bulkhead::run(engine, work).await,
