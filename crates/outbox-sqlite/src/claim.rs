@@ -155,7 +155,7 @@ impl Claimer for SqliteClaimer {
 
     async fn wait(&mut self, at_most: Duration) {
         let Some(seen) = &self.seen else { return };
-        let watch = self.watch.get_or_insert_with(|| WalWatcher::new(&self.shared.options.path));
+        let watch = self.watch.get_or_insert_with(|| WalWatcher::new(self.shared.identity.wal()));
         seen.wait(&self.shared, watch, at_most).await;
     }
 

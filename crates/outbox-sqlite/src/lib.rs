@@ -14,6 +14,7 @@
 
 mod admin;
 mod blocks;
+mod checkpoint;
 mod claim;
 mod claim_plan;
 mod config;

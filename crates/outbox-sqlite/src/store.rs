@@ -1,7 +1,6 @@
 //! Implements the store traits for [`SqliteStore`] by running each operation on the read or write connection.
 
 use std::collections::HashMap;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,7 +29,7 @@ use crate::options::SqliteOptions;
 use crate::settle::RowVerdict;
 use crate::shared::{Shared, Signals};
 use crate::writer::{Writer, retry_while_busy, spawn};
-use crate::{connection, diagnostics, jobs, migrations, settle, stats, sweep};
+use crate::{checkpoint, connection, diagnostics, jobs, migrations, settle, stats, sweep};
 
 /// The maximum number of rows per transaction in operator changes, orphan recovery and retention. It limits
 /// how long an application waits for the write lock.
@@ -117,12 +116,6 @@ impl SqliteStore {
     /// Wakes this store's idle claimers.
     fn wake_claimers(&self) {
         self.shared.signals.raise_claimable();
-    }
-
-    fn wal_path(&self) -> PathBuf {
-        let mut path = self.shared.options.path.clone().into_os_string();
-        path.push("-wal");
-        PathBuf::from(path)
     }
 }
 
@@ -269,23 +262,12 @@ impl Store for SqliteStore {
     }
 
     async fn checkpoint(&self) -> Result<Option<WalCheckpoint>, StoreError> {
-        let (options, wal) =
-            (SqliteOptions { create: false, ..self.shared.options.clone() }, self.wal_path());
+        let options = SqliteOptions { create: false, ..self.shared.options.clone() };
         let identity = Arc::clone(&self.shared.identity);
         // Use a separate connection, so that a long checkpoint does not delay other operations.
         let done = spawn(move || {
             identity.check()?;
-            let conn = connection::open(&options)?;
-            let (wal_frames, checkpointed_frames) =
-                conn.query_row("PRAGMA wal_checkpoint(PASSIVE)", [], |row| {
-                    Ok((row.get::<_, i64>(1)?.max(0), row.get::<_, i64>(2)?.max(0)))
-                })?;
-            let wal_bytes = std::fs::metadata(wal).map_or(0, |meta| meta.len());
-            Ok(WalCheckpoint {
-                wal_frames: wal_frames.cast_unsigned(),
-                checkpointed_frames: checkpointed_frames.cast_unsigned(),
-                wal_bytes,
-            })
+            checkpoint::run(&connection::open(&options)?, identity.wal())
         })
         .await?;
         Ok(Some(done))

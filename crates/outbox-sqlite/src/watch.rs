@@ -11,19 +11,10 @@ pub(crate) struct WalWatcher {
     events: Option<inotify::EventStream<[u8; 1024]>>,
 }
 
-impl WalWatcher {
-    /// Starts watching the database's WAL, if the file exists and the platform supports it. Must be called
-    /// within a tokio runtime.
-    pub(crate) fn new(database: &Path) -> Self {
-        let mut wal = database.as_os_str().to_owned();
-        wal.push("-wal");
-        Self::of(Path::new(&wal))
-    }
-}
-
 #[cfg(target_os = "linux")]
 impl WalWatcher {
-    fn of(wal: &Path) -> Self {
+    /// Starts watching the WAL file, if it exists. Must be called within a tokio runtime.
+    pub(crate) fn new(wal: &Path) -> Self {
         let watched = || {
             let inotify = inotify::Inotify::init()?;
             inotify.watches().add(wal, inotify::WatchMask::MODIFY)?;
@@ -52,7 +43,7 @@ impl WalWatcher {
 
 #[cfg(not(target_os = "linux"))]
 impl WalWatcher {
-    fn of(_wal: &Path) -> Self {
+    pub(crate) fn new(_wal: &Path) -> Self {
         Self {}
     }
 
@@ -79,11 +70,10 @@ mod tests {
     #[tokio::test]
     async fn reports_wal_writes_and_is_inactive_without_a_wal() {
         let directory = tempfile::tempdir().expect("create a temporary directory");
-        let database = directory.path().join("app.db");
-        assert!(!WalWatcher::new(&database).is_active());
         let wal = directory.path().join("app.db-wal");
+        assert!(!WalWatcher::new(&wal).is_active());
         std::fs::write(&wal, "1").expect("write");
-        let mut watch = WalWatcher::new(&database);
+        let mut watch = WalWatcher::new(&wal);
         assert!(watch.is_active());
         for _ in 0..2 {
             write(&wal);

@@ -510,3 +510,40 @@ async fn parked_rows_are_claimed_when_a_queue_becomes_unordered() {
         conn.query_row("SELECT count(*) FROM outbox_blocked_keys", [], |row| row.get(0)).expect("count");
     assert_eq!(blocks, 0);
 }
+
+#[tokio::test]
+async fn a_large_wal_is_truncated_once_no_other_connection_uses_it() {
+    const LARGE: u64 = 20 << 20;
+    let database = Database::new();
+    let _creator = database.store().await;
+    // SQLite puts the WAL next to the target of a symbolic link.
+    let link = database.dir.path().join("link.db");
+    std::os::unix::fs::symlink(database.path(), &link).expect("create a symbolic link");
+    let options =
+        SqliteOptions { busy_timeout: Duration::from_secs(60), ..SqliteOptions::new(link, "relay") };
+    let store = SqliteStore::open(options).await.expect("open");
+    let wal_bytes = async || {
+        let done = tokio::time::timeout(Duration::from_secs(20), store.checkpoint()).await;
+        done.expect("a checkpoint never waits for a lock").expect("checkpoint").expect("supported").wal_bytes
+    };
+    let (reader, writer) = (database.application(), database.application());
+    let begin_reading = || reader.execute_batch("BEGIN; SELECT count(*) FROM outbox_tasks").expect("read");
+
+    begin_reading();
+    writer.execute_batch(&format!("CREATE TABLE filler AS SELECT zeroblob({LARGE})")).expect("write");
+    assert!(wal_bytes().await > LARGE, "the reader needs the old pages");
+
+    reader.execute_batch("COMMIT").expect("commit");
+    begin_reading();
+    assert!(wal_bytes().await > LARGE, "the reader uses the WAL, although it can be checkpointed");
+
+    reader.execute_batch("COMMIT").expect("commit");
+    writer.execute_batch("BEGIN IMMEDIATE").expect("begin");
+    assert!(wal_bytes().await > LARGE, "the application holds the write lock");
+
+    writer.execute_batch("COMMIT").expect("commit");
+    assert_eq!(wal_bytes().await, 0);
+    insert(&writer, "k", "{}");
+    assert!(wal_bytes().await > 0, "a small WAL is kept");
+    assert!(matches!(store.claimer(policy()).claim().await, Ok(Claimed::Rows(_))));
+}
