@@ -13,6 +13,7 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
+use outbox_worker::internal::status::without_removed_series;
 use rustix::io::Errno;
 use serde::Serialize;
 use tokio::net::TcpListener;
@@ -152,7 +153,8 @@ fn json(is_healthy: bool, body: &impl Serialize) -> Response {
 }
 
 fn exposition(metrics: &PrometheusHandle) -> Response {
-    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], metrics.render()).into_response()
+    let text = without_removed_series(&metrics.render());
+    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response()
 }
 
 #[cfg(test)]

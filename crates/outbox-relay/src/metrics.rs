@@ -6,6 +6,7 @@ use metrics::{
     Counter, Histogram, Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram,
 };
 use outbox_sinks::classify::FailureClass;
+use outbox_worker::internal::status::REMOVED;
 pub(crate) use outbox_worker::internal::status::store_up;
 
 #[derive(Clone, Copy, Debug)]
@@ -238,6 +239,10 @@ fn not_negative(time: time::Duration) -> f64 {
 #[allow(clippy::cast_precision_loss, reason = "a gauge is a float")]
 pub(crate) fn unserved(queue: &str, rows: u64) {
     gauge!("outbox_unserved", "queue" => queue.to_owned()).set(rows as f64);
+}
+
+pub(crate) fn remove_unserved(queue: &str) {
+    gauge!("outbox_unserved", "queue" => queue.to_owned()).set(REMOVED);
 }
 
 pub(crate) fn sink_up(sink: &str, up: bool) {

@@ -29,6 +29,10 @@ A nack has the `cause` `unclear`, or `message` if the job became a dead letter. 
 histograms instead of the other histograms, and do not count toward `outbox_held_total` or `outbox_lease_lost_total`.
 Each process labels the first 100 job types of a queue by name, and any further types as `other`.
 
+The gauges of a queue disappear within 15 seconds after the queue does. Queues that no relay or worker is configured for
+are labelled by name up to a limit of 100 at a time, and of 1,000 different names until the process restarts. Any further
+unconfigured queues are added up under the label `queue=\"(other)\"`.
+
 | Name | Type | Labels | Meaning |
 |---|---|---|---|
 ";

@@ -27,7 +27,7 @@ pub(super) const NAME: &str = "monitor";
 /// Polls the store and the sinks until the relay stops.
 pub(super) async fn run(shared: Arc<Shared>, served: BTreeSet<String>) {
     let mut backoff = StoreBackoff::default();
-    let mut gauges = Gauges::default();
+    let mut gauges = Gauges::new(served.clone());
     let mut unserved = UnservedQueues { served, ..UnservedQueues::default() };
     let allowance = POLL_INTERVAL * 2 + shared.store.longest_call() * 3 + CHECK_TIMEOUT * 2;
     while !shared.stop.is_cancelled() {
@@ -35,7 +35,7 @@ pub(super) async fn run(shared: Arc<Shared>, served: BTreeSet<String>) {
         let pause = match gauges.poll(shared.store.as_ref()).await {
             Ok(stats) => {
                 backoff.succeeded(&shared.health);
-                unserved.record(&stats, &gauges);
+                unserved.record(&gauges);
                 *shared.stats.lock() = stats;
                 POLL_INTERVAL
             }
@@ -75,9 +75,9 @@ struct UnservedQueues {
 }
 
 impl UnservedQueues {
-    fn record(&mut self, stats: &[QueueStats], gauges: &Gauges) {
+    fn record(&mut self, gauges: &Gauges) {
         let mut gone = std::mem::take(&mut self.seen);
-        for queue in stats {
+        for queue in gauges.exported() {
             if !self.served.contains(&queue.queue) && !gauges.is_job_queue(&queue.queue) {
                 gone.remove(&queue.queue);
                 self.seen.insert(queue.queue.clone());
@@ -85,7 +85,8 @@ impl UnservedQueues {
             }
         }
         for queue in gone {
-            self.record_queue(&QueueStats { queue, ..QueueStats::default() });
+            metrics::remove_unserved(&queue);
+            self.warned_at.remove(&queue);
         }
     }
 
@@ -114,35 +115,59 @@ impl UnservedQueues {
 #[cfg(test)]
 mod tests {
     use metrics_exporter_prometheus::PrometheusBuilder;
+    use outbox_worker::internal::status::without_removed_series;
 
     use super::*;
 
-    #[test]
-    fn gauges_are_reset_when_a_queue_disappears() {
-        let stats = |queue: &str| QueueStats {
-            queue: queue.to_owned(),
-            pending: 3,
-            processing: 3,
-            failed: 3,
-            blocked_keys: 3,
-            oldest_pending_age: Some(Duration::from_secs(3)),
-            last_seq: 3,
-            paused: false,
-        };
-        let (mut gauges, mut unserved) = (Gauges::default(), UnservedQueues::default());
+    /// Records each list of queues as one poll of a relay that serves `served`. Returns the recorder's text.
+    fn record(polls: impl IntoIterator<Item = Vec<String>>) -> String {
+        let served = BTreeSet::from(["served".to_owned()]);
+        let mut gauges = Gauges::new(served.clone());
+        let mut unserved = UnservedQueues { served, ..UnservedQueues::default() };
         let recorder = PrometheusBuilder::new().build_recorder();
         ::metrics::with_local_recorder(&recorder, || {
-            for poll in [vec![stats("gone"), stats("left")], vec![stats("left")]] {
-                gauges.record(&poll);
-                unserved.record(&poll, &gauges);
+            for queues in polls {
+                let stats = |queue| QueueStats { queue, pending: 3, ..QueueStats::default() };
+                gauges.record(&queues.into_iter().map(stats).collect::<Vec<_>>());
+                unserved.record(&gauges);
             }
         });
-        let rendered = recorder.handle().render();
-        for (queue, value) in [("gone", "0"), ("left", "3")] {
-            let of_queue = format!("{{queue=\"{queue}\"}} ");
-            let counts = rendered.lines().filter(|line| !line.starts_with("outbox_queue_paused"));
-            let gauges: Vec<&str> = counts.filter_map(|line| line.split(&of_queue).nth(1)).collect();
-            assert_eq!(gauges, [value; 6], "{queue} in {rendered}");
-        }
+        recorder.handle().render()
+    }
+
+    fn values(text: &str, series: &str) -> Vec<f64> {
+        let lines = text.lines().filter(|line| line.contains(series));
+        lines.map(|line| line.rsplit(' ').next().unwrap().parse().unwrap()).collect()
+    }
+
+    fn names(range: std::ops::Range<u32>) -> Vec<String> {
+        range.map(|number| format!("q{number}")).collect()
+    }
+
+    #[test]
+    fn the_series_of_a_queue_disappear_and_return_with_it() {
+        let recorded = record([names(0..2), names(1..2)]);
+        assert_eq!(values(&recorded, "\"q0\""), [0.0; 7], "an application's own recorder sees zeros");
+        let exported = without_removed_series(&recorded);
+        assert!(!exported.contains("q0"), "{exported}");
+        assert_eq!(values(&exported, "\"q1\"").len(), 7);
+
+        let exported = without_removed_series(&record([names(0..2), names(1..2), names(0..2)]));
+        assert_eq!(values(&exported, "\"q0\"").len(), 7);
+    }
+
+    #[test]
+    fn unconfigured_queues_beyond_the_limit_are_added_up() {
+        let exported = record([[names(0..300), vec!["served".to_owned()]].concat()]);
+        assert_eq!(values(&exported, "outbox_pending{").len(), 102);
+        assert_eq!(values(&exported, "outbox_pending{queue=\"served\"}"), [3.0]);
+        assert_eq!(values(&exported, "outbox_unserved{queue=\"(other)\"}"), [600.0]);
+    }
+
+    #[test]
+    fn short_lived_queues_do_not_fill_the_recorder() {
+        let recorded = record((0..15).map(|poll| names(poll * 100..(poll + 1) * 100)));
+        assert_eq!(values(&recorded, "outbox_pending{").len(), 1001);
+        assert_eq!(values(&without_removed_series(&recorded), "outbox_pending{"), [300.0]);
     }
 }

@@ -8,10 +8,25 @@ use outbox_store::{JobQueueStats, QueueStats, RelayHeartbeat, Store, StoreError}
 use tokio::time::Instant;
 use tracing::debug;
 
+use super::queue_labels::QueueLabels;
 use super::report::RelayReport;
 
 /// The time between polls. A metrics scrape returns the results of the last poll.
 pub const POLL_INTERVAL: Duration = Duration::from_secs(15);
+
+/// The last value of a gauge whose queue no longer exists.
+///
+/// The `metrics` crate cannot remove a series. Negative zero is zero to an application's own recorder, and lets
+/// [`without_removed_series`] recognise the series.
+pub const REMOVED: f64 = -0.0;
+
+/// Drops the series of queues that no longer exist from text in the Prometheus exposition format.
+#[must_use]
+pub fn without_removed_series(exposition: &str) -> String {
+    let is_removed =
+        |line: &str| line.starts_with("outbox_") && (line.ends_with("} -0\n") || line.ends_with("} NaN\n"));
+    exposition.split_inclusive('\n').filter(|line| !is_removed(line)).collect()
+}
 
 /// Records whether this process can use the database.
 pub fn store_up(is_up: bool) {
@@ -21,12 +36,25 @@ pub fn store_up(is_up: bool) {
 /// Updates the gauges, and keeps the state needed between polls.
 #[derive(Default)]
 pub struct Gauges {
-    /// The queues of the last poll, and when each one's oldest event started waiting.
+    labels: QueueLabels,
+    /// The exported statistics of the last poll.
+    exported: Vec<QueueStats>,
+    /// When the oldest event of each exported queue started waiting.
     oldest: BTreeMap<String, Option<Instant>>,
+    /// The queues that this process serves.
+    own_queues: BTreeSet<String>,
+    /// The queues that any process reports in its heartbeat.
+    reported_queues: BTreeSet<String>,
     job_queues: BTreeSet<String>,
 }
 
 impl Gauges {
+    /// Creates the gauges of a process that serves `own_queues`.
+    #[must_use]
+    pub fn new(own_queues: BTreeSet<String>) -> Self {
+        Self { own_queues, ..Self::default() }
+    }
+
     /// Reads the statistics, records them and returns them.
     ///
     /// # Errors
@@ -34,11 +62,18 @@ impl Gauges {
     /// Returns the error of [`Store::stats`]. The ages of the oldest events then advance by the local clock.
     pub async fn poll(&mut self, store: &dyn Store) -> Result<Vec<QueueStats>, StoreError> {
         let stats = store.stats().await.inspect_err(|_| self.advance_ages())?;
-        self.record(&stats);
         if let Err(error) = self.poll_processes(store).await {
             debug!(%error, "cannot read the status of relays and job queues");
         }
+        self.record(&stats);
         Ok(stats)
+    }
+
+    /// Returns the statistics that the last poll exported. If there are many unconfigured queues, some of them
+    /// are combined into one entry.
+    #[must_use]
+    pub fn exported(&self) -> &[QueueStats] {
+        &self.exported
     }
 
     /// Returns whether `queue` was a job queue at the last poll.
@@ -49,16 +84,16 @@ impl Gauges {
 
     /// Sets the gauges that every queue has.
     pub fn record(&mut self, stats: &[QueueStats]) {
+        let configured = [&self.own_queues, &self.reported_queues, &self.job_queues];
+        self.exported = self.labels.limit(stats, |queue| configured.iter().any(|set| set.contains(queue)));
         let mut gone = std::mem::take(&mut self.oldest);
-        for queue in stats {
+        for queue in &self.exported {
             record_queue(queue);
             gone.remove(&queue.queue);
             let since = queue.oldest_pending_age.and_then(|age| Instant::now().checked_sub(age));
             self.oldest.insert(queue.queue.clone(), since);
         }
-        // A queue without rows can disappear from the statistics. Reset its gauges so that they do not go
-        // stale.
-        gone.into_keys().for_each(|queue| record_queue(&QueueStats { queue, ..QueueStats::default() }));
+        gone.keys().for_each(|queue| remove(&QUEUE_GAUGES, queue));
         let last_seq = stats.iter().map(|queue| queue.last_seq).max().unwrap_or_default();
         counter!("outbox_enqueued_total").absolute(u64::try_from(last_seq).unwrap_or_default());
     }
@@ -66,6 +101,8 @@ impl Gauges {
     async fn poll_processes(&mut self, store: &dyn Store) -> Result<(), StoreError> {
         let Some(admin) = store.operate() else { return Ok(()) };
         let (queues, mut processes) = (admin.job_stats().await?, admin.relays().await?);
+        self.reported_queues =
+            processes.iter().flat_map(|process| RelayReport::of(process).queues.into_keys()).collect();
         processes.retain(RelayHeartbeat::is_alive);
         let reports: Vec<_> = processes.iter().map(RelayReport::of).collect();
         let mut gone = std::mem::take(&mut self.job_queues);
@@ -74,8 +111,12 @@ impl Gauges {
             gone.remove(&stats.queue);
             self.job_queues.insert(stats.queue);
         }
-        // A series cannot be removed, and zero workers would raise an alert for a queue that now has a sink.
-        gone.iter().for_each(|queue| record_job_queue(queue, &JobQueueStats::default(), f64::NAN));
+        for queue in gone {
+            remove(&JOB_QUEUE_GAUGES, &queue);
+            // With an application's own recorder, zero workers would raise an alert for a queue that now has a
+            // sink.
+            gauge!("outbox_workers", "queue" => queue).set(f64::NAN);
+        }
         gauge!("outbox_relays").set(processes.len() as f64);
         Ok(())
     }
@@ -94,6 +135,22 @@ fn count_workers(stats: &JobQueueStats, reports: &[RelayReport]) -> usize {
     jobs.flat_map(|jobs| jobs.workers.keys()).chain(busy).collect::<BTreeSet<_>>().len()
 }
 
+fn remove(gauges: &[&'static str], queue: &str) {
+    for name in gauges {
+        gauge!(*name, "queue" => queue.to_owned()).set(REMOVED);
+    }
+}
+
+/// The gauges that [`record_queue`] sets.
+const QUEUE_GAUGES: [&str; 6] = [
+    "outbox_pending",
+    "outbox_processing",
+    "outbox_failed",
+    "outbox_blocked_keys",
+    "outbox_queue_paused",
+    "outbox_oldest_pending_age_seconds",
+];
+
 fn record_queue(stats: &QueueStats) {
     let queue = || stats.queue.clone();
     gauge!("outbox_pending", "queue" => queue()).set(stats.pending as f64);
@@ -107,6 +164,10 @@ fn record_queue(stats: &QueueStats) {
 fn record_age(queue: &str, age: Option<Duration>) {
     gauge!("outbox_oldest_pending_age_seconds", "queue" => queue.to_owned()).set(age.unwrap_or_default());
 }
+
+/// The gauges that [`record_job_queue`] sets, except for `outbox_workers`.
+const JOB_QUEUE_GAUGES: [&str; 3] =
+    ["outbox_jobs_due_age_seconds", "outbox_jobs_last_attempt", "outbox_leases_expired"];
 
 fn record_job_queue(queue: &str, stats: &JobQueueStats, workers: f64) {
     gauge!("outbox_workers", "queue" => queue.to_owned()).set(workers);

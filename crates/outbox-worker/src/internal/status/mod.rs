@@ -7,10 +7,11 @@ mod histogram;
 mod job_metrics;
 mod jobs_report;
 mod publish;
+mod queue_labels;
 mod report;
 
 pub use activity::Activity;
-pub use gauges::{Gauges, POLL_INTERVAL, store_up};
+pub use gauges::{Gauges, POLL_INTERVAL, REMOVED, store_up, without_removed_series};
 pub use heartbeat::{HEARTBEAT_INTERVAL, HeartbeatWriter};
 pub use histogram::DurationHistogram;
 pub use jobs_report::{JobsReport, TypeReport, WORKERS_SINK};
