@@ -28,7 +28,7 @@ pub struct Config {
     /// The kind of connection pooler between the relay and the server.
     pub pooler: Pooler,
     /// The interval between safety scans, which check for events that regular claims have missed.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "outbox_store::duration")]
     pub safety_scan: Duration,
 }
 
@@ -94,6 +94,15 @@ impl Database for Config {
 
     fn check(&self, url: &str) -> Result<Vec<String>, StoreError> {
         PostgresOptions::from_url_with_remarks(url).map(|(_, remarks)| remarks)
+    }
+
+    fn location(&self, url: &str) -> Option<String> {
+        let connect = self.options(url).ok()?.connect;
+        let (user, port, schema) = (connect.get_username(), connect.get_port(), &self.schema);
+        // PostgreSQL uses the user name as the default database name.
+        let database = connect.get_database().unwrap_or(user);
+        let host = connect.get_socket().map_or(connect.get_host().into(), |socket| socket.to_string_lossy());
+        Some(format!("{database} (PostgreSQL at {host}, port {port}, schema {schema}, user {user})"))
     }
 
     fn check_files(&self, url: &str) -> Result<(), StoreError> {

@@ -64,15 +64,15 @@ pub struct QueueConfig {
     #[serde(serialize_with = "size_text")]
     pub batch_bytes: ByteSize,
     /// How long a claim lasts before the sweeper may requeue its events.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "outbox_store::duration")]
     pub lease: Duration,
     /// The time limit for publishing a batch, measured from when the relay starts to claim the batch.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "outbox_store::duration")]
     pub publish_timeout: Duration,
     /// Whether delivered events are kept or deleted.
     pub published: Published,
-    /// How long delivered rows are kept.
-    #[serde(with = "humantime_serde")]
+    /// How long delivered rows are kept. `"forever"` in the file stands for 1,000 years.
+    #[serde(with = "outbox_store::duration::or_forever")]
     pub keep_for: Duration,
     /// How long dead letters are kept. `None` (`"off"` in the file) keeps them indefinitely.
     #[serde(with = "outbox_store::duration_or_off")]
@@ -90,7 +90,7 @@ pub struct QueueConfig {
 #[serde(default, deny_unknown_fields)]
 pub struct SweeperConfig {
     /// Time between sweeps.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "outbox_store::duration")]
     pub interval: Duration,
 }
 
@@ -110,7 +110,7 @@ pub struct RelayConfig {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
     /// The time limit for a graceful shutdown.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "outbox_store::duration")]
     pub shutdown_grace: Duration,
 }
 

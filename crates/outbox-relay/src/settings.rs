@@ -16,12 +16,12 @@ pub(crate) const DEFAULT_SHUTDOWN_GRACE: Duration = Duration::from_secs(10);
 #[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct Backoff {
     /// The delay before the first retry, and before the first probe of an unavailable destination.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "outbox_store::duration")]
     pub initial: Duration,
     /// The multiplier from one delay to the next. It must be at least 1.
     pub factor: f64,
     /// The maximum delay, before jitter is applied.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "outbox_store::duration")]
     pub max: Duration,
     /// The random variation of each delay, from 0 to 1. For example, 0.2 means ±20%.
     pub jitter: f64,

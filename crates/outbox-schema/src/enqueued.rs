@@ -8,7 +8,8 @@ use uuid::Uuid;
 pub enum Enqueued {
     /// The event was inserted with this id. The relay can deliver it once the transaction commits.
     Inserted(Uuid),
-    /// An event with this id already exists and was left unchanged.
+    /// An event with this id already exists and was left unchanged. That event can be in any state. If it was
+    /// cancelled, discarded or dead-lettered, it will not be delivered.
     Duplicate(Uuid),
 }
 

@@ -35,6 +35,9 @@
 //! `keep_for` settings control when that event is deleted. Reusing the key after the deletion delivers the
 //! event again. The id is the same, so consumers can still deduplicate it.
 //!
+//! An event also holds its key after it was cancelled, discarded or dead-lettered. Enqueueing that key returns
+//! [`Enqueued::Duplicate`], and neither event is delivered. Give a replacement event a new key.
+//!
 //! # Background jobs
 //!
 //! A job is an event that a worker runs. Implement [`JobArgs`], build the event with [`NewEvent::job`], and

@@ -44,7 +44,11 @@ where
         }
 
         fn visit_str<E: de::Error>(self, value: &str) -> Result<T, E> {
-            value.parse().map_err(|_| E::invalid_value(de::Unexpected::Str(value), &self))
+            value
+                .trim()
+                .to_ascii_lowercase()
+                .parse()
+                .map_err(|_| E::invalid_value(de::Unexpected::Str(value), &self))
         }
     }
 

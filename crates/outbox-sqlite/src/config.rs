@@ -24,7 +24,7 @@ pub struct Config {
     /// Which of the relay's commits are flushed to disk.
     pub synchronous: Synchronous,
     /// How long a statement waits for another connection's lock.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "outbox_store::duration")]
     pub busy_timeout: Duration,
     /// The interval between WAL checkpoints. `None` (`"off"` in the configuration) leaves checkpoints to
     /// another tool.
@@ -61,6 +61,11 @@ impl Database for Config {
 
     fn check(&self, url: &str) -> Result<Vec<String>, StoreError> {
         SqliteOptions::from_url(url, "").map(|_| Vec::new())
+    }
+
+    fn location(&self, url: &str) -> Option<String> {
+        let path = SqliteOptions::from_url(url, "").ok()?.path;
+        Some(url::url_of_file(&std::path::absolute(path).ok()?))
     }
 
     async fn open(&self, address: &Address, relay: &str, create: bool) -> Result<Arc<dyn Store>, StoreError> {

@@ -2,6 +2,7 @@
 
 use std::io::ErrorKind;
 use std::path::Path;
+use std::time::Duration;
 
 use rusqlite::config::DbConfig;
 use rusqlite::{Connection, OpenFlags};
@@ -15,6 +16,9 @@ const MIN_SQLITE_VERSION: i32 = 3_051_003;
 
 /// The number of prepared statements cached per connection. This is enough for all statements in this crate.
 const STATEMENT_CACHE_CAPACITY: usize = 128;
+
+/// The longest busy timeout that SQLite supports, about 24 days. rusqlite panics on a longer one.
+const MAX_BUSY_TIMEOUT: Duration = Duration::from_millis(i32::MAX as u64);
 
 pub(crate) fn check_library() -> Result<(), Error> {
     if rusqlite::version_number() >= MIN_SQLITE_VERSION {
@@ -65,7 +69,7 @@ pub(crate) fn close(conn: Connection, identity: &FileIdentity) {
 
 fn configure(conn: &Connection, options: &SqliteOptions) -> Result<(), Error> {
     conn.set_prepared_statement_cache_capacity(STATEMENT_CACHE_CAPACITY);
-    conn.busy_timeout(options.busy_timeout)?;
+    conn.busy_timeout(options.busy_timeout.min(MAX_BUSY_TIMEOUT))?;
     conn.pragma_update(None, "foreign_keys", true)?;
     conn.pragma_update(None, "temp_store", "memory")?;
     if !options.auto_checkpoint {

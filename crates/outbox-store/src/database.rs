@@ -62,6 +62,14 @@ pub trait Database: Send + Sync {
     /// Returns an error if the URL is invalid. Errors and warnings never contain the password.
     fn check(&self, url: &str) -> Result<Vec<String>, StoreError>;
 
+    /// Describes the database that `url` selects, including the parts that come from the environment, such as
+    /// the working directory or `PGHOST`. The text never contains a password.
+    ///
+    /// The default implementation returns `None`, and commands then display the URL.
+    fn location(&self, _url: &str) -> Option<String> {
+        None
+    }
+
     /// Checks the additional files that a URL refers to, such as TLS certificates.
     ///
     /// # Errors

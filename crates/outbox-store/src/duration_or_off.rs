@@ -4,21 +4,15 @@
 
 use std::time::Duration;
 
-use serde::{Deserialize, Deserializer, Serializer, de};
+use serde::{Deserializer, Serializer};
 
-/// Deserializes a duration such as `"5s"` as `Some`, and `"off"` as `None`.
+/// Deserializes a duration such as `"5s"` as `Some`, and `"off"` or `"forever"` as `None`.
 ///
 /// # Errors
 ///
 /// Returns an error if the value is neither a duration nor `"off"`.
 pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duration>, D::Error> {
-    let text = String::deserialize(deserializer)?;
-    match text.as_str() {
-        "off" => Ok(None),
-        _ => humantime::parse_duration(&text)
-            .map(Some)
-            .map_err(|_| de::Error::invalid_value(de::Unexpected::Str(&text), &r#"a duration or "off""#)),
-    }
+    crate::duration::deserialize_or_off(deserializer)
 }
 
 /// Serializes `Some` as a duration string and `None` as `"off"`.
@@ -28,7 +22,7 @@ pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<
 /// Returns any error that the serializer reports.
 pub fn serialize<S: Serializer>(value: &Option<Duration>, serializer: S) -> Result<S::Ok, S::Error> {
     match value {
-        Some(duration) => serializer.collect_str(&humantime::format_duration(*duration)),
+        Some(duration) => crate::duration::serialize(duration, serializer),
         None => serializer.serialize_str("off"),
     }
 }

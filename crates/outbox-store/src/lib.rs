@@ -16,6 +16,8 @@ mod compat;
 #[cfg(feature = "contract")]
 pub mod contract;
 mod database;
+#[doc(hidden)]
+pub mod duration;
 pub mod duration_or_off;
 mod error;
 mod event;

@@ -10,12 +10,12 @@ use serde::{Deserialize, Serialize};
 #[non_exhaustive]
 pub struct RetryPolicy {
     /// The delay before the first retry.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "crate::duration")]
     pub initial: Duration,
     /// The multiplier from one delay to the next. It must be at least 1.
     pub factor: f64,
     /// The maximum delay, before jitter is applied.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "crate::duration")]
     pub max: Duration,
     /// The random variation of each delay, from 0 to 1. For example, 0.2 means ±20%.
     pub jitter: f64,

@@ -27,6 +27,7 @@ mod shells;
 mod sinks;
 mod tls;
 mod triggers;
+mod typed_input;
 mod unreadable_rows;
 mod upgrades;
 mod why;

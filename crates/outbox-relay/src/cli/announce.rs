@@ -1,21 +1,72 @@
 //! Tells the operator, on standard error, how a command was understood.
 
+use std::time::Duration;
+
+use time::{OffsetDateTime, UtcOffset};
+
 use super::out;
 use super::selection::FilterArgs;
-use crate::config::ResolvedConfig;
+use crate::config::{ResolvedConfig, ResolvedStore};
 use crate::operate::format::timestamp;
 
 /// Prints the database that the command is about to change.
 pub(super) fn database(settings: &ResolvedConfig) {
-    out::note(format_args!("Database: {}", settings.store.url));
+    let ResolvedStore { url, database, .. } = &settings.store;
+    let location = database.location(url.expose()).unwrap_or_else(|| url.to_string());
+    out::note(format_args!("Database: {location}"));
 }
 
-/// Prints the time range that `--since` and `--until` select, if either is set.
+/// Prints the time range that `--since` and `--until` select, if either is set. Also warns about filters that
+/// may not mean what the operator intended.
 pub(super) fn time_range(events: &FilterArgs) {
-    let [since, until] =
-        [&events.since, &events.until].map(|time| time.as_ref().map(|time| timestamp(time.at)));
-    if since.is_some() || until.is_some() {
-        let (since, until) = (since.as_deref().unwrap_or("the beginning"), until.as_deref().unwrap_or("now"));
-        out::note(format_args!("Time range: from {since} until {until}"));
+    if events.event_type.as_deref() == Some("") {
+        out::warning(
+            "--type is empty, so it matches the events that have no type. Is a shell variable unset?",
+        );
     }
+    let [since, until] = [("--since", &events.since), ("--until", &events.until)].map(|(flag, time)| {
+        let time = time.as_ref()?;
+        for warning in time.warnings(local_offset(time.at)) {
+            out::warning(format_args!("{flag} {:?} {warning}", time.text));
+        }
+        Some(time.at.to_offset(UtcOffset::UTC))
+    });
+    if since.is_some_and(|since| since > OffsetDateTime::now_utc()) {
+        out::warning(
+            "--since is in the future. Events are matched by when they were enqueued, delivered or failed.",
+        );
+    }
+    match [since, until].map(|time| time.map(timestamp)) {
+        [Some(since), Some(until)] => out::note(format_args!("Time range: from {since} until {until}")),
+        [Some(since), None] => out::note(format_args!("Time range: from {since} until now")),
+        [None, Some(until)] => out::note(format_args!("Time range: from the beginning until {until}")),
+        [None, None] => {}
+    }
+}
+
+/// Like [`time_range`], for a command that only reads events. An empty range is not an error there.
+pub(super) fn search(events: &FilterArgs) {
+    time_range(events);
+    if events.since.as_ref().zip(events.until.as_ref()).is_some_and(|(since, until)| since.at >= until.at) {
+        out::warning(
+            "the time range is empty, because --since is not earlier than --until. A date means the start of that \
+             day, so pass the following day to --until to include a whole day.",
+        );
+    }
+}
+
+/// Parses a duration option, and warns if its unit is likely to be a mistake.
+pub(super) fn duration(text: &str) -> Result<Duration, outbox_store::duration::InvalidDuration> {
+    if let Some(warning) = outbox_store::duration::months_warning(text) {
+        out::warning_after_parsing(format!("in {text:?}, {warning}"));
+    }
+    outbox_store::duration::parse(text)
+}
+
+/// Returns the offset of the local time zone at the given time. The standard library has no time zones, and
+/// SQLite gets the offset from the C library, which honours `TZ`.
+fn local_offset(at: OffsetDateTime) -> Option<UtcOffset> {
+    let sqlite = rusqlite::Connection::open_in_memory().ok()?;
+    let query = "SELECT unixepoch(?1, 'unixepoch', 'localtime') - ?1";
+    UtcOffset::from_whole_seconds(sqlite.query_row(query, [at.unix_timestamp()], |row| row.get(0)).ok()?).ok()
 }

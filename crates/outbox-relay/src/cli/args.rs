@@ -4,16 +4,15 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{ArgGroup, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
-use outbox_store::EventState;
 use uuid::Uuid;
 
+use super::announce;
 use super::change_args::{ActionsArgs, ChangeArgs, MoveArgs, QueueArgs, ReplayArgs};
 use super::out::Format;
-use super::selection::{self, FILTER_HEADING, FilterArgs};
+use super::selection::{self, FILTER_HEADING, FilterArgs, Status};
 use super::work::WorkArgs;
 use crate::command::decode_arguments;
 use crate::logging::LogFormat;
-use crate::operate::filter;
 
 const GLOBAL_HEADING: &str = "Global options";
 
@@ -141,7 +140,7 @@ Examples:
   outbox why 0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90       # one event")]
     Why {
         /// Explain only this queue or event
-        #[arg(value_name = "QUEUE|ID")]
+        #[arg(value_name = "QUEUE|ID", value_parser = selection::queue_or_id)]
         what: Option<String>,
 
         /// Output format
@@ -300,10 +299,10 @@ pub(super) struct ListArgs {
     #[command(flatten)]
     pub(super) events: FilterArgs,
 
-    /// Match this state (repeatable): waiting, in-flight, delivered, failed or discarded. Cancelled events
-    /// count as discarded
-    #[arg(long = "status", value_name = "STATE", value_parser = filter::state, help_heading = FILTER_HEADING)]
-    pub(super) states: Vec<EventState>,
+    /// Match this state (repeatable): waiting, in-flight, delivered, failed, discarded or cancelled. Cancelled
+    /// events also count as discarded
+    #[arg(long = "status", value_name = "STATE", value_parser = Status::parse, help_heading = FILTER_HEADING)]
+    pub(super) states: Vec<Status>,
 
     /// Match in-flight jobs whose lease has expired
     #[arg(long, help_heading = FILTER_HEADING)]
@@ -400,7 +399,7 @@ pub(super) struct EnqueueArgs {
     pub(super) aggregate_type: Option<String>,
 
     /// Aggregate id, such as 101 (second part of the ordering key)
-    #[arg(long, value_name = "ID", requires = "aggregate_type")]
+    #[arg(long, value_name = "ID", requires = "aggregate_type", allow_negative_numbers = true)]
     pub(super) aggregate_id: Option<String>,
 
     /// Event or job type, such as OrderCreated
@@ -424,12 +423,12 @@ pub(super) struct EnqueueArgs {
     pub(super) destination: Option<String>,
 
     /// Delay delivery by this duration, such as 30s, 5m or 2h
-    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "TIME", value_parser = announce::duration)]
     pub(super) delay: Option<Duration>,
 
     /// Idempotency key, which is separate from the ordering key. If the queue already has an event with the
-    /// same idempotency key, nothing is inserted
-    #[arg(long, value_name = "IDEMPOTENCY_KEY")]
+    /// same idempotency key, nothing is inserted. The exit code is 1 if that event was cancelled or discarded
+    #[arg(long, value_name = "IDEMPOTENCY_KEY", allow_negative_numbers = true)]
     pub(super) key: Option<String>,
 
     /// Override the queue's max_retries for this event
@@ -452,9 +451,8 @@ fn header(text: &str) -> Result<(String, String), &'static str> {
 pub(super) enum FailedCommand {
     /// List failed events, newest first
     List {
-        /// Show only this queue
-        #[arg(long, value_name = "NAME")]
-        queue: Option<String>,
+        #[command(flatten)]
+        events: FilterArgs,
 
         /// Maximum number of events to show
         #[arg(long, value_name = "N", default_value_t = 100)]

@@ -2,21 +2,29 @@
 
 use std::borrow::Cow;
 use std::fs::File;
+use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use encoding_rs::{Encoding, UTF_8};
 use outbox_schema::{EnqueueError, Enqueued, KEYLESS_JOB_TYPE, MAX_PAYLOAD_BYTES, NewEvent};
-use outbox_store::is_json;
+use outbox_store::{EventFilter, EventState, StoredEvent, is_json};
+use tokio::time::timeout;
+use uuid::Uuid;
 
 use super::args::EnqueueArgs;
 use super::failure::Failure;
-use super::out;
+use super::{announce, database, out};
+use crate::command::CommandLine;
 use crate::config::{ResolvedConfig, ResolvedStore};
+use crate::operate::filter::{state_label, state_name};
 use crate::text::{self, Undecodable};
 
 /// Maximum input size. UTF-16 input can be twice the size of the UTF-8 payload, plus a two-byte byte-order
 /// mark.
 const MAX_INPUT_BYTES: usize = 2 * MAX_PAYLOAD_BYTES + 2;
+
+/// The time limit for reading the event that already holds an idempotency key.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs `outbox enqueue`.
 pub(super) async fn enqueue(settings: &ResolvedConfig, args: EnqueueArgs) -> Result<(), Failure> {
@@ -31,25 +39,73 @@ pub(super) async fn enqueue(settings: &ResolvedConfig, args: EnqueueArgs) -> Res
     let ResolvedStore { url, database, .. } = &settings.store;
     let enqueued = database.enqueue(url.expose(), event).await;
     let enqueued = enqueued.with_context(|| format!("cannot enqueue into {url}"))?;
-    if let Enqueued::Duplicate(_) = enqueued {
-        out::note("already enqueued: nothing was inserted");
+    announce::database(settings);
+    out::line(enqueued.id())?;
+    match enqueued {
+        Enqueued::Inserted(_) => Ok(()),
+        Enqueued::Duplicate(id) => report_duplicate(settings, id).await,
     }
-    out::line(enqueued.id())
+}
+
+/// Reports that the event `id` already holds the idempotency key. Fails if an operator has cancelled or discarded
+/// that event, because then neither event is delivered.
+async fn report_duplicate(settings: &ResolvedConfig, id: Uuid) -> Result<(), Failure> {
+    let command = |name: &str| CommandLine::new(name).option("id", id);
+    let existing = timeout(LOOKUP_TIMEOUT, find(settings, id)).await.ok().and_then(Result::ok);
+    if let Some(Some(event)) = &existing
+        && event.state == EventState::Discarded
+    {
+        let (state, restore) = (state_label(event), command("failed restore"));
+        let retry = if state == state_name(EventState::Discarded) {
+            format!(" and then `{}`", command("failed retry"))
+        } else {
+            String::new()
+        };
+        return Err(anyhow!(
+            "nothing was inserted: the {state} event {id} holds this idempotency key and will not be delivered. \
+             Use another --key, or run `{restore}`{retry} to deliver that event with its original payload"
+        )
+        .into());
+    }
+    out::note("already enqueued: nothing was inserted");
+    match existing {
+        Some(Some(event)) if event.state == EventState::Failed => out::warning(format_args!(
+            "the dead letter {id} holds this idempotency key and will not be delivered. Use another --key, or run \
+             `{}` to deliver that event with its original payload",
+            command("failed retry")
+        )),
+        Some(_) => {}
+        // A producer's role can insert events, but cannot read them.
+        None => out::note(format_args!(
+            "Cannot read the existing event, which may have been cancelled or have failed. To check, run `{}` with \
+             a role that can read the outbox.",
+            CommandLine::new("show").operand(id)
+        )),
+    }
+    Ok(())
+}
+
+async fn find(settings: &ResolvedConfig, id: Uuid) -> anyhow::Result<Option<StoredEvent>> {
+    let store = database::open_lazily(settings).await?;
+    let admin = store.operate().context("this store does not support operator commands")?;
+    let found = admin.find(&EventFilter::ids(vec![id]), 1, 1).await;
+    store.close().await;
+    Ok(found?.events.pop())
 }
 
 fn warn_about_likely_mistakes(settings: &ResolvedConfig, args: &EnqueueArgs) {
     let (name, configured) = (args.queue.as_str(), settings.queue_names());
     if !configured.is_empty() && !configured.contains(&name) {
-        out::note(format_args!(
-            "warning: queue {name:?} is not in this configuration. Make sure that another relay or a worker serves it."
+        out::warning(format_args!(
+            "queue {name:?} is not in this configuration. Make sure that another relay or a worker serves it."
         ));
     }
     match args.aggregate_type.as_deref() {
-        None if settings.queues.iter().any(|queue| queue.policy.name == name) => out::note(format_args!(
-            "warning: queue {name:?} has a sink, so no worker will run this job. Use --queue to choose a job queue."
+        None if settings.queues.iter().any(|queue| queue.policy.name == name) => out::warning(format_args!(
+            "queue {name:?} has a sink, so no worker will run this job. Use --queue to choose a job queue."
         )),
-        Some(KEYLESS_JOB_TYPE) => out::note(format_args!(
-            "warning: the aggregate type {KEYLESS_JOB_TYPE:?} is reserved for jobs without an ordering key. Use another type to run jobs in order."
+        Some(KEYLESS_JOB_TYPE) => out::warning(format_args!(
+            "the aggregate type {KEYLESS_JOB_TYPE:?} is reserved for jobs without an ordering key. Use another type to run jobs in order."
         )),
         _ => {}
     }

@@ -1,18 +1,21 @@
 //! `outbox list` and `outbox show`: search for events and show their details.
 
 use anyhow::anyhow;
-use outbox_store::{EventState, Payload, StoredEvent};
+use outbox_store::{EventState, FoundEvents, Payload, Store, StoredEvent};
+use serde::Serialize;
 use serde_json::json;
 
 use super::args::{ListArgs, ShowArgs};
-use super::change::{admin, job_queues, note_truncated, unless_locked};
-use super::database;
-use super::failure::Failure;
+use super::change::{admin, job_queues, note_truncated, require_known_queue, unless_locked};
+use super::failure::{Failure, one_line};
 use super::out::{self, Format};
+use super::payload::PayloadFields;
+use super::selection::{FilterArgs, Status};
+use super::{announce, database};
 use crate::command::CommandLine;
 use crate::config::ResolvedConfig;
 use crate::operate::explain::EventDetails;
-use crate::operate::filter::state_label;
+use crate::operate::filter::{state_label, state_name};
 use crate::operate::format::{counted, number, timestamp};
 use crate::operate::groups;
 use crate::operate::job_details::hide_markers;
@@ -21,11 +24,23 @@ use crate::operate::view::{Configured, SEARCH_WINDOW, View};
 /// Runs `outbox list`.
 pub(super) async fn list(settings: &ResolvedConfig, args: ListArgs) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
-    let mut filter = args.events.filter(args.states);
+    announce::search(&args.events);
+    let mut filter = args.events.filter(args.states.iter().copied().map(Status::state).collect());
     (filter.expired, filter.attempts_left) = (args.expired, args.attempts_left);
+    // The stores do not distinguish cancelled from discarded events, so read enough of both to fill the list.
+    let hides_discarded = args.states.contains(&Status::Cancelled)
+        && !args.states.contains(&Status::State(EventState::Discarded));
+    let limit = if hides_discarded { args.limit.max(SEARCH_WINDOW) } else { args.limit };
     let admin = admin(&*store)?;
     let found = unless_locked(admin, async {
-        let mut found = groups::find(admin, &filter, args.events.group.as_deref(), args.limit).await?;
+        let mut found = groups::find(admin, &filter, args.events.group.as_deref(), limit).await?;
+        if hides_discarded {
+            found.events.retain(|event| state_label(event) != state_name(EventState::Discarded));
+            found = FoundEvents::of(found.events, args.limit, found.is_complete);
+        }
+        if found.events.is_empty() {
+            warn_about_unknown_queue(&*store, settings, &args.events).await;
+        }
         for queue in job_queues(&*store).await? {
             found.events.iter_mut().filter(|event| event.queue == queue.name).for_each(hide_markers);
         }
@@ -55,6 +70,18 @@ pub(super) async fn list(settings: &ResolvedConfig, args: ListArgs) -> Result<()
         note_truncated(found.events.len(), None);
     }
     Ok(())
+}
+
+/// Explains an empty search result if the queue's name is probably a typo.
+pub(super) async fn warn_about_unknown_queue(
+    store: &dyn Store,
+    settings: &ResolvedConfig,
+    events: &FilterArgs,
+) {
+    if let Err(Failure::Runtime(error)) = require_known_queue(store, settings, events.queue.as_deref()).await
+    {
+        out::warning(one_line(&error));
+    }
 }
 
 fn row(event: &StoredEvent) -> [String; 8] {
@@ -91,7 +118,16 @@ pub(super) async fn show(settings: &ResolvedConfig, args: ShowArgs) -> Result<()
     }
 }
 
-fn as_json(found: &EventDetails, view: &View, with_payload: bool) -> serde_json::Value {
+/// The output of `outbox show --format json`.
+#[derive(Serialize)]
+struct ShownEvent {
+    #[serde(flatten)]
+    details: serde_json::Value,
+    #[serde(flatten)]
+    payload: Option<PayloadFields>,
+}
+
+fn as_json(found: &EventDetails, view: &View, with_payload: bool) -> ShownEvent {
     let history = &found.history;
     let mut value = json!({
         "event": history.event,
@@ -107,14 +143,7 @@ fn as_json(found: &EventDetails, view: &View, with_payload: bool) -> serde_json:
     if let Some(job) = found.job(view) {
         value["job"] = job.as_json();
     }
-    if with_payload {
-        value["payload"] = match &history.payload {
-            Payload::Tombstone => json!(null),
-            Payload::Json(text) => serde_json::from_slice(text).unwrap_or_default(),
-            other => json!(String::from_utf8_lossy(other.bytes().map_or(&[], |bytes| &bytes[..]))),
-        };
-    }
-    value
+    ShownEvent { details: value, payload: with_payload.then(|| PayloadFields::of(&history.payload)) }
 }
 
 fn print(found: &EventDetails, view: &View, with_payload: bool) -> Result<(), Failure> {
@@ -171,6 +200,9 @@ fn print(found: &EventDetails, view: &View, with_payload: bool) -> Result<(), Fa
             // so that the payload cannot imitate a line of this command's output.
             Payload::Json(_) => text.lines().try_for_each(out::line)?,
             _ => out::single_line(text)?,
+        }
+        if std::str::from_utf8(payload).is_err() {
+            out::note("The payload is not UTF-8 text. Use --format json to get its exact bytes.");
         }
     } else if !history.payload.is_empty() {
         let bytes = counted(history.payload.len() as u64, "byte");

@@ -1,22 +1,24 @@
 //! `outbox failed`: lists, groups, retries, discards and restores dead letters.
 
-use outbox_store::{Change, EventFilter, FailedEvent, Selection};
+use outbox_store::{Change, EventFilter, EventState, FailedEvent, Selection, Store};
 
 use super::args::FailedCommand;
 use super::change::{admin, change, note_truncated, unless_locked};
-use super::database;
+use super::events::warn_about_unknown_queue;
 use super::failure::Failure;
 use super::out::{self, Format};
 use super::selection::FilterArgs;
+use super::{announce, database};
 use crate::command::CommandLine;
 use crate::config::ResolvedConfig;
+use crate::operate::filter::resolve_key;
 use crate::operate::format::{number, timestamp};
 use crate::operate::groups::{self, Group};
 
 /// Runs `outbox failed`.
 pub(super) async fn failed(settings: &ResolvedConfig, command: FailedCommand) -> Result<(), Failure> {
     match command {
-        FailedCommand::List { queue, limit, format } => list(settings, queue, limit, format).await,
+        FailedCommand::List { events, limit, format } => list(settings, &events, limit, format).await,
         FailedCommand::Groups { events, format } => groups(settings, &events, format).await,
         FailedCommand::Retry(args) => change(settings, Change::Retry, &args, None).await,
         FailedCommand::Discard(args) => change(settings, Change::Discard, &args, None).await,
@@ -26,14 +28,18 @@ pub(super) async fn failed(settings: &ResolvedConfig, command: FailedCommand) ->
 
 async fn list(
     settings: &ResolvedConfig,
-    queue: Option<String>,
+    args: &FilterArgs,
     limit: u32,
     format: Format,
 ) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
-    let selection = queue.clone().map_or(Selection::All, Selection::Queue);
-    let (events, stats) = unless_locked(admin(&*store)?, async {
-        Ok((store.failed(&selection, limit).await?, store.stats().await?))
+    announce::search(args);
+    let (events, all) = unless_locked(admin(&*store)?, async {
+        let (selection, all) = select(&*store, args).await?;
+        if all == 0 {
+            warn_about_unknown_queue(&*store, settings, args).await;
+        }
+        Ok((store.failed(&selection, limit).await?, all))
     })
     .await?;
     store.close().await;
@@ -47,15 +53,31 @@ async fn list(
             )?;
         }
     }
-    let all: u64 = stats
-        .iter()
-        .filter(|stats| queue.as_ref().is_none_or(|queue| *queue == stats.queue))
-        .map(|stats| stats.failed)
-        .sum();
     if all > events.len() as u64 {
         note_truncated(events.len(), Some(all));
     }
     Ok(())
+}
+
+/// Returns the dead letters that match the options, and their number.
+async fn select(store: &dyn Store, args: &FilterArgs) -> Result<(Selection, u64), Failure> {
+    let (admin, filter) = (admin(store)?, args.filter(vec![EventState::Failed]));
+    let mut whole_queue = EventFilter::default();
+    (whole_queue.queue, whole_queue.states) = (filter.queue.clone(), filter.states.clone());
+    let ids = match &args.group {
+        Some(group) => groups::members(admin, &filter, group).await?,
+        None if filter != whole_queue => admin.ids(&resolve_key(admin, &filter, u32::MAX).await?).await?,
+        // The statistics have this total, so there is no need to read every id.
+        None => {
+            let stats = store.stats().await?;
+            let of_queue =
+                stats.iter().filter(|stats| filter.queue.as_ref().is_none_or(|queue| *queue == stats.queue));
+            let count = of_queue.map(|stats| stats.failed).sum();
+            return Ok((filter.queue.map_or(Selection::All, Selection::Queue), count));
+        }
+    };
+    let count = ids.len() as u64;
+    Ok((Selection::Ids(ids), count))
 }
 
 fn row(event: &FailedEvent) -> [String; 8] {
@@ -74,11 +96,17 @@ fn row(event: &FailedEvent) -> [String; 8] {
 /// Runs `outbox failed groups`.
 async fn groups(settings: &ResolvedConfig, events: &FilterArgs, format: Format) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
+    announce::search(events);
     let filter = events.filter(Vec::new());
     let admin = admin(&*store)?;
-    let (groups, is_complete) =
-        unless_locked(admin, async { Ok(groups::groups(admin, &filter, events.group.as_deref()).await?) })
-            .await?;
+    let (groups, is_complete) = unless_locked(admin, async {
+        let found = groups::groups(admin, &filter, events.group.as_deref()).await?;
+        if found.0.is_empty() {
+            warn_about_unknown_queue(&*store, settings, events).await;
+        }
+        Ok(found)
+    })
+    .await?;
     store.close().await;
     if !is_complete {
         out::note("There are too many failed events to group them all. Filter with --queue or --since.");

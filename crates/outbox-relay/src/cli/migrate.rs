@@ -6,7 +6,7 @@ use outbox_store::SchemaState;
 use super::args::MigrateCommand;
 use super::failure::Failure;
 use super::out::{self, Format};
-use super::{database, signals};
+use super::{announce, database, signals};
 use crate::command::CommandLine;
 use crate::config::ResolvedConfig;
 
@@ -24,6 +24,7 @@ pub(super) async fn migrate(settings: &ResolvedConfig, command: MigrateCommand) 
 
 async fn up(settings: &ResolvedConfig) -> Result<(), Failure> {
     let store = database::create(settings).await?;
+    announce::database(settings);
     if let SchemaState::Newer { applied, known } = store.schema_state().await? {
         return Err(database::newer(applied, known).into());
     }

@@ -16,6 +16,7 @@ mod failure;
 mod jobs;
 mod migrate;
 mod out;
+mod payload;
 mod queues;
 #[cfg(test)]
 mod reference;
@@ -50,6 +51,7 @@ pub fn main() -> ExitCode {
     outbox_sinks::install_crypto_provider();
     let cli = Cli::from_environment();
     logging::init(cli.log, level(&cli.command));
+    out::init(cli.log);
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => return report(cli.log, &Failure::Runtime(error.into())),

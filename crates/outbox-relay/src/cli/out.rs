@@ -3,9 +3,15 @@
 
 use std::fmt::Display;
 use std::io::{self, Write};
+use std::sync::OnceLock;
+
+use parking_lot::Mutex;
+use serde_json::json;
+use time::OffsetDateTime;
 
 use super::failure::Failure;
-use crate::operate::format::number;
+use crate::logging::LogFormat;
+use crate::operate::format::{number, timestamp};
 use crate::terminal::{escape, escape_json, escape_multiline};
 
 /// The output format of a command.
@@ -37,9 +43,46 @@ fn write(text: impl Display) -> Result<(), Failure> {
     write!(out, "{text}").and_then(|()| out.flush()).map_err(Failure::from_write)
 }
 
-/// Prints one line to standard error. Write errors are ignored, because there is nowhere to report them.
+/// The format of notes and warnings. It is unset while the command line is being parsed.
+static LOG_FORMAT: OnceLock<LogFormat> = OnceLock::new();
+
+/// The warnings from parsing the command line, which wait until [`LOG_FORMAT`] is known.
+static EARLY_WARNINGS: Mutex<Vec<String>> = Mutex::new(Vec::new());
+
+/// Sets the format of notes and warnings, and prints the warnings from parsing the command line.
+pub(super) fn init(format: LogFormat) {
+    LOG_FORMAT.get_or_init(|| format);
+    std::mem::take(&mut *EARLY_WARNINGS.lock()).into_iter().for_each(warning);
+}
+
+/// Prints one line to standard error.
 pub(super) fn note(text: impl Display) {
-    let _ = writeln!(io::stderr().lock(), "{}", escape(&text.to_string()));
+    log("INFO", "", text);
+}
+
+/// Prints one line to standard error, marked as a warning.
+pub(super) fn warning(text: impl Display) {
+    log("WARN", "warning: ", text);
+}
+
+/// Saves a warning about an argument, for [`init`] to print.
+pub(super) fn warning_after_parsing(text: String) {
+    EARLY_WARNINGS.lock().push(text);
+}
+
+/// Writes directly to standard error, because `RUST_LOG` must not hide a command's notes. Write errors are
+/// ignored, because there is nowhere to report them.
+fn log(level: &str, prefix: &str, text: impl Display) {
+    let message = text.to_string();
+    let line = if LOG_FORMAT.get() == Some(&LogFormat::Json) {
+        let now = timestamp(OffsetDateTime::now_utc());
+        let entry =
+            json!({ "timestamp": now, "level": level, "message": message, "target": "outbox_relay::cli" });
+        escape_json(&entry.to_string()).into_owned()
+    } else {
+        format!("{prefix}{}", escape(&message))
+    };
+    let _ = writeln!(io::stderr().lock(), "{line}");
 }
 
 /// Prints a prompt without a trailing newline.

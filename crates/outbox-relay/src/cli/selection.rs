@@ -1,12 +1,15 @@
 //! Defines the filter and confirmation options that several commands share.
 
+use std::collections::HashSet;
+use std::convert::Infallible;
+
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use outbox_store::{EventFilter, EventState};
-use time::OffsetDateTime;
 use uuid::Uuid;
 
 use crate::command::CommandLine;
+use crate::operate::typed_time::TypedTime;
 use crate::operate::{filter, groups};
 
 pub(super) const FILTER_HEADING: &str = "Filters";
@@ -16,15 +19,33 @@ pub(super) fn id(text: &str) -> Result<Uuid, uuid::Error> {
     text.trim().parse()
 }
 
-/// A time, with the text that it was parsed from.
-#[derive(Clone, Debug)]
-pub(super) struct TypedTime {
-    pub(super) at: OffsetDateTime,
-    pub(super) text: String,
+/// Removes the whitespace around an event id. Other text is unchanged, because a queue name can contain spaces.
+pub(super) fn queue_or_id(text: &str) -> Result<String, Infallible> {
+    Ok(if id(text).is_ok() { text.trim() } else { text }.to_owned())
 }
 
-fn time(text: &str) -> Result<TypedTime, String> {
-    Ok(TypedTime { at: filter::time(text).map_err(|error| error.to_string())?, text: text.to_owned() })
+/// A value of `--status`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Status {
+    State(EventState),
+    /// The discarded events that were cancelled instead of being dead letters.
+    Cancelled,
+}
+
+impl Status {
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
+        match text.trim().to_lowercase().as_str() {
+            "cancelled" | "canceled" => Ok(Self::Cancelled),
+            _ => filter::state(text).map(Self::State),
+        }
+    }
+
+    pub(super) fn state(self) -> EventState {
+        match self {
+            Self::State(state) => state,
+            Self::Cancelled => EventState::Discarded,
+        }
+    }
 }
 
 /// Options that select events. An event must match all of them.
@@ -40,9 +61,10 @@ pub(super) struct FilterArgs {
 
     /// Match this event type
     #[arg(long = "type", value_name = "TYPE", help_heading = FILTER_HEADING)]
-    event_type: Option<String>,
+    pub(super) event_type: Option<String>,
 
-    /// Match this ordering key (aggregate type and id), such as Order/101
+    /// Match this ordering key (aggregate type and id), such as Order/101. If the type contains a slash and the key is
+    /// ambiguous, write that slash as \/
     #[arg(long, value_name = "TYPE/ID", value_parser = filter::key, help_heading = FILTER_HEADING)]
     key: Option<(String, String)>,
 
@@ -55,21 +77,24 @@ pub(super) struct FilterArgs {
     #[arg(long, value_name = "GROUP", value_parser = groups::parse_id, help_heading = FILTER_HEADING)]
     pub(super) group: Option<String>,
 
-    /// Match events at or after this time, such as 2h (two hours ago), 14:00, yesterday or "2026-12-24 14:00"
-    /// (UTC). A time of day that is still in the future means that time yesterday. An event's time is when it
-    /// was delivered or failed. For a waiting event, it is when the event was enqueued
-    #[arg(long, value_name = "TIME", value_parser = time, help_heading = FILTER_HEADING)]
+    /// Match events at or after this time, such as 2h (two hours ago), 14:00, yesterday or "2026-12-24 14:00+01".
+    /// A time without a zone is UTC. A time of day that is still in the future means that time yesterday. An
+    /// event's time is when it was delivered or failed. For a waiting event, it is when the event was enqueued
+    #[arg(long, value_name = "TIME", value_parser = TypedTime::parse, allow_hyphen_values = true)]
+    #[arg( help_heading = FILTER_HEADING)]
     pub(super) since: Option<TypedTime>,
 
     /// Match events before this time
-    #[arg(long, value_name = "TIME", value_parser = time, help_heading = FILTER_HEADING)]
+    #[arg(long, value_name = "TIME", value_parser = TypedTime::parse, allow_hyphen_values = true)]
+    #[arg( help_heading = FILTER_HEADING)]
     pub(super) until: Option<TypedTime>,
 }
 
 impl FilterArgs {
     pub(super) fn filter(&self, states: Vec<EventState>) -> EventFilter {
         let mut filter = EventFilter::default();
-        filter.ids.clone_from(&self.ids);
+        let mut seen = HashSet::new();
+        filter.ids.extend(self.ids.iter().filter(|id| seen.insert(**id)));
         filter.queue.clone_from(&self.queue);
         filter.event_type.clone_from(&self.event_type);
         filter.key.clone_from(&self.key);

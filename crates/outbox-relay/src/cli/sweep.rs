@@ -6,9 +6,9 @@ use std::sync::Arc;
 use outbox_store::{QueuePolicy, Store, StoreError};
 use outbox_sweeper::Sweeper;
 
-use super::database;
 use super::failure::Failure;
 use super::out::{self, Format};
+use super::{announce, database};
 use crate::command::CommandLine;
 use crate::config::ResolvedConfig;
 use crate::operate::format::number;
@@ -16,10 +16,11 @@ use crate::operate::format::number;
 /// Runs `outbox sweep`.
 pub(super) async fn sweep(settings: &ResolvedConfig, format: Format) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
+    announce::database(settings);
     let (queues, unreadable) = policies(settings, store.as_ref()).await?;
     if queues.is_empty() && unreadable.is_empty() {
-        out::note(format_args!(
-            "warning: no queue is configured, so there is nothing to sweep: see `{}`",
+        out::warning(format_args!(
+            "no queue is configured, so there is nothing to sweep: see `{}`",
             CommandLine::new("config show")
         ));
     }

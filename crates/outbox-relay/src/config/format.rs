@@ -58,15 +58,15 @@ pub(crate) struct QueueOptions {
     #[serde(serialize_with = "size_text")]
     pub(crate) batch_bytes: ByteSize,
     /// How long a claim lasts before the sweeper may requeue its events.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "outbox_store::duration")]
     pub(crate) lease: Duration,
     /// The time limit for publishing a batch, measured from when the relay starts to claim the batch.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "outbox_store::duration")]
     pub(crate) publish_timeout: Duration,
     /// Whether delivered events are kept or deleted.
     pub(crate) published: Published,
-    /// How long delivered rows are kept.
-    #[serde(with = "humantime_serde")]
+    /// How long delivered rows are kept. `"forever"` in the file stands for 1,000 years.
+    #[serde(with = "outbox_store::duration::or_forever")]
     pub(crate) keep_for: Duration,
     /// How long dead letters are kept. `None` (`"off"` in the file) keeps them indefinitely.
     #[serde(with = "outbox_store::duration_or_off")]
@@ -106,7 +106,7 @@ impl Default for QueueOptions {
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct SweeperOptions {
     /// Time between sweeps.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "outbox_store::duration")]
     pub(crate) interval: Duration,
 }
 
@@ -138,7 +138,7 @@ pub(crate) struct RelayOptions {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) name: Option<String>,
     /// The time limit for a graceful shutdown.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "outbox_store::duration")]
     pub(crate) shutdown_grace: Duration,
 }
 

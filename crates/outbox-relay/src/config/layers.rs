@@ -202,7 +202,8 @@ pub(super) fn unquoted(text: &str) -> &str {
     between('"').or_else(|| between('\'')).unwrap_or(text)
 }
 
-fn insert(dict: &mut Dict, path: &[String], value: Value) {
+/// Sets the value at `path`, and creates any missing tables.
+pub(super) fn insert(dict: &mut Dict, path: &[String], value: Value) {
     match path {
         [] => {}
         [last] => {

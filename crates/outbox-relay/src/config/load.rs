@@ -8,8 +8,8 @@ use figment::value::Dict;
 use super::error::ConfigError;
 use super::format::FileConfig;
 use super::layers::{self, Layer};
-use super::read;
 use super::secrets::{resolve_secret_files, secret_files};
+use super::{read, spelling};
 
 /// A parsed configuration that has not been validated yet, with the origin of each value.
 #[derive(Clone, Debug)]
@@ -94,6 +94,7 @@ impl LoadedConfig {
         let secret_files = secret_files(&found);
         for layer in &mut found {
             resolve_secret_files(layer, &mut problems);
+            spelling::normalize_listen(layer);
         }
         ConfigError::unless_empty(problems)?;
         let mut config: FileConfig = read::read(&mut found, &mut warnings)?;

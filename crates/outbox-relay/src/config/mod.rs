@@ -15,6 +15,7 @@ pub(crate) mod load;
 mod read;
 pub(crate) mod resolve;
 pub(crate) mod secrets;
+mod spelling;
 mod syntax;
 #[cfg(test)]
 mod tests;

@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 
 use super::error::ConfigError;
 use super::layers::{Layer, Origin, merge, unquoted};
+use super::spelling::respell;
 use crate::hints::{closest, quoted, suggestion};
 
 /// Deserializes the merged layers and reports all invalid values at once. Serde stops at the first error, so
@@ -31,7 +32,9 @@ pub(super) fn read<T: DeserializeOwned>(
             problems.push(error.to_string());
             return Err(ConfigError { problems });
         };
-        if let Some(parsed) = parse_string_value(source, &error.path) {
+        let text = source.get(&error.path).and_then(Value::as_str);
+        let respelled = text.and_then(|text| respell(text, &error));
+        if let Some(parsed) = respelled.or_else(|| parse_string_value(source, &error.path)) {
             source.put(&error.path, parsed);
             continue;
         }
@@ -97,7 +100,13 @@ fn allowed(expected: &str, in_file: bool) -> Cow<'_, str> {
             [r#"a size such as "16MiB""#, "a size such as 16MiB"]
         }
         expected if expected.contains("duration") => {
-            [r#"a duration in quotes, such as "20s", "5m" or "4h""#, "a duration, such as 20s, 5m or 4h"]
+            let examples = if in_file {
+                r#" in quotes, such as "20s", "5m" or "4h""#
+            } else {
+                ", such as 20s, 5m or 4h"
+            };
+            let keyword = expected.split_once(" or ").map(|(_, keyword)| format!(", or {keyword}"));
+            return format!("a duration{examples}{}", keyword.unwrap_or_default()).into();
         }
         expected if expected.contains("string") => ["text in quotes", "text"],
         expected if expected.contains("map") || expected.starts_with("struct") => ["a table", "a table"],

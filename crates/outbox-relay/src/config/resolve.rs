@@ -17,9 +17,9 @@ use serde::Deserialize;
 use super::error::ConfigError;
 use super::format::{FileConfig, HttpOptions, QueueOptions, SINK_ONLY_KEYS};
 use super::layers::{Origin, origin_of};
-use super::listen;
 use super::load::{LoadedConfig, Sinks};
 use super::workers::WorkersConfig;
+use super::{listen, spelling};
 use crate::hints::{closest, quoted, suggestion};
 use crate::route::DestinationTemplate;
 use crate::settings::{Backoff, EnvelopeFormat, ResolvedQueue, settle_margin};
@@ -91,6 +91,12 @@ impl LoadedConfig {
         let mut problems = Vec::new();
         let store = self.store().map_err(|error| problems.extend(error.problems));
         let sinks = self.sinks(&mut problems);
+        self.warnings.extend(spelling::months_warnings::<FileConfig>(
+            &self.explicit_values()?,
+            &[],
+            &self.layers,
+        ));
+        self.warnings.extend(spelling::retention_warnings(&self.config, &self.layers));
         let config = &self.config;
         let (mut queues, mut job_queues) = (Vec::new(), BTreeMap::new());
         for (name, queue) in &config.queues {
@@ -180,16 +186,30 @@ impl LoadedConfig {
         }
         let envelope = match table.remove("envelope") {
             None => EnvelopeFormat::default(),
-            Some(value) => {
-                value.deserialize().map_err(|error| self.sink_problem(name, &["envelope"], &error))?
-            }
+            Some(value) => value
+                .deserialize()
+                .or_else(|error| match value.as_str().and_then(|text| spelling::respell(text, &error)) {
+                    Some(respelled) => respelled.deserialize().map_err(Box::new),
+                    None => Err(Box::new(error)),
+                })
+                .map_err(|error| self.sink_problem(name, &["envelope"], &error))?,
         };
         loop {
             let value = Value::Dict(Tag::Default, table.clone());
             let error = match SinkSpec::deserialize(&value) {
-                Ok(spec) => return Ok(ResolvedSink { spec, envelope }),
+                Ok(spec) => {
+                    self.warnings.extend(spelling::months_warnings::<SinkSpec>(
+                        &table,
+                        &["sinks", name],
+                        &self.layers,
+                    ));
+                    return Ok(ResolvedSink { spec, envelope });
+                }
                 Err(error) => error,
             };
+            if spelling::respell_option(&mut table, &error) {
+                continue;
+            }
             match &error.kind {
                 ErrorKind::UnknownField(field, allowed) if self.is_from_environment(name, field) => {
                     let path = sink_path(name, &[field]);

@@ -1,64 +1,65 @@
 //! Parses event filters from user input, and formats them as command-line options.
 
-use outbox_store::{CANCELLED, EventFilter, EventState, StoredEvent};
-use time::format_description::BorrowedFormatItem;
+use outbox_store::{AdminStore, CANCELLED, EventFilter, EventState, StoreError, StoredEvent};
+use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
-use time::macros::format_description;
-use time::{Date, OffsetDateTime, PrimitiveDateTime, Time};
 
+use super::typed_time::TypedTime;
 use crate::command::CommandLine;
 
-/// The format of a plain date, which is interpreted as midnight UTC.
-const DATE: &[BorrowedFormatItem<'_>] = format_description!("[year]-[month]-[day]");
-const DATE_TIME: &[BorrowedFormatItem<'_>] =
-    format_description!("[year]-[month]-[day][first [T][ ]][hour]:[minute][optional [:[second]]]");
-const CLOCK: &[BorrowedFormatItem<'_>] =
-    format_description!("[hour padding:none]:[minute][optional [:[second]]]");
+/// The maximum number of ways to split a key that [`resolve_key`] tries.
+const MAX_KEY_SPLITS: usize = 8;
 
-/// Parses a time such as `2026-12-24T14:00:00Z`, `2026-12-24 14:00`, `today`, `yesterday` or `2h` (two hours
-/// ago). A time of day such as `14:00` means its most recent occurrence.
+/// Parses a time as [`TypedTime::parse`] does.
 pub(crate) fn time(text: &str) -> Result<OffsetDateTime, String> {
-    time_at(text.trim(), OffsetDateTime::now_utc())
+    TypedTime::parse(text).map(|time| time.at)
 }
 
-fn time_at(text: &str, now: OffsetDateTime) -> Result<OffsetDateTime, String> {
-    let midnight = now.replace_time(Time::MIDNIGHT);
-    match text {
-        "now" => return Ok(now),
-        "today" => return Ok(midnight),
-        "yesterday" => return Ok(midnight - time::Duration::DAY),
-        _ => {}
+/// Parses an ordering key such as `Order/101`. The first slash separates the aggregate type from the id, but
+/// `\/` is a slash within the type. Use [`resolve_key`] to find a type whose slashes are not escaped.
+pub(crate) fn key(text: &str) -> Result<(String, String), &'static str> {
+    let slashes = || text.match_indices('/').map(|(at, _)| at);
+    let at = slashes().find(|at| !text[..*at].ends_with('\\')).or_else(|| slashes().next());
+    let at = at.ok_or("expected TYPE/ID, such as Order/101")?;
+    Ok((text[..at].replace("\\/", "/"), text[at + 1..].to_owned()))
+}
+
+/// Formats an ordering key as [`key`] accepts it.
+pub(crate) fn key_text((kind, id): &(String, String)) -> String {
+    format!("{}/{id}", kind.replace('/', "\\/"))
+}
+
+/// Returns the filter with its key split at the first slash for which events exist. For example, `shop/Order/1`
+/// becomes the type `shop/Order` and the id `1`, unless there is an event with the type `shop` and the id
+/// `Order/1`. `window` limits the search as in [`AdminStore::find`].
+pub(crate) async fn resolve_key(
+    admin: &dyn AdminStore,
+    filter: &EventFilter,
+    window: u32,
+) -> Result<EventFilter, StoreError> {
+    let mut resolved = filter.clone();
+    let Some((kind, id)) = filter.key.as_ref().filter(|(_, id)| id.contains('/')) else {
+        return Ok(resolved);
+    };
+    let mut keys = vec![(kind.clone(), id.clone())];
+    keys.extend(
+        id.match_indices('/').map(|(at, _)| (format!("{kind}/{}", &id[..at]), id[at + 1..].to_owned())),
+    );
+    // Ignore the state, type and error. An action must not move on to another key once it has changed this one.
+    let mut probe = EventFilter::default();
+    probe.queue.clone_from(&filter.queue);
+    if window != u32::MAX {
+        // The time range positions the window.
+        (probe.since, probe.until) = (filter.since, filter.until);
     }
-    if let Ok(time) = OffsetDateTime::parse(text, &Rfc3339) {
-        return Ok(time);
-    }
-    if let Ok(time) = PrimitiveDateTime::parse(text.trim_end_matches('Z'), DATE_TIME) {
-        return Ok(time.assume_utc());
-    }
-    if let Ok(date) = Date::parse(text, DATE) {
-        return Ok(date.midnight().assume_utc());
-    }
-    if let Ok(clock) = Time::parse(text, CLOCK) {
-        let today = now.replace_time(clock);
-        return Ok(if today > now { today - time::Duration::DAY } else { today });
-    }
-    match humantime::parse_duration(text.strip_suffix(" ago").unwrap_or(text)) {
-        Ok(ago) => now
-            .checked_sub(ago.try_into().unwrap_or(time::Duration::MAX))
-            .ok_or_else(|| "the time is too far in the past".to_owned()),
-        Err(_) => {
-            Err("expected a UTC time such as \"2026-12-24 14:00\", 14:00 or yesterday, or an age such as 2h"
-                .to_owned())
+    for key in keys.into_iter().take(MAX_KEY_SPLITS) {
+        probe.key = Some(key);
+        if !admin.find(&probe, window, 1).await?.events.is_empty() {
+            resolved.key = probe.key;
+            break;
         }
     }
-}
-
-/// Parses an ordering key such as `Order/101`. The first slash separates the aggregate type from the id.
-pub(crate) fn key(text: &str) -> Result<(String, String), &'static str> {
-    match text.split_once('/') {
-        Some((kind, id)) => Ok((kind.to_owned(), id.to_owned())),
-        None => Err("expected TYPE/ID, such as Order/101"),
-    }
+    Ok(resolved)
 }
 
 /// Returns the name of a state as `--status` accepts it.
@@ -83,7 +84,7 @@ pub(crate) fn state_label(event: &StoredEvent) -> &'static str {
 
 /// Parses a state name. Values of the `status` column, such as `PENDING`, are accepted too.
 pub(crate) fn state(text: &str) -> Result<EventState, String> {
-    let word = text.to_lowercase();
+    let word = text.trim().to_lowercase().replace(['_', ' '], "-").replace("inflight", "in-flight");
     let found = EventState::ALL.into_iter().find(|state| {
         state_name(*state) == word
             || *state != EventState::Discarded && state.status().eq_ignore_ascii_case(&word)
@@ -101,7 +102,7 @@ impl CommandLine {
         self.options("id", filter.ids.iter().map(ToString::to_string))
             .options("queue", &filter.queue)
             .options("type", &filter.event_type)
-            .options("key", filter.key.as_ref().map(|(kind, id)| format!("{kind}/{id}")))
+            .options("key", filter.key.as_ref().map(key_text))
             .options("error", &filter.error)
             .options("group", group)
             .options("since", filter.since.map(exact))
@@ -113,32 +114,15 @@ impl CommandLine {
 
 #[cfg(test)]
 mod tests {
-    use time::macros::datetime;
-
     use super::*;
 
     #[test]
-    fn absolute_and_relative_times_are_parsed() {
-        let now = datetime!(2026-12-24 15:30:10 UTC);
-        for (text, expected) in [
-            ("2026-12-15T14:00:00Z", datetime!(2026-12-15 14:00 UTC)),
-            ("2026-12-15T14:00:00+01:00", datetime!(2026-12-15 13:00 UTC)),
-            ("2026-12-15 14:00", datetime!(2026-12-15 14:00 UTC)),
-            ("2026-12-15T14:00:30", datetime!(2026-12-15 14:00:30 UTC)),
-            ("2026-12-15", datetime!(2026-12-15 0:00 UTC)),
-            ("14:05", datetime!(2026-12-24 14:05 UTC)),
-            ("4:05", datetime!(2026-12-24 4:05 UTC)),
-            ("22:00", datetime!(2026-12-23 22:00 UTC)),
-            ("2026-12-15T14:00Z", datetime!(2026-12-15 14:00 UTC)),
-            ("yesterday", datetime!(2026-12-23 0:00 UTC)),
-            ("today", datetime!(2026-12-24 0:00 UTC)),
-            ("30m", datetime!(2026-12-24 15:00:10 UTC)),
-            ("2h ago", datetime!(2026-12-24 13:30:10 UTC)),
-        ] {
-            assert_eq!(time_at(text, now), Ok(expected), "{text}");
-        }
-        for text in ["", "soon", "25:00", "2026-13-01", "999999999999y"] {
-            assert!(time_at(text, now).is_err(), "{text}");
+    fn a_formatted_key_is_parsed_to_the_same_key() {
+        for (kind, id) in
+            [("Order", "1"), ("Order", "1/2"), ("shop/Order", "1/2"), ("App\\Order", "\\/"), ("a\\", "1")]
+        {
+            let expected = (kind.to_owned(), id.to_owned());
+            assert_eq!(key(&key_text(&expected)), Ok(expected));
         }
     }
 

@@ -8,6 +8,7 @@ use sha2::{Digest, Sha256};
 use time::OffsetDateTime;
 use uuid::Uuid;
 
+use super::filter::resolve_key;
 use super::view::SEARCH_WINDOW;
 use crate::command::is_copyable;
 
@@ -85,7 +86,7 @@ pub(crate) async fn members(
     filter: &EventFilter,
     group_id: &str,
 ) -> Result<Vec<Uuid>, StoreError> {
-    let mut filter = filter.clone();
+    let mut filter = resolve_key(admin, filter, u32::MAX).await?;
     if filter.states.is_empty() {
         filter.states.push(EventState::Failed);
     }
@@ -109,7 +110,9 @@ pub(crate) async fn find(
     group: Option<&str>,
     limit: u32,
 ) -> Result<FoundEvents, StoreError> {
-    let Some(group_id) = group else { return admin.find(filter, SEARCH_WINDOW, limit).await };
+    let Some(group_id) = group else {
+        return admin.find(&resolve_key(admin, filter, SEARCH_WINDOW).await?, SEARCH_WINDOW, limit).await;
+    };
     let mut found = FoundEvents::of(Vec::new(), limit, true);
     for ids in members(admin, filter, group_id).await?.chunks(PAGE_SIZE as usize) {
         found.events.extend(admin.find(&EventFilter::ids(ids.to_vec()), PAGE_SIZE, PAGE_SIZE).await?.events);
@@ -125,7 +128,7 @@ pub(crate) async fn groups(
     filter: &EventFilter,
     only: Option<&str>,
 ) -> Result<(Vec<Group>, bool), StoreError> {
-    let mut failed = filter.clone();
+    let mut failed = resolve_key(admin, filter, MAX_GROUPED_EVENTS).await?;
     failed.states = vec![EventState::Failed];
     let found = match only {
         Some(_) => find(admin, &failed, only, MAX_GROUPED_EVENTS).await?,

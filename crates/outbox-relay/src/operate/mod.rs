@@ -13,5 +13,6 @@ pub(crate) mod moves;
 pub(crate) mod reason;
 pub(crate) mod reasons;
 pub(crate) mod relay_view;
+pub(crate) mod typed_time;
 pub(crate) mod undo;
 pub(crate) mod view;

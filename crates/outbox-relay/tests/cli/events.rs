@@ -30,7 +30,7 @@ fn filters_select_events() {
     assert_eq!(types(&list(&["--type", "Created", "--until", "1h"])), [""; 0]);
     let cut = sandbox.run(&["list", "--limit", "2"]);
     assert!(cut.stderr.contains("there may be more"), "{cut:?}");
-    assert!(sandbox.run(&["list", "--since", "soonish"]).stderr.contains("expected a UTC time"));
+    assert!(sandbox.run(&["list", "--since", "soonish"]).stderr.contains("expected a time such as"));
 
     let id = list(&["--type", "Paid"])[0]["id"].as_str().unwrap().to_owned();
     let shown = sandbox.run(&["show", &id]).success();
@@ -72,7 +72,7 @@ fn actions_are_logged_and_can_be_undone() {
 fn replay_sends_delivered_events_again() {
     let sandbox = with_events();
     let again = sandbox.run(&["replay", "--queue", "default", "--since", "2h", "--rate", "1000"]);
-    assert!(again.stderr.is_empty(), "expected no retention warning: {again:?}");
+    assert!(again.messages().is_empty(), "expected no retention warning: {again:?}");
     assert_eq!(again.success(), "Queued 3 events for replay\n");
     sandbox.run(&["run", "--once"]).success();
     let ids = |events: &[Value]| events.iter().map(|event| event["id"].clone()).collect::<Vec<_>>();

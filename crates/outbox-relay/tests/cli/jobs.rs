@@ -57,7 +57,7 @@ fn enqueue_points_out_likely_mistakes() {
     ] {
         let line = format!("enqueue --set=queues.mail.workers=true {options}");
         let outcome = sandbox.run(&line.split(' ').collect::<Vec<_>>());
-        assert_eq!((outcome.code, outcome.stderr.is_empty()), (code, expected.is_empty()), "{outcome:?}");
+        assert_eq!((outcome.code, outcome.messages().is_empty()), (code, expected.is_empty()), "{outcome:?}");
         assert_contains(&outcome.stderr, &[expected]);
     }
 }

@@ -33,11 +33,17 @@ impl Outcome {
         self.stdout
     }
 
+    /// Returns the lines of standard error, except those that only name the database and the time range.
+    pub(crate) fn messages(&self) -> Vec<&str> {
+        let is_context = |line: &str| line.starts_with("Database: ") || line.starts_with("Time range: ");
+        self.stderr.lines().filter(|line| !is_context(line)).collect()
+    }
+
     /// Asserts the exit code, and returns the single error line without its `error: ` prefix.
     #[track_caller]
     pub(crate) fn error(&self, code: i32) -> String {
         assert_eq!(self.code, code, "{self:?}");
-        let lines: Vec<&str> = self.stderr.lines().collect();
+        let lines = self.messages();
         assert_eq!(lines.len(), 1, "{self:?}");
         lines[0].strip_prefix("error: ").unwrap_or_else(|| panic!("{self:?}")).to_owned()
     }

@@ -65,7 +65,7 @@ fn a_move_is_not_undone_while_an_event_is_in_flight() {
 #[test]
 fn a_move_warns_when_later_events_were_delivered() {
     let sandbox = misspelt();
-    assert_eq!(run(&sandbox, "move --all --to default --dry-run").stderr, "");
+    assert_eq!(run(&sandbox, "move --all --to default --dry-run").messages(), [""; 0]);
     sandbox.enqueue("1");
     run_all(&sandbox, &["run --once"]);
     let outcome = run(&sandbox, "move --all --to default");

@@ -49,10 +49,10 @@ pub struct Config {
     #[serde(default = "concurrency", deserialize_with = "options::lenient")]
     pub concurrency: u32,
     /// The timeout for DNS resolution, connecting and the TLS handshake together.
-    #[serde(default = "connect_timeout", with = "humantime_serde")]
+    #[serde(default = "connect_timeout", with = "outbox_store::duration")]
     pub connect_timeout: Duration,
     /// The timeout for receiving the response headers. The queue's `publish_timeout` also applies.
-    #[serde(default = "request_timeout", with = "humantime_serde")]
+    #[serde(default = "request_timeout", with = "outbox_store::duration")]
     pub request_timeout: Duration,
     /// Whether to allow connections to loopback, private, link-local and other non-public addresses.
     #[serde(default, deserialize_with = "options::lenient")]

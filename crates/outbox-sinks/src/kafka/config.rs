@@ -41,7 +41,7 @@ pub struct Config {
     #[serde(default)]
     pub compression: Compression,
     /// How long the producer waits for more messages before it sends a batch.
-    #[serde(default = "default_linger", with = "humantime_serde")]
+    #[serde(default = "default_linger", with = "outbox_store::duration")]
     pub linger: Duration,
     /// Maximum size of a producer batch in bytes. Keep it below the `max.message.bytes` of every topic.
     #[serde(default = "default_batch_size", deserialize_with = "lenient")]
@@ -54,10 +54,10 @@ pub struct Config {
     pub partitioner: Partitioner,
     /// How long a broker may wait for its replicas. The request is retried if the broker does not respond
     /// within this timeout plus one second.
-    #[serde(default = "default_request_timeout", with = "humantime_serde")]
+    #[serde(default = "default_request_timeout", with = "outbox_store::duration")]
     pub request_timeout: Duration,
     /// Timeout for establishing a connection, including the TLS and SASL handshakes.
-    #[serde(default = "default_connect_timeout", with = "humantime_serde")]
+    #[serde(default = "default_connect_timeout", with = "outbox_store::duration")]
     pub connect_timeout: Duration,
     /// Whether to connect with TLS. Requires the cargo feature `kafka-tls`.
     #[serde(default, deserialize_with = "lenient")]

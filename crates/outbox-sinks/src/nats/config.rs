@@ -55,7 +55,7 @@ pub struct Config {
     /// The JetStream domain to use. Defaults to the domain of the connected server.
     pub domain: Option<String>,
     /// How long to wait for an acknowledgement before checking whether a stream captures the subject.
-    #[serde(default = "ack_timeout", with = "humantime_serde")]
+    #[serde(default = "ack_timeout", with = "outbox_store::duration")]
     pub ack_timeout: Duration,
     /// Whether to create `stream` when no stream captures a subject. If `false`, events for that subject wait
     /// until a matching stream exists.
@@ -69,7 +69,7 @@ pub struct Config {
     #[serde(default = "replicas", deserialize_with = "options::lenient")]
     pub replicas: usize,
     /// How long the created stream retains messages. Unlimited by default.
-    #[serde(default, with = "humantime_serde")]
+    #[serde(default, with = "outbox_store::duration::optional")]
     pub max_age: Option<Duration>,
 }
 

@@ -51,10 +51,10 @@ pub struct Config {
     #[serde(default = "default_in_flight", deserialize_with = "lenient")]
     pub max_in_flight: usize,
     /// Timeout for connecting and authenticating.
-    #[serde(default = "default_timeout", with = "humantime_serde")]
+    #[serde(default = "default_timeout", with = "outbox_store::duration")]
     pub connection_timeout: Duration,
     /// The AMQP heartbeat interval. A connection is closed after two intervals without traffic.
-    #[serde(default = "default_heartbeat", with = "humantime_serde")]
+    #[serde(default = "default_heartbeat", with = "outbox_store::duration")]
     pub heartbeat: Duration,
     /// PEM file with additional CA certificates used to verify the server.
     #[serde(default)]

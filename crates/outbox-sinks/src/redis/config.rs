@@ -59,7 +59,7 @@ pub struct Config {
     #[serde(default, deserialize_with = "options::lenient")]
     pub wait_aof: bool,
     /// Timeout for the confirmations that `wait_replicas` and `wait_aof` require.
-    #[serde(default = "wait_timeout", with = "humantime_serde")]
+    #[serde(default = "wait_timeout", with = "outbox_store::duration")]
     pub wait_timeout: Duration,
 }
 

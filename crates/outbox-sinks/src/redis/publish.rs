@@ -445,7 +445,7 @@ impl Confirmation {
             Some(Value::ServerError(error)) => return Some(errors::text(error)),
             _ => (false, 0),
         };
-        let within = humantime_serde::re::humantime::format_duration(self.timeout);
+        let within = humantime::format_duration(self.timeout);
         if !flushed {
             return Some(format!("the server did not flush its append-only file within {within}"));
         }

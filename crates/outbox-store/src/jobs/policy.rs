@@ -14,7 +14,7 @@ pub struct JobPolicy {
     /// Whether jobs with the same key run one at a time, in order.
     pub ordering: Ordering,
     /// How long a job may run without a heartbeat. It must be between 1 second and 12 hours.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "crate::duration")]
     pub lease: Duration,
     /// The retry limit for jobs that do not set their own. It also limits how often a lease may expire.
     pub max_retries: u32,
@@ -25,10 +25,10 @@ pub struct JobPolicy {
     /// Whether completed jobs are kept or deleted.
     pub published: Published,
     /// How long completed jobs are kept.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "crate::duration")]
     pub keep_for: Duration,
     /// How long dead letters are kept. `None` keeps them until an operator retries or discards them.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "crate::duration::optional")]
     pub failed_keep_for: Option<Duration>,
     /// The maximum total payload size of one claim, in bytes. A larger job is claimed on its own.
     pub batch_bytes: u64,

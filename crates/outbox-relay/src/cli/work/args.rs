@@ -7,6 +7,8 @@ use clap::Args;
 use outbox_schema::MAX_QUEUE_BYTES;
 use outbox_store::JobPolicy;
 
+use crate::cli::announce;
+
 #[derive(Debug, Args)]
 #[command(after_help = "\
 COMMAND runs once per job, without a shell, with the payload on standard input.
@@ -40,7 +42,7 @@ pub(in crate::cli) struct WorkArgs {
     pub(super) timeout: Option<Duration>,
 
     /// How long running jobs may continue during a shutdown before they are stopped and requeued
-    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = announce::duration)]
     pub(super) grace: Duration,
 
     /// Exit when no job is running or ready to run. The exit code is 0 even if jobs have failed
@@ -64,11 +66,11 @@ fn queue(text: &str) -> Result<String, String> {
 }
 
 fn lease(text: &str) -> Result<Duration, &'static str> {
-    let lease = humantime::parse_duration(text).ok().filter(|lease| JobPolicy::LEASE_RANGE.contains(lease));
+    let lease = announce::duration(text).ok().filter(|lease| JobPolicy::LEASE_RANGE.contains(lease));
     lease.ok_or("expected a duration from 1s to 12h, such as 60s")
 }
 
 fn timeout(text: &str) -> Result<Duration, &'static str> {
-    let timeout = humantime::parse_duration(text).ok().filter(|timeout| !timeout.is_zero());
+    let timeout = announce::duration(text).ok().filter(|timeout| !timeout.is_zero());
     timeout.ok_or("expected a duration above zero, such as 5m; omit the option for no timeout")
 }
