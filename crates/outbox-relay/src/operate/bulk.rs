@@ -38,7 +38,7 @@ pub(crate) async fn select(
     filter: &EventFilter,
     group: Option<&str>,
 ) -> Result<Vec<Uuid>, StoreError> {
-    let mut filter = filter.clone();
+    let mut filter = super::filter::resolve_key(admin, filter, u32::MAX).await?;
     let eligible = states(change);
     match filter.states.is_empty() {
         true => filter.states = eligible.to_vec(),
@@ -55,7 +55,7 @@ pub(crate) async fn select(
 
 /// Counts the matching events that cannot be changed because they are in flight.
 pub(crate) async fn in_flight(admin: &dyn AdminStore, filter: &EventFilter) -> Result<u64, StoreError> {
-    let mut filter = filter.clone();
+    let mut filter = super::filter::resolve_key(admin, filter, u32::MAX).await?;
     filter.states = vec![EventState::InFlight];
     Ok(admin.ids(&filter).await?.len() as u64)
 }
