@@ -1,43 +1,71 @@
 //! Checkpoints the write-ahead log (WAL), and truncates a WAL file that has grown large.
 
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use outbox_store::WalCheckpoint;
-use rusqlite::Connection;
+use rusqlite::{Connection, Transaction, TransactionBehavior};
 
-use crate::error::Error;
+use crate::error::{Error, is_busy};
 
 /// A larger WAL file is truncated. A smaller one is kept, because overwriting a file is faster than growing it.
 /// With SQLite's automatic checkpoints, the file normally stays at about 4 MiB.
 const MAX_KEPT_BYTES: u64 = 16 << 20;
 
-/// How often one checkpoint tries to truncate the file. An attempt fails if another connection is using the WAL.
-const MAX_TRUNCATE_ATTEMPTS: u32 = 20;
-const TRUNCATE_RETRY_INTERVAL: Duration = Duration::from_millis(10);
+/// How much the file is shortened at a time. SQLite holds the write lock meanwhile, and a file system can take
+/// half a second per gigabyte.
+const TRUNCATE_STEP_BYTES: u64 = 32 << 20;
+
+/// The pause between steps, which lets other connections write.
+const STEP_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Truncation is left to the next checkpoint after this time, or after this many consecutive steps found another
+/// connection using the WAL.
+const TRUNCATE_TIMEOUT: Duration = Duration::from_secs(5);
+const MAX_FAILED_STEPS: u32 = 20;
 
 /// Copies the WAL at `wal` into the database, without waiting for other connections.
 pub(crate) fn run(conn: &Connection, wal: &Path) -> Result<WalCheckpoint, Error> {
-    // A TRUNCATE checkpoint holds the write lock while it waits for readers, so it must never wait.
+    // RESTART and TRUNCATE checkpoints hold the write lock while they wait for readers, so they must never wait.
     conn.busy_timeout(Duration::ZERO)?;
     let size = || std::fs::metadata(wal).map_or(0, |meta| meta.len());
     let mut progress = checkpoint(conn, "PASSIVE")?;
-    for _ in 0..MAX_TRUNCATE_ATTEMPTS {
-        if size() <= MAX_KEPT_BYTES {
-            break;
-        }
-        // Wait for a complete PASSIVE checkpoint, so that little is left to copy under the write lock.
-        if progress.is_complete() && checkpoint(conn, "TRUNCATE")?.is_complete() {
-            break;
-        }
-        std::thread::sleep(TRUNCATE_RETRY_INTERVAL);
+    let (started, mut failed_steps) = (Instant::now(), 0);
+    while size() > MAX_KEPT_BYTES && failed_steps < MAX_FAILED_STEPS && started.elapsed() < TRUNCATE_TIMEOUT {
+        std::thread::sleep(STEP_INTERVAL);
+        // Catch up with recent commits first, so that little is left to copy under the write lock.
         progress = checkpoint(conn, "PASSIVE")?;
+        let before = size();
+        if progress.is_complete() {
+            shorten(conn, before.saturating_sub(TRUNCATE_STEP_BYTES))?;
+        }
+        failed_steps = if size() < before { 0 } else { failed_steps + 1 };
     }
     Ok(WalCheckpoint {
         wal_frames: progress.frames.max(0).cast_unsigned(),
         checkpointed_frames: progress.copied.max(0).cast_unsigned(),
         wal_bytes: size(),
     })
+}
+
+/// Shortens the WAL file to `bytes`, unless another connection is using the WAL.
+fn shorten(conn: &Connection, bytes: u64) -> Result<(), Error> {
+    if bytes <= MAX_KEPT_BYTES {
+        return checkpoint(conn, "TRUNCATE").map(drop);
+    }
+    if !checkpoint(conn, "RESTART")?.is_complete() {
+        return Ok(());
+    }
+    // The first commit after a restart shortens the file to its own connection's limit. Rewriting the user version
+    // with its current value is a commit that changes nothing.
+    conn.pragma_update(None, "journal_size_limit", bytes)?;
+    let transaction = match Transaction::new_unchecked(conn, TransactionBehavior::Immediate) {
+        Err(error) if is_busy(&error) => return Ok(()),
+        begun => begun?,
+    };
+    let version: i32 = transaction.pragma_query_value(None, "user_version", |row| row.get(0))?;
+    transaction.pragma_update(None, "user_version", version)?;
+    Ok(transaction.commit()?)
 }
 
 /// The result of `PRAGMA wal_checkpoint`.

@@ -513,7 +513,8 @@ async fn parked_rows_are_claimed_when_a_queue_becomes_unordered() {
 
 #[tokio::test]
 async fn a_large_wal_is_truncated_once_no_other_connection_uses_it() {
-    const LARGE: u64 = 20 << 20;
+    // Large enough to be truncated in two steps.
+    const LARGE: u64 = 50 << 20;
     let database = Database::new();
     let _creator = database.store().await;
     // SQLite puts the WAL next to the target of a symbolic link.
@@ -529,6 +530,7 @@ async fn a_large_wal_is_truncated_once_no_other_connection_uses_it() {
     let (reader, writer) = (database.application(), database.application());
     let begin_reading = || reader.execute_batch("BEGIN; SELECT count(*) FROM outbox_tasks").expect("read");
 
+    writer.pragma_update(None, "user_version", -7).expect("set the version");
     begin_reading();
     writer.execute_batch(&format!("CREATE TABLE filler AS SELECT zeroblob({LARGE})")).expect("write");
     assert!(wal_bytes().await > LARGE, "the reader needs the old pages");
@@ -542,7 +544,9 @@ async fn a_large_wal_is_truncated_once_no_other_connection_uses_it() {
     assert!(wal_bytes().await > LARGE, "the application holds the write lock");
 
     writer.execute_batch("COMMIT").expect("commit");
-    assert_eq!(wal_bytes().await, 0);
+    // A checkpoint limits the time that it spends truncating, so a slow machine may need a second one.
+    assert!(wal_bytes().await == 0 || wal_bytes().await == 0);
+    assert_eq!(writer.pragma_query_value(None, "user_version", |row| row.get(0)), Ok(-7));
     insert(&writer, "k", "{}");
     assert!(wal_bytes().await > 0, "a small WAL is kept");
     assert!(matches!(store.claimer(policy()).claim().await, Ok(Claimed::Rows(_))));
