@@ -161,6 +161,19 @@ fn exposition(metrics: &PrometheusHandle) -> Response {
 mod tests {
     use super::*;
 
+    #[tokio::test]
+    async fn a_scrape_omits_the_series_of_removed_queues() {
+        let recorder = PrometheusBuilder::new().build_recorder();
+        metrics::with_local_recorder(&recorder, || {
+            crate::metrics::unserved("empty", 0);
+            crate::metrics::remove_unserved("gone");
+        });
+        let body =
+            axum::body::to_bytes(exposition(&recorder.handle()).into_body(), usize::MAX).await.unwrap();
+        let text = String::from_utf8_lossy(&body);
+        assert!(text.contains("outbox_unserved{queue=\"empty\"} 0\n") && !text.contains("gone"), "{text}");
+    }
+
     #[test]
     fn the_ipv6_wildcard_falls_back_to_ipv4() {
         let unknown = io::Error::from(Errno::AFNOSUPPORT);

@@ -113,7 +113,7 @@ async fn a_signal_cancels_the_statement_on_the_server() -> Result<()> {
         sql(&mut database.admin, INSERT).await?;
     }
     database.keep_writing().await?;
-    ensure!(database.cli.succeeds(&["migrate", "up"])?.starts_with("applied 9"));
+    ensure!(database.cli.succeeds(&["migrate", "up"])?.contains("\napplied 9"));
     Ok(())
 }
 
