@@ -1,5 +1,6 @@
 //! Tests the Kafka sink's per-message reports, including misleading acknowledgements and rejections.
 
+use outbox_sinks::classify::{Classifier, FailureClass};
 use outbox_sinks::{ErrorKind, Progress, Report, Scope, SendResult};
 
 use super::*;
@@ -72,7 +73,8 @@ async fn rejecting_every_record_is_a_destination_error() {
     mock.fail(RDKafkaApiKey::Produce, &[RDKafkaRespErr::RD_KAFKA_RESP_ERR_INVALID_RECORD; 4]);
     let events = [event(1, "a", "1"), event(2, "b", "2"), event(3, "c", "3")];
     let reports = mock.sink.deliver(&to(TOPIC, &events), &Progress::new(soon())).await;
-    assert_eq!(error_kinds(&reports), [Some(ErrorKind::Place); 3], "{reports:?}");
+    let findings = Classifier::default().judge(&to(TOPIC, &events), reports);
+    assert!(findings.iter().all(|finding| finding.fault() == Some(FailureClass::Place)), "{findings:?}");
     // Reject the whole batch, then reject the first message again when it is resent on its own.
     mock.fail(RDKafkaApiKey::Produce, &[RDKafkaRespErr::RD_KAFKA_RESP_ERR_INVALID_RECORD; 2]);
     let reports = mock.sink.deliver(&to(TOPIC, &events), &Progress::new(soon())).await;
