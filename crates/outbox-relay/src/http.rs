@@ -13,6 +13,7 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
+use outbox_worker::internal::status::without_removed_series;
 use rustix::io::Errno;
 use serde::Serialize;
 use tokio::net::TcpListener;
@@ -152,12 +153,26 @@ fn json(is_healthy: bool, body: &impl Serialize) -> Response {
 }
 
 fn exposition(metrics: &PrometheusHandle) -> Response {
-    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], metrics.render()).into_response()
+    let text = without_removed_series(&metrics.render());
+    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_scrape_omits_the_series_of_removed_queues() {
+        let recorder = PrometheusBuilder::new().build_recorder();
+        metrics::with_local_recorder(&recorder, || {
+            crate::metrics::unserved("empty", 0);
+            crate::metrics::remove_unserved("gone");
+        });
+        let body =
+            axum::body::to_bytes(exposition(&recorder.handle()).into_body(), usize::MAX).await.unwrap();
+        let text = String::from_utf8_lossy(&body);
+        assert!(text.contains("outbox_unserved{queue=\"empty\"} 0\n") && !text.contains("gone"), "{text}");
+    }
 
     #[test]
     fn the_ipv6_wildcard_falls_back_to_ipv4() {

@@ -2,6 +2,7 @@
 //! scripted sink.
 
 mod authentication;
+mod bulk_actions;
 mod chaos;
 mod checker;
 mod cli;
@@ -27,6 +28,7 @@ mod shells;
 mod sinks;
 mod tls;
 mod triggers;
+mod typed_input;
 mod unreadable_rows;
 mod upgrades;
 mod why;

@@ -22,6 +22,7 @@ pub(crate) mod relay_view;
 mod retry_reasons;
 pub(crate) mod runner;
 pub(crate) mod sink_reasons;
+pub(crate) mod typed_time;
 pub(crate) mod undo;
 pub(crate) mod verdict;
 pub(crate) mod view;
