@@ -28,4 +28,5 @@ mod protocol;
 mod released;
 mod repairs;
 mod scan_cursor;
+mod search;
 mod wake_up;

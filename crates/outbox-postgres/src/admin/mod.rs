@@ -230,6 +230,10 @@ fn search(
         .bind(micros(filter.until))
         .bind(windows)
         .bind(limit)
+        .bind(filter.text.clone())
+        .bind(filter.id_prefix())
+        .bind(micros(filter.before.map(|(at, _)| at)))
+        .bind(filter.before.map(|(_, seq)| seq))
 }
 
 async fn by_id(inner: &Inner, ids: &[Uuid]) -> Result<Vec<StoredEvent>, StoreError> {

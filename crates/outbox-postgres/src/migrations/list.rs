@@ -136,6 +136,7 @@ pub(super) const FUNCTIONS: &[&str] = functions![
     "escape_text_v1",
     "failed_v1",
     "find_events_v1",
+    "find_events_v2",
     "has_changed_keys_v1",
     "heartbeat_job_v1",
     "hold_key_v1",

@@ -82,7 +82,11 @@ fn search<T>(
                 filter.since.map(timestamp),
                 filter.until.map(timestamp),
                 filter.looks_at(kind, window, limit),
-                limit
+                limit,
+                filter.text,
+                filter.id_prefix(),
+                filter.before.map(|(at, _)| timestamp(at)),
+                filter.before.map(|(_, seq)| seq),
             ])?;
             while let Some(row) = rows.next()? {
                 is_complete &= !row.get::<_, bool>(0)?;

@@ -104,7 +104,20 @@ pub struct EventFilter {
     /// Matches waiting and running jobs that have failed or been lost, and that have at most this many
     /// attempts left by either count. A running attempt counts as one that is left.
     pub attempts_left: Option<u32>,
+    /// Matches events whose aggregate id equals this text, whose type contains it, or whose id starts with
+    /// [`id_prefix`](Self::id_prefix). The type is compared ignoring case.
+    pub text: Option<String>,
+    /// Matches events that a search lists after the event with this timestamp ([`StoredEvent::at`]) and
+    /// `seq`. To get the next page of results, set it from the last event of the current page.
+    pub before: Option<(OffsetDateTime, i64)>,
 }
+
+/// Shorter search text is not treated as an id prefix, because it would match ids by chance.
+const MIN_ID_PREFIX_LENGTH: usize = 4;
+
+/// The number of extra ready rows that an unfiltered search scans. Their index is in `seq` order, which
+/// differs slightly from the order of `created_at` when transactions overlap.
+const READY_SCAN_MARGIN: i64 = 1000;
 
 impl EventFilter {
     /// Creates a filter for the events with these ids. An empty list matches all events.
@@ -117,6 +130,14 @@ impl EventFilter {
     #[must_use]
     pub fn is_for_jobs(&self) -> bool {
         self.expired || self.attempts_left.is_some()
+    }
+
+    /// Returns [`text`](Self::text) in lower case if it has at least four characters and could be the start
+    /// of an event id.
+    #[must_use]
+    pub fn id_prefix(&self) -> Option<String> {
+        let text = self.text.as_ref().filter(|text| text.len() >= MIN_ID_PREFIX_LENGTH)?;
+        text.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-').then(|| text.to_ascii_lowercase())
     }
 
     /// Returns whether events in `state` can match the filter.
@@ -140,14 +161,19 @@ impl EventFilter {
 
     /// Returns how many rows of `kind` to scan in order to find the latest `limit` matches.
     ///
-    /// If the index returns only matching rows, `limit` rows are enough. Otherwise the result is the larger
-    /// of `window` and `limit`.
+    /// If the index returns only matching rows, about `limit` rows are enough. Otherwise the result is the
+    /// larger of `window` and `limit`.
     #[must_use]
     pub fn looks_at(&self, kind: RowKind, window: i64, limit: i64) -> i64 {
-        let is_unfiltered =
-            self.event_type.is_none() && self.key.is_none() && self.error.is_none() && self.states.is_empty();
+        let is_unfiltered = self.event_type.is_none()
+            && self.key.is_none()
+            && self.error.is_none()
+            && self.text.is_none()
+            && self.states.is_empty();
         match kind {
-            RowKind::Ready if is_unfiltered && self.until.is_none() => limit,
+            RowKind::Ready if is_unfiltered && self.until.is_none() && self.before.is_none() => {
+                limit.saturating_add(READY_SCAN_MARGIN).min(window.max(limit))
+            }
             RowKind::Settled if is_unfiltered => limit,
             _ => window.max(limit),
         }
@@ -165,7 +191,17 @@ impl EventFilter {
                 .as_ref()
                 .is_some_and(|error| error.to_lowercase().contains(&wanted.to_lowercase()))
         };
+        let has_text = |text: &String| {
+            event.aggregate_id == *text
+                || event
+                    .event_type
+                    .as_ref()
+                    .is_some_and(|name| name.to_lowercase().contains(&text.to_lowercase()))
+                || self.id_prefix().is_some_and(|prefix| event.id.to_string().starts_with(&prefix))
+        };
         (self.ids.is_empty() || self.ids.contains(&event.id))
+            && self.text.as_ref().is_none_or(has_text)
+            && self.before.is_none_or(|before| (event.at(), event.seq) < before)
             && matches(&self.queue, &event.queue)
             && matches(&self.event_type, event.event_type.as_deref().unwrap_or_default())
             && self

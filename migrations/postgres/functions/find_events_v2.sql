@@ -1,0 +1,69 @@
+-- Returns the latest matching events of one queue and one kind of row: 'ready', 'parked' (delayed, in backoff or
+-- behind another event), 'failed' or 'settled' (delivered, discarded or cancelled).
+--
+-- A NULL argument matches everything, and an empty p_type matches events without a type. p_text matches an aggregate
+-- id or part of a type, and p_id_prefix is an alternative to it. p_before_at and p_before_seq identify the last event
+-- of the previous page.
+--
+-- No index covers types or errors, so the function scans about p_window rows at most and returns that count in
+-- `looked`. If nothing matches, the result is one row with a NULL `place`.
+create or replace function {schema}.outbox_find_events_v2(
+    p_queue text, p_kind text, p_statuses text[], p_type text, p_key_type text, p_key_id text, p_error text,
+    p_since timestamptz, p_until timestamptz, p_window bigint, p_limit bigint,
+    p_text text, p_id_prefix text, p_before_at timestamptz, p_before_seq bigint)
+  returns table (looked bigint, place tid, found_at timestamptz) language plpgsql stable
+  set search_path = pg_catalog, pg_temp
+  -- A custom plan skips the other kinds of row and uses the index of this kind.
+  set plan_cache_mode = force_custom_plan set enable_seqscan = off set enable_bitmapscan = off set jit = off
+  set work_mem = '32MB'
+as $outbox$
+begin
+  return query
+    with jobs as materialized (
+      select token, job_id from {schema}.outbox_claims where p_kind = 'parked' and queue = p_queue and job_id is not null),
+    seen as materialized (
+      (select ctid cc, id, seq, created_at as at, status, event_type, aggregate_type, aggregate_id, last_error
+        from {schema}.outbox_tasks
+        where p_kind = 'ready' and queue = p_queue and settled_at is null and available_at is null
+        order by seq desc limit p_window)
+      union all
+      -- Running jobs are 'parked' rows. They are found through their claims, so that a backlog cannot hide them.
+      (select t.* from jobs, lateral (
+        select ctid, id, seq, created_at, status, event_type, aggregate_type, aggregate_id, last_error
+        from {schema}.outbox_tasks where id = job_id and claim_token = token and status = 'PROCESSING' offset 0) t
+        limit p_window)
+      union all
+      (select ctid, id, seq, created_at, status, event_type, aggregate_type, aggregate_id, last_error
+        from {schema}.outbox_tasks
+        where p_kind = 'parked' and queue = p_queue and settled_at is null and available_at is not null
+          and (status = 'PROCESSING' and claim_token in (select token from jobs)) is not true
+          and (p_key_type is null or aggregate_type = p_key_type and aggregate_id = p_key_id)
+        order by aggregate_type desc, aggregate_id desc, seq desc limit p_window)
+      union all
+      (select ctid, id, seq, failed_at, status, event_type, aggregate_type, aggregate_id, last_error
+        from {schema}.outbox_tasks
+        where p_kind = 'failed' and queue = p_queue and failed_at is not null
+          and (p_key_type is null or aggregate_type = p_key_type and aggregate_id = p_key_id)
+        order by aggregate_type desc, aggregate_id desc, seq desc limit p_window)
+      union all
+      -- Events that were settled together have the same settled_at, and the index does not order them by seq. Read all
+      -- of them, so that the next page skips none. The inner limit bounds the scan if a manual update settled many more.
+      (select * from (select ctid, id, seq, settled_at, status, event_type, aggregate_type, aggregate_id, last_error
+        from {schema}.outbox_tasks
+        where p_kind = 'settled' and queue = p_queue and settled_at is not null and failed_at is null
+          and (p_since is null or settled_at >= p_since) and (p_until is null or settled_at < p_until)
+          and (p_before_at is null or settled_at <= p_before_at and (settled_at < p_before_at or seq < p_before_seq))
+        order by settled_at desc limit greatest(p_window, 20000)) s
+        order by settled_at desc fetch first (p_window) rows with ties)),
+    fits as (
+      select cc, at, seq from seen
+      where (p_statuses is null or status::text = any(p_statuses)) and (p_type is null or coalesce(event_type, '') = p_type)
+        and (p_key_type is null or aggregate_type = p_key_type and aggregate_id = p_key_id)
+        and (p_error is null or strpos(lower(last_error), lower(p_error)) > 0)
+        and (p_since is null or at >= p_since) and (p_until is null or at < p_until)
+        and (p_text is null or aggregate_id = p_text or strpos(lower(event_type), lower(p_text)) > 0
+          or starts_with(id::text, p_id_prefix))
+        and (p_before_at is null or (at, seq) < (p_before_at, p_before_seq))
+      order by at desc, seq desc limit p_limit)
+    select n, cc, at from (select count(*) n from seen) c left join fits on true;
+end $outbox$;
