@@ -138,7 +138,7 @@ async fn resolve_with_cli(engine: Engine) -> Result<()> {
 }
 
 /// Opens a WebDriver session with the browser's command-line arguments.
-async fn open(browser: &Browser) -> Result<WebDriver> {
+pub(crate) async fn open(browser: &Browser) -> Result<WebDriver> {
     let mut capabilities = DesiredCapabilities::chrome();
     for argument in &browser.arguments {
         capabilities.add_arg(argument)?;
@@ -147,18 +147,18 @@ async fn open(browser: &Browser) -> Result<WebDriver> {
 }
 
 /// Drives the web console through a browser.
-struct Console {
-    driver: WebDriver,
-    address: String,
+pub(crate) struct Console {
+    pub(crate) driver: WebDriver,
+    pub(crate) address: String,
 }
 
 impl Console {
-    async fn visit(&self, page: &str) -> Result<()> {
+    pub(crate) async fn visit(&self, page: &str) -> Result<()> {
         Ok(self.driver.goto(format!("http://{}{page}", self.address)).await?)
     }
 
     /// Waits until the page's main heading equals `sentence`.
-    async fn wait_for_heading(&self, sentence: &str) -> Result<()> {
+    pub(crate) async fn wait_for_heading(&self, sentence: &str) -> Result<()> {
         let end = tokio::time::Instant::now() + PAGE_TIMEOUT;
         loop {
             let headline = match self.driver.find(By::Css("h1")).await {
@@ -174,7 +174,7 @@ impl Console {
     }
 
     /// Clicks the button or link with this label.
-    async fn click(&self, label: &str) -> Result<()> {
+    pub(crate) async fn click(&self, label: &str) -> Result<()> {
         self.click_in("main", label).await
     }
 
@@ -208,7 +208,7 @@ impl Console {
         anyhow::bail!("no failure group for {event_type}")
     }
 
-    async fn evaluate(&self, script: &str) -> Result<Value> {
+    pub(crate) async fn evaluate(&self, script: &str) -> Result<Value> {
         Ok(self.driver.execute(script, Vec::new()).await?.json().clone())
     }
 

@@ -5,6 +5,7 @@ mod authentication;
 mod chaos;
 mod checker;
 mod cli;
+mod console;
 mod deploy;
 mod faults;
 mod fixture;

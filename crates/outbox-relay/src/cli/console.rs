@@ -32,12 +32,15 @@ pub(super) async fn console(
     Ok(console::serve(listener, console, shutdown).await?)
 }
 
-/// Binds the console's address and creates its shared state.
+/// Checks the token file, binds the console's address and creates its shared state.
 pub(super) async fn listen_at(
     settings: &ResolvedConfig,
     console: ConsoleSettings,
     store: Arc<dyn Store>,
-) -> anyhow::Result<(TcpListener, Arc<Console>)> {
+) -> Result<(TcpListener, Arc<Console>), Failure> {
+    if let Some(file) = &console.token_file {
+        console::read_token(file).map_err(ConfigError::from)?;
+    }
     let listener = http::bind_as("console.listen", &console.listen).await?;
     Ok((listener, Console::new(store, console, Configured::of(settings))))
 }

@@ -3,7 +3,10 @@
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
+use axum::http::HeaderName;
 use serde::{Deserialize, Serialize};
+
+use crate::text::expand_home;
 
 /// The default listen address of `outbox console`.
 pub(crate) const DEFAULT_LISTEN: &str = "127.0.0.1:9465";
@@ -23,11 +26,25 @@ pub(crate) struct ConsoleConfig {
     pub(crate) token_file: Option<PathBuf>,
     /// The host names under which a reverse proxy serves the console.
     pub(crate) hosts: Vec<String>,
+    /// The path under which a reverse proxy serves the console, such as `/outbox`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) base_path: Option<String>,
+    /// The request header in which an authenticating proxy sends the user's name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) user_header: Option<String>,
 }
 
 impl Default for ConsoleConfig {
     fn default() -> Self {
-        Self { listen: "off".to_owned(), actions: false, payloads: true, token_file: None, hosts: Vec::new() }
+        Self {
+            listen: "off".to_owned(),
+            actions: false,
+            payloads: true,
+            token_file: None,
+            hosts: Vec::new(),
+            base_path: None,
+            user_header: None,
+        }
     }
 }
 
@@ -39,13 +56,17 @@ pub(crate) struct ConsoleSettings {
     pub(crate) payloads: bool,
     pub(crate) token_file: Option<PathBuf>,
     pub(crate) hosts: Vec<String>,
+    /// Starts with a slash and does not end with one.
+    pub(crate) base_path: Option<String>,
+    pub(crate) user_header: Option<HeaderName>,
 }
 
 impl ConsoleConfig {
     /// Returns the console settings for `outbox run`, or `None` if the console is disabled.
     ///
     /// # Errors
-    /// Returns an error if other machines could reach the console and no token file is set.
+    /// Returns an error if other machines could reach the console and no token file is set, or if a setting
+    /// is invalid.
     pub(crate) fn settings(&self) -> Result<Option<ConsoleSettings>, String> {
         if self.listen == "off" {
             return Ok(None);
@@ -65,14 +86,43 @@ impl ConsoleConfig {
                  secret token, or listen on {DEFAULT_LISTEN} without console.hosts"
             ));
         }
+        let base_path = self.base_path.as_deref().map(|path| {
+            parse_base_path(path).ok_or_else(|| {
+                format!(
+                    "console.base_path = {path:?} is not a valid path: start it with a slash and use only \
+                     letters, digits and -._~ between slashes, as in \"/outbox\""
+                )
+            })
+        });
+        let user_header = self.user_header.as_deref().map(|name| {
+            HeaderName::try_from(name).map_err(|_| {
+                format!(
+                    "console.user_header = {name:?} is not a valid header name: use a name such as \
+                     \"X-Forwarded-User\""
+                )
+            })
+        });
         Ok(ConsoleSettings {
             listen: listen.to_owned(),
             actions: self.actions,
             payloads: self.payloads,
-            token_file: self.token_file.clone(),
+            token_file: self.token_file.as_ref().map(expand_home),
             hosts: self.hosts.clone(),
+            base_path: base_path.transpose()?.filter(|path| !path.is_empty()).map(str::to_owned),
+            user_header: user_header.transpose()?,
         })
     }
+}
+
+/// Returns `path` without its trailing slash, or `None` if it is not a plain absolute path. The result needs
+/// no escaping in a URL, a cookie or HTML, and cannot refer to another host.
+pub(crate) fn parse_base_path(path: &str) -> Option<&str> {
+    let path = path.strip_suffix('/').unwrap_or(path);
+    let is_plain = |segment: &str| {
+        !matches!(segment, "" | "." | "..")
+            && segment.chars().all(|c| c.is_ascii_alphanumeric() || "-._~".contains(c))
+    };
+    (path.is_empty() || path.strip_prefix('/')?.split('/').all(is_plain)).then_some(path)
 }
 
 /// Returns whether a listen address accepts connections only from this machine.
@@ -106,5 +156,15 @@ mod tests {
         }
         config.token_file = Some("/run/token".into());
         assert!(config.settings_at("0.0.0.0:1").is_ok());
+    }
+
+    #[test]
+    fn a_base_path_must_be_a_plain_absolute_path() {
+        for (path, expected) in [("", ""), ("/", ""), ("/outbox/", "/outbox"), ("/ops/v1.2", "/ops/v1.2")] {
+            assert_eq!(parse_base_path(path), Some(expected));
+        }
+        for path in ["outbox", "//host", "/a//b", "/..", "/a;b", "/\"", "/\\host", "/{id}", "https://host"] {
+            assert_eq!(parse_base_path(path), None, "{path}");
+        }
     }
 }

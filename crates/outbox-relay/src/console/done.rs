@@ -1,84 +1,100 @@
-//! The result page of an operator action, with its Undo button.
+//! The page of one operator action, with its progress or result, and buttons to resume, abort or undo it.
 
-use std::sync::Arc;
-
-use axum::extract::{Path, State};
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::extract::Path;
+use axum::http::StatusCode;
+use axum::response::Response;
 use minijinja::context;
-use outbox_store::Action;
+use outbox_store::{Action, ActionState};
 
+use super::audit::{self, Entry};
 use super::home::failed_count;
-use super::render::{Banner, PageResult};
-use super::state::Console;
+use super::render::{Banner, PageError, PageResult};
+use super::request::ConsoleRequest;
 use crate::command::CommandLine;
 use crate::operate::bulk::BulkOutcome;
-use crate::operate::format::completed_action;
+use crate::operate::format::{events, sentence};
 use crate::operate::undo::skipped_note;
 
-/// How many recent audit log entries to search when looking up an action by its id.
-const MAX_SEARCHED_ACTIONS: u32 = 200;
+/// Returns the path of the page of action `no`.
+pub(super) fn path(no: i64) -> String {
+    format!("/done/{no}")
+}
 
-pub(super) async fn page(State(console): State<Arc<Console>>, Path(no): Path<i64>) -> PageResult {
-    let error_page = |error: outbox_store::StoreError| console.error_page(error.into());
-    let actions =
-        console.admin().map_err(error_page)?.actions(MAX_SEARCHED_ACTIONS).await.map_err(error_page)?;
-    let Some(action) = actions.into_iter().find(|action| action.no == no && action.what != "policy") else {
-        return Ok(redirect_to_audit_log());
+pub(super) async fn page(console: ConsoleRequest, Path(no): Path<String>) -> PageResult {
+    let no: i64 = no.parse().map_err(|_| console.not_found())?;
+    let failed = failed_count(&console).await?;
+    let found = audit::find(&console, no, 1).await.map_err(|error| console.error_page(error))?;
+    let Some(action) = found.first().filter(|action| action.no == no) else {
+        let banner =
+            Banner::new("look", "Action not found.", "It never existed, or its audit log entry has expired.");
+        return Err(console.error_page(PageError::Request(StatusCode::NOT_FOUND, banner)));
     };
-    let text = match action.what.as_str() {
+    let entry = Entry::of(action);
+    let banner = banner(action, &entry);
+    Ok(console.page("done.html", "", &CommandLine::new("actions"), &banner, failed, context! { entry }))
+}
+
+fn banner(action: &Action, entry: &Entry) -> Banner {
+    let (title, text) = match action.state {
+        ActionState::Running => {
+            (format!("Running: {}.", entry.title), "You can leave this page while the action runs.")
+        }
+        _ if action.undone_at.is_some() => {
+            (format!("Undone: {}.", entry.title), "The audit log lists the undo as a separate action.")
+        }
+        ActionState::Done if action.skipped > 0 => (
+            format!("{}, but skipped {}.", entry.title, events(action.skipped)),
+            "The skipped events were in flight, delivered, deleted or changed before this action reached them.",
+        ),
+        ActionState::Done => (sentence(&entry.title), result(action)),
+        state => {
+            let word = match state {
+                ActionState::Failed => "Failed",
+                _ if action.can_resume => "Interrupted",
+                _ => "Aborted",
+            };
+            let text = match action.can_resume {
+                true => {
+                    "Resume the action to change the remaining events, or abort it to leave them as they are."
+                }
+                false => "The remaining events were not changed.",
+            };
+            (format!("{word}: {}.", entry.title), text)
+        }
+    };
+    let mut banner = Banner::new(entry.icon, title, text);
+    banner.lines.extend(action.error.as_ref().map(|error| format!("Error: {error}")));
+    banner
+}
+
+/// Describes the consequence of a completed action.
+fn result(action: &Action) -> &'static str {
+    match action.what.as_str() {
         "discard" | "cancel" if action.events == 1 => "This event will not be delivered.",
         "discard" | "cancel" => "These events will not be delivered.",
         "restore" => {
             "Discarded events are back in the failed list. Cancelled events are queued for delivery."
         }
         _ => "You can follow the queue's progress on the overview.",
-    };
-    let banner = Banner::new("ok", format!("{}.", completed_action(&action.what, action.events)), text);
-    let question = undo_fields(&action).filter(|_| console.settings.actions && action.undone_at.is_none());
-    let question = question.map(|fields| context! { fields, button => "Undo", back => "/", is_undo => true });
-    let command = question.as_ref().map(|_| CommandLine::new("actions undo").operand(no));
-    let failed = failed_count(&console).await?;
-    let values = context! { question, command };
-    Ok(console.page("message.html", "", &CommandLine::new("actions"), &banner, failed, values))
+    }
 }
 
 /// Reports the outcome of undoing action `no`.
 ///
 /// The usual result page is built from the audit log, which does not record skipped events. An undo that
 /// skipped events or changed nothing therefore gets its own page.
-pub(super) fn undo_result(console: &Console, no: i64, outcome: &BulkOutcome, summary: &str) -> Response {
+pub(super) fn undo_result(
+    console: &ConsoleRequest,
+    no: i64,
+    outcome: &BulkOutcome,
+    summary: &str,
+) -> Response {
     let text = match skipped_note(outcome) {
         Some(note) => note,
         None if outcome.events == 0 => "No events were changed.".to_owned(),
-        None => return redirect_to_result(outcome.action),
+        None => return console.redirect(&path(outcome.action)),
     };
     let banner = Banner::new("warn", format!("{summary}."), text);
     let equivalent = CommandLine::new("actions undo").operand(no);
-    console.page("message.html", "", &equivalent, &banner, 0, context! { is_result => true })
-}
-
-/// Redirects to the result page of action `no`.
-pub(super) fn redirect_to_result(no: i64) -> Response {
-    Redirect::to(&format!("/done/{no}")).into_response()
-}
-
-/// Redirects to the audit log.
-pub(super) fn redirect_to_audit_log() -> Response {
-    Redirect::to("/relays#a").into_response()
-}
-
-/// Returns the form fields that undo an action, or `None` if it cannot be undone.
-pub(super) fn undo_fields(action: &Action) -> Option<Vec<(&'static str, String)>> {
-    let can_undo = ["discard", "cancel", "move"].contains(&action.what.as_str()) && action.events > 0;
-    can_undo.then(|| vec![("what", "undo".to_owned()), ("action", action.no.to_string())])
-}
-
-/// Reconstructs the command line of an audit log entry.
-pub(super) fn past_command(action: &Action) -> CommandLine {
-    let command = CommandLine::for_action(&action.what);
-    match (action.what.as_str(), action.filter.strip_prefix("undo ")) {
-        ("pause" | "resume", _) => command.operand(&action.filter),
-        (_, Some(no)) => CommandLine::new("actions undo").operand(no),
-        (_, None) => command.with_recorded(&action.filter),
-    }
+    console.page("message.html", "", &equivalent, &banner, 0, context! { back => "/audit" })
 }

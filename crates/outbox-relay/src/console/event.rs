@@ -1,23 +1,21 @@
 //! The event page, which shows one event's state, history and payload, and other events with the same key.
 
-use std::sync::Arc;
-
-use axum::extract::{Path, State};
+use axum::extract::Path;
 use axum::http::StatusCode;
 use minijinja::{Value, context};
-use outbox_store::{EventState, Payload};
+use outbox_store::{EventState, Payload, StoredEvent};
 use serde::Serialize;
 use uuid::Uuid;
 
 use super::json::{MAX_DISPLAY_BYTES, highlight, push_escaped};
 use super::render::{Banner, PageError, PageResult};
+use super::request::ConsoleRequest;
 use super::search::{icon, text, type_name};
-use super::state::Console;
 use crate::command::CommandLine;
 use crate::operate::explain::EventDetails;
 use crate::operate::format::{number, timestamp};
 
-pub(super) async fn page(State(console): State<Arc<Console>>, Path(id): Path<String>) -> PageResult {
+pub(super) async fn page(console: ConsoleRequest, Path(id): Path<String>) -> PageResult {
     let missing = || {
         let banner =
             Banner::new("look", "Event not found.", "It was never committed, or it has been deleted.");
@@ -36,7 +34,7 @@ pub(super) async fn page(State(console): State<Arc<Console>>, Path(id): Path<Str
     let chain: Vec<Link> = found.key.iter().map(|other| Link::of(other, id)).collect();
     let job = found.job(&view);
     let values = context! {
-        buttons => buttons(event.state, id),
+        buttons => buttons(event),
         command => why.command,
         story => history_entries(&found, job.is_some()),
         payload => payload(&found.history.payload, found.history.content_type.as_deref(), console.settings.payloads),
@@ -44,7 +42,9 @@ pub(super) async fn page(State(console): State<Arc<Console>>, Path(id): Path<Str
         chain,
         job => job.map(|job| job.facts()),
         facts => facts(&found),
-        headers => headers(found.history.headers.as_deref()),
+        headers => headers(found.history.headers.as_deref(), console.settings.payloads),
+        hides_values => !console.settings.payloads,
+        audit_entries => found.history.actions,
     };
     let equivalent = CommandLine::new("show").operand(id).flag("payload", console.settings.payloads);
     Ok(console.page("event.html", "", &equivalent, &banner, failed, values))
@@ -53,29 +53,38 @@ pub(super) async fn page(State(console): State<Arc<Console>>, Path(id): Path<Str
 #[derive(Serialize)]
 struct Button {
     label: &'static str,
-    command: CommandLine,
+    /// The equivalent command. `None` if the confirmation page asks for more input.
+    command: Option<CommandLine>,
     fields: Vec<(&'static str, String)>,
     /// The URL of the confirmation page, if the action needs one.
     ask: Option<String>,
 }
 
-fn buttons(state: EventState, id: Uuid) -> Vec<Button> {
+fn buttons(event: &StoredEvent) -> Vec<Button> {
+    let id = event.id;
     let button = |label, what: &str| Button {
         label,
-        command: CommandLine::for_action(what).option("id", id),
+        command: Some(CommandLine::for_action(what).option("id", id)),
         fields: vec![("what", what.to_owned()), ("id", id.to_string())],
         ask: None,
     };
-    match state {
+    let confirmed =
+        |label, what| Button { ask: Some(format!("/ask?what={what}&id={id}")), ..button(label, what) };
+    let with_options = |label, what| Button { command: None, ..confirmed(label, what) };
+    match event.state {
         EventState::Failed => {
-            vec![button("Retry", "retry"), button("Discard", "discard")]
+            vec![button("Retry", "retry"), button("Discard", "discard"), with_options("Move", "move")]
         }
         EventState::Waiting => {
-            let ask = Some(format!("/ask?what=cancel&id={id}"));
-            vec![Button { ask, ..button("Cancel event", "cancel") }]
+            let is_in_backoff = event.due_at.is_some() && event.last_error.is_some();
+            let retry = is_in_backoff.then(|| button("Retry now", "retry-now"));
+            retry
+                .into_iter()
+                .chain([confirmed("Cancel event", "cancel"), with_options("Move", "move")])
+                .collect()
         }
         EventState::Discarded => vec![button("Restore", "restore")],
-        EventState::Delivered => vec![button("Replay", "replay")],
+        EventState::Delivered => vec![confirmed("Replay", "replay")],
         _ => Vec::new(),
     }
 }
@@ -130,7 +139,7 @@ struct Link {
 }
 
 impl Link {
-    fn of(event: &outbox_store::StoredEvent, here: Uuid) -> Self {
+    fn of(event: &StoredEvent, here: Uuid) -> Self {
         let (icon, cls) = icon(event.state);
         Self {
             here: event.id == here,
@@ -181,19 +190,19 @@ fn facts(found: &EventDetails) -> Vec<(&'static str, String)> {
     ];
     facts.extend(history.destination.clone().map(|value| ("Destination", value)));
     facts.extend(event.receipt.clone().map(|value| ("Receipt", value)));
-    let actions: Vec<String> = history.actions.iter().map(|no| format!("Action {no}")).collect();
-    facts.extend((!actions.is_empty()).then(|| ("Audit log", actions.join(", "))));
     facts
 }
 
-/// Parses the headers into name-value pairs. Returns the raw text if it is not a JSON object.
-fn headers(text: Option<&str>) -> Vec<(String, String)> {
+/// Parses the headers into name-value pairs. Returns the raw text if it is not a JSON object. Headers can be
+/// as sensitive as payloads, so their values are omitted unless `shows_values` is set.
+fn headers(text: Option<&str>, shows_values: bool) -> Vec<(String, Option<String>)> {
     let Some(text) = text else { return Vec::new() };
-    match serde_json::from_str(text) {
+    let pairs = match serde_json::from_str(text) {
         Ok(serde_json::Value::Object(headers)) => headers
             .into_iter()
             .map(|(name, value)| (name, value.as_str().map_or_else(|| value.to_string(), str::to_owned)))
             .collect(),
         _ => vec![("Invalid headers".to_owned(), text.to_owned())],
-    }
+    };
+    pairs.into_iter().map(|(name, value)| (name, shows_values.then_some(value))).collect()
 }

@@ -1,19 +1,18 @@
 //! The Failed page: dead letters grouped by error, with buttons to retry or discard each group.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
 
-use axum::extract::{Query, State};
+use axum::extract::Query;
 use minijinja::{Value, context};
 use outbox_store::{Change, EventFilter};
 use serde::Serialize;
 use time::OffsetDateTime;
 
-use super::actions::effect;
 use super::charts::spark;
+use super::confirm::effect;
 use super::fields::Fields;
 use super::render::{Banner, PageResult};
-use super::state::Console;
+use super::request::ConsoleRequest;
 use crate::command::CommandLine;
 use crate::operate::format::{events, events_waiting, number};
 use crate::operate::groups::{self, Group};
@@ -21,14 +20,15 @@ use crate::operate::groups::{self, Group};
 /// Maximum number of events shown per group.
 const MAX_EVENTS_PER_GROUP: usize = 10;
 
-/// Maximum number of groups shown.
-const MAX_GROUPS: usize = 100;
+/// The number of groups per page.
+const PAGE_SIZE: usize = 100;
 
 pub(super) async fn page(
-    State(console): State<Arc<Console>>,
+    console: ConsoleRequest,
     Query(params): Query<BTreeMap<String, String>>,
 ) -> PageResult {
     let error_page = |error| console.error_page(error);
+    let page = params.get("page").and_then(|page| page.parse::<usize>().ok()).unwrap_or(1);
     let fields = Fields::from_user_input(params);
     let filter = fields.filter().map_err(error_page)?;
     let view = console.unlocked_view().await?;
@@ -45,16 +45,21 @@ pub(super) async fn page(
     let holding = groups.iter().filter(|group| holds(group) > 0).count();
     let banner = banner(count, holding, is_complete, filter == EventFilter::default());
     let now = OffsetDateTime::now_utc();
+    let pages = groups.len().div_ceil(PAGE_SIZE).max(1);
+    let page = page.clamp(1, pages);
+    let link = |page: usize| fields.url("/failures", &[("page", page.to_string())]);
+    let (previous, next) = ((page > 1).then(|| link(page - 1)), (page < pages).then(|| link(page + 1)));
     let shown: Vec<GroupRow> = groups
         .iter()
-        .take(MAX_GROUPS)
+        .skip((page - 1) * PAGE_SIZE)
+        .take(PAGE_SIZE)
         .enumerate()
         .map(|(index, group)| GroupRow::of(group, &filter, holds(group), now, index == 0))
         .collect();
     let names: Vec<&str> = view.queues.iter().map(|queue| queue.queue.as_str()).collect();
     let equivalent = CommandLine::new("failed groups").filter(&filter, fields.group());
     let failed = view.queues.iter().map(|queue| queue.failed).sum();
-    let values = context! { groups => shown, fields, names, here => "/failures" };
+    let values = context! { groups => shown, previous, next, fields, names, here => "/failures" };
     Ok(console.page("failures.html", "failures", &equivalent, &banner, failed, values))
 }
 

@@ -144,8 +144,10 @@ impl JobFields {
         Self { expired: get("expired"), attempts_left: get("attempts_left") }
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.expired.is_empty() && self.attempts_left.is_empty()
+    /// Returns the non-empty fields, for a query string.
+    pub(super) fn non_empty(&self) -> Vec<(&'static str, String)> {
+        let all = [("expired", self.expired.clone()), ("attempts_left", self.attempts_left.clone())];
+        all.into_iter().filter(|(_, value)| !value.is_empty()).collect()
     }
 
     /// Parses the fields and adds them to `filter`.
@@ -164,7 +166,7 @@ impl JobFields {
     }
 }
 
-fn invalid_value(name: &str, value: &str, why: &str) -> PageError {
+pub(super) fn invalid_value(name: &str, value: &str, why: &str) -> PageError {
     let banner =
         Banner::new("warn", format!("Invalid value for {name}: {value}"), sentence(&capitalized(why)));
     PageError::Request(StatusCode::BAD_REQUEST, banner)

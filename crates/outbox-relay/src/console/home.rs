@@ -1,9 +1,7 @@
 //! The overview page: current problems, their fixes and the status of each queue.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-use axum::extract::State;
 use axum::response::Response;
 use minijinja::{Value, context};
 use outbox_store::QueueStats;
@@ -12,7 +10,7 @@ use time::OffsetDateTime;
 
 use super::charts::{spark, throughput};
 use super::render::{Banner, PageResult};
-use super::state::Console;
+use super::request::ConsoleRequest;
 use crate::command::CommandLine;
 use crate::operate::format::{counted, duration, events, events_waiting, sentence};
 use crate::operate::reason::{Reason, Remedy, Severity};
@@ -20,7 +18,7 @@ use crate::operate::reasons::reasons;
 use crate::operate::view::View;
 use crate::status_report::{MINUTES, WORKERS_SINK};
 
-pub(super) async fn page(State(console): State<Arc<Console>>) -> PageResult {
+pub(super) async fn page(console: ConsoleRequest) -> PageResult {
     let view = console.view().await.map_err(|error| console.error_page(error.into()))?;
     let (rest, active): (Vec<_>, Vec<_>) =
         reasons(&view).into_iter().partition(|reason| reason.severity == Severity::Notice);
@@ -264,7 +262,7 @@ fn flow(
 }
 
 /// Returns the number of dead letters, for the badge in the navigation bar.
-pub(super) async fn failed_count(console: &Console) -> Result<u64, Response> {
+pub(super) async fn failed_count(console: &ConsoleRequest) -> Result<u64, Response> {
     let view = console.unlocked_view().await?;
     Ok(view.queues.iter().map(|queue| queue.failed).sum())
 }

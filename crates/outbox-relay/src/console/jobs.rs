@@ -1,13 +1,11 @@
 //! The Jobs page: job queues, their workers, and the recent results and wait times of each queue.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::State;
 use minijinja::{Value, context};
 
 use super::render::{Banner, PageResult};
-use super::state::Console;
+use super::request::ConsoleRequest;
 use crate::command::CommandLine;
 use crate::operate::format::{counted, number, sentence};
 use crate::operate::job_queue::JobQueueView;
@@ -27,7 +25,7 @@ const WAIT_RANGES: [(&str, Duration); 6] = [
     ("over 10 min", Duration::MAX),
 ];
 
-pub(super) async fn page(State(console): State<Arc<Console>>) -> PageResult {
+pub(super) async fn page(console: ConsoleRequest) -> PageResult {
     let view = console.unlocked_view().await?;
     let workers: Vec<_> = view.workers().iter().map(job_tables::worker_row).collect();
     let queues: Vec<Value> = view.jobs.values().map(|queue| queue_values(&view, queue)).collect();

@@ -1,80 +1,87 @@
 //! The sign-in form, and the middleware that protects all other pages.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 
-use axum::extract::{Form, Request, State};
+use axum::extract::{Form, Request};
 use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::middleware::Next;
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::response::{IntoResponse, Response};
 use minijinja::context;
 
-use super::auth::header_text;
+use super::auth::{Denied, expired_cookie, session_cookie};
 use super::render;
-use super::state::Console;
+use super::request::ConsoleRequest;
+use super::throttle::QUEUE_TIMEOUT;
 
 /// Rejects unknown hosts, unauthenticated requests and cross-origin POST requests.
-pub(super) async fn require_access(
-    State(console): State<Arc<Console>>,
-    request: Request,
-    next: Next,
-) -> Response {
-    let headers = request.headers();
-    if !console.auth.is_known_host(headers) {
-        let text = format!(
-            "The host {:?} is not allowed. To serve the console through a proxy, add the host to console.hosts and set console.token_file.",
-            header_text(headers, &header::HOST)
-        );
+pub(super) async fn require_access(console: ConsoleRequest, request: Request, next: Next) -> Response {
+    let (headers, is_post) = (request.headers(), request.method() == Method::POST);
+    if let Err(text) = console.auth.check_host(headers) {
         return (StatusCode::MISDIRECTED_REQUEST, text).into_response();
     }
-    if !console.auth.is_authenticated(headers) {
-        if headers.contains_key(header::AUTHORIZATION) {
-            console.auth.delay_failure().await;
-        }
-        let next = request.uri().path_and_query().map_or("/", |page| page.as_str()).to_owned();
-        return login_page(&console, StatusCode::UNAUTHORIZED, &next);
+    if let Err(denied) = console.auth.authenticate(headers).await {
+        // A submitted form cannot be repeated by a redirect.
+        let page = request.uri().path_and_query().filter(|_| !is_post).map_or("/", |page| page.as_str());
+        return denial(&console, &denied, page);
     }
-    if request.method() == Method::POST && !console.auth.is_same_origin(headers) {
-        return (
-            StatusCode::FORBIDDEN,
-            "Cross-origin request rejected. If you use a proxy, add its host to console.hosts.",
-        )
-            .into_response();
+    if is_post && let Err(text) = console.auth.check_origin(headers) {
+        return (StatusCode::FORBIDDEN, text).into_response();
     }
     next.run(request).await
 }
 
-/// Renders the sign-in form. `next` is the page to open after signing in.
-fn login_page(console: &Console, status: StatusCode, next: &str) -> Response {
-    let page =
-        console.pages.render("login.html", context! { wrong => status == StatusCode::FORBIDDEN, next });
-    (status, render::html(page)).into_response()
-}
-
 /// Verifies the submitted token and sets the session cookie.
 pub(super) async fn submit(
-    State(console): State<Arc<Console>>,
+    console: ConsoleRequest,
     headers: HeaderMap,
     Form(fields): Form<HashMap<String, String>>,
 ) -> Response {
-    let given = fields.get("token").map(|token| token.trim()).unwrap_or_default();
-    let token = console.auth.token().unwrap_or_default();
-    // Accept only local paths, to prevent an open redirect. Reject control characters too, because browsers
-    // strip tabs and line breaks, which could turn a path into `//host`.
-    let is_page = |next: &&String| {
-        next.starts_with('/')
-            && !next.starts_with("//")
-            && !next.contains(|c: char| c == '\\' || c.is_control())
-    };
-    let next = fields.get("next").filter(is_page).map_or("/", String::as_str);
-    if !console.auth.is_known_host(&headers)
-        || !console.auth.is_same_origin(&headers)
-        || token.is_empty()
-        || !console.auth.is_same_token(given, &token)
-    {
-        console.auth.delay_failure().await;
-        return login_page(&console, StatusCode::FORBIDDEN, next);
+    let next = fields.get("next").map(String::as_str).filter(|next| is_local_path(next)).unwrap_or("/");
+    if let Err(text) = console.auth.check_host(&headers).and_then(|()| console.auth.check_origin(&headers)) {
+        return login_page(&console, StatusCode::FORBIDDEN, Some(&text), next);
     }
-    let cookie = console.auth.session_cookie(&token);
-    ([(header::SET_COOKIE, cookie)], Redirect::to(next)).into_response()
+    match console.auth.sign_in(fields.get("token").map(|token| token.trim()).unwrap_or_default()).await {
+        Ok(session) => {
+            let cookie = session_cookie(&session, &console.base, &headers);
+            ([(header::SET_COOKIE, cookie)], console.redirect(next)).into_response()
+        }
+        Err(Denied::NotSignedIn) => login_page(&console, StatusCode::FORBIDDEN, Some("Invalid token."), next),
+        Err(denied) => denial(&console, &denied, next),
+    }
+}
+
+/// Returns whether a redirect to `path` stays on this host. Browsers treat a backslash as a slash, and strip
+/// tabs and line breaks, which could turn a path into `//host`.
+fn is_local_path(path: &str) -> bool {
+    path.starts_with('/') && !path.starts_with("//") && !path.contains(|c: char| c == '\\' || c.is_control())
+}
+
+/// Renders the sign-in form with the reason for the denial.
+fn denial(console: &ConsoleRequest, denied: &Denied, next: &str) -> Response {
+    match denied {
+        Denied::NotSignedIn => login_page(console, StatusCode::UNAUTHORIZED, None, next),
+        Denied::SessionEnded => {
+            let text = "Your session has expired, or the token has changed. Sign in again.";
+            // Delete the cookie, so that pages that refresh themselves do not keep the throttle busy.
+            let cookie = [(header::SET_COOKIE, expired_cookie(&console.base))];
+            (cookie, login_page(console, StatusCode::UNAUTHORIZED, Some(text), next)).into_response()
+        }
+        Denied::Throttled => {
+            let text = "The console is receiving too many invalid tokens. Try again in a few seconds.";
+            let retry = [(header::RETRY_AFTER, QUEUE_TIMEOUT.as_secs())];
+            (retry, login_page(console, StatusCode::TOO_MANY_REQUESTS, Some(text), next)).into_response()
+        }
+        Denied::NoToken(error) => {
+            tracing::warn!(error, "web console denied a request because its token file is unusable");
+            let text =
+                "The console cannot read a token from console.token_file. See the server log for details.";
+            login_page(console, StatusCode::UNAUTHORIZED, Some(text), next)
+        }
+    }
+}
+
+/// Renders the sign-in form. `next` is the page to open after signing in.
+fn login_page(console: &ConsoleRequest, status: StatusCode, error: Option<&str>, next: &str) -> Response {
+    let page = console.pages.render("login.html", context! { base => console.base_value(), error, next });
+    (status, render::html(page)).into_response()
 }

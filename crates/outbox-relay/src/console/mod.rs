@@ -1,8 +1,10 @@
 //! The web console: server-rendered pages with the same diagnostics and actions as the command line.
 
 mod actions;
+mod audit;
 mod auth;
 mod charts;
+mod confirm;
 mod done;
 mod event;
 mod failures;
@@ -13,8 +15,10 @@ mod json;
 mod login;
 mod relays;
 mod render;
+mod request;
 mod search;
 mod state;
+mod throttle;
 
 use std::sync::Arc;
 
@@ -22,11 +26,13 @@ use anyhow::Context;
 use axum::Router;
 use axum::http::header;
 use axum::middleware;
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use auth::read_token;
+use request::ConsoleRequest;
 pub(crate) use state::Console;
 
 /// Serves the console until `shutdown` is cancelled.
@@ -48,7 +54,18 @@ pub(crate) async fn serve(
     ended
 }
 
+/// Serves the pages at the root, and also under `console.base_path` if that is set.
 fn router(console: Arc<Console>) -> Router {
+    match console.settings.base_path.clone() {
+        Some(base) => {
+            let pages = pages(console);
+            Router::new().nest_service(&base, pages.clone()).fallback_service(pages)
+        }
+        None => pages(console),
+    }
+}
+
+fn pages(console: Arc<Console>) -> Router {
     let file = |kind: &'static str, text: &'static str| get(async move || asset(kind, text));
     Router::new()
         .route("/", get(home::page))
@@ -57,13 +74,15 @@ fn router(console: Arc<Console>) -> Router {
         .route("/jobs", get(jobs::page))
         .route("/events", get(search::page))
         .route("/event/{id}", get(event::page))
-        .route("/ask", get(actions::ask))
+        .route("/audit", get(audit::page))
+        .route("/ask", get(confirm::page).post(confirm::page))
         .route("/do", post(actions::act))
         .route("/done/{action}", get(done::page))
         .layer(middleware::from_fn_with_state(Arc::clone(&console), login::require_access))
-        .route("/login", get(async || Redirect::to("/")).post(login::submit))
+        .route("/login", get(async |console: ConsoleRequest| console.redirect("/")).post(login::submit))
         .route("/style.css", file("text/css; charset=utf-8", include_str!("pages/style.css")))
         .route("/app.js", file("text/javascript; charset=utf-8", include_str!("pages/app.js")))
+        .fallback(async |console: ConsoleRequest| console.not_found())
         .layer(middleware::map_response(auth::headers))
         .with_state(console)
 }

@@ -1,30 +1,20 @@
-//! The Relays page: relay heartbeats, sink status and the audit log.
+//! The Relays page: relay heartbeats and sink status.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::State;
 use minijinja::context;
-use outbox_store::Action;
 use serde::Serialize;
 use time::OffsetDateTime;
 
-use super::done::{past_command, undo_fields};
 use super::render::{Banner, PageResult};
-use super::state::Console;
+use super::request::ConsoleRequest;
 use crate::command::CommandLine;
-use crate::operate::format::{capitalized, completed_action, duration, latency};
-use crate::operate::job_tables::policy_change;
+use crate::operate::format::{duration, latency};
 use crate::operate::relay_view::RelayView;
 use crate::operate::view::View;
 
-/// Maximum number of audit log entries shown.
-const MAX_ACTIONS: u32 = 50;
-
-pub(super) async fn page(State(console): State<Arc<Console>>) -> PageResult {
+pub(super) async fn page(console: ConsoleRequest) -> PageResult {
     let view = console.view().await.map_err(|error| console.error_page(error.into()))?;
-    let admin = console.admin().map_err(|error| console.error_page(error.into()))?;
-    let actions = admin.actions(MAX_ACTIONS).await.map_err(|error| console.error_page(error.into()))?;
     let relays: Vec<RelayRow> = view
         .relays
         .iter()
@@ -32,9 +22,8 @@ pub(super) async fn page(State(console): State<Arc<Console>>) -> PageResult {
         .map(|relay| RelayRow::of(&view, relay))
         .collect();
     let sinks: Vec<SinkRow> = view.relays.iter().filter(|relay| relay.is_alive()).flat_map(sinks).collect();
-    let done: Vec<ActionRow> = actions.iter().map(ActionRow::of).collect();
     let failed = view.queues.iter().map(|queue| queue.failed).sum();
-    let values = context! { relays, sinks, done };
+    let values = context! { relays, sinks };
     Ok(console.page("relays.html", "relays", &CommandLine::new("relays"), &banner(&view), failed, values))
 }
 
@@ -148,35 +137,4 @@ fn sinks(relay: &RelayView) -> impl Iterator<Item = SinkRow> + '_ {
         p50: within(sink.within.map(|(p50, _)| p50)),
         p99: within(sink.within.map(|(_, p99)| p99)),
     })
-}
-
-#[derive(Serialize)]
-struct ActionRow {
-    at: i64,
-    what: String,
-    command: Option<CommandLine>,
-    policy: Option<String>,
-    who: String,
-    undone: bool,
-    undo: Option<Vec<(&'static str, String)>>,
-}
-
-impl ActionRow {
-    fn of(action: &Action) -> Self {
-        let (queue, policy) = policy_change(action).unzip();
-        let what = match (action.what.as_str(), queue) {
-            (_, Some(queue)) => format!("Changed the job policy of {queue}"),
-            (what @ ("pause" | "resume"), _) => format!("{}d {}", capitalized(what), action.filter),
-            (what, _) => completed_action(what, action.events),
-        };
-        Self {
-            at: action.at.unix_timestamp(),
-            what,
-            command: policy.is_none().then(|| past_command(action)),
-            policy,
-            who: action.who.clone(),
-            undone: action.undone_at.is_some(),
-            undo: undo_fields(action),
-        }
-    }
 }

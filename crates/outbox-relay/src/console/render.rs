@@ -41,6 +41,9 @@ impl Pages {
             ("failures.html", include_str!("pages/failures.html")),
             ("events.html", include_str!("pages/events.html")),
             ("event.html", include_str!("pages/event.html")),
+            ("confirm.html", include_str!("pages/confirm.html")),
+            ("done.html", include_str!("pages/done.html")),
+            ("audit.html", include_str!("pages/audit.html")),
             ("jobs.html", include_str!("pages/jobs.html")),
             ("relays.html", include_str!("pages/relays.html")),
         ] {

@@ -1,126 +1,225 @@
-//! The search page: lists matching events and links to bulk actions for them.
+//! The Events page: lists matching events page by page, and offers bulk actions for them.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-use axum::extract::{Query, State};
-use axum::response::{IntoResponse, Redirect};
-use minijinja::context;
-use outbox_store::{EventState, FoundEvents, StoredEvent};
+use axum::extract::Query;
+use minijinja::{Value, context};
+use outbox_store::{EventFilter, EventState, FoundEvents, QueueStats, StoredEvent};
 use serde::Serialize;
+use time::OffsetDateTime;
 use uuid::Uuid;
 
-use super::fields::{Fields, JobFields};
-use super::render::{Banner, PageResult};
-use super::state::Console;
+use super::fields::{Fields, JobFields, invalid_value};
+use super::render::{Banner, PageError, PageResult};
+use super::request::ConsoleRequest;
 use crate::command::CommandLine;
 use crate::operate::filter::{state_label, state_name};
 use crate::operate::format::{capitalized, events, number, timestamp};
 use crate::operate::groups;
 use crate::operate::job_details::{hide_markers, is_snoozed};
-use crate::operate::view::SEARCH_WINDOW;
+use crate::operate::view::{SEARCH_WINDOW, View};
 
-/// Maximum number of events shown.
-const MAX_EVENTS: u32 = 200;
+/// The number of events per page.
+const PAGE_SIZE: u32 = 200;
 
-pub(super) async fn page(
-    State(console): State<Arc<Console>>,
-    Query(mut params): Query<BTreeMap<String, String>>,
-) -> PageResult {
-    let words = params.remove("q").map(|words| words.trim().to_owned()).unwrap_or_default();
-    if let Ok(id) = Uuid::parse_str(&words) {
-        return Ok(Redirect::to(&format!("/event/{id}")).into_response());
-    }
-    let job_fields = JobFields::from_user_input(&params);
-    let mut fields = Fields::from_user_input(params);
-    // The search box accepts both keys and event types. Text with a slash is treated as a key.
-    match words.contains('/') {
-        true => fields.key.clone_from(&words),
-        false if !words.is_empty() => fields.event_type.clone_from(&words),
-        false => {}
-    }
-    let filter = fields
-        .filter()
-        .and_then(|filter| job_fields.narrow(filter))
-        .map_err(|error| console.error_page(error))?;
-    let view = console.unlocked_view().await?;
-    let admin = console.admin().map_err(|error| console.error_page(error.into()))?;
-    let mut found = groups::find(admin, &filter, fields.group(), MAX_EVENTS)
-        .await
-        .map_err(|error| console.error_page(error.into()))?;
-    found.events.iter_mut().filter(|event| view.jobs.contains_key(&event.queue)).for_each(hide_markers);
-    // A bulk action would ignore the job fields, and so change more events than are listed.
-    let asks = if job_fields.is_empty() { asks(&fields, &found.events) } else { Vec::new() };
-    let job_fields = (!job_fields.is_empty() || !view.jobs.is_empty()).then_some(job_fields);
-    let of_queue = filter.queue.as_ref().and_then(|name| view.queue(name)).map(|queue| {
-        let (what, label) = if queue.paused { ("resume", "Resume") } else { ("pause", "Pause") };
-        let name = &queue.queue;
-        context! {
-            label => format!("{label} {name}"),
-            command => CommandLine::new(what).operand(name),
-            fields => [("what", what), ("queue", name.as_str())],
+/// The number of events per queue that a text search scans. It is smaller than [`SEARCH_WINDOW`], because
+/// each row takes longer to compare.
+const TEXT_SEARCH_WINDOW: u32 = 20_000;
+
+/// The bulk actions: their name, their label for all matches and for selected rows, and the states that they
+/// apply to.
+const BULK_ACTIONS: [(&str, &str, &str, &[EventState]); 7] = [
+    ("retry", "Retry failed events", "Retry", &[EventState::Failed]),
+    ("discard", "Discard failed events", "Discard", &[EventState::Failed]),
+    ("retry-now", "Retry now", "Retry now", &[EventState::Waiting]),
+    ("cancel", "Cancel waiting events", "Cancel", &[EventState::Waiting]),
+    ("move", "Move", "Move", &[EventState::Waiting, EventState::Failed]),
+    ("replay", "Replay delivered events", "Replay", &[EventState::Delivered]),
+    ("restore", "Restore", "Restore", &[EventState::Discarded]),
+];
+
+/// A parsed search.
+struct Search {
+    fields: Fields,
+    job_fields: JobFields,
+    filter: EventFilter,
+}
+
+impl Search {
+    /// `words` is the content of the search box. Text with a slash is treated as a key.
+    fn of(words: &str, params: BTreeMap<String, String>) -> Result<Self, PageError> {
+        let before = params.get("before").map(|cursor| parse_cursor(cursor)).transpose()?;
+        let job_fields = JobFields::from_user_input(&params);
+        let mut fields = Fields::from_user_input(params);
+        let is_key = words.contains('/');
+        if is_key {
+            words.clone_into(&mut fields.key);
         }
-    });
-    let rows: Vec<Row> = found.events.iter().map(Row::of).collect();
-    let names: Vec<&str> = view.queues.iter().map(|queue| queue.queue.as_str()).collect();
-    let states = EventState::ALL.map(state_name);
-    let equivalent = CommandLine::new("list")
-        .filter(&filter, fields.group())
-        .options("status", filter.states.iter().copied().map(state_name));
-    let failed = view.queues.iter().map(|queue| queue.failed).sum();
-    let values = context! { events => rows, asks, of_queue, fields, job_fields, names, states, here => "/events", q => words };
-    Ok(console.page("events.html", "", &equivalent, &banner(&found), failed, values))
-}
-
-fn banner(found: &FoundEvents) -> Banner {
-    let count = found.events.len() as u64;
-    let window = number(SEARCH_WINDOW.into());
-    match (count, found.is_complete) {
-        (0, true) => Banner::new(
-            "look",
-            "No matching events.",
-            "Types and keys must match exactly. Payloads are not searched.",
-        ),
-        (0, false) => Banner::new(
-            "look",
-            format!("No matches among the latest {window} events of each queue."),
-            "Set Since and Until to search older events.",
-        ),
-        (_, true) => Banner::new("look", format!("{} found.", events(count)), "Newest first."),
-        (_, false) if count < MAX_EVENTS.into() => Banner::new(
-            "look",
-            format!("{} found among the latest {window} events of each queue.", events(count)),
-            "Set Since and Until to search older events.",
-        ),
-        _ => Banner::new(
-            "look",
-            format!("Showing the latest {}.", events(count)),
-            "Narrow the search to see others.",
-        ),
+        let mut filter = job_fields.narrow(fields.filter()?)?;
+        filter.text = (!is_key && !words.is_empty()).then(|| words.to_owned());
+        filter.before = before;
+        Ok(Self { fields, job_fields, filter })
     }
-}
 
-/// Returns the bulk actions that apply to the results. Each one links to a confirmation page.
-fn asks(fields: &Fields, found: &[StoredEvent]) -> Vec<ActionLink> {
-    let all = [
-        ("retry", "Retry failed events", EventState::Failed),
-        ("discard", "Discard failed events", EventState::Failed),
-        ("cancel", "Cancel waiting events", EventState::Waiting),
-        ("replay", "Replay delivered events", EventState::Delivered),
-        ("restore", "Restore discarded and cancelled events", EventState::Discarded),
-    ];
-    let fits = |state| found.iter().any(|event| event.state == state);
-    let ask = |(what, label, _): (&str, &'static str, EventState)| ActionLink {
-        label,
-        href: fields.url("/ask", &[("what", what.to_owned())]),
-    };
-    all.into_iter().filter(|(_, _, state)| fits(*state)).map(ask).collect()
+    fn window(&self) -> u32 {
+        if self.filter.text.is_some() { TEXT_SEARCH_WINDOW } else { SEARCH_WINDOW }
+    }
+
+    async fn run(&self, console: &ConsoleRequest) -> Result<FoundEvents, PageError> {
+        let admin = console.admin()?;
+        Ok(match self.fields.group() {
+            None => admin.find(&self.filter, self.window(), PAGE_SIZE).await?,
+            group => groups::find(admin, &self.filter, group, PAGE_SIZE).await?,
+        })
+    }
+
+    /// Returns the URL of the page that starts after the position `before`, or of the first page.
+    fn url(&self, before: Option<(OffsetDateTime, i64)>) -> String {
+        let mut more = self.job_fields.non_empty();
+        more.extend(self.filter.text.clone().map(|text| ("q", text)));
+        more.extend(before.map(|(at, seq)| ("before", format!("{}_{seq}", at.unix_timestamp_nanos()))));
+        self.fields.url("/events", &more)
+    }
+
+    /// Returns the actions that can apply to this search, whichever events are on the current page.
+    fn bulk_actions(&self) -> Vec<BulkAction> {
+        // Commands cannot select events by text or job fields. An action on all matches would ignore those
+        // criteria, and so change more events than are listed.
+        let is_exact = self.filter.text.is_none() && !self.filter.is_for_jobs();
+        let link = |what: &str| {
+            let all = self.fields.non_empty().is_empty().then(|| ("all", "yes".to_owned()));
+            let more: Vec<_> = all.into_iter().chain([("what", what.to_owned())]).collect();
+            self.fields.url("/ask", &more)
+        };
+        BULK_ACTIONS
+            .into_iter()
+            .filter(|(.., states)| states.iter().any(|state| self.filter.wants(*state)))
+            .map(|(what, label, verb, _)| BulkAction {
+                what,
+                label,
+                verb,
+                href: is_exact.then(|| link(what)),
+            })
+            .collect()
+    }
 }
 
 #[derive(Serialize)]
-struct ActionLink {
+struct BulkAction {
+    what: &'static str,
     label: &'static str,
-    href: String,
+    verb: &'static str,
+    /// The confirmation page for all matching events.
+    href: Option<String>,
+}
+
+fn parse_cursor(text: &str) -> Result<(OffsetDateTime, i64), PageError> {
+    let cursor = text.split_once('_').and_then(|(at, seq)| {
+        Some((OffsetDateTime::from_unix_timestamp_nanos(at.parse().ok()?).ok()?, seq.parse().ok()?))
+    });
+    cursor.ok_or_else(|| invalid_value("the page position", text, "search again to start at the first page"))
+}
+
+pub(super) async fn page(
+    console: ConsoleRequest,
+    Query(mut params): Query<BTreeMap<String, String>>,
+) -> PageResult {
+    let words = params.remove("q").map(|words| words.trim().to_owned()).unwrap_or_default();
+    let error_page = |error| console.error_page(error);
+    let search = Search::of(&words, params).map_err(error_page)?;
+    let view = console.unlocked_view().await?;
+    if let Some(target) = exact_target(&console, &search).await.map_err(error_page)? {
+        return Ok(console.redirect(&target));
+    }
+    let mut found = search.run(&console).await.map_err(error_page)?;
+    found.events.iter_mut().filter(|event| view.jobs.contains_key(&event.queue)).for_each(hide_markers);
+    let Search { fields, job_fields, filter } = &search;
+    if is_type_name(&search, &found) {
+        let exact = fields.url("/events", &[job_fields.non_empty(), vec![("type", words)]].concat());
+        return Ok(console.redirect(&exact));
+    }
+    let has_more = !found.is_complete && found.events.len() == PAGE_SIZE as usize;
+    let last = found.events.last().filter(|_| has_more);
+    let equivalent = CommandLine::new("list")
+        .filter(filter, fields.group())
+        .options("status", filter.states.iter().copied().map(state_name));
+    let values = context! {
+        events => found.events.iter().map(Row::of).collect::<Vec<_>>(),
+        bulk => search.bulk_actions(),
+        of_queue => filter.queue.as_ref().and_then(|name| view.queue(name)).map(pause_button),
+        fields,
+        job_fields => (filter.is_for_jobs() || !view.jobs.is_empty()).then_some(job_fields),
+        names => view.queues.iter().map(|queue| queue.queue.as_str()).collect::<Vec<_>>(),
+        states => EventState::ALL.map(state_name),
+        here => "/events",
+        q => words,
+        text => filter.text,
+        this_page => search.url(filter.before),
+        newest => filter.before.map(|_| search.url(None)),
+        older => last.map(|last| search.url(Some((last.at(), last.seq)))),
+    };
+    let failed = view.queues.iter().map(|queue| queue.failed).sum();
+    Ok(console.page("events.html", "events", &equivalent, &banner(&search, &found, &view), failed, values))
+}
+
+/// Returns the event's page if the search text is the id of an event. Any other UUID may be an aggregate id.
+async fn exact_target(console: &ConsoleRequest, search: &Search) -> Result<Option<String>, PageError> {
+    let Some(id) = search.filter.text.as_deref().and_then(|text| Uuid::parse_str(text).ok()) else {
+        return Ok(None);
+    };
+    let found = console.admin()?.find(&EventFilter::ids(vec![id]), 1, 1).await?;
+    Ok((!found.events.is_empty()).then(|| format!("/event/{id}")))
+}
+
+/// Returns whether the search text is the exact type of every result. A search by type is then better,
+/// because it scans more events and allows actions on all matches.
+fn is_type_name(search: &Search, found: &FoundEvents) -> bool {
+    let filter = &search.filter;
+    filter.text.is_some()
+        && filter.event_type.is_none()
+        && filter.before.is_none()
+        && !found.events.is_empty()
+        && found.events.iter().all(|event| event.event_type == filter.text)
+}
+
+fn pause_button(queue: &QueueStats) -> Value {
+    let (what, label) = if queue.paused { ("resume", "Resume") } else { ("pause", "Pause") };
+    let name = &queue.queue;
+    context! {
+        label => format!("{label} {name}"),
+        command => CommandLine::new(what).operand(name),
+        fields => [("what", what), ("queue", name.as_str())],
+    }
+}
+
+fn banner(search: &Search, found: &FoundEvents, view: &View) -> Banner {
+    let (count, is_first) = (found.events.len() as u64, search.filter.before.is_none());
+    let is_full = !found.is_complete && count == u64::from(PAGE_SIZE);
+    let window = number(search.window().into());
+    let title = match (count, found.is_complete) {
+        (0, _) if !is_first => "No older matches found.".to_owned(),
+        _ if !is_first => format!("Showing {} from further back.", events(count)),
+        (0, true) => "No matching events.".to_owned(),
+        (0, false) => format!("No matches among the latest {window} events of each queue."),
+        (_, true) => format!("{} found.", events(count)),
+        _ if is_full => format!("Showing the latest {}.", events(count)),
+        _ => format!("{} found among the latest {window} events of each queue.", events(count)),
+    };
+    let text = match (&search.filter.text, count) {
+        (Some(_), _) => "The text can be an aggregate id, the start of an event id, or part of a type.",
+        (None, 0) => "The Type and Key fields must match exactly. Payloads are not searched.",
+        (None, _) => "Newest first.",
+    };
+    let mut banner = Banner::new("look", title, text);
+    // A full page does not show whether a scan also reached its limit, so assume that it did if it could have.
+    let is_large = view.queues.iter().any(|queue| i128::from(queue.last_seq) > search.window().into());
+    let has_criteria = search.filter.text.is_some() || !search.fields.non_empty().is_empty();
+    if !found.is_complete && (!is_full || is_large && has_criteria) {
+        banner.lines.push(format!(
+            "A search scans at most {window} events per queue and state, so older matches may be missing. Set Until to search older delivered events."
+        ));
+    }
+    banner
 }
 
 #[derive(Serialize)]

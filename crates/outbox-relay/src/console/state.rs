@@ -1,19 +1,13 @@
-//! The state shared by all request handlers: the store, the cached snapshot and the page layout.
+//! The state shared by all request handlers: the store, the cached snapshot and the templates.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use axum::http::StatusCode;
-use axum::response::{IntoResponse, Redirect, Response};
-use minijinja::{Value, context};
 use outbox_store::{AdminStore, Store, StoreError};
-use time::OffsetDateTime;
 use tokio::sync::Mutex;
 
 use super::auth::Auth;
-use super::render::{Banner, PageError, Pages, html};
-use crate::command::CommandLine;
-use crate::command::context::add_to_message;
+use super::render::Pages;
 use crate::config::console::ConsoleSettings;
 use crate::operate::view::{Configured, View};
 
@@ -56,13 +50,6 @@ impl Console {
         Ok(view)
     }
 
-    /// Returns the status snapshot if the outbox tables are not locked. Otherwise, redirects to the overview
-    /// page, which explains the lock. Call this before querying events.
-    pub(super) async fn unlocked_view(&self) -> Result<Arc<View>, Response> {
-        let view = self.view().await.map_err(|error| self.error_page(error.into()))?;
-        if view.is_locked { Err(Redirect::to("/").into_response()) } else { Ok(view) }
-    }
-
     /// Clears the cached snapshot, for example after a change.
     pub(super) async fn invalidate_view(&self) {
         *self.view.lock().await = None;
@@ -72,54 +59,5 @@ impl Console {
     pub(super) async fn fresh_view(&self) -> Result<Arc<View>, StoreError> {
         self.invalidate_view().await;
         self.view().await
-    }
-
-    /// Renders a full page. `page` names the active navigation item, and `equivalent` is the CLI command
-    /// shown in the footer.
-    pub(super) fn page(
-        &self,
-        template: &str,
-        page: &str,
-        equivalent: &CommandLine,
-        banner: &Banner,
-        failed: u64,
-        values: Value,
-    ) -> Response {
-        let frame = context! {
-            title => banner.title,
-            page,
-            equivalent,
-            banner,
-            failed,
-            now => OffsetDateTime::now_utc().unix_timestamp(),
-            actions => self.settings.actions,
-            csrf_token => self.auth.csrf_token(),
-            ..values
-        };
-        html(self.pages.render(template, frame))
-    }
-
-    /// Renders a page that contains only a banner.
-    pub(super) fn message(&self, status: StatusCode, equivalent: &CommandLine, banner: &Banner) -> Response {
-        (status, self.page("message.html", "", equivalent, banner, 0, context! {})).into_response()
-    }
-
-    /// Renders an error page.
-    pub(super) fn error_page(&self, error: PageError) -> Response {
-        match error {
-            PageError::Store(error) => {
-                let title = match &error {
-                    StoreError::Unavailable(_) => "The database is unavailable.",
-                    StoreError::Conflict(_) => "The database is busy.",
-                    _ => "The database rejected the request.",
-                };
-                let text = "Reload the page to try again, or run the command below for details.";
-                let mut banner = Banner::new("bad", title, add_to_message(&error.to_string()));
-                banner.lines.push(text.to_owned());
-                self.message(StatusCode::SERVICE_UNAVAILABLE, &CommandLine::new("check"), &banner)
-            }
-            PageError::Request(status, banner) => self.message(status, &CommandLine::new("why"), &banner),
-            PageError::Template(error) => html(Err(error)),
-        }
     }
 }

@@ -6,18 +6,37 @@ use std::net::TcpStream;
 use crate::sandbox::{Running, Sandbox};
 use crate::suggestions::OVERLAPPING_ERRORS;
 
-const FAILED_ID: &str = "0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90";
+pub(crate) const FAILED_ID: &str = "0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90";
+
+/// Sends a request to `address`, and returns the status code and the raw response.
+pub(crate) fn request(address: &str, request: &str, headers: &[&str], body: &str) -> (u16, String) {
+    let host = format!("Host: {address}");
+    let has_host = headers.iter().any(|header| header.starts_with("Host:"));
+    let mut text = format!("{request} HTTP/1.1\r\nConnection: close\r\nContent-Length: {}\r\n", body.len());
+    for header in headers.iter().copied().chain((!has_host).then_some(host.as_str())) {
+        text += header;
+        text += "\r\n";
+    }
+    if !body.is_empty() {
+        text += "Content-Type: application/x-www-form-urlencoded\r\n";
+    }
+    let mut stream = TcpStream::connect(address).unwrap();
+    stream.write_all((text + "\r\n" + body).as_bytes()).unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    (response.split(' ').nth(1).unwrap().parse().unwrap(), response)
+}
 
 /// A running web console.
 pub(crate) struct Console {
-    sandbox: Sandbox,
-    address: String,
+    pub(crate) sandbox: Sandbox,
+    pub(crate) address: String,
     _running: Running,
 }
 
 impl Console {
     /// Serves a database that contains one failed event.
-    fn serve(arguments: &[&str]) -> Self {
+    pub(crate) fn serve(arguments: &[&str]) -> Self {
         let sandbox = Sandbox::migrated();
         sandbox.sql(
             "INSERT INTO outbox_tasks (id, aggregate_type, aggregate_id, event_type, payload, headers) \
@@ -36,22 +55,7 @@ impl Console {
 
     /// Sends a request, and returns the status code and the raw response.
     pub(crate) fn request(&self, request: &str, headers: &[&str], body: &str) -> (u16, String) {
-        let host = format!("Host: {}", self.address);
-        let has_host = headers.iter().any(|header| header.starts_with("Host:"));
-        let mut text =
-            format!("{request} HTTP/1.1\r\nConnection: close\r\nContent-Length: {}\r\n", body.len());
-        for header in headers.iter().copied().chain((!has_host).then_some(host.as_str())) {
-            text += header;
-            text += "\r\n";
-        }
-        if !body.is_empty() {
-            text += "Content-Type: application/x-www-form-urlencoded\r\n";
-        }
-        let mut stream = TcpStream::connect(&self.address).unwrap();
-        stream.write_all((text + "\r\n" + body).as_bytes()).unwrap();
-        let mut response = String::new();
-        stream.read_to_string(&mut response).unwrap();
-        (response.split(' ').nth(1).unwrap().parse().unwrap(), response)
+        self::request(&self.address, request, headers, body)
     }
 
     pub(crate) fn get(&self, page: &str) -> String {
@@ -65,6 +69,14 @@ impl Console {
         let page = self.get("/failures");
         let (_, rest) = page.split_once("name=\"page_token\" value=\"").expect("the page should have a form");
         rest[..64].to_owned()
+    }
+
+    /// Submits a form as a browser would, with the CSRF token.
+    pub(crate) fn submit(&self, page: &str, fields: &str) -> (u16, String) {
+        let (_, form) = self.request("GET /events?queue=default", &[], "");
+        let token = &between(&form, "name=\"page_token\" value=\"", "\"")[0];
+        let origin = format!("Origin: http://{}", self.address);
+        self.request(&format!("POST {page}"), &[&origin], &format!("page_token={token}&{fields}"))
     }
 
     /// Submits a retry, and returns the status code and whether the event was retried.
@@ -160,6 +172,10 @@ fn event_data_is_escaped() {
     assert!(console.get(&format!("/event/{FAILED_ID}")).contains("&quot;secret&quot;"));
     let hidden = Console::serve(&["--set", "console.payloads=false"]);
     let text = hidden.get(&format!("/event/{FAILED_ID}"));
+    assert!(!text.contains("no headers") && text.contains("Invalid headers"), "{text}");
+    hidden.sandbox.sql("UPDATE outbox_tasks SET headers = '{\"authorization\": \"hunter2\"}'");
+    let text = hidden.get(&format!("/event/{FAILED_ID}"));
+    assert!(!text.contains("hunter2") && text.contains("authorization"), "{text}");
     assert!(!text.contains("secret") && text.contains("Hidden by console.payloads = false"), "{text}");
 }
 
@@ -216,8 +232,6 @@ fn a_token_grants_access_until_it_is_rotated() {
     for invalid in ["Cookie: outbox_console=", "Cookie: outbox_console", &format!("{cookie}0")] {
         assert_eq!(console.request("GET /", &[invalid], "").0, 401, "{invalid}");
     }
-    let other = Console::serve(&["--set", "console.token_file=token"]);
-    assert_eq!(other.request("GET /", &[&cookie], "").0, 401, "a session is valid in one process only");
     assert_eq!(console.request("GET /", &[&cookie], "").0, 200);
     console.sandbox.write("token", "another one");
     assert_eq!(console.request("GET /", &[&cookie], "").0, 401);
@@ -234,7 +248,7 @@ fn a_non_loopback_address_requires_a_token() {
 }
 
 /// Returns the unescaped text between each `start` and the next `end` in a page.
-fn between(page: &str, start: &str, end: &str) -> Vec<String> {
+pub(crate) fn between(page: &str, start: &str, end: &str) -> Vec<String> {
     let entities =
         [("&#x27;", "'"), ("&#x2f;", "/"), ("&quot;", "\""), ("&lt;", "<"), ("&gt;", ">"), ("&amp;", "&")];
     let unescape =
@@ -247,7 +261,7 @@ fn commands_in_the_audit_log_can_be_pasted() {
     let console = Console::serve(&["--config", "outbox.toml"]);
     console.sandbox.sql("INSERT INTO outbox_queues (queue) VALUES ('undo $(echo 1)')");
     console.sandbox.run(&["pause", "undo $(echo 1)"]).success();
-    let commands = between(&console.get("/relays"), "<code>", "</code>");
+    let commands = between(&console.get("/audit"), "<code>", "</code>");
     assert!(commands[0].contains(" --config "), "{commands:?}");
     assert_eq!(console.sandbox.paste(&commands[0]).success(), "undo $(echo 1) paused\n");
 }

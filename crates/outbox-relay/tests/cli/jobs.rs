@@ -151,8 +151,9 @@ fn results_outlive_the_worker_and_a_snooze_is_no_problem() {
     assert!(page.contains(&broken) && !page.contains(&later) && !page.contains("Cancel waiting"), "{page}");
     assert_eq!(console.request("GET /events?attempts_left=x", &[], "").0, 400);
     assert!(!console.get("/").contains("no relay"));
-    let page = console.get("/relays");
-    assert_contains(&page, &["No relay is in use", "Changed the job policy of mail"]);
+    assert_contains(&console.get("/relays"), &["No relay is in use"]);
+    let page = console.get("/audit");
+    assert_contains(&page, &["Changed the job policy of mail"]);
     assert!(!page.contains("<button>Undo"), "{page}");
 }
 

@@ -2,6 +2,8 @@
 
 mod bad_input;
 mod console;
+mod console_actions;
+mod console_proxy;
 mod events;
 mod files;
 mod jobs;

@@ -1,0 +1,278 @@
+//! Parses a request to change events, and renders its confirmation page.
+//!
+//! If the number of matching events changes after the confirmation page is shown, the operator has to confirm
+//! again.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use axum::extract::Form;
+use axum::http::StatusCode;
+use axum::response::Response;
+use minijinja::{Value, context};
+use outbox_store::{Change, EventFilter};
+use uuid::Uuid;
+
+use super::fields::{Fields, invalid_value};
+use super::render::{Banner, PageError, PageResult};
+use super::request::ConsoleRequest;
+use crate::command::CommandLine;
+use crate::operate::format::{events, number, proposed_action};
+use crate::operate::{bulk, moves};
+
+/// The lowest replay rate, in events per second. It is the same as for `outbox replay --rate`.
+const MIN_RATE: f64 = 0.01;
+
+pub(super) type Params = BTreeMap<String, String>;
+
+/// Collects the fields of a form. Each ticked checkbox submits its own `id`, so those are joined by commas.
+pub(super) fn params(pairs: Vec<(String, String)>) -> Params {
+    let (ids, others): (Vec<_>, Vec<_>) = pairs.into_iter().partition(|(name, _)| name == "id");
+    let ids: Vec<String> = ids.into_iter().map(|(_, id)| id).collect();
+    others.into_iter().chain([("id".to_owned(), ids.join(","))]).collect()
+}
+
+pub(super) fn bad_request(title: &str, text: &str) -> PageError {
+    PageError::Request(StatusCode::BAD_REQUEST, Banner::new("warn", title, text))
+}
+
+/// A requested change and the events that it applies to.
+pub(super) struct ChangeRequest {
+    pub(super) change: Change,
+    /// Maximum number of events to replay per second.
+    pub(super) rate: Option<f64>,
+    fields: Fields,
+    filter: EventFilter,
+    /// The number of events that the operator confirmed.
+    expected: Option<usize>,
+    /// The page that the Back button opens.
+    back: String,
+}
+
+/// The events that a change applies to.
+pub(super) struct Selection {
+    /// The events' ids, in `seq` order.
+    pub(super) ids: Vec<Uuid>,
+    /// Set if the events would arrive out of order.
+    warning: Option<String>,
+}
+
+impl ChangeRequest {
+    pub(super) fn of(params: &Params) -> Result<Self, PageError> {
+        let get = |name: &str| params.get(name).map(String::as_str).unwrap_or_default();
+        let change = match get("what") {
+            "retry" => Change::Retry,
+            "retry-now" => Change::RetryNow,
+            "discard" => Change::Discard,
+            "cancel" => Change::Cancel,
+            "restore" => Change::Restore,
+            "replay" if get("new_ids").is_empty() => Change::Replay,
+            "replay" | "copy" => Change::Copy,
+            "move" => Change::Move { to: get("to").to_owned() },
+            _ => return Err(bad_request("Unknown action.", "Nothing was changed.")),
+        };
+        let rate = if is_replay(&change) { parse_rate(get("rate"))? } else { None };
+        let fields = Fields::from_hidden_inputs(params.clone());
+        let mut filter = fields.filter()?;
+        if filter == EventFilter::default() && fields.group().is_none() && get("all") != "yes" {
+            let title = if get("selection").is_empty() {
+                "Set at least one filter."
+            } else {
+                "No events are selected."
+            };
+            return Err(bad_request(title, "Nothing was changed."));
+        }
+        // Like `outbox move`, take both the waiting and the failed events, so that a key stays together.
+        if change.to().is_some() {
+            filter.states.clear();
+        }
+        // Exclude events that arrive while the operator is reading the confirmation page.
+        if filter.until.is_none() && filter.ids.is_empty() {
+            let now = time::OffsetDateTime::now_utc();
+            filter.until = Some(now.replace_nanosecond(0).unwrap_or(now) + time::Duration::SECOND);
+        }
+        let back = match (get("back"), &filter.ids[..]) {
+            (back, _) if back.starts_with("/event") => back.to_owned(),
+            (_, [id]) => format!("/event/{id}"),
+            _ => fields.url("/events", &[]),
+        };
+        Ok(Self { change, rate, fields, filter, expected: get("expect").parse().ok(), back })
+    }
+
+    pub(super) async fn select(&self, console: &ConsoleRequest) -> Result<Selection, PageError> {
+        let admin = console.admin()?;
+        let ids = bulk::select(admin, &self.change, &self.filter, self.fields.group()).await?;
+        let Some(to) = self.change.to().filter(|to| !to.is_empty()) else {
+            return Ok(Selection { ids, warning: None });
+        };
+        let view = console.fresh_view().await?;
+        let rejected = |error| bad_request("Cannot move these events.", &format!("{error:#}"));
+        moves::require_known_target(&view, to).map_err(rejected)?;
+        let warning = moves::check_order(admin, &view, &ids, to).await.map_err(rejected)?;
+        Ok(Selection { ids, warning })
+    }
+
+    fn needs_target(&self) -> bool {
+        self.change.to().is_some_and(str::is_empty)
+    }
+
+    /// Returns whether `count` events may be changed without further confirmation.
+    pub(super) fn is_confirmed(&self, count: usize) -> bool {
+        match self.expected {
+            _ if count == 0 || self.needs_target() => false,
+            Some(expected) => count == expected,
+            None => count == 1 && self.change.to().is_none(),
+        }
+    }
+
+    pub(super) fn command(&self) -> CommandLine {
+        CommandLine::for_action(self.change.name())
+            .filter(&self.filter, self.fields.group())
+            .options("to", if self.needs_target() { Some("QUEUE") } else { self.change.to() })
+            .options("rate", self.rate.map(|rate| rate.to_string()))
+    }
+
+    /// Returns the hidden inputs that repeat this request for `count` events.
+    fn hidden_fields(&self, count: usize) -> Vec<(&'static str, String)> {
+        let mut hidden = Fields::from_filter(&self.filter, self.fields.group()).non_empty();
+        hidden.retain(|(name, _)| *name != "status");
+        // The form's checkbox decides between a replay and a copy.
+        let what = if is_replay(&self.change) { "replay" } else { self.change.name() };
+        hidden.extend([("what", what.to_owned()), ("back", self.back.clone())]);
+        if !self.needs_target() {
+            hidden.push(("expect", count.to_string()));
+            hidden.extend(self.change.to().map(|to| ("to", to.to_owned())));
+        }
+        hidden
+    }
+
+    fn banner(&self, selection: &Selection, proposal: &str) -> Banner {
+        let count = selection.ids.len() as u64;
+        let mut banner = match self.expected {
+            Some(expected) => {
+                let title = format!(
+                    "The filter now matches {} instead of {}.",
+                    events(count),
+                    number(expected as u64)
+                );
+                Banner::new("warn", title, "Nothing was changed. Confirm again to continue.")
+            }
+            None => Banner::new("warn", format!("{proposal}?"), effect(&self.change, count)),
+        };
+        banner.lines.extend(selection.warning.clone());
+        let unaffected = (self.filter.ids.len() as u64).saturating_sub(count);
+        if unaffected > 0 {
+            let text = format!("{} of the selected events will not change.", number(unaffected));
+            banner.lines.push(format!("{text} {}", applies_to(&self.change)));
+        } else if self.change.to().is_some() && self.filter.ids.is_empty() {
+            banner.lines.push(applies_to(&self.change).to_owned());
+        }
+        banner
+    }
+}
+
+fn is_replay(change: &Change) -> bool {
+    matches!(change, Change::Replay | Change::Copy)
+}
+
+fn parse_rate(text: &str) -> Result<Option<f64>, PageError> {
+    match text.trim().parse::<f64>() {
+        _ if text.trim().is_empty() => Ok(None),
+        Ok(rate) if rate.is_finite() && rate >= MIN_RATE => Ok(Some(rate)),
+        _ => Err(invalid_value(
+            "Rate",
+            text,
+            "expected a number of events per second, such as 50 (minimum 0.01)",
+        )),
+    }
+}
+
+/// Shows the confirmation page. Selected rows arrive in a POST request, because their ids do not fit in a URL.
+pub(super) async fn page(console: ConsoleRequest, Form(pairs): Form<Vec<(String, String)>>) -> PageResult {
+    console.unlocked_view().await?;
+    let error_page = |error| console.error_page(error);
+    let request = ChangeRequest { expected: None, ..ChangeRequest::of(&params(pairs)).map_err(error_page)? };
+    let selection = request.select(&console).await.map_err(error_page)?;
+    question(&console, &request, &selection).await.map_err(error_page)
+}
+
+/// Renders the confirmation page with the number of matching events.
+pub(super) async fn question(
+    console: &ConsoleRequest,
+    request: &ChangeRequest,
+    selection: &Selection,
+) -> Result<Response, PageError> {
+    let (view, count, command) = (console.view().await?, selection.ids.len(), request.command());
+    let failed = view.queues.iter().map(|queue| queue.failed).sum();
+    let equivalent = command.clone().flag("dry-run", true);
+    let render = |template, banner: Banner, values: Value| {
+        console.page(template, "", &equivalent, &banner, failed, context! { back => request.back, ..values })
+    };
+    if count == 0 {
+        let text = format!("Nothing was changed. {}", applies_to(&request.change));
+        return Ok(render("message.html", Banner::new("look", "No matching events.", text), context! {}));
+    }
+    let mut proposal = proposed_action(request.change.name(), count as u64);
+    let targets = request.needs_target().then(|| {
+        let known = view.queues.iter().map(|queue| &queue.queue).chain(&view.configured.queues);
+        known.filter(|name| Some(*name) != request.filter.queue.as_ref()).collect::<BTreeSet<_>>()
+    });
+    if targets.as_ref().is_some_and(|targets| targets.is_empty()) {
+        return Err(bad_request("Cannot move these events.", "There is no other queue."));
+    }
+    if let Some(to) = request.change.to().filter(|to| !to.is_empty()) {
+        proposal = format!("{proposal} to {to}");
+    }
+    let values = context! {
+        fields => request.hidden_fields(count),
+        button => if targets.is_some() { "Continue" } else { &proposal },
+        targets,
+        replay => is_replay(&request.change).then(|| context! { rate => request.rate, new_ids => request.change == Change::Copy }),
+        command,
+    };
+    Ok(render("confirm.html", request.banner(selection, &proposal), values))
+}
+
+/// Explains which events a change can apply to.
+fn applies_to(change: &Change) -> &'static str {
+    match change {
+        Change::Retry | Change::Discard => "This action applies to failed events.",
+        Change::RetryNow => "This action applies to events that are waiting for a retry.",
+        Change::Cancel => "This action applies to waiting events.",
+        Change::Restore => "This action applies to discarded and cancelled events.",
+        Change::Replay | Change::Copy => "This action applies to delivered events.",
+        _ => "This action applies to both waiting and failed events.",
+    }
+}
+
+/// Returns the text that explains a change's consequences when the operator is asked to confirm.
+pub(super) fn effect(change: &Change, count: u64) -> &'static str {
+    match (change, count) {
+        (Change::Retry, 1) => "This event will be queued for delivery with the same id.",
+        (Change::Retry, _) => "These events will be queued for delivery, oldest first, with the same ids.",
+        (Change::Discard | Change::Cancel, 1) => {
+            "This event will not be delivered. Later events with the same key will still be delivered. You can undo this in the audit log until retention deletes the event."
+        }
+        (Change::Discard | Change::Cancel, _) => {
+            "These events will not be delivered. Later events with the same key will still be delivered. You can undo this in the audit log until retention deletes the events."
+        }
+        (Change::Restore, _) => {
+            "A discarded event returns to the failed list. A cancelled event is queued for delivery."
+        }
+        (Change::Replay, 1) => {
+            "This event will be queued again. It keeps its id, so consumers that deduplicate will ignore it if they have already processed it."
+        }
+        (Change::Replay, _) => {
+            "These events will be queued again, oldest first. They keep their ids, so consumers that deduplicate will ignore any that they have already processed."
+        }
+        (Change::Copy, 1) => "A copy of this event will be queued with a new id.",
+        (Change::Copy, _) => "Copies of these events will be queued with new ids, oldest first.",
+        (Change::RetryNow, 1) => "This event will be retried without waiting for its backoff to end.",
+        (Change::RetryNow, _) => "These events will be retried without waiting for their backoff to end.",
+        (_, 1) => {
+            "This event will move to the target queue. Until it is delivered, you can undo the move in the audit log."
+        }
+        _ => {
+            "These events will move to the target queue in order. Until they are delivered, you can undo the move in the audit log."
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! Tests search, paging, row selection and bulk actions in the web console.
+
+use std::collections::HashSet;
+
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+
+use crate::console::{Console, FAILED_ID, between};
+use crate::sandbox::wait_until;
+
+/// Serves one failed event, followed by 450 waiting events in the queue `default`.
+fn with_backlog() -> Console {
+    let console = Console::serve(&["--actions"]);
+    console.sandbox.sql(
+        "INSERT INTO outbox_tasks (aggregate_type, aggregate_id, event_type) \
+         WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < 450) \
+         SELECT 'Order', 'k' || n, CASE n % 2 WHEN 0 THEN 'OrderPaid' ELSE 'OrderSent' END FROM numbers; \
+         INSERT INTO outbox_queues (queue) VALUES ('other')",
+    );
+    console
+}
+
+fn heading(page: &str) -> String {
+    between(page, "<h1>", "</h1>").concat()
+}
+
+fn listed_ids(page: &str) -> Vec<String> {
+    between(page, "name=\"id\" value=\"", "\"")
+}
+
+/// Follows the Older links from `first`, and returns every page.
+fn all_pages(console: &Console, first: &str) -> Vec<String> {
+    let next =
+        |page: &String| between(page, "rel=\"next\" href=\"", "\"").first().map(|link| console.get(link));
+    std::iter::successors(Some(console.get(first)), next).take(10).collect()
+}
+
+/// Submits the form of a confirmation page with the `more` fields, and returns the page that follows.
+fn confirm(console: &Console, page: &str, more: &str) -> String {
+    let form = &page[page.find("class=\"confirm\"").unwrap_or_else(|| panic!("{page}"))..];
+    let encode = |input: &String| {
+        let (name, value) = input.split_once("\" value=\"").unwrap();
+        format!("{name}={}&", utf8_percent_encode(value, NON_ALPHANUMERIC))
+    };
+    let fields: String = between(form, "type=\"hidden\" name=\"", "\">").iter().map(encode).collect();
+    follow(console, console.submit(&between(form, "action=\"", "\"")[0], &(fields + more)))
+}
+
+fn follow(console: &Console, (status, response): (u16, String)) -> String {
+    if status == 303 { console.get(&between(&response, "location: ", "\r\n")[0]) } else { response }
+}
+
+#[test]
+fn paging_reaches_every_match() {
+    let console = with_backlog();
+    for (first, sizes) in [("/events", &[200, 200, 51][..]), ("/events?q=paid", &[200, 25])] {
+        let pages: Vec<_> = all_pages(&console, first).iter().map(|page| listed_ids(page)).collect();
+        assert_eq!(pages.iter().map(Vec::len).collect::<Vec<_>>(), sizes);
+        assert_eq!(pages.concat().iter().collect::<HashSet<_>>().len(), sizes.iter().sum::<usize>());
+    }
+    assert_eq!(console.request("GET /events?before=x", &[], "").0, 400);
+}
+
+#[test]
+fn text_search_finds_parts_and_never_offers_to_change_all_matches() {
+    let console = with_backlog();
+    let page = console.get("/events?q=k77");
+    assert_eq!(heading(&page), "1 event found.");
+    assert!(!page.contains("/ask?"), "{page}");
+    assert!(
+        listed_ids(&console.get(&format!("/events?q={}", &FAILED_ID[..8]))).contains(&FAILED_ID.to_owned())
+    );
+    let by_type = follow(&console, console.request("GET /events?q=OrderPaid", &[], ""));
+    assert!(by_type.contains("type=OrderPaid&amp;what=cancel"), "{by_type}");
+    // A UUID that is not an event's id can be an aggregate id.
+    let uuid = "11111111-2222-4333-8444-555555555555";
+    console.sandbox.enqueue(uuid);
+    assert_eq!(heading(&console.get(&format!("/events?q={uuid}"))), "1 event found.");
+}
+
+#[test]
+fn bulk_buttons_work_on_the_unfiltered_list_and_beyond_the_first_page() {
+    let console = with_backlog();
+    let page = console.get("/events");
+    assert!(!page.contains(FAILED_ID));
+    let link = between(&page, "href=\"", "\"").into_iter().find(|link| link.ends_with("what=retry")).unwrap();
+    assert_eq!(heading(&confirm(&console, &console.get(&link), "")), "Queued 1 event for retry.");
+}
+
+#[test]
+fn only_the_selected_rows_change() {
+    let console = with_backlog();
+    let ids = listed_ids(&console.get("/events"));
+    let (_, page) = console
+        .submit("/ask", &format!("what=cancel&selection=yes&id={}&id={}&id={FAILED_ID}", ids[0], ids[5]));
+    assert!(
+        page.contains("Cancel 2 events?") && page.contains("1 of the selected events will not change"),
+        "{page}"
+    );
+    assert_eq!(heading(&confirm(&console, &page, "")), "Cancelled 2 events.");
+    let cancelled = listed_ids(&console.get("/events?status=discarded"));
+    assert_eq!(cancelled, [ids[0].clone(), ids[5].clone()]);
+    // An empty selection must not mean all events.
+    for page in ["/ask", "/do"] {
+        let (status, text) = console.submit(page, "what=cancel&selection=yes&expect=448");
+        assert!(status == 400 && text.contains("No events are selected."), "{text}");
+    }
+}
+
+#[test]
+fn any_waiting_or_failed_events_can_be_moved() {
+    let console = with_backlog();
+    let choice = console.get("/ask?what=move&queue=default");
+    assert!(
+        choice.contains("<option value=\"other\">") && !choice.contains("<option value=\"default\">"),
+        "{choice}"
+    );
+    console.sandbox.run(&["pause", "default"]).success();
+    let question = confirm(&console, &choice, "to=other");
+    assert_eq!(heading(&question), "Move 451 events to other?");
+    confirm(&console, &question, "");
+    wait_until("the move", || console.sandbox.json(&["actions"])[0]["events"] == 451);
+    assert_eq!(heading(&console.get("/events?queue=default")), "No matching events.");
+}
+
+#[test]
+fn the_audit_log_is_paged() {
+    let console = Console::serve(&[]);
+    console.sandbox.sql(
+        "INSERT INTO outbox_actions (at, who, what, filter) \
+         WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < 250) \
+         SELECT unixepoch() * 1000, 'ann', 'pause', 'q' || n FROM numbers",
+    );
+    let pages = all_pages(&console, "/audit");
+    let listed: Vec<String> = pages.iter().flat_map(|page| between(page, "href=\"/done/", "\"")).collect();
+    assert_eq!(pages.len(), 5);
+    assert_eq!(listed, (1..=250).rev().map(|no| no.to_string()).collect::<Vec<_>>());
+    assert_eq!(heading(&console.get("/done/1")), "Paused q1.");
+}
