@@ -259,10 +259,10 @@ pub(super) fn effect(change: &Change, count: u64) -> &'static str {
             "A discarded event returns to the failed list. A cancelled event is queued for delivery."
         }
         (Change::Replay, 1) => {
-            "This event will be queued again. It keeps its id, so consumers that deduplicate will ignore it if they have already processed it."
+            "This event will be queued again. Unless you give it a new id, consumers that deduplicate will ignore it if they have already processed it."
         }
         (Change::Replay, _) => {
-            "These events will be queued again, oldest first. They keep their ids, so consumers that deduplicate will ignore any that they have already processed."
+            "These events will be queued again, oldest first. Unless you give them new ids, consumers that deduplicate will ignore any that they have already processed."
         }
         (Change::Copy, 1) => "A copy of this event will be queued with a new id.",
         (Change::Copy, _) => "Copies of these events will be queued with new ids, oldest first.",

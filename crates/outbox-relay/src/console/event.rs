@@ -183,6 +183,8 @@ fn facts(found: &EventDetails) -> Vec<(&'static str, String)> {
     let (history, event) = (&found.history, &found.history.event);
     let mut facts = vec![
         ("Queue", event.queue.clone()),
+        ("Type", type_name(event)),
+        ("Key", event.key()),
         ("ID", event.id.to_string()),
         ("Seq", event.seq.to_string()),
         ("Enqueued", timestamp(event.created_at)),

@@ -20,6 +20,9 @@ const EXACT: &[BorrowedFormatItem<'_>] =
 const MACHINE: &[BorrowedFormatItem<'_>] =
     format_description!("[year]-[month]-[day]T[hour]:[minute]:[second]Z");
 
+/// Longer words are shortened in headings, buttons and tables.
+const MAX_WORD_CHARS: usize = 80;
+
 /// The compiled templates.
 pub(super) struct Pages(Environment<'static>);
 
@@ -51,6 +54,7 @@ impl Pages {
                 unreachable!("{name}: {error:#}");
             }
         }
+        templates.add_filter("short", |text: &str| shorten_words(text));
         templates.add_function("num", |count: u64| number(count));
         templates.add_function("plain_clock", |at: i64| format(from_unix(at), CLOCK));
         templates.add_function("clock", |at: i64| {
@@ -70,6 +74,21 @@ impl Pages {
     pub(super) fn render(&self, name: &str, values: Value) -> Result<String, minijinja::Error> {
         self.0.get_template(name)?.render(values)
     }
+}
+
+/// Replaces the middle of each very long word, such as a generated queue name, with an ellipsis. Commands and
+/// the details of an event always show the full text.
+fn shorten_words(text: &str) -> String {
+    let shorten = |word: &str| {
+        let length = word.chars().count();
+        if length <= MAX_WORD_CHARS {
+            return word.to_owned();
+        }
+        let (start, end) =
+            (word.chars().take(MAX_WORD_CHARS / 3), word.chars().skip(length - MAX_WORD_CHARS / 5));
+        start.chain(['…']).chain(end).collect()
+    };
+    text.split(' ').map(shorten).collect::<Vec<_>>().join(" ")
 }
 
 fn from_unix(seconds: i64) -> OffsetDateTime {

@@ -14,7 +14,7 @@ use super::render::{Banner, PageError, PageResult};
 use super::request::ConsoleRequest;
 use crate::command::CommandLine;
 use crate::operate::filter::{state_label, state_name};
-use crate::operate::format::{capitalized, events, number, timestamp};
+use crate::operate::format::{capitalized, counted, events, number, timestamp};
 use crate::operate::groups;
 use crate::operate::job_details::{hide_markers, is_snoozed};
 use crate::operate::view::{SEARCH_WINDOW, View};
@@ -198,7 +198,7 @@ fn banner(search: &Search, found: &FoundEvents, view: &View) -> Banner {
     let window = number(search.window().into());
     let title = match (count, found.is_complete) {
         (0, _) if !is_first => "No older matches found.".to_owned(),
-        _ if !is_first => format!("Showing {} from further back.", events(count)),
+        _ if !is_first => format!("Showing {}.", counted(count, "older event")),
         (0, true) => "No matching events.".to_owned(),
         (0, false) => format!("No matches among the latest {window} events of each queue."),
         (_, true) => format!("{} found.", events(count)),
