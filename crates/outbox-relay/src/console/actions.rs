@@ -5,7 +5,9 @@ use std::time::Duration;
 use axum::extract::Form;
 use axum::http::StatusCode;
 use axum::response::Response;
+use tokio::sync::oneshot;
 use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 
 use super::confirm::{ChangeRequest, Params, bad_request, params, question};
 use super::done;
@@ -13,10 +15,15 @@ use super::render::{Banner, PageError, PageResult};
 use super::request::ConsoleRequest;
 use crate::command::CommandLine;
 use crate::operate::bulk::{self, BulkOptions};
+use crate::operate::format::{capitalized, sentence};
+use crate::operate::runner::Runner;
 use crate::operate::undo;
 
-/// How long an HTTP request waits for its action to finish. A slower action continues in the background.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a request waits for its action to be recorded. After that, the audit log is shown instead.
+const START_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long a request waits for its action to finish. The page of a slower action shows its progress.
+const RESULT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Verifies the CSRF token and performs the submitted action.
 pub(super) async fn act(console: ConsoleRequest, Form(pairs): Form<Vec<(String, String)>>) -> PageResult {
@@ -31,13 +38,19 @@ pub(super) async fn act(console: ConsoleRequest, Form(pairs): Form<Vec<(String, 
         return Err(console.error_page(bad_request("This form has expired.", text)));
     }
     console.unlocked_view().await?;
-    let done = match params.get("what").map(String::as_str) {
-        Some(what @ ("pause" | "resume")) => set_paused(&console, &params, what == "pause").await,
-        Some("undo") => undo(&console, &params).await,
-        _ => change(&console, &params).await,
-    };
+    let done = perform(&console, &params).await;
     console.invalidate_view().await;
     done.map_err(|error| console.error_page(error))
+}
+
+async fn perform(console: &ConsoleRequest, params: &Params) -> Result<Response, PageError> {
+    match params.get("what").map(String::as_str) {
+        Some(what @ ("pause" | "resume")) => set_paused(console, params, what == "pause").await,
+        Some("undo") => undo(console, action_number(params)?).await,
+        Some("resume-action") => resume(console, action_number(params)?).await,
+        Some("abort") => abort(console, action_number(params)?).await,
+        _ => change(console, params).await,
+    }
 }
 
 async fn set_paused(console: &ConsoleRequest, params: &Params, paused: bool) -> Result<Response, PageError> {
@@ -51,54 +64,92 @@ async fn set_paused(console: &ConsoleRequest, params: &Params, paused: bool) -> 
     Ok(console.redirect("/audit"))
 }
 
-async fn undo(console: &ConsoleRequest, params: &Params) -> Result<Response, PageError> {
-    let Some(action) = params.get("action").and_then(|action| action.parse().ok()) else {
-        return Err(bad_request("Action not found.", "Nothing was changed."));
-    };
+fn action_number(params: &Params) -> Result<i64, PageError> {
+    let no = params.get("action").and_then(|no| no.parse().ok());
+    no.ok_or_else(|| bad_request("Action not found.", "Nothing was changed."))
+}
+
+fn warn_about_order(action: i64) -> impl Fn(String) {
+    move |warning| tracing::warn!(action, warning, "moving events changes the delivery order")
+}
+
+async fn undo(console: &ConsoleRequest, no: i64) -> Result<Response, PageError> {
     let own = console.clone();
-    in_background(console, async move {
-        let warn = |warning| tracing::warn!(action, warning, "undoing a move changes the delivery order");
+    let start = async move {
         let view = own.fresh_view().await?;
-        let (outcome, summary) = undo::undo(own.admin()?, &view, action, &own.operator(), warn).await?;
-        Ok(done::undo_result(&own, action, &outcome, &summary))
-    })
-    .await
+        undo::start(own.admin()?, &view, no, &own.operator(), warn_about_order(no)).await
+    };
+    run_in_background(console, start).await
+}
+
+async fn resume(console: &ConsoleRequest, no: i64) -> Result<Response, PageError> {
+    let own = console.clone();
+    let start = async move {
+        let (admin, view) = (own.admin()?, own.fresh_view().await?);
+        let runner = bulk::resume(admin, &view, &bulk::find(admin, no).await?, warn_about_order(no)).await?;
+        tracing::info!(action = no, user = own.operator(), "action resumed in the web console");
+        Ok(runner)
+    };
+    run_in_background(console, start).await
+}
+
+/// Aborts an action. If it has already ended, its page shows how.
+async fn abort(console: &ConsoleRequest, no: i64) -> Result<Response, PageError> {
+    if bulk::abort(console.admin()?, no).await? {
+        tracing::info!(action = no, user = console.operator(), "action aborted in the web console");
+    }
+    Ok(console.redirect(&done::path(no)))
 }
 
 async fn change(console: &ConsoleRequest, params: &Params) -> Result<Response, PageError> {
     let request = ChangeRequest::of(params)?;
-    let selection = request.select(console).await?;
-    if !request.is_confirmed(selection.ids.len()) {
-        return question(console, &request, &selection).await;
+    let flags = request.command().recorded();
+    let command = format!("{} {flags}", request.change.name());
+    // Submitting a form twice must not start a second action, which would replay the events again.
+    if let Some(action) = bulk::unfinished(console.admin()?, &command).await? {
+        return Ok(console.redirect(&done::path(action.no)));
     }
+    let selection = request.select(console).await?;
+    let Some(skipped) = request.confirmed_shortfall(selection.ids.len()) else {
+        return question(console, &request, &selection).await;
+    };
     let own = console.clone();
-    in_background(console, async move {
-        let flags = request.command().recorded();
+    let start = async move {
         let options =
-            BulkOptions { who: &own.operator(), filter: &flags, rate: request.rate, progress: &|_| {} };
-        let outcome = bulk::change(own.admin()?, &request.change, &selection.ids, &options).await?;
-        Ok(own.redirect(&done::path(outcome.action)))
-    })
-    .await
+            BulkOptions { who: &own.operator(), filter: &flags, command: &command, rate: request.rate };
+        bulk::start_with_skipped(own.admin()?, &request.change, selection.ids, skipped, &options).await
+    };
+    run_in_background(console, start).await
 }
 
-/// Runs an action in its own task, so that the action finishes even if the request times out or the client
-/// disconnects.
-async fn in_background(
+/// Starts an action and redirects to its page. The action has its own task, so it continues after the response
+/// is sent or the client disconnects.
+async fn run_in_background(
     console: &ConsoleRequest,
-    work: impl Future<Output = anyhow::Result<Response>> + Send + 'static,
+    start: impl Future<Output = anyhow::Result<Runner>> + Send + 'static,
 ) -> Result<Response, PageError> {
+    let (own, (send_number, number)) = (console.clone(), oneshot::channel());
+    let work = async move {
+        let runner = start.await?;
+        // The request may have stopped waiting.
+        let _ = send_number.send(runner.action().no);
+        runner.run(own.admin()?, &CancellationToken::new(), &|_, _| {}).await
+    };
     let task = tokio::spawn(async move {
-        let done = work.await;
-        if let Err(error) = &done {
-            tracing::warn!(error = %format!("{error:#}"), "web console action failed");
-        }
-        done
+        work.await
+            .inspect_err(|error| tracing::warn!(error = %format!("{error:#}"), "web console action failed"))
     });
-    match timeout(RESPONSE_TIMEOUT, task).await {
-        Ok(Ok(Ok(response))) => Ok(response),
+    match timeout(START_TIMEOUT, number).await {
+        Ok(Ok(no)) => {
+            // The action's page reports the result, including an error.
+            let _ = timeout(RESULT_TIMEOUT, task).await;
+            Ok(console.redirect(&done::path(no)))
+        }
+        Ok(Err(_)) => {
+            let error = task.await.map_err(anyhow::Error::from).flatten().err();
+            let text = error.map(|error| sentence(&capitalized(&format!("{error:#}")))).unwrap_or_default();
+            Err(bad_request("The action did not start.", &text))
+        }
         Err(_) => Ok(console.redirect("/audit")),
-        Ok(Ok(Err(error))) => Err(bad_request("The action did not complete.", &format!("{error:#}"))),
-        Ok(Err(died)) => Err(bad_request("The action did not complete.", &died.to_string())),
     }
 }

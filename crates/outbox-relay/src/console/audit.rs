@@ -11,8 +11,10 @@ use super::fields::invalid_value;
 use super::render::{Banner, PageError, PageResult};
 use super::request::ConsoleRequest;
 use crate::command::CommandLine;
-use crate::operate::format::{capitalized, completed_action, counted, number, proposed_action};
+use crate::operate::format::{capitalized, counted, number, proposed_action};
 use crate::operate::job_tables::policy_change;
+use crate::operate::outcome::{can_undo, skipped, summary, undone_action};
+use crate::operate::runner::action_store;
 
 /// The number of entries per page.
 const PAGE_SIZE: u32 = 50;
@@ -48,8 +50,7 @@ pub(super) async fn find(
     newest: i64,
     limit: u32,
 ) -> Result<Vec<Action>, PageError> {
-    let all = console.admin()?.actions(u32::MAX).await?;
-    Ok(all.into_iter().filter(|action| action.no <= newest).take(limit as usize).collect())
+    Ok(action_store(console.admin()?)?.find_actions(newest, None, limit).await?)
 }
 
 fn banner(actions: &[Action]) -> Banner {
@@ -85,7 +86,7 @@ pub(super) struct Entry {
     /// The numbers of processed and selected events, if the action is unfinished.
     progress: Option<(u64, u64)>,
     /// The numbers of changed and skipped events, unless the action changed every selected event.
-    pub(super) counts: Option<String>,
+    counts: Option<String>,
     error: Option<String>,
     command: Option<CommandLine>,
     policy: Option<String>,
@@ -107,19 +108,22 @@ impl Entry {
         let title = match (action.what.as_str(), queue) {
             (_, Some(queue)) => format!("Changed the job policy of {queue}"),
             (what @ ("pause" | "resume"), _) => format!("{}d {}", capitalized(what), action.filter),
-            (what, _) if is_done => completed_action(what, action.events),
-            (what, _) => proposed_action(what, total),
+            _ if is_done => summary(action),
+            (what, _) => match undone_action(action) {
+                Some(no) => format!("Undo action {no}"),
+                None => proposed_action(what, total),
+            },
         };
         let (icon, cls, state) = match action.state {
             ActionState::Running => ("wait", "mid", "Running"),
             ActionState::Failed => ("bad", "bad", "Failed"),
             _ if action.undone_at.is_some() => ("hand", "mid", "Undone"),
-            ActionState::Done if action.skipped > 0 => ("warn", "warn", "Incomplete"),
+            ActionState::Done if skipped(action).is_some() => ("warn", "warn", "Incomplete"),
             ActionState::Done => ("ok", "ok", "Done"),
             _ if action.can_resume => ("warn", "warn", "Interrupted"),
             _ => ("warn", "warn", "Aborted"),
         };
-        let skipped = match action.skipped {
+        let skip_count = match action.skipped {
             0 => String::new(),
             count => format!(", {} skipped", number(count)),
         };
@@ -134,7 +138,7 @@ impl Entry {
             is_running: action.state == ActionState::Running,
             progress: (!is_done).then_some((action.events + action.skipped, total)),
             counts: (!is_done || action.skipped > 0)
-                .then(|| format!("{} of {} changed{skipped}", number(action.events), number(total))),
+                .then(|| format!("{} of {} changed{skip_count}", number(action.events), number(total))),
             error: action.error.clone(),
             command: policy.is_none().then(|| past_command(action)),
             policy,
@@ -145,13 +149,11 @@ impl Entry {
 }
 
 fn buttons(action: &Action) -> Vec<Button> {
-    let can_undo = ["discard", "cancel", "move"].contains(&action.what.as_str())
-        && action.events > 0
-        && action.undone_at.is_none();
+    let is_undoable = can_undo(action) && action.events > 0 && action.undone_at.is_none();
     let all = [
         (is_stopped(action), "Resume", "resume", "resume-action"),
         (action.can_resume, "Abort", "abort", "abort"),
-        (can_undo, "Undo", "undo", "undo"),
+        (is_undoable, "Undo", "undo", "undo"),
     ];
     let button = |(_, label, subcommand, what): (bool, &'static str, &str, &str)| Button {
         label,
@@ -164,7 +166,7 @@ fn buttons(action: &Action) -> Vec<Button> {
 /// Reconstructs the command line of an audit log entry.
 fn past_command(action: &Action) -> CommandLine {
     let command = CommandLine::for_action(&action.what);
-    match (action.what.as_str(), action.filter.strip_prefix("undo ")) {
+    match (action.what.as_str(), undone_action(action)) {
         ("pause" | "resume", _) => command.operand(&action.filter),
         (_, Some(no)) => CommandLine::new("actions undo").operand(no),
         (_, None) => command.with_recorded(&action.filter),

@@ -1,7 +1,6 @@
 //! Parses a request to change events, and renders its confirmation page.
 //!
-//! If the number of matching events changes after the confirmation page is shown, the operator has to confirm
-//! again.
+//! If more events match after the confirmation page is shown, the operator has to confirm again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -59,17 +58,9 @@ pub(super) struct Selection {
 impl ChangeRequest {
     pub(super) fn of(params: &Params) -> Result<Self, PageError> {
         let get = |name: &str| params.get(name).map(String::as_str).unwrap_or_default();
-        let change = match get("what") {
-            "retry" => Change::Retry,
-            "retry-now" => Change::RetryNow,
-            "discard" => Change::Discard,
-            "cancel" => Change::Cancel,
-            "restore" => Change::Restore,
-            "replay" if get("new_ids").is_empty() => Change::Replay,
-            "replay" | "copy" => Change::Copy,
-            "move" => Change::Move { to: get("to").to_owned() },
-            _ => return Err(bad_request("Unknown action.", "Nothing was changed.")),
-        };
+        let name = if get("what") == "replay" && !get("new_ids").is_empty() { "copy" } else { get("what") };
+        let change = Change::named(name, Some(get("to")))
+            .ok_or_else(|| bad_request("Unknown action.", "Nothing was changed."))?;
         let rate = if is_replay(&change) { parse_rate(get("rate"))? } else { None };
         let fields = Fields::from_hidden_inputs(params.clone());
         let mut filter = fields.filter()?;
@@ -81,8 +72,8 @@ impl ChangeRequest {
             };
             return Err(bad_request(title, "Nothing was changed."));
         }
-        // Like `outbox move`, take both the waiting and the failed events, so that a key stays together.
-        if change.to().is_some() {
+        // Like their commands, these changes take events in two states. A move thus keeps a key together.
+        if matches!(change, Change::Move { .. } | Change::Cancel) {
             filter.states.clear();
         }
         // Exclude events that arrive while the operator is reading the confirmation page.
@@ -95,7 +86,14 @@ impl ChangeRequest {
             (_, [id]) => format!("/event/{id}"),
             _ => fields.url("/events", &[]),
         };
-        Ok(Self { change, rate, fields, filter, expected: get("expect").parse().ok(), back })
+        Ok(Self {
+            change,
+            rate,
+            fields,
+            filter,
+            expected: get("expect").parse::<u32>().ok().map(|count| count as usize),
+            back,
+        })
     }
 
     pub(super) async fn select(&self, console: &ConsoleRequest) -> Result<Selection, PageError> {
@@ -115,12 +113,16 @@ impl ChangeRequest {
         self.change.to().is_some_and(str::is_empty)
     }
 
-    /// Returns whether `count` events may be changed without further confirmation.
-    pub(super) fn is_confirmed(&self, count: usize) -> bool {
+    /// Returns how many of the confirmed events are no longer among the `count` matches, or `None` if the
+    /// operator has yet to confirm.
+    ///
+    /// Fewer matches need no new confirmation. Otherwise an operator could never cancel events that a relay is
+    /// delivering, because their number keeps falling.
+    pub(super) fn confirmed_shortfall(&self, count: usize) -> Option<u64> {
         match self.expected {
-            _ if count == 0 || self.needs_target() => false,
-            Some(expected) => count == expected,
-            None => count == 1 && self.change.to().is_none(),
+            _ if count == 0 || self.needs_target() => None,
+            Some(expected) => expected.checked_sub(count).map(|missing| missing as u64),
+            None => (count == 1 && self.change.to().is_none()).then_some(0),
         }
     }
 
@@ -128,7 +130,6 @@ impl ChangeRequest {
         CommandLine::for_action(self.change.name())
             .filter(&self.filter, self.fields.group())
             .options("to", if self.needs_target() { Some("QUEUE") } else { self.change.to() })
-            .options("rate", self.rate.map(|rate| rate.to_string()))
     }
 
     /// Returns the hidden inputs that repeat this request for `count` events.
@@ -201,7 +202,8 @@ pub(super) async fn question(
     request: &ChangeRequest,
     selection: &Selection,
 ) -> Result<Response, PageError> {
-    let (view, count, command) = (console.view().await?, selection.ids.len(), request.command());
+    let (view, count) = (console.view().await?, selection.ids.len());
+    let command = request.command().options("rate", request.rate.map(|rate| rate.to_string()));
     let failed = view.queues.iter().map(|queue| queue.failed).sum();
     let equivalent = command.clone().flag("dry-run", true);
     let render = |template, banner: Banner, values: Value| {

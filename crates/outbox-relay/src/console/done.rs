@@ -2,7 +2,6 @@
 
 use axum::extract::Path;
 use axum::http::StatusCode;
-use axum::response::Response;
 use minijinja::context;
 use outbox_store::{Action, ActionState};
 
@@ -11,9 +10,8 @@ use super::home::failed_count;
 use super::render::{Banner, PageError, PageResult};
 use super::request::ConsoleRequest;
 use crate::command::CommandLine;
-use crate::operate::bulk::BulkOutcome;
-use crate::operate::format::{events, sentence};
-use crate::operate::undo::skipped_note;
+use crate::operate::format::{capitalized, sentence};
+use crate::operate::outcome::skipped;
 
 /// Returns the path of the page of action `no`.
 pub(super) fn path(no: i64) -> String {
@@ -42,10 +40,6 @@ fn banner(action: &Action, entry: &Entry) -> Banner {
         _ if action.undone_at.is_some() => {
             (format!("Undone: {}.", entry.title), "The audit log lists the undo as a separate action.")
         }
-        ActionState::Done if action.skipped > 0 => (
-            format!("{}, but skipped {}.", entry.title, events(action.skipped)),
-            "The skipped events were in flight, delivered, deleted or changed before this action reached them.",
-        ),
         ActionState::Done => (sentence(&entry.title), result(action)),
         state => {
             let word = match state {
@@ -63,6 +57,13 @@ fn banner(action: &Action, entry: &Entry) -> Banner {
         }
     };
     let mut banner = Banner::new(entry.icon, title, text);
+    if let Some(skipped) = skipped(action) {
+        // The usual text describes a complete success.
+        if action.state == ActionState::Done && action.undone_at.is_none() {
+            banner.lines.clear();
+        }
+        banner.lines.push(sentence(&capitalized(&skipped)));
+    }
     banner.lines.extend(action.error.as_ref().map(|error| format!("Error: {error}")));
     banner
 }
@@ -70,6 +71,7 @@ fn banner(action: &Action, entry: &Entry) -> Banner {
 /// Describes the consequence of a completed action.
 fn result(action: &Action) -> &'static str {
     match action.what.as_str() {
+        _ if action.events == 0 => "No events were changed.",
         "discard" | "cancel" if action.events == 1 => "This event will not be delivered.",
         "discard" | "cancel" => "These events will not be delivered.",
         "restore" => {
@@ -77,24 +79,4 @@ fn result(action: &Action) -> &'static str {
         }
         _ => "You can follow the queue's progress on the overview.",
     }
-}
-
-/// Reports the outcome of undoing action `no`.
-///
-/// The usual result page is built from the audit log, which does not record skipped events. An undo that
-/// skipped events or changed nothing therefore gets its own page.
-pub(super) fn undo_result(
-    console: &ConsoleRequest,
-    no: i64,
-    outcome: &BulkOutcome,
-    summary: &str,
-) -> Response {
-    let text = match skipped_note(outcome) {
-        Some(note) => note,
-        None if outcome.events == 0 => "No events were changed.".to_owned(),
-        None => return console.redirect(&path(outcome.action)),
-    };
-    let banner = Banner::new("warn", format!("{summary}."), text);
-    let equivalent = CommandLine::new("actions undo").operand(no);
-    console.page("message.html", "", &equivalent, &banner, 0, context! { back => "/audit" })
 }

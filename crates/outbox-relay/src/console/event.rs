@@ -5,6 +5,7 @@ use axum::http::StatusCode;
 use minijinja::{Value, context};
 use outbox_store::{EventState, Payload, StoredEvent};
 use serde::Serialize;
+use time::OffsetDateTime;
 use uuid::Uuid;
 
 use super::json::{MAX_DISPLAY_BYTES, highlight, push_escaped};
@@ -76,7 +77,7 @@ fn buttons(event: &StoredEvent) -> Vec<Button> {
             vec![button("Retry", "retry"), button("Discard", "discard"), with_options("Move", "move")]
         }
         EventState::Waiting => {
-            let is_in_backoff = event.due_at.is_some() && event.last_error.is_some();
+            let is_in_backoff = event.due_at > Some(OffsetDateTime::now_utc()) && event.last_error.is_some();
             let retry = is_in_backoff.then(|| button("Retry now", "retry-now"));
             retry
                 .into_iter()
@@ -112,6 +113,11 @@ fn history_entries(found: &EventDetails, is_job: bool) -> Vec<HistoryEntry> {
             cls: "mid",
             text: format!("{}: {}", if is_job { "Attempt failed" } else { "Delivery error" }, one.error),
         });
+    }
+    for delivery in &found.history.deliveries {
+        let receipt = delivery.receipt.as_deref().filter(|receipt| !receipt.is_empty());
+        let text = receipt.map_or_else(|| "Delivered".to_owned(), |receipt| format!("Delivered: {receipt}"));
+        history.push(HistoryEntry { at: delivery.at.unix_timestamp(), icon: "ok", cls: "mid", text });
     }
     if let Some(at) = event.settled_at {
         let (icon, cls) = icon(event.state);

@@ -91,9 +91,14 @@ impl Search {
             let more: Vec<_> = all.into_iter().chain([("what", what.to_owned())]).collect();
             self.fields.url("/ask", &more)
         };
+        // An error group contains only dead letters.
+        let applies = |state: &EventState| {
+            let fits_group = matches!(state, EventState::Failed | EventState::Discarded);
+            self.filter.wants(*state) && (self.fields.group().is_none() || fits_group)
+        };
         BULK_ACTIONS
             .into_iter()
-            .filter(|(.., states)| states.iter().any(|state| self.filter.wants(*state)))
+            .filter(|(.., states)| states.iter().any(applies))
             .map(|(what, label, verb, _)| BulkAction {
                 what,
                 label,

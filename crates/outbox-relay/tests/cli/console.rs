@@ -133,13 +133,13 @@ fn undo_reports_skipped_events() {
     // Undo action 1 twice. The first undo restores Order/2. Both undos skip Order/1, because action 3
     // cancelled that event again.
     for title in ["Partly undid action 1: restored 1 event.", "Action 1 was not undone."] {
-        let (status, page) = undo(1);
-        assert!(status == 200 && page.contains(title) && page.contains("Skipped 1 event "), "{page}");
+        let page = console.get(&between(&undo(1).1, "location: ", "\r\n")[0]);
+        assert!(page.contains(title) && page.contains("Skipped 1 of "), "{page}");
     }
     let (status, response) = undo(3);
     assert_eq!(status, 303, "{response}");
     let page = console.get(&between(&response, "location: ", "\r\n")[0]);
-    assert!(page.contains("Restored 1 event."), "{page}");
+    assert!(page.contains("Undid action 3: restored 1 event."), "{page}");
 }
 
 #[test]

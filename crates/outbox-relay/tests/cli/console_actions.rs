@@ -136,3 +136,85 @@ fn the_audit_log_is_paged() {
     assert_eq!(listed, (1..=250).rev().map(|no| no.to_string()).collect::<Vec<_>>());
     assert_eq!(heading(&console.get("/done/1")), "Paused q1.");
 }
+
+/// Returns the CSS class of the icon next to the page's heading.
+fn icon(page: &str) -> String {
+    between(page.split_once("id=\"answer\"").unwrap().1, "<svg class=\"", "\"").remove(0)
+}
+
+fn buttons(page: &str) -> Vec<String> {
+    between(page, "<button", "</button>")
+        .iter()
+        .map(|html| html.rsplit('>').next().unwrap().to_owned())
+        .collect()
+}
+
+#[test]
+fn events_that_leave_before_the_confirmation_are_reported_as_skipped() {
+    let console = with_backlog();
+    let question = console.get("/ask?what=cancel&type=OrderPaid");
+    console.sandbox.run(&["cancel", "--key", "Order/k2"]).success();
+    confirm(&console, &question, "");
+    wait_until("the cancel", || heading(&console.get("/done/2")) == "Cancelled 224 events.");
+    let page = console.get("/done/2");
+    assert!(icon(&page) == "warn" && page.contains("Skipped 1 of 225 events"), "{page}");
+    assert!(console.get("/audit").contains("Incomplete"));
+    // More matches than the operator confirmed need a new confirmation.
+    let (_, page) = console.submit("/do", "what=cancel&type=OrderSent&expect=224");
+    assert_eq!(heading(&page), "The filter now matches 225 events instead of 224.");
+}
+
+#[test]
+fn a_slow_replay_shows_its_progress_and_can_be_aborted() {
+    let console = with_backlog();
+    console.sandbox.run(&["run", "--once"]).success();
+    let question = console.get("/ask?what=replay&type=OrderPaid");
+    assert!(confirm(&console, &question, "rate=0").contains("Invalid value for Rate"));
+    // Submitting the form again leads to the same action.
+    for _ in 0..2 {
+        let page = confirm(&console, &question, "rate=1&new_ids=yes");
+        assert_eq!(heading(&page), "Running: Replay 225 events with new ids.");
+        assert!(page.contains(" of 225 changed") && page.contains("data-running"), "{page}");
+        assert_eq!(buttons(&page), ["Abort"]);
+    }
+    assert_eq!(console.sandbox.json(&["actions"]).as_array().unwrap().len(), 1);
+    let page = follow(&console, console.submit("/do", "what=abort&action=1"));
+    assert_eq!(heading(&page), "Aborted: Replay 225 events with new ids.");
+    assert!(icon(&page) == "warn" && buttons(&page).is_empty(), "{page}");
+    let (status, page) = console.submit("/do", "what=resume-action&action=1");
+    assert!(status == 400 && page.contains("cannot be resumed"), "{page}");
+}
+
+#[test]
+fn an_interrupted_action_is_resumed() {
+    let console = with_backlog();
+    console.sandbox.run(&["run", "--once"]).success();
+    let replay = console.sandbox.start(&["replay", "--type", "OrderPaid", "--rate", "1"]);
+    wait_until("the first batch", || console.sandbox.json(&["actions"])[0]["events"].as_u64() > Some(0));
+    replay.signal(rustix::process::Signal::INT);
+    replay.wait_for_exit();
+    let page = console.get("/done/1");
+    assert_eq!(heading(&page), "Interrupted: Replay 225 events.");
+    assert_eq!(icon(&page), "warn");
+    assert_eq!(buttons(&page), ["Resume", "Abort"]);
+    // Lift the rate limit, to keep the test short.
+    console.sandbox.sql("UPDATE outbox_actions SET interval_us = NULL");
+    assert_eq!(console.submit("/do", "what=resume-action&action=1").0, 303);
+    wait_until("the replay", || heading(&console.get("/done/1")) == "Queued 225 events for replay.");
+}
+
+#[test]
+fn only_an_event_in_backoff_can_be_retried_now() {
+    let console = with_backlog();
+    console.sandbox.sql(
+        "UPDATE outbox_tasks SET available_at = (unixepoch() + 3600) * 1000, retry_count = 1, last_error = 'HTTP 409' \
+         WHERE aggregate_id = 'k1'",
+    );
+    let id = |key: &str| listed_ids(&console.get(&format!("/events?q={key}"))).concat();
+    let has_button =
+        |key| buttons(&console.get(&format!("/event/{}", id(key)))).contains(&"Retry now".to_owned());
+    assert!(has_button("k1") && !has_button("k2"));
+    let question = console.get("/ask?what=retry-now&all=yes");
+    assert_eq!(heading(&confirm(&console, &question, "")), "Ended the backoff of 1 event.");
+    assert!(!has_button("k1"));
+}
