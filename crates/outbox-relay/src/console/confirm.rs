@@ -218,7 +218,7 @@ pub(super) async fn question(
         let known = view.queues.iter().map(|queue| &queue.queue).chain(&view.configured.queues);
         known.filter(|name| Some(*name) != request.filter.queue.as_ref()).collect::<BTreeSet<_>>()
     });
-    if targets.as_ref().is_some_and(|targets| targets.is_empty()) {
+    if targets.as_ref().is_some_and(BTreeSet::is_empty) {
         return Err(bad_request("Cannot move these events.", "There is no other queue."));
     }
     if let Some(to) = request.change.to().filter(|to| !to.is_empty()) {
