@@ -15,5 +15,6 @@ pub(crate) mod reason;
 pub(crate) mod reasons;
 pub(crate) mod relay_view;
 pub(crate) mod runner;
+pub(crate) mod typed_time;
 pub(crate) mod undo;
 pub(crate) mod view;
