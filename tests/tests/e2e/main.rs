@@ -6,6 +6,7 @@ mod bulk_actions;
 mod chaos;
 mod checker;
 mod cli;
+mod console;
 mod deploy;
 mod faults;
 mod fixture;

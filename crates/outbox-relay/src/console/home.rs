@@ -1,8 +1,5 @@
 //! The overview page: current problems, their fixes and the status of each queue.
 
-use std::sync::Arc;
-
-use axum::extract::State;
 use axum::response::Response;
 use minijinja::{Value, context};
 use outbox_store::QueueStats;
@@ -11,7 +8,7 @@ use time::OffsetDateTime;
 
 use super::charts::{spark, throughput};
 use super::render::{Banner, PageResult};
-use super::state::Console;
+use super::request::ConsoleRequest;
 use crate::command::CommandLine;
 use crate::operate::format::{duration, events};
 use crate::operate::reason::{Reason, Remedy, Severity};
@@ -20,7 +17,7 @@ use crate::operate::verdict::{QueueState, Verdict};
 use crate::operate::view::View;
 use crate::status_report::{MINUTES, WORKERS_SINK};
 
-pub(super) async fn page(State(console): State<Arc<Console>>) -> PageResult {
+pub(super) async fn page(console: ConsoleRequest) -> PageResult {
     let view = console.view().await.map_err(|error| console.error_page(error.into()))?;
     let (active, rest): (Vec<_>, Vec<_>) = reasons(&view).into_iter().partition(Reason::is_delay);
     let queues: Vec<QueueRow> = view
@@ -233,7 +230,7 @@ fn flow(state: QueueState) -> (&'static str, &'static str, &'static str, &'stati
 }
 
 /// Returns the number of dead letters, for the badge in the navigation bar.
-pub(super) async fn failed_count(console: &Console) -> Result<u64, Response> {
+pub(super) async fn failed_count(console: &ConsoleRequest) -> Result<u64, Response> {
     let view = console.unlocked_view().await?;
     Ok(view.queues.iter().map(|queue| queue.failed).sum())
 }

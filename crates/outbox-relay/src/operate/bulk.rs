@@ -99,14 +99,27 @@ pub(crate) fn interval(rate: Option<f64>) -> Option<Duration> {
 pub(crate) async fn start(
     admin: &dyn AdminStore,
     change: &Change,
+    ids: Vec<Uuid>,
+    options: &BulkOptions<'_>,
+) -> anyhow::Result<Runner> {
+    start_with_skipped(admin, change, ids, 0, options).await
+}
+
+/// Like [`start`], but also counts `skipped` events that the operator confirmed and that no longer match.
+pub(crate) async fn start_with_skipped(
+    admin: &dyn AdminStore,
+    change: &Change,
     mut ids: Vec<Uuid>,
+    skipped: u64,
     options: &BulkOptions<'_>,
 ) -> anyhow::Result<Runner> {
     if *change == Change::Cancel {
         // The oldest events may be in flight. Cancelling them last gives them time to return to the queue.
         ids.reverse();
     }
-    Runner::open(action_store(admin)?, new_action(change.name(), options), &[(change.to(), &ids)]).await
+    let mut new = new_action(change.name(), options);
+    new.skipped = skipped;
+    Runner::open(action_store(admin)?, new, &[(change.to(), &ids)]).await
 }
 
 pub(super) fn new_action(what: &str, options: &BulkOptions<'_>) -> NewAction {
