@@ -4,7 +4,7 @@ use outbox_store::{
     AdminStore, EventFilter, EventHistory, EventState, Ordering, SINK_IS_DOWN, StoreError, StoredEvent,
 };
 
-use super::filter::state_label;
+use super::filter::{key_text, resolve_key, state_label};
 use super::format::{counted, duration, events_waiting, number, sentence, since, timestamp};
 use super::job_details::{JobDetails, hide_markers, is_snoozed};
 use super::lock_reasons::unlock_advice;
@@ -58,10 +58,12 @@ impl EventDetails {
         view: &View,
         key: (String, String),
     ) -> Result<Option<Self>, StoreError> {
-        let blocked = view.blocked.iter().filter(|blocked| blocked.key == key);
-        let mut id = blocked.filter_map(|blocked| blocked.head.as_ref()).map(|head| head.0).next();
         let mut filter = EventFilter::default();
-        (filter.key, filter.states) = (Some(key), vec![EventState::Waiting, EventState::InFlight]);
+        filter.key = Some(key);
+        filter = with_timeout(resolve_key(admin, &filter, SEARCH_WINDOW)).await?;
+        let blocked = view.blocked.iter().filter(|blocked| Some(&blocked.key) == filter.key.as_ref());
+        let mut id = blocked.filter_map(|blocked| blocked.head.as_ref()).map(|head| head.0).next();
+        filter.states = vec![EventState::Waiting, EventState::InFlight];
         if id.is_none() {
             let waiting = with_timeout(admin.find(&filter, SEARCH_WINDOW, MAX_KEY_EVENTS)).await?.events;
             id = waiting.iter().min_by_key(|event| event.seq).map(|event| event.id);
@@ -88,7 +90,7 @@ impl EventDetails {
                 "This key may have more events. At most {} are listed, from among the queue's latest {}. To search further, run `{}`.",
                 number(MAX_KEY_EVENTS.into()),
                 number(KEY_SEARCH_WINDOW.into()),
-                CommandLine::new("list").option("queue", &event.queue).option("key", event.key())
+                CommandLine::new("list").option("queue", &event.queue).option("key", key_text(&(event.aggregate_type.clone(), event.aggregate_id.clone())))
             )
         })
     }
