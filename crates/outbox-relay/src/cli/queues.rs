@@ -50,6 +50,14 @@ pub(super) async fn forget(settings: &ResolvedConfig, args: &QueueArgs) -> Resul
     let is_empty = stats.is_none_or(|stats| stats.pending + stats.processing + stats.failed == 0);
     // Retention takes care of a queue that is still in use, and its events may be needed for a replay.
     let is_in_use = settings.queue_names().contains(&queue) || view.serving(queue).next().is_some();
+    // The pause is stored with the queue, so the relays would start to deliver.
+    if is_in_use && stats.is_some_and(|stats| stats.paused) {
+        return Err(anyhow!(
+            "cannot remove queue {queue:?}: it is paused and still in use, and removing it would end the pause. First remove it from the configuration, or run `{}`",
+            CommandLine::new("resume").operand(queue)
+        )
+        .into());
+    }
     let deleted = if is_empty && !is_in_use { delete_settled(&*store, queue).await? } else { 0 };
     // An earlier release may have removed the queue and left its events.
     if stats.is_some() || deleted == 0 {
@@ -58,7 +66,13 @@ pub(super) async fn forget(settings: &ResolvedConfig, args: &QueueArgs) -> Resul
             return Err(not_empty(queue));
         }
     }
+    admin(&*store)?.begin_action(&bulk::operator_name(), "forget", queue).await?;
     store.close().await;
+    if is_in_use {
+        out::warning(format_args!(
+            "queue {queue:?} is still in use, so its events are kept and a relay will register it again. Until then, searches find its events only with --queue."
+        ));
+    }
     if args.format == Format::Json {
         return out::json(&json!({ "queue": queue, "deleted_events": deleted }));
     }

@@ -107,6 +107,7 @@ impl Entry {
         let (is_done, total) = (action.state == ActionState::Done, action.total.unwrap_or(action.events));
         let title = match (action.what.as_str(), queue) {
             (_, Some(queue)) => format!("Changed the job policy of {queue}"),
+            ("forget", _) => format!("Removed queue {}", action.filter),
             (what @ ("pause" | "resume"), _) => format!("{}d {}", capitalized(what), action.filter),
             _ if is_done => summary(action),
             (what, _) => match undone_action(action) {
@@ -167,7 +168,7 @@ fn buttons(action: &Action) -> Vec<Button> {
 fn past_command(action: &Action) -> CommandLine {
     let command = CommandLine::for_action(&action.what);
     match (action.what.as_str(), undone_action(action)) {
-        ("pause" | "resume", _) => command.operand(&action.filter),
+        ("pause" | "resume" | "forget", _) => command.operand(&action.filter),
         (_, Some(no)) => CommandLine::new("actions undo").operand(no),
         (_, None) => command.with_recorded(&action.filter),
     }
