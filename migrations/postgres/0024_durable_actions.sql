@@ -24,6 +24,7 @@ create table if not exists {schema}.outbox_action_selection (
   action bigint not null,
   ordinal bigint not null,
   id uuid not null,
+  change text not null, -- the action's `what`, except that the undo of a cancel replays some of its events
   target text, -- the queue to move the event to
   primary key (action, ordinal)
 ) with (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0);

@@ -27,11 +27,13 @@ ALTER TABLE outbox_action_events ADD COLUMN receipt TEXT;
 -- Until this time, a running cancel stops claims from the queue.
 ALTER TABLE outbox_queues ADD COLUMN held_until INTEGER;
 
--- The events that unfinished actions have yet to change. target is the queue to move the event to.
+-- The events that unfinished actions have yet to change. change is the action's `what`, except that the undo of a cancel
+-- replays some of its events. target is the queue to move the event to.
 CREATE TABLE outbox_action_selection (
     action  INTEGER NOT NULL,
     ordinal INTEGER NOT NULL,
     id      TEXT    NOT NULL COLLATE NOCASE,
+    change  TEXT    NOT NULL,
     target  TEXT,
     PRIMARY KEY (action, ordinal)
 ) WITHOUT ROWID;

@@ -509,10 +509,10 @@ impl ActionStore for SqliteStore {
         &self,
         lease: ActionLease,
         ids: &[Uuid],
-        target: Option<&str>,
+        change: &Change,
     ) -> Result<bool, StoreError> {
-        let (ids, target) = (ids.to_vec(), target.map(str::to_owned));
-        self.write(move |conn| actions::add_events(conn, lease, &ids, target.as_deref())).await
+        let (ids, change) = (ids.to_vec(), change.clone());
+        self.write(move |conn| actions::add_events(conn, lease, &ids, &change)).await
     }
 
     async fn apply_next(&self, lease: ActionLease, limit: u32) -> Result<Option<(u64, u64)>, StoreError> {
@@ -527,7 +527,7 @@ impl ActionStore for SqliteStore {
     }
 
     async fn remaining_events(&self, no: i64) -> Result<Vec<(Uuid, Option<String>)>, StoreError> {
-        self.read(move |conn| actions::remaining(conn, no, i64::MAX)).await
+        self.read(move |conn| actions::remaining(conn, no)).await
     }
 
     async fn find_actions(

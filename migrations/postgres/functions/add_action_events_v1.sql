@@ -1,6 +1,6 @@
 -- Appends events to the selection of an action, unless p_runner has lost it. A cancel holds the queues of these events from now on.
 create or replace function {schema}.outbox_add_action_events_v1(
-    p_action bigint, p_runner bigint, p_lease_ms bigint, p_ids uuid[], p_target text)
+    p_action bigint, p_runner bigint, p_lease_ms bigint, p_ids uuid[], p_change text, p_target text)
   returns boolean language plpgsql security definer
   set search_path = pg_catalog, pg_temp set plan_cache_mode = force_generic_plan set enable_seqscan = off set jit = off
 as $outbox$
@@ -13,7 +13,7 @@ begin
   where no = p_action and runner = p_runner and command is not null
   returning selected - cardinality(p_ids) into v_first;
   if not found then return false; end if;
-  insert into {schema}.outbox_action_selection (action, ordinal, id, target)
-  select p_action, v_first + n - 1, id, p_target from unnest(p_ids) with ordinality x(id, n);
+  insert into {schema}.outbox_action_selection (action, ordinal, id, change, target)
+  select p_action, v_first + n - 1, id, p_change, p_target from unnest(p_ids) with ordinality x(id, n);
   return {schema}.outbox_set_action_state_v1(p_action, p_runner, p_runner, 'running', null, p_lease_ms);
 end $outbox$;

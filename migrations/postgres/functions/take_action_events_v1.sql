@@ -1,5 +1,5 @@
--- Removes up to p_limit events with the same target from the front of an action's selection, and counts them as processed. The
--- caller must change them in the same transaction. `what` is NULL if p_runner has lost the action.
+-- Removes up to p_limit events with the same change from the front of an action's selection, and counts them as processed. The
+-- caller must change them in the same transaction. `what` is NULL if p_runner has lost the action, or nothing is left.
 create or replace function {schema}.outbox_take_action_events_v1(
     p_action bigint, p_runner bigint, p_limit int, out what text, out ids uuid[], out target text)
   language plpgsql security definer
@@ -8,13 +8,13 @@ as $outbox$
 declare v_first bigint; v_end bigint;
 begin
   perform {schema}.outbox_require_privilege('UPDATE');
-  select a.what, processed into what, v_first from {schema}.outbox_actions a
+  select processed into v_first from {schema}.outbox_actions
   where no = p_action and runner = p_runner and command is not null and selected = total for update;
   if not found then return; end if;
-  select s.target into target from {schema}.outbox_action_selection s where action = p_action and ordinal = v_first;
+  select change, s.target into what, target from {schema}.outbox_action_selection s where action = p_action and ordinal = v_first;
   select coalesce(min(ordinal), v_first + p_limit) into v_end from {schema}.outbox_action_selection s
   where action = p_action and ordinal >= v_first and ordinal < v_first + p_limit
-    and s.target is distinct from outbox_take_action_events_v1.target;
+    and (change, s.target) is distinct from (what, outbox_take_action_events_v1.target);
   with taken as (
     delete from {schema}.outbox_action_selection where action = p_action and ordinal >= v_first and ordinal < v_end returning id)
   select coalesce(array_agg(id), '{}') into ids from taken;

@@ -134,7 +134,7 @@ async fn start_slow_cancel(fixture: &mut Fixture) -> Result<Relay> {
     for sql in [
         "INSERT INTO outbox_actions (who, what, filter, command, state, total, selected, processed, interval_us)
          VALUES ('test', 'cancel', '--all', 'cancel --all', 'interrupted', 3000, 3000, 0, 200000)",
-        "INSERT INTO outbox_action_selection (action, ordinal, id) SELECT 1, seq - 1, id FROM outbox_tasks",
+        "INSERT INTO outbox_action_selection (action, ordinal, id, change) SELECT 1, seq - 1, id, 'cancel' FROM outbox_tasks",
     ] {
         fixture.execute(sql).await?;
     }
@@ -219,11 +219,15 @@ async fn a_replay_keeps_the_record_of_the_first_delivery(mut fixture: Fixture, _
     assert!(fixture.outbox(&["show", &id])?.contains("offset 7"));
     fixture.outbox(&words("cancel --all"))?;
     assert_eq!(show(&fixture)?["event"], delivered);
+    fixture.outbox(&words("actions undo 2"))?;
+    assert_eq!(show(&fixture)?["event"]["state"], "waiting");
+    assert_eq!(show(&fixture)?["deliveries"].as_array().map(Vec::len), Some(1));
+    fixture.outbox(&words("cancel --all"))?;
 
     fixture.outbox(&words("replay --all --new-ids"))?;
     fixture.outbox(&words("replay --all"))?;
     let headers = fixture.texts("SELECT CAST(headers AS TEXT) FROM outbox_tasks ORDER BY seq").await?;
-    assert_eq!(headers[0], r#"{"b":"}","a":"1","x-outbox-replay":"4"}"#);
+    assert_eq!(headers[0], r#"{"b":"}","a":"1","x-outbox-replay":"6"}"#);
     assert!(
         headers[1].ends_with(&format!(r#","x-outbox-original-id":"{id}","x-outbox-original-seq":"1"}}"#)),
         "{headers:?}"
@@ -248,7 +252,11 @@ async fn deleting_events_leaves_nothing_behind(mut fixture: Fixture, _: Engine) 
 
     let result = document(&fixture.outbox(&words("forget removed --format json"))?)?;
     assert_eq!(result, json!({ "queue": "removed", "deleted_events": 1200 }));
-    fixture.outbox(&words("forget default"))?;
+    fixture.outbox(&words("pause default"))?;
+    assert!(fixture.outbox_fails(&words("forget default"))?.contains("would end the pause"));
+    fixture.outbox(&words("resume default"))?;
+    assert!(fixture.outbox(&words("forget default"))?.contains("still in use"));
+    assert_eq!(latest_action(&fixture)?["what"], "forget");
     for (table, rows) in
         [("outbox_tasks", 1), ("outbox_tries", 1), ("outbox_blocked_keys", 0), ("outbox_queues", 0)]
     {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outbox_store::{
-    ACTION_LEASE, Action, ActionLease, ActionState, ActionStore, ActionUpdate, NewAction, StoreError,
+    ACTION_LEASE, Action, ActionLease, ActionState, ActionStore, ActionUpdate, Change, NewAction, StoreError,
 };
 use sqlx::Row;
 use sqlx::postgres::PgRow;
@@ -37,7 +37,7 @@ impl ActionStore for PostgresStore {
         &self,
         lease: ActionLease,
         ids: &[Uuid],
-        target: Option<&str>,
+        change: &Change,
     ) -> Result<bool, StoreError> {
         let inner = &self.inner;
         let query = inner
@@ -46,7 +46,8 @@ impl ActionStore for PostgresStore {
             .bind(lease.runner)
             .bind(bigint(ACTION_LEASE.as_millis()))
             .bind(ids.to_vec())
-            .bind(target.map(str::to_owned));
+            .bind(change.name())
+            .bind(change.to().map(str::to_owned));
         succeeds(inner, query).await
     }
 

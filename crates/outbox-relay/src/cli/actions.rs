@@ -1,7 +1,7 @@
 //! `outbox actions`: shows the audit log and undoes, resumes or aborts actions.
 
 use anyhow::anyhow;
-use outbox_store::{Action, Store};
+use outbox_store::{Action, ActionState, Store};
 
 use super::action_run::{report, run};
 use super::change::admin;
@@ -28,6 +28,8 @@ pub(super) async fn list(settings: &ResolvedConfig, limit: u32, format: Format) 
                 .map(|action| {
                     let undone = action.undone_at.map(timestamp).unwrap_or_default();
                     let (no, events) = (action.no.to_string(), changed_events(&action));
+                    let is_aborted = action.state == ActionState::Interrupted && !action.can_resume;
+                    let state = if is_aborted { "aborted" } else { action.state.name() };
                     let policy = policy_change(&action).map(|(queue, policy)| format!("{queue}: {policy}"));
                     let filter = policy.unwrap_or(action.filter);
                     [
@@ -36,7 +38,7 @@ pub(super) async fn list(settings: &ResolvedConfig, limit: u32, format: Format) 
                         action.who,
                         action.what,
                         events,
-                        action.state.name().to_owned(),
+                        state.to_owned(),
                         filter,
                         undone,
                     ]

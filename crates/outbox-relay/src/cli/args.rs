@@ -216,7 +216,7 @@ Example:
     Replay(ReplayArgs),
     /// Cancel waiting events so that they are not delivered
     #[command(after_help = "\
-The affected queues deliver nothing while the command runs. Afterwards, later events with the same key are delivered.
+Relays claim nothing from the affected queues while the command runs. Afterwards, later events with the same key are delivered.
 The exit code is 1 if a selected event was already delivered or in flight.
 
 Example:

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use outbox_store::jobs::JobQueue;
-use outbox_store::{Action, ActionState, AdminStore, Change, EventFilter, Published, QueuePolicy, Store};
+use outbox_store::{
+    Action, ActionState, AdminStore, Change, EventFilter, EventState, Published, QueuePolicy, Store,
+};
 use serde_json::json;
 use time::OffsetDateTime;
 use tokio::time::timeout;
@@ -121,8 +123,8 @@ async fn resume(
     let action = run(admin, runner.with_interval(bulk::interval(rate))).await?;
     // Events that these changes have processed no longer match the filter, so any that do are new.
     if action.state == ActionState::Done && matches!(kind, Change::Cancel | Change::Discard) {
-        let new =
-            bulk::select(admin, kind, &args.events.filter(Vec::new()), args.events.group.as_deref()).await?;
+        let filter = args.events.filter(vec![EventState::Waiting, EventState::Failed]);
+        let new = bulk::select(admin, kind, &filter, args.events.group.as_deref()).await?;
         if !new.is_empty() {
             let new = events(new.len() as u64);
             out::note(format_args!(

@@ -23,8 +23,7 @@ pub(super) async fn page(console: ConsoleRequest, Path(no): Path<String>) -> Pag
     let failed = failed_count(&console).await?;
     let found = audit::find(&console, no, 1).await.map_err(|error| console.error_page(error))?;
     let Some(action) = found.first().filter(|action| action.no == no) else {
-        let banner =
-            Banner::new("look", "Action not found.", "It never existed, or its audit log entry has expired.");
+        let banner = Banner::new("look", "Action not found.", "The audit log has no entry with this ID.");
         return Err(console.error_page(PageError::Request(StatusCode::NOT_FOUND, banner)));
     };
     let entry = Entry::of(action);

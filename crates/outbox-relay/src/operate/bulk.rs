@@ -15,7 +15,7 @@ use super::{groups, moves};
 use crate::command::CommandLine;
 
 /// Maximum number of events read per query.
-const PAGE_SIZE: u32 = 5_000;
+pub(super) const PAGE_SIZE: u32 = 5_000;
 
 /// Returns the event states that a change applies to.
 fn states(change: &Change) -> &'static [EventState] {
@@ -119,7 +119,7 @@ pub(crate) async fn start_with_skipped(
     }
     let mut new = new_action(change.name(), options);
     new.skipped = skipped;
-    Runner::open(action_store(admin)?, new, &[(change.to(), &ids)]).await
+    Runner::open(action_store(admin)?, new, &[(change.clone(), ids)]).await
 }
 
 pub(super) fn new_action(what: &str, options: &BulkOptions<'_>) -> NewAction {

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 use outbox_store::{
-    Action, ActionLease, ActionStore, ActionUpdate, AdminStore, NewAction, StoreError, turn_of_claims,
+    Action, ActionLease, ActionStore, ActionUpdate, AdminStore, Change, NewAction, StoreError, turn_of_claims,
 };
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -43,19 +43,19 @@ pub(crate) struct Runner {
 }
 
 impl Runner {
-    /// Records an action and its selection. Each group of ids has the target queue of a move, or `None`.
+    /// Records an action and its selection. Each group of ids has its own change.
     pub(super) async fn open(
         store: &dyn ActionStore,
         mut new: NewAction,
-        groups: &[(Option<&str>, &[Uuid])],
+        groups: &[(Change, Vec<Uuid>)],
     ) -> anyhow::Result<Self> {
         new.total = new.skipped + groups.iter().map(|(_, ids)| ids.len() as u64).sum::<u64>();
         let runner = rand::random();
         let lease = ActionLease::new(store.open_action(&new, runner).await?, runner);
         let stored = async {
-            for (target, ids) in groups {
+            for (change, ids) in groups {
                 for ids in ids.chunks(SELECTION_CHUNK_SIZE) {
-                    ensure!(store.add_events(lease, ids, *target).await?, "action {} was aborted", lease.no);
+                    ensure!(store.add_events(lease, ids, change).await?, "action {} was aborted", lease.no);
                 }
             }
             Self::load(store, lease).await
@@ -144,7 +144,7 @@ impl Runner {
                 continue;
             }
             match store.apply_next(self.lease, self.batch_size()).await {
-                Ok(Some((0, _)) | None) => return Ok(ActionUpdate::Interrupt),
+                Ok(None) => return Ok(ActionUpdate::Interrupt),
                 Ok(Some((processed, changed))) => {
                     self.action.events += changed;
                     self.action.skipped += processed - changed;

@@ -1,9 +1,9 @@
 //! Undoes a discard, a cancel or a move.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use anyhow::ensure;
-use outbox_store::{Action, AdminStore};
+use outbox_store::{Action, AdminStore, Change, EventFilter, EventState, StoreError};
 use uuid::Uuid;
 
 use super::bulk::{self, BulkOptions};
@@ -53,13 +53,34 @@ pub(crate) async fn start(
             _ => undo.skipped += 1,
         }
     }
-    let groups: Vec<_> = groups.iter().map(|(queue, ids)| (queue.as_deref(), &ids[..])).collect();
-    for (queue, ids) in &groups {
-        if let Some(to) = queue {
-            moves::check_order(admin, view, ids, to).await?.into_iter().for_each(&warn);
+    let mut changes = Vec::new();
+    for (queue, ids) in groups {
+        match queue {
+            Some(to) => {
+                moves::check_order(admin, view, &ids, &to).await?.into_iter().for_each(&warn);
+                changes.push((Change::Move { to }, ids));
+            }
+            None => changes.extend(restore_or_replay(admin, &action, ids).await?),
         }
     }
-    Runner::open(action_store(admin)?, undo, &groups).await
+    Runner::open(action_store(admin)?, undo, &changes).await
+}
+
+/// Splits the events of a cancel or discard into those to replay and those to restore. A cancel returns a replayed event
+/// to its earlier delivery, so undoing that is a replay.
+async fn restore_or_replay(
+    admin: &dyn AdminStore,
+    action: &Action,
+    ids: Vec<Uuid>,
+) -> Result<[(Change, Vec<Uuid>); 2], StoreError> {
+    let mut delivered = HashSet::new();
+    for page in ids.chunks(bulk::PAGE_SIZE as usize) {
+        let mut filter = EventFilter::ids(page.to_vec());
+        (filter.states, filter.until) = (vec![EventState::Delivered], Some(action.at));
+        delivered.extend(admin.ids(&filter).await?);
+    }
+    let (replay, restore) = ids.into_iter().partition(|id| delivered.contains(id));
+    Ok([(Change::Replay, replay), (Change::Restore, restore)])
 }
 
 /// Maps each event to the ids of the actions that changed it. Ignores actions that have been undone or are

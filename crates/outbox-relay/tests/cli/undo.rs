@@ -56,7 +56,7 @@ fn a_move_is_not_undone_while_an_event_is_in_flight() {
          UPDATE outbox_tasks SET status = 'PROCESSING', claim_token = 7 WHERE event_type = 'first'",
     );
     run(&sandbox, "actions undo 1").assert_error(1, &["in flight"]);
-    assert_eq!(sandbox.json(&["cancel", "--queue", "default", "--dry-run"])["events"], 1);
+    assert_eq!(sandbox.json(&["list", "--queue", "ordres"]), serde_json::json!([]));
 }
 
 #[test]

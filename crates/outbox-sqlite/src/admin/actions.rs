@@ -23,7 +23,7 @@ pub(crate) fn add_events(
     conn: &Connection,
     lease: ActionLease,
     ids: &[Uuid],
-    target: Option<&str>,
+    change: &Change,
 ) -> Result<bool, Error> {
     let json = serde_json::json!(ids).to_string();
     let first: Option<i64> = conn
@@ -31,29 +31,37 @@ pub(crate) fn add_events(
         .query_row(params![lease.no, lease.runner, ids.len(), json], |row| row.get(0))
         .optional()?;
     let Some(first) = first else { return Ok(false) };
-    conn.prepare_cached(include_str!("../sql/action_select.sql"))?
-        .execute(params![lease.no, first, json, target])?;
+    conn.prepare_cached(include_str!("../sql/action_select.sql"))?.execute(params![
+        lease.no,
+        first,
+        json,
+        change.name(),
+        change.to()
+    ])?;
     update(conn, lease, &ActionUpdate::Renew)
 }
 
-/// Changes the next events that have the same target. Returns how many were processed and how many were changed, or
-/// `None` if the lease is not valid.
+/// Changes the next events that have the same change. Returns how many were processed and how many were changed, or
+/// `None` if the lease is not valid or nothing is left.
 pub(crate) fn apply_next(
     conn: &Connection,
     lease: ActionLease,
     limit: u32,
 ) -> Result<Option<(u64, u64)>, Error> {
-    let what: Option<String> = conn
-        .prepare_cached(include_str!("../sql/action_owned.sql"))?
-        .query_row([lease.no, lease.runner], |row| row.get(0))
-        .optional()?;
-    let Some(what) = what else { return Ok(None) };
-    let next = remaining(conn, lease.no, limit.into())?;
-    let Some((_, target)) = next.first() else { return Ok(Some((0, 0))) };
-    let change = Change::named(&what, target.as_deref())
-        .ok_or_else(|| Error::unfit(format!("action {} has the unknown kind {what:?}", lease.no)))?;
-    let ids: Vec<Uuid> = next.iter().take_while(|(_, other)| other == target).map(|(id, _)| *id).collect();
-    let changed = change_events(conn, &change, &ids, Some(lease.no))?;
+    let next = query_all(
+        conn,
+        include_str!("../sql/action_next.sql"),
+        [lease.no, lease.runner, limit.into()],
+        |row| {
+            let name = rows::text(row, 1)?;
+            let change = Change::named(&name, rows::optional_text(row, 2)?.as_deref())
+                .ok_or_else(|| Error::unfit(format!("action {} has the unknown kind {name:?}", lease.no)))?;
+            Ok((rows::id(row, 0)?, change))
+        },
+    )?;
+    let Some((_, change)) = next.first() else { return Ok(None) };
+    let ids: Vec<Uuid> = next.iter().take_while(|(_, other)| other == change).map(|(id, _)| *id).collect();
+    let changed = change_events(conn, change, &ids, Some(lease.no))?;
     conn.prepare_cached(include_str!("../sql/action_advance.sql"))?.execute(params![lease.no, ids.len()])?;
     conn.prepare_cached(include_str!("../sql/action_unselect.sql"))?.execute([lease.no])?;
     Ok(Some((ids.len() as u64, changed)))
@@ -77,13 +85,9 @@ pub(crate) fn update(conn: &Connection, lease: ActionLease, update: &ActionUpdat
     Ok(is_updated)
 }
 
-/// Returns up to `limit` of the events that an action has yet to change, each with its target queue.
-pub(crate) fn remaining(
-    conn: &Connection,
-    no: i64,
-    limit: i64,
-) -> Result<Vec<(Uuid, Option<String>)>, Error> {
-    query_all(conn, include_str!("../sql/action_remaining.sql"), [no, limit], |row| {
+/// Returns the events that an action has yet to change, each with its target queue.
+pub(crate) fn remaining(conn: &Connection, no: i64) -> Result<Vec<(Uuid, Option<String>)>, Error> {
+    query_all(conn, include_str!("../sql/action_remaining.sql"), [no], |row| {
         Ok((rows::id(row, 0)?, rows::optional_text(row, 1)?))
     })
 }

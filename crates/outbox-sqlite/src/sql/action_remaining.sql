@@ -1,1 +1,1 @@
-SELECT id, target FROM outbox_action_selection WHERE action = ?1 ORDER BY ordinal LIMIT ?2 + 0
+SELECT id, target FROM outbox_action_selection WHERE action = ?1 ORDER BY ordinal

@@ -1,1 +1,1 @@
-INSERT INTO outbox_action_selection (action, ordinal, id, target) SELECT ?1, ?2 + key, value, ?4 FROM json_each(?3)
+INSERT INTO outbox_action_selection (action, ordinal, id, change, target) SELECT ?1, ?2 + key, value, ?4, ?5 FROM json_each(?3)

@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use uuid::Uuid;
 
-use crate::{Action, ActionState, StoreError};
+use crate::{Action, ActionState, Change, StoreError};
 
 /// How long an action counts as running after its process last renewed the lease. A cancel holds its queues for as long.
 pub const ACTION_LEASE: Duration = Duration::from_secs(5);
@@ -17,7 +17,7 @@ pub const ACTION_LEASE: Duration = Duration::from_secs(5);
 pub struct NewAction {
     /// See [`Action::who`].
     pub who: String,
-    /// The name of the [`Change`](crate::Change).
+    /// The name of the [`Change`].
     pub what: String,
     /// See [`Action::filter`].
     pub filter: String,
@@ -108,16 +108,13 @@ pub trait ActionStore: Send + Sync {
     /// Adds a running action to the audit log, and returns its number.
     async fn open_action(&self, action: &NewAction, runner: i64) -> Result<i64, StoreError>;
 
-    /// Appends events to the selection, which protects them from retention, and renews the lease. `target` is the queue
-    /// that a move takes them to. If the action is a cancel, their queues deliver nothing while it runs.
-    async fn add_events(
-        &self,
-        lease: ActionLease,
-        ids: &[Uuid],
-        target: Option<&str>,
-    ) -> Result<bool, StoreError>;
+    /// Appends events to the selection, which protects them from retention, and renews the lease.
+    /// If the action is a cancel, their queues deliver nothing while it runs.
+    async fn add_events(&self, lease: ActionLease, ids: &[Uuid], change: &Change)
+    -> Result<bool, StoreError>;
 
-    /// Changes up to `limit` of the remaining events. Returns how many were processed, and how many of those were changed.
+    /// Changes up to `limit` of the remaining events. Returns how many were processed and how many of those were changed,
+    /// or `None` if none are left.
     async fn apply_next(&self, lease: ActionLease, limit: u32) -> Result<Option<(u64, u64)>, StoreError>;
 
     /// Changes the state of an unfinished action.

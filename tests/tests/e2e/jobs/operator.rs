@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use outbox_schema::NewEvent;
 use outbox_tests::scripted_job::ScriptedJob;
 use rand::rngs::StdRng;
@@ -81,7 +81,15 @@ async fn perform(fixture: &mut Fixture, step: &str) -> Result<()> {
     if step.starts_with("UPDATE") {
         return fixture.execute(step).await;
     }
-    block_in_place(|| fixture.outbox(&step.split(' ').collect::<Vec<_>>())).map(drop)
+    let mut command = fixture.start(&step.split(' ').collect::<Vec<_>>())?;
+    let status = block_in_place(|| command.wait(Duration::from_secs(60)))?;
+    // A cancel fails if one of its jobs is running.
+    ensure!(
+        status.success() || command.log().contains("already delivered or in flight"),
+        "{}",
+        command.log()
+    );
+    Ok(())
 }
 
 fn random_job(ledger: &mut Ledger, rng: &mut StdRng) -> Result<NewEvent> {

@@ -15,7 +15,7 @@ impl Case<'_> {
         (new.what, new.total) = (change.name().to_owned(), ids.len() as u64);
         let mut lease = ActionLease::new(store.open_action(&new, 0).await.expect("open"), 0);
         for ids in ids.chunks(self.rng.random_range(1..=ids.len())) {
-            assert!(store.add_events(lease, ids, change.to()).await.expect("add events"));
+            assert!(store.add_events(lease, ids, change).await.expect("add events"));
         }
         let (mut left, mut changed) = (new.total, 0);
         while left > 0 {
