@@ -81,7 +81,6 @@ async fn start_until(fixture: &mut Fixture, command: &str, events: i64) -> Resul
 async fn a_killed_action_changes_each_event_exactly_once(mut fixture: Fixture, engine: Engine) -> Result<()> {
     let events = if std::env::var_os("OUTBOX_TEST_LONG").is_some() { 50_000 } else { 5_000 };
     let seed = seed();
-    eprintln!("OUTBOX_TEST_SEED={seed}");
     let mut rng = StdRng::seed_from_u64(seed);
     insert(&mut fixture, "default", events).await?;
     let later = if engine == Engine::Postgres { "now() + interval '1 day'" } else { "created_at + 86400000" };
@@ -111,6 +110,7 @@ async fn a_killed_action_changes_each_event_exactly_once(mut fixture: Fixture, e
             let mut process = fixture.start(&words(command))?;
             ensure!(process.wait(TIMEOUT)?.success(), "{command}: {}", process.log());
         }
+        let command = format!("{command}, OUTBOX_TEST_SEED={seed}");
         let action = latest_action(&fixture)?;
         let expected = json!([actions + 1, "done", events, events]);
         assert_eq!(

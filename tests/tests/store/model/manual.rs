@@ -55,7 +55,7 @@ impl ManualChange {
             }
             (Self::Command(Change::Discard), Failed) => entry.state = Discarded,
             (Self::Command(Change::Cancel), Pending | Waiting) if entry.was_replayed => {
-                entry.state = Published
+                entry.state = Published;
             }
             (Self::Command(Change::Cancel), Pending | Waiting) => entry.state = Cancelled,
             (Self::Command(Change::Restore), Discarded)
