@@ -22,8 +22,7 @@ pub(crate) async fn missing_privileges(inner: &Inner) -> Result<Vec<String>, Sto
 /// Returns whether the role can read the outbox tables, but not write to any of them.
 pub(crate) async fn is_read_only(inner: &Inner) -> Result<bool, StoreError> {
     let query = inner.query(&inner.statements.is_read_only).bind(inner.schema.name().to_owned());
-    let rows = inner.rows(&inner.slow, query).await?;
-    rows.first().map_or(Ok(false), |row| row.try_get(0)).map_err(store_error)
+    inner.boolean(&inner.slow, query).await
 }
 
 /// Returns problems with the triggers and the sequence. Requires a fully migrated schema and the relay's

@@ -112,6 +112,12 @@ impl Inner {
         self.rows(&self.quick, self.query(&self.statements.register_queues).bind(queues)).await.map(|_| ())
     }
 
+    /// Runs a query that returns a single boolean.
+    pub(crate) async fn boolean(&self, pool: &Pool, query: PgQuery) -> Result<bool, StoreError> {
+        let rows = self.rows(pool, query).await?;
+        rows.first().map_or(Ok(false), |row| row.try_get(0)).map_err(store_error)
+    }
+
     /// Runs a query that returns a single count.
     pub(crate) async fn count(
         &self,

@@ -38,6 +38,7 @@ on_both_engines!(
     a_killed_action_changes_each_event_exactly_once,
     a_cancel_holds_its_queue_only_while_it_runs,
     retention_spares_the_events_of_an_unfinished_action,
+    an_abandoned_action_expires,
     an_undo_stops_a_running_action,
     a_replay_keeps_the_record_of_the_first_delivery,
     deleting_events_leaves_nothing_behind,
@@ -85,6 +86,7 @@ async fn a_killed_action_changes_each_event_exactly_once(mut fixture: Fixture, e
     insert(&mut fixture, "default", events).await?;
     let later = if engine == Engine::Postgres { "now() + interval '1 day'" } else { "created_at + 86400000" };
     let backoff = format!("last_error = 'timeout', available_at = {later}");
+    let mut resumed = 0;
     // Each step has an optional SET clause that prepares the events, a command, and the condition that it establishes.
     for (prepare, command, result) in [
         ("", "cancel --since 1h", "receipt = 'cancelled'"),
@@ -109,6 +111,7 @@ async fn a_killed_action_changes_each_event_exactly_once(mut fixture: Fixture, e
         if latest_action(&fixture)?["can_resume"] == true {
             let mut process = fixture.start(&words(command))?;
             ensure!(process.wait(TIMEOUT)?.success(), "{command}: {}", process.log());
+            resumed += 1;
         }
         let command = format!("{command}, OUTBOX_TEST_SEED={seed}");
         let action = latest_action(&fixture)?;
@@ -121,6 +124,7 @@ async fn a_killed_action_changes_each_event_exactly_once(mut fixture: Fixture, e
         let changed = fixture.number(&format!("SELECT count(*) FROM outbox_tasks WHERE {result}")).await?;
         assert_eq!(changed, events, "{command}");
     }
+    assert!(resumed > 0, "every action finished before it was killed");
     assert_eq!(fixture.number("SELECT count(*) FROM outbox_tasks").await?, 2 * events);
     assert_eq!(fixture.number("SELECT count(*) FROM outbox_actions WHERE undone_at IS NOT NULL").await?, 2);
     assert_eq!(fixture.number("SELECT count(*) FROM outbox_action_selection").await?, 0);
@@ -173,6 +177,15 @@ async fn a_cancel_holds_its_queue_only_while_it_runs(mut fixture: Fixture, _: En
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cancel_also_holds_an_unordered_queue() -> Result<()> {
+    for engine in [Engine::Sqlite, Engine::Postgres] {
+        let config = CONFIG.replace("[queues.default]", "[queues.default]\nordering = \"none\"");
+        a_cancel_holds_its_queue_only_while_it_runs(Fixture::new(engine, config).await?, engine).await?;
+    }
+    Ok(())
+}
+
 async fn retention_spares_the_events_of_an_unfinished_action(mut fixture: Fixture, _: Engine) -> Result<()> {
     insert(&mut fixture, "aside", 100).await?;
     fixture.execute("INSERT INTO outbox_queues (queue) VALUES ('aside')").await?;
@@ -190,6 +203,33 @@ async fn retention_spares_the_events_of_an_unfinished_action(mut fixture: Fixtur
     assert!(fixture.outbox_fails(&words("actions resume 1"))?.contains("cannot be resumed"));
     fixture.outbox(&["sweep"])?;
     assert_eq!(fixture.count("PUBLISHED").await?, 0);
+    Ok(())
+}
+
+async fn an_abandoned_action_expires(mut fixture: Fixture, engine: Engine) -> Result<()> {
+    const WEEK: i64 = 7 * 24 * 60;
+    insert(&mut fixture, "default", 1).await?;
+    // An action with `selected < total` was still storing its selection.
+    for (selected, idle_minutes) in [(2, WEEK - 1), (2, WEEK + 1), (1, 9), (1, 11)] {
+        let lease_until = match engine {
+            Engine::Postgres => format!("now() - interval '{idle_minutes} minutes'"),
+            Engine::Sqlite => format!("(unixepoch() - {idle_minutes} * 60) * 1000"),
+        };
+        let sql = format!(
+            "INSERT INTO outbox_actions (who, what, filter, command, state, total, selected, processed, lease_until)
+             VALUES ('test', 'cancel', '--all', 'cancel --all', 'interrupted', 2, {selected}, 0, {lease_until})"
+        );
+        fixture.execute(&sql).await?;
+    }
+    let select = "INSERT INTO outbox_action_selection (action, ordinal, id, change)
+                  SELECT a.no, 0, t.id, 'cancel' FROM outbox_actions a, outbox_tasks t";
+    fixture.execute(select).await?;
+
+    let _relay = fixture.relay("relay")?;
+    fixture.until("SELECT count(*) FROM outbox_actions WHERE command IS NULL", 2, TIMEOUT).await?;
+    let selections = "SELECT CAST(action AS TEXT) FROM outbox_action_selection ORDER BY action";
+    assert_eq!(fixture.texts(selections).await?, ["1", "3"]);
+    assert!(fixture.outbox_fails(&words("actions resume 2"))?.contains("cannot be resumed"));
     Ok(())
 }
 

@@ -10,8 +10,6 @@ use sqlx::Row;
 use sqlx::postgres::PgRow;
 use uuid::Uuid;
 
-use crate::error::store_error;
-use crate::shared::{Inner, PgQuery};
 use crate::store::PostgresStore;
 use crate::wire::{big_count, optional_time, read, time_at};
 
@@ -48,7 +46,7 @@ impl ActionStore for PostgresStore {
             .bind(ids.to_vec())
             .bind(change.name())
             .bind(change.to().map(str::to_owned));
-        succeeds(inner, query).await
+        inner.boolean(&inner.slow, query).await
     }
 
     async fn apply_next(&self, lease: ActionLease, limit: u32) -> Result<Option<(u64, u64)>, StoreError> {
@@ -70,7 +68,7 @@ impl ActionStore for PostgresStore {
             .bind(update.state().name())
             .bind(update.error().map(|error| inner.storable(error)))
             .bind(bigint(ACTION_LEASE.as_millis()));
-        succeeds(inner, query).await
+        inner.boolean(&inner.slow, query).await
     }
 
     async fn remaining_events(&self, no: i64) -> Result<Vec<(Uuid, Option<String>)>, StoreError> {
@@ -93,11 +91,6 @@ impl ActionStore for PostgresStore {
             .bind(i64::from(limit));
         read(&inner.rows(&inner.slow, query).await?, read_action)
     }
-}
-
-async fn succeeds(inner: &Inner, query: PgQuery) -> Result<bool, StoreError> {
-    let rows = inner.rows(&inner.slow, query).await?;
-    rows.first().map_or(Ok(false), |row| row.try_get(0)).map_err(store_error)
 }
 
 fn bigint(number: impl TryInto<i64>) -> i64 {

@@ -201,8 +201,7 @@ impl AdminStore for PostgresStore {
 
     async fn tidy(&self) -> Result<bool, StoreError> {
         let inner = &self.inner;
-        let rows = inner.rows(&inner.slow, inner.query(&inner.statements.tidy)).await?;
-        rows.first().map_or(Ok(false), |row| row.try_get(0)).map_err(store_error)
+        inner.boolean(&inner.slow, inner.query(&inner.statements.tidy)).await
     }
 }
 

@@ -66,7 +66,7 @@ pub(super) async fn change(
     }
     let recorded = options.filter(&filter, group).options("to", kind.to()).recorded();
     let options = BulkOptions { who: &bulk::operator_name(), filter: &recorded, command: &command, rate };
-    let action = run(admin, bulk::start(admin, &kind, ids, &options).await?).await?;
+    let action = run(admin, bulk::start(admin, &kind, ids, 0, &options).await?).await?;
     let in_flight = match kind {
         Change::Cancel | Change::Move { .. } if group.is_none() => bulk::in_flight(admin, &filter).await?,
         _ => 0,

@@ -4,6 +4,7 @@ use clap::{ArgGroup, Args, Subcommand};
 
 use super::out::Format;
 use super::selection::{FILTER_HEADING, FilterArgs};
+use crate::operate::bulk;
 
 /// Commands that change events require at least one of these options, to avoid changing every event by
 /// accident.
@@ -48,11 +49,7 @@ pub(super) struct ReplayArgs {
 }
 
 fn rate(text: &str) -> Result<f64, &'static str> {
-    let text = text.trim_end_matches("/s");
-    text.parse()
-        .ok()
-        .filter(|rate: &f64| rate.is_finite() && *rate >= 0.01)
-        .ok_or("expected a number of events per second, such as 50 (minimum 0.01)")
+    bulk::parse_rate(text.trim_end_matches("/s"))
 }
 
 #[derive(Debug, Args)]
@@ -93,7 +90,7 @@ pub(super) enum ActionsCommand {
         #[arg(value_name = "ID")]
         no: i64,
     },
-    /// End an unfinished action for good, and keep the changes that it has made
+    /// Stop an unfinished action permanently, and keep the changes that it has made
     Abort {
         /// The action's id, as shown by `outbox actions`
         #[arg(value_name = "ID")]

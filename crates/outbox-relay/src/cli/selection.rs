@@ -81,12 +81,12 @@ pub(super) struct FilterArgs {
     /// A time without a zone is UTC. A time of day that is still in the future means that time yesterday. An
     /// event's time is when it was delivered or failed. For a waiting event, it is when the event was enqueued
     #[arg(long, value_name = "TIME", value_parser = TypedTime::parse, allow_hyphen_values = true)]
-    #[arg( help_heading = FILTER_HEADING)]
+    #[arg(help_heading = FILTER_HEADING)]
     pub(super) since: Option<TypedTime>,
 
     /// Match events before this time
     #[arg(long, value_name = "TIME", value_parser = TypedTime::parse, allow_hyphen_values = true)]
-    #[arg( help_heading = FILTER_HEADING)]
+    #[arg(help_heading = FILTER_HEADING)]
     pub(super) until: Option<TypedTime>,
 }
 

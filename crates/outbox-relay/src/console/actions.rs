@@ -117,7 +117,7 @@ async fn change(console: &ConsoleRequest, params: &Params) -> Result<Response, P
     let start = async move {
         let options =
             BulkOptions { who: &own.operator(), filter: &flags, command: &command, rate: request.rate };
-        bulk::start_with_skipped(own.admin()?, &request.change, selection.ids, skipped, &options).await
+        bulk::start(own.admin()?, &request.change, selection.ids, skipped, &options).await
     };
     run_in_background(console, start).await
 }

@@ -81,7 +81,7 @@ pub(super) struct Entry {
     pub(super) title: String,
     pub(super) icon: &'static str,
     cls: &'static str,
-    state: &'static str,
+    pub(super) state: &'static str,
     is_running: bool,
     /// The numbers of processed and selected events, if the action is unfinished.
     progress: Option<(u64, u64)>,

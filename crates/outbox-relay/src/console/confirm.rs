@@ -18,9 +18,6 @@ use crate::command::CommandLine;
 use crate::operate::format::{events, number, proposed_action};
 use crate::operate::{bulk, moves};
 
-/// The lowest replay rate, in events per second. It is the same as for `outbox replay --rate`.
-const MIN_RATE: f64 = 0.01;
-
 pub(super) type Params = BTreeMap<String, String>;
 
 /// Collects the fields of a form. Each ticked checkbox submits its own `id`, so those are joined by commas.
@@ -176,14 +173,9 @@ fn is_replay(change: &Change) -> bool {
 }
 
 fn parse_rate(text: &str) -> Result<Option<f64>, PageError> {
-    match text.trim().parse::<f64>() {
-        _ if text.trim().is_empty() => Ok(None),
-        Ok(rate) if rate.is_finite() && rate >= MIN_RATE => Ok(Some(rate)),
-        _ => Err(invalid_value(
-            "Rate",
-            text,
-            "expected a number of events per second, such as 50 (minimum 0.01)",
-        )),
+    match text.trim() {
+        "" => Ok(None),
+        rate => bulk::parse_rate(rate).map(Some).map_err(|expected| invalid_value("Rate", text, expected)),
     }
 }
 

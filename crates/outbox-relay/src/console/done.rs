@@ -40,19 +40,14 @@ fn banner(action: &Action, entry: &Entry) -> Banner {
             (format!("Undone: {}.", entry.title), "The audit log lists the undo as a separate action.")
         }
         ActionState::Done => (sentence(&entry.title), result(action)),
-        state => {
-            let word = match state {
-                ActionState::Failed => "Failed",
-                _ if action.can_resume => "Interrupted",
-                _ => "Aborted",
-            };
+        _ => {
             let text = match action.can_resume {
                 true => {
                     "Resume the action to change the remaining events, or abort it to leave them as they are."
                 }
                 false => "The remaining events were not changed.",
             };
-            (format!("{word}: {}.", entry.title), text)
+            (format!("{}: {}.", entry.state, entry.title), text)
         }
     };
     let mut banner = Banner::new(entry.icon, title, text);

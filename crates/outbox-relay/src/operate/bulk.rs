@@ -90,23 +90,22 @@ pub(crate) struct BulkOptions<'a> {
     pub(crate) rate: Option<f64>,
 }
 
+/// Parses a rate limit in events per second.
+pub(crate) fn parse_rate(text: &str) -> Result<f64, &'static str> {
+    text.parse()
+        .ok()
+        .filter(|rate: &f64| rate.is_finite() && *rate >= 0.01)
+        .ok_or("expected a number of events per second, such as 50 (minimum 0.01)")
+}
+
 /// Converts a number of events per second to the time per event.
 pub(crate) fn interval(rate: Option<f64>) -> Option<Duration> {
     rate.map(|rate| Duration::from_secs_f64(1.0 / rate))
 }
 
 /// Records an action that applies `change` to the events with these ids, which must be in `seq` order.
+/// `skipped` counts the events that the operator confirmed but that no longer match.
 pub(crate) async fn start(
-    admin: &dyn AdminStore,
-    change: &Change,
-    ids: Vec<Uuid>,
-    options: &BulkOptions<'_>,
-) -> anyhow::Result<Runner> {
-    start_with_skipped(admin, change, ids, 0, options).await
-}
-
-/// Like [`start`], but also counts `skipped` events that the operator confirmed and that no longer match.
-pub(crate) async fn start_with_skipped(
     admin: &dyn AdminStore,
     change: &Change,
     mut ids: Vec<Uuid>,
@@ -160,7 +159,8 @@ pub(crate) async fn resume(
     Runner::take_over(store, no).await
 }
 
-/// Ends an unfinished action for good, even while it is running. Its changes stay. Returns `false` if it had already ended.
+/// Stops an unfinished action permanently, even while it is running, and keeps its changes. Returns `false` if it had
+/// already ended.
 pub(crate) async fn abort(admin: &dyn AdminStore, no: i64) -> Result<bool, StoreError> {
     action_store(admin)?.update_action(ActionLease::new(no, 0), &ActionUpdate::Abort).await
 }

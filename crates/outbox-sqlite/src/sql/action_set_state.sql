@@ -1,3 +1,3 @@
--- If ?2 is set, it must be the action's runner. A NULL ?3 ends the action for good.
+-- If ?2 is set, it must be the action's runner. A NULL ?3 ends the action permanently.
 UPDATE outbox_actions SET runner = ?3, state = ?4, error = ?5, lease_until = ?6, command = CASE WHEN ?3 IS NOT NULL THEN command END
 WHERE no = ?1 AND command IS NOT NULL AND (?2 IS NULL OR runner = ?2)

@@ -102,14 +102,14 @@ impl ActionUpdate {
 }
 
 /// The operations behind bulk actions. The methods that return `false` or `None` do so if the lease is not valid, or
-/// if the action has ended for good.
+/// if the action is done, was aborted or has expired.
 #[async_trait]
 pub trait ActionStore: Send + Sync {
     /// Adds a running action to the audit log, and returns its number.
     async fn open_action(&self, action: &NewAction, runner: i64) -> Result<i64, StoreError>;
 
     /// Appends events to the selection, which protects them from retention, and renews the lease.
-    /// If the action is a cancel, their queues deliver nothing while it runs.
+    /// If the action is a cancel, relays claim nothing from their queues while it runs.
     async fn add_events(&self, lease: ActionLease, ids: &[Uuid], change: &Change)
     -> Result<bool, StoreError>;
 
