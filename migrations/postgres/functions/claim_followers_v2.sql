@@ -42,7 +42,12 @@ begin
     select no, a, i, follow_from, nullif(head, 9223372036854775807) head,
       min(seq) filter (where seq < head) first_follower,
       array_agg(cc order by seq) filter (where seq < head) followers,
-      coalesce(bool_or(status = 'PENDING' and not retried), false) waits, count(*) = wanted cut,
+      -- If the walk was cut off, search from the key's end, which avoids reading all its rows in flight.
+      coalesce(bool_or(status = 'PENDING' and not retried), false) or count(*) = wanted and (
+        select seq from {schema}.outbox_tasks
+        where queue = p_queue and aggregate_type = walk.a and aggregate_id = walk.i and seq >= walk.follow_from
+          and settled_at is null and available_at is not null and available_at = 'infinity' and status = 'PENDING'
+        order by seq desc limit 1) is not null waits,
       -- A head in flight keeps its key busy and becomes the hold only when it is back: its claim may have been told
       -- that there is no block, and would then publish the row without releasing it.
       coalesce(bool_or(status = 'PROCESSING' and seq <= head), false) busy
@@ -65,10 +70,7 @@ begin
       continue;
     end if;
     key_types := key_types || v_walk.a; key_ids := key_ids || v_walk.i; key_busy := key_busy || v_walk.busy;
-    key_waits := key_waits || (not v_walk.busy or v_walk.waits or v_walk.cut and exists (
-      select from {schema}.outbox_tasks where queue = p_queue and aggregate_type = v_walk.a
-        and aggregate_id = v_walk.i and seq >= v_walk.follow_from and settled_at is null and available_at is not null
-        and available_at = 'infinity' and status = 'PENDING'));
+    key_waits := key_waits || (not v_walk.busy or v_walk.waits);
     continue when v_walk.busy;
     followers := followers || v_walk.followers[1 : p_share - cardinality(followers)];
     more := more or cardinality(v_walk.followers) = p_followers or cardinality(followers) = p_share;

@@ -49,7 +49,7 @@ declare
   v_key_at text[] := '{}'; v_key_id text[]; v_key_busy boolean[]; v_key_waits boolean[];
   v_pick tid[]; v_park tid[]; v_below tid[]; v_hold_seqs bigint[];
   v_free int; v_ready int; v_due int; v_held boolean; v_touched boolean; v_snap pg_snapshot;
-  v_few int := least(p_limit + 1, 64); v_seen_all boolean := false; v_missed bigint;
+  v_few int := least(p_limit + 1, 64); v_fast_window int; v_seen_all boolean := false; v_missed bigint;
   v_start bigint; v_due_start timestamptz; v_end bigint; v_left bigint; v_due_end timestamptz; v_due_left timestamptz;
   v_lo bigint; v_hi bigint; v_n int; v_wanted int;
   v_ordered boolean; v_changed_since timestamptz; v_changes {schema}.outbox_changed_keys[];
@@ -96,31 +96,41 @@ begin
   -- Every running job with a key has a block, so a job queue usually has more blocks than a claim has candidates.
   v_many_blocks := cardinality(v_blocks) > case when v_jobs then 0 else 2000 end;
   next_block_from := coalesce(v_blocks[1].no, v_block_end + 1);
-  -- A few new rows and nothing else, as in a queue that keeps up. A statement of its own: the one that judges everything
-  -- takes three times as long to set up as to look at one row. It starts where the earliest watched transaction may have
-  -- rows, ended or not, and its answer counts when it has seen all there is and all of it can go. Not where the last claim
-  -- has left many in flight, or there was none.
-  if v_blocks = '{}' and p_from > 0 and not p_full and not v_jobs and p_window <= p_limit + v_few then
+  -- The common case: no blocked keys, due rows or suspected poison messages. This statement is several times cheaper than the
+  -- general one below, which runs only if this one's result is not usable. It starts where the earliest watched transaction may
+  -- have rows, ended or not. A claim that spreads over keys uses it only for a few rows, because it cannot limit rows per key.
+  if v_blocks = '{}' and p_from > 0 and not p_full and not v_jobs and (not v_spread or p_window <= p_limit + v_few) then
     v_start := p_from; v_due_start := p_due_from;
     for i in 1 .. cardinality(p_watch) loop
       v_start := least(v_start, p_watch_from[i]); v_due_start := least(v_due_start, p_watch_due_from[i]);
     end loop;
-    if p_from - v_start <= p_limit then
-      select pg_current_snapshot(), array_agg(cc), count(*), min(seq), max(seq), bool_or(touched),
-        count(*) < v_few and count(*) <= least(p_rows, p_key_rows) and not coalesce(bool_or(special) or sum(size) > p_bytes, false)
-        and ( -- not exists(): it might read through outbox_parked
-          select seq from {schema}.outbox_tasks
+    v_fast_window := case when v_spread then v_few else v_window end;
+    if p_from - v_start <= 4 * p_limit then
+      with due as materialized ( -- not exists(): it might read through outbox_parked
+        select (select seq from {schema}.outbox_tasks
           where queue = p_queue and settled_at is null and available_at < 'infinity'
             and available_at >= v_due_start and available_at <= now()
-          order by available_at, seq limit 1) is null
-      into v_snap, v_pick, v_ready, v_lo, v_hi, v_touched, v_seen_all
-      from (
-        select ctid cc, seq, xmax <> 0 touched, status <> 'PENDING' or lost_count > 0 special,
+          order by available_at, seq limit 1) is null is_empty),
+      ready as materialized (
+        select ctid cc, seq, aggregate_type a, aggregate_id i, status = 'PENDING' pending, lost_count, xmax <> 0 touched,
           {schema}.outbox_payload_size_v1(payload, payload_bytes) size
         from {schema}.outbox_tasks
-        where queue = p_queue and seq >= v_start and settled_at is null and available_at is null
-        order by seq limit v_few) x;
-      v_free := v_ready; v_due := 0; v_held := false; held_rows := 0; v_left := v_lo; v_end := v_hi; v_missed := 0;
+        where queue = p_queue and seq >= v_start and settled_at is null and available_at is null and (select is_empty from due)
+        order by seq limit v_fast_window),
+      edge as (select count(*) n, count(*) filter (where pending) pending_n, min(seq) first, max(seq) last from ready),
+      chosen as (
+        select array_agg(cc) pick, count(*) n, min(seq) lo, max(seq) hi, bool_or(touched) touched,
+          coalesce(max(lost_count) <= 0 and sum(size) <= p_bytes, true) fits
+        from (select cc, seq, touched, lost_count, size from ready
+          where pending and (a, i) not in (select a, i from ready where not pending)
+          order by seq limit least(p_rows, p_limit)) x)
+      select pg_current_snapshot(), pick, lo, hi, touched, edge.n, edge.n - pending_n, first, last,
+        case when chosen.n = p_rows then pending_n else chosen.n end,
+        is_empty and fits and case when v_spread then edge.n < v_few and chosen.n <= p_key_rows
+          else edge.n < v_window or chosen.n >= v_enough end
+      into v_snap, v_pick, v_lo, v_hi, v_touched, v_ready, held_rows, v_left, v_end, v_free, v_seen_all
+      from due, edge, chosen;
+      v_due := 0; v_held := held_rows > 0; v_missed := 0;
     end if;
   end if;
   while not v_seen_all loop
@@ -220,12 +230,13 @@ begin
           -- all of a key or none, so that its order stays
           else late or (seen.a, seen.i) in (select a, i from seen where late) end yields,
         -- waits for the head, or behind followers that wait; a row behind the last followers in flight is left as it is
-        coalesce(kind <> 'F' and case when b.released then coalesce(waits, true)
+        coalesce(kind <> 'F' and case when b.released then (seen.a, seen.i) not in (select a, i from walked where not waits)
           else seq > b.hold_after or b.hold_after is not null and key_running end, false)
           and (kind <> 'D' or seq <= (select reach from edge)) blocked,
         -- in a list, so that it is looked up by hash: a join to it is planned for few rows, as a nested loop
         (seen.a, seen.i) not in (select a, i from seen where status = 'PROCESSING')
-          and case when b.released then kind = 'F' and not coalesce(busy, true) and seq not in (select seq from overtaking)
+          and case when b.released then kind = 'F' and (seen.a, seen.i) in (select a, i from walked where not busy)
+              and seq not in (select seq from overtaking)
             else b.hold_after is null or seq <= b.hold_after end
           and (not v_jobs or not key_running and seq in (select min(seq) from seen group by a, i))
           and (not v_spread or seq not in (select seq from ranked where nth > p_key_rows))
@@ -244,7 +255,6 @@ begin
         ) many on true
       cross join lateral (select coalesce(few.hold_after, many.hold_after) hold_after,
         coalesce(few.follow_from, many.follow_from) follow_from, coalesce(few.released, many.released) released) b
-      left join walked on walked.a = seen.a and walked.i = seen.i
       where seen.status = 'PENDING'),
     summed as (
       select *, count(*) filter (where blocked) over o blocked_n, count(*) filter (where free) over o free_n,

@@ -1,7 +1,7 @@
--- Changes the state of an unfinished action, and the hold on its queues. Returns false if the action has ended for good, or if
+-- Changes the state of an unfinished action, and the hold on its queues. Returns false if the action can no longer be resumed, or if
 -- p_expected_runner is set and another process has taken over.
 --
--- With the state 'running', p_runner gets or renews the lease. A NULL p_runner ends the action for good and deletes its selection.
+-- With the state 'running', p_runner gets or renews the lease. A NULL p_runner ends the action permanently and deletes its selection.
 create or replace function {schema}.outbox_set_action_state_v1(
     p_action bigint, p_expected_runner bigint, p_runner bigint, p_state text, p_error text, p_lease_ms bigint)
   returns boolean language plpgsql security definer

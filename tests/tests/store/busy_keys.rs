@@ -47,6 +47,29 @@ async fn drain_in_order(relay: &mut Relay) -> usize {
 }
 
 #[tokio::test]
+async fn overlapping_claims_of_a_backlog_skip_keys_in_flight_and_respect_their_limits() {
+    on_each_engine(async |h| {
+        let mut relay = Relay::new(h, BATCH).await;
+        // Every fourth event has the same key, and the others have their own keys.
+        insert_bulk(h, 10 * BATCH, "CASE n % 4 WHEN 0 THEN 0 ELSE n END").await;
+        let mut claims: Vec<Claim> = Vec::new();
+        for _ in 0..3 {
+            let Claimed::Rows(claim) = relay.claim().await else { panic!("expected rows") };
+            assert!((1..=BATCH as usize).contains(&claim.events.len()) && claim.more);
+            let in_flight: Vec<_> = claims.iter().flat_map(|claim| &claim.events).map(|event| event.key()).collect();
+            assert!(claim.events.iter().all(|event| !in_flight.contains(&event.key())));
+            claims.push(claim);
+        }
+        let claimed: usize = claims.iter().map(|claim| claim.events.len()).sum();
+        for claim in &claims {
+            relay.publish(claim).await;
+        }
+        assert_eq!(claimed + drain_in_order(&mut relay).await, 10 * BATCH as usize);
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_backlog_behind_an_event_in_flight_does_not_hide_other_keys() {
     on_each_engine(async |h| {
         let mut relay = slow_relay(h, 5).await;

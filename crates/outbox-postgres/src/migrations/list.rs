@@ -105,6 +105,7 @@ pub(super) const MIGRATIONS: &[Migration] = &[
     Migration { version: 23, name: "0023_functions", breaking: false, change: Change::Functions },
     migration!(24, "0024_durable_actions", breaking: false),
     Migration { version: 25, name: "0025_functions", breaking: false, change: Change::Functions },
+    Migration { version: 26, name: "0026_functions", breaking: false, change: Change::Functions },
 ];
 
 /// The triggers on `outbox_tasks`. They must fire regardless of `session_replication_role`.
