@@ -19,16 +19,18 @@ SELECT printf('%08x-0000-4000-8000-%012x', i, i), 'Order', i * 7919 % ?2,
   json_object('n', i, 'pad', printf('%.*c', ?3, 'x'))
 FROM n";
 
+// As after real deliveries, each batch of 500 events has its own `settled_at`.
 const INSERT_PUBLISHED_POSTGRES: &str = "
 INSERT INTO outbox_tasks (aggregate_type, aggregate_id, payload, status, settled_at)
-SELECT 'Order', (i::bigint * 7919 % $2)::text, json_build_object('n', i, 'pad', repeat('x', $3)), 'PUBLISHED', now()
+SELECT 'Order', (i::bigint * 7919 % $2)::text, json_build_object('n', i, 'pad', repeat('x', $3)), 'PUBLISHED',
+  now() - ($1 - i) / 500 * interval '1 ms'
 FROM generate_series(1, $1::int) i";
 
 const INSERT_PUBLISHED_SQLITE: &str = "
 WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ?1)
 INSERT INTO outbox_tasks (id, aggregate_type, aggregate_id, payload, status, settled_at)
 SELECT printf('%08x-0000-4000-9000-%012x', i, i), 'Order', i * 7919 % ?2,
-  json_object('n', i, 'pad', printf('%.*c', ?3, 'x')), 'PUBLISHED', unixepoch() * 1000
+  json_object('n', i, 'pad', printf('%.*c', ?3, 'x')), 'PUBLISHED', unixepoch() * 1000 - (?1 - i) / 500
 FROM n";
 
 // With zero keys, these two statements write the same rows as `outbox_enqueue_job`.

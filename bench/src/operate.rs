@@ -64,6 +64,7 @@ pub(crate) async fn run(engine: Engine, rows: u32, runs: u32) -> Result<Report> 
         "/audit",
         "/events",
         "/events?key=Order/101",
+        "/events?key=Order/101&deep=yes",
         "/events?q=101",
         "/event/ID",
     ] {

@@ -22,9 +22,8 @@ use crate::operate::view::{SEARCH_WINDOW, View};
 /// The number of events per page.
 const PAGE_SIZE: u32 = 200;
 
-/// The number of events per queue that a text search scans. It is smaller than [`SEARCH_WINDOW`], because
-/// each row takes longer to compare.
-const TEXT_SEARCH_WINDOW: u32 = 20_000;
+/// The number of events per queue that a search by key or text scans at first. A deep search scans [`SEARCH_WINDOW`].
+const QUICK_SEARCH_WINDOW: u32 = 20_000;
 
 /// The bulk actions: their name, their label for all matches and for selected rows, and the states that they
 /// apply to.
@@ -43,12 +42,14 @@ struct Search {
     fields: Fields,
     job_fields: JobFields,
     filter: EventFilter,
+    is_deep: bool,
 }
 
 impl Search {
     /// `words` is the content of the search box. Text with a slash is treated as a key.
     fn of(words: &str, params: BTreeMap<String, String>) -> Result<Self, PageError> {
         let before = params.get("before").map(|cursor| parse_cursor(cursor)).transpose()?;
+        let is_deep = params.contains_key("deep");
         let job_fields = JobFields::from_user_input(&params);
         let mut fields = Fields::from_user_input(params);
         let is_key = words.contains('/');
@@ -58,11 +59,18 @@ impl Search {
         let mut filter = job_fields.narrow(fields.filter()?)?;
         filter.text = (!is_key && !words.is_empty()).then(|| words.to_owned());
         filter.before = before;
-        Ok(Self { fields, job_fields, filter })
+        Ok(Self { fields, job_fields, filter, is_deep })
     }
 
     fn window(&self) -> u32 {
-        if self.filter.text.is_some() { TEXT_SEARCH_WINDOW } else { SEARCH_WINDOW }
+        let is_lookup = self.filter.text.is_some() || self.filter.key.is_some();
+        let is_quick = is_lookup && !self.is_deep && self.fields.group().is_none();
+        if is_quick { QUICK_SEARCH_WINDOW } else { SEARCH_WINDOW }
+    }
+
+    /// Returns whether a deep search could find more than `found`.
+    fn can_deepen(&self, found: &FoundEvents) -> bool {
+        self.window() < SEARCH_WINDOW && !found.is_complete && found.events.len() < PAGE_SIZE as usize
     }
 
     async fn run(&self, console: &ConsoleRequest) -> Result<FoundEvents, PageError> {
@@ -77,6 +85,7 @@ impl Search {
     fn url(&self, before: Option<(OffsetDateTime, i64)>) -> String {
         let mut more = self.job_fields.non_empty();
         more.extend(self.filter.text.clone().map(|text| ("q", text)));
+        more.extend(self.is_deep.then(|| ("deep", "yes".to_owned())));
         more.extend(before.map(|(at, seq)| ("before", format!("{}_{seq}", at.unix_timestamp_nanos()))));
         self.fields.url("/events", &more)
     }
@@ -131,14 +140,18 @@ pub(super) async fn page(
 ) -> PageResult {
     let words = params.remove("q").map(|words| words.trim().to_owned()).unwrap_or_default();
     let error_page = |error| console.error_page(error);
-    let search = Search::of(&words, params).map_err(error_page)?;
+    let mut search = Search::of(&words, params).map_err(error_page)?;
     let view = console.unlocked_view().await?;
     if let Some(target) = exact_target(&console, &search).await.map_err(error_page)? {
         return Ok(console.redirect(&target));
     }
     let mut found = search.run(&console).await.map_err(error_page)?;
+    if found.events.is_empty() && search.can_deepen(&found) {
+        search.is_deep = true;
+        found = search.run(&console).await.map_err(error_page)?;
+    }
     found.events.iter_mut().filter(|event| view.jobs.contains_key(&event.queue)).for_each(hide_markers);
-    let Search { fields, job_fields, filter } = &search;
+    let Search { fields, job_fields, filter, .. } = &search;
     if is_type_name(&search, &found) {
         let exact = fields.url("/events", &[job_fields.non_empty(), vec![("type", words)]].concat());
         return Ok(console.redirect(&exact));
@@ -160,6 +173,8 @@ pub(super) async fn page(
         q => words,
         text => filter.text,
         this_page => search.url(filter.before),
+        deeper => search.can_deepen(&found).then(|| search.url(filter.before) + "&deep=yes"),
+        deep_window => number(SEARCH_WINDOW.into()),
         newest => filter.before.map(|_| search.url(None)),
         older => last.map(|last| search.url(Some((last.at(), last.seq)))),
     };

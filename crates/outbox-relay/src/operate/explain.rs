@@ -51,7 +51,7 @@ impl EventDetails {
         Ok(Some(Self { history, key, is_key_complete }))
     }
 
-    /// Finds the event that best explains the state of a key: its blocking event, its oldest waiting event, or
+    /// Finds the event that best explains the state of a key: its blocking event, a waiting event, or
     /// else its latest event.
     pub(crate) async fn of_key(
         admin: &dyn AdminStore,
@@ -63,18 +63,17 @@ impl EventDetails {
         filter = with_timeout(resolve_key(admin, &filter, SEARCH_WINDOW)).await?;
         let blocked = view.blocked.iter().filter(|blocked| Some(&blocked.key) == filter.key.as_ref());
         let mut id = blocked.filter_map(|blocked| blocked.head.as_ref()).map(|head| head.0).next();
-        filter.states = vec![EventState::Waiting, EventState::InFlight];
-        if id.is_none() {
-            let waiting = with_timeout(admin.find(&filter, SEARCH_WINDOW, MAX_KEY_EVENTS)).await?.events;
-            id = waiting.iter().min_by_key(|event| event.seq).map(|event| event.id);
-        }
-        if id.is_none() {
-            filter.states = vec![EventState::Failed, EventState::Delivered, EventState::Discarded];
-            id = with_timeout(admin.find(&filter, SEARCH_WINDOW, 1))
-                .await?
-                .events
-                .first()
-                .map(|event| event.id);
+        let undelivered = vec![EventState::Waiting, EventState::InFlight];
+        let finished = vec![EventState::Failed, EventState::Delivered, EventState::Discarded];
+        for (states, limit) in [(undelivered, MAX_KEY_EVENTS), (finished, 1)] {
+            filter.states = states;
+            // Most keys that people ask about are recent, so try a short scan first.
+            for window in [KEY_SEARCH_WINDOW, SEARCH_WINDOW] {
+                if id.is_none() {
+                    let found = with_timeout(admin.find(&filter, window, limit)).await?.events;
+                    id = found.iter().min_by_key(|event| event.seq).map(|event| event.id);
+                }
+            }
         }
         match id {
             Some(id) => Self::of(admin, view, id).await,

@@ -61,6 +61,24 @@ fn paging_reaches_every_match() {
 }
 
 #[test]
+fn a_lookup_scans_further_on_request_or_if_it_finds_nothing() {
+    let console = with_backlog();
+    console.sandbox.sql(
+        "INSERT INTO outbox_tasks (aggregate_type, aggregate_id) \
+         WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < 20001) \
+         SELECT 'Order', CASE n WHEN 20001 THEN 'k1' ELSE n END FROM numbers",
+    );
+    for search in ["key=Order/k", "q=k"] {
+        let page = console.get(&format!("/events?{search}1"));
+        assert_eq!(heading(&page), "1 event found among the latest 20,000 events of each queue.");
+        let link = between(&page, "href=\"", "\"").into_iter().find(|link| link.ends_with("deep=yes")).unwrap();
+        assert_eq!(heading(&console.get(&link)), "2 events found.");
+        assert_eq!(heading(&console.get(&format!("/events?{search}2"))), "1 event found.");
+    }
+    assert!(console.sandbox.run(&["why", "Order/k2"]).success().starts_with("Key Order/k2"));
+}
+
+#[test]
 fn text_search_finds_parts_and_never_offers_to_change_all_matches() {
     let console = with_backlog();
     let page = console.get("/events?q=k77");
