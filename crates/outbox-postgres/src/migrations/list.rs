@@ -70,7 +70,7 @@ macro_rules! migration {
             name: $name,
             breaking: $breaking,
             change: Change::Sql {
-                sql: include_str!(concat!("../../../../migrations/postgres/", $name, ".sql")),
+                sql: include_str!(concat!("../../migrations/", $name, ".sql")),
                 locks: $locks,
             },
         }
@@ -114,7 +114,7 @@ pub(crate) const TRIGGERS: &[&str] =
 
 macro_rules! functions {
     ($($name:literal),* $(,)?) => {
-        &[$(include_str!(concat!("../../../../migrations/postgres/functions/", $name, ".sql"))),*]
+        &[$(include_str!(concat!("../../migrations/functions/", $name, ".sql"))),*]
     };
 }
 

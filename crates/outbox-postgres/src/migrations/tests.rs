@@ -29,7 +29,7 @@ fn every_sql_migration_has_a_marker() {
 const WITH_INDEX: &[Migration] = &[
     Migration {
         change: Change::Sql {
-            sql: include_str!("../../../../migrations/postgres/0001_outbox.sql"),
+            sql: include_str!("../../migrations/0001_outbox.sql"),
             locks: TABLES,
         },
         ..MIGRATIONS[0]

@@ -20,7 +20,7 @@ const GLOBAL_HEADING: &str = "Global options";
 #[derive(Debug, Parser)]
 #[command(
     name = "outbox",
-    version,
+    version = env!("VERSION_WITH_COMMIT"),
     max_term_width = 100,
     after_help = "\
 Try it:

@@ -19,7 +19,7 @@ use super::{body, response};
 use crate::hints::quoted;
 use crate::pipeline::DispatcherHandle;
 
-const OPENAPI: &str = include_str!("../../../../docs/openapi.json");
+const OPENAPI: &str = include_str!("../../openapi.json");
 
 /// The maximum number of claims in progress. Other requests have a separate limit of the same size, so that
 /// idle workers cannot keep busy workers from renewing their leases.

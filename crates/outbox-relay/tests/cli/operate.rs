@@ -29,7 +29,7 @@ fn help_lists_commands_and_examples() {
         assert!(help.contains(&format!("\n  {command} ")), "{command} is missing in:\n{help}");
     }
     assert!(sandbox.run(&["enqueue", "--help"]).success().contains("Examples:"));
-    assert!(sandbox.run(&["--version"]).success().starts_with("outbox "));
+    assert!(sandbox.run(&["--version"]).success().starts_with(concat!("outbox ", env!("CARGO_PKG_VERSION"), " (")));
 }
 
 #[test]
