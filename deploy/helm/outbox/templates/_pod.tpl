@@ -1,0 +1,79 @@
+{{/*
+The part of the pod spec that the relays and the migration Job share. It ends inside the container, so that callers can
+add container fields. Parameters: root, configMap, args, and migrationSecret, which replaces the database URL.
+*/}}
+{{- define "outbox.pod" -}}
+{{- $values := .root.Values -}}
+{{- range $values.extraEnv -}}
+  {{- if hasPrefix "OUTBOX_" .name -}}
+    {{- $setting := trimPrefix "OUTBOX_" .name | lower | replace "__" "." -}}
+    {{- include "outbox.rejectManaged" (dict "setting" $setting "source" (print .name " in extraEnv")) -}}
+  {{- end -}}
+{{- end -}}
+automountServiceAccountToken: false
+{{- /* Service links would add variables such as OUTBOX_PORT, which cause warnings about unknown settings. */}}
+enableServiceLinks: false
+{{- range $field, $value := dict "securityContext" $values.podSecurityContext "imagePullSecrets" $values.imagePullSecrets "nodeSelector" $values.nodeSelector "tolerations" $values.tolerations }}
+{{- with $value }}
+{{ $field }}: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end }}
+volumes:
+  - name: config
+    configMap:
+      name: {{ .configMap | quote }}
+  - name: secrets
+    secret:
+      secretName: {{ $values.existingSecret | quote }}
+      defaultMode: 288 {{- /* 0440 */}}
+  {{- with .migrationSecret }}
+  - name: migration-secrets
+    secret:
+      secretName: {{ quote . }}
+      defaultMode: 288
+  {{- end }}
+  {{- with $values.extraVolumes }}
+  {{- toYaml . | nindent 2 }}
+  {{- end }}
+containers:
+  - name: outbox
+    image: {{ printf "%s:%s" $values.image.repository ($values.image.tag | default .root.Chart.AppVersion) | quote }}
+    imagePullPolicy: {{ $values.image.pullPolicy }}
+    args: {{ concat (list "--config" "/etc/outbox/outbox.toml") .args | toJson }}
+    env:
+      - name: OUTBOX_STORE__URL_FILE
+        value: /run/secrets/{{ if .migrationSecret }}outbox-migration{{ else }}outbox{{ end }}/store-url
+      - name: OUTBOX_HTTP__LISTEN
+        value: "[::]:{{ int $values.http.port }}"
+      - name: OUTBOX_RELAY__SHUTDOWN_GRACE
+        value: {{ int $values.shutdownGraceSeconds }}s
+      {{- if $values.workerApi.enabled }}
+      - name: OUTBOX_WORKERS__LISTEN
+        value: "[::]:{{ int $values.workerApi.port }}"
+      - name: OUTBOX_WORKERS__TOKEN_FILE
+        value: /run/secrets/outbox/worker-tokens
+      {{- else }}
+      - name: OUTBOX_WORKERS__LISTEN
+        value: "off"
+      {{- end }}
+      {{- with $values.extraEnv }}
+      {{- toYaml . | nindent 6 }}
+      {{- end }}
+    volumeMounts:
+      - { name: config, mountPath: /etc/outbox, readOnly: true }
+      {{- /* Without subPath, Kubernetes updates the files when the Secret changes. */}}
+      - { name: secrets, mountPath: /run/secrets/outbox, readOnly: true }
+      {{- if .migrationSecret }}
+      - { name: migration-secrets, mountPath: /run/secrets/outbox-migration, readOnly: true }
+      {{- end }}
+      {{- with $values.extraVolumeMounts }}
+      {{- toYaml . | nindent 6 }}
+      {{- end }}
+    {{- with $values.resources }}
+    resources: {{- toYaml . | nindent 6 }}
+    {{- end }}
+    {{- with $values.securityContext }}
+    securityContext: {{- toYaml . | nindent 6 }}
+    {{- end }}
+    terminationMessagePolicy: FallbackToLogsOnError
+{{- end -}}

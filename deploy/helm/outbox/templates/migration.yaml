@@ -1,0 +1,58 @@
+{{- /*
+Hooks run before Helm creates or updates the release's other resources. The Job therefore gets its own ConfigMap and
+service account, which are hooks with a lower weight. Helm deletes all three after the Job has succeeded.
+*/}}
+{{- if .Values.migration.enabled }}
+{{- $name := printf "%s-migrate" (include "outbox.name" .) }}
+{{- $hook := dict "helm.sh/hook" "pre-install,pre-upgrade" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
+{{- $earlyHook := merge (dict "helm.sh/hook-weight" "-1") $hook }}
+{{- $config := deepCopy .Values.config }}
+{{- /* The relays' password command would replace the password of the privileged role. */}}
+{{- if or .Values.migration.existingSecret .Values.migration.passwordCommand }}
+{{- $store := set ($config.store | default dict) "password_command" (.Values.migration.passwordCommand | default nil) }}
+{{- $config = set $config "store" $store }}
+{{- end }}
+{{- $account := .Values.migration.serviceAccountName | default (include "outbox.serviceAccountName" .) }}
+{{- if and .Values.serviceAccount.create (not .Values.migration.serviceAccountName) }}
+{{- $account = printf "%s-migrate" $account }}
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ quote $account }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "outbox.labels" . | nindent 4 }}
+  annotations: {{- merge (deepCopy $earlyHook) .Values.serviceAccount.annotations | toYaml | nindent 4 }}
+---
+{{- end }}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ quote $name }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "outbox.labels" . | nindent 4 }}
+  annotations: {{- toYaml $earlyHook | nindent 4 }}
+data:
+  outbox.toml: |
+    {{- include "outbox.config" $config | nindent 4 }}
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ quote $name }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "outbox.labels" . | nindent 4 }}
+  annotations: {{- toYaml $hook | nindent 4 }}
+spec:
+  backoffLimit: 2
+  template:
+    metadata:
+      {{- $labels := set (include "outbox.labels" . | fromYaml) "app.kubernetes.io/component" "migration" }}
+      labels: {{- merge $labels .Values.podLabels | toYaml | nindent 8 }}
+      {{- with .Values.migration.podAnnotations }}
+      annotations: {{- toYaml . | nindent 8 }}
+      {{- end }}
+    spec:
+      restartPolicy: Never
+      serviceAccountName: {{ quote $account }}
+      {{- include "outbox.pod" (dict "root" . "configMap" $name "args" (list "migrate" "up") "migrationSecret" .Values.migration.existingSecret) | nindent 6 }}
+{{- end }}

@@ -1,0 +1,95 @@
+# docs/kubernetes.md in the repository explains these values.
+
+image:
+  # Required. No image is published, so build one and push it to your registry.
+  repository: ""
+  # The default is the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# Required. The name of a Secret that has the PostgreSQL URL in the key `store-url`.
+# Each key of the Secret is mounted as the file /run/secrets/outbox/KEY.
+existingSecret: ""
+
+# Required. The contents of outbox.toml, written as YAML. It is stored in a ConfigMap, so keep secrets out of it.
+#
+# config:
+#   queues:
+#     default:
+#       sink: events
+#       destination: "{{ aggregate_type | lower }}.events"
+#   sinks:
+#     events:
+#       type: redis
+#       url: redis://redis:6379
+#       password_file: /run/secrets/outbox/redis-password
+config: {}
+
+replicaCount: 2
+
+# Sets relay.shutdown_grace. The pods' termination grace period is 10 seconds longer.
+shutdownGraceSeconds: 10
+
+migration:
+  # Runs `outbox migrate up` before every install and upgrade.
+  enabled: true
+  # Another Secret, whose key `store-url` has the URL of a more privileged role. Only the Job mounts it.
+  existingSecret: ""
+  # The Job's store.password_command, as a list. With its own Secret, the Job does not use the command in `config`.
+  passwordCommand: []
+  # An existing service account for the Job.
+  serviceAccountName: ""
+  podAnnotations: {}
+
+serviceAccount:
+  # Creates NAME for the relays and NAME-migrate for the Job. If false, both use the existing account NAME.
+  create: true
+  name: ""
+  annotations: {}
+
+# The port of /livez, /readyz and /metrics.
+http:
+  port: 9464
+
+workerApi:
+  # Needs a job queue in `config`, and bearer tokens in the Secret's key `worker-tokens`.
+  enabled: false
+  port: 9466
+
+# These two need the Prometheus Operator. Set the labels that your Prometheus selects.
+podMonitor:
+  enabled: false
+  labels: {}
+prometheusRule:
+  enabled: false
+  labels: {}
+
+# These apply to the relays only.
+podAnnotations: {}
+affinity: {}
+
+# The rest apply to the relays and to the migration Job.
+resources:
+  requests:
+    cpu: 100m
+    memory: 128Mi
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+podLabels: {}
+nodeSelector: {}
+tolerations: []
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 10001
+  runAsGroup: 10001
+  # Gives the relay's user access to the secret files.
+  fsGroup: 10001
+  seccompProfile:
+    type: RuntimeDefault
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities:
+    drop: [ALL]
