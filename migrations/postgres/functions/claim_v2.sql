@@ -117,14 +117,14 @@ begin
         from {schema}.outbox_tasks
         where queue = p_queue and seq >= v_start and settled_at is null and available_at is null and (select is_empty from due)
         order by seq limit v_fast_window),
-      edge as (select count(*) n, count(*) filter (where pending) pending_n, min(seq) first, max(seq) last from ready),
+      edge as (select count(*) n, count(*) filter (where pending) pending_n, min(seq) first_seq, max(seq) last_seq from ready),
       chosen as (
         select array_agg(cc) pick, count(*) n, min(seq) lo, max(seq) hi, bool_or(touched) touched,
           coalesce(max(lost_count) <= 0 and sum(size) <= p_bytes, true) fits
         from (select cc, seq, touched, lost_count, size from ready
           where pending and (a, i) not in (select a, i from ready where not pending)
           order by seq limit least(p_rows, p_limit)) x)
-      select pg_current_snapshot(), pick, lo, hi, touched, edge.n, edge.n - pending_n, first, last,
+      select pg_current_snapshot(), pick, lo, hi, touched, edge.n, edge.n - pending_n, first_seq, last_seq,
         case when chosen.n = p_rows then pending_n else chosen.n end,
         is_empty and fits and case when v_spread then edge.n < v_few and chosen.n <= p_key_rows
           else edge.n < v_window or chosen.n >= v_enough end
