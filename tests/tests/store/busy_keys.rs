@@ -56,7 +56,8 @@ async fn overlapping_claims_of_a_backlog_skip_keys_in_flight_and_respect_their_l
         for _ in 0..3 {
             let Claimed::Rows(claim) = relay.claim().await else { panic!("expected rows") };
             assert!((1..=BATCH as usize).contains(&claim.events.len()) && claim.more);
-            let in_flight: Vec<_> = claims.iter().flat_map(|claim| &claim.events).map(|event| event.key()).collect();
+            let in_flight: Vec<_> =
+                claims.iter().flat_map(|claim| &claim.events).map(|event| event.key()).collect();
             assert!(claim.events.iter().all(|event| !in_flight.contains(&event.key())));
             claims.push(claim);
         }

@@ -71,7 +71,8 @@ fn a_lookup_scans_further_on_request_or_if_it_finds_nothing() {
     for search in ["key=Order/k", "q=k"] {
         let page = console.get(&format!("/events?{search}1"));
         assert_eq!(heading(&page), "1 event found among the latest 20,000 events of each queue.");
-        let link = between(&page, "href=\"", "\"").into_iter().find(|link| link.ends_with("deep=yes")).unwrap();
+        let link =
+            between(&page, "href=\"", "\"").into_iter().find(|link| link.ends_with("deep=yes")).unwrap();
         assert_eq!(heading(&console.get(&link)), "2 events found.");
         assert_eq!(heading(&console.get(&format!("/events?{search}2"))), "1 event found.");
     }

@@ -29,7 +29,11 @@ fn help_lists_commands_and_examples() {
         assert!(help.contains(&format!("\n  {command} ")), "{command} is missing in:\n{help}");
     }
     assert!(sandbox.run(&["enqueue", "--help"]).success().contains("Examples:"));
-    assert!(sandbox.run(&["--version"]).success().starts_with(concat!("outbox ", env!("CARGO_PKG_VERSION"), " (")));
+    assert!(sandbox.run(&["--version"]).success().starts_with(concat!(
+        "outbox ",
+        env!("CARGO_PKG_VERSION"),
+        " ("
+    )));
 }
 
 #[test]
