@@ -77,7 +77,7 @@ impl Kafka {
     /// # Errors
     /// Returns an error if Java or the JAR files are missing, or a node does not start.
     pub fn start(nodes: usize) -> Result<Self> {
-        Self::launch(nodes, Vec::new(), &[])
+        Self::launch(nodes, Vec::new(), &[], &[])
     }
 
     /// Starts one node with two additional listeners. One uses TLS, with the certificates that
@@ -107,7 +107,7 @@ impl Kafka {
                 properties: token.to_owned(),
             },
         ];
-        Self::launch(1, extra_listeners, &[])
+        Self::launch(1, extra_listeners, &[], &[])
     }
 
     /// Starts one node with an additional listener for Kerberos (GSSAPI) authentication.
@@ -131,10 +131,45 @@ impl Kafka {
             port: free_port()?,
             properties,
         };
-        Self::launch(1, vec![listener], &[format!("-Djava.security.krb5.conf={}", realm.config().display())])
+        Self::launch(
+            1,
+            vec![listener],
+            &[format!("-Djava.security.krb5.conf={}", realm.config().display())],
+            &[],
+        )
     }
 
-    fn launch(nodes: usize, extra_listeners: Vec<Listener>, java: &[String]) -> Result<Self> {
+    /// Starts one node with an additional listener that requires TLS and SCRAM-SHA-512. It uses the server certificate
+    /// that `make_certificates` wrote to the directory `files`.
+    ///
+    /// # Errors
+    /// Returns an error if Java or the JAR files are missing, or the node does not start.
+    pub fn start_with_scram(files: &Path, user: &str, password: &str) -> Result<Self> {
+        let properties = format!(
+            "ssl.keystore.type=PEM\nssl.keystore.location={}\n\
+             listener.name.scram.sasl.enabled.mechanisms=SCRAM-SHA-512\n\
+             listener.name.scram.scram-sha-512.sasl.jaas.config=\
+             org.apache.kafka.common.security.scram.ScramLoginModule required;\n",
+            files.join("server.pem").display()
+        );
+        let listener = Listener {
+            name: "SCRAM",
+            protocol: "SASL_SSL",
+            host: "localhost",
+            port: free_port()?,
+            properties,
+        };
+        let credentials = format!("SCRAM-SHA-512=[name={user},password={password}]");
+        Self::launch(1, vec![listener], &[], &["--add-scram", &credentials])
+    }
+
+    /// `java` and `format` are extra arguments for the JVM and for formatting the storage.
+    fn launch(
+        nodes: usize,
+        extra_listeners: Vec<Listener>,
+        java: &[String],
+        format: &[&str],
+    ) -> Result<Self> {
         let directory = Directory::new("outbox-kafka")?;
         let ports: Vec<(u16, u16)> =
             (0..nodes).map(|_| Ok((free_port()?, free_port()?))).collect::<Result<_>>()?;
@@ -147,7 +182,7 @@ impl Kafka {
             cluster.push(Node { id, port, directory: home, java, child: Mutex::new(None) });
         }
         for node in &cluster {
-            node.format()?;
+            node.format(format)?;
         }
         for node in &cluster {
             node.spawn()?;
@@ -174,6 +209,12 @@ impl Kafka {
     #[must_use]
     pub fn token_broker(&self) -> Option<String> {
         self.listener_address("TOKEN")
+    }
+
+    /// Returns the `host:port` of the SCRAM listener.
+    #[must_use]
+    pub fn scram_broker(&self) -> Option<String> {
+        self.listener_address("SCRAM")
     }
 
     /// Returns the `host:port` of the Kerberos listener.
@@ -234,10 +275,10 @@ impl Node {
         self.directory.join("log")
     }
 
-    fn format(&self) -> Result<()> {
+    fn format(&self, arguments: &[&str]) -> Result<()> {
         let mut command = java(128)?;
         command.args(["kafka.tools.StorageTool", "format", "-t", CLUSTER_ID, "-c"]);
-        command.arg(self.directory.join("server.properties"));
+        command.arg(self.directory.join("server.properties")).args(arguments);
         let output = command.output().context("cannot start java: install default-jre-headless")?;
         let text = String::from_utf8_lossy(&output.stdout);
         ensure!(

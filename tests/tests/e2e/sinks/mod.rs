@@ -8,6 +8,7 @@ mod http;
 pub(crate) mod kafka;
 #[cfg(feature = "kafka-tls")]
 mod kafka_auth;
+mod kafka_scram;
 mod meta;
 mod missing;
 mod nats;
