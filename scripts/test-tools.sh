@@ -10,7 +10,7 @@ has_postgres() { compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || [ -
 
 install_quick_packages() {
   local missing=()
-  hash cc c++ make 2>/dev/null || missing+=(build-essential)
+  hash cc c++ make perl 2>/dev/null || missing+=(build-essential)
   has_postgres || missing+=(postgresql)
   command -v pgbouncer >/dev/null || missing+=(pgbouncer)
   command -v sqlite3 >/dev/null || missing+=(sqlite3)
@@ -27,6 +27,8 @@ install_other_packages() {
   # The feature sqlite-unbundled makes its bindings from the system's header, which takes minutes.
   if [ -n "${OUTBOX_TEST_LONG:-}" ]; then
     command -v cmake >/dev/null || missing+=(cmake)
+    local program
+    for program in buildah debootstrap jq; do command -v $program >/dev/null || missing+=("$program"); done
     # Kafka's login by Kerberos, and a realm to log in to.
     [ -e /usr/include/sasl/sasl.h ] || missing+=(libsasl2-dev)
     command -v pkg-config >/dev/null || missing+=(pkg-config)

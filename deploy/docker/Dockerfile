@@ -3,8 +3,8 @@
 #   docker build -f deploy/docker/Dockerfile -t outbox .
 ARG RUST=1.95.0
 ARG DEBIAN=bookworm
-# Without TLS for Kafka: --build-arg FEATURES= and with Kerberos too: --build-arg FEATURES=kafka-kerberos
-ARG FEATURES=kafka-tls
+# Extra Cargo features, such as kafka-kerberos.
+ARG FEATURES=
 
 FROM rust:${RUST}-slim-${DEBIAN} AS build
 # librdkafka, zlib, zstd and SQLite are C and C++; OpenSSL, for Kafka's TLS, is configured by Perl; libsasl2 is for Kerberos.
@@ -16,6 +16,8 @@ ARG RUST
 ENV RUSTUP_TOOLCHAIN=${RUST} \
     CARGO_PROFILE_RELEASE_STRIP=symbols
 ARG FEATURES
+# The commit that `outbox --version` prints.
+ARG SOURCE_COMMIT
 WORKDIR /src
 COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
