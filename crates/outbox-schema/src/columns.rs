@@ -18,13 +18,13 @@ pub(crate) struct Fields<'a> {
     pub(crate) aggregate_id: &'a str,
     pub(crate) event_type: Option<&'a str>,
     pub(crate) payload: Option<&'a str>,
-    pub(crate) payload_bytes: Option<&'a [u8]>,
     pub(crate) content_type: Option<&'a str>,
     pub(crate) headers: Option<String>,
     pub(crate) destination: Option<&'a str>,
     pub(crate) max_retries: Option<i32>,
     pub(crate) priority: i16,
     pub(crate) delay_us: Option<i64>,
+    pub(crate) payload_bytes: Option<&'a [u8]>,
 }
 
 /// The parameters of [`INSERT`] and [`INSERT_RETURNING`], in bind order.
@@ -54,14 +54,14 @@ impl<'a> Fields<'a> {
             aggregate_id: &event.aggregate_id,
             event_type: event.event_type.as_deref(),
             payload: event.payload.json(),
-            payload_bytes: event.payload.bytes(),
             content_type: event.content_type.as_deref(),
             headers: event.headers_json(),
             destination: event.destination.as_deref(),
-            // These casts cannot overflow, because the event has been validated.
+            // The cast cannot overflow, because the event has been validated.
             max_retries: event.max_retries.map(|retries| retries as i32),
             priority: event.priority,
-            delay_us: event.delay.map(|delay| delay.as_micros() as i64),
+            delay_us: event.delay_us(),
+            payload_bytes: event.payload.bytes(),
         }
     }
 }

@@ -53,14 +53,19 @@
 //!   instead of a bundled copy. Building with `sqlite-unbundled` requires libclang.
 //! * `opentelemetry`: adds the current span's `traceparent` header to each event.
 //!
-//! Without a driver feature, you can still build and validate events and compute their ids.
+//! Without a driver feature, you can still build and validate events and compute their ids. To enqueue them
+//! with any other driver, such as sqlx 0.8, Diesel or SeaORM, run an [`EnqueueStatement`].
 //!
 //! # Driver versions
 //!
-//! The public API uses types from sqlx 0.9, tokio-postgres 0.7 and rusqlite 0.39, so your application must
-//! use the same versions. Moving to an incompatible version of a driver is a breaking change for this crate.
+//! The public API uses types from sqlx 0.9, tokio-postgres 0.7 and rusqlite 0.28 to 0.44, so your
+//! application must use one of these versions. Dropping a version of a driver is a breaking change for this
+//! crate.
 
-#[cfg(any(feature = "postgres", feature = "_sqlite", feature = "tokio-postgres", feature = "_rusqlite"))]
+#[cfg_attr(
+    not(any(feature = "postgres", feature = "_sqlite", feature = "tokio-postgres", feature = "_rusqlite")),
+    expect(dead_code, reason = "only the built-in drivers insert batches")
+)]
 mod batch;
 #[cfg(any(feature = "postgres", feature = "tokio-postgres"))]
 mod columns;
@@ -73,12 +78,12 @@ mod job;
 mod limits;
 #[cfg(feature = "postgres")]
 mod postgres;
-#[cfg(any(feature = "postgres", feature = "_sqlite", feature = "tokio-postgres", feature = "_rusqlite"))]
 mod row;
 #[cfg(feature = "_rusqlite")]
 pub mod rusqlite;
 #[cfg(feature = "_sqlite")]
 mod sqlite;
+mod statement;
 #[cfg(feature = "tokio-postgres")]
 pub mod tokio_postgres;
 #[cfg(feature = "opentelemetry")]
@@ -97,3 +102,4 @@ pub use limits::{
     MAX_DESTINATION_BYTES, MAX_EVENT_TYPE_BYTES, MAX_HEADER_NAME_BYTES, MAX_HEADER_VALUE_BYTES, MAX_HEADERS,
     MAX_IDEMPOTENCY_KEY_BYTES, MAX_PAYLOAD_BYTES, MAX_QUEUE_BYTES,
 };
+pub use statement::EnqueueStatement;

@@ -44,13 +44,13 @@ fn single_event_arguments(event: &NewEvent) -> Result<PgArguments, sqlx::Error> 
         arguments.add(fields.aggregate_id)?;
         arguments.add(fields.event_type)?;
         arguments.add(fields.payload)?;
-        arguments.add(fields.payload_bytes)?;
         arguments.add(fields.content_type)?;
         arguments.add(fields.headers)?;
         arguments.add(fields.destination)?;
         arguments.add(fields.max_retries)?;
         arguments.add(fields.priority)?;
-        arguments.add(fields.delay_us)
+        arguments.add(fields.delay_us)?;
+        arguments.add(fields.payload_bytes)
     };
     add().map_err(sqlx::Error::Encode)?;
     Ok(arguments)

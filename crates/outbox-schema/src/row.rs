@@ -15,6 +15,16 @@ impl NewEvent {
         self.payload.len()
     }
 
+    /// Returns the delay in PostgreSQL's resolution. The cast cannot overflow for a validated event.
+    pub(crate) fn delay_us(&self) -> Option<i64> {
+        self.delay.map(|delay| delay.as_micros() as i64)
+    }
+
+    /// Returns the delay in SQLite's resolution, rounded up. The cast cannot overflow for a validated event.
+    pub(crate) fn delay_ms(&self) -> Option<i64> {
+        self.delay.map(|delay| delay.as_nanos().div_ceil(1_000_000) as i64)
+    }
+
     /// Returns the headers as a JSON object in insertion order, or `None` if there are no headers.
     pub(crate) fn headers_json(&self) -> Option<String> {
         let headers = (!self.headers.is_empty()).then_some(&self.headers)?;

@@ -18,7 +18,7 @@
 
 use std::collections::HashSet;
 
-use rusqlite::types::{ToSqlOutput, Type, ValueRef};
+use rusqlite::types::Type;
 use rusqlite::{Connection, Statement};
 use uuid::Uuid;
 
@@ -143,13 +143,11 @@ fn insert_returning(
 
 fn bind(statement: &mut Statement<'_>, events: &[NewEvent]) -> rusqlite::Result<()> {
     for (position, value) in (1..).zip(values::values(events)) {
-        let value = match &value {
-            Value::Text(Some(text)) => ValueRef::Text(text.as_bytes()),
-            Value::Blob(bytes) => ValueRef::Blob(bytes),
-            Value::Integer(Some(number)) => ValueRef::Integer(*number),
-            Value::Text(None) | Value::Integer(None) => ValueRef::Null,
-        };
-        statement.raw_bind_parameter(position, ToSqlOutput::Borrowed(value))?;
+        match value {
+            Value::Text(text) => statement.raw_bind_parameter(position, text.as_deref())?,
+            Value::Blob(bytes) => statement.raw_bind_parameter(position, bytes)?,
+            Value::Integer(number) => statement.raw_bind_parameter(position, number)?,
+        }
     }
     Ok(())
 }

@@ -155,13 +155,13 @@ fn single_event_arguments<'a>(fields: &'a Fields<'_>) -> [(&'a (dyn ToSql + Sync
         (&fields.aggregate_id, Type::TEXT),
         (&fields.event_type, Type::TEXT),
         (&fields.payload, Type::TEXT),
-        (&fields.payload_bytes, Type::BYTEA),
         (&fields.content_type, Type::TEXT),
         (&fields.headers, Type::TEXT),
         (&fields.destination, Type::TEXT),
         (&fields.max_retries, Type::INT4),
         (&fields.priority, Type::INT2),
         (&fields.delay_us, Type::INT8),
+        (&fields.payload_bytes, Type::BYTEA),
     ]
 }
 

@@ -56,7 +56,6 @@ fn row(event: &NewEvent) -> [Value<'_>; 12] {
         Value::text(event.destination.as_deref()),
         Value::Integer(event.max_retries.map(i64::from)),
         Value::Integer(Some(event.priority.into())),
-        // The cast cannot overflow, because the delay has been validated.
-        Value::Integer(event.delay.map(|delay| delay.as_nanos().div_ceil(1_000_000) as i64)),
+        Value::Integer(event.delay_ms()),
     ]
 }

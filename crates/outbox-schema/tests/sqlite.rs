@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use outbox_schema::{Enqueued, NewEvent, Outbox, enqueue, enqueue_all};
+use outbox_schema::{EnqueueStatement, Enqueued, NewEvent, Outbox, enqueue, enqueue_all};
 use sqlx::{Connection, Row, SqliteConnection};
 
 const MIGRATIONS: [&str; 2] = [
@@ -198,4 +198,31 @@ async fn enqueueing_works_in_a_spawned_task() {
         count(&mut connection).await
     };
     assert_eq!(tokio::spawn(enqueueing).await.unwrap(), 3);
+}
+
+#[tokio::test]
+async fn a_statement_stores_the_same_row_as_enqueue() {
+    const ROW: &str = "SELECT json_array(id, queue, aggregate_type, aggregate_id, event_type, quote(payload),
+        content_type, headers, destination, max_retries, priority, round((available_at - created_at) / 3.6e6))
+        FROM outbox_tasks";
+    let event = || NewEvent::new("Order", "007");
+    let full = event().queue("q").event_type("Paid").json_text("1.50").content_type("a/b").destination("d");
+    let full = full.header("a", "1").max_retries(3).priority(-4).delay(Duration::from_secs(3600));
+    for event in [full, event(), event().bytes([0, 0xff]), event().bytes([])] {
+        let (mut built_in, mut other) = (database().await, database().await);
+        let statement = EnqueueStatement::sqlite(event.clone()).unwrap().in_schema("main").unwrap();
+        assert!(statement.sql().contains(r#"INTO "main".outbox_tasks"#), "{statement:?}");
+        // The second round is a duplicate.
+        for _ in 0..2 {
+            let mut query = sqlx::query(sqlx::AssertSqlSafe(statement.sql()));
+            for text in statement.text_parameters() {
+                query = query.bind(text);
+            }
+            let result = query.bind(statement.binary_parameter()).execute(&mut other).await.unwrap();
+            let expected = enqueue(&mut built_in, event.clone()).await.unwrap();
+            assert_eq!(statement.outcome(result.rows_affected()), expected);
+        }
+        let row = || sqlx::query_scalar::<_, String>(ROW);
+        assert_eq!(row().fetch_one(&mut other).await.unwrap(), row().fetch_one(&mut built_in).await.unwrap());
+    }
 }

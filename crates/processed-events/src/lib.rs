@@ -35,11 +35,13 @@
 //!   instead of a bundled copy. Building with `sqlite-unbundled` requires libclang.
 //!
 //! Without a driver feature, you can still use [`EventMeta`] and generate the SQL that creates the tables.
+//! To deduplicate with any other driver, such as sqlx 0.8, Diesel or SeaORM, run a [`OnceStatement`].
 //!
 //! # Driver versions
 //!
-//! The public API uses types from sqlx 0.9, tokio-postgres 0.7 and rusqlite 0.39, so your application must
-//! use the same versions. Moving to an incompatible version of a driver is a breaking change for this crate.
+//! The public API uses types from sqlx 0.9, tokio-postgres 0.7 and rusqlite 0.28 to 0.44, so your
+//! application must use one of these versions. Dropping a version of a driver is a breaking change for this
+//! crate.
 
 #[cfg(any(feature = "postgres", feature = "_sqlite"))]
 mod connection;
@@ -49,6 +51,7 @@ mod guard;
 mod id_column;
 mod mark;
 mod meta;
+mod once_statement;
 #[cfg(feature = "postgres")]
 mod postgres;
 mod processed;
@@ -60,7 +63,10 @@ mod statements;
 mod table;
 #[cfg(feature = "tokio-postgres")]
 pub mod tokio_postgres;
-#[cfg(any(feature = "postgres", feature = "_sqlite", feature = "tokio-postgres", feature = "_rusqlite"))]
+#[cfg_attr(
+    not(any(feature = "postgres", feature = "_sqlite", feature = "tokio-postgres", feature = "_rusqlite")),
+    expect(dead_code, reason = "only the built-in drivers process batches, purge and check the order")
+)]
 mod validate;
 
 #[cfg(any(feature = "postgres", feature = "_sqlite"))]
@@ -69,6 +75,7 @@ pub use error::ProcessedError;
 pub use guard::{Arrival, SeqGuard};
 pub use mark::{EventId, MAX_EVENT_ID_BYTES, MAX_HORIZON, MAX_KEY_BYTES, MAX_PURGE_BATCH, Outcome};
 pub use meta::{EventMeta, MetaError};
+pub use once_statement::OnceStatement;
 pub use processed::ProcessedEvents;
 #[cfg(any(feature = "postgres", feature = "_sqlite"))]
 pub use processed::{first_of, once};

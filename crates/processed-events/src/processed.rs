@@ -21,7 +21,7 @@ use crate::{
 /// [`first_of`](crate::first_of()) also use.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProcessedEvents {
-    table: Table,
+    pub(crate) table: Table,
 }
 
 named_table!(ProcessedEvents, "processed_events", PROCESSED_EVENTS);

@@ -1,9 +1,13 @@
 //! Embeds the SQL statements for each database. `{table}` is a placeholder for the table name.
 
+pub(crate) const POSTGRES_ONCE: &str = include_str!("sql/postgres_once.sql");
+pub(crate) const SQLITE_ONCE: &str = include_str!("sql/sqlite_once.sql");
+
 #[cfg(any(feature = "postgres", feature = "tokio-postgres"))]
 pub(crate) mod postgres {
+    pub(crate) use super::POSTGRES_ONCE as ONCE;
+
     pub(crate) const LOCK: &str = include_str!("sql/postgres_lock.sql");
-    pub(crate) const ONCE: &str = include_str!("sql/postgres_once.sql");
     pub(crate) const FIRST_OF: &str = include_str!("sql/postgres_first_of.sql");
     pub(crate) const PURGE: &str = include_str!("sql/postgres_purge.sql");
     pub(crate) const ADVANCE: &str = include_str!("sql/postgres_advance.sql");
@@ -12,7 +16,8 @@ pub(crate) mod postgres {
 
 #[cfg(any(feature = "_sqlite", feature = "_rusqlite"))]
 pub(crate) mod sqlite {
-    pub(crate) const ONCE: &str = include_str!("sql/sqlite_once.sql");
+    pub(crate) use super::SQLITE_ONCE as ONCE;
+
     pub(crate) const PURGE: &str = include_str!("sql/sqlite_purge.sql");
     pub(crate) const ADVANCE: &str = include_str!("sql/sqlite_advance.sql");
     pub(crate) const LAST_SEEN: &str = include_str!("sql/sqlite_last_seen.sql");

@@ -1,0 +1,27 @@
+//! Diesel with PostgreSQL.
+
+// docs: begin
+use anyhow::Result;
+use diesel::sql_types::{Binary, Nullable, Text};
+use diesel::{PgConnection, RunQueryDsl, sql_query};
+use outbox_schema::{EnqueueStatement, Enqueued, NewEvent};
+use processed_events::{Engine, Outcome, ProcessedEvents};
+
+/// Enqueues an event or job. Call this inside `connection.transaction(|tx| ...)`.
+pub fn enqueue(tx: &mut PgConnection, event: NewEvent) -> Result<Enqueued> {
+    let statement = EnqueueStatement::postgres(event)?;
+    let mut query = sql_query(statement.sql()).into_boxed();
+    for text in statement.text_parameters() {
+        query = query.bind::<Nullable<Text>, _>(text);
+    }
+    let rows = query.bind::<Nullable<Binary>, _>(statement.binary_parameter()).execute(tx)?;
+    Ok(statement.outcome(rows as u64))
+}
+
+/// Marks an event as processed. Call this inside `connection.transaction(|tx| ...)`.
+pub fn once(tx: &mut PgConnection, event_id: &str) -> Result<Outcome> {
+    let statement = ProcessedEvents::default().once_statement(Engine::Postgres, event_id)?;
+    let rows = sql_query(statement.sql()).bind::<Text, _>(statement.parameter()).execute(tx)?;
+    Ok(statement.outcome(rows as u64))
+}
+// docs: end

@@ -1,0 +1,25 @@
+//! Diesel with SQLite.
+
+use anyhow::Result;
+use diesel::sql_types::{Binary, Nullable, Text};
+use diesel::{RunQueryDsl, SqliteConnection, sql_query};
+use outbox_schema::{EnqueueStatement, Enqueued, NewEvent};
+use processed_events::{Engine, Outcome, ProcessedEvents};
+
+/// Enqueues an event or job. Call this inside `connection.immediate_transaction(|tx| ...)`.
+pub fn enqueue(tx: &mut SqliteConnection, event: NewEvent) -> Result<Enqueued> {
+    let statement = EnqueueStatement::sqlite(event)?;
+    let mut query = sql_query(statement.sql()).into_boxed();
+    for text in statement.text_parameters() {
+        query = query.bind::<Nullable<Text>, _>(text);
+    }
+    let rows = query.bind::<Nullable<Binary>, _>(statement.binary_parameter()).execute(tx)?;
+    Ok(statement.outcome(rows as u64))
+}
+
+/// Marks an event as processed. Call this inside `connection.immediate_transaction(|tx| ...)`.
+pub fn once(tx: &mut SqliteConnection, event_id: &str) -> Result<Outcome> {
+    let statement = ProcessedEvents::default().once_statement(Engine::Sqlite, event_id)?;
+    let rows = sql_query(statement.sql()).bind::<Text, _>(statement.parameter()).execute(tx)?;
+    Ok(statement.outcome(rows as u64))
+}

@@ -1,0 +1,9 @@
+//! Enqueues and deduplicates events with drivers that have no Cargo feature in `outbox-schema` and
+//! `processed-events`. Copy the module for your driver. `docs/rust-drivers.md` is the guide.
+
+pub mod diesel_postgres;
+pub mod diesel_sqlite;
+pub mod orders;
+pub mod seaorm;
+pub mod sqlx_postgres;
+pub mod sqlx_sqlite;

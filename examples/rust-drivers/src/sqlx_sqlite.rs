@@ -1,0 +1,24 @@
+//! sqlx 0.8 with SQLite.
+
+use anyhow::Result;
+use outbox_schema::{EnqueueStatement, Enqueued, NewEvent};
+use processed_events::{Engine, Outcome, ProcessedEvents};
+use sqlx::SqliteTransaction;
+
+/// Enqueues an event or job in the caller's transaction.
+pub async fn enqueue(tx: &mut SqliteTransaction<'_>, event: NewEvent) -> Result<Enqueued> {
+    let statement = EnqueueStatement::sqlite(event)?;
+    let mut query = sqlx::query(statement.sql());
+    for text in statement.text_parameters() {
+        query = query.bind(text);
+    }
+    let result = query.bind(statement.binary_parameter()).execute(&mut **tx).await?;
+    Ok(statement.outcome(result.rows_affected()))
+}
+
+/// Marks an event as processed in the caller's transaction.
+pub async fn once(tx: &mut SqliteTransaction<'_>, event_id: &str) -> Result<Outcome> {
+    let statement = ProcessedEvents::default().once_statement(Engine::Sqlite, event_id)?;
+    let result = sqlx::query(statement.sql()).bind(statement.parameter()).execute(&mut **tx).await?;
+    Ok(statement.outcome(result.rows_affected()))
+}

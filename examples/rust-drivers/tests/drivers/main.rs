@@ -1,0 +1,124 @@
+//! Runs the examples on PostgreSQL and SQLite. `scripts/check-drivers` provides the server.
+
+mod contract;
+mod database;
+
+use anyhow::Result;
+use contract::{Driver, End, check};
+use database::{Database, migrate};
+use diesel::connection::{AnsiTransactionManager, TransactionManager};
+use outbox_schema::{EnqueueStatement, Enqueued, NewEvent};
+use processed_events::{Engine, Outcome};
+use rust_drivers::{diesel_postgres, diesel_sqlite, orders, seaorm, sqlx_postgres, sqlx_sqlite};
+use sea_orm::{ConnectionTrait, DatabaseConnection, TransactionTrait};
+
+/// Implements [`Driver`] with the functions of `$module`, which `$transaction` runs in a transaction.
+macro_rules! driver {
+    ($connection:ty, $module:ident, $transaction:ident) => {
+        impl Driver for $connection {
+            async fn enqueue(&mut self, event: NewEvent, end: End) -> Result<Enqueued> {
+                $transaction!(self, $module::enqueue, event, end)
+            }
+
+            async fn once(&mut self, event_id: &str, end: End) -> Result<Outcome> {
+                $transaction!(self, $module::once, event_id, end)
+            }
+        }
+    };
+}
+
+macro_rules! async_transaction {
+    ($pool:expr, $function:path, $argument:expr, $end:expr) => {{
+        let mut tx = $pool.begin().await?;
+        #[allow(clippy::unnecessary_mut_passed, reason = "sqlx needs a mutable reference, SeaORM does not")]
+        let result = $function(&mut tx, $argument).await;
+        match $end {
+            End::Commit => tx.commit().await?,
+            End::Rollback => tx.rollback().await?,
+        }
+        result
+    }};
+}
+
+macro_rules! diesel_transaction {
+    ($connection:expr, $function:path, $argument:expr, $end:expr) => {{
+        AnsiTransactionManager::begin_transaction($connection)?;
+        let result = $function($connection, $argument);
+        match $end {
+            End::Commit => AnsiTransactionManager::commit_transaction($connection)?,
+            End::Rollback => AnsiTransactionManager::rollback_transaction($connection)?,
+        }
+        result
+    }};
+}
+
+driver!(sqlx::PgPool, sqlx_postgres, async_transaction);
+driver!(sqlx::SqlitePool, sqlx_sqlite, async_transaction);
+driver!(DatabaseConnection, seaorm, async_transaction);
+driver!(diesel::PgConnection, diesel_postgres, diesel_transaction);
+driver!(diesel::SqliteConnection, diesel_sqlite, diesel_transaction);
+
+#[tokio::test]
+async fn sqlx_on_postgres() -> Result<()> {
+    let database = Database::create(Engine::Postgres, "sqlx").await?;
+    check(&database, sqlx::PgPool::connect(&database.url).await?).await
+}
+
+#[tokio::test]
+async fn sqlx_on_sqlite() -> Result<()> {
+    let database = Database::create(Engine::Sqlite, "sqlx").await?;
+    check(&database, sqlx::SqlitePool::connect(&database.url).await?).await
+}
+
+#[tokio::test]
+async fn diesel_on_postgres() -> Result<()> {
+    let database = Database::create(Engine::Postgres, "diesel").await?;
+    check(&database, <diesel::PgConnection as diesel::Connection>::establish(&database.url)?).await
+}
+
+#[tokio::test]
+async fn diesel_on_sqlite() -> Result<()> {
+    let database = Database::create(Engine::Sqlite, "diesel").await?;
+    check(&database, <diesel::SqliteConnection as diesel::Connection>::establish(&database.url)?).await
+}
+
+#[tokio::test]
+async fn seaorm_on_postgres() -> Result<()> {
+    let database = Database::create(Engine::Postgres, "seaorm").await?;
+    check(&database, sea_orm::Database::connect(&database.url).await?).await
+}
+
+#[tokio::test]
+async fn seaorm_on_sqlite() -> Result<()> {
+    let database = Database::create(Engine::Sqlite, "seaorm").await?;
+    check(&database, sea_orm::Database::connect(&database.url).await?).await
+}
+
+#[tokio::test]
+async fn a_redelivered_order_is_counted_once() -> Result<()> {
+    let database = Database::create(Engine::Postgres, "orders").await?;
+    let tables = "CREATE TABLE orders (id text PRIMARY KEY); CREATE TABLE totals AS SELECT 0 AS orders";
+    database.connection.execute_unprepared(tables).await?;
+    let pool = sqlx::PgPool::connect(&database.url).await?;
+    orders::place_order(&pool, "101").await?;
+    let query =
+        sqlx::query_scalar("SELECT e.id::text FROM outbox_tasks e JOIN orders o ON o.id = aggregate_id");
+    let event_id: String = query.fetch_one(&pool).await?;
+    orders::count_order(&pool, &event_id).await?;
+    orders::count_order(&pool, &event_id).await?;
+    assert_eq!(database.count("totals WHERE orders = 1").await?, 1);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_statement_can_use_another_postgres_schema() -> Result<()> {
+    let database = Database::create(Engine::Postgres, "schemas").await?;
+    migrate(&database.url, &["--set", "store.postgres.schema=messaging"])?;
+    let statement = EnqueueStatement::postgres(NewEvent::new("Order", "101"))?.in_schema("messaging")?;
+    let query =
+        statement.text_parameters().fold(sqlx::query(statement.sql()), |query, text| query.bind(text));
+    query.bind(statement.binary_parameter()).execute(&sqlx::PgPool::connect(&database.url).await?).await?;
+    assert_eq!(database.count("messaging.outbox_tasks").await?, 1);
+    assert_eq!(database.count("public.outbox_tasks").await?, 0);
+    Ok(())
+}
