@@ -10,6 +10,12 @@ use time::format_description::well_known::Rfc3339;
 /// a JSON payload are copied byte for byte.
 #[doc(hidden)]
 pub fn push_event_fields(out: &mut Vec<u8>, event: &Event, queue: &str, destination: Option<&str>) {
+    push_metadata(out, event, queue, destination);
+    push_payload(out, &event.payload);
+}
+
+/// Appends the fields that precede the payload.
+pub(crate) fn push_metadata(out: &mut Vec<u8>, event: &Event, queue: &str, destination: Option<&str>) {
     out.extend_from_slice(b"\"id\":\"");
     out.extend_from_slice(event.id.hyphenated().encode_lower(&mut [0; 36]).as_bytes());
     out.extend_from_slice(b"\",\"seq\":");
@@ -22,7 +28,11 @@ pub fn push_event_fields(out: &mut Vec<u8>, event: &Event, queue: &str, destinat
     out.extend_from_slice(b",\"headers\":");
     out.extend_from_slice(event.headers.as_deref().unwrap_or("{}").as_bytes());
     push_text(out, "created_at", rfc3339(event.created_at).as_deref());
-    match &event.payload {
+}
+
+/// Appends the `payload` or `payload_base64` field.
+pub(crate) fn push_payload(out: &mut Vec<u8>, payload: &Payload) {
+    match payload {
         Payload::Json(json) => {
             out.extend_from_slice(b",\"payload\":");
             out.extend_from_slice(json);
@@ -34,7 +44,8 @@ pub fn push_event_fields(out: &mut Vec<u8>, event: &Event, queue: &str, destinat
     }
 }
 
-fn push_text(out: &mut Vec<u8>, name: &str, value: Option<&str>) {
+/// Appends a field whose value is a string or null.
+pub(crate) fn push_text(out: &mut Vec<u8>, name: &str, value: Option<&str>) {
     out.extend_from_slice(b",\"");
     out.extend_from_slice(name.as_bytes());
     out.extend_from_slice(b"\":");

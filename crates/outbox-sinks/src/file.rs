@@ -14,14 +14,14 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use parking_lot::{Mutex, MutexGuard};
-use rustix::fs::{FlockOperation, flock};
+use rustix::fs::{Access, FlockOperation, access, flock};
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::json_lines::{Lines, lines};
 use crate::progress::StopWhenDropped;
-use crate::{Answer, ErrorKind, Message, Progress, Report, SendResult, Sink};
+use crate::{Answer, ErrorKind, Message, Progress, Report, SendError, SendResult, Sink};
 
 /// How often to retry the lock. A blocking `flock` could not be interrupted at the deadline.
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -67,6 +67,16 @@ impl AppendFile {
     pub fn new(path: PathBuf) -> Self {
         Self { path: Arc::new(path), file: Arc::new(Mutex::new(None)) }
     }
+
+    /// Runs `probe` on the file's path, and describes the result.
+    async fn check_path(&self, probe: fn(&Path) -> io::Result<()>) -> Result<String, String> {
+        let path = Arc::clone(&self.path);
+        let check = move || match probe(&path) {
+            Ok(()) => Ok(format!("appends to {}", path.display())),
+            Err(error) => Err(describe(&path, &error)),
+        };
+        tokio::task::spawn_blocking(check).await.unwrap_or_else(|error| Err(error.to_string()))
+    }
 }
 
 #[async_trait]
@@ -102,12 +112,14 @@ impl Sink for AppendFile {
     }
 
     async fn check(&self, _deadline: Instant) -> Result<String, String> {
-        let path = Arc::clone(&self.path);
-        let try_open = move || match open(&path) {
-            Ok(_) => Ok(format!("appends to {}", path.display())),
-            Err(error) => Err(describe(&path, &error)),
-        };
-        tokio::task::spawn_blocking(try_open).await.unwrap_or_else(|error| Err(error.to_string()))
+        self.check_path(check_writable).await
+    }
+
+    // A running relay uses this check. It creates the file, so that a reader can open it before the first event.
+    async fn check_with_kind(&self, _deadline: Instant) -> Result<String, SendError> {
+        self.check_path(|path| open(path).map(drop))
+            .await
+            .map_err(|error| SendError::new(ErrorKind::Sink, error))
     }
 
     async fn close(&self) {
@@ -212,14 +224,32 @@ fn is_still_at(file: &File, path: &Path) -> io::Result<bool> {
     }
 }
 
+/// Checks that [`open`] would succeed, without creating the file. `outbox check` often runs as another user than
+/// the relay, which could not write to that user's file.
+fn check_writable(path: &Path) -> io::Result<()> {
+    match open_existing(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound && !path.to_string_lossy().ends_with('/') => {
+            match std::fs::read_link(path) {
+                Ok(target) => check_writable(&directory_of(path).join(target)),
+                Err(_) => {
+                    Ok(access(directory_of(path), Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK)?)
+                }
+            }
+        }
+        opened => opened.map(drop),
+    }
+}
+
 fn open(path: &Path) -> io::Result<File> {
-    let mut options = OpenOptions::new();
+    match open_existing(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => create(path),
+        opened => opened,
+    }
+}
+
+fn open_existing(path: &Path) -> io::Result<File> {
     // Read access is needed to check whether the file ends with a newline.
-    options.read(true).append(true);
-    let file = match options.open(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => create(&options, path)?,
-        opened => opened?,
-    };
+    let file = OpenOptions::new().read(true).append(true).open(path)?;
     if !file.metadata()?.is_file() {
         return Err(io::Error::new(
             io::ErrorKind::InvalidInput,
@@ -230,14 +260,17 @@ fn open(path: &Path) -> io::Result<File> {
 }
 
 /// Creates the file and syncs its directory, so that the new file survives a crash.
-fn create(options: &OpenOptions, path: &Path) -> io::Result<File> {
-    let file = options.clone().create(true).open(path)?;
-    let directory = match path.parent() {
+fn create(path: &Path) -> io::Result<File> {
+    let file = OpenOptions::new().read(true).append(true).create(true).open(path)?;
+    File::open(directory_of(path))?.sync_all()?;
+    Ok(file)
+}
+
+fn directory_of(path: &Path) -> &Path {
+    match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent,
         _ => Path::new("."),
-    };
-    File::open(directory)?.sync_all()?;
-    Ok(file)
+    }
 }
 
 fn receipts(path: &Path, offset: u64, lines: &Lines) -> Vec<SendResult> {

@@ -1,7 +1,7 @@
 //! Encodes events as JSON Lines for the stdout and file sinks.
 
 use crate::Message;
-use crate::event_json::push_event_fields;
+use crate::event_json::{push_metadata, push_payload, push_text};
 
 /// The estimated size of a line without its payload, used to preallocate the buffer.
 const METADATA_BYTES: usize = 384;
@@ -37,7 +37,11 @@ pub(crate) fn lines(batch: &[Message<'_>]) -> Lines {
 fn push_line(out: &mut Vec<u8>, message: &Message<'_>) {
     let start = out.len();
     out.push(b'{');
-    push_event_fields(out, message.event, message.queue, message.destination.as_deref());
+    push_metadata(out, message.event, message.queue, message.destination.as_deref());
+    if let Some(content_type) = &message.event.content_type {
+        push_text(out, "content_type", Some(content_type));
+    }
+    push_payload(out, &message.event.payload);
     // This does not change any value, because valid JSON contains raw line breaks only as whitespace.
     for byte in &mut out[start..] {
         *byte = if matches!(*byte, b'\r' | b'\n') { b' ' } else { *byte };

@@ -12,8 +12,8 @@ use outbox_store::{
     Action, ActionLease, ActionStore, ActionUpdate, AdminStore, BlockedKey, Change, Claim, Claimer,
     EventFilter, EventHistory, FailedEvent, FoundEvents, HEADLESS_KEYS, JobPolicy, JobQueueStats, NewAction,
     OpenClaims, OrphansFrom, PostponedEvents, QueueAlarm, QueuePolicy, QueueStats, RelayHeartbeat,
-    SchemaState, Selection, Session, Settled, Store, StoreError, Swept, Verdict, WalCheckpoint, find_job_ids,
-    find_jobs,
+    SchemaState, Selection, SeqAdvance, Session, Settled, Store, StoreError, Swept, Verdict, WalCheckpoint,
+    find_job_ids, find_jobs,
 };
 use rusqlite::{Connection, Transaction};
 use tokio::sync::Mutex;
@@ -21,7 +21,9 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use crate::admin::change::change_events;
-use crate::admin::{actions, audit_log, dead_letters, diagnosis, events, heartbeats, job_stats, queues};
+use crate::admin::{
+    actions, audit_log, dead_letters, diagnosis, events, heartbeats, job_stats, queues, seq_counter,
+};
 use crate::claim::SqliteClaimer;
 use crate::error::Error;
 use crate::file_identity::FileIdentity;
@@ -491,6 +493,10 @@ impl AdminStore for SqliteStore {
                 Ok(vec![session])
             }
         }
+    }
+
+    async fn advance_seq(&self, advance: SeqAdvance) -> Result<(i64, i64), StoreError> {
+        self.write(move |conn| seq_counter::advance(conn, advance)).await
     }
 
     async fn tidy(&self) -> Result<bool, StoreError> {

@@ -43,6 +43,8 @@ pub use admin::history::{Delivery, EventHistory, EventTry};
 pub use admin::job_search::{find_job_ids, find_jobs};
 pub use admin::job_stats::{BusyWorker, JobQueueStats, JobRun};
 pub use admin::search::{EventFilter, EventState, FoundEvents, RowKind, StoredEvent};
+#[doc(hidden)]
+pub use admin::seq_advance::SeqAdvance;
 pub use admin::store::AdminStore;
 pub use backoff::ExponentialBackoff;
 #[doc(hidden)]

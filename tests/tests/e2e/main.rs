@@ -1,6 +1,7 @@
 //! End-to-end tests that run relay processes against real databases. The relays deliver to real brokers or a
 //! scripted sink.
 
+mod advance_seq;
 mod authentication;
 mod bulk_actions;
 mod chaos;
@@ -14,6 +15,7 @@ mod grants;
 mod incident;
 mod jobs;
 mod languages;
+mod litestream;
 mod memory;
 mod oldest_postgres;
 mod operate;

@@ -4,6 +4,7 @@ mod actions;
 mod dead_letters;
 mod diagnosis;
 mod job_stats;
+mod seq_counter;
 
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use bytes::Bytes;
 use outbox_store::{
     Action, ActionStore, AdminStore, BlockedKey, Change, Delivery, EventFilter, EventHistory, EventState,
     EventTry, FoundEvents, JobQueueStats, OpenClaims, Payload, PostponedEvents, RelayHeartbeat, RowLock,
-    Session, Store, StoreError, StoredEvent, find_job_ids, find_jobs,
+    SeqAdvance, Session, Store, StoreError, StoredEvent, find_job_ids, find_jobs,
 };
 use sqlx::postgres::{PgArguments, PgRow};
 use sqlx::query::Query;
@@ -197,6 +198,10 @@ impl AdminStore for PostgresStore {
 
     async fn is_read_only(&self) -> Result<bool, StoreError> {
         crate::diagnostics::is_read_only(&self.inner).await
+    }
+
+    async fn advance_seq(&self, advance: SeqAdvance) -> Result<(i64, i64), StoreError> {
+        seq_counter::advance(&self.inner, advance).await
     }
 
     async fn tidy(&self) -> Result<bool, StoreError> {

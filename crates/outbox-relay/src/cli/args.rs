@@ -6,8 +6,10 @@ use std::time::Duration;
 use clap::{ArgGroup, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use uuid::Uuid;
 
+use super::advance_seq::AdvanceSeqArgs;
 use super::announce;
 use super::change_args::{ActionsArgs, ChangeArgs, MoveArgs, QueueArgs, ReplayArgs};
+use super::init::InitArgs;
 use super::out::Format;
 use super::selection::{self, FILTER_HEADING, FilterArgs, Status};
 use super::work::WorkArgs;
@@ -27,6 +29,7 @@ Try it:
   outbox dev                     Run a self-contained demo
 
 Set it up:
+  outbox init                    Write a configuration file
   outbox migrate up              Create the tables (to print the SQL: outbox migrate sql)
   outbox check                   Check the configuration, database and sinks
   outbox run                     Deliver events
@@ -90,6 +93,8 @@ impl Cli {
 pub(super) enum Command {
     /// Run a self-contained demo that writes and delivers sample events
     Dev(DevArgs),
+    /// Write a commented configuration file for a database and a sink
+    Init(InitArgs),
     /// Run the relay and deliver events until stopped
     #[command(after_help = "\
 The relay waits for an unreachable database, and starts even if a sink is unavailable.
@@ -235,6 +240,8 @@ Example:
     Resume(QueueArgs),
     /// Remove an unused queue, and delete its delivered, discarded and cancelled events
     Forget(QueueArgs),
+    /// Advance the seq counter after a restore, so that new events do not reuse delivered seq values
+    AdvanceSeq(AdvanceSeqArgs),
     /// Inspect the configuration
     #[command(subcommand)]
     Config(ConfigCommand),
@@ -268,6 +275,7 @@ impl Command {
             Self::List(args) => args.format,
             Self::Show(args) => args.format,
             Self::Actions(args) => args.format,
+            Self::AdvanceSeq(args) => args.format,
             Self::Replay(ReplayArgs { change, .. })
             | Self::Move(MoveArgs { change, .. })
             | Self::RetryNow(change)

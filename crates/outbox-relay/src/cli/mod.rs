@@ -2,6 +2,7 @@
 
 mod action_run;
 mod actions;
+mod advance_seq;
 mod announce;
 mod args;
 mod change;
@@ -14,6 +15,7 @@ mod enqueue;
 mod events;
 mod failed;
 mod failure;
+mod init;
 mod jobs;
 mod migrate;
 mod out;
@@ -123,6 +125,7 @@ async fn execute(cli: Cli) -> Result<(), Failure> {
     match cli.command {
         Command::Completions { shell } => return shell::completions(shell),
         Command::Man => return shell::man(),
+        Command::Init(args) => return init::init(&args, cli.config.as_deref(), &cli.set),
         _ => {}
     }
     context::init(cli.config.as_deref(), &cli.set);
@@ -166,11 +169,16 @@ async fn execute(cli: Cli) -> Result<(), Failure> {
             None => actions::list(&settings, args.limit, args.format).await,
         },
         Command::Forget(args) => queues::forget(&settings, &args).await,
+        Command::AdvanceSeq(args) => advance_seq::advance_seq(&settings, &args).await,
         Command::Sweep { format } => sweep::sweep(&settings, format).await,
         Command::Failed(command) => failed::failed(&settings, command).await,
         Command::Pause(args) => queues::set_paused(&settings, &args, true).await,
         Command::Resume(args) => queues::set_paused(&settings, &args, false).await,
-        Command::Dev(_) | Command::Config(_) | Command::Completions { .. } | Command::Man => Ok(()),
+        Command::Dev(_)
+        | Command::Init(_)
+        | Command::Config(_)
+        | Command::Completions { .. }
+        | Command::Man => Ok(()),
     }
 }
 

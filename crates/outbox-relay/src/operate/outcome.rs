@@ -25,6 +25,9 @@ pub(crate) fn can_undo(action: &Action) -> bool {
 
 /// Says what the action has changed, such as `Cancelled 50 events`.
 pub(crate) fn summary(action: &Action) -> String {
+    if action.what == "advance-seq" {
+        return "Advanced the seq counter".to_owned();
+    }
     let Some(no) = undone_action(action) else { return completed_action(&action.what, action.events) };
     let count = events(action.events);
     let effect =

@@ -11,3 +11,4 @@ pub(crate) mod events;
 pub(crate) mod heartbeats;
 pub(crate) mod job_stats;
 pub(crate) mod queues;
+pub(crate) mod seq_counter;

@@ -10,4 +10,5 @@ pub(crate) mod history;
 pub(crate) mod job_search;
 pub(crate) mod job_stats;
 pub(crate) mod search;
+pub(crate) mod seq_advance;
 pub(crate) mod store;

@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use crate::{
     Action, ActionStore, BlockedKey, Change, EventFilter, EventHistory, FoundEvents, JobQueueStats,
-    OpenClaims, PostponedEvents, RelayHeartbeat, RowLock, Session, StoreError,
+    OpenClaims, PostponedEvents, RelayHeartbeat, RowLock, SeqAdvance, Session, StoreError,
 };
 
 /// The administrative operations of a store. Event delivery does not depend on any of them.
@@ -109,6 +109,13 @@ pub trait AdminStore: Send + Sync {
     /// implementation returns `false`.
     async fn is_read_only(&self) -> Result<bool, StoreError> {
         Ok(false)
+    }
+
+    /// Advances the counter that assigns `seq`, and returns its old and new values. The counter never moves
+    /// backwards, even if events are inserted concurrently. The default implementation returns an error.
+    #[doc(hidden)]
+    async fn advance_seq(&self, _advance: SeqAdvance) -> Result<(i64, i64), StoreError> {
+        Err(StoreError::Unfit("this store does not support advancing the seq counter".to_owned()))
     }
 
     /// Deletes one batch of old heartbeats, attempt history and audit log data. Returns `true` if more may

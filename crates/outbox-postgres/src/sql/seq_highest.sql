@@ -1,0 +1,1 @@
+select coalesce(max(seq), 0) from {schema}.outbox_tasks

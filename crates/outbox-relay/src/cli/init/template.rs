@@ -1,0 +1,99 @@
+//! The text of the configuration file that `outbox init` writes.
+
+use outbox_sinks::SinkSpec;
+
+/// The part of the configuration that depends on the sink type.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct SinkTemplate {
+    pub(super) kind: &'static str,
+    /// What a broker calls a destination. `None` if the sink needs no destination.
+    destination: Option<&'static str>,
+    /// The lines that follow `type` in the sink's table.
+    options: &'static str,
+}
+
+const TEMPLATES: [SinkTemplate; 8] = [
+    SinkTemplate {
+        kind: "file",
+        destination: None,
+        options: "# One line of JSON per event. A relative path starts at the working directory.\n\
+                  path = \"events.jsonl\"\n",
+    },
+    SinkTemplate { kind: "stdout", destination: None, options: "# Prints one line of JSON per event.\n" },
+    SinkTemplate {
+        kind: "null",
+        destination: None,
+        options: "# Marks events as delivered without sending them.\n",
+    },
+    SinkTemplate {
+        kind: "http",
+        destination: None,
+        options: "url = \"https://receiver.example/events\"\n\
+                  # signing_secret_file = \"/run/secrets/webhook\"\n\
+                  # allow_private_addresses = true   # for a receiver on localhost or in a private network\n",
+    },
+    SinkTemplate {
+        kind: "kafka",
+        destination: Some("topic"),
+        options: "brokers = \"localhost:9092\"\n\
+                  # create = true   # create missing topics\n",
+    },
+    SinkTemplate {
+        kind: "nats",
+        destination: Some("subject"),
+        options: "# A JetStream stream must capture the subject.\n\
+                  url = \"nats://localhost:4222\"\n",
+    },
+    SinkTemplate {
+        kind: "rabbitmq",
+        destination: Some("routing key"),
+        options: "url = \"amqp://localhost:5672\"\n\
+                  # exchange = \"events\"   # without an exchange, the routing key names a RabbitMQ queue\n",
+    },
+    SinkTemplate {
+        kind: "redis",
+        destination: Some("stream"),
+        options: "url = \"redis://localhost:6379\"\n\
+                  # create = true   # create missing streams\n",
+    },
+];
+
+impl SinkTemplate {
+    /// Returns the templates of the sink types in this build.
+    pub(super) fn available() -> impl Iterator<Item = Self> {
+        TEMPLATES.into_iter().filter(|template| SinkSpec::TYPES.contains(&template.kind))
+    }
+
+    /// Returns whether the template contains an example address, which the user must review.
+    pub(super) fn has_address(self) -> bool {
+        self.destination.is_some() || self.kind == "http"
+    }
+
+    /// Returns the whole configuration file.
+    pub(super) fn render(self, url: &str) -> String {
+        let Self { kind, destination, options } = self;
+        let url = toml::Value::from(url);
+        let destination = destination.map_or_else(String::new, |name| {
+            format!(
+                "# The {name}. An event with the aggregate type Order goes to order.events.\n\
+                 destination = \"{{{{ aggregate_type | lower }}}}.events\"\n"
+            )
+        });
+        format!(
+            "# Outbox configuration. To list every setting and its value, run `outbox config show`.
+
+[store]
+# The database that your application writes events to: postgres://USER@HOST/DATABASE or sqlite://PATH.
+# A relative path starts at the working directory. To read the URL from a file, use url_file instead.
+url = {url}
+
+# Events go to this queue unless they name another one.
+[queues.default]
+sink = \"events\"
+{destination}
+[sinks.events]
+type = \"{kind}\"
+{options}"
+        )
+    }
+}
