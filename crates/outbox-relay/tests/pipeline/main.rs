@@ -1,5 +1,6 @@
 //! Tests the pipeline in-process, with a SQLite database and a scripted sink.
 
+mod embedding;
 mod faults;
 mod fixture;
 mod sweeps;
