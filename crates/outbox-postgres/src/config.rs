@@ -12,6 +12,8 @@ use sqlx::Connection;
 use crate::error::store_error;
 use crate::migrations::{migrations_sql_after, migrations_sql_in_transaction};
 use crate::options::PostgresOptions;
+use crate::password::PasswordCache;
+use crate::server::Server;
 use crate::sql::Schema;
 use crate::store::PostgresStore;
 use crate::url;
@@ -78,6 +80,30 @@ impl Config {
             ..PostgresOptions::from_url(url)?
         })
     }
+
+    pub(crate) fn open_with(
+        &self,
+        address: &Address,
+        relay: &str,
+        password: Option<Arc<PasswordCache>>,
+    ) -> Result<Arc<dyn Store>, StoreError> {
+        let options = PostgresOptions { relay: relay.to_owned(), ..self.options(&address.url)? };
+        Ok(Arc::new(PostgresStore::build(options, address.read_again.clone(), password)?))
+    }
+
+    pub(crate) async fn enqueue_with(
+        &self,
+        url: &str,
+        event: NewEvent,
+        password: Option<Arc<PasswordCache>>,
+    ) -> Result<Enqueued, StoreError> {
+        let outbox = Outbox::in_schema(&self.schema).map_err(enqueue_error)?;
+        let server = Server::new(self.options(url)?, None).with_password(password);
+        let mut connection = server.log_in(|options| async move { options.open().await }).await?;
+        let enqueued = outbox.enqueue(&mut connection, event).await.map_err(enqueue_error)?;
+        connection.close().await.map_err(store_error)?;
+        Ok(enqueued)
+    }
 }
 
 #[async_trait]
@@ -115,20 +141,11 @@ impl Database for Config {
         relay: &str,
         _create: bool,
     ) -> Result<Arc<dyn Store>, StoreError> {
-        let options = PostgresOptions { relay: relay.to_owned(), ..self.options(&address.url)? };
-        let store = match address.read_again.clone() {
-            Some(read_again) => PostgresStore::renewing(options, move || read_again())?,
-            None => PostgresStore::new(options)?,
-        };
-        Ok(Arc::new(store))
+        self.open_with(address, relay, None)
     }
 
     async fn enqueue(&self, url: &str, event: NewEvent) -> Result<Enqueued, StoreError> {
-        let outbox = Outbox::in_schema(&self.schema).map_err(enqueue_error)?;
-        let mut connection = self.options(url)?.open().await?;
-        let enqueued = outbox.enqueue(&mut connection, event).await.map_err(enqueue_error)?;
-        connection.close().await.map_err(store_error)?;
-        Ok(enqueued)
+        self.enqueue_with(url, event, None).await
     }
 
     fn migrations_sql(&self, after: i64, transaction: bool) -> Result<String, StoreError> {

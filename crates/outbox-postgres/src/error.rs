@@ -11,6 +11,9 @@ const POOLER_HINT: &str = "the relay appears to be behind a connection pooler: s
      = \"transaction\" and enable max_prepared_statements in the pooler (PgBouncer 1.21 or newer). See \
      \"Connection poolers\" in docs/databases/postgres.md";
 
+/// The advice added to authentication failures.
+const LOGIN_HINT: &str = "check the user and password in the database URL (store.url or store.url_file)";
+
 /// The state of a connection after an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ConnectionState {
@@ -135,12 +138,28 @@ pub(crate) fn connect_error(error: sqlx::Error) -> StoreError {
         return Refused(format!("{message}; {POOLER_HINT}")).into();
     }
     if code.starts_with("28") || pooler_reports("authentication failed") || pooler_reports("no such user") {
-        return Refused(format!(
-            "{message}; check the user and password in the database URL (store.url or store.url_file)"
-        ))
-        .into();
+        return Refused(format!("{message}; {LOGIN_HINT}")).into();
     }
     store_error(error)
+}
+
+/// Adapts an error from opening a connection to a password that came from `store.password_command`.
+pub(crate) fn fetched_password_error(error: StoreError) -> StoreError {
+    let text = match &error {
+        // The message from sqlx quotes a character of the password.
+        StoreError::Unfit(text) if text.contains("saslprep password") => {
+            "store.password_command printed a character that the relay cannot use for SCRAM authentication, \
+             such as a tab or an emoji: choose another password"
+                .to_owned()
+        }
+        StoreError::Unavailable(cause) if cause.to_string().ends_with(LOGIN_HINT) => {
+            let hint =
+                "check the user in the database URL, and the password that store.password_command prints";
+            cause.to_string().replace(LOGIN_HINT, hint)
+        }
+        _ => return error,
+    };
+    Refused(text).into()
 }
 
 /// Returns the error for a result row with a missing or invalid value.

@@ -17,6 +17,8 @@ mod idle_poller;
 mod jobs;
 mod migrations;
 mod options;
+mod password;
+mod password_database;
 mod pool;
 mod scan_cursor;
 mod server;

@@ -11,7 +11,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{error::Elapsed, timeout};
 
 use crate::error::{ConnectionState, connection_state, store_error, timed_out};
-use crate::server::{CONNECT_TIMEOUT, Server};
+use crate::server::Server;
 
 /// How long to wait for an idle connection to respond to a ping.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -74,7 +74,7 @@ impl Pool {
 
     /// Returns the worst-case time to acquire a connection and run one statement.
     pub(crate) fn longest_call(&self) -> Duration {
-        self.deadline + PROBE_TIMEOUT + CONNECT_TIMEOUT + self.deadline()
+        self.deadline + PROBE_TIMEOUT + self.server.longest_login() + self.deadline()
     }
 
     /// Acquires a connection for one statement.

@@ -1,20 +1,22 @@
 //! Opens connections, reloads rotated credentials, and checks that the server is supported.
 
 use std::io::ErrorKind;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use outbox_store::{ReadAgain, StoreError};
 use parking_lot::{Mutex, MutexGuard};
-use sqlx::postgres::{PgPool, PgPoolOptions, PgRow};
+use sqlx::postgres::{PgListener, PgPoolOptions, PgRow};
 use sqlx::{ConnectOptions, PgConnection, Row, raw_sql};
 use tokio::time::timeout;
 
-use crate::error::{connect_error, timed_out};
+use crate::error::{connect_error, fetched_password_error, timed_out};
 use crate::options::PostgresOptions;
+use crate::password::PasswordCache;
 
 /// The timeout for opening a connection, including the TCP and TLS handshakes and authentication.
-pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// PostgreSQL 13 introduced `xid8` and `pg_current_xact_id`, which the queries use.
 const MIN_SERVER_VERSION: i32 = 130_000;
@@ -24,12 +26,18 @@ pub(crate) struct Server {
     options: Mutex<PostgresOptions>,
     /// Rereads the connection URL after an authentication failure, in case the password has been rotated.
     url: Option<ReadAgain>,
+    /// Supplies a password that replaces the one in the URL.
+    password: Option<Arc<PasswordCache>>,
     is_utf8: AtomicBool,
 }
 
 impl Server {
     pub(crate) fn new(options: PostgresOptions, url: Option<ReadAgain>) -> Self {
-        Self { options: Mutex::new(options), url, is_utf8: AtomicBool::new(true) }
+        Self { options: Mutex::new(options), url, password: None, is_utf8: AtomicBool::new(true) }
+    }
+
+    pub(crate) fn with_password(self, password: Option<Arc<PasswordCache>>) -> Self {
+        Self { password, ..self }
     }
 
     /// Returns whether the database's encoding is UTF8, according to the latest connection.
@@ -37,9 +45,9 @@ impl Server {
         self.is_utf8.load(Ordering::Relaxed)
     }
 
-    /// Returns the arguments for [`Self::new`] that connect to the same server with the current credentials.
-    pub(crate) fn settings(&self) -> (PostgresOptions, Option<ReadAgain>) {
-        (self.options().clone(), self.url.clone())
+    /// Returns the settings that connect to the same server with the current credentials.
+    pub(crate) fn settings(&self) -> (PostgresOptions, Option<ReadAgain>, Option<Arc<PasswordCache>>) {
+        (self.options().clone(), self.url.clone(), self.password.clone())
     }
 
     fn options(&self) -> MutexGuard<'_, PostgresOptions> {
@@ -48,27 +56,66 @@ impl Server {
 
     /// Opens a connection with the given statement timeout, and checks that the server is usable.
     pub(crate) async fn connect(&self, statement_timeout: Duration) -> Result<PgConnection, StoreError> {
-        let opened = async {
-            let mut connection = self.log_in(statement_timeout).await?;
+        self.log_in(|options| async move {
+            let mut connection = options.log_in(statement_timeout).await?;
             let info = check(&mut connection).await?;
             self.is_utf8.store(info.is_utf8, Ordering::Relaxed);
-            let has_session = !self.options().behind_pooler;
-            if has_session {
+            if !options.behind_pooler {
                 disable_session_timeouts(&mut connection).await.map_err(connect_error)?;
             }
             Ok(connection)
-        };
-        timeout(CONNECT_TIMEOUT, opened).await.map_err(|_| timed_out("connecting"))?
+        })
+        .await
     }
 
-    async fn log_in(&self, statement_timeout: Duration) -> Result<PgConnection, StoreError> {
+    /// Calls `open` with the current credentials. If the server rejects them and newer ones are available,
+    /// calls it once more. Every kind of connection must be opened through this function.
+    pub(crate) async fn log_in<T, F: Future<Output = Result<T, StoreError>>>(
+        &self,
+        open: impl Fn(PostgresOptions) -> F,
+    ) -> Result<T, StoreError> {
+        let password = self.password(None).await?;
         let options = self.options().clone();
-        match options.log_in(statement_timeout).await {
-            Err(error) if error.is_refused() && self.reload_url(&options) => {
+        match self.attempt(&open, options.clone(), password.as_deref()).await {
+            Err(error) if error.is_refused() => {
+                let has_new_url = self.reload_url(&options);
+                let renewed = self.password(password.as_deref()).await?;
+                if !has_new_url && renewed == password {
+                    return Err(error);
+                }
                 let options = self.options().clone();
-                options.log_in(statement_timeout).await
+                self.attempt(&open, options, renewed.as_deref()).await
             }
             opened => opened,
+        }
+    }
+
+    /// Returns the worst-case duration of [`Self::log_in`].
+    pub(crate) fn longest_login(&self) -> Duration {
+        let attempts = if self.url.is_some() || self.password.is_some() { 2 } else { 1 };
+        (CONNECT_TIMEOUT + self.password.as_ref().map_or(Duration::ZERO, |cache| cache.timeout)) * attempts
+    }
+
+    async fn attempt<T, F: Future<Output = Result<T, StoreError>>>(
+        &self,
+        open: impl Fn(PostgresOptions) -> F,
+        mut options: PostgresOptions,
+        password: Option<&str>,
+    ) -> Result<T, StoreError> {
+        if let Some(password) = password {
+            options.connect = options.connect.password(password);
+        }
+        let opened = timeout(CONNECT_TIMEOUT, open(options)).await.map_err(|_| timed_out("connecting"))?;
+        match &self.password {
+            Some(cache) => opened.inspect(|_| cache.record_login()).map_err(fetched_password_error),
+            None => opened,
+        }
+    }
+
+    async fn password(&self, rejected: Option<&str>) -> Result<Option<String>, StoreError> {
+        match &self.password {
+            Some(cache) => cache.get(rejected).await.map(Some),
+            None => Ok(None),
         }
     }
 
@@ -92,18 +139,29 @@ impl Server {
         is_new
     }
 
-    /// Returns a single-connection sqlx pool for the notification listener.
-    pub(crate) fn listener(&self, statement_timeout: Duration) -> PgPool {
-        let options = self.options().clone();
-        let has_session = !options.behind_pooler;
-        PgPoolOptions::new()
-            .max_connections(1)
-            .after_connect(move |connection, _| {
-                Box::pin(async move {
-                    if has_session { disable_session_timeouts(connection).await } else { Ok(()) }
+    /// Opens a connection that listens for notifications on `channel`.
+    pub(crate) async fn listen(
+        &self,
+        channel: &str,
+        statement_timeout: Duration,
+    ) -> Result<PgListener, StoreError> {
+        self.log_in(|options| async move {
+            let has_session = !options.behind_pooler;
+            let pool = PgPoolOptions::new()
+                .max_connections(1)
+                .after_connect(move |connection, _| {
+                    Box::pin(async move {
+                        if has_session { disable_session_timeouts(connection).await } else { Ok(()) }
+                    })
                 })
-            })
-            .connect_lazy_with(options.session(statement_timeout))
+                .connect_lazy_with(options.session(statement_timeout));
+            let mut listener = PgListener::connect_with(&pool).await.map_err(connect_error)?;
+            // sqlx would reconnect with this password, which may have expired by then.
+            listener.eager_reconnect(false);
+            listener.listen(channel).await.map_err(connect_error)?;
+            Ok(listener)
+        })
+        .await
     }
 }
 

@@ -20,6 +20,7 @@ use crate::idle_poller::IdlePoller;
 use crate::jobs::Jobs;
 use crate::migrations::{self, Migrator};
 use crate::options::PostgresOptions;
+use crate::password::PasswordCache;
 use crate::pool::Pool;
 use crate::server::Server;
 use crate::shared::{Inner, ScanStarts};
@@ -64,7 +65,7 @@ impl PostgresStore {
     /// # Errors
     /// Returns [`StoreError::Unfit`] if the schema name is invalid.
     pub fn new(options: PostgresOptions) -> Result<Self, StoreError> {
-        Self::build(options, None)
+        Self::build(options, None, None)
     }
 
     /// Creates a store like [`Self::new`], with support for password rotation.
@@ -78,15 +79,19 @@ impl PostgresStore {
         options: PostgresOptions,
         url: impl Fn() -> Result<String, String> + Send + Sync + 'static,
     ) -> Result<Self, StoreError> {
-        Self::build(options, Some(Arc::new(url)))
+        Self::build(options, Some(Arc::new(url)), None)
     }
 
-    fn build(options: PostgresOptions, url: Option<ReadAgain>) -> Result<Self, StoreError> {
+    pub(crate) fn build(
+        options: PostgresOptions,
+        url: Option<ReadAgain>,
+        password: Option<Arc<PasswordCache>>,
+    ) -> Result<Self, StoreError> {
         let schema = Schema::new(&options.schema)?;
         let quick_timeout = options.statement_timeout;
         let slow_timeout = quick_timeout * SLOW_TIMEOUT_FACTOR;
         let statements = Statements::new(&schema);
-        let server = Arc::new(Server::new(options.clone(), url));
+        let server = Arc::new(Server::new(options.clone(), url).with_password(password));
         let wake_up = (options.wake_up && !options.behind_pooler).then(|| {
             let (lock, unlock) = (statements.wake_up_lock.clone(), statements.wake_up_unlock.clone());
             Arc::new(Waker::new(Arc::clone(&server), lock, unlock))
@@ -231,8 +236,8 @@ impl Store for PostgresStore {
     }
 
     async fn reopen(&self, relay: &str) -> Result<Arc<dyn Store>, StoreError> {
-        let (options, url) = self.server.settings();
-        Ok(Arc::new(Self::build(PostgresOptions { relay: relay.to_owned(), ..options }, url)?))
+        let (options, url, password) = self.server.settings();
+        Ok(Arc::new(Self::build(PostgresOptions { relay: relay.to_owned(), ..options }, url, password)?))
     }
 
     async fn ping(&self) -> Result<(), StoreError> {

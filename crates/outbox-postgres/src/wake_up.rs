@@ -9,18 +9,20 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use outbox_store::StoreError;
 use parking_lot::{Mutex, MutexGuard};
-use sqlx::postgres::{PgListener, PgNotification, PgPool};
+use sqlx::postgres::{PgListener, PgNotification};
 use sqlx::{Row, SqlStr};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
+use crate::error::store_error;
 use crate::server::Server;
 
 const CHANNEL: &str = "outbox_wake_up";
 
-/// The timeout for connecting the listener and for each of its statements.
+/// The timeout for each of the listener's statements.
 const LISTENER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The delay before the listener reconnects after a failure. Claimers poll in the meantime.
@@ -147,7 +149,7 @@ struct Session {
     unlock: SqlStr,
     listener: Option<PgListener>,
     /// The connection attempt in progress. Claimers keep polling until the listener is connected.
-    connecting: Option<JoinHandle<Result<PgListener, sqlx::Error>>>,
+    connecting: Option<JoinHandle<Result<PgListener, StoreError>>>,
     asleep: Vec<Arc<WakeSignal>>,
     reconnect_at: Option<Instant>,
 }
@@ -157,11 +159,11 @@ impl Session {
         loop {
             let result = tokio::select! {
                 command = commands.recv() => match command {
-                    Some(command) => self.handle(command).await,
+                    Some(command) => self.handle(command).await.map_err(store_error),
                     None => return,
                 },
                 received = next_notification(self.listener.as_mut()) => {
-                    received.map(|notification| self.wake(&notification))
+                    received.map(|notification| self.wake(&notification)).map_err(store_error)
                 }
                 listener = connected(self.connecting.as_mut()) => {
                     self.connecting = None;
@@ -212,8 +214,9 @@ impl Session {
 
     fn connect(&mut self) {
         if self.connecting.is_none() && self.reconnect_at.is_none_or(|time| Instant::now() >= time) {
+            let server = Arc::clone(&self.server);
             self.connecting =
-                Some(tokio::spawn(with_timeout(listen(self.server.listener(LISTENER_TIMEOUT)))));
+                Some(tokio::spawn(async move { server.listen(CHANNEL, LISTENER_TIMEOUT).await }));
         }
     }
 
@@ -249,18 +252,12 @@ impl Session {
     }
 }
 
-async fn listen(pool: PgPool) -> Result<PgListener, sqlx::Error> {
-    let mut listener = PgListener::connect_with(&pool).await?;
-    listener.listen(CHANNEL).await?;
-    Ok(listener)
-}
-
 /// Waits for the connection attempt to finish. Never completes if no attempt is in progress.
 async fn connected(
-    connecting: Option<&mut JoinHandle<Result<PgListener, sqlx::Error>>>,
-) -> Result<PgListener, sqlx::Error> {
+    connecting: Option<&mut JoinHandle<Result<PgListener, StoreError>>>,
+) -> Result<PgListener, StoreError> {
     match connecting {
-        Some(connecting) => connecting.await.unwrap_or(Err(sqlx::Error::WorkerCrashed)),
+        Some(connecting) => connecting.await.unwrap_or_else(|error| Err(StoreError::Failed(error.into()))),
         None => std::future::pending().await,
     }
 }

@@ -6,6 +6,8 @@ use outbox_sinks::secret::SecretUrl;
 use outbox_store::Database;
 use serde::{Deserialize, Serialize};
 
+use crate::password_command::{COMMAND_TIMEOUT, PasswordCommand};
+
 /// The supported forms of `store.url`, for error messages.
 pub(crate) const URLS: &str = "sqlite://PATH or postgres://USER@HOST/DATABASE";
 
@@ -15,6 +17,8 @@ pub(crate) const URLS: &str = "sqlite://PATH or postgres://USER@HOST/DATABASE";
 pub(crate) struct StoreOptions {
     pub(crate) url: SecretUrl,
     #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) password_command: Option<PasswordCommand>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) postgres: Option<outbox_postgres::Config>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) sqlite: Option<outbox_sqlite::Config>,
@@ -22,7 +26,12 @@ pub(crate) struct StoreOptions {
 
 impl Default for StoreOptions {
     fn default() -> Self {
-        Self { url: SecretUrl::new("sqlite://outbox.db"), postgres: None, sqlite: None }
+        Self {
+            url: SecretUrl::new("sqlite://outbox.db"),
+            password_command: None,
+            postgres: None,
+            sqlite: None,
+        }
     }
 }
 
@@ -31,22 +40,35 @@ pub(crate) enum EngineError {
     UnknownScheme,
     /// The configuration has a `[store.ENGINE]` table for this engine, but the URL selects a different one.
     ForeignTable(&'static str),
+    /// `password_command` is set, but the engine has no passwords.
+    UnusedPassword,
 }
 
 impl StoreOptions {
     /// Returns the name of the selected engine, and the engine configured with its `[store.ENGINE]` table.
     pub(crate) fn engine(&self) -> Result<(&'static str, Arc<dyn Database>), EngineError> {
         let (name, database): (_, Arc<dyn Database>) = match self.url.expose().split_once(':') {
-            Some(("sqlite", _)) => ("sqlite", Arc::new(self.sqlite.clone().unwrap_or_default())),
-            Some(("postgres" | "postgresql", _)) => {
-                ("postgres", Arc::new(self.postgres.clone().unwrap_or_default()))
+            Some(("sqlite", _)) if self.password_command.is_some() => {
+                return Err(EngineError::UnusedPassword);
             }
+            Some(("sqlite", _)) => ("sqlite", Arc::new(self.sqlite.clone().unwrap_or_default())),
+            Some(("postgres" | "postgresql", _)) => ("postgres", self.postgres()),
             _ => return Err(EngineError::UnknownScheme),
         };
         let tables = [("postgres", self.postgres.is_some()), ("sqlite", self.sqlite.is_some())];
         match tables.into_iter().find(|&(table, is_set)| is_set && table != name) {
             Some((table, _)) => Err(EngineError::ForeignTable(table)),
             None => Ok((name, database)),
+        }
+    }
+
+    fn postgres(&self) -> Arc<dyn Database> {
+        let config = self.postgres.clone().unwrap_or_default();
+        match self.password_command.clone() {
+            Some(command) => {
+                config.with_password(move || command.clone().run(COMMAND_TIMEOUT), COMMAND_TIMEOUT)
+            }
+            None => Arc::new(config),
         }
     }
 }

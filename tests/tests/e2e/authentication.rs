@@ -5,10 +5,11 @@ use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use outbox_tests::postgres::{Options, Postgres, shared};
+use outbox_tests::postgres::{Options, Postgres, shared, until_true};
+use outbox_tests::process::Relay;
 use sqlx::PgConnection;
 
-use crate::cli::{Cli, connect, delivers, sql};
+use crate::cli::{Cli, connect, delivers, runs_a_job, sql};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -67,6 +68,145 @@ async fn a_rotated_password_needs_no_restart() -> Result<()> {
     let output = relay.log();
     ensure!(!["first", "second", "third"].iter().any(|password| output.contains(password)), "{output}");
     Ok(())
+}
+
+/// A password command that prints a file, and counts its runs.
+struct Token(tempfile::TempDir);
+
+impl Token {
+    fn new() -> Result<Self> {
+        Ok(Self(tempfile::TempDir::new()?))
+    }
+
+    fn command(&self) -> String {
+        format!("cd {} && echo >>runs && cat token", self.0.path().display())
+    }
+
+    fn cli(&self, url: &str) -> Result<Cli> {
+        Cli::new(&format!(
+            "url = \"{}\"\npassword_command = \"{}\"",
+            with_password(url, "unused"),
+            self.command()
+        ))
+    }
+
+    fn runs(&self) -> Result<usize> {
+        Ok(fs::read(self.0.path().join("runs"))?.len())
+    }
+
+    /// Replaces the password in the file and in the database. Existing connections stay open.
+    async fn rotate(&self, db: &mut PgConnection, name: &str) -> Result<()> {
+        let password = format!(" hunter2-{name} %2F/?#@:&=+'\"\\$ü ");
+        fs::write(self.0.path().join("token"), format!("{password}\n"))?;
+        sql(db, &format!("alter role relay password $password${password}$password$")).await
+    }
+}
+
+/// Waits for a session that holds a wake-up lock, which only the notification listener takes.
+async fn wait_for_listener(db: &mut PgConnection) -> Result<()> {
+    let sessions = "pg_locks join pg_stat_activity using (pid)";
+    until_true(db, &format!("exists (select from {sessions} where locktype = 'advisory' and state = 'idle')"))
+        .await
+}
+
+/// Closes the relay's connections, and waits until they are gone.
+async fn disconnect_relay(db: &mut PgConnection) -> Result<()> {
+    let terminate = "select string_agg(pid::text, ',') filter (where pg_terminate_backend(pid)) \
+                     from pg_stat_activity where usename = 'relay'";
+    let pids: String = sqlx::query_scalar(terminate).fetch_one(&mut *db).await?;
+    until_true(db, &format!("not exists (select from pg_stat_activity where pid in ({pids}))")).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_running_relay_renews_its_password_with_the_command() -> Result<()> {
+    let (_server, mut db, url) = server_with_password().await?;
+    let token = Token::new()?;
+    let cli = token.cli(&url)?;
+    token.rotate(&mut db, "a").await?;
+    cli.succeeds(&["migrate", "up"])?;
+    ensure!(token.runs()? == 1, "the connections of one process must share a password");
+    let relay = cli.relay()?;
+    // After each rotation, the pools and the listener reconnect with one more run of the command.
+    for runs in 2..=4 {
+        if runs > 2 {
+            token.rotate(&mut db, &runs.to_string()).await?;
+            disconnect_relay(&mut db).await?;
+        }
+        delivers(&mut db, &relay).await?;
+        wait_for_listener(&mut db).await?;
+        ensure!(token.runs()? == runs, "{} runs instead of {runs}: {}", token.runs()?, relay.log());
+    }
+    ensure!(!relay.log().contains("authentication failed"), "{}", relay.log());
+
+    fs::remove_file(token.0.path().join("token"))?;
+    sql(&mut db, &format!("alter role relay password 'unknown'; {DISCONNECT_RELAY}")).await?;
+    cli.wait_for_readyz(&["503", "store.password_command failed", "cat: token"]).await?;
+    relay.wait_for_log("cat: token", TIMEOUT).await?;
+    token.rotate(&mut db, "b").await?;
+    delivers(&mut db, &relay).await?;
+    cli.wait_for_readyz(&["200 OK"]).await?;
+    ensure!(!relay.log().contains("hunter2"), "{}", relay.log());
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn workers_and_one_shot_commands_use_the_password_command() -> Result<()> {
+    let (_server, mut db, url) = server_with_password().await?;
+    let token = Token::new()?;
+    let cli = token.cli(&url)?;
+    token.rotate(&mut db, "a").await?;
+    cli.succeeds(&["migrate", "up"])?;
+    cli.succeeds(&["check"])?;
+    runs_a_job(&mut db, &cli).await?;
+
+    let array = format!(r#"["/bin/cat", "{}/token"]"#, token.0.path().display());
+    let environment = [("OUTBOX_STORE__PASSWORD_COMMAND", array)];
+    let [config, log] = ["outbox.toml", "worker.log"].map(|name| cli.directory.path().join(name));
+    let worker = Relay::start_with_env(&config, &["work", "mail", "--", "/bin/true"], &log, &environment)?;
+    for next in ["b", "c"] {
+        cli.succeeds(&["enqueue", "--queue", "mail", "--type", "welcome"])?;
+        let done =
+            until_true(&mut db, "not exists (select from outbox_tasks where status <> 'PUBLISHED')").await;
+        done.with_context(|| worker.log())?;
+        token.rotate(&mut db, next).await?;
+        disconnect_relay(&mut db).await?;
+    }
+
+    for (command, expected) in [
+        ("echo hunter2", "the password that store.password_command prints"),
+        ("echo hunter2; echo session expired >&2; exit 3", "session expired"),
+        ("true", "printed no password"),
+        (r"printf 'hunter2\t'", "cannot use for SCRAM"),
+    ] {
+        let set = format!("store.password_command={command}");
+        for arguments in [&["run"][..], &["check"], &["enqueue", "--queue", "mail", "--type", "welcome"]] {
+            let output = cli.fails(&[arguments, &["--set", &set]].concat(), &[expected])?;
+            ensure!(!output.contains("hunter2"), "{output}");
+        }
+    }
+    Ok(())
+}
+
+/// The statement is cancelled through a new connection, which needs the new password.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_interrupted_migration_is_cancelled_after_its_password_expired() -> Result<()> {
+    let (_server, mut db, url) = server_with_password().await?;
+    let token = Token::new()?;
+    let cli = token.cli(&url)?;
+    token.rotate(&mut db, "a").await?;
+    let stall = "create function stall() returns event_trigger language plpgsql as $$ begin \
+                 if current_query() like '/* outbox migration%' then perform pg_sleep(600); end if; end $$; \
+                 create event trigger stall on ddl_command_start execute function stall()";
+    sql(&mut db, stall).await?;
+    let [config, log] = ["outbox.toml", "migrate.log"].map(|name| cli.directory.path().join(name));
+    let mut migration = Relay::start(&config, &["migrate", "up"], &log)?;
+    let is_stalled = "exists (select from pg_stat_activity where wait_event = 'PgSleep')";
+    until_true(&mut db, is_stalled).await.with_context(|| migration.log())?;
+    token.rotate(&mut db, "b").await?;
+    migration.terminate();
+    migration.wait(TIMEOUT)?;
+    ensure!(token.runs()? == 2 && !migration.log().contains("cannot cancel"), "{}", migration.log());
+    until_true(&mut db, &format!("not {is_stalled}")).await
 }
 
 /// Retrying cannot fix a wrong password at startup, so the relay exits with an error immediately.

@@ -23,6 +23,8 @@ pub(crate) struct LoadedConfig {
     /// Maps each secret setting, such as `store.url`, to the file that its value was read from.
     pub(super) secret_files: BTreeMap<String, PathBuf>,
     pub(super) sinks: Sinks,
+    /// Whether `DATABASE_URL` is set. Many other tools read that variable, but this one does not.
+    pub(super) has_database_url: bool,
 }
 
 /// Whether the `[sinks]` table is part of a [`LoadedConfig`].
@@ -77,6 +79,8 @@ impl LoadedConfig {
                     .to_owned(),
             );
         }
+        let has_database_url =
+            environment.iter().any(|(name, value)| name == "DATABASE_URL" && !value.is_empty());
         let variables = layers::from_environment(environment.into_iter());
         found.push(match found.first() {
             Some(file) => variables.with_names_from(file),
@@ -101,7 +105,7 @@ impl LoadedConfig {
         if let Some(file) = secret_files.get("store.url") {
             config.store.url = config.store.url.kept_in(file);
         }
-        Ok(Self { config, warnings, file, layers: found, secret_files, sinks })
+        Ok(Self { config, warnings, file, layers: found, secret_files, sinks, has_database_url })
     }
 
     /// Returns whether the user set the value at `path`.

@@ -19,6 +19,7 @@ mod spelling;
 mod syntax;
 #[cfg(test)]
 mod tests;
+mod underscores;
 pub(crate) mod workers;
 
 pub use entries::Entry;

@@ -11,6 +11,7 @@ use serde::de::DeserializeOwned;
 use super::error::ConfigError;
 use super::layers::{Layer, Origin, merge, unquoted};
 use super::spelling::respell;
+use super::underscores;
 use crate::hints::{closest, quoted, suggestion};
 
 /// Deserializes the merged layers and reports all invalid values at once. Serde stops at the first error, so
@@ -38,12 +39,18 @@ pub(super) fn read<T: DeserializeOwned>(
             source.put(&error.path, parsed);
             continue;
         }
+        let misspelled = underscores::suggest(source, &error.path);
         match &error.kind {
             ErrorKind::UnknownField(name, allowed) if source.origin == Origin::Environment => {
-                let (variable, hint) = (source.origin.describe(&error.path), suggestion(name, allowed));
+                let (variable, hint) = misspelled
+                    .unwrap_or_else(|| (source.origin.describe(&error.path), suggestion(name, allowed)));
                 warnings.push(format!("{variable} is not a known setting and is ignored: {hint}"));
             }
-            _ => problems.push(describe(&error, source)),
+            // `OUTBOX_QUEUES__MAIL_SINK` looks like a queue named `mail_sink`, so it is not an unknown key.
+            _ => problems.push(match misspelled.filter(|_| error.path.len() == 2) {
+                Some((variable, hint)) => format!("{variable} is not a known setting: {hint}"),
+                None => describe(&error, source),
+            }),
         }
         source.remove(&error.path);
     }

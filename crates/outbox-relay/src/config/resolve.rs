@@ -23,8 +23,8 @@ use super::{listen, spelling};
 use crate::hints::{closest, quoted, suggestion};
 use crate::route::DestinationTemplate;
 use crate::settings::{Backoff, EnvelopeFormat, ResolvedQueue, settle_margin};
-use crate::stores::{EngineError, URLS};
-use crate::text;
+use crate::stores::{EngineError, StoreOptions, URLS};
+use crate::{misplaced_database, text};
 
 /// The maximum batch size. It limits how many events are redelivered after a relay crashes.
 const MAX_BATCH: u32 = 50_000;
@@ -133,7 +133,23 @@ impl LoadedConfig {
 
     fn store(&mut self) -> Result<ResolvedStore, ConfigError> {
         let (store, origin) = (&self.config.store, self.origin("store.url"));
+        // A program that uses the public API may have replaced the default after loading.
+        let is_default = origin == "default" && store.url == StoreOptions::default().url;
+        if self.has_database_url && is_default {
+            self.warnings.push(format!(
+                "DATABASE_URL is ignored and store.url is not set, so this command uses the default, {}. To use \
+                 DATABASE_URL, run: export OUTBOX_STORE__URL=\"$DATABASE_URL\". To keep the default, set store.url \
+                 to it",
+                store.url
+            ));
+        }
         let (engine, database) = store.engine().map_err(|error| match error {
+            EngineError::UnusedPassword => format!(
+                "store.password_command ({}) applies only to PostgreSQL, but store.url is \"{}\" ({origin}): \
+                 remove the command or change the url",
+                self.origin("store.password_command"),
+                store.url
+            ),
             EngineError::UnknownScheme => format!("store.url ({origin}) has an unknown scheme: use {URLS}"),
             EngineError::ForeignTable(table) => {
                 let (url, other) = (&store.url, self.origin(&format!("store.{table}")));
@@ -152,6 +168,7 @@ impl LoadedConfig {
             None => url,
         };
         self.warnings.extend(remarks.iter().map(|remark| format!("store.url ({origin}): {remark}")));
+        let database = misplaced_database::explain(database, url.expose(), self.file.as_deref());
         Ok(ResolvedStore { url, engine, database })
     }
 

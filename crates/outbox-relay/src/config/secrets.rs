@@ -36,7 +36,7 @@ pub(super) fn secret_files(layers: &[Layer]) -> BTreeMap<String, PathBuf> {
 }
 
 /// Maps a `*_file` setting to the name of its secret. For example, `password_file` maps to `password`.
-fn secret_stem(key: &str) -> Option<&str> {
+pub(super) fn secret_stem(key: &str) -> Option<&str> {
     key.strip_suffix("_file").filter(|stem| *stem == "url" || secret::is_secret_key(stem))
 }
 

@@ -1,5 +1,4 @@
-//! Checks backward compatibility: the public store settings types can still be built with struct literals and
-//! matched exhaustively.
+//! Tests the `[store]` settings, and the mistakes that would select the wrong database.
 
 use std::time::Duration;
 
@@ -7,6 +6,9 @@ use outbox_relay::config::{
     Engine, Pooler, PostgresConfig, SecretUrl, SqliteConfig, StoreConfig, StoreSettings, Synchronous, WakeUp,
 };
 
+use crate::sandbox::Sandbox;
+
+/// The public types can still be built with struct literals and matched exhaustively.
 #[test]
 fn released_store_settings_keep_their_fields_and_defaults() {
     let postgres = PostgresConfig {
@@ -31,5 +33,83 @@ fn released_store_settings_keep_their_fields_and_defaults() {
             assert!(matches!(wake_up, WakeUp::Notify | WakeUp::Poll));
         }
         Engine::Sqlite(SqliteConfig { synchronous: Synchronous::Normal | Synchronous::Full, .. }) => {}
+    }
+}
+
+#[test]
+fn an_ignored_database_url_causes_a_warning() {
+    let sandbox = Sandbox::new();
+    let database_url = ("DATABASE_URL", "postgres://app:hunter2@db.invalid/shop");
+    for arguments in [&["migrate", "up"][..], &["migrate", "sql"], &["status"]] {
+        let outcome = sandbox.run_with(arguments, &[database_url]);
+        assert!(outcome.stderr.contains(r#"export OUTBOX_STORE__URL="$DATABASE_URL""#), "{outcome:?}");
+        assert!(!outcome.stderr.contains("hunter2"), "{outcome:?}");
+        assert!(!outcome.success().contains("DATABASE_URL"));
+    }
+    sandbox.write("url", "sqlite://outbox.db");
+    for other in
+        [("OUTBOX_STORE__URL", "sqlite://outbox.db"), ("OUTBOX_STORE__URL_FILE", "url"), ("DATABASE_URL", "")]
+    {
+        let outcome = sandbox.run_with(&["migrate", "up"], &[database_url, other]);
+        assert!(outcome.messages().is_empty(), "{outcome:?}");
+    }
+}
+
+#[test]
+fn a_variable_with_a_missing_underscore_suggests_the_right_name() {
+    let sandbox = Sandbox::new();
+    for (written, intended, code) in [
+        ("STORE_URL", "STORE__URL", 0),
+        ("STORE_URL_FILE", "STORE__URL_FILE", 0),
+        ("STORE_PASSWORD_COMMAND", "STORE__PASSWORD_COMMAND", 0),
+        ("STORE__POSTGRES_SAFETY_SCAN", "STORE__POSTGRES__SAFETY_SCAN", 0),
+        ("QUEUES_MY_MAIL_RETRY_MAX", "QUEUES__MY_MAIL__RETRY__MAX", 0),
+        ("QUEUES_DEFAULT__MAX_RETRIES", "QUEUES__DEFAULT__MAX_RETRIES", 0),
+        ("QUEUES__DEFAULT_SINK", "QUEUES__DEFAULT__SINK", 78),
+        ("SINKS_MY_SINK_PATH", "SINKS__MY_SINK__PATH", 0),
+        ("SINKS__OUT_TYPE", "SINKS__OUT__TYPE", 78),
+    ] {
+        let outcome = sandbox.run_with(&["config", "show"], &[(&format!("OUTBOX_{written}"), "hunter2")]);
+        let expected = [format!("OUTBOX_{written} is not"), format!("did you mean OUTBOX_{intended}?")];
+        assert!(expected.iter().all(|text| outcome.stderr.contains(text)), "{written}: {outcome:?}");
+        assert!(outcome.code == code && !outcome.stderr.contains("hunter2"), "{written}: {outcome:?}");
+    }
+    // Kubernetes sets this variable for a service named `outbox`.
+    let outcome = sandbox.run_with(&["config", "show"], &[("OUTBOX_SERVICE_HOST", "x")]);
+    assert!(!outcome.stderr.contains("did you mean OUTBOX_"), "{outcome:?}");
+}
+
+#[test]
+fn a_database_beside_the_configuration_file_is_pointed_out() {
+    let (app, elsewhere) = (Sandbox::migrated(), Sandbox::new());
+    let config = app.path("outbox.toml");
+    let run =
+        |arguments: &[&str]| elsewhere.run(&[&["--config", config.to_str().unwrap()], arguments].concat());
+    let fix = format!("sqlite://{}", app.path("outbox.db").canonicalize().unwrap().display());
+    let enqueue = ["enqueue", "--aggregate-type", "Order", "--aggregate-id", "1", "--payload", "{}"];
+    for arguments in [&["status"][..], &["run", "--once"], &["check"], &enqueue] {
+        let outcome = run(arguments);
+        let output = format!("{}{}", outcome.stdout, outcome.stderr);
+        assert!(outcome.code == 1 && output.contains(&fix) && !output.contains("migrate up"), "{outcome:?}");
+    }
+    let outcome = run(&["migrate", "up"]);
+    assert!(outcome.stderr.contains("second database") && outcome.stderr.contains(&fix), "{outcome:?}");
+    assert!(outcome.code == 0 && elsewhere.path("outbox.db").exists(), "{outcome:?}");
+    assert!(run(&["migrate", "up"]).messages().is_empty());
+}
+
+#[test]
+fn a_password_command_is_validated_and_never_shown() {
+    let sandbox = Sandbox::new();
+    for command in [r#""echo hunter2""#, r#"["echo", "hunter2"]"#] {
+        sandbox.write("outbox.toml", &format!("store.password_command = {command}"));
+        let shown = sandbox.run(&["config", "show"]).success();
+        assert!(shown.contains("store.password_command") && !shown.contains("hunter2"), "{shown}");
+        sandbox.run(&["migrate", "up"]).assert_error(78, &["store.password_command", "only to PostgreSQL"]);
+    }
+    for command in ["", "[]", r#"[""]"#, r#"["echo", "hunter2""#, r#"["hunter2", 5]"#, "***"] {
+        let outcome = sandbox.run(&["config", "show", "--set", &format!("store.password_command={command}")]);
+        outcome.assert_error(78, &["store.password_command (--set) is invalid"]);
+        assert!(!outcome.stderr.contains("hunter2"), "{outcome:?}");
     }
 }

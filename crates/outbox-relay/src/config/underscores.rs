@@ -1,0 +1,58 @@
+//! Suggests the right name for an environment variable that has one underscore where two are needed.
+
+use figment::error::Kind as ErrorKind;
+use figment::value::{Dict, Value};
+use outbox_sinks::SinkSpec;
+use serde::de::DeserializeOwned;
+
+use super::format::FileConfig;
+use super::layers::{Layer, Origin, insert};
+use super::secrets::secret_stem;
+
+/// Returns the variable that set the invalid value at `path`, and a hint, if other underscores would make that
+/// variable a valid setting.
+pub(super) fn suggest(layer: &Layer, path: &[String]) -> Option<(String, String)> {
+    let mut value = layer.get(path).filter(|_| layer.origin == Origin::Environment)?;
+    // The error is about the first unknown table, but the variable's name may continue after it.
+    let mut written = path.to_vec();
+    while let Some((key, inner)) = value.as_dict().and_then(Dict::first_key_value) {
+        written.push(key.clone());
+        value = inner;
+    }
+    let intended = split(&[], &written.join("_")).filter(|intended| *intended != written)?;
+    let [written, intended] = [written, intended].map(|path| Origin::Environment.describe(&path));
+    Some((written, format!("did you mean {intended}? Two underscores stand for each dot in a key")))
+}
+
+/// Splits `words` at underscores into the path of a setting inside `table`, and returns the whole path.
+fn split(table: &[String], words: &str) -> Option<Vec<String>> {
+    let child = |key: &str| [table, &[key.to_owned()]].concat();
+    let has_free_names = matches!(table, [name] if name == "queues" || name == "sinks");
+    let known = keys(table);
+    if known.contains(&secret_stem(words).unwrap_or(words)) {
+        return Some(child(words));
+    }
+    let mut splits = words.match_indices('_').map(|(at, _)| (&words[..at], &words[at + 1..]));
+    splits
+        .find_map(|(key, rest)| (has_free_names || known.contains(&key)).then(|| split(&child(key), rest))?)
+}
+
+/// Returns the keys that `table` accepts.
+fn keys(table: &[String]) -> Vec<&'static str> {
+    if !matches!(table, [sinks, _] if sinks == "sinks") {
+        return keys_of::<FileConfig>(Dict::new(), table).to_vec();
+    }
+    let options = SinkSpec::TYPES
+        .iter()
+        .flat_map(|kind| keys_of::<SinkSpec>(Dict::from([("type".to_owned(), Value::from(*kind))]), &[]));
+    options.copied().chain(["type", "envelope"]).collect()
+}
+
+/// The error for an unknown key lists the valid ones, so a new setting needs no change here.
+fn keys_of<T: DeserializeOwned>(mut values: Dict, table: &[String]) -> &'static [&'static str] {
+    insert(&mut values, &[table, &["?".to_owned()]].concat(), "".into());
+    match Value::from(values).deserialize::<T>().map_err(|error| error.kind) {
+        Err(ErrorKind::UnknownField(_, allowed)) => allowed,
+        _ => &[],
+    }
+}
