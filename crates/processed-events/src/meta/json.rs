@@ -28,6 +28,7 @@ struct Line {
     aggregate_type: String,
     aggregate_id: String,
     event_type: Option<String>,
+    content_type: Option<String>,
     headers: BTreeMap<String, String>,
     created_at: String,
 }
@@ -52,7 +53,7 @@ pub(super) fn from_line(line: &[u8]) -> Result<EventMeta, MetaError> {
         found.map(|(_, value)| value.clone())
     };
     Ok(EventMeta {
-        content_type: header("content-type"),
+        content_type: line.content_type.or_else(|| header("content-type")),
         traceparent: header("traceparent"),
         id: line.id,
         seq: line.seq,

@@ -122,6 +122,8 @@ fn metadata_is_parsed_from_a_file_sink_line() {
     );
     let meta = EventMeta::from_line(format!("{line}\n").as_bytes()).unwrap();
     assert_eq!(meta, EventMeta { content_type: None, ..expected() });
+    let with_column = line.replace("\"headers\":{", "\"content_type\":\"application/json\",\"headers\":{");
+    assert_eq!(EventMeta::from_line(with_column.as_bytes()).unwrap(), expected());
     let typed = line.replace("\"headers\":{", "\"headers\":{\"Content-Type\":\"application/json\",");
     assert_eq!(EventMeta::from_line(typed.as_bytes()), Ok(expected()));
 }
