@@ -2,6 +2,7 @@
 # Functions that install the servers and clients used by the tests. scripts/test sources this file.
 
 readonly postgres13_version=13.23
+readonly litestream_version=0.5.10
 readonly postgres18_version=18.4.0-beta.17
 # Under root the servers run as the user postgres, which must be able to read this directory.
 if [ "$(id -u)" = 0 ]; then tools=/var/cache/outbox-tests; else tools=$PWD/target/test-tools; fi
@@ -27,6 +28,7 @@ install_other_packages() {
   # The feature sqlite-unbundled makes its bindings from the system's header, which takes minutes.
   if [ -n "${OUTBOX_TEST_LONG:-}" ]; then
     command -v cmake >/dev/null || missing+=(cmake)
+    [ -e /usr/include/postgresql/libpq-fe.h ] || missing+=(libpq-dev)
     local program
     for program in buildah debootstrap jq; do command -v $program >/dev/null || missing+=("$program"); done
     # Kafka's login by Kerberos, and a realm to log in to.
@@ -131,6 +133,18 @@ install_postgres18() {
 without_postgres18() {
   printf '\n!! No PostgreSQL 18 (%s): its tests run on the installed version only.\n' "$1" >&2
   printf '!! OUTBOX_TEST_POSTGRES18_BIN=DIR names one of your own.\n\n' >&2
+}
+
+# Without micromamba, the Litestream test uses the program on the PATH, or is skipped.
+install_litestream() {
+  if [ -n "${OUTBOX_TEST_LITESTREAM:-}" ] || ! command -v micromamba >/dev/null; then return 0; fi
+  local home=$tools/litestream-$litestream_version
+  if [ ! -x "$home/bin/litestream" ]; then
+    say "fetching Litestream $litestream_version"
+    rm -rf "$home"
+    micromamba create -q -y -p "$home" --override-channels -c conda-forge "litestream=$litestream_version" || return 0
+  fi
+  export OUTBOX_TEST_LITESTREAM=$home/bin/litestream
 }
 
 # Clients of other libraries: they read back what the relay has delivered.
