@@ -46,12 +46,7 @@ const MIGRATIONS: &[Migration] = &[
         breaking: false,
         sql: include_str!("../migrations/0005_manual_changes.sql"),
     },
-    Migration {
-        version: 6,
-        name: "jobs",
-        breaking: false,
-        sql: include_str!("../migrations/0006_jobs.sql"),
-    },
+    Migration { version: 6, name: "jobs", breaking: false, sql: include_str!("../migrations/0006_jobs.sql") },
     Migration {
         version: 7,
         name: "durable_actions",

@@ -28,10 +28,7 @@ fn every_sql_migration_has_a_marker() {
 
 const WITH_INDEX: &[Migration] = &[
     Migration {
-        change: Change::Sql {
-            sql: include_str!("../../migrations/0001_outbox.sql"),
-            locks: TABLES,
-        },
+        change: Change::Sql { sql: include_str!("../../migrations/0001_outbox.sql"), locks: TABLES },
         ..MIGRATIONS[0]
     },
     Migration {

@@ -94,7 +94,8 @@ impl Sandbox {
         for key in ours {
             command.env_remove(key);
         }
-        command.env_remove("RUST_LOG").current_dir(self.directory.path()).args(arguments);
+        command.env_remove("RUST_LOG").env_remove("DATABASE_URL");
+        command.current_dir(self.directory.path()).args(arguments);
         command
     }
 
