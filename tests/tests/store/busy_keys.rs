@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use outbox_store::contract::{Relay, insert, labels, published, row};
-use outbox_store::{Claim, Claimed, Published, Settled, Verdict};
+use outbox_store::{Claim, Claimed, Event, Published, Settled, Verdict};
 use outbox_tests::harness::SqlHarness;
 
 use crate::engines::{on_each_engine, on_each_postgres};
@@ -56,8 +56,7 @@ async fn overlapping_claims_of_a_backlog_skip_keys_in_flight_and_respect_their_l
         for _ in 0..3 {
             let Claimed::Rows(claim) = relay.claim().await else { panic!("expected rows") };
             assert!((1..=BATCH as usize).contains(&claim.events.len()) && claim.more);
-            let in_flight: Vec<_> =
-                claims.iter().flat_map(|claim| &claim.events).map(|event| event.key()).collect();
+            let in_flight: Vec<_> = claims.iter().flat_map(|claim| &claim.events).map(Event::key).collect();
             assert!(claim.events.iter().all(|event| !in_flight.contains(&event.key())));
             claims.push(claim);
         }
