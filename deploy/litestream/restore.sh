@@ -11,6 +11,12 @@ database=${1:?usage: restore.sh DATABASE_FILE [MARGIN]}
 margin=${2:-1000000}
 
 litestream restore -if-db-not-exists -if-replica-exists "$database"
+# A new database would start at seq 1 again, so never create one just because the replica's disk is not mounted.
+if [ ! -e "$database" ]; then
+  echo "restore.sh: $database does not exist, and its replica is empty or missing. Check the replica." \
+    "If this is the first start, create the database with 'outbox migrate up'." >&2
+  exit 1
+fi
 outbox migrate up
 
 # Advance even if nothing was restored, because the previous start may have crashed right after its restore.

@@ -117,6 +117,11 @@ fn restored_events_are_delivered_and_no_seq_is_reused() -> Result<()> {
         return Ok(());
     };
     let host = Host::new(&program)?;
+    ensure!(
+        host.restore().is_err() && !host.path("data/app.db").exists(),
+        "a missing replica went unnoticed"
+    );
+    host.run("outbox", &["migrate", "up"])?;
     host.restore().context("the first start, without a replica")?;
     let (mut litestream, mut relay) = (host.litestream()?, host.relay()?);
     host.insert(50)?;
