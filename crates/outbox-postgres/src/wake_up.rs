@@ -6,6 +6,7 @@
 //! One background session per store listens for all queues and holds the locks on behalf of the claimers. A
 //! claimer requests its lock from that session, and then waits for its [`WakeSignal`].
 
+use std::io;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -167,7 +168,7 @@ impl Session {
                 }
                 listener = connected(self.connecting.as_mut()) => {
                     self.connecting = None;
-                    listener.map(|listener| self.listener = Some(listener))
+                    listener.map(|listener| self.start_listening(listener))
                 }
             };
             if let Err(error) = result {
@@ -210,6 +211,13 @@ impl Session {
             (false, false) => ArmResult::Unavailable,
         };
         Ok((row.try_get(0)?, armed))
+    }
+
+    fn start_listening(&mut self, listener: PgListener) {
+        if self.reconnect_at.take().is_some() {
+            tracing::info!("wake-up notifications are available again");
+        }
+        self.listener = Some(listener);
     }
 
     fn connect(&mut self) {
@@ -265,8 +273,9 @@ async fn connected(
 /// Waits for the next notification. Fails if the connection is lost, and never completes if there is no
 /// listener.
 async fn next_notification(listener: Option<&mut PgListener>) -> Result<PgNotification, sqlx::Error> {
+    let lost = || io::Error::new(io::ErrorKind::ConnectionAborted, "the connection was closed").into();
     match listener {
-        Some(listener) => listener.try_recv().await?.ok_or(sqlx::Error::PoolClosed),
+        Some(listener) => listener.try_recv().await?.ok_or_else(lost),
         None => std::future::pending().await,
     }
 }

@@ -45,7 +45,8 @@ impl PasswordCommand {
             };
             // Quote only the first word, because a whole command line may have been given as the program.
             let program = self.program.split_whitespace().next().unwrap_or_default();
-            format!("store.password_command cannot start {program:?}: {error}; {fix}")
+            let rest = if program == self.program { "" } else { " (followed by a space and more text)" };
+            format!("store.password_command cannot start {program:?}{rest}: {error}; {fix}")
         })?;
         let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
         let problem = match timeout(limit, running.wait(&mut stdout, &mut stderr)).await {
@@ -216,7 +217,7 @@ mod tests {
             (r"printf 'hunter2\377'", "not valid UTF-8"),
             (r"printf 'hunter2\0'", "NUL"),
             ("yes hunter2", "64 KiB"),
-            (r#"["no-such-program hunter2"]"#, r#"cannot start "no-such-program""#),
+            (r#"["no-such-program hunter2"]"#, r#"cannot start "no-such-program" (followed by"#),
         ] {
             let error = command(text).run(COMMAND_TIMEOUT).await.unwrap_err();
             assert!(error.contains(expected) && !error.contains("hunter2"), "{text}: {error}");

@@ -107,7 +107,7 @@ fn an_existing_file_is_never_overwritten() {
 
 #[test]
 fn a_database_in_the_environment_causes_a_warning() {
-    for name in ["DATABASE_URL", "OUTBOX_STORE__URL"] {
+    for name in ["DATABASE_URL", "OUTBOX_STORE_URL", "OUTBOX_STORE__URL"] {
         let outcome =
             Sandbox::new().run_with(&["init"], &[(name, "postgres://relay:hunter2@db.invalid/shop")]);
         assert!(outcome.stderr.contains(&format!("warning: {name} is set")), "{outcome:?}");

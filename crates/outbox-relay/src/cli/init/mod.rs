@@ -123,21 +123,25 @@ fn warn_about_environment(args: &InitArgs) {
     let is_set = |name: &&str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
     if let Some(name) = ["OUTBOX_STORE__URL", "OUTBOX_STORE__URL_FILE"].into_iter().find(is_set) {
         out::warning(format_args!("{name} is set, and overrides the database URL in the new file"));
-    } else if args.database.is_none() && is_set(&"DATABASE_URL") {
-        out::warning(
-            "DATABASE_URL is set, but the new file uses a SQLite database. To use DATABASE_URL, delete the file and \
-             run this command again with --database \"$DATABASE_URL\"",
-        );
+    } else if args.database.is_none()
+        && let Some(name) = ["DATABASE_URL", "OUTBOX_STORE_URL"].into_iter().find(is_set)
+    {
+        out::warning(format_args!(
+            "{name} is set, but the new file uses a SQLite database. To use {name}, delete the file and run this \
+             command again with --database \"${name}\""
+        ));
     }
 }
 
 fn print_next_steps(sink: SinkTemplate) -> Result<(), Failure> {
-    out::line(match sink.has_address() {
-        true => {
-            "\nSet your sink's address under [sinks.events] in that file. Then create the tables and deliver a test event:"
-        }
-        false => "\nNext, create the tables and deliver a test event:",
-    })?;
+    out::line("")?;
+    if sink.has_address() {
+        out::line("Set your sink's address under [sinks.events] in that file.")?;
+    }
+    if let Some(destination) = sink.destination {
+        out::line(format_args!("Make sure that your broker accepts the {destination} order.events."))?;
+    }
+    out::line("Next, create the tables and deliver a test event:")?;
     let enqueue = CommandLine::new("enqueue")
         .option("aggregate-type", "Order")
         .option("aggregate-id", 1)

@@ -7,7 +7,7 @@ use outbox_sinks::SinkSpec;
 pub(super) struct SinkTemplate {
     pub(super) kind: &'static str,
     /// What a broker calls a destination. `None` if the sink needs no destination.
-    destination: Option<&'static str>,
+    pub(super) destination: Option<&'static str>,
     /// The lines that follow `type` in the sink's table.
     options: &'static str,
 }
@@ -54,7 +54,7 @@ const TEMPLATES: [SinkTemplate; 8] = [
         kind: "redis",
         destination: Some("stream"),
         options: "url = \"redis://localhost:6379\"\n\
-                  # create = true   # create missing streams\n",
+                  create = true   # create missing streams\n",
     },
 ];
 
