@@ -131,9 +131,23 @@ async fn fetch_metadata(
 
 fn no_broker_error(producer: &PooledProducer<'_>, error: &str) -> String {
     match producer.last_error() {
-        Some(last_error) => format!("no broker can be reached ({error}): {last_error}"),
+        Some(last_error) => {
+            let hint = advertised_address_hint(&last_error).unwrap_or_default();
+            format!("no broker can be reached ({error}): {last_error}{hint}")
+        }
         None => format!("no broker can be reached ({error})"),
     }
+}
+
+/// Returns advice if a librdkafka error concerns an advertised address. Such an error starts with `host:port/ID`.
+///
+/// librdkafka closes its bootstrap connection once it has learned the advertised addresses. That can happen before
+/// it sends a check's metadata request, which then times out.
+fn advertised_address_hint(error: &str) -> Option<String> {
+    let (name, _) = error.split_once(": ")?;
+    let (address, id) = name.rsplit("://").next()?.split_once('/')?;
+    let id: u32 = id.parse().ok()?;
+    Some(format!("; if broker {id} at {address} is running, check `advertised.listeners` on the brokers"))
 }
 
 /// A client context that discards librdkafka's logs and errors. Each request returns its own error.
@@ -413,5 +427,20 @@ fn abbreviate_list(names: &[&str]) -> String {
     match names.len().saturating_sub(MAX_LISTED_TOPICS) {
         0 => shown,
         more => format!("{shown} and {more} more"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_error_from_an_advertised_address_gets_the_hint() {
+        for error in ["db:9092/7: Connect failed: refused", "sasl_ssl://db:9092/7: Connect failed"] {
+            assert!(advertised_address_hint(error).unwrap().contains("broker 7 at db:9092 "), "{error}");
+        }
+        for error in ["db:9092/bootstrap: Connect failed", "1/1 brokers are down", "all down: 1/1"] {
+            assert_eq!(advertised_address_hint(error), None, "{error}");
+        }
     }
 }
