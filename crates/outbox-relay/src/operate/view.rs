@@ -148,23 +148,18 @@ impl View {
     }
 
     async fn load(&mut self, store: &dyn Store, admin: &dyn AdminStore) -> Result<(), StoreError> {
-        let others = async {
-            self.relays = Self::relays(admin).await?;
-            self.claims = admin.open_claims(self.configured.sweep_interval * OVERDUE_SWEEPS).await?;
-            self.blocked = admin.blocked_keys(MAX_BLOCKED_KEYS).await?;
-            admin.actions(MAX_SEARCHED_ACTIONS).await
-        };
-        // The statistics take about as long as the other queries together.
-        let (queues, actions) = tokio::try_join!(store.stats(), others)?;
-        self.queues = queues;
+        self.relays = Self::relays(admin).await?;
+        self.queues = store.stats().await?;
+        self.claims = admin.open_claims(self.configured.sweep_interval * OVERDUE_SWEEPS).await?;
         self.jobs = self.job_queues(admin).await?;
+        self.blocked = admin.blocked_keys(MAX_BLOCKED_KEYS).await?;
         if self.queues.iter().any(|queue| queue.pending + queue.processing > 0) {
             self.postponed = admin.postponed(POSTPONED_WINDOW).await?;
         }
         if self.queues.iter().any(|queue| self.is_held_up(queue)) {
             self.row_locks = admin.row_locks().await?;
         }
-        for action in actions {
+        for action in admin.actions(MAX_SEARCHED_ACTIONS).await? {
             if action.what == "pause" {
                 self.pauses.entry(action.filter).or_insert((action.who, action.at));
             } else if action.can_resume || action.state == ActionState::Running {
