@@ -181,7 +181,7 @@ impl Fixture {
 
     fn command(&self, arguments: &[&str], code: i32) -> Result<String> {
         let mut command = self.start(arguments)?;
-        let exit_code = command.wait(Duration::from_secs(180))?.code();
+        let exit_code = command.wait(Duration::from_secs(60))?.code();
         ensure!(exit_code == Some(code), "{arguments:?}: {exit_code:?} {}", command.log());
         Ok(command.log())
     }
