@@ -96,7 +96,7 @@ begin
   -- Every running job with a key has a block, so a job queue usually has more blocks than a claim has candidates.
   v_many_blocks := cardinality(v_blocks) > case when v_jobs then 0 else 2000 end;
   next_block_from := coalesce(v_blocks[1].no, v_block_end + 1);
-  -- The common case: no blocked keys, due rows or suspected poison messages. This statement is several times cheaper than the
+  -- The common case: no blocked keys, due rows or suspected poison messages. This statement takes about half as long as the
   -- general one below, which runs only if this one's result is not usable. It starts where the earliest watched transaction may
   -- have rows, ended or not. A claim that spreads over keys uses it only for a few rows, because it cannot limit rows per key.
   if v_blocks = '{}' and p_from > 0 and not p_full and not v_jobs and (not v_spread or p_window <= p_limit + v_few) then
