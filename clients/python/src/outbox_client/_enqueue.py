@@ -1,0 +1,87 @@
+"""Enqueues events and jobs on the caller's connection."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from datetime import timedelta
+from typing import TYPE_CHECKING, TypedDict
+from uuid import uuid4
+
+from . import _validate as validate
+from ._drivers import execute, execute_async
+from ._event import insert_event
+from ._statement import Statement
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+
+class JobOptions(TypedDict, total=False):
+    headers: Mapping[str, str] | None
+    delay: float | timedelta | None
+    priority: int
+    max_retries: int | None
+    idempotency_key: str | None
+    schema: str | None
+
+
+class EventOptions(JobOptions, total=False):
+    event_type: str | None
+    queue: str
+    destination: str | None
+    content_type: str | None
+
+
+def enqueue(
+    conn: object,
+    aggregate_type: str,
+    aggregate_id: str,
+    payload: object = None,
+    **options: Unpack[EventOptions],
+) -> str | None:
+    """Inserts an event in the transaction of `conn`, without committing.
+
+    `payload` is a value for `json.dumps`, `bytes`, or `None` for no payload. The options are `event_type`,
+    `queue`, `destination`, `content_type` and those of `enqueue_job`.
+
+    Returns the event's id, or `None` if an event with the same queue and `idempotency_key` exists.
+    An invalid argument raises `TypeError` or `ValueError`, and leaves the transaction usable.
+    """
+    event_id, statement = insert_event(aggregate_type, aggregate_id, payload, **options)
+    return event_id if execute(conn, statement) else None
+
+
+async def enqueue_async(
+    conn: object,
+    aggregate_type: str,
+    aggregate_id: str,
+    payload: object = None,
+    **options: Unpack[EventOptions],
+) -> str | None:
+    """Like `enqueue`, for an async connection or session."""
+    event_id, statement = insert_event(aggregate_type, aggregate_id, payload, **options)
+    return event_id if await execute_async(conn, statement) else None
+
+
+def enqueue_job(
+    conn: object, queue: str, job_type: str, payload: object = None, **options: Unpack[JobOptions]
+) -> str | None:
+    """Like `enqueue`, for a job without an ordering key.
+
+    The options are `headers`, `delay`, `priority`, `max_retries`, `idempotency_key` and `schema`.
+    """
+    job_id, statement = _insert_job(queue, job_type, payload, options)
+    return job_id if execute(conn, statement) else None
+
+
+async def enqueue_job_async(
+    conn: object, queue: str, job_type: str, payload: object = None, **options: Unpack[JobOptions]
+) -> str | None:
+    """Like `enqueue_job`, for an async connection or session."""
+    job_id, statement = _insert_job(queue, job_type, payload, options)
+    return job_id if await execute_async(conn, statement) else None
+
+
+def _insert_job(queue: str, job_type: str, payload: object, options: JobOptions) -> tuple[str, Statement]:
+    job_type = validate.text("job_type", job_type, 255)
+    return insert_event("outbox-job", str(uuid4()), payload, queue=queue, event_type=job_type, **options)

@@ -1,0 +1,98 @@
+"""The job that a handler receives, and the exceptions with which a handler chooses an outcome."""
+
+import base64
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from datetime import datetime, timedelta, timezone
+from typing import Any
+
+from . import _validate as validate
+from ._drivers import execute, execute_async
+from ._statement import Statement, qualified
+
+
+class Permanent(Exception):
+    """Raise this in a handler to make the job a dead letter without further attempts."""
+
+
+class Snooze(Exception):
+    """Raise this in a handler to run the job again after `seconds`, without using up an attempt."""
+
+    def __init__(self, seconds: float | timedelta) -> None:
+        self.seconds = validate.seconds("seconds", seconds, 0, 365 * validate.DAY)
+        super().__init__(self.seconds)
+
+
+@dataclass
+class JobControl:
+    """The state that a job shares with the thread that renews its lease."""
+
+    cancelled: bool = False
+    ack_attempted: bool = False
+    # While this is set, a lost lease does not cancel the job, because that is how a committed ack looks.
+    acked: bool = False
+
+
+class Job:
+    """One run of a job. Only a `Worker` creates jobs."""
+
+    def __init__(self, fields: dict[str, Any], control: JobControl) -> None:
+        self.id: str = fields["id"]
+        self.token: str = fields["token"]
+        self.queue: str = fields["queue"]
+        self.event_type: str = fields["event_type"]
+        self.aggregate_type: str = fields["aggregate_type"]
+        self.aggregate_id: str = fields["aggregate_id"]
+        self.headers: dict[str, str] = fields["headers"]
+        self.attempt: int = fields["attempt"]
+        self.max_attempts: int = fields["max_attempts"]
+        self.lost_count: int = fields["lost_count"]
+        self.created_at: datetime = _parse_utc(fields["created_at"])
+        binary = fields.get("payload_base64")
+        self.payload: Any = fields["payload"] if binary is None else base64.b64decode(binary)
+        self._control = control
+
+    def __repr__(self) -> str:
+        return f"Job(id={self.id!r}, event_type={self.event_type!r}, attempt={self.attempt})"
+
+    @property
+    def cancelled(self) -> bool:
+        """Whether the handler must stop. From then on, the worker ignores the handler's result."""
+        return self._control.cancelled
+
+    def ack(self, conn: object, *, schema: str | None = None) -> None:
+        """Acks the job in the transaction of `conn`, so that its writes take effect exactly once.
+
+        Commit before the handler returns, or the attempt fails. If the lease is lost, the driver raises an
+        error that contains `outbox_lease_lost`, and the database discards the transaction's writes.
+        """
+        with self._acking(schema) as statement:
+            execute(conn, statement)
+
+    async def ack_async(self, conn: object, *, schema: str | None = None) -> None:
+        """Like `ack`, for an async connection or session."""
+        with self._acking(schema) as statement:
+            await execute_async(conn, statement)
+
+    @contextmanager
+    def _acking(self, schema: str | None) -> Iterator[Statement]:
+        self._control.ack_attempted = self._control.acked = True
+        try:
+            yield Statement(
+                qualified(schema, "outbox_ack"),
+                ("SELECT {target}(?)", [self.token]),
+                ("INSERT INTO {target} (token) VALUES (?)", [self.token]),
+                autocommit_error="so the ack would not commit together with your writes; "
+                "begin a transaction first, or return from the handler without calling ack",
+            )
+        except BaseException:
+            self._control.acked = False
+            raise
+
+
+def _parse_utc(text: str) -> datetime:
+    # In Python 3.10, fromisoformat accepts neither the Z nor every number of decimal places.
+    microsecond = int(re.sub(r"\D", "", text[19:])[:6].ljust(6, "0"))
+    return datetime.fromisoformat(text[:19]).replace(microsecond=microsecond, tzinfo=timezone.utc)

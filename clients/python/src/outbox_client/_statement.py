@@ -1,0 +1,41 @@
+"""A SQL statement in a form that does not depend on the database or the driver."""
+
+import itertools
+import re
+from dataclasses import dataclass
+from typing import Literal
+
+from . import _validate as validate
+
+Parameters = list[str | bytes | None]
+
+SQLITE_NOW = "CAST((julianday('now') - 2440587.5) * 86400000 AS INTEGER)"
+
+
+@dataclass(frozen=True)
+class Statement:
+    """The SQL has `?` for each parameter and `{target}` for the quoted name of the table or function."""
+
+    target: str
+    postgresql: tuple[str, Parameters]
+    sqlite: tuple[str, Parameters]
+    # If set, the statement needs a transaction, and this is the error for a connection without one.
+    autocommit_error: str | None = None
+
+    def render(self, dialect: str, style: Literal["?", "%s", ":name"]) -> tuple[str, Parameters]:
+        if dialect not in ("postgresql", "sqlite"):
+            raise TypeError(f"conn: {dialect} is not supported; connect to PostgreSQL or SQLite")
+        sql, parameters = self.postgresql if dialect == "postgresql" else self.sqlite
+        # Drivers also look for placeholders inside quoted names.
+        target = self.target
+        if style == "%s":
+            sql, target = sql.replace("?", "%s"), target.replace("%", "%%")
+        elif style == ":name":
+            numbers = itertools.count()
+            sql, target = re.sub(r"\?", lambda _: f":p{next(numbers)}", sql), target.replace(":", r"\:")
+        return sql.replace("{target}", target), parameters
+
+
+def qualified(schema: str | None, name: str) -> str:
+    names = [name] if schema is None else [validate.text("schema", schema, 63), name]
+    return ".".join('"' + part.replace('"', '""') + '"' for part in names)

@@ -1,0 +1,68 @@
+"""Checks arguments before any SQL is sent, so that an error leaves the caller's transaction usable."""
+
+import re
+from collections.abc import Mapping
+from datetime import timedelta
+
+DAY = 24 * 60 * 60
+
+_HEADER_NAME = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")
+
+
+def limit(field: str, actual: int, maximum: int, unit: str = "bytes") -> None:
+    if actual > maximum:
+        raise ValueError(f"{field}: {actual} {unit}, at most {maximum} are allowed")
+
+
+def text(field: str, value: object, max_bytes: int, *, empty: bool = False, lines: bool = False) -> str:
+    if not isinstance(value, str):
+        raise TypeError(f"{field}: must be a str, not {type(value).__name__}")
+    try:
+        encoded = value.encode()
+    except UnicodeEncodeError:
+        raise ValueError(f"{field}: must not contain an unpaired surrogate") from None
+    limit(field, len(encoded), max_bytes)
+    if not value and not empty:
+        raise ValueError(f"{field}: must not be empty")
+    if "\0" in value or (not lines and ("\r" in value or "\n" in value)):
+        raise ValueError(f"{field}: must not contain {'NUL' if lines else 'NUL, CR or LF'}")
+    # Returns a plain str, because drivers and f-strings may use the name of a str enum instead of its value.
+    return encoded.decode()
+
+
+def optional_text(field: str, value: object, max_bytes: int) -> str | None:
+    return None if value is None else text(field, value, max_bytes)
+
+
+def integer(field: str, value: object, minimum: int, maximum: int) -> int:
+    if not isinstance(value, int) or isinstance(value, bool):
+        raise TypeError(f"{field}: must be an int, not {type(value).__name__}")
+    if not minimum <= value <= maximum:
+        raise ValueError(f"{field}: is {value}, must be from {minimum} to {maximum}")
+    return int(value)
+
+
+def seconds(field: str, value: object, minimum: float, maximum: float) -> float:
+    if isinstance(value, timedelta):
+        value = value.total_seconds()
+    if not isinstance(value, int | float) or isinstance(value, bool):
+        raise TypeError(f"{field}: must be a number of seconds or a timedelta, not {type(value).__name__}")
+    if not minimum <= value <= maximum:
+        raise ValueError(f"{field}: is {value}, must be from {minimum} to {maximum} seconds")
+    return float(value)
+
+
+def headers(value: object) -> dict[str, str]:
+    if not isinstance(value, Mapping):
+        raise TypeError(f"headers: must be a mapping, not {type(value).__name__}")
+    limit("headers", len(value), 64, "headers")
+    return {_header_name(name): text("header value", item, 4096, empty=True) for name, item in value.items()}
+
+
+def _header_name(value: object) -> str:
+    name = text("header name", value, 255)
+    if not _HEADER_NAME.fullmatch(name):
+        raise ValueError(f"header name: {name!r} must consist of ASCII letters, digits and !#$%&'*+-.^_`|~")
+    if name.lower().startswith("outbox-"):
+        raise ValueError(f"header name: {name!r}: the prefix outbox- is reserved for the relay")
+    return name
