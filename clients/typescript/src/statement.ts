@@ -1,0 +1,20 @@
+// A SQL statement in a form that does not depend on the database.
+
+import * as validate from "./validate.js";
+
+export type Parameter = string | Buffer | null;
+
+export interface Statement<T> {
+  postgres: [sql: string, parameters: Parameter[]];
+  sqlite: [sql: string, parameters: Parameter[]];
+  /** If set, the statement needs a transaction, and this explains why. */
+  autocommitError?: string;
+  result: (changedRows: number) => T;
+}
+
+export const SQLITE_NOW = "CAST((julianday('now') - 2440587.5) * 86400000 AS INTEGER)";
+
+export function qualified(schema: string | undefined, name: string): string {
+  const names = schema == null ? [name] : [validate.text("schema", schema, 63), name];
+  return names.map((part) => `"${part.replaceAll('"', '""')}"`).join(".");
+}

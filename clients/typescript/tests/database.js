@@ -1,0 +1,14 @@
+import Database from "better-sqlite3";
+import pg from "pg";
+
+/** Returns a driver's connection, with functions that work on both databases. */
+export async function connect(url) {
+  if (url.startsWith("sqlite://")) {
+    const conn = new Database(url.slice("sqlite://".length), { timeout: 60_000 });
+    const query = (sql) => (sql.startsWith("SELECT") ? conn.prepare(sql).all() : conn.exec(sql));
+    return { conn, isPostgres: false, query, close: () => conn.close() };
+  }
+  const conn = new pg.Client(url);
+  await conn.connect();
+  return { conn, isPostgres: true, query: async (sql) => (await conn.query(sql)).rows, close: () => conn.end() };
+}

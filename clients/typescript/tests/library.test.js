@@ -1,0 +1,135 @@
+// Tests enqueue, once and the argument checks. clients/tests/test_typescript.py provides the database.
+
+import assert from "node:assert/strict";
+import { Buffer } from "node:buffer";
+import { readFileSync } from "node:fs";
+import { env } from "node:process";
+import { after, afterEach, beforeEach, test } from "node:test";
+
+import { enqueue, enqueueJob, once, Snooze, Worker } from "outbox-client";
+import pg from "pg";
+
+import { connect } from "./database.js";
+
+const { conn, isPostgres, query, close } = await connect(env.DATABASE_URL);
+const schema = env.OUTBOX_SCHEMA || undefined;
+const table = (name) => (schema ? `${pg.escapeIdentifier(schema)}.${name}` : name);
+const select = (columns) => query(`SELECT ${columns} FROM ${table("outbox_tasks")} ORDER BY seq`);
+const vectors = JSON.parse(readFileSync(env.VECTORS, "utf8"));
+const camelCase = (name) => name.replace(/_(.)/g, (_, letter) => letter.toUpperCase());
+const fails = (call, message) => assert.rejects(async () => call(), message);
+
+beforeEach(() => query("BEGIN"));
+afterEach(() => query("ROLLBACK"));
+after(close);
+
+test("idempotent ids match the shared vectors", async () => {
+  for (const { queue, key, id } of vectors.idempotent_ids) {
+    assert.equal(await enqueue(conn, "Order", "101", {}, { queue, idempotencyKey: key, schema }), id);
+    assert.equal(await enqueueJob(conn, queue, "welcome", {}, { idempotencyKey: key, schema }), null);
+  }
+});
+
+test("limits match the shared vectors", async () => {
+  for (const vector of vectors.limits) {
+    const value = vector.repeat ? vector.value.repeat(vector.repeat) : vector.value;
+    const special = {
+      header_name: () => ({ headers: { [value]: "value" } }),
+      header_value: () => ({ headers: { name: value } }),
+      header_count: () => ({ headers: Object.fromEntries(Array.from({ length: value }, (_, n) => [`h${n}`, ""])) }),
+      payload_bytes: () => ({ payload: Buffer.from(value) }),
+      payload_string: () => ({ payload: value }),
+      delay_seconds: () => ({ delay: value }),
+    };
+    const fields = special[vector.field]?.() ?? { [camelCase(vector.field)]: value };
+    const { aggregateType = "Order", aggregateId = "101", payload, ...options } = fields;
+    const insert = async () => enqueue(conn, aggregateType, aggregateId, payload, { ...options, schema });
+    const error = await insert().then(
+      () => undefined,
+      (error) => error.message.split(":")[0],
+    );
+    assert.equal(error, vector.error && camelCase(vector.error), JSON.stringify(vector));
+  }
+});
+
+test("every option is stored", async () => {
+  const options = { eventType: "Paid", queue: "q", destination: "d", contentType: "c/t", headers: { a: "é" } };
+  const id = await enqueue(conn, "Order", "101", [1n], { ...options, delay: 60, priority: -3, maxRetries: 0, schema });
+  assert.match(id, /^[0-9a-f]{8}-[0-9a-f]{4}-7[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$/);
+  const wait = isPostgres ? "extract(epoch FROM available_at - created_at)" : "(available_at - created_at) / 1000";
+  const [row] = await select(`id, aggregate_type, aggregate_id, event_type, queue, destination, content_type, priority,
+    max_retries, CAST(headers AS text) AS headers, CAST(payload AS text) AS payload, ${wait} AS wait`);
+  const { wait: seconds, ...columns } = row;
+  assert.deepEqual(Object.values(columns), [id, "Order", "101", "Paid", "q", "d", "c/t", -3, 0, '{"a":"é"}', "[1]"]);
+  assert.ok(seconds >= 59 && seconds < 600);
+});
+
+test("jobs have no shared ordering key", async () => {
+  for (let count = 0; count < 2; count++) await enqueueJob(conn, "mail", "welcome", null, { schema });
+  const [first, second] = await select("aggregate_type, aggregate_id, available_at");
+  assert.deepEqual([first.aggregate_type, first.available_at], ["outbox-job", null]);
+  assert.notEqual(first.aggregate_id, second.aggregate_id);
+});
+
+test("a rollback undoes enqueue and once", async () => {
+  await enqueue(conn, "Order", "101", {}, { schema });
+  assert.deepEqual([await once(conn, "a", { schema }), await once(conn, "a", { schema })], [true, false]);
+  assert.equal(await once(conn, "A", { schema }), true);
+  await query("ROLLBACK; BEGIN");
+  assert.deepEqual(await select("id"), []);
+  assert.equal(await once(conn, "a", { schema }), true);
+});
+
+test("once needs a transaction", async () => {
+  await query("ROLLBACK");
+  await fails(() => once(conn, "a", { schema }), /autocommit mode.*begin a transaction/);
+  await query("BEGIN");
+  assert.equal(await once(conn, "a", { schema }), true);
+});
+
+test("calls are synchronous only with better-sqlite3", async () => {
+  const results = [once(conn, "a", { schema })];
+  await results[0];
+  results.push(enqueueJob(conn, "mail", "welcome", {}, { schema }));
+  for (const result of results) assert.equal(result instanceof Promise, isPostgres);
+  await results[1];
+});
+
+test("values that JSON would alter are rejected", async () => {
+  const cycle = [];
+  cycle.push(cycle);
+  for (const payload of [NaN, [Infinity], { a: new Map() }, new Set(), new Date(NaN), () => {}, cycle]) {
+    await fails(() => enqueue(conn, "Order", "101", payload, { schema }), /payload: cannot be serialised/);
+  }
+});
+
+test("invalid arguments are rejected, and the transaction stays usable", async () => {
+  const invalid = [{ delay: -1 }, { delay: NaN }, { delay: "1" }, { priority: 32768 }, { priority: 0.5 }];
+  invalid.push({ maxRetries: -1 }, { headers: new Map() }, { schema: "" }, { idempotencyKey: "\ud800" });
+  for (const options of invalid) {
+    await fails(() => enqueueJob(conn, "mail", "welcome", {}, options), new RegExp(`${Object.keys(options)}: `));
+  }
+  await fails(() => enqueueJob(conn, "mail", "welcome", {}, { idempotency_key: "a" }), /idempotency_key is unknown/);
+  await fails(() => enqueueJob(conn, undefined, "welcome"), /queue: must be a string/);
+  await fails(() => enqueue(conn, "Order", 101), /aggregateId: must be a string/);
+  for (const id of ["", "a\0", "x".repeat(1025), Buffer.from("a")]) await fails(() => once(conn, id), /eventId: /);
+  assert.deepEqual(await select("id"), []);
+});
+
+test("a wrong kind of connection is rejected", () => {
+  assert.throws(() => enqueue(new pg.Pool(), "Order", "101"), /is a pool/);
+  assert.throws(() => once(Promise.resolve(conn), "a"), /is a promise/);
+  assert.throws(() => once(undefined, "a"), /is not supported/);
+});
+
+test("worker settings are checked without revealing secrets", async () => {
+  const url = "http://127.0.0.1:9466";
+  const rejects = (create, pattern) => assert.throws(create, ({ stack }) => pattern.test(stack) && !/s3cret/.test(stack));
+  rejects(() => new Worker("http://user:s3cret@127.0.0.1", "mail"), /url: /);
+  rejects(() => new Worker("127.0.0.1:9466", "mail"), /url: /);
+  rejects(() => new Worker(url, "mail", { token: "s3cret\nmore" }), /token: /);
+  rejects(() => new Worker(url, "mail", { concurrency: 0 }), /concurrency: /);
+  rejects(() => new Worker(url, "mail").handler("a", String).handler("a", String), /already has a handler/);
+  rejects(() => new Snooze(-1), /seconds: /);
+  await assert.rejects(new Worker(url, "mail").run(), /no handlers/);
+});
