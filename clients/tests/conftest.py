@@ -1,0 +1,83 @@
+"""Fixtures. scripts/check-clients runs these tests against the installed packages."""
+
+import json
+import os
+import sys
+from contextlib import ExitStack, closing
+from pathlib import Path
+
+import pytest
+
+from mock_relay import MockRelay
+from processes import Process
+from servers import TOKEN, Outbox, postgres_server
+
+# It has every character that a driver could mistake for a quote or a placeholder.
+SCHEMA = 'My "Out:box" %s ? $1'
+
+
+@pytest.fixture(scope="session")
+def postgres():
+    with postgres_server() as url:
+        yield url
+
+
+@pytest.fixture
+def node_app():
+    """The directory in which the npm package is installed, with a copy of typescript/tests."""
+    return Path(os.environ["OUTBOX_TEST_NODE_APP"])
+
+
+@pytest.fixture
+def start():
+    with ExitStack() as stack:
+        yield lambda command, **options: stack.enter_context(closing(Process(command, **options)))
+
+
+@pytest.fixture
+def create_outbox(request, tmp_path, start):
+    def create(engine, schema=SCHEMA):
+        if engine == "sqlite":
+            return Outbox(tmp_path, start)
+        return Outbox(tmp_path, start, request.getfixturevalue("postgres"), schema)
+
+    return create
+
+
+@pytest.fixture(params=["sqlite", "postgres"])
+def outbox(request, create_outbox):
+    return create_outbox(request.param)
+
+
+@pytest.fixture
+def mock():
+    with closing(MockRelay()) as relay:
+        yield relay
+
+
+@pytest.fixture(params=["python", "typescript"])
+def language(request):
+    return request.param
+
+
+@pytest.fixture
+def start_worker(language, node_app, start, tmp_path):
+    """Starts worker.py or worker.js. Both have the same handlers."""
+
+    def start_program(url, *, queue="mail", database=None, environment=None, **options):
+        settings = {"url": url, "queue": queue, "options": {"token": TOKEN, **options}}
+        if database:
+            settings["database"] = {"url": database.url, "schema": database.schema}
+        if language == "python":
+            command = [sys.executable, "-u", Path(__file__).with_name("worker.py")]
+        else:
+            command = ["node", node_app / "tests/worker.js"]
+        return start([*command, json.dumps(settings)], cwd=tmp_path, env=os.environ | (environment or {}))
+
+    return start_program
+
+
+@pytest.fixture
+def release(tmp_path):
+    """Lets the waiting handler of a job return."""
+    return lambda job_id: (tmp_path / job_id).touch()

@@ -1,0 +1,72 @@
+"""Child processes, and waiting for conditions."""
+
+import random
+import socket
+import subprocess
+import tempfile
+import time
+
+# Only a test that is about to fail waits for this long.
+TIMEOUT = 90
+
+
+def wait_until(condition):
+    deadline = time.monotonic() + TIMEOUT
+    while not (result := condition()):
+        assert time.monotonic() < deadline, "timed out waiting for a condition"
+        time.sleep(0.03)
+    return result
+
+
+def free_port():
+    """Avoids the ports of the Rust tests and of outgoing connections, which could take it in a restart."""
+    while True:
+        with socket.socket() as probe:
+            try:
+                probe.bind(("127.0.0.1", random.SystemRandom().randrange(30000, 32768)))
+            except OSError:
+                continue
+            return probe.getsockname()[1]
+
+
+class Process:
+    def __init__(self, command, **options):
+        self._name = command[0]
+        self._log = tempfile.NamedTemporaryFile()  # noqa: SIM115
+        self.popen = subprocess.Popen(command, stdout=self._log, stderr=subprocess.STDOUT, **options)
+
+    @property
+    def output(self):
+        with open(self._log.name, encoding="utf-8", errors="replace") as log:
+            return log.read()
+
+    def wait_until(self, condition):
+        """Fails as soon as the process has exited without meeting the condition."""
+
+        def check():
+            has_exited = self.popen.poll() is not None
+            result = condition()
+            assert result or not has_exited, f"{self._name} has exited"
+            return result
+
+        return wait_until(check)
+
+    def wait_for(self, text):
+        self.wait_until(lambda: text in self.output)
+
+    def wait(self):
+        return self.popen.wait(TIMEOUT)
+
+    def stop(self):
+        self.popen.terminate()
+        return self.wait()
+
+    def kill(self):
+        self.popen.kill()
+        self.popen.wait()
+
+    def close(self):
+        self.kill()
+        # pytest shows this if the test has failed.
+        print(f"--- {self._name}\n{self.output[-8000:]}")
+        self._log.close()

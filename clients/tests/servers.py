@@ -1,0 +1,125 @@
+"""A private PostgreSQL server, and an outbox with its relay."""
+
+import os
+import re
+import shutil
+import signal
+import socket
+import sqlite3
+import subprocess
+import tempfile
+import uuid
+from contextlib import closing, contextmanager
+from pathlib import Path
+
+import psycopg
+
+from processes import Process, free_port
+
+ROOT = Path(os.environ["OUTBOX_TEST_ROOT"])
+TOKEN = "s3cret-bearer-token"
+# A variable such as OUTBOX_STORE__URL would override the test's configuration file.
+RELAY_ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith("OUTBOX_")}
+
+
+@contextmanager
+def postgres_server():
+    """Yields the server's URL without a database name."""
+    installed = sorted(Path("/usr/lib/postgresql").glob("*/bin/initdb"), key=lambda path: int(path.parts[-3]))
+    programs = Path(os.environ.get("OUTBOX_TEST_POSTGRES_BIN") or installed[-1].parent)
+    # PostgreSQL refuses to run as root.
+    user = "postgres" if os.geteuid() == 0 else None
+    with tempfile.TemporaryDirectory() as directory:
+        if user:
+            shutil.chown(directory, user)
+        options, port = {"user": user, "cwd": directory}, free_port()
+        initdb = [programs / "initdb", "-N", "-Atrust", "-Upostgres", "-EUTF8", "--locale=C", "data"]
+        subprocess.run(initdb, check=True, **options)
+        command = [programs / "postgres", "-F", "-Ddata", f"-p{port}", f"-k{directory}", "-h127.0.0.1"]
+        with closing(Process(command, **options)) as server:
+            try:
+                server.wait_for("ready to accept connections")
+                yield f"postgresql://postgres@127.0.0.1:{port}"
+            finally:
+                server.popen.send_signal(signal.SIGQUIT)
+                server.wait()
+
+
+class Outbox:
+    """A migrated database with the table `processed_events`. It uses SQLite unless a server is given."""
+
+    def __init__(self, directory, start, server=None, schema=None):
+        self.directory, self.schema, self._start = directory, schema, start
+        self.is_postgres = server is not None
+        self.path = directory / "outbox.db"
+        self.url = f"sqlite://{self.path}"
+        if server:
+            name = f"test_{uuid.uuid4().hex}"
+            with psycopg.connect(f"{server}/postgres", autocommit=True) as conn:
+                conn.execute(f"CREATE DATABASE {name}")
+            self.url = f"{server}/{name}"
+        self._port = free_port()
+        self.api = f"http://127.0.0.1:{self._port}"
+        (directory / "tokens").write_text(TOKEN)
+        (directory / "outbox.toml").write_text(f"""
+            store.url = '{self.url}'
+            {f"store.postgres.schema = '{schema}'" if schema else ""}
+            http.listen = "off"
+            sweeper.interval = "200ms"
+            workers = {{ listen = "127.0.0.1:{self._port}", token_file = "tokens" }}
+            queues.mail = {{ workers = true, published = "keep" }}
+        """)
+        self.run("migrate", "up")
+        guide = (ROOT / "docs/consuming.md").read_text()
+        engine = "PostgreSQL" if server else "SQLite"
+        self.query(
+            re.search(rf"-- {engine}\n(CREATE TABLE IF NOT EXISTS processed_events.*?);", guide, re.S)[1]
+        )
+
+    def run(self, *arguments):
+        command = [os.environ["OUTBOX_BIN"], *arguments]
+        subprocess.run(
+            command, cwd=self.directory, env=RELAY_ENVIRONMENT, stdout=subprocess.DEVNULL, check=True
+        )
+
+    def start_relay(self):
+        relay = self._start([os.environ["OUTBOX_BIN"], "run"], cwd=self.directory, env=RELAY_ENVIRONMENT)
+        relay.wait_until(self._is_listening)
+        return relay
+
+    def connect(self):
+        return psycopg.connect(self.url) if self.is_postgres else sqlite3.connect(self.path, timeout=60)
+
+    def query(self, sql, *parameters):
+        with closing(self.connect()) as conn, conn:
+            if self.schema:
+                conn.execute("SELECT set_config('search_path', quote_ident(%s), false)", [self.schema])
+            cursor = conn.execute(sql.replace("?", "%s") if self.is_postgres else sql, parameters)
+            return cursor.fetchall() if cursor.description else None
+
+    def add_job(self, job_type, payload="{}"):
+        """Inserts a job without using a client, and returns its id."""
+        job_id = str(uuid.uuid4())
+        column = "payload_bytes" if self.is_postgres and isinstance(payload, bytes) else "payload"
+        self.query(
+            f"INSERT INTO outbox_tasks (id, queue, aggregate_type, aggregate_id, event_type, {column}) "
+            "VALUES (?, 'mail', 'outbox-job', ?, ?, ?)",
+            *(job_id, job_id, job_type, payload),
+        )
+        return job_id
+
+    def row(self, event_id, columns):
+        return self.query(f"SELECT {columns} FROM outbox_tasks WHERE id = ?", event_id)[0]
+
+    def count(self, table="outbox_tasks"):
+        return self.query(f"SELECT count(*) FROM {table}")[0][0]
+
+    def payloads(self, queue):
+        """Returns the stored text or bytes of each payload."""
+        columns = "payload::text, payload_bytes" if self.is_postgres else "payload, NULL"
+        rows = self.query(f"SELECT {columns} FROM outbox_tasks WHERE queue = ? ORDER BY seq", queue)
+        return [binary if text is None else text for text, binary in rows]
+
+    def _is_listening(self):
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", self._port)) == 0

@@ -1,0 +1,115 @@
+"""What the Python client stores and rejects."""
+
+import enum
+import json
+import math
+import uuid
+from contextlib import closing
+from datetime import timedelta
+
+import pytest
+
+from outbox_client import Snooze, Worker, enqueue, enqueue_job, once
+from servers import ROOT
+
+VECTORS = json.loads((ROOT / "tests/vectors/enqueue.json").read_text())
+
+
+@pytest.fixture
+def conn(outbox):
+    with closing(outbox.connect()) as connection:
+        yield connection
+
+
+def test_idempotent_ids_match_the_shared_vectors(outbox, conn):
+    for case in VECTORS["idempotent_ids"]:
+        options = {"idempotency_key": case["key"], "schema": outbox.schema}
+        assert enqueue(conn, "Order", "101", queue=case["queue"], **options) == case["id"]
+        assert enqueue_job(conn, case["queue"], "welcome", **options) is None
+
+
+def test_limits_match_the_shared_vectors(outbox, conn):
+    special = {
+        "header_name": lambda value: {"headers": {value: "value"}},
+        "header_value": lambda value: {"headers": {"name": value}},
+        "header_count": lambda value: {"headers": {f"h{number}": "" for number in range(value)}},
+        "payload_bytes": lambda value: {"payload": value.encode()},
+        "payload_string": lambda value: {"payload": value},
+        "delay_seconds": lambda value: {"delay": value},
+    }
+    for case in VECTORS["limits"]:
+        field, value, rejected = case["field"], case["value"] * case.get("repeat", 1), None
+        arguments = {"aggregate_type": "Order", "aggregate_id": "101", "schema": outbox.schema}
+        try:
+            enqueue(conn, **arguments | (special[field](value) if field in special else {field: value}))
+        except ValueError as error:
+            rejected = str(error).split(":")[0]
+        assert rejected == case.get("error"), case
+
+
+def test_every_option_is_stored(outbox, conn):
+    queues = enum.Enum("Queues", {"MAIL": "mail"}, type=str)
+    columns = {"event_type": "Paid", "queue": queues.MAIL, "destination": "d", "content_type": "c/t"}
+    columns |= {"priority": -3, "max_retries": 0}
+    options = {"headers": {"a": "é"}, "delay": timedelta(minutes=1), "schema": outbox.schema}
+    event_id = enqueue(conn, "Order", "101", [1], **columns, **options)
+    jobs = [enqueue_job(conn, "mail", "welcome", schema=outbox.schema) for _ in range(2)]
+    conn.commit()
+    assert uuid.UUID(event_id).version == 7
+    assert outbox.row(event_id, ", ".join(columns)) == tuple(columns.values())
+    stored = outbox.row(
+        event_id, "aggregate_type, aggregate_id, CAST(headers AS text), CAST(payload AS text)"
+    )
+    assert stored == ("Order", "101", '{"a":"é"}', "[1]")
+    (wait,) = outbox.row(event_id, "available_at - created_at")
+    assert 59 < (wait.total_seconds() if outbox.is_postgres else wait / 1000) < 600
+    first, second = (outbox.row(job, "aggregate_id, aggregate_type, available_at") for job in jobs)
+    assert first[0] != second[0]
+    assert first[1:] == ("outbox-job", None)
+
+
+def test_invalid_arguments_leave_the_transaction_usable(outbox, conn):
+    for name, values in {
+        "payload": [math.nan, [math.inf], {1, 2}],
+        "delay": [-1, math.nan, "1"],
+        "priority": [32768, 0.5, True],
+        "max_retries": [-1],
+        "headers": [[("a", "b")]],
+        "schema": [""],
+        "idempotency_key": ["\ud800", 42],
+    }.items():
+        for value in values:
+            with pytest.raises((TypeError, ValueError), match=f"^{name}: "):
+                enqueue_job(conn, "mail", "welcome", **{name: value})
+    with pytest.raises(TypeError, match="idempotencyKey"):
+        enqueue_job(conn, "mail", "welcome", idempotencyKey="a")
+    for event_id in ["", "a\0", "x" * 1025, b"a"]:
+        with pytest.raises((TypeError, ValueError), match=r"^event_id: "):
+            once(conn, event_id)
+    assert enqueue_job(conn, "mail", "welcome", schema=outbox.schema)
+
+
+def test_once_stores_strings_unchanged_and_uuids_as_the_relay_formats_them(outbox, conn):
+    outbox.query('ALTER TABLE processed_events RENAME TO "a ""b"" {target}"')
+    event_id = uuid.UUID("0198F0C2-7E1A-7C3E-9D4E-2F1B6A5C8D90")
+    ids = [event_id, str(event_id), str(event_id).upper()]
+    assert [once(conn, id_, table='a "b" {target}', schema=outbox.schema) for id_ in ids] == [
+        True,
+        False,
+        True,
+    ]
+
+
+def test_worker_settings_are_checked_without_revealing_secrets():
+    url = "http://127.0.0.1:9466"
+    for create, message in [
+        (lambda: Worker("http://user:s3cret@127.0.0.1", "mail"), "url: "),
+        (lambda: Worker("127.0.0.1:9466", "mail"), "url: "),
+        (lambda: Worker(url, "mail", token="s3cret\nmore"), "token: "),
+        (lambda: Worker(url, "mail", concurrency=0), "concurrency: "),
+        (lambda: Worker(url, "mail").run(), "no handlers"),
+        (lambda: Snooze(-1), "seconds: "),
+    ]:
+        with pytest.raises((RuntimeError, ValueError), match=message) as raised:
+            create()
+        assert "s3cret" not in str(raised.value)

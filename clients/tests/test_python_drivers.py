@@ -1,0 +1,208 @@
+"""Every kind of connection that the Python client accepts or rejects."""
+
+import asyncio
+import signal
+import sqlite3
+import sys
+from contextlib import closing, contextmanager
+from urllib.parse import urlsplit
+
+import django.conf
+import django.db
+import psycopg
+import psycopg_pool
+import pytest
+import sqlalchemy
+from sqlalchemy import orm
+from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
+
+from outbox_client import Worker, enqueue, enqueue_async, enqueue_job, enqueue_job_async, once, once_async
+from processes import TIMEOUT
+from servers import TOKEN
+
+
+def sqlalchemy_url(outbox, sqlite="pysqlite", postgres="psycopg"):
+    if outbox.is_postgres:
+        return outbox.url.replace("postgresql:", f"postgresql+{postgres}:")
+    return f"sqlite+{sqlite}:///{outbox.path}"
+
+
+@contextmanager
+def plain(outbox, autocommit):
+    with closing(outbox.connect()) as conn:
+        if autocommit and outbox.is_postgres:
+            conn.autocommit = True
+        elif autocommit:
+            conn.isolation_level = None
+        yield conn, conn
+
+
+@contextmanager
+def cursor(outbox, autocommit):
+    with plain(outbox, autocommit) as (conn, _):
+        yield conn.cursor(), conn
+
+
+@contextmanager
+def sqlalchemy_connection(outbox, autocommit):
+    options = {"isolation_level": "AUTOCOMMIT"} if autocommit else {}
+    with sqlalchemy.create_engine(sqlalchemy_url(outbox), poolclass=sqlalchemy.NullPool).connect() as conn:
+        yield conn.execution_options(**options), conn
+
+
+@contextmanager
+def sqlalchemy_session(outbox, autocommit):
+    options = {"isolation_level": "AUTOCOMMIT"} if autocommit else {}
+    engine = sqlalchemy.create_engine(sqlalchemy_url(outbox), poolclass=sqlalchemy.NullPool, **options)
+    with closing(orm.scoped_session(orm.sessionmaker(engine))) as session:
+        yield session, session
+
+
+@contextmanager
+def django_connection(outbox, autocommit):
+    if not django.conf.settings.configured:
+        django.conf.settings.configure()
+        django.setup()
+    url = urlsplit(outbox.url)
+    database = {"ENGINE": "django.db.backends.sqlite3", "NAME": outbox.path}
+    if outbox.is_postgres:
+        database = {"ENGINE": "django.db.backends.postgresql", "NAME": url.path[1:], "USER": url.username}
+        database |= {"HOST": url.hostname, "PORT": url.port}
+    django.db.connections["default"] = django.db.ConnectionHandler({"default": database})["default"]
+    with closing(django.db.connection) as conn:
+        conn.set_autocommit(autocommit)
+        yield conn, conn
+
+
+@pytest.mark.parametrize(
+    "open_", [plain, cursor, sqlalchemy_connection, sqlalchemy_session, django_connection]
+)
+def test_writes_belong_to_the_callers_transaction(outbox, open_):
+    schema = outbox.schema
+    with open_(outbox, autocommit=False) as (conn, transaction):
+        for finish, expected in [(transaction.rollback, 0), (transaction.commit, 1)]:
+            assert [once(conn, "a", schema=schema) for _ in range(2)] == [True, False]
+            assert enqueue(conn, "Order", "101", b"\0", idempotency_key="a", delay=1, schema=schema)
+            assert enqueue(conn, "Order", "101", idempotency_key="a", schema=schema) is None
+            assert enqueue_job(conn, "mail", "welcome", {"a": "%s :p0 ?"}, schema=schema)
+            assert outbox.count() == 0
+            finish()
+            assert (outbox.count(), outbox.count("processed_events")) == (2 * expected, expected)
+    assert outbox.payloads("default") + outbox.payloads("mail") == [b"\0", '{"a":"%s :p0 ?"}']
+    with open_(outbox, autocommit=True) as (conn, _):
+        with pytest.raises(ValueError, match="autocommit mode"):
+            once(conn, "b", schema=schema)
+        assert enqueue_job(conn, "mail", "welcome", schema=schema)
+    assert (outbox.count(), outbox.count("processed_events")) == (3, 1)
+
+
+def test_an_explicit_transaction_counts_in_autocommit_mode(outbox):
+    with plain(outbox, autocommit=True) as (conn, _):
+        conn.execute("BEGIN")
+        assert once(conn, "a", schema=outbox.schema)
+    with django_connection(outbox, autocommit=True) as (conn, _), django.db.transaction.atomic():
+        assert once(django.db.connections["default"], "a", schema=outbox.schema)
+    if sys.version_info >= (3, 12) and not outbox.is_postgres:
+        with closing(sqlite3.connect(outbox.path, autocommit=True)) as conn:
+            with pytest.raises(ValueError, match="autocommit mode"):
+                once(conn, "b")
+            conn.autocommit = False
+            assert once(conn, "b")
+
+
+def test_a_session_is_flushed_before_the_event_is_inserted(create_outbox):
+    class Base(orm.DeclarativeBase):
+        pass
+
+    class Order(Base):
+        __tablename__ = "orders"
+        id = sqlalchemy.Column(sqlalchemy.Integer, primary_key=True)
+
+    with sqlalchemy_session(create_outbox("sqlite"), autocommit=False) as (session, _):
+        Base.metadata.create_all(session.connection())
+        session.add(Order(id=101))
+        enqueue(session, "Order", "101")
+        assert not session.new
+
+
+def test_enqueueing_needs_only_the_insert_privilege(create_outbox):
+    outbox = create_outbox("postgres", schema=None)
+    with closing(outbox.connect()) as conn:
+        conn.execute("CREATE ROLE producer; GRANT INSERT ON outbox_tasks TO producer; SET ROLE producer")
+        assert enqueue(conn, "Order", "101", idempotency_key="a")
+        assert enqueue(conn, "Order", "101", idempotency_key="a") is None
+
+
+@pytest.mark.parametrize("driver", ["psycopg", "aiosqlite", "asyncpg", "sqlalchemy-psycopg"])
+def test_an_async_application_enqueues_deduplicates_and_acks(create_outbox, driver):
+    outbox = create_outbox("sqlite" if driver == "aiosqlite" else "postgres")
+    schema = outbox.schema
+    outbox.start_relay()
+    worker = Worker(outbox.api, "mail", token=TOKEN)
+
+    async def connect(autocommit=False):
+        if driver == "psycopg":
+            return await psycopg.AsyncConnection.connect(outbox.url, autocommit=autocommit)
+        url = sqlalchemy_url(outbox, "aiosqlite", driver.removeprefix("sqlalchemy-"))
+        options = {"isolation_level": "AUTOCOMMIT"} if autocommit else {}
+        engine = create_async_engine(url, poolclass=sqlalchemy.NullPool, **options)
+        return await engine.connect() if driver == "sqlalchemy-psycopg" else AsyncSession(engine)
+
+    async def main():
+        conn, autocommit, done = await connect(), await connect(autocommit=True), asyncio.Event()
+
+        @worker.handler("welcome")
+        async def welcome(job):
+            try:
+                with pytest.raises(ValueError, match="autocommit mode"):
+                    await job.ack_async(autocommit, schema=schema)
+                assert [await once_async(conn, job.id, schema=schema) for _ in range(2)] == [True, False]
+                await enqueue_async(conn, "User", "42", job.payload, schema=schema)
+                await job.ack_async(conn, schema=schema)
+                await conn.commit()
+            finally:
+                done.set()
+
+        with pytest.raises(TypeError, match="ends in _async"):
+            once(conn, "a")
+        await enqueue_job_async(conn, "mail", "rolled-back", schema=schema)
+        await conn.rollback()
+        await enqueue_job_async(conn, "mail", "welcome", b"\0", delay=0.001, max_retries=0, schema=schema)
+        await conn.commit()
+        running = asyncio.create_task(worker.run_async())
+        await asyncio.wait_for(done.wait(), TIMEOUT)
+        running.cancel()
+        with pytest.raises(asyncio.CancelledError):
+            await running
+        await conn.close()
+        await autocommit.close()
+
+    handler = signal.getsignal(signal.SIGTERM)
+    asyncio.run(main())
+    assert signal.getsignal(signal.SIGTERM) == handler
+    assert outbox.query("SELECT status FROM outbox_tasks WHERE queue = 'mail'") == [("PUBLISHED",)]
+    assert (outbox.payloads("default"), outbox.count("processed_events")) == ([b"\0"], 1)
+
+
+def test_a_wrong_kind_of_connection_is_rejected(create_outbox):
+    outbox = create_outbox("postgres", schema=None)
+    url, pool = sqlalchemy_url(outbox), psycopg_pool.ConnectionPool(outbox.url, open=False)
+    with closing(psycopg.AsyncConnection.connect(outbox.url)) as not_awaited:
+        for conn, message in [
+            (pool, "would not use your transaction"),
+            (sqlalchemy.create_engine(url), "would not use your transaction"),
+            (create_async_engine(url), "would not use your transaction"),
+            (orm.sessionmaker(), "would not use your transaction"),
+            (not_awaited, "not a connection yet"),
+            (pool.connection(), "not a connection yet"),
+            (None, "pass a"),
+        ]:
+            with pytest.raises(TypeError, match=message):
+                enqueue(conn, "Order", "101")
+            with pytest.raises(TypeError, match=message):
+                asyncio.run(once_async(conn, "a"))
+    with closing(outbox.connect()) as conn:
+        with pytest.raises(TypeError, match="without _async"):
+            asyncio.run(once_async(conn, "a"))
+        with conn.pipeline(), pytest.raises(ValueError, match="pipeline mode"):
+            once(conn, "a")
