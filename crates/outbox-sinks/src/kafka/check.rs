@@ -130,7 +130,8 @@ async fn fetch_metadata(
 }
 
 fn no_broker_error(producer: &PooledProducer<'_>, error: &str) -> String {
-    match producer.last_error() {
+    let earlier = || producer.earlier_error().map(|earlier| format!("{earlier} (reported earlier)"));
+    match producer.last_error().or_else(earlier) {
         Some(last_error) => {
             let hint = advertised_address_hint(&last_error).unwrap_or_default();
             format!("no broker can be reached ({error}): {last_error}{hint}")

@@ -128,6 +128,8 @@ pub(super) struct Producer {
     /// expire one message and still deliver a later message with the same key.
     delivery_timeout: Duration,
     outstanding: usize,
+    /// The last client error from before the producer was checked out.
+    earlier_error: Option<String>,
     /// Whether the producer must be closed instead of reused.
     retired: bool,
 }
@@ -140,7 +142,15 @@ impl Producer {
         let listener =
             Listener { events: sender, last_error: Mutex::new(None), login_hint: kerberos::hint(&config) };
         let client = own.create_with_context(listener)?;
-        Ok(Self { client, config, events, delivery_timeout, outstanding: 0, retired: false })
+        Ok(Self {
+            client,
+            config,
+            events,
+            delivery_timeout,
+            outstanding: 0,
+            earlier_error: None,
+            retired: false,
+        })
     }
 
     fn is_usable_for(&self, left: Duration) -> bool {
@@ -161,6 +171,12 @@ impl Producer {
     /// Returns the most recent client error since the producer was checked out.
     pub(super) fn last_error(&self) -> Option<String> {
         self.client.client().context().last_error().clone()
+    }
+
+    /// Returns the most recent client error before the producer was checked out. It may still apply, because librdkafka
+    /// does not report the same connection error again within 30 seconds.
+    pub(super) fn earlier_error(&self) -> Option<String> {
+        self.earlier_error.clone()
     }
 
     /// Describes the producer's fatal error.
@@ -270,9 +286,10 @@ impl Pool {
         let idle = self.idle().as_mut().and_then(|idle| idle.get_mut(queue)?.pop());
         let producer = match idle {
             Some(mut producer) if producer.is_usable_for(left) && Arc::ptr_eq(&producer.config, &config) => {
-                // Discard librdkafka notifications and errors that arrived while the producer was idle.
+                // Notifications and errors that arrived while the producer was idle do not concern the new batch.
                 while producer.try_event().is_some() {}
-                *producer.client.client().context().last_error() = None;
+                let last_error = producer.client.client().context().last_error().take();
+                producer.earlier_error = last_error.or(producer.earlier_error);
                 producer
             }
             other => {

@@ -189,6 +189,16 @@ async fn check_reports_unreachable_advertised_addresses() {
     }
 }
 
+/// librdkafka reports a repeated connection error only once.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_repeated_check_still_names_the_cause() {
+    let sink = sink("127.0.0.1:1");
+    for timeout in [3000, 1000, 500] {
+        let error = sink.reach(after(timeout)).await.unwrap_err();
+        assert!(error.contains("127.0.0.1:1"), "{error}");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejected_credentials_are_an_authentication_error() {
     let (broker, _) = rejecting_broker();
