@@ -147,3 +147,12 @@ groups:
         annotations:
           summary: 'Jobs on their last attempt in queue {{ reReplaceAll "\\pC" "?" $labels.queue }}: {{ $value }}'
           description: 'outbox list --attempts-left 1'
+
+      - alert: OutboxScheduleLate
+        # A schedule is on time as long as one of its processes can fire it.
+        expr: min by (schedule) (outbox_schedule_late_seconds) >= 60
+        for: 2m
+        labels: { severity: ticket }
+        annotations:
+          summary: 'Schedule {{ reReplaceAll "\\pC" "?" $labels.schedule }} is late'
+          description: 'outbox why'

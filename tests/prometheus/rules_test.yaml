@@ -155,3 +155,16 @@ tests:
         exp_alerts:
           - exp_labels: { queue: mail, severity: ticket }
             exp_annotations: { summary: 'Jobs on their last attempt in queue mail: 3', description: 'outbox list --attempts-left 1' }
+
+  # Schedules.
+  - interval: 1m
+    input_series:
+      - { series: 'outbox_schedule_late_seconds{schedule="nightly",instance="a"}', values: '0+60x10' }
+      - { series: 'outbox_schedule_late_seconds{schedule="shared",instance="a"}', values: '0+60x10' }
+      - { series: 'outbox_schedule_late_seconds{schedule="shared",instance="b"}', values: '0x10' }
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: OutboxScheduleLate
+        exp_alerts:
+          - exp_labels: { schedule: nightly, severity: ticket }
+            exp_annotations: { summary: 'Schedule nightly is late', description: 'outbox why' }

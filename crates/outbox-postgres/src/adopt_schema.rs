@@ -23,6 +23,7 @@ pub(crate) const MARKERS: &[(i64, &str)] = &[
     (18, "table outbox_changed_keys"),
     (21, "table outbox_acked"),
     (24, "table outbox_action_selection"),
+    (27, "table outbox_schedules"),
 ];
 
 /// The last migration of the first release. A complete copy of a schema contains at least the objects that

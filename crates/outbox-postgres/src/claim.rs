@@ -76,6 +76,8 @@ pub(crate) struct PostgresClaimer {
     known_empty: bool,
     /// Whether the last claim found the queue empty. If rows were in flight, they may be requeued at any time.
     was_empty: bool,
+    /// See [`Claimer::limit_wait`].
+    limit_wait: Option<Duration>,
 }
 
 /// The result of a claim statement.
@@ -106,6 +108,7 @@ impl PostgresClaimer {
             idle: None,
             known_empty: false,
             was_empty: false,
+            limit_wait: None,
         }
     }
 
@@ -224,7 +227,9 @@ impl PostgresClaimer {
                 .increment(rows);
         }
         let outcome_name = outcome.try_get("outcome")?;
+        let next_due = number("next_due_us")?.map(Duration::from_micros);
         self.was_empty = outcome_name == "Empty";
+        self.limit_wait = next_due.filter(|_| outcome_name == "Held");
         match outcome_name {
             "Rows" => {
                 self.stay_awake();
@@ -232,7 +237,7 @@ impl PostgresClaimer {
             }
             "Empty" => {
                 self.nonempty_claims = 0;
-                Ok(Some(Claimed::Empty { next_due: number("next_due_us")?.map(Duration::from_micros) }))
+                Ok(Some(Claimed::Empty { next_due }))
             }
             "Busy" | "Unknown" => Ok(Some(Claimed::Busy)),
             "Held" => {
@@ -365,6 +370,10 @@ impl Claimer for PostgresClaimer {
         }
         tokio::time::sleep(self.poll_interval.min(at_most)).await;
         self.poll_interval = (self.poll_interval * 2).min(MAX_POLL_INTERVAL);
+    }
+
+    fn limit_wait(&self) -> Option<Duration> {
+        self.limit_wait
     }
 }
 

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outbox_store::jobs::JobStore;
+use outbox_store::limits::QueueLimits;
+use outbox_store::schedules::ScheduleStore;
 use outbox_store::{
     AdminStore, Change, Claim, Claimer, FailedEvent, OrphansFrom, QueueAlarm, QueuePolicy, QueueStats,
     ReadAgain, SchemaState, Selection, Settled, Store, StoreError, Swept, Verdict, WalCheckpoint,
@@ -15,7 +17,6 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use crate::claim::PostgresClaimer;
-use crate::diagnostics;
 use crate::idle_poller::IdlePoller;
 use crate::jobs::Jobs;
 use crate::migrations::{self, Migrator};
@@ -26,6 +27,7 @@ use crate::server::Server;
 use crate::shared::{Inner, ScanStarts};
 use crate::sql::{Schema, Statements};
 use crate::wake_up::Waker;
+use crate::{diagnostics, limits};
 
 /// The timeout of slow statements, as a multiple of the regular statement timeout.
 const SLOW_TIMEOUT_FACTOR: u32 = 10;
@@ -203,6 +205,10 @@ impl Store for PostgresStore {
         inner.rows(&inner.slow, query).await.map(|_| ())
     }
 
+    async fn set_limits(&self, queue: &str, limits: QueueLimits) -> Result<bool, StoreError> {
+        limits::set(&self.inner, queue, limits).await
+    }
+
     async fn failed(&self, selection: &Selection, limit: u32) -> Result<Vec<FailedEvent>, StoreError> {
         self.inner.failed(selection, limit).await
     }
@@ -233,6 +239,10 @@ impl Store for PostgresStore {
 
     fn jobs(&self) -> Option<&dyn JobStore> {
         Some(&self.jobs)
+    }
+
+    fn schedules(&self) -> Option<&dyn ScheduleStore> {
+        Some(&*self.inner)
     }
 
     async fn reopen(&self, relay: &str) -> Result<Arc<dyn Store>, StoreError> {

@@ -135,6 +135,11 @@ const METRICS: &[(Kind, &str, &str)] = &[
         "outbox_leases_expired",
         "Jobs whose lease has expired and that no sweep has recovered yet.",
     ),
+    (
+        Kind::Gauge,
+        "outbox_schedule_late_seconds",
+        "How long the schedule's next tick has been due without being enqueued or skipped.",
+    ),
     (Kind::Histogram, "outbox_job_wait_seconds", "Time from when a job was due until it was claimed."),
     (
         Kind::Histogram,

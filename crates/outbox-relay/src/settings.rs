@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use outbox_store::limits::QueueLimits;
 use outbox_store::{QueuePolicy, RetryPolicy};
 use serde::{Deserialize, Serialize};
 
@@ -96,11 +97,13 @@ pub(crate) struct ResolvedQueue {
     pub(crate) destination: Option<String>,
     pub(crate) publish_timeout: Duration,
     pub(crate) retry: Backoff,
+    /// The limits to store at startup. With `None`, the relay obeys any stored limits and leaves them unchanged.
+    pub(crate) limits: Option<QueueLimits>,
 }
 
 impl From<QueueSettings> for ResolvedQueue {
     fn from(QueueSettings { policy, sink, destination, publish_timeout, retry }: QueueSettings) -> Self {
-        Self { policy, sink, destination, publish_timeout, retry }
+        Self { policy, sink, destination, publish_timeout, retry, limits: None }
     }
 }
 

@@ -43,6 +43,8 @@ pub(crate) struct SqliteClaimer {
     seen: Option<LastSeen>,
     /// Created on the first call to `wait`.
     watch: Option<WalWatcher>,
+    /// See [`Claimer::limit_wait`].
+    limit_wait: Option<Duration>,
 }
 
 /// The state observed by a claim, used to detect when it is worth claiming again.
@@ -63,7 +65,7 @@ struct LastSeen {
 
 impl SqliteClaimer {
     pub(crate) fn new(shared: Arc<Shared>, policy: Arc<QueuePolicy>) -> Self {
-        Self { shared, policy, seen: None, watch: None }
+        Self { shared, policy, seen: None, watch: None, limit_wait: None }
     }
 
     /// Runs `claim` in a write transaction, and records the database's state for the next wait.
@@ -144,13 +146,16 @@ impl Claimer for SqliteClaimer {
 
     async fn claim_within(&mut self, limits: ClaimLimits) -> Result<Claimed, StoreError> {
         let sent_at = Instant::now();
-        let finish = |claimed: &mut Claimed| {
+        let finish = |(claimed, _): &mut (Claimed, _)| {
             if let Claimed::Rows(claim) = claimed {
                 claim.events.iter_mut().for_each(rows::classify);
             }
             matches!(claimed, Claimed::Held)
         };
-        self.run(move |conn, policy, relay| claim(conn, policy, limits, relay, sent_at), finish).await
+        let claimed;
+        (claimed, self.limit_wait) =
+            self.run(move |conn, policy, relay| claim(conn, policy, limits, relay, sent_at), finish).await?;
+        Ok(claimed)
     }
 
     async fn wait(&mut self, at_most: Duration) {
@@ -162,18 +167,24 @@ impl Claimer for SqliteClaimer {
     fn hears_settles(&self) -> bool {
         true
     }
+
+    fn limit_wait(&self) -> Option<Duration> {
+        self.limit_wait
+    }
 }
 
+/// Returns the result and the value for [`Claimer::limit_wait`].
 fn claim(
     conn: &Connection,
     policy: &QueuePolicy,
     limits: ClaimLimits,
     relay: &str,
     sent_at: Instant,
-) -> Result<Claimed, Error> {
+) -> Result<(Claimed, Option<Duration>), Error> {
     let found = match select(conn, policy, BatchLimits::for_events(policy, limits))? {
         Selection::Rows(found) => found,
-        Selection::Nothing(reason) => return Ok(reason),
+        Selection::Nothing(reason) => return Ok((reason, None)),
+        Selection::Limited(wait) => return Ok((Claimed::Held, Some(wait))),
     };
     let now = rows::now(conn)?;
     let token = rand::rng().random_range(1..=i64::MAX);
@@ -189,7 +200,7 @@ fn claim(
         found.ready_range.map(|(_, to)| to),
     ])?;
     let events = claim_rows(conn, token, now, &found.picked)?;
-    Ok(Claimed::Rows(Claim { token, events, claimed_at, sent_at, more: found.more, block_from: 0 }))
+    Ok((Claimed::Rows(Claim { token, events, claimed_at, sent_at, more: found.more, block_from: 0 }), None))
 }
 
 fn claim_rows(conn: &Connection, token: i64, now: i64, picked: &[(i64, bool)]) -> Result<Vec<Event>, Error> {

@@ -53,6 +53,12 @@ const MIGRATIONS: &[Migration] = &[
         breaking: false,
         sql: include_str!("../migrations/0007_durable_actions.sql"),
     },
+    Migration {
+        version: 8,
+        name: "limits_and_schedules",
+        breaking: false,
+        sql: include_str!("../migrations/0008_limits_and_schedules.sql"),
+    },
 ];
 
 const TABLE: &str = include_str!("sql/migrations_table.sql");

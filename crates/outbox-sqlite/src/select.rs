@@ -17,22 +17,25 @@ use crate::claim_plan::{
 };
 use crate::error::Error;
 use crate::keys::{Key, Keys};
+use crate::limits::{self, Admission};
 use crate::rows;
 
 pub(crate) enum Selection {
     Rows(SelectedRows),
     /// No row can be claimed, for the given reason.
     Nothing(Claimed),
+    /// Only the queue's limits prevent a claim. See [`outbox_store::Claimer::limit_wait`] for the duration.
+    Limited(Duration),
 }
 
 /// Selects the rows that can be claimed now. The caller must claim them in the same transaction.
 pub(crate) fn select(
     conn: &Connection,
     policy: &QueuePolicy,
-    limits: BatchLimits,
+    mut limits: BatchLimits,
 ) -> Result<Selection, Error> {
     let now = rows::now(conn)?;
-    let (paused, was_ordered): (bool, Option<bool>) = conn
+    let (paused, was_ordered, is_limited): (bool, Option<bool>, bool) = conn
         .prepare_cached(include_str!("sql/queue_state.sql"))?
         .query_row(params![policy.name, now], |row| row.try_into())
         .optional()?
@@ -45,12 +48,26 @@ pub(crate) fn select(
         .execute(params![policy.name, policy.batch])?;
     // Read the clock again, so that the rows that were just requeued are due.
     let now = rows::now(conn)?;
+    let admission = is_limited.then(|| limits::admit(conn, &policy.name, limits.rows)).transpose()?;
+    limits.rows = match admission {
+        None => limits.rows,
+        Some(Admission::Rows(admitted)) => admitted,
+        // Scan anyway, so that an empty queue is reported as empty.
+        Some(Admission::Wait(_)) => 1,
+    };
     let found = match policy.ordering {
-        Ordering::Key => select_ordered(conn, policy, limits, now)?,
+        Ordering::Key => {
+            select_ordered(conn, policy, limits, now, !matches!(admission, Some(Admission::Wait(_))))?
+        }
         Ordering::None => select_unordered(conn, policy, limits, now)?,
     };
     if found.picked.is_empty() {
         return empty_result(conn, policy, now, &found).map(Selection::Nothing);
+    }
+    match admission {
+        None => {}
+        Some(Admission::Rows(_)) => limits::spend_tokens(conn, &policy.name, found.picked.len() as u64)?,
+        Some(Admission::Wait(wait)) => return Ok(Selection::Limited(wait)),
     }
     Ok(Selection::Rows(found))
 }
@@ -106,11 +123,13 @@ pub(crate) fn next_due(conn: &Connection, policy: &QueuePolicy, now: i64) -> Res
     Ok(due.map(|due| Duration::from_millis(due.saturating_sub(now).max(0).cast_unsigned())))
 }
 
+/// `is_admitted` is false if the selected rows will not be claimed.
 fn select_ordered(
     conn: &Connection,
     policy: &QueuePolicy,
     limits: BatchLimits,
     now: i64,
+    is_admitted: bool,
 ) -> Result<SelectedRows, Error> {
     let mut windows = if limits.is_jobs() {
         ScanWindows::for_jobs(limits.scan_rows)
@@ -140,6 +159,7 @@ fn select_ordered(
         let backlog = if windows.is_grown { &plan.backlog[..] } else { &[] };
         scan.park(&backlog[..backlog.len().min(windows.parked as usize)])?;
         if limits.is_jobs()
+            && is_admitted
             && plan.claimable < limits.rows.max(MIN_JOB_KEYS)
             && scan.ready.max(scan.due) >= windows.rows
         {

@@ -8,6 +8,8 @@ use async_trait::async_trait;
 use outbox_store::jobs::{
     FinishedJob, JobClaimer, JobQueue, JobStore, JobToken, PolicyChange, Reply, Report,
 };
+use outbox_store::limits::{LimitedQueue, QueueLimits};
+use outbox_store::schedules::{Cursors, Fired, ScheduleStore, TickEvent};
 use outbox_store::{
     Action, ActionLease, ActionStore, ActionUpdate, AdminStore, BlockedKey, Change, Claim, Claimer,
     EventFilter, EventHistory, FailedEvent, FoundEvents, HEADLESS_KEYS, JobPolicy, JobQueueStats, NewAction,
@@ -16,6 +18,7 @@ use outbox_store::{
     find_job_ids, find_jobs,
 };
 use rusqlite::{Connection, Transaction};
+use time::OffsetDateTime;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 use uuid::Uuid;
@@ -32,7 +35,7 @@ use crate::options::SqliteOptions;
 use crate::settle::RowVerdict;
 use crate::shared::{Shared, Signals};
 use crate::writer::{Writer, retry_while_busy, spawn};
-use crate::{checkpoint, connection, diagnostics, jobs, migrations, settle, stats, sweep};
+use crate::{checkpoint, connection, diagnostics, jobs, limits, migrations, schedules, settle, stats, sweep};
 
 /// The maximum number of rows per transaction in operator changes, orphan recovery and retention. It limits
 /// how long an application waits for the write lock.
@@ -292,6 +295,11 @@ impl Store for SqliteStore {
         Ok(())
     }
 
+    async fn set_limits(&self, queue: &str, limits: QueueLimits) -> Result<bool, StoreError> {
+        let queue = queue.to_owned();
+        self.write(move |conn| limits::set(conn, &queue, limits)).await
+    }
+
     async fn failed(&self, selection: &Selection, limit: u32) -> Result<Vec<FailedEvent>, StoreError> {
         let selection = selection.clone();
         self.read(move |conn| dead_letters::failed(conn, &selection, limit)).await
@@ -324,6 +332,10 @@ impl Store for SqliteStore {
     }
 
     fn jobs(&self) -> Option<&dyn JobStore> {
+        Some(self)
+    }
+
+    fn schedules(&self) -> Option<&dyn ScheduleStore> {
         Some(self)
     }
 
@@ -388,6 +400,30 @@ impl JobStore for SqliteStore {
             return Ok(Vec::new());
         }
         self.write(move |conn| jobs::report::take_sql_acks(conn, &queue, limit)).await
+    }
+}
+
+#[async_trait]
+impl ScheduleStore for SqliteStore {
+    async fn register_schedule(&self, name: &str) -> Result<(), StoreError> {
+        let name = name.to_owned();
+        self.write(move |conn| schedules::register(conn, &name)).await
+    }
+
+    async fn cursors(&self) -> Result<Cursors, StoreError> {
+        self.read(schedules::cursors).await
+    }
+
+    async fn fire(
+        &self,
+        name: &str,
+        tick: OffsetDateTime,
+        event: Option<&TickEvent>,
+    ) -> Result<Fired, StoreError> {
+        let (name, event) = (name.to_owned(), event.cloned());
+        let fired = self.write(move |conn| schedules::fire(conn, &name, tick, event.as_ref())).await?;
+        self.wake_claimers();
+        Ok(fired)
     }
 }
 
@@ -469,6 +505,10 @@ impl AdminStore for SqliteStore {
 
     async fn open_claims(&self, overdue: Duration) -> Result<Vec<OpenClaims>, StoreError> {
         self.read(move |conn| diagnosis::open_claims(conn, overdue)).await
+    }
+
+    async fn limits(&self) -> Result<Vec<LimitedQueue>, StoreError> {
+        self.read(|conn| limits::list(conn, None)).await
     }
 
     async fn job_stats(&self) -> Result<Vec<JobQueueStats>, StoreError> {

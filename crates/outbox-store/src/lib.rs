@@ -23,9 +23,13 @@ mod error;
 mod event;
 #[doc(hidden)]
 pub mod jobs;
+#[doc(hidden)]
+pub mod limits;
 mod migrations;
 mod policy;
 mod retry;
+#[doc(hidden)]
+pub mod schedules;
 mod stats;
 mod store;
 mod sweep;
@@ -55,6 +59,8 @@ pub use database::{Address, Database, ReadAgain};
 pub use error::{Refused, StoreError};
 pub use event::{Event, Payload, RowRef, weight};
 pub use jobs::policy::JobPolicy;
+#[doc(inline)]
+pub use limits::RateLimit;
 pub use migrations::SchemaState;
 pub use policy::{OnFailed, Ordering, Published, QueuePolicy};
 pub use retry::RetryPolicy;

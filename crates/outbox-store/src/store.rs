@@ -9,6 +9,8 @@ use uuid::Uuid;
 
 use crate::admin::dead_letters;
 use crate::jobs::JobStore;
+use crate::limits::QueueLimits;
+use crate::schedules::ScheduleStore;
 use crate::{
     AdminStore, Change, Claim, ClaimLimits, Claimed, FailedEvent, OrphansFrom, QueueAlarm, QueuePolicy,
     QueueStats, SchemaState, Selection, Settled, StoreError, Swept, Verdict, WalCheckpoint,
@@ -158,6 +160,15 @@ pub trait Store: Send + Sync {
     /// Pauses or resumes a queue. Claims that are already in flight are settled as usual.
     async fn set_paused(&self, queue: &str, paused: bool) -> Result<(), StoreError>;
 
+    /// Replaces the limits of a registered queue, and returns whether they changed. Claims by all processes obey them.
+    #[doc(hidden)]
+    async fn set_limits(&self, queue: &str, limits: QueueLimits) -> Result<bool, StoreError> {
+        if limits == QueueLimits::default() {
+            return Ok(false);
+        }
+        Err(StoreError::Unfit(format!("cannot limit queue {queue:?}: this store does not support limits")))
+    }
+
     /// Returns up to `limit` of the selected dead letters, most recently failed first.
     ///
     /// The default implementation uses [`AdminStore::find`].
@@ -226,6 +237,12 @@ pub trait Store: Send + Sync {
         None
     }
 
+    /// Returns the store's interface for schedules, or `None` if it has none.
+    #[doc(hidden)]
+    fn schedules(&self) -> Option<&dyn ScheduleStore> {
+        None
+    }
+
     /// Opens the same database with separate connections, for use on another runtime. The new store's claims
     /// carry the name `relay`.
     #[doc(hidden)]
@@ -281,5 +298,12 @@ pub trait Claimer: Send {
     /// If `false`, the relay also polls after a claim returns [`Claimed::Held`], with a backoff of up to 250 ms.
     fn hears_settles(&self) -> bool {
         false
+    }
+
+    /// Tells whether the last claim returned [`Claimed::Held`] because of the queue's limits. The duration is the
+    /// time until `rate_limit` allows more events, or zero if `max_in_flight` is reached.
+    #[doc(hidden)]
+    fn limit_wait(&self) -> Option<Duration> {
+        None
     }
 }

@@ -89,16 +89,20 @@ pub mod internal;
 mod job;
 mod job_error;
 mod queue;
+mod schedule;
 mod worker;
 mod worker_error;
 
 pub use ack::{AckError, Connection};
+#[doc(inline)]
+pub use internal::schedule::{Missed, Overlap};
 pub use job::Job;
 pub use job_error::JobError;
 pub use outbox_schema::JobArgs;
 #[doc(inline)]
-pub use outbox_store::{JobPolicy, OnFailed, Ordering, Published, RetryPolicy, Store};
+pub use outbox_store::{JobPolicy, OnFailed, Ordering, Published, RateLimit, RetryPolicy, Store};
 pub use queue::Queue;
+pub use schedule::Schedule;
 pub use worker::Worker;
 pub use worker_error::WorkerError;
 

@@ -65,7 +65,7 @@ impl<S: Clone + Send + Sync + 'static> Queue<S> {
         self
     }
 
-    /// Declares the queue's policy, which covers ordering, retries and retention.
+    /// Declares the queue's policy, which covers ordering, retries, retention and limits.
     ///
     /// When the worker starts, this replaces the whole policy in the database, so it applies to all workers
     /// of the queue. Without this call, the worker uses the stored policy, or stores the defaults if there is

@@ -14,6 +14,7 @@ use crate::connect::connect;
 use crate::internal::runner::Runner;
 use crate::internal::settings::{host_and_pid, name_problem};
 use crate::queue::Queue;
+use crate::schedule::Schedule;
 use crate::worker_error::{Cause, WorkerError};
 
 const MAX_NAME_BYTES: usize = 128;
@@ -28,7 +29,7 @@ pub struct Worker<S = ()> {
     store: Arc<dyn Store>,
     state: S,
     runner: Runner,
-    queue_problems: Vec<String>,
+    problems: Vec<String>,
 }
 
 impl Worker {
@@ -51,7 +52,7 @@ impl Worker {
     pub fn new(store: Arc<dyn Store>) -> Self {
         static NEXT_NUMBER: AtomicU64 = AtomicU64::new(1);
         let name = format!("{}-{}", host_and_pid(), NEXT_NUMBER.fetch_add(1, Ordering::Relaxed));
-        Self { store, state: (), runner: Runner::new(name, Vec::new()), queue_problems: Vec::new() }
+        Self { store, state: (), runner: Runner::new(name, Vec::new()), problems: Vec::new() }
     }
 }
 
@@ -59,19 +60,32 @@ impl<S: Clone + Send + Sync + 'static> Worker<S> {
     /// Sets the value that handlers receive as their second argument, such as a connection pool. It applies
     /// to the queues that you add after this call, and is cloned for each job.
     pub fn state<T: Clone + Send + Sync + 'static>(self, state: T) -> Worker<T> {
-        Worker { store: self.store, state, runner: self.runner, queue_problems: self.queue_problems }
+        Worker { store: self.store, state, runner: self.runner, problems: self.problems }
     }
 
     /// Adds a queue to serve.
     pub fn queue(mut self, queue: Queue<S>) -> Self {
-        self.queue_problems.extend(queue.problems());
+        self.problems.extend(queue.problems());
         let schema = self.store.jobs().and_then(JobStore::quoted_schema).map(Arc::from);
         let queue = queue.into_runner(self.state.clone(), schema);
         if self.runner.queues.iter().any(|other| other.name == queue.name) {
-            self.queue_problems
+            self.problems
                 .push(format!("queue {:?} was added twice: add all its handlers to one `Queue`", queue.name));
         }
         self.runner.queues.push(queue);
+        self
+    }
+
+    /// Adds a schedule that this worker fires. The worker does not have to serve the schedule's queue.
+    pub fn schedule(mut self, schedule: Schedule) -> Self {
+        match schedule.validate() {
+            Ok(schedule) if self.runner.schedules.iter().any(|other| other.name == schedule.name) => {
+                self.problems
+                    .push(format!("schedule {:?} was added twice: rename one of them", schedule.name));
+            }
+            Ok(schedule) => self.runner.schedules.push(schedule),
+            Err(problems) => self.problems.extend(problems),
+        }
         self
     }
 
@@ -135,10 +149,11 @@ impl<S: Clone + Send + Sync + 'static> Worker<S> {
         result.map_err(|error| WorkerError(Cause::Run(error)))
     }
 
-    /// Recovers expired leases, and then runs jobs until this worker is idle and no job can be claimed.
+    /// Recovers expired leases and fires due schedules, and then runs jobs until this worker is idle and no job can be
+    /// claimed.
     ///
     /// Use this in tests and batch scripts. It does not wait for delayed jobs or for retries that are not due.
-    /// It returns `Ok` even if jobs have failed.
+    /// It does wait for the queue's limits. It returns `Ok` even if jobs have failed.
     ///
     /// # Errors
     ///
@@ -149,9 +164,9 @@ impl<S: Clone + Send + Sync + 'static> Worker<S> {
     }
 
     fn validate(&self) -> Result<(), WorkerError> {
-        let mut problems = self.queue_problems.clone();
+        let mut problems = self.problems.clone();
         problems.extend(name_problem("name", &self.runner.name, MAX_NAME_BYTES));
-        if self.runner.queues.is_empty() {
+        if self.runner.queues.is_empty() && self.runner.schedules.is_empty() && self.problems.is_empty() {
             problems.push("the worker has no queue: add one with `Worker::queue`".to_owned());
         }
         let interval = self.runner.sweeper.interval;

@@ -1,13 +1,20 @@
 -- What operators do to events, to those of p_ids that it fits: 'retry' and 'discard' FAILED ones, 'cancel' those that wait,
 -- 'restore' what was discarded or cancelled, 'replay' delivered ones, 'copy' them as new events, 'move' those that wait or FAILED
--- to the queue p_to, 'retry-now' those in backoff. p_action is the record of it, if any. Returns how many.
+-- to the queue p_to, 'retry-now' those in backoff. 'cancel-running' also cancels running jobs, whose claims stay. p_action is the
+-- record of it, if any. Returns how many.
 create or replace function {schema}.outbox_change_events_v1(p_what text, p_ids uuid[], p_to text, p_action bigint)
   returns bigint language plpgsql
   set search_path = pg_catalog, pg_temp
   set plan_cache_mode = force_generic_plan set enable_seqscan = off set enable_bitmapscan = off set jit = off
 as $outbox$
-declare v_rows tid[]; v_waiting tid[]; v_settled tid[]; v_ids uuid[]; v_changes {schema}.outbox_changed_keys[];
+declare
+  v_rows tid[]; v_waiting tid[]; v_settled tid[]; v_ids uuid[]; v_changes {schema}.outbox_changed_keys[];
+  v_running uuid[] := '{}';
 begin
+  if p_what = 'cancel-running' then
+    -- A worker's report also locks the job before the queue.
+    v_running := {schema}.outbox_lock_running_events_v1(p_ids); p_what := 'cancel';
+  end if;
   perform {schema}.outbox_lock_events_v1(p_ids, p_to);
   v_rows := array(
     select cc from ( -- by the ids, whatever the rest says
@@ -22,7 +29,8 @@ begin
       when 'retry-now' then status = 'PENDING' and last_error is not null and available_at > now() and isfinite(available_at)
       when 'move' then queue <> p_to and (status = 'PENDING' or failed_at is not null) end);
   -- Claims of an unordered queue do not lock it: what one has taken since stays as it is.
-  v_rows := array(select ctid from {schema}.outbox_tasks where ctid = any(v_rows) and status <> 'PROCESSING' for update);
+  v_rows := array(select ctid from {schema}.outbox_tasks where ctid = any(v_rows) and status <> 'PROCESSING' for update)
+    || array(select ctid from {schema}.outbox_tasks where id = any(v_running));
   if v_rows = '{}' then return 0; end if;
   if p_action is not null then
     perform {schema}.outbox_note_action_v1(p_action, array_agg(id), array_agg(queue))

@@ -1,6 +1,6 @@
 -- Claims of a queue without order: no queue lock, any number at once, a retried row holds nothing back. The memory is that
 -- of outbox_claim_v2: transactions that commit late are found, and the entries of rows long settled are not walked.
--- As there, a NULL p_lease_ms only selects the rows, for outbox_lease_jobs_v1.
+-- As there, a NULL p_lease_ms only selects the rows, for outbox_lease_jobs_v1, and the queue's limits apply.
 create or replace function {schema}.outbox_claim_unordered_v1(
     p_queue text, p_token bigint, p_relay text, p_lease_ms bigint, p_limit int, p_bytes bigint,
     p_full boolean, p_from bigint, p_due_from timestamptz,
@@ -22,12 +22,12 @@ as $outbox$
 declare
   v_paused boolean; v_ordered boolean; v_drawn bigint; v_pick tid[]; v_missed bigint; v_n int;
   v_start bigint; v_first_ready bigint; v_first_due timestamptz; v_lo bigint; v_hi bigint;
-  -- Half of one job is none, so round up when it is the turn of ready jobs.
-  v_new_share int := (p_limit + (p_lease_ms is null and p_token % 3 = 2)::int) / 2;
+  v_new_share int; v_limited boolean; v_admitted int; v_wait_us bigint;
 begin
   perform set_config('synchronous_commit', 'off', true);
   select case when is_called then last_value else 0 end into v_drawn from {schema}.outbox_tasks_seq_seq;
-  select paused or held_until > now(), ordered into v_paused, v_ordered from {schema}.outbox_queues where queue = p_queue;
+  select paused or held_until > now(), ordered, limited into v_paused, v_ordered, v_limited from {schema}.outbox_queues
+  where queue = p_queue;
   if not found then outcome := 'Unknown'; return next; return; end if;
   if v_ordered is not false then perform {schema}.outbox_set_ordering_v1(p_queue, false); end if;
   if v_paused then outcome := 'Paused'; return next; return; end if;
@@ -37,6 +37,14 @@ begin
 
   -- What an ordered past of the queue has parked would otherwise wait for ever.
   if p_full then perform {schema}.outbox_set_ordering_v1(p_queue, false); end if;
+
+  if v_limited then
+    select * into v_admitted, v_wait_us from {schema}.outbox_admit_v1(p_queue, p_limit);
+    -- Scan even if nothing is admitted, so that an empty queue is reported as empty.
+    p_limit := greatest(v_admitted, 1);
+  end if;
+  -- Half of one job is none, so round up when it is the turn of ready jobs.
+  v_new_share := (p_limit + (p_lease_ms is null and p_token % 3 = 2)::int) / 2;
 
   with snap as materialized (select pg_current_snapshot() s, pg_current_xact_id()::text::bigint own),
   running as materialized (
@@ -130,6 +138,9 @@ begin
     return next; return;
   end if;
 
+  if v_admitted = 0 then outcome := 'Held'; next_due_us := v_wait_us; return next; return; end if;
+
+  if v_limited then perform {schema}.outbox_spend_tokens_v1(p_queue, cardinality(v_pick)); end if;
   outcome := 'Rows'; made_at := clock_timestamp(); missed := v_missed;
   return next;
   if p_lease_ms is null then

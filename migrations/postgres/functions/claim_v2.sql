@@ -12,6 +12,8 @@
 -- If p_lease_ms is NULL, the function selects jobs: at most one row per key, and none for a key with a running job. It returns
 -- only their event_ctid, and the caller passes those to outbox_lease_jobs_v1 in the same transaction. p_token % 3 is the kind
 -- of row that goes first: 0 for due rows, 1 for followers, and 2 for ready rows.
+--
+-- If only the queue's limits prevent a claim, the outcome is Held, and next_due_us is the wait_us of outbox_admit_v1.
 create or replace function {schema}.outbox_claim_v2(
     p_queue text, p_token bigint, p_relay text, p_lease_ms bigint, p_limit int, p_bytes bigint,
     p_full boolean, p_from bigint, p_due_from timestamptz,
@@ -42,7 +44,7 @@ declare
   -- A grown window is there for the others: followers fill what they leave, or they would wait for the last follower.
   v_followers_last boolean := false;
   -- So do due rows beyond half a batch: new events go out beside thousands that are tried again.
-  v_due_first int := greatest(p_rows / 2, 1);
+  v_due_first int;
   -- The queue's blocked keys, unless they are many.
   v_blocks {schema}.outbox_blocked_keys[]; v_many_blocks boolean; v_block_end bigint; v_changed boolean;
   v_released int; v_nearest bigint; v_follow tid[]; v_more boolean := false; v_cleared boolean := false;
@@ -54,9 +56,10 @@ declare
   v_lo bigint; v_hi bigint; v_n int; v_wanted int;
   v_ordered boolean; v_changed_since timestamptz; v_changes {schema}.outbox_changed_keys[];
   v_horizon bigint; v_followers_seen int;
-  v_jobs boolean := p_lease_ms is null; v_batch int := p_rows; v_most_followers int := p_limit; v_later tid[];
-  v_claimable tid[]; v_enough int := (p_rows + 3) / 4; v_max_window int := 64 * p_limit;
+  v_jobs boolean := p_lease_ms is null; v_most_followers int := p_limit; v_later tid[];
+  v_claimable tid[]; v_enough int; v_max_window int := 64 * p_limit;
   v_spread boolean := p_key_rows < p_limit; v_grown boolean := false; v_parked_busy int := 0;
+  v_limited boolean; v_admitted int; v_wait_us bigint;
   c_max_changes constant int := 2000;
 begin
   -- The last seq, read before the lock below gives this transaction its own id: every one up to here was drawn by a
@@ -66,7 +69,7 @@ begin
   select case when is_called then last_value else 0 end,
     set_config('synchronous_commit', 'off', true) || set_config('lock_timeout', '200ms', true)
   into v_drawn, v_settings from {schema}.outbox_tasks_seq_seq;
-  select paused or held_until > now(), ordered into v_paused, v_ordered from {schema}.outbox_queues
+  select paused or held_until > now(), ordered, limited into v_paused, v_ordered, v_limited from {schema}.outbox_queues
   where queue = p_queue for update skip locked;
   if not found then
     outcome := case when exists (select from {schema}.outbox_queues where queue = p_queue) then 'Busy' else 'Unknown' end;
@@ -74,10 +77,16 @@ begin
   end if;
   if v_ordered is not true then perform {schema}.outbox_set_ordering_v1(p_queue, true); end if;
   if v_paused then outcome := 'Paused'; return next; return; end if;
+  if v_limited then
+    select * into v_admitted, v_wait_us from {schema}.outbox_admit_v1(p_queue, p_rows);
+    -- Scan even if nothing is admitted, so that an empty queue is reported as empty.
+    p_rows := greatest(v_admitted, 1);
+  end if;
+  v_due_first := greatest(p_rows / 2, 1); v_enough := (p_rows + 3) / 4;
   if v_jobs then
     -- The scan limits derive from p_limit, and must not shrink to nothing when a worker wants a single job.
     p_limit := greatest(p_limit, 16); v_window := p_limit; v_max_window := greatest(p_limit, 2048); v_most_parked := 2 * v_max_window;
-    v_enough := greatest(v_enough, least(v_batch, 16), 8); v_due_first := v_batch;
+    v_enough := greatest(v_enough, least(p_rows, 16), 8); v_due_first := p_rows;
     v_followers := 1; v_most_followers := 1; v_share := p_limit;
   elsif v_spread then
     v_followers := p_key_rows; v_most_followers := p_key_rows; v_share := greatest(v_share, p_rows);
@@ -226,7 +235,7 @@ begin
     judged as materialized (
       select seen.*, b.hold_after, b.follow_from,
         case when v_jobs then case p_token % 3
-            when 0 then kind <> 'D' or late when 1 then kind <> 'F' or cc <> all(v_follow[1 : v_batch]) else kind <> 'R' end
+            when 0 then kind <> 'D' or late when 1 then kind <> 'F' or cc <> all(v_follow[1 : p_rows]) else kind <> 'R' end
           -- all of a key or none, so that its order stays
           else late or (seen.a, seen.i) in (select a, i from seen where late) end yields,
         -- waits for the head, or behind followers that wait; a row behind the last followers in flight is left as it is
@@ -263,7 +272,7 @@ begin
       from judged window o as (order by yields, seq rows unbounded preceding)),
     chosen as (
       select *, blocked and blocked_n <= v_most_parked park,
-        free and (free_n = 1 or free_n <= v_batch and weight <= p_limit and bytes <= p_bytes) pick
+        free and (free_n = 1 or free_n <= p_rows and weight <= p_limit and bytes <= p_bytes) pick
       from summed),
     sums as (
       select array_agg(cc) filter (where pick) pick, bool_or(touched) filter (where pick or park) touched,
@@ -353,6 +362,10 @@ begin
     v_cleared := true; v_more := true;
   end if;
 
+  if v_admitted = 0 and v_pick is not null then
+    outcome := 'Held'; next_due_us := v_wait_us; return next; return;
+  end if;
+
   -- xmax is set where somebody has locked a row or is changing it: then all are locked first, without his. A lock that comes
   -- later than the scan ends this claim by its timeout. To lock rows each time would be a tenth of a claim.
   if v_pick is not null and v_touched then
@@ -381,13 +394,14 @@ begin
     return next; return;
   end if;
 
+  if v_limited then perform {schema}.outbox_spend_tokens_v1(p_queue, cardinality(v_pick)); end if;
   outcome := 'Rows'; made_at := clock_timestamp(); missed := v_missed;
   more := v_free > cardinality(v_pick) or v_ready >= v_window or v_due >= v_window or v_more;
   return next;
   if v_jobs then
     -- If later jobs of the selected keys have filled the scan, park them now. A short job would otherwise unblock its key before
     -- the next claim, and no claim would get past that key's backlog. The lease creates the blocks for the parked rows.
-    if v_free < greatest(v_batch, v_enough) and greatest(v_ready, v_due) >= v_window and v_later is not null then
+    if v_free < greatest(p_rows, v_enough) and greatest(v_ready, v_due) >= v_window and v_later is not null then
       perform {schema}.outbox_claim_park_v1(p_queue, array(
         select ctid from {schema}.outbox_tasks
         where ctid = any(v_later) and aggregate_type <> 'outbox-job' and ((aggregate_type, aggregate_id) in (

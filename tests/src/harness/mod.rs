@@ -11,8 +11,8 @@ use outbox_store::contract::{Available, Harness, When, Writer};
 pub use postgres::PostgresHarness;
 pub use sqlite::SqliteHarness;
 
-const RESET_QUEUES: &str = "UPDATE outbox_queues SET paused = false, job_policy = NULL, \
-    ordered = nullif(ordered, false) WHERE paused OR job_policy IS NOT NULL";
+const RESET_QUEUES: &str = "UPDATE outbox_queues SET paused = false, job_policy = NULL, limited = false, \
+    ordered = nullif(ordered, false) WHERE paused OR limited OR job_policy IS NOT NULL";
 
 /// Extends the contract's [`Harness`] with direct SQL access and invariant checks.
 #[async_trait]

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use outbox_store::limits::LimitedQueue;
 use outbox_store::{
     Action, ActionStore, AdminStore, BlockedKey, Change, Delivery, EventFilter, EventHistory, EventState,
     EventTry, FoundEvents, JobQueueStats, OpenClaims, Payload, PostponedEvents, RelayHeartbeat, RowLock,
@@ -23,6 +24,7 @@ use uuid::Uuid;
 
 use crate::encoding::ESCAPED_PREFIX;
 use crate::error::store_error;
+use crate::limits;
 use crate::shared::Inner;
 use crate::store::PostgresStore;
 use crate::wire::{bytes_at, count, optional_time, read, time_at};
@@ -164,6 +166,10 @@ impl AdminStore for PostgresStore {
 
     async fn blocked_keys(&self, limit: u32) -> Result<Vec<BlockedKey>, StoreError> {
         diagnosis::blocked_keys(&self.inner, limit).await
+    }
+
+    async fn limits(&self) -> Result<Vec<LimitedQueue>, StoreError> {
+        limits::list(&self.inner).await
     }
 
     async fn job_stats(&self) -> Result<Vec<JobQueueStats>, StoreError> {

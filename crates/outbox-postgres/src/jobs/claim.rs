@@ -50,7 +50,7 @@ impl JobClaimer for PostgresJobClaimer {
         });
         let Some(mut response) = response.await? else { return Ok(JobsClaimed::PolicyChanged) };
         if let Some(reason) = response.nothing {
-            return Ok(JobsClaimed::Nothing(reason));
+            return Ok(self.claimer.limit_wait().map_or(JobsClaimed::Nothing(reason), JobsClaimed::Limited));
         }
         self.turn = (self.turn + 1) % TURNS;
         response.rows.retain(|row| !matches!(row.try_get("deferred"), Ok(Some("ok"))));

@@ -14,6 +14,7 @@ use sqlx::Row;
 
 use crate::claim::PostgresClaimer;
 use crate::idle_poller::IdlePoller;
+use crate::limits;
 use crate::shared::Inner;
 use crate::wire::read;
 
@@ -44,6 +45,7 @@ impl JobStore for Jobs {
             .bind(expected)
             .bind(policy.map(JobPolicy::to_json))
             .bind(policy.is_some_and(|policy| policy.changes_ordering(expected)));
+        let query = limits::bind(query, policy.map(JobPolicy::limits).unwrap_or_default());
         let rows = inner.rows(&inner.quick, query).await?;
         Ok(match read(&rows, |row| Ok((row.try_get("running")?, row.try_get("replaced")?)))?[..] {
             [(true, _)] => PolicyChange::JobsRunning,

@@ -8,9 +8,10 @@ use uuid::Uuid;
 
 use super::advance_seq::AdvanceSeqArgs;
 use super::announce;
-use super::change_args::{ActionsArgs, ChangeArgs, MoveArgs, QueueArgs, ReplayArgs};
+use super::change_args::{ActionsArgs, CancelArgs, ChangeArgs, MoveArgs, QueueArgs, ReplayArgs};
 use super::init::InitArgs;
 use super::out::Format;
+use super::schedules::SchedulesArgs;
 use super::selection::{self, FILTER_HEADING, FilterArgs, Status};
 use super::work::WorkArgs;
 use crate::command::decode_arguments;
@@ -177,6 +178,8 @@ Workers report their results every 10 seconds, and when they exit.")]
         #[arg(long, value_name = "FORMAT", default_value = "table")]
         format: Format,
     },
+    /// List the configured cron schedules with their last and next ticks
+    Schedules(SchedulesArgs),
     /// Serve the web console
     #[command(after_help = "\
 To serve the console from `outbox run` instead, set `console.listen`.
@@ -224,9 +227,10 @@ Example:
 Relays claim nothing from the affected queues while the command runs. Afterwards, later events with the same key are delivered.
 The exit code is 1 if a selected event was already delivered or in flight.
 
-Example:
-  outbox cancel --type OrderCreated --since 14:00")]
-    Cancel(ChangeArgs),
+Examples:
+  outbox cancel --type OrderCreated --since 14:00
+  outbox cancel --running --id 0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90")]
+    Cancel(CancelArgs),
     /// Move waiting or failed events to another queue
     #[command(after_help = "\
 Example:
@@ -273,13 +277,14 @@ impl Command {
             | Self::Migrate(MigrateCommand::Status { format })
             | Self::Config(ConfigCommand::Show { format }) => *format,
             Self::List(args) => args.format,
+            Self::Schedules(args) => args.format,
             Self::Show(args) => args.format,
             Self::Actions(args) => args.format,
             Self::AdvanceSeq(args) => args.format,
             Self::Replay(ReplayArgs { change, .. })
             | Self::Move(MoveArgs { change, .. })
             | Self::RetryNow(change)
-            | Self::Cancel(change) => change.format,
+            | Self::Cancel(CancelArgs { change, .. }) => change.format,
             Self::Pause(args) | Self::Resume(args) | Self::Forget(args) => args.format,
             Self::Failed(command) => match command {
                 FailedCommand::List { format, .. } | FailedCommand::Groups { format, .. } => *format,

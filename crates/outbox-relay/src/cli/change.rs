@@ -68,11 +68,30 @@ pub(super) async fn change(
     let options = BulkOptions { who: &bulk::operator_name(), filter: &recorded, command: &command, rate };
     let action = run(admin, bulk::start(admin, &kind, ids, 0, &options).await?).await?;
     let in_flight = match kind {
-        Change::Cancel | Change::Move { .. } if group.is_none() => bulk::in_flight(admin, &filter).await?,
+        Change::Cancel | Change::CancelRunning | Change::Move { .. } if group.is_none() => {
+            bulk::in_flight(admin, &filter).await?
+        }
         _ => 0,
     };
+    if in_flight > 0 && args.format == Format::Table {
+        note_running_jobs(&*store, &kind, &filter).await?;
+    }
     store.close().await;
     report(args.format, &action, in_flight, missing(&kind, &filter, &action))
+}
+
+/// Explains how a cancel treats running jobs, after it has left events in flight.
+async fn note_running_jobs(store: &dyn Store, kind: &Change, filter: &EventFilter) -> Result<(), Failure> {
+    let queues = job_queues(store).await?;
+    let has_jobs = queues.iter().any(|queue| filter.queue.as_ref().is_none_or(|name| *name == queue.name));
+    match kind {
+        Change::Cancel if has_jobs => out::note("To cancel running jobs too, add --running."),
+        Change::CancelRunning => out::note(
+            "--running cannot cancel an event that is being sent to a sink, or a job that an open transaction has locked or acked.",
+        ),
+        _ => {}
+    }
+    Ok(())
 }
 
 /// Returns the ids of the events to change, after checking that the change is safe.
@@ -122,7 +141,7 @@ async fn resume(
     let runner = bulk::resume(admin, &view, action, out::note).await?;
     let action = run(admin, runner.with_interval(bulk::interval(rate))).await?;
     // Events that these changes have processed no longer match the filter, so any that do are new.
-    if action.state == ActionState::Done && matches!(kind, Change::Cancel | Change::Discard) {
+    if action.state == ActionState::Done && (kind.is_cancel() || *kind == Change::Discard) {
         let filter = args.events.filter(vec![EventState::Waiting, EventState::Failed]);
         let new = bulk::select(admin, kind, &filter, args.events.group.as_deref()).await?;
         if !new.is_empty() {
@@ -140,7 +159,7 @@ fn print_dry_run(format: Format, kind: &Change, events: u64) -> Result<(), Failu
     match format {
         Format::Json => out::json(&json!({ "events": events })),
         Format::Table => {
-            out::line(format_args!("Would {}", proposed_action(kind.name(), events).to_lowercase()))
+            out::line(format_args!("Would {}", proposed_action(kind.action_name(), events).to_lowercase()))
         }
     }
 }
@@ -199,7 +218,7 @@ fn confirm(kind: &Change, count: u64) -> Result<bool, Failure> {
     if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
         return Ok(true);
     }
-    out::ask(format_args!("{}? [y/N] ", proposed_action(kind.name(), count)));
+    out::ask(format_args!("{}? [y/N] ", proposed_action(kind.action_name(), count)));
     let mut result = String::new();
     io::stdin().lock().read_line(&mut result).map_err(anyhow::Error::from)?;
     Ok(["y", "yes"].contains(&result.trim().to_lowercase().as_str()))
@@ -215,6 +234,7 @@ fn missing(kind: &Change, filter: &EventFilter, action: &Action) -> Option<Strin
     let state = match kind {
         Change::Retry | Change::Discard => "failed",
         Change::Cancel => "waiting",
+        Change::CancelRunning => "waiting or running",
         Change::RetryNow => "waiting for a retry",
         Change::Restore => "discarded or cancelled",
         Change::Replay | Change::Copy => "delivered",

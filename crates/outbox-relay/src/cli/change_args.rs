@@ -35,6 +35,16 @@ pub(super) struct ChangeArgs {
 }
 
 #[derive(Debug, Args)]
+pub(super) struct CancelArgs {
+    #[command(flatten)]
+    pub(super) change: ChangeArgs,
+
+    /// Also cancel running jobs. Their workers stop them at the next heartbeat
+    #[arg(long)]
+    pub(super) running: bool,
+}
+
+#[derive(Debug, Args)]
 pub(super) struct ReplayArgs {
     #[command(flatten)]
     pub(super) change: ChangeArgs,

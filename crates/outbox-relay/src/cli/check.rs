@@ -123,8 +123,12 @@ fn wrapped([state, what, detail]: &[String; 3], width: usize) -> Vec<String> {
 
 fn configuration(settings: &ResolvedConfig, view: Option<&View>) -> Finding {
     let names = settings.queue_names();
-    if !names.is_empty() {
-        Finding::passed("configuration", format!("queues: {}", names.join(", ")))
+    let schedules = settings.schedules.iter().map(|schedule| schedule.name.as_str()).collect();
+    let lists =
+        [("queues", names), ("schedules", schedules)].into_iter().filter(|(_, names)| !names.is_empty());
+    let lists: Vec<String> = lists.map(|(kind, names)| format!("{kind}: {}", names.join(", "))).collect();
+    if !lists.is_empty() {
+        Finding::passed("configuration", lists.join("; "))
     } else if view.is_some_and(|view| !view.jobs.is_empty()) {
         Finding::passed("configuration", "no queue is configured; job queues need no configuration")
     } else {

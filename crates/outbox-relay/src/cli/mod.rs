@@ -25,6 +25,7 @@ mod queues;
 mod reference;
 mod relays;
 mod run;
+mod schedules;
 mod selection;
 mod shell;
 mod show;
@@ -153,6 +154,7 @@ async fn execute(cli: Cli) -> Result<(), Failure> {
         Command::Relays { format } => relays::relays(&settings, format).await,
         Command::Workers { format } => jobs::workers(&settings, format).await,
         Command::Jobs { queue, format } => jobs::jobs(&settings, queue.as_deref(), format).await,
+        Command::Schedules(args) => schedules::schedules(&settings, &args).await,
         Command::List(args) => events::list(&settings, args).await,
         Command::Show(args) => events::show(&settings, args).await,
         Command::Replay(args) => {
@@ -160,7 +162,10 @@ async fn execute(cli: Cli) -> Result<(), Failure> {
             change::change(&settings, kind, &args.change, args.rate).await
         }
         Command::RetryNow(args) => change::change(&settings, Change::RetryNow, &args, None).await,
-        Command::Cancel(args) => change::change(&settings, Change::Cancel, &args, None).await,
+        Command::Cancel(args) => {
+            let kind = if args.running { Change::CancelRunning } else { Change::Cancel };
+            change::change(&settings, kind, &args.change, None).await
+        }
         Command::Move(args) => {
             change::change(&settings, Change::Move { to: args.to }, &args.change, None).await
         }

@@ -58,6 +58,12 @@ pub(super) async fn forget(settings: &ResolvedConfig, args: &QueueArgs) -> Resul
         )
         .into());
     }
+    if is_in_use && view.limits.iter().any(|limited| limited.queue == queue) {
+        return Err(anyhow!(
+            "cannot remove queue {queue:?}: it is still in use, and removing it would lift its limits. First remove it from the configuration, and stop its relays and workers"
+        )
+        .into());
+    }
     let deleted = if is_empty && !is_in_use { delete_settled(&*store, queue).await? } else { 0 };
     // An earlier release may have removed the queue and left its events.
     if stats.is_some() || deleted == 0 {

@@ -11,9 +11,9 @@ use super::args::Cli;
 fn the_cli_reference_is_up_to_date() {
     let mut root = Cli::command().disable_help_subcommand(true);
     root.build();
-    // Read the shared options from `cancel`, because that command has all of them and no others.
-    let cancel = root.find_subcommand("cancel").expect("`cancel` is a subcommand");
-    let (filters, changes): (Vec<&Arg>, Vec<&Arg>) = local_arguments(cancel)
+    // Read the shared options from `retry-now`, because that command has all of them and no others.
+    let retry_now = root.find_subcommand("retry-now").expect("`retry-now` is a subcommand");
+    let (filters, changes): (Vec<&Arg>, Vec<&Arg>) = local_arguments(retry_now)
         .filter(|arg| arg.get_id() != "format")
         .partition(|arg| arg.get_help_heading().is_some() && arg.get_id() != "all");
     let globals: Vec<&Arg> = root.get_arguments().filter(|arg| arg.is_global_set()).collect();

@@ -25,7 +25,7 @@ pub(super) async fn run(
     console: Option<ConsoleSettings>,
     args: RunArgs,
 ) -> Result<(), Failure> {
-    if settings.queue_names().is_empty() {
+    if settings.queue_names().is_empty() && settings.schedules.is_empty() {
         return Err(ConfigError::from(database::NO_QUEUE.to_owned()).into());
     }
     database::check_files(&settings.store)?;
@@ -145,6 +145,7 @@ fn build_relay(
 ) -> Result<Relay, ConfigError> {
     let mut builder = Relay::builder(&settings.relay, store)
         .job_queues(settings.job_queues.clone())
+        .schedules(settings.schedules.clone())
         .sweeper(settings.sweeper())
         .shutdown_grace(settings.shutdown_grace);
     for (name, sink, envelope) in sinks {

@@ -31,11 +31,12 @@ impl CommandLine {
         Self { subcommand, operand: None, options: Vec::new() }
     }
 
-    /// Creates the command line that performs an action. `name` is the action's name in the audit log.
+    /// Creates the command line that performs an action. `name` is the name of its change, or its name in the audit log.
     pub(crate) fn for_action(name: &str) -> Self {
         match name {
             "retry" | "discard" | "restore" => Self::new(&format!("failed {name}")),
             "copy" => Self::new("replay --new-ids"),
+            "cancel-running" => Self::new("cancel").flag("running", true),
             _ => Self::new(name),
         }
     }

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use bytesize::ByteSize;
 use figment::value::Dict;
-use outbox_store::{OnFailed, Ordering, Published};
+use outbox_store::{OnFailed, Ordering, Published, RateLimit};
+use outbox_worker::internal::schedule::ScheduleOptions;
 use serde::{Deserialize, Serialize};
 
 use super::console::ConsoleConfig;
@@ -23,6 +24,8 @@ pub(crate) struct FileConfig {
     pub(crate) queues: BTreeMap<String, QueueOptions>,
     /// The sinks by name. The options of each sink depend on its `type`.
     pub(crate) sinks: BTreeMap<String, Dict>,
+    /// The cron schedules that this process fires, by name.
+    pub(crate) schedules: BTreeMap<String, ScheduleOptions>,
     /// The settings for recovering expired claims and deleting old events.
     pub(crate) sweeper: SweeperOptions,
     /// The settings for the health and metrics endpoints.
@@ -77,6 +80,12 @@ pub(crate) struct QueueOptions {
     pub(crate) max_retries: u32,
     /// The backoff between retries.
     pub(crate) retry: Backoff,
+    /// The maximum number of claimed events or running jobs, in all processes together.
+    #[serde(with = "outbox_store::limits::or_off")]
+    pub(crate) max_in_flight: Option<u32>,
+    /// The maximum rate at which all processes together claim events or jobs.
+    #[serde(with = "outbox_store::limits::or_off")]
+    pub(crate) rate_limit: Option<RateLimit>,
 }
 
 impl Default for QueueOptions {
@@ -97,6 +106,8 @@ impl Default for QueueOptions {
             on_failed: policy.on_failed,
             max_retries: policy.max_retries,
             retry: Backoff::default(),
+            max_in_flight: None,
+            rate_limit: None,
         }
     }
 }

@@ -11,6 +11,13 @@ use super::layers::{self, Layer};
 use super::secrets::{resolve_secret_files, secret_files};
 use super::{read, spelling};
 
+/// Variables that earlier releases ignored, and that would now be taken for an invalid table. Each comes with the
+/// variable that the user may have meant.
+const IGNORED_VARIABLES: [(&str, &str); 2] = [
+    ("OUTBOX_WORKERS", "OUTBOX_QUEUES__NAME__WORKERS"),
+    ("OUTBOX_SCHEDULES", "OUTBOX_SCHEDULES__NAME__CRON"),
+];
+
 /// A parsed configuration that has not been validated yet, with the origin of each value.
 #[derive(Clone, Debug)]
 pub(crate) struct LoadedConfig {
@@ -70,14 +77,16 @@ impl LoadedConfig {
             Some(Err(error)) => problems.extend(error.problems),
             None => {}
         }
-        // Earlier releases ignored this variable, so it must not be taken for an invalid `[workers]` table.
-        let (ignored, environment): (Vec<_>, Vec<_>) =
-            environment.partition(|(name, _)| name == "OUTBOX_WORKERS");
-        if ignored.iter().any(|(_, value)| !value.is_empty()) {
-            warnings.push(
-                "OUTBOX_WORKERS is not a known setting and is ignored: did you mean OUTBOX_QUEUES__NAME__WORKERS?"
-                    .to_owned(),
-            );
+        let mut environment: Vec<_> = environment.collect();
+        for (variable, intended) in IGNORED_VARIABLES {
+            for _ in environment
+                .extract_if(.., |(name, _)| name == variable)
+                .filter(|(_, value)| !value.is_empty())
+            {
+                warnings.push(format!(
+                    "{variable} is not a known setting and is ignored: did you mean {intended}?"
+                ));
+            }
         }
         let has_database_url =
             environment.iter().any(|(name, value)| name == "DATABASE_URL" && !value.is_empty());

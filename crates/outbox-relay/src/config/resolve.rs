@@ -9,8 +9,10 @@ use figment::error::{Actual, Kind as ErrorKind};
 use figment::value::{Dict, Tag, Value};
 use outbox_sinks::SinkSpec;
 use outbox_sinks::secret::SecretUrl;
+use outbox_store::limits::QueueLimits;
 use outbox_store::{Database, JobPolicy, QueuePolicy};
 use outbox_sweeper::SweeperSettings;
+use outbox_worker::internal::schedule::ValidSchedule;
 use outbox_worker::internal::settings::{backoff_problems, host_and_pid};
 use serde::Deserialize;
 
@@ -36,6 +38,8 @@ pub(crate) struct ResolvedConfig {
     pub(crate) queues: Vec<ResolvedQueue>,
     /// The policies of the queues that have `workers = true`, by queue name.
     pub(crate) job_queues: BTreeMap<String, JobPolicy>,
+    /// The cron schedules, sorted by name.
+    pub(crate) schedules: Vec<ValidSchedule>,
     /// The HTTP API for workers.
     pub(crate) workers: WorkersConfig,
     /// The sinks by name.
@@ -106,6 +110,15 @@ impl LoadedConfig {
                 queues.extend(push_queue(name, queue, self, &mut problems));
             }
         }
+        let mut schedules = Vec::new();
+        for (name, options) in &config.schedules {
+            match ValidSchedule::new(name, options.clone()) {
+                Ok(schedule) => schedules.push(schedule),
+                Err(found) => {
+                    problems.extend(found.iter().map(|problem| format!("schedules.{name}.{problem}")))
+                }
+            }
+        }
         let listen = listen::parse("http.listen", &config.http.listen, &HttpOptions::default().listen)
             .map_err(|error| problems.extend(error.problems));
         if let Err(error) = config.workers.address() {
@@ -122,6 +135,7 @@ impl LoadedConfig {
             store,
             queues,
             job_queues,
+            schedules,
             workers: config.workers.clone(),
             sinks,
             sweep_interval: config.sweeper.interval,
@@ -325,7 +339,9 @@ fn job_policy(
             .map(humantime::format_duration);
         problems.push(format!("queues.{name}.lease = \"{lease}\": in a job queue it must be {min} to {max}"));
     }
-    JobPolicy::from_parts(&policy(name, queue), queue.retry.policy())
+    let mut policy = JobPolicy::from_parts(&policy(name, queue), queue.retry.policy());
+    (policy.max_in_flight, policy.rate_limit) = (queue.max_in_flight, queue.rate_limit);
+    policy
 }
 
 fn push_queue(
@@ -352,6 +368,7 @@ fn push_queue(
         destination: queue.destination.clone(),
         publish_timeout: queue.publish_timeout,
         retry: queue.retry.clone(),
+        limits: Some(QueueLimits::new(queue.max_in_flight, queue.rate_limit)),
     };
     check_lease(name, &settings, problems);
     (problems.len() == before).then_some(settings)

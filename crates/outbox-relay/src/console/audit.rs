@@ -106,7 +106,7 @@ impl Entry {
         let (queue, policy) = policy_change(action).unzip();
         let (is_done, total) = (action.state == ActionState::Done, action.total.unwrap_or(action.events));
         let title = match (action.what.as_str(), queue) {
-            (_, Some(queue)) => format!("Changed the job policy of {queue}"),
+            (_, Some(queue)) => format!("Changed the policy of {queue}"),
             ("forget", _) => format!("Removed queue {}", action.filter),
             (what @ ("pause" | "resume"), _) => format!("{}d {}", capitalized(what), action.filter),
             _ if is_done => summary(action),

@@ -70,7 +70,7 @@ impl ChangeRequest {
             return Err(bad_request(title, "Nothing was changed."));
         }
         // Like their commands, these changes take events in two states. A move thus keeps a key together.
-        if matches!(change, Change::Move { .. } | Change::Cancel) {
+        if change.to().is_some() || change.is_cancel() {
             filter.states.clear();
         }
         // Exclude events that arrive while the operator is reading the confirmation page.
@@ -205,7 +205,7 @@ pub(super) async fn question(
         let text = format!("Nothing was changed. {}", applies_to(&request.change));
         return Ok(render("message.html", Banner::new("look", "No matching events.", text), context! {}));
     }
-    let mut proposal = proposed_action(request.change.name(), count as u64);
+    let mut proposal = proposed_action(request.change.action_name(), count as u64);
     let targets = request.needs_target().then(|| {
         let known = view.queues.iter().map(|queue| &queue.queue).chain(&view.configured.queues);
         known.filter(|name| Some(*name) != request.filter.queue.as_ref()).collect::<BTreeSet<_>>()
@@ -232,6 +232,7 @@ fn applies_to(change: &Change) -> &'static str {
         Change::Retry | Change::Discard => "This action applies to failed events.",
         Change::RetryNow => "This action applies to events that are waiting for a retry.",
         Change::Cancel => "This action applies to waiting events.",
+        Change::CancelRunning => "This action applies to waiting events and running jobs.",
         Change::Restore => "This action applies to discarded and cancelled events.",
         Change::Replay | Change::Copy => "This action applies to delivered events.",
         _ => "This action applies to both waiting and failed events.",
@@ -248,6 +249,9 @@ pub(super) fn effect(change: &Change, count: u64) -> &'static str {
         }
         (Change::Discard | Change::Cancel, _) => {
             "These events will not be delivered. Later events with the same key will still be delivered. You can undo this in the audit log until retention deletes the events."
+        }
+        (Change::CancelRunning, _) => {
+            "A running job is stopped at its worker's next heartbeat, and is not retried. Work that it has already done is not undone. To run a cancelled job again, undo this in the audit log."
         }
         (Change::Restore, _) => {
             "A discarded event returns to the failed list. A cancelled event is queued for delivery."

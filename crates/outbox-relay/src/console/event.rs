@@ -35,7 +35,7 @@ pub(super) async fn page(console: ConsoleRequest, Path(id): Path<String>) -> Pag
     let chain: Vec<Link> = found.key.iter().map(|other| Link::of(other, id)).collect();
     let job = found.job(&view);
     let values = context! {
-        buttons => buttons(event),
+        buttons => buttons(event, found.history.run.is_some()),
         command => why.command,
         story => history_entries(&found, job.is_some()),
         payload => payload(&found.history.payload, found.history.content_type.as_deref(), console.settings.payloads),
@@ -62,7 +62,7 @@ struct Button {
     ask: Option<String>,
 }
 
-fn buttons(event: &StoredEvent) -> Vec<Button> {
+fn buttons(event: &StoredEvent, is_running_job: bool) -> Vec<Button> {
     let id = event.id;
     let button = |label, what: &str| Button {
         label,
@@ -85,6 +85,7 @@ fn buttons(event: &StoredEvent) -> Vec<Button> {
                 .chain([confirmed("Cancel event", "cancel"), with_options("Move", "move")])
                 .collect()
         }
+        EventState::InFlight if is_running_job => vec![confirmed("Cancel running job", "cancel-running")],
         EventState::Discarded => vec![button("Restore", "restore")],
         EventState::Delivered => vec![confirmed("Replay", "replay")],
         _ => Vec::new(),

@@ -222,6 +222,7 @@ fn flow(state: QueueState) -> (&'static str, &'static str, &'static str, &'stati
         QueueState::Paused => ("paused", "delivery paused to", "paused", "warn"),
         QueueState::NoWorker => ("nobody", "is waiting for", "no worker is running", "warn"),
         QueueState::NoRelay => ("nobody", "is served by", "no relay serves this queue", "warn"),
+        QueueState::Limited => ("blocked", "delivers within its limits to", "waiting for its limit", "warn"),
         QueueState::SinkUnavailable | QueueState::Locked | QueueState::DatabaseError => {
             ("refused", "cannot deliver to", state.label(), "bad")
         }

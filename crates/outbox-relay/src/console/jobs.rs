@@ -1,4 +1,4 @@
-//! The Jobs page: job queues, their workers, and the recent results and wait times of each queue.
+//! The Jobs page: job queues, their workers, the schedules, and the recent results and wait times of each queue.
 
 use std::time::Duration;
 
@@ -11,8 +11,10 @@ use crate::operate::format::{counted, number, sentence};
 use crate::operate::job_queue::JobQueueView;
 use crate::operate::job_reasons::work_command;
 use crate::operate::job_tables::{self, COUNTS_NOTE, TYPE_HEADINGS, WORKER_HEADINGS};
+use crate::operate::limit_reasons::limited;
 use crate::operate::reason::Severity;
 use crate::operate::reasons::reasons;
+use crate::operate::schedule_view::{SCHEDULE_HEADINGS, ScheduleView};
 use crate::operate::view::View;
 
 /// The bars of the wait distribution, each with its upper bound.
@@ -34,6 +36,8 @@ pub(super) async fn page(console: ConsoleRequest) -> PageResult {
     let values = context! {
         queues,
         workers,
+        schedules => view.schedules.iter().map(ScheduleView::row).collect::<Vec<_>>(),
+        schedule_headings => SCHEDULE_HEADINGS,
         worker_headings => WORKER_HEADINGS,
         type_headings => TYPE_HEADINGS,
         counts_note => COUNTS_NOTE,
@@ -42,17 +46,18 @@ pub(super) async fn page(console: ConsoleRequest) -> PageResult {
 }
 
 fn banner(view: &View, workers: u64) -> Banner {
-    if view.jobs.is_empty() {
-        let text = format!("To run background jobs, start a worker with: {}", work_command("QUEUE"));
-        return Banner::new("new", "No job queues yet.", text);
-    }
     let problem = reasons(view).into_iter().find(|reason| {
         reason.severity != Severity::Notice
-            && reason.queue.as_ref().is_none_or(|queue| view.jobs.contains_key(queue))
+            && (reason.code == "schedule-late"
+                || reason.queue.as_ref().map_or(!view.jobs.is_empty(), |queue| view.jobs.contains_key(queue)))
     });
     if let Some(problem) = problem {
         let icon = if problem.severity == Severity::Stopped { "bad" } else { "warn" };
         return Banner::new(icon, sentence(&problem.title), problem.text);
+    }
+    if view.jobs.is_empty() {
+        let text = format!("To run background jobs, start a worker with: {}", work_command("QUEUE"));
+        return Banner::new("new", "No job queues yet.", text);
     }
     let types = || view.jobs.values().flat_map(|queue| queue.report.types.values());
     let text = format!(
@@ -77,6 +82,7 @@ fn queue_values(view: &View, queue: &JobQueueView) -> Value {
     context! {
         name => queue.stats.queue,
         paused => stats.paused,
+        limited => limited(view, &stats).is_some(),
         workers => queue.workers.len(),
         running => queue.stats.running,
         waiting => stats.pending,

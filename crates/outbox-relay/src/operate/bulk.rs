@@ -21,8 +21,8 @@ pub(super) const PAGE_SIZE: u32 = 5_000;
 fn states(change: &Change) -> &'static [EventState] {
     match change {
         Change::Retry | Change::Discard => &[EventState::Failed],
-        // An event in flight cannot be cancelled, but it returns to the queue if its delivery fails.
-        Change::Cancel => &[EventState::Waiting, EventState::InFlight],
+        // An event that cannot be cancelled in flight returns to the queue if its delivery fails.
+        Change::Cancel | Change::CancelRunning => &[EventState::Waiting, EventState::InFlight],
         Change::RetryNow => &[EventState::Waiting],
         Change::Restore => &[EventState::Discarded],
         Change::Replay | Change::Copy => &[EventState::Delivered],
@@ -112,11 +112,11 @@ pub(crate) async fn start(
     skipped: u64,
     options: &BulkOptions<'_>,
 ) -> anyhow::Result<Runner> {
-    if *change == Change::Cancel {
+    if change.is_cancel() {
         // The oldest events may be in flight. Cancelling them last gives them time to return to the queue.
         ids.reverse();
     }
-    let mut new = new_action(change.name(), options);
+    let mut new = new_action(change.action_name(), options);
     new.skipped = skipped;
     Runner::open(action_store(admin)?, new, &[(change.clone(), ids)]).await
 }

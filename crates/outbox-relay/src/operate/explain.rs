@@ -7,8 +7,9 @@ use outbox_store::{
 use super::filter::{key_text, resolve_key, state_label};
 use super::format::{counted, duration, events_waiting, number, sentence, since, timestamp};
 use super::job_details::{JobDetails, hide_markers, is_snoozed};
+use super::limit_reasons::limited;
 use super::lock_reasons::unlock_advice;
-use super::reason::{Explanation, Severity};
+use super::reason::{Explanation, Reason, Severity};
 use super::reasons::reasons;
 use super::view::{SEARCH_WINDOW, View, with_timeout};
 use crate::command::CommandLine;
@@ -212,7 +213,12 @@ impl EventDetails {
                 }
             }
             (Some(own), None) => own,
-            (None, None) => self.why_unclaimed(view, name),
+            (None, None) => match view.queue(&event.queue).and_then(|queue| limited(view, queue)) {
+                Some(Reason { title, text, command, .. }) => {
+                    Explanation { title: format!("{name} is waiting. {title}"), text, command }
+                }
+                None => self.why_unclaimed(view, name),
+            },
         }
     }
 

@@ -6,6 +6,7 @@ use outbox_store::QueueStats;
 
 use super::format::{counted, duration, number};
 use super::job_queue::JobQueueView;
+use super::limit_reasons::mention_limits;
 use super::reason::{Reason, Severity};
 use super::view::View;
 use crate::command::CommandLine;
@@ -33,9 +34,9 @@ pub(super) fn job_reasons(view: &View, queue: &QueueStats, jobs: &JobQueueView) 
         Some(if jobs.workers.is_empty() {
             no_worker(view, queue, due_for)
         } else if jobs.stats.running == 0 {
-            workers_idle(queue, due_for)
+            mention_limits(view, queue, workers_idle(queue, due_for))
         } else {
-            workers_busy(queue, jobs, due_for)
+            mention_limits(view, queue, workers_busy(queue, jobs, due_for))
         })
     });
     let notices = [last_attempt(jobs), long_running(jobs), priority_ignored(jobs)];
@@ -149,7 +150,7 @@ fn last_attempt(JobQueueView { stats, .. }: &JobQueueView) -> Option<Reason> {
 fn long_running(JobQueueView { stats, .. }: &JobQueueView) -> Option<Reason> {
     let (id, time) = stats.longest_run.filter(|(_, time)| *time >= LONG_RUN_THRESHOLD)?;
     let title = format!("Queue {:?}: a job has been running for {}", stats.queue, duration(time));
-    let text = "Its lease has not expired. If the job should not take this long, restart its worker and set a timeout.";
+    let text = "Its lease has not expired. If the job should not take this long, stop it with `outbox cancel --running` and set a timeout.";
     let reason = Reason::new("long-running", Severity::Notice, title, text.to_owned());
     Some(reason.command(&CommandLine::new("show").operand(id)))
 }

@@ -79,7 +79,7 @@ impl Reason {
     /// an operator's attention.
     pub(crate) fn is_delay(&self) -> bool {
         self.severity != Severity::Notice
-            || ["no-relay", "no-progress", "retried-key", "action-running", "database-error"]
+            || ["no-relay", "no-progress", "retried-key", "action-running", "database-error", "limited"]
                 .contains(&self.code)
     }
 

@@ -13,6 +13,7 @@ use super::format::{counted, duration, events, events_waiting, since};
 use super::job_queue::JobQueueView;
 use super::job_reasons::job_reasons;
 use super::key_reasons::key_reasons;
+use super::limit_reasons::{limited, mention_limits};
 pub(crate) use super::lock_reasons::table_lock;
 use super::lock_reasons::{row_locks, table_locks};
 use super::reason::{Reason, Remedy, Severity};
@@ -20,6 +21,7 @@ use super::relay_reasons::{
     CLAIM_THRESHOLD, database_errors, missing_relay, misspelt, stalled, stuck_claims,
 };
 use super::retry_reasons::retry_reasons;
+use super::schedule_reasons::late_schedules;
 use super::sink_reasons::sink_down;
 use super::view::View;
 use crate::command::CommandLine;
@@ -28,7 +30,7 @@ use crate::command::CommandLine;
 const BACKLOG_THRESHOLD: Duration = Duration::from_secs(60);
 
 /// The problems that a table lock causes. For example, a relay cannot send heartbeats while SQLite is locked.
-const LOCK_SYMPTOMS: [&str; 11] = [
+const LOCK_SYMPTOMS: [&str; 12] = [
     "no-relay",
     "unresponsive-relay",
     "database-error",
@@ -40,6 +42,7 @@ const LOCK_SYMPTOMS: [&str; 11] = [
     "no-worker",
     "workers-idle",
     "workers-busy",
+    "schedule-late",
 ];
 
 /// Returns all problems that affect delivery. Table locks come first, and then the most severe problems.
@@ -50,11 +53,12 @@ pub(crate) fn reasons(view: &View) -> Vec<Reason> {
         let is_explained =
             reasons.iter().any(|reason| reason.is_delay() && reason.queue.as_ref() == Some(&queue.queue));
         if !is_explained && !view.jobs.contains_key(&queue.queue) {
-            reasons.extend(unexplained_delay(view, queue));
+            reasons.extend(unexplained_delay(view, queue).map(|reason| mention_limits(view, queue, reason)));
         }
         reasons.extend(failed(queue));
     }
     advise_move_before_resume(&mut reasons);
+    reasons.extend(late_schedules(view));
     reasons.extend(stalled(view));
     reasons.extend(unfinished_actions(view));
     reasons.sort_by_key(|reason| (reason.severity, std::cmp::Reverse(reason.waiting)));
@@ -118,11 +122,12 @@ fn queue_reasons(view: &View, queue: &QueueStats) -> Vec<Reason> {
             reasons.extend(stuck_claims(view, queue));
         }
     }
-    let cancel = running_cancel(view, queue);
-    if !locks.is_empty() || cancel.is_some() {
+    let (cancel, limit) = (running_cancel(view, queue), limited(view, queue));
+    if !locks.is_empty() || cancel.is_some() || limit.is_some() {
         reasons.retain(|reason| !["workers-idle", "workers-busy"].contains(&reason.code));
     }
     reasons.extend(cancel);
+    reasons.extend(limit);
     reasons.extend(locks);
     reasons.extend(key_reasons(view, queue));
     reasons.extend(retry_reasons(view, queue));

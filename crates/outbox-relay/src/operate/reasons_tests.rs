@@ -40,6 +40,7 @@ fn view(queues: Vec<QueueStats>, relays: Vec<RelayView>) -> View {
         queues: vec!["orders".to_owned()],
         job_queues: Vec::new(),
         destinations: BTreeMap::new(),
+        schedules: BTreeMap::new(),
         sweep_interval: Duration::from_secs(5),
     };
     View { queues, relays, ..View::empty(configured) }

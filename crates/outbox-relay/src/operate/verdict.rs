@@ -85,6 +85,7 @@ pub(crate) enum QueueState {
     DestinationUnavailable,
     KeysBlocked,
     Retrying,
+    Limited,
     Delayed,
     /// The queue is being served, and nothing delays its events.
     Enabled,
@@ -93,10 +94,11 @@ pub(crate) enum QueueState {
 impl QueueState {
     pub(crate) fn of(view: &View, reasons: &[Reason], queue: &QueueStats) -> Self {
         let name = queue.queue.as_str();
-        // An unfinished action or a lock on an auxiliary table does not delay any particular queue.
+        // An unfinished action, a late schedule or a lock on an auxiliary table does not delay a queue's events.
         let own = || {
             reasons.iter().filter(|reason| {
                 reason.is_delay()
+                    && reason.code != "schedule-late"
                     && view.affects(reason, name)
                     && (reason.queue.is_some() || reason.severity == Severity::Stopped)
             })
@@ -113,6 +115,7 @@ impl QueueState {
             () if has(&["destination"]) => Self::DestinationUnavailable,
             () if has(&["blocked-key", "headless-key"]) => Self::KeysBlocked,
             () if has(&["retried-key"]) => Self::Retrying,
+            () if has(&["limited"]) => Self::Limited,
             () if own().next().is_some() => Self::Delayed,
             () => Self::Enabled,
         }
@@ -130,6 +133,7 @@ impl QueueState {
             Self::DestinationUnavailable => "destination unavailable",
             Self::KeysBlocked => "keys blocked",
             Self::Retrying => "retrying",
+            Self::Limited => "limited",
             Self::Delayed => "delayed",
             Self::Enabled => "enabled",
         }

@@ -4,16 +4,19 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use outbox_schema::KEYLESS_JOB_TYPE;
+use outbox_store::limits::LimitedQueue;
 use outbox_store::{
     Action, ActionState, AdminStore, BlockedKey, EventFilter, EventState, OpenClaims, PostponedEvents,
     QueueStats, RelayHeartbeat, RowLock, Session, Store, StoreError,
 };
+use outbox_worker::internal::status::ScheduleReport;
 use time::OffsetDateTime;
 use tokio::time::timeout;
 
 use super::format::since;
 use super::job_queue::{JobQueueView, WorkerView, merge_workers};
 use super::relay_view::RelayView;
+use super::schedule_view::ScheduleView;
 use crate::config::ResolvedConfig;
 use crate::status_report::RelayReport;
 
@@ -50,6 +53,7 @@ pub(crate) struct Configured {
     pub(crate) job_queues: Vec<String>,
     /// The `destination` setting of each queue that has one. It may be a template.
     pub(crate) destinations: BTreeMap<String, String>,
+    pub(crate) schedules: BTreeMap<String, ScheduleReport>,
     pub(crate) sweep_interval: Duration,
 }
 
@@ -62,7 +66,8 @@ impl Configured {
             .iter()
             .filter_map(|queue| Some((queue.policy.name.clone(), queue.destination.clone()?)))
             .collect();
-        Self { queues, job_queues, destinations, sweep_interval: settings.sweep_interval }
+        let schedules = ScheduleReport::by_name(&settings.schedules);
+        Self { queues, job_queues, destinations, schedules, sweep_interval: settings.sweep_interval }
     }
 }
 
@@ -74,6 +79,8 @@ pub(crate) struct View {
     /// The job queues, by name.
     pub(crate) jobs: BTreeMap<String, JobQueueView>,
     pub(crate) relays: Vec<RelayView>,
+    pub(crate) limits: Vec<LimitedQueue>,
+    pub(crate) schedules: Vec<ScheduleView>,
     pub(crate) claims: Vec<OpenClaims>,
     pub(crate) postponed: Vec<PostponedEvents>,
     pub(crate) blocked: Vec<BlockedKey>,
@@ -107,6 +114,8 @@ impl View {
             queues: Vec::new(),
             jobs: BTreeMap::new(),
             relays: Vec::new(),
+            limits: Vec::new(),
+            schedules: Vec::new(),
             claims: Vec::new(),
             postponed: Vec::new(),
             blocked: Vec::new(),
@@ -152,6 +161,11 @@ impl View {
         self.queues = store.stats().await?;
         self.claims = admin.open_claims(self.configured.sweep_interval * OVERDUE_SWEEPS).await?;
         self.jobs = self.job_queues(admin).await?;
+        self.limits = admin.limits().await?;
+        if let Some(schedules) = store.schedules() {
+            self.schedules =
+                ScheduleView::all(&self.configured.schedules, &self.relays, &schedules.cursors().await?);
+        }
         self.blocked = admin.blocked_keys(MAX_BLOCKED_KEYS).await?;
         if self.queues.iter().any(|queue| queue.pending + queue.processing > 0) {
             self.postponed = admin.postponed(POSTPONED_WINDOW).await?;

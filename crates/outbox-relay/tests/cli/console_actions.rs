@@ -35,7 +35,7 @@ fn all_pages(console: &Console, first: &str) -> Vec<String> {
 }
 
 /// Submits the form of a confirmation page with the `more` fields, and returns the page that follows.
-fn confirm(console: &Console, page: &str, more: &str) -> String {
+pub(crate) fn confirm(console: &Console, page: &str, more: &str) -> String {
     let form = &page[page.find("class=\"confirm\"").unwrap_or_else(|| panic!("{page}"))..];
     let encode = |input: &String| {
         let (name, value) = input.split_once("\" value=\"").unwrap();

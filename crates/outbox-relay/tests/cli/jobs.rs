@@ -153,7 +153,7 @@ fn results_outlive_the_worker_and_a_snooze_is_no_problem() {
     assert!(!console.get("/").contains("no relay"));
     assert_contains(&console.get("/relays"), &["No relay is in use"]);
     let page = console.get("/audit");
-    assert_contains(&page, &["Changed the job policy of mail"]);
+    assert_contains(&page, &["Changed the policy of mail"]);
     assert!(!page.contains("<button>Undo"), "{page}");
 }
 

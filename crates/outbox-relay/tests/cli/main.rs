@@ -1,6 +1,7 @@
 //! Runs the `outbox` binary against SQLite, and checks its output and exit codes.
 
 mod bad_input;
+mod cancel_running;
 mod console;
 mod console_actions;
 mod console_proxy;
@@ -10,9 +11,11 @@ mod files;
 mod idempotency;
 mod init;
 mod jobs;
+mod limits;
 mod operate;
 mod running;
 mod sandbox;
+mod schedules;
 mod store_settings;
 mod suggestions;
 mod typed_input;

@@ -19,6 +19,7 @@ struct Target {
     state: EventState,
     is_cancelled: bool,
     is_in_backoff: bool,
+    is_running_job: bool,
 }
 
 /// Applies `change` to the given events and returns how many were changed. Skips events whose state does not
@@ -39,13 +40,14 @@ pub(crate) fn change_events(
     }
     let (mut changed, replay_id) = (0, action.unwrap_or(now));
     for id in ids {
-        let Some(Target { seq, queue, state, is_cancelled, is_in_backoff }) = target(conn, id, now)? else {
+        let Some(Target { seq, queue, state, is_cancelled, is_in_backoff, is_running_job }) =
+            target(conn, id, now)?
+        else {
             continue;
         };
-        let last_delivery = match change {
-            Change::Cancel => audit_log::deliveries(conn, *id)?.pop(),
-            _ => None,
-        };
+        let cancels = change.is_cancel() && state == EventState::Waiting
+            || *change == Change::CancelRunning && is_running_job;
+        let last_delivery = if cancels { audit_log::deliveries(conn, *id)?.pop() } else { None };
         let (delivered_at, receipt) =
             last_delivery.map(|last| (rows::timestamp(last.at), last.receipt)).unzip();
         let (sql, arguments): (&str, &[&dyn ToSql]) = match (change, state) {
@@ -59,10 +61,10 @@ pub(crate) fn change_events(
             (Change::Discard, EventState::Failed) => {
                 (include_str!("../sql/change_cancel_or_discard.sql"), params![seq, now, DISCARDED])
             }
-            (Change::Cancel, EventState::Waiting) if delivered_at.is_some() => {
+            _ if cancels && delivered_at.is_some() => {
                 (include_str!("../sql/change_cancel_replay.sql"), params![seq, delivered_at, receipt])
             }
-            (Change::Cancel, EventState::Waiting) => {
+            _ if cancels => {
                 (include_str!("../sql/change_cancel_or_discard.sql"), params![seq, now, CANCELLED])
             }
             (Change::Restore, EventState::Discarded) if is_cancelled => {
@@ -85,7 +87,7 @@ pub(crate) fn change_events(
             ])?;
         }
         // Register the queue, so that searches can find its cancelled and discarded events.
-        if matches!(change, Change::Cancel | Change::Discard) {
+        if cancels || *change == Change::Discard {
             register.execute([&queue])?;
         }
         conn.prepare_cached(sql)?.execute(arguments)?;
@@ -107,5 +109,6 @@ fn target(conn: &Connection, id: &Uuid, now: i64) -> Result<Option<Target>, Erro
         state: EventState::of(&rows::text(row, 2)?, row.get(3)?),
         is_cancelled: rows::optional_text(row, 4)?.as_deref() == Some(CANCELLED),
         is_in_backoff: row.get(5)?,
+        is_running_job: row.get(6)?,
     }))
 }

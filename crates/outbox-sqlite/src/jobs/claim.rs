@@ -42,6 +42,7 @@ impl JobClaimer for SqliteJobClaimer {
             let mut jobs = match select(conn, queue, limits)? {
                 Selection::Rows(found) => lease(conn, queue, relay, &found.picked, &requests)?,
                 Selection::Nothing(reason) => return Ok(JobsClaimed::Nothing(reason)),
+                Selection::Limited(wait) => return Ok(JobsClaimed::Limited(wait)),
             };
             if defer_suspects {
                 let suspects = jobs.extract_if(.., |job| job.event.lost_count >= poison::SUSPECT_LOST_COUNT);

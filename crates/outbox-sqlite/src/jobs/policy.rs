@@ -5,7 +5,7 @@ use outbox_store::jobs::{JobQueue, PolicyChange};
 use rusqlite::{Connection, params};
 
 use crate::error::Error;
-use crate::rows;
+use crate::{limits, rows};
 
 pub(crate) fn list(conn: &Connection) -> Result<Vec<JobQueue>, Error> {
     rows::query_all(conn, include_str!("../sql/job_queues.sql"), [], |row| {
@@ -33,5 +33,6 @@ pub(crate) fn replace(
         return Ok(PolicyChange::JobsRunning);
     }
     conn.execute(include_str!("../sql/job_policy_set.sql"), params![queue, policy.map(JobPolicy::to_json)])?;
+    limits::set(conn, queue, policy.map(JobPolicy::limits).unwrap_or_default())?;
     Ok(PolicyChange::Applied)
 }

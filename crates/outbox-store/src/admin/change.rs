@@ -28,10 +28,14 @@ pub enum Change {
     },
     /// Ends the backoff of waiting events, so that they are due immediately. Their attempt counts stay unchanged.
     RetryNow,
+    /// Like `Cancel`, but also cancels running jobs. Such a job keeps blocking its key until its worker has reported or
+    /// its lease has expired. A job that an open transaction has acked is skipped.
+    CancelRunning,
 }
 
 impl Change {
-    /// Returns the name that SQL statements and the audit log use for this change.
+    /// Returns the name that SQL statements use for this change. The audit log uses it too, except that it records
+    /// both kinds of cancel as `cancel`.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
@@ -43,7 +47,22 @@ impl Change {
             Self::Copy => "copy",
             Self::Move { .. } => "move",
             Self::RetryNow => "retry-now",
+            Self::CancelRunning => "cancel-running",
         }
+    }
+
+    /// Returns the name that the audit log uses for this change.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn action_name(&self) -> &'static str {
+        if self.is_cancel() { Self::Cancel.name() } else { self.name() }
+    }
+
+    /// Returns whether this is either kind of cancel.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_cancel(&self) -> bool {
+        matches!(self, Self::Cancel | Self::CancelRunning)
     }
 
     /// Returns the change with this [name](Self::name). `to` is the target queue of a move.
@@ -58,6 +77,7 @@ impl Change {
             Self::Replay,
             Self::Copy,
             Self::RetryNow,
+            Self::CancelRunning,
         ];
         all.into_iter()
             .chain(to.map(|to| Self::Move { to: to.to_owned() }))

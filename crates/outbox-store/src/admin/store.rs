@@ -5,6 +5,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use uuid::Uuid;
 
+use crate::limits::LimitedQueue;
 use crate::{
     Action, ActionStore, BlockedKey, Change, EventFilter, EventHistory, FoundEvents, JobQueueStats,
     OpenClaims, PostponedEvents, RelayHeartbeat, RowLock, SeqAdvance, Session, StoreError,
@@ -65,6 +66,12 @@ pub trait AdminStore: Send + Sync {
 
     /// Returns up to `limit` blocked ordering keys.
     async fn blocked_keys(&self, limit: u32) -> Result<Vec<BlockedKey>, StoreError>;
+
+    /// Returns the queues that have limits. The default implementation returns an empty list.
+    #[doc(hidden)]
+    async fn limits(&self) -> Result<Vec<LimitedQueue>, StoreError> {
+        Ok(Vec::new())
+    }
 
     /// Returns the statistics of every job queue, sorted by name. The default implementation returns an empty
     /// list.

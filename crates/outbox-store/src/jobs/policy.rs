@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{OnFailed, Ordering, Published, QueuePolicy, RetryPolicy, StoreError};
+use crate::limits::QueueLimits;
+use crate::{OnFailed, Ordering, Published, QueuePolicy, RateLimit, RetryPolicy, StoreError};
 
 /// The settings of a job queue. Start with [`JobPolicy::default`] and change the fields that you need.
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
@@ -32,6 +33,12 @@ pub struct JobPolicy {
     pub failed_keep_for: Option<Duration>,
     /// The maximum total payload size of one claim, in bytes. A larger job is claimed on its own.
     pub batch_bytes: u64,
+    /// The maximum number of jobs that run at once, in all processes together. It must be at least 1.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_in_flight: Option<u32>,
+    /// The maximum rate at which jobs start, in all processes together. Retries count too.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rate_limit: Option<RateLimit>,
 }
 
 impl Default for JobPolicy {
@@ -70,7 +77,15 @@ impl JobPolicy {
             keep_for,
             failed_keep_for,
             batch_bytes,
+            max_in_flight: None,
+            rate_limit: None,
         }
+    }
+
+    /// Returns the limits that all workers share.
+    #[must_use]
+    pub fn limits(&self) -> QueueLimits {
+        QueueLimits::new(self.max_in_flight, self.rate_limit)
     }
 
     /// Returns the settings in the form that claims and sweeps take.

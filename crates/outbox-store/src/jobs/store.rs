@@ -17,7 +17,8 @@ pub trait JobStore: Send + Sync {
     async fn job_queues(&self) -> Result<Vec<JobQueue>, StoreError>;
 
     /// Replaces a queue's policy if the stored text still equals `expected`, and registers the queue if
-    /// necessary. In both arguments, `None` stands for a queue that is not a job queue.
+    /// necessary. In both arguments, `None` stands for a queue that is not a job queue. The queue's limits are
+    /// replaced in the same transaction.
     async fn replace_policy(
         &self,
         queue: &str,

@@ -73,6 +73,12 @@ impl ClaimPacing {
         self.in_flight = (self.in_flight * 3 / 2).min(MAX_IN_FLIGHT_DELAY);
         pause.mul_f64(rand::random_range(0.5..1.5))
     }
+
+    /// Returns the delay after the queue's limits have prevented a claim. `wait` is the time until the rate limit allows
+    /// more, or zero if a slot has to become free. The delay stays short, because the limits may be raised.
+    pub fn after_limit(&mut self, wait: Duration) -> Duration {
+        if wait.is_zero() { self.after_in_flight() } else { wait.min(IDLE_POLL_INTERVAL) }
+    }
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Decides which policy a job queue has, and prevents a queue from having both workers and a sink.
 
 use outbox_store::jobs::{JobQueue, JobStore, PolicyChange};
+use outbox_store::limits::QueueLimits;
 use outbox_store::{JobPolicy, RelayHeartbeat, Store, StoreError};
 use tracing::info;
 
@@ -92,6 +93,25 @@ impl<'a> Policies<'a> {
         }
     }
 
+    /// Replaces the limits of a queue that has a sink, and records a change in the audit log. The limits of a job queue
+    /// are part of its policy.
+    ///
+    /// # Errors
+    ///
+    /// Returns the errors of the store.
+    pub async fn set_limits(&self, queue: &str, limits: QueueLimits) -> Result<(), StoreError> {
+        if self.store.set_limits(queue, limits).await? {
+            info!(queue, %limits, "changed the queue's limits");
+            self.record(queue, &limits.to_string()).await?;
+        }
+        Ok(())
+    }
+
+    async fn record(&self, queue: &str, policy: &str) -> Result<(), StoreError> {
+        let Some(admin) = self.store.operate() else { return Ok(()) };
+        admin.begin_action(self.process, "policy", &format!("{queue}: {policy}")).await.map(drop)
+    }
+
     async fn stored(&self, queue: &str) -> Result<Option<JobQueue>, StoreError> {
         Ok(job_store(self.store)?.job_queues().await?.into_iter().find(|stored| stored.name == queue))
     }
@@ -126,10 +146,7 @@ impl<'a> Policies<'a> {
                 } else {
                     info!(queue, "created a new job queue");
                 }
-                if let Some(admin) = self.store.operate() {
-                    admin.begin_action(self.process, "policy", &format!("{queue}: {policy}")).await?;
-                }
-                Ok(())
+                self.record(queue, &policy).await
             }
             PolicyChange::JobsRunning => Err(StoreError::Unfit(format!(
                 "cannot change `ordering` of queue {queue:?} while its jobs are running; pause the queue, wait \

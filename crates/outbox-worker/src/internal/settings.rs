@@ -40,6 +40,12 @@ pub(crate) fn policy_problems(policy: &JobPolicy) -> Vec<String> {
     if policy.batch_bytes == 0 {
         problems.push("batch_bytes = 0: it must be at least 1".to_owned());
     }
+    if policy.max_in_flight == Some(0) {
+        problems.push("max_in_flight = 0: it must be at least 1, or `None` for no limit".to_owned());
+    }
+    if let Some(limit) = policy.rate_limit.filter(|limit| limit.parts().0 == 0) {
+        problems.push(format!("rate_limit = \"{limit}\": it must be at least 1, or `None` for no limit"));
+    }
     problems
 }
 

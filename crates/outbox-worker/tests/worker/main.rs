@@ -4,4 +4,5 @@ mod ack;
 mod fixture;
 mod lifecycle;
 mod outcomes;
+mod schedules;
 mod startup;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use outbox_worker::{Job, JobError, JobPolicy, Queue, Worker};
+use outbox_worker::{Job, JobError, JobPolicy, Queue, RateLimit, Schedule, Worker};
 
 use crate::fixture::{Db, HOUR, Step, queue, step};
 
@@ -21,7 +21,11 @@ async fn invalid_settings_are_rejected_before_any_job_runs() {
         change(&mut policy);
         valid().policy(policy)
     };
+    let schedule = |cron| Schedule::new("nightly", cron, &Step(String::new()));
     let mut cases = vec![
+        (worker().await.schedule(schedule("61 * * * *")), "schedule \"nightly\": cron = "),
+        (worker().await.schedule(schedule("@daily").timezone("Mars")), "timezone = \"Mars\""),
+        (worker().await.schedule(schedule("@daily")).schedule(schedule("@hourly")), "added twice"),
         (worker().await, "has no queue"),
         (worker().await.queue(valid()).queue(valid()), "added twice"),
         (worker().await.queue(valid()).name(""), "name = \"\""),
@@ -38,6 +42,8 @@ async fn invalid_settings_are_rejected_before_any_job_runs() {
         (valid().lease(Duration::from_millis(999)), "it must be 1s to 12h"),
         (with_policy(|policy| policy.lease = HOUR * 13), "policy.lease"),
         (with_policy(|policy| policy.batch_bytes = 0), "policy.batch_bytes"),
+        (with_policy(|policy| policy.max_in_flight = Some(0)), "policy.max_in_flight"),
+        (with_policy(|policy| policy.rate_limit = Some(RateLimit::per_hour(0))), "policy.rate_limit"),
         (with_policy(|policy| policy.retry.factor = f64::NAN), "policy.retry.factor"),
         (with_policy(|policy| policy.retry.jitter = 2.0), "policy.retry.jitter"),
         (with_policy(|policy| policy.retry.max = Duration::ZERO), "policy.retry.max"),

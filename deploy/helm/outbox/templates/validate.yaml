@@ -6,7 +6,7 @@
 {{- if not .Values.existingSecret }}
 {{- $problems = append $problems "existingSecret is required: create a Secret with the PostgreSQL URL in the key store-url, and set existingSecret to its name" }}
 {{- end }}
-{{- if not .Values.config.queues }}
+{{- if not (or .Values.config.queues .Values.config.schedules) }}
 {{- $problems = append $problems "config.queues is empty, so the relay would have nothing to deliver: define at least one queue and its sink, as in the chart's values.yaml" }}
 {{- end }}
 {{- $hasJobQueue := false }}

@@ -97,7 +97,7 @@ async fn run(engine: Engine) -> Result<()> {
 }
 
 async fn run_soak(engine: Engine, seed: u64) -> Result<()> {
-    let mut system = System::build(engine).await?;
+    let mut system = System::build(engine, seed.is_multiple_of(2)).await?;
     if engine == Engine::Sqlite && system.servers.disk.is_none() {
         eprintln!("{engine:?}: the current user cannot mount a tmpfs, so the disk is never full");
     }

@@ -64,11 +64,12 @@ pub(crate) struct Servers {
 }
 
 impl System {
-    pub(crate) async fn build(engine: Engine) -> Result<Self> {
+    /// With `is_limited`, the queue has limits that it reaches only after a fault.
+    pub(crate) async fn build(engine: Engine, is_limited: bool) -> Result<Self> {
         let broker = Redis::start(&[])?;
         broker.command(&format!("XGROUP CREATE {STREAM} readers $ MKSTREAM"))?;
         let broker_link = Proxy::to(broker.port()).await?;
-        let config = relay_config(engine, broker_link.port());
+        let config = relay_config(engine, broker_link.port(), is_limited);
         let (mut store, mut disk, mut observer) = (None, None, None);
         let fixture = match engine {
             Engine::Postgres => {
@@ -170,12 +171,13 @@ impl System {
 }
 
 /// Returns the configuration that all relays share.
-fn relay_config(engine: Engine, broker: u16) -> String {
+fn relay_config(engine: Engine, broker: u16, is_limited: bool) -> String {
+    let limits = if is_limited { "max_in_flight = 450\nrate_limit = \"5000/s\"\n" } else { "" };
     let (lease, sweep) = (LEASE.as_millis(), SWEEP_INTERVAL.as_millis());
     let store = if engine == Engine::Postgres { "[store.postgres]\nsafety_scan = \"1s\"\n" } else { "" };
     format!(
         "{store}[queues.default]\nsink = \"broker\"\ndestination = \"{STREAM}\"\nbatch = 100\nlease = \"{lease}ms\"\n\
-         publish_timeout = \"1500ms\"\nkeep_for = \"2s\"\nmax_retries = 100\n\
+         publish_timeout = \"1500ms\"\nkeep_for = \"2s\"\nmax_retries = 100\n{limits}\
          retry = {{ initial = \"100ms\", factor = 2.0, max = \"1s\", jitter = 0.2 }}\n\
          [sinks.broker]\ntype = \"redis\"\nurl = \"redis://127.0.0.1:{broker}\"\n[sweeper]\ninterval = \"{sweep}ms\"\n"
     )

@@ -3,8 +3,10 @@
 mod contention;
 mod leases;
 mod ledger;
+mod limits;
 mod operator;
 mod poison;
+mod schedules;
 mod soak;
 
 use std::path::Path;

@@ -28,9 +28,10 @@ const MAX_DELAY: Duration = Duration::from_secs(2);
 const RETRY: &str = "failed retry --all";
 
 /// Each action is a sequence of commands or SQL statements that leaves no job cancelled, moved or paused.
-const ACTIONS: [&[&str]; 6] = [
+const ACTIONS: [&[&str]; 7] = [
     &["pause jobs", "resume jobs"],
     &["cancel --key Account/0", "failed restore --all"],
+    &["cancel --running --key Account/1", "failed restore --all"],
     // `outbox move` does not take jobs out of a queue that is running.
     &[
         "UPDATE outbox_tasks SET queue = 'aside' WHERE aggregate_id = '1' AND status = 'PENDING'",
@@ -83,7 +84,7 @@ async fn perform(fixture: &mut Fixture, step: &str) -> Result<()> {
     }
     let mut command = fixture.start(&step.split(' ').collect::<Vec<_>>())?;
     let status = block_in_place(|| command.wait(Duration::from_secs(60)))?;
-    // A cancel fails if one of its jobs is running.
+    // A cancel fails if one of its jobs is running, or has just finished.
     ensure!(
         status.success() || command.log().contains("already delivered or in flight"),
         "{}",

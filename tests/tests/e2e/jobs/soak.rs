@@ -20,22 +20,26 @@ use crate::zombie::free_address;
 
 const LEASE: Duration = Duration::from_secs(2);
 const CONCURRENCY: usize = 3;
+/// This is less than the workers could run together.
+const MAX_IN_FLIGHT: i64 = 9;
 
-/// Records a new lease with the number of other leases of its key. It reads the keys from the jobs, so it does
-/// not depend on the columns of the unique index that is meant to prevent a second lease.
+/// Records a new lease with the number of other leases of its key, and the number of all leases. It reads the keys from
+/// the jobs, so it does not depend on the columns of the unique index that is meant to prevent a second lease.
 const RECORD_LEASE: &str = "
     INSERT INTO leases SELECT job.seq, job.last_error LIKE '%snoozed%', (
         SELECT count(*) FROM outbox_claims claim JOIN outbox_tasks other ON other.id = claim.job_id
-        WHERE claim.token <> NEW.token AND other.aggregate_id = job.aggregate_id)
+        WHERE claim.token <> NEW.token AND other.aggregate_id = job.aggregate_id), (SELECT count(*) FROM outbox_claims)
     FROM outbox_tasks job WHERE job.id = NEW.job_id AND job.aggregate_type = 'Account';";
 
 /// Rows that show that the faults and actions had an effect. A run continues until all of them exist.
-const EFFECTS: [&str; 8] = [
+const EFFECTS: [&str; 10] = [
     "entries WHERE worker LIKE 'Library%'",
     "entries WHERE worker LIKE 'Http%'",
     "outbox_tasks WHERE lost_count > 0",
     "outbox_tasks WHERE retry_count > 0",
     "leases WHERE was_snoozed",
+    "leases WHERE all_leases >= (SELECT max_in_flight FROM outbox_limits)",
+    "outbox_actions WHERE events > 0 AND filter LIKE '--running%'",
     "outbox_actions WHERE events > 0 AND what = 'cancel'",
     "outbox_actions WHERE events > 0 AND what = 'move'",
     "outbox_actions WHERE events > 0 AND what = 'retry'",
@@ -104,6 +108,8 @@ async fn soak(system: &mut System, engine: Engine, seed: u64) -> Result<()> {
     ledger.check(fixture).await?;
     let overlaps = fixture.texts("SELECT CAST(seq AS TEXT) FROM leases WHERE other_leases > 0").await?;
     ensure!(overlaps.is_empty(), "these jobs were leased while their key had a lease: {overlaps:?}");
+    let peak = fixture.number("SELECT max(all_leases) FROM leases").await?;
+    ensure!(peak <= MAX_IN_FLIGHT, "{peak} jobs were leased at once");
     let jobs = fixture.count("PUBLISHED").await?;
     let lost = fixture.number("SELECT sum(lost_count) FROM outbox_tasks").await?;
     eprintln!("{engine:?}: {injected} faults, {jobs} jobs, {lost} expired leases");
@@ -130,7 +136,11 @@ async fn drain(fixture: &mut Fixture) -> Result<()> {
 }
 
 async fn record_leases(fixture: &mut Fixture, engine: Engine) -> Result<()> {
-    fixture.execute("CREATE TABLE leases (seq bigint, was_snoozed boolean, other_leases bigint)").await?;
+    fixture
+        .execute(
+            "CREATE TABLE leases (seq bigint, was_snoozed boolean, other_leases bigint, all_leases bigint)",
+        )
+        .await?;
     let trigger = "CREATE TRIGGER record_lease AFTER INSERT ON outbox_claims FOR EACH ROW";
     if engine == Engine::Sqlite {
         return fixture.execute(&format!("{trigger} BEGIN {RECORD_LEASE} END")).await;
@@ -154,6 +164,7 @@ impl System {
     async fn start(engine: Engine) -> Result<Self> {
         let config = config(&format!(
             "lease = \"{LEASE:?}\"\nmax_retries = 100\non_failed = \"block\"\n\
+             max_in_flight = {MAX_IN_FLIGHT}\nrate_limit = \"200/s\"\n\
              retry = {{ initial = \"100ms\", factor = 2.0, max = \"500ms\", jitter = 0.2 }}"
         ));
         let server = match engine {

@@ -2,6 +2,7 @@
 //! contract, because a store does not have to support jobs.
 
 mod backlog;
+mod cancel;
 mod claims;
 mod locks;
 mod policy;

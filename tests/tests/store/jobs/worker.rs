@@ -62,7 +62,7 @@ impl Worker {
             match self.try_claim(max, false).await {
                 JobsClaimed::Jobs(jobs) => return jobs,
                 JobsClaimed::Nothing(Claimed::Busy) => {}
-                JobsClaimed::Nothing(_) => return Vec::new(),
+                JobsClaimed::Nothing(_) | JobsClaimed::Limited(_) => return Vec::new(),
                 other => panic!("expected jobs, got {other:?}"),
             }
         }

@@ -5,11 +5,13 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use outbox_store::contract::{NewRow, Relay, When, Writer, insert, row};
+use outbox_store::limits::QueueLimits;
 use outbox_store::{Change, OnFailed, Ordering, Published, QueuePolicy, Selection, Store};
 use outbox_tests::harness::SqlHarness;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
+use super::limits::Limits;
 use super::manual::ManualChange;
 use super::reference::{KEYLESS_PREFIX, QUEUES, Reference, State};
 
@@ -30,6 +32,7 @@ pub(super) struct Case<'a> {
     /// The last relay serves the second queue. All others serve the default queue.
     pub(super) relays: Vec<Relay>,
     pub(super) model: Reference,
+    pub(super) limits: Limits,
     has_jobs: bool,
     open: Vec<OpenTransaction>,
     pub(super) paused: bool,
@@ -62,7 +65,9 @@ impl<'a> Case<'a> {
         QUEUES[1].clone_into(&mut other.name);
         relays.push(Relay::on(Arc::clone(&stores[0]), Arc::new(other)));
         let model = Reference::new(&policy);
-        let case = Self { h, rng, policy, relays, model, has_jobs, open: Vec::new(), paused: false, log };
+        let limits = Limits::default();
+        let case =
+            Self { h, rng, policy, relays, model, limits, has_jobs, open: Vec::new(), paused: false, log };
         case.log_step(format!("{:?}", case.policy));
         case
     }
@@ -144,9 +149,7 @@ impl<'a> Case<'a> {
         let is_action = self.rng.random_bool(0.7);
         self.log_step(format!("{manual:?} of {seqs}, as an action: {is_action}"));
         let ids: Vec<_> = rows.iter().map(|row| row.id).collect();
-        rows.retain(|row| {
-            manual.apply(self.model.rows.get_mut(&row.seq).expect("the row exists in the model"), is_action)
-        });
+        rows.retain(|row| manual.apply(self.model.entry(row.seq), is_action, self.has_jobs));
         let update =
             |column, value| format!("UPDATE outbox_tasks SET {column} = '{value}' WHERE seq IN ({seqs})");
         match &manual {
@@ -201,6 +204,7 @@ impl<'a> Case<'a> {
     }
 
     pub(super) async fn make_due(&mut self) {
+        self.refill_bucket().await;
         let waiting = self.model.rows.iter().filter(|(_, entry)| entry.state == State::Waiting);
         let mut seqs: Vec<i64> = waiting.map(|(seq, _)| *seq).collect();
         let rng = &mut self.rng;
@@ -267,6 +271,7 @@ impl<'a> Case<'a> {
             self.end_transaction().await;
         }
         self.pause(false).await;
+        self.set_limits(QueueLimits::default()).await;
     }
 
     /// Returns whether the queues are drained. Otherwise resolves any dead letters for the next round.

@@ -50,6 +50,7 @@ pub(super) async fn run(case: Case<'_>) {
     let leases = Leases::new((*case.policy).clone());
     let mut jobs =
         JobCase { case, workers, leases, tokens: Vec::new(), open_acks: Vec::new(), committed_sql_acks: 0 };
+    jobs.case.change_limits().await;
     if jobs.case.rng.random_bool(0.15) {
         jobs.case.insert_backlog(FIRST_WINDOW).await;
     }
@@ -68,7 +69,8 @@ pub(super) async fn run(case: Case<'_>) {
 impl JobCase<'_> {
     async fn step(&mut self) {
         match self.case.rng.random_range(0..100) {
-            0..16 => self.case.insert().await,
+            0..15 => self.case.insert().await,
+            15 => self.case.change_limits().await,
             16..19 => self.case.begin().await,
             19..24 => self.case.end_transaction().await,
             24..50 => self.claim_any().await,
@@ -106,9 +108,10 @@ impl JobCase<'_> {
         self.case.log_step(format!("worker {worker} claims up to {max}, defer_suspects: {defer_suspects}"));
         for _ in 0..MAX_BUSY_CLAIMS {
             let before = if defer_suspects { self.case.h.rows().await } else { Vec::new() };
+            let admitted = self.case.admitted(&queue).min(max);
             let claimed = self.workers[worker].try_claim(max, defer_suspects).await;
             if defer_suspects {
-                self.record_deferrals(&before).await;
+                self.record_deferrals(&queue, &before).await;
             }
             match claimed {
                 JobsClaimed::Nothing(Claimed::Busy) => {}
@@ -118,11 +121,13 @@ impl JobCase<'_> {
                     assert!(left.is_empty(), "{claimed:?}, but {left:?} can run: {}", self.case.dump().await);
                     return false;
                 }
-                JobsClaimed::Jobs(jobs) if !self.case.paused && (1..=max).contains(&jobs.len()) => {
+                JobsClaimed::Limited(_) if !self.case.paused && admitted == 0 => return false,
+                JobsClaimed::Jobs(jobs) if !self.case.paused && (1..=admitted).contains(&jobs.len()) => {
                     for job in &jobs {
                         self.case.log_step(format!("  job {} as {}", job.event.seq, job.token.claim));
                         assert!(!defer_suspects || job.event.lost_count < SUSPECT_LOST_COUNT);
                         self.leases.leased(&mut self.case.model, &queue, job);
+                        self.case.record_admission(&queue, Some(job.token.claim));
                         self.tokens.push(job.token);
                     }
                     self.check_priorities(&queue, &jobs).await;
@@ -148,7 +153,7 @@ impl JobCase<'_> {
     }
 
     /// Finds the jobs that a claim has snoozed. Extends their delay, so that only the test makes them due.
-    async fn record_deferrals(&mut self, before: &[Row]) {
+    async fn record_deferrals(&mut self, queue: &str, before: &[Row]) {
         for (before, row) in before.iter().zip(self.case.h.rows().await) {
             let is_snoozed = row.status == "PENDING"
                 && row.available != Available::Parked
@@ -157,6 +162,7 @@ impl JobCase<'_> {
             if is_snoozed && entry.state == State::Pending && row != *before {
                 assert!(entry.lost_count >= SUSPECT_LOST_COUNT.into(), "job {} is no suspect", row.seq);
                 entry.state = State::Waiting;
+                self.case.record_admission(queue, None);
                 self.case.log_step(format!("  job {} is deferred", row.seq));
                 self.case.h.park(row.seq, When::In(HOUR), Some(SNOOZED)).await;
             }

@@ -16,7 +16,7 @@ pub(super) enum ManualChange {
 impl ManualChange {
     pub(super) fn random(rng: &mut impl Rng) -> Self {
         let queue = QUEUES.choose(rng).expect("QUEUES is not empty");
-        match rng.random_range(0..17) {
+        match rng.random_range(0..19) {
             0 => Self::Command(Change::Retry),
             1 => Self::Command(Change::Discard),
             2 | 3 => Self::Command(Change::Cancel),
@@ -28,13 +28,14 @@ impl ManualChange {
             12 => Self::SetStatus("PUBLISHED"),
             13 => Self::SetStatus("FAILED"),
             14 => Self::Command(Change::RetryNow),
+            15 | 16 => Self::Command(Change::CancelRunning),
             _ => Self::SetQueue(queue),
         }
     }
 
     /// Applies the change to a row of the model. Returns `false` if the change does not affect rows in that
     /// state. `is_action` means that the change is recorded in the audit log.
-    pub(super) fn apply(&self, entry: &mut Entry, is_action: bool) -> bool {
+    pub(super) fn apply(&self, entry: &mut Entry, is_action: bool, is_job: bool) -> bool {
         use State::{Cancelled, Discarded, Failed, InFlight, Pending, Published, Waiting};
         entry.was_replayed |=
             is_action && matches!((self, entry.state), (Self::Command(Change::Replay), Published));
@@ -54,10 +55,8 @@ impl ManualChange {
                 entry.requeue();
             }
             (Self::Command(Change::Discard), Failed) => entry.state = Discarded,
-            (Self::Command(Change::Cancel), Pending | Waiting) if entry.was_replayed => {
-                entry.state = Published;
-            }
-            (Self::Command(Change::Cancel), Pending | Waiting) => entry.state = Cancelled,
+            (Self::Command(Change::Cancel | Change::CancelRunning), Pending | Waiting) => entry.cancel(),
+            (Self::Command(Change::CancelRunning), InFlight(_)) if is_job => entry.cancel(),
             (Self::Command(Change::Restore), Discarded)
             | (Self::SetStatus("FAILED"), Pending | Waiting | InFlight(_) | Published) => {
                 entry.state = Failed;

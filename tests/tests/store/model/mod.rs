@@ -8,6 +8,7 @@ mod action;
 mod case;
 mod jobs;
 mod leases;
+mod limits;
 mod manual;
 mod push;
 mod reference;

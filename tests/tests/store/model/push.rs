@@ -26,6 +26,7 @@ struct PushCase<'a> {
 
 /// Runs random steps, then drains the queues and compares the database with the model.
 pub(super) async fn run(mut case: Case<'_>) {
+    case.change_limits().await;
     let limits_claims = case.rng.random_bool(0.6);
     let mut push = PushCase { case, batches: Vec::new(), limits_claims };
     let large = push.case.policy.batch <= 2 && push.case.rng.random_bool(0.05);
@@ -48,7 +49,8 @@ pub(super) async fn run(mut case: Case<'_>) {
 impl PushCase<'_> {
     async fn step(&mut self) {
         match self.case.rng.random_range(0..100) {
-            0..25 => self.case.insert().await,
+            0..24 => self.case.insert().await,
+            24 => self.case.change_limits().await,
             25..32 => self.case.begin().await,
             32..40 => self.case.end_transaction().await,
             40..60 => self.claim_any().await,
@@ -78,7 +80,8 @@ impl PushCase<'_> {
         };
         self.case.relays[relay].limit_claims(rows, rows_per_key);
         let claimed = self.case.relays[relay].claim().await;
-        let queue = &self.case.relays[relay].policy.name;
+        let queue = &self.case.relays[relay].policy.name.clone();
+        let admitted = self.case.admitted(queue);
         match claimed {
             Claimed::Rows(claim) => {
                 let seqs: Vec<i64> = claim.events.iter().map(|event| event.seq).collect();
@@ -93,6 +96,8 @@ impl PushCase<'_> {
                     claim.events.iter().all(|event| of_key(event.key()) <= rows_per_key),
                     "the claim exceeds its limit per key"
                 );
+                assert!(seqs.len() <= admitted, "the queue's limits admit only {admitted} rows");
+                self.case.record_admission(queue, Some(claim.token));
                 self.case.model.claimed(queue, &claim);
                 self.batches.push(Batch { relay, claim });
                 return true;
@@ -105,8 +110,9 @@ impl PushCase<'_> {
                 assert!(!self.case.paused, "expected Paused, got {other:?}");
                 let free = self.case.model.claimable_keys(queue);
                 // `Held` tells the relay to try again once another claim is settled. That result is valid
-                // only if another claim is in flight.
-                let waits = matches!(other, Claimed::Held) && !self.case.model.active_claims.is_empty();
+                // only if another claim is in flight, or the queue has reached a limit.
+                let waits = matches!(other, Claimed::Held)
+                    && (!self.case.model.active_claims.is_empty() || admitted == 0);
                 assert!(
                     free.is_empty() || waits,
                     "{other:?}, but {free:?} can be claimed: {}",
@@ -216,6 +222,7 @@ impl PushCase<'_> {
         self.case.log_step(format!("relay {relay} splits {}: {slow:?}", claim.token));
         if let Some((rest, slow)) = store.split(policy, claim, &slow).await.expect("split") {
             self.case.model.split(&rest, &slow);
+            self.case.record_split(rest.token, slow.token);
             self.batches.pop();
             self.batches.extend([rest, slow].map(|claim| Batch { relay, claim }));
         }

@@ -57,6 +57,10 @@ impl Entry {
         self.state = if self.delay_left { State::Waiting } else { State::Pending };
     }
 
+    pub(super) fn cancel(&mut self) {
+        self.state = if self.was_replayed { State::Published } else { State::Cancelled };
+    }
+
     pub(super) fn move_to(&mut self, queue: &str) {
         queue.clone_into(&mut self.queue);
         if matches!(self.state, State::Pending | State::Waiting | State::InFlight(_)) {

@@ -132,6 +132,7 @@ fn runner(
     queue.lease = args.lease;
     queue.timeout = args.timeout;
     let mut runner = Runner::new(process_name(&settings.relay), vec![queue]);
+    runner.schedules.clone_from(&settings.schedules);
     runner.grace = args.grace;
     runner.once = args.once;
     runner.sweeper = settings.sweeper();

@@ -161,7 +161,14 @@ impl QueueLoop {
                 let pause = self.pacing.after_busy();
                 self.pause(pause).await;
             }
-            (Ok(Claimed::Held), _) => self.wait_for_other_keys(took).await,
+            (Ok(Claimed::Held), _) => match self.claimer.limit_wait() {
+                Some(wait) if !wait.is_zero() => {
+                    let pause = self.pacing.after_limit(wait);
+                    self.pause(pause).await;
+                }
+                // A settle frees both keys and slots.
+                _ => self.wait_for_other_keys(took).await,
+            },
             (Ok(Claimed::Paused), _) if self.mode == Mode::Once => return self.drained().await,
             (Ok(Claimed::Paused), _) => self.pause(PAUSED_POLL_INTERVAL).await,
             (Err(error), _) => self.wait_for_store(error).await?,

@@ -159,6 +159,7 @@ mod tests {
             destination: None,
             publish_timeout: Duration::from_secs(20),
             retry: Backoff::default(),
+            limits: None,
         };
         SinkCall::new(&queue, mode, claimed_at)
     }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use outbox_sinks::Sink;
 use outbox_store::{JobPolicy, Store};
 use outbox_sweeper::SweeperSettings;
+use outbox_worker::internal::schedule::ValidSchedule;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -24,6 +25,7 @@ pub struct RelayBuilder {
     store: Arc<dyn Store>,
     queues: Vec<ResolvedQueue>,
     job_queues: BTreeMap<String, JobPolicy>,
+    schedules: Vec<ValidSchedule>,
     sinks: BTreeMap<String, Arc<BoundSink>>,
     sweeper: SweeperSettings,
     shutdown_grace: Duration,
@@ -60,6 +62,11 @@ impl RelayBuilder {
         Self { job_queues, ..self }
     }
 
+    /// Sets the schedules that the relay fires.
+    pub(crate) fn schedules(self, schedules: Vec<ValidSchedule>) -> Self {
+        Self { schedules, ..self }
+    }
+
     /// Sets how often the sweeper runs and how often it checkpoints the SQLite WAL.
     pub fn sweeper(self, sweeper: SweeperSettings) -> Self {
         Self { sweeper, ..self }
@@ -75,7 +82,7 @@ impl RelayBuilder {
     /// # Errors
     /// Returns a one-line message if a queue names an undefined sink or has an invalid destination template.
     pub fn build(self) -> Result<Relay, String> {
-        let Self { name, store, queues, job_queues, sinks, sweeper, shutdown_grace } = self;
+        let Self { name, store, queues, job_queues, schedules, sinks, sweeper, shutdown_grace } = self;
         let queues: Vec<_> =
             queues.into_iter().map(|queue| Queue::new(queue, &sinks)).collect::<Result<_, _>>()?;
         let mut destinations = BTreeMap::new();
@@ -99,6 +106,7 @@ impl RelayBuilder {
             shared: Arc::new(shared),
             queues,
             job_queues,
+            schedules,
             worker_requests: TaskTracker::new(),
             sweeper,
             shutdown_grace,
@@ -114,6 +122,7 @@ impl Relay {
             store,
             queues: Vec::new(),
             job_queues: BTreeMap::new(),
+            schedules: Vec::new(),
             sinks: BTreeMap::new(),
             sweeper: SweeperSettings::default(),
             shutdown_grace: DEFAULT_SHUTDOWN_GRACE,

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_store::QueueStats;
-use outbox_worker::internal::status::{HEARTBEAT_INTERVAL, HeartbeatWriter};
+use outbox_worker::internal::schedule::ValidSchedule;
+use outbox_worker::internal::status::{HEARTBEAT_INTERVAL, HeartbeatWriter, ScheduleReport};
 use time::OffsetDateTime;
 use tracing::info;
 
@@ -28,12 +29,13 @@ pub(super) struct Heartbeats {
     queues: Vec<Arc<Queue>>,
     writer: HeartbeatWriter,
     reports: BTreeMap<String, QueueReport>,
+    schedules: BTreeMap<String, ScheduleReport>,
     /// The current minute since the Unix epoch, and the number of events delivered during that minute.
     delivered: (i64, u64),
 }
 
 impl Heartbeats {
-    pub(super) fn new(shared: Arc<Shared>, queues: Vec<Arc<Queue>>) -> Self {
+    pub(super) fn new(shared: Arc<Shared>, queues: Vec<Arc<Queue>>, schedules: &[ValidSchedule]) -> Self {
         let writer = HeartbeatWriter::new(&shared.name);
         let report = |queue: &Arc<Queue>| {
             let mut report = QueueReport::default();
@@ -41,7 +43,14 @@ impl Heartbeats {
             (queue.name().to_owned(), report)
         };
         let reports = queues.iter().map(report).collect();
-        Self { shared, queues, writer, reports, delivered: (0, 0) }
+        Self {
+            shared,
+            queues,
+            writer,
+            reports,
+            schedules: ScheduleReport::by_name(schedules),
+            delivered: (0, 0),
+        }
     }
 
     /// Sends heartbeats until the relay stops.
@@ -115,6 +124,7 @@ impl Heartbeats {
         });
         let mut report = RelayReport::default();
         report.queues.clone_from(&self.reports);
+        report.schedules.clone_from(&self.schedules);
         report.sinks = sinks.collect();
         report.database_errors = self.shared.health.database_errors();
         report.stalled =

@@ -32,11 +32,17 @@ impl Relay {
     }
 }
 
-/// Stores the policies of the job queues, and removes any policies of the queues that have a sink. Returns
-/// the dispatcher's tasks if there are job queues.
+/// Stores the policies of the job queues. For the queues that have a sink, removes any policies and stores the
+/// limits. Returns the dispatcher's tasks if there are job queues.
 pub(super) async fn declare(relay: &Relay, pushed: &[&str]) -> Result<Option<DispatchTasks>, StoreError> {
     let shared = &relay.shared;
-    Policies::new(shared.store.as_ref(), &shared.name).clear(pushed).await?;
+    let policies = Policies::new(shared.store.as_ref(), &shared.name);
+    policies.clear(pushed).await?;
+    for queue in &relay.queues {
+        if let Some(limits) = queue.settings.limits {
+            policies.set_limits(queue.name(), limits).await?;
+        }
+    }
     if relay.job_queues.is_empty() {
         return Ok(None);
     }

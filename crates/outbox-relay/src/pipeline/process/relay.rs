@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use outbox_store::JobPolicy;
 use outbox_sweeper::SweeperSettings;
+use outbox_worker::internal::schedule::ValidSchedule;
 use tokio_util::task::TaskTracker;
 
 use crate::health::Health;
@@ -32,6 +33,7 @@ pub struct Relay {
     pub(super) shared: Arc<Shared>,
     pub(super) queues: Vec<Arc<Queue>>,
     pub(super) job_queues: BTreeMap<String, JobPolicy>,
+    pub(super) schedules: Vec<ValidSchedule>,
     /// The worker API's requests in progress.
     pub(super) worker_requests: TaskTracker,
     pub(super) sweeper: SweeperSettings,

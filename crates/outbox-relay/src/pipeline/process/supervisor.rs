@@ -8,6 +8,7 @@ use anyhow::{anyhow, bail};
 use outbox_store::{Store, StoreError};
 use outbox_sweeper::Sweeper;
 use outbox_worker::internal::dispatch::DispatchTasks;
+use outbox_worker::internal::schedule::Scheduler;
 use tokio::task::{Id, JoinError, JoinSet};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
@@ -32,6 +33,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 const SWEEPER: &str = "sweeper";
+const SCHEDULER: &str = "scheduler";
 
 /// How a task ended.
 enum TaskEnd {
@@ -77,8 +79,22 @@ async fn supervise(relay: Relay, mode: Mode, shutdown: CancellationToken) -> any
     let Some(registered) = shutdown.run_until_cancelled(register(&relay, mode)).await else {
         return Ok(Drained::default());
     };
-    let mut tasks = Tasks::start(&relay, mode, registered?);
-    let mut heartbeats = Heartbeats::new(Arc::clone(&relay.shared), relay.queues.clone());
+    let dispatch = registered?;
+    let mut scheduler = Scheduler::new(Arc::clone(&relay.shared.store), &relay.schedules);
+    // A drain must include the events of due ticks, but a schedule that fails must not hold up other events.
+    let fired = match mode {
+        Mode::Once => shutdown.run_until_cancelled(scheduler.fire_due()).await.transpose(),
+        Mode::Forever => Ok(None),
+    };
+    let mut tasks = Tasks::start(&relay, mode, dispatch);
+    if mode == Mode::Forever {
+        let stop = relay.shared.stop.clone();
+        tasks.spawn(SCHEDULER.to_owned(), async move {
+            stop.run_until_cancelled(scheduler.run()).await;
+            Ok(TaskEnd::Service)
+        });
+    }
+    let mut heartbeats = Heartbeats::new(Arc::clone(&relay.shared), relay.queues.clone(), &relay.schedules);
     info!(relay = relay.shared.name, queues = relay.queues.len() + relay.job_queues.len(), "relay started");
     let work = async {
         tasks.watch(mode).await?;
@@ -98,6 +114,7 @@ async fn supervise(relay: Relay, mode: Mode, shutdown: CancellationToken) -> any
     }
     let delivered = heartbeats.send_final().await;
     result.and(ended)?;
+    fired?;
     info!(relay = relay.shared.name, delivered, "relay stopped");
     Ok(tasks.drained)
 }

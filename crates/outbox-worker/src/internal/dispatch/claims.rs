@@ -40,6 +40,8 @@ pub struct ClaimRequest {
     pub lease: Option<Duration>,
     /// The minimum wait while the queue is busy, because a busy queue may have claimable jobs.
     pub(crate) busy_timeout: Duration,
+    /// Whether to wait for as long as the queue's limits hold back jobs that are due.
+    pub(crate) waits_for_limits: bool,
     /// While this permit is taken, jobs that are suspected to be poison are deferred.
     pub(crate) suspect_permit: Option<Arc<Semaphore>>,
 }
@@ -54,6 +56,7 @@ impl ClaimRequest {
             wait: Duration::ZERO,
             lease: None,
             busy_timeout: BUSY_TIMEOUT,
+            waits_for_limits: false,
             suspect_permit: None,
         }
     }
@@ -78,9 +81,15 @@ impl Waiter {
         Ok(std::mem::take(&mut handout.jobs))
     }
 
-    fn time_left(&self, is_busy: bool) -> Duration {
-        let ClaimRequest { wait, busy_timeout, .. } = self.request;
-        (if is_busy { wait.max(busy_timeout) } else { wait }).saturating_sub(self.since.elapsed())
+    /// Returns how much longer the request can wait, given the result of the last claim.
+    fn time_left(&self, pause: &Pause) -> Duration {
+        let ClaimRequest { wait, busy_timeout, waits_for_limits, .. } = self.request;
+        let timeout = match pause {
+            Pause::None | Pause::Busy => wait.max(busy_timeout),
+            Pause::Limited(_) if waits_for_limits => Duration::MAX,
+            _ => wait,
+        };
+        timeout.saturating_sub(self.since.elapsed())
     }
 }
 
@@ -108,6 +117,8 @@ enum Pause {
     Idle(Duration),
     /// Sleeps, because new jobs would make no difference or are not signalled.
     Poll(Duration),
+    /// Sleeps, because jobs are due but the queue has reached a limit.
+    Limited(Duration),
 }
 
 pub(super) struct ClaimLoop {
@@ -157,14 +168,16 @@ impl ClaimLoop {
     }
 
     async fn pause(&mut self, pause: &Pause) {
-        let time_left = self.waiters.iter().map(|waiter| waiter.time_left(false)).min().unwrap_or_default();
+        let time_left = self.waiters.iter().map(|waiter| waiter.time_left(pause)).min().unwrap_or_default();
         match (pause, &mut self.claimer) {
             (Pause::None, _) => {}
             (Pause::Busy, _) => sleep(self.pacing.after_busy()).await,
             (&Pause::Idle(delay), Some((claimer, _))) => {
                 claimer.wait(delay.min(time_left).max(MIN_DELAY)).await;
             }
-            (&(Pause::Idle(delay) | Pause::Poll(delay)), _) => sleep(delay.min(time_left)).await,
+            (&(Pause::Idle(delay) | Pause::Poll(delay) | Pause::Limited(delay)), _) => {
+                sleep(delay.min(time_left)).await
+            }
         }
     }
 
@@ -175,9 +188,12 @@ impl ClaimLoop {
             Err(error) => (Pause::Busy, Some(error)),
         };
         let can_retry = matches!(error, None | Some(StoreError::Conflict(_)));
-        let is_busy = matches!(pause, Pause::None | Pause::Busy);
-        for waiter in std::mem::take(&mut self.waiters) {
-            if can_retry && !waiter.time_left(is_busy).is_zero() {
+        for mut waiter in std::mem::take(&mut self.waiters) {
+            if waiter.request.waits_for_limits && matches!(pause, Pause::Limited(_)) {
+                // The wait for a limit must not use up the timeout for a busy queue.
+                waiter.since = Instant::now();
+            }
+            if can_retry && !waiter.time_left(&pause).is_zero() {
                 self.waiters.push_back(waiter);
             } else if let Some(error) = &error {
                 let _ = waiter.reply.send(Err(self.state.failed("claim jobs", error)));
@@ -211,6 +227,7 @@ impl ClaimLoop {
             }
             JobsClaimed::Nothing(Claimed::Held) => Pause::Poll(self.pacing.after_in_flight()),
             JobsClaimed::Nothing(Claimed::Paused) => Pause::Poll(PAUSED_POLL_INTERVAL),
+            JobsClaimed::Limited(wait) => Pause::Limited(self.pacing.after_limit(wait)),
             JobsClaimed::PolicyChanged => {
                 self.claimer = None;
                 self.state.refresh_policy(&self.queue).await?;

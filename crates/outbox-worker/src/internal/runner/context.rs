@@ -12,6 +12,7 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use crate::internal::dispatch::{ClaimedJob, DispatchError, Dispatcher};
+use crate::internal::schedule::ScheduleError;
 
 /// How long a cancelled job may take to stop before its future is dropped.
 pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -99,6 +100,9 @@ pub enum RunError {
     /// A database call kept failing, and the runner was not meant to wait.
     #[error(transparent)]
     Dispatch(#[from] DispatchError),
+    /// A schedule could not be fired, and the runner was not meant to wait.
+    #[error(transparent)]
+    Schedule(#[from] ScheduleError),
     /// The shutdown timed out while waiting for the database.
     #[error(
         "cannot record all job outcomes before exiting; those jobs will run again when their leases expire"

@@ -22,6 +22,7 @@ use tracing::{info, warn};
 
 use self::context::{Context, RETRY_BACKOFF, STOP_TIMEOUT};
 use super::dispatch::{DispatchTasks, Dispatcher, SWEEP_DELAY};
+use super::schedule::{Scheduler, ValidSchedule};
 use super::status;
 
 /// The default for [`Runner::grace`].
@@ -40,6 +41,8 @@ pub struct Runner {
     pub name: String,
     /// The queues to serve. Their names must differ.
     pub queues: Vec<QueueRunner>,
+    /// The schedules to fire. Their names must differ.
+    pub schedules: Vec<ValidSchedule>,
     /// How long running jobs may continue after a shutdown begins. They are then stopped and requeued.
     pub grace: Duration,
     /// Whether to exit as soon as no job is running or claimable.
@@ -52,7 +55,14 @@ impl Runner {
     /// Creates a runner with the default settings.
     #[must_use]
     pub fn new(name: String, queues: Vec<QueueRunner>) -> Self {
-        Self { name, queues, grace: DEFAULT_GRACE, once: false, sweeper: SweeperSettings::default() }
+        Self {
+            name,
+            queues,
+            schedules: Vec::new(),
+            grace: DEFAULT_GRACE,
+            once: false,
+            sweeper: SweeperSettings::default(),
+        }
     }
 
     /// Runs jobs until `shutdown` is cancelled. Dropping the future starts a shutdown too.
@@ -87,8 +97,10 @@ impl Runner {
     ) -> Result<(), RunError> {
         let Some(started) = shutdown.run_until_cancelled(self.start(store)).await else { return Ok(()) };
         let ((dispatcher, tasks), sweep_delay) = started?;
+        let mut scheduler = Scheduler::new(Arc::clone(store), &self.schedules);
         if self.once {
             dispatcher.sweep_once(&self.sweeper).await?;
+            scheduler.fire_due().await?;
         }
         info!(
             worker = self.name,
@@ -107,13 +119,23 @@ impl Runner {
         let (jobs_ended, tasks_ended) = (CancellationToken::new(), CancellationToken::new());
         let jobs = async {
             let _ended = jobs_ended.drop_guard_ref();
-            run_queues(&context, self.queues).await
+            let schedules = async {
+                if !self.once {
+                    context.shutdown.run_until_cancelled(scheduler.run()).await;
+                }
+            };
+            let queues = async {
+                // The scheduler must not keep a worker alive whose queues have failed.
+                run_queues(&context, self.queues).await.inspect_err(|_| context.shutdown.cancel())
+            };
+            tokio::join!(queues, schedules).0
         };
         let tasks = async {
             tasks.run(self.sweeper, sweep_delay, jobs_ended.clone()).await;
             tasks_ended.cancel();
         };
-        let status = status::publish(store.as_ref(), &self.name, dispatcher.activity(), &tasks_ended);
+        let status =
+            status::publish(store.as_ref(), &self.name, dispatcher.activity(), &self.schedules, &tasks_ended);
         let result = tokio::select! {
             (result, (), ()) = async { tokio::join!(jobs, tasks, status) } => result,
             () = enforce_shutdown(&context, store.as_ref(), self.grace) => Err(RunError::OutcomesNotRecorded),

@@ -52,7 +52,7 @@ async fn fill_slots(
             (request.lease, request.suspect_permit) =
                 (queue.lease, Some(Arc::clone(&context.suspect_permit)));
             if context.once {
-                request.busy_timeout = ONCE_BUSY_TIMEOUT;
+                (request.busy_timeout, request.waits_for_limits) = (ONCE_BUSY_TIMEOUT, true);
             } else {
                 request.wait = CLAIM_WAIT;
             }

@@ -127,7 +127,7 @@ async fn renew_lease(
             }
             Some(JobStatus::Busy) => *renewed_at = sent_at,
             _ if control.is_acked() => {}
-            Some(JobStatus::Cancelled) => return "an operator changed or deleted the job",
+            Some(JobStatus::Cancelled) => return "an operator cancelled, changed or deleted the job",
             Some(_) => return "the lease expired, or the job was acked with SQL",
             None if Instant::now() >= expires_at => {
                 return "no heartbeat was recorded for the length of the lease";

@@ -11,7 +11,8 @@ use tracing::debug;
 use super::activity::Activity;
 use super::gauges::{Gauges, POLL_INTERVAL, store_up};
 use super::heartbeat::{HEARTBEAT_INTERVAL, HeartbeatWriter};
-use super::report::RelayReport;
+use super::report::{RelayReport, ScheduleReport};
+use crate::internal::schedule::ValidSchedule;
 
 /// How long a heartbeat may delay shutdown. The final one holds all the statistics of a short run.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -23,9 +24,19 @@ const FIRST_POLL_DELAY: Duration = Duration::from_millis(500);
 const DEBOUNCE_DELAY: Duration = Duration::from_secs(1);
 
 /// Writes this process's heartbeats to `outbox_relays` until `stop`, and then a final one.
-pub(crate) async fn publish(store: &dyn Store, name: &str, activity: &Activity, stop: &CancellationToken) {
+pub(crate) async fn publish(
+    store: &dyn Store,
+    name: &str,
+    activity: &Activity,
+    schedules: &[ValidSchedule],
+    stop: &CancellationToken,
+) {
     let (mut writer, stats) = (HeartbeatWriter::new(name), Mutex::new(Vec::new()));
-    let mut report = RelayReport { is_worker: true, ..RelayReport::default() };
+    let mut report = RelayReport {
+        is_worker: true,
+        schedules: ScheduleReport::by_name(schedules),
+        ..RelayReport::default()
+    };
     let heartbeats = async {
         loop {
             // The process is itself the worker, so it is listed even while it requests no jobs.

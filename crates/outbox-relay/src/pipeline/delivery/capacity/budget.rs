@@ -178,6 +178,7 @@ mod tests {
             destination: None,
             publish_timeout: Duration::from_secs(20),
             retry: Backoff::default(),
+            limits: None,
         };
         let mut budget = Budget::new(&queue, mode);
         budget.record_latency(Duration::from_millis(latency_ms));

@@ -1,0 +1,24 @@
+//! Stores and reads the limits of queues. The claim functions enforce them.
+
+use outbox_store::StoreError;
+use outbox_store::limits::{LimitedQueue, QueueLimits};
+use sqlx::Row;
+
+use crate::shared::{Inner, PgQuery};
+use crate::wire::read;
+
+/// Binds the three parameters that describe a queue's limits.
+pub(crate) fn bind(query: PgQuery, limits: QueueLimits) -> PgQuery {
+    limits.columns().into_iter().fold(query, PgQuery::bind)
+}
+
+pub(crate) async fn set(inner: &Inner, queue: &str, limits: QueueLimits) -> Result<bool, StoreError> {
+    inner.boolean(&inner.quick, bind(inner.query(&inner.statements.limits_set).bind(queue), limits)).await
+}
+
+pub(crate) async fn list(inner: &Inner) -> Result<Vec<LimitedQueue>, StoreError> {
+    read(&inner.rows(&inner.quick, inner.query(&inner.statements.limits)).await?, |row| {
+        let limits = QueueLimits::from_columns([row.try_get(1)?, row.try_get(2)?, row.try_get(3)?]);
+        Ok(LimitedQueue::new(row.try_get("queue")?, limits, row.try_get("full_in")?))
+    })
+}

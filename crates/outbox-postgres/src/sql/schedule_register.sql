@@ -1,0 +1,1 @@
+select {schema}.outbox_register_schedule_v1($1)

@@ -1,0 +1,50 @@
+//! Tests cancelling a running job from the command line and the web console.
+
+use serde_json::json;
+
+use crate::console::Console;
+use crate::console_actions::confirm;
+use crate::sandbox::{Running, Sandbox, wait_until};
+
+/// Starts a job that runs until it is stopped, with a short job of the same key behind it. Returns the first job's id.
+fn runaway_job(sandbox: &Sandbox) -> (String, Running) {
+    let key = ["--aggregate-type", "User", "--aggregate-id", "1"];
+    let [id, _] = ["runaway", "next"].map(|job_type| sandbox.enqueue_job("mail", job_type, &key));
+    let script = r#"trap 'echo stopped; exit' TERM; echo "$JOB_TYPE"
+                    while [ "$JOB_TYPE" = runaway ] && echo running; do sleep 0.2; done"#;
+    let worker = sandbox.start(&["work", "mail", "--lease=6s", "--concurrency=2", "--", "sh", "-c", script]);
+    worker.wait_for_output("runaway");
+    (id, worker)
+}
+
+#[test]
+fn only_the_flag_cancels_a_running_job() {
+    let sandbox = Sandbox::migrated();
+    let (id, worker) = runaway_job(&sandbox);
+    let refused = sandbox.run(&["cancel", "--id", &id]);
+    assert!(refused.code == 1 && refused.stderr.contains("add --running"), "{refused:?}");
+    assert_eq!(sandbox.column(&id, "status"), "PROCESSING");
+
+    assert_eq!(sandbox.run(&["cancel", "--running", "--id", &id]).success(), "Cancelled 1 event\n");
+    worker.wait_for_output("stopped");
+    worker.wait_for_output("next");
+    assert_eq!(sandbox.column(&id, "status || ' ' || receipt || ' ' || retry_count"), "FAILED cancelled 0");
+    let action = &sandbox.json(&["actions"])[0];
+    assert_eq!(json!([action["what"], action["filter"]]), json!(["cancel", format!("--running --id {id}")]));
+
+    sandbox.run(&["actions", "undo", &action["no"].to_string()]).success();
+    worker.wait_for_output("runaway");
+}
+
+#[test]
+fn the_console_cancels_a_running_job_after_a_confirmation() {
+    let console = Console::start(Sandbox::migrated(), &["--actions"]);
+    let (id, worker) = runaway_job(&console.sandbox);
+    assert!(console.get(&format!("/event/{id}")).contains("Cancel running job"));
+    let question = console.get(&format!("/ask?what=cancel-running&id={id}"));
+    assert!(question.contains("outbox cancel --running --id"), "{question}");
+    assert_eq!(console.sandbox.column(&id, "status"), "PROCESSING");
+    confirm(&console, &question, "");
+    wait_until("the cancel", || console.sandbox.column(&id, "receipt") == "cancelled");
+    worker.wait_for_output("stopped");
+}

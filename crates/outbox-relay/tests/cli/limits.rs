@@ -1,0 +1,87 @@
+//! Tests the settings `max_in_flight` and `rate_limit`, and the diagnosis of a queue that waits for them.
+
+use serde_json::json;
+
+use crate::console::Console;
+use crate::sandbox::{Sandbox, wait_until};
+
+#[test]
+fn an_invalid_limit_is_named() {
+    let sandbox = Sandbox::migrated();
+    for (key, values, hint) in [
+        ("max_in_flight", &["0", "-1", "1.5", "\"ten\"", "true", "4294967296"][..], "a whole number from 1"),
+        ("rate_limit", &["100", "\"0/s\"", "\"1/d\"", "\"0.5/s\"", "\"\""], "\"100/s\""),
+    ] {
+        for value in values {
+            sandbox.write("bad.toml", &format!("[queues.mail]\nworkers = true\n{key} = {value}"));
+            let name = format!("queues.mail.{key}");
+            sandbox.run(&["run", "--once", "--config", "bad.toml"]).assert_error(78, &[&name, hint]);
+        }
+    }
+    let environment =
+        [("OUTBOX_QUEUES__DEFAULT__MAX_IN_FLIGHT", "3"), ("OUTBOX_QUEUES__DEFAULT__RATE_LIMIT", "off")];
+    sandbox.run_with(&["run", "--once"], &environment).success();
+    assert_eq!(sandbox.json(&["actions"])[0]["filter"], "default: max_in_flight = 3");
+}
+
+#[test]
+fn a_drain_waits_for_the_limits() {
+    let sandbox = Sandbox::migrated();
+    for key in ["1", "2", "3", "4", "5"] {
+        sandbox.enqueue(key);
+        sandbox.enqueue_job("mail", "welcome", &[]);
+    }
+    let limits =
+        |queue| ["max_in_flight=2", "rate_limit=3/s"].map(|limit| format!("--set=queues.{queue}.{limit}"));
+    let [slots, rate] = limits("default");
+    sandbox.run(&["run", "--once", &slots, &rate]).success();
+    assert_eq!(sandbox.delivered().len(), 5);
+    let [slots, rate] = limits("mail");
+    let work =
+        ["work", "mail", "--once", "--set=queues.mail.workers=true", &slots, &rate, "--", "echo", "sent"];
+    assert_eq!(sandbox.run(&work).success(), "sent\n".repeat(5));
+}
+
+#[test]
+fn a_queue_that_waits_for_its_rate_limit_is_explained() {
+    let sandbox = Sandbox::migrated();
+    let [_, second] = ["1", "2"].map(|key| sandbox.enqueue(key));
+    let relay = sandbox.start(&["run", "--set=queues.default.rate_limit=1/h"]);
+    wait_until("the first event", || {
+        sandbox.delivered().len() == 1 && sandbox.json(&["relays"]) != json!([])
+    });
+    sandbox.sql("UPDATE outbox_tasks SET created_at = created_at - 600000");
+    let reasons = sandbox.json(&["why"]);
+    assert_eq!(
+        json!([reasons[0]["code"], reasons[0]["severity"], reasons[1]]),
+        json!(["limited", "can-wait", null])
+    );
+    assert!(sandbox.run(&["why", &second]).success().contains("claimed at 1/h"));
+    assert!(sandbox.run(&["status"]).success().contains("limited"));
+    sandbox.run(&["check"]).success();
+    sandbox.run(&["forget", "default"]).assert_error(1, &["would lift its limits"]);
+    let console = Console::start(sandbox, &[]);
+    assert!(console.get("/").contains("waiting for its rate_limit"));
+
+    // The running relay obeys the latest declaration.
+    console.sandbox.run(&["run", "--once"]).success();
+    assert_eq!(console.sandbox.delivered().len(), 2);
+    drop(relay);
+}
+
+#[test]
+fn jobs_that_wait_for_max_in_flight_do_not_need_more_workers() {
+    let sandbox = Sandbox::migrated();
+    for _ in 0..2 {
+        sandbox.enqueue_job("mail", "welcome", &[]);
+    }
+    sandbox.sql("UPDATE outbox_tasks SET created_at = created_at - 600000");
+    let policy = ["--set=queues.mail.workers=true", "--set=queues.mail.max_in_flight=1"];
+    let script = ["--concurrency=2", "--", "sh", "-c", "while echo running; do sleep 1; done"];
+    let worker = sandbox.start(&[&["work", "mail"], &policy[..], &script].concat());
+    worker.wait_for_output("running");
+    let reasons = sandbox.json(&["why"]);
+    assert_eq!(json!([reasons[0]["code"], reasons[0]["waiting"], reasons[1]]), json!(["limited", 1, null]));
+    assert_eq!(sandbox.json(&["jobs"])[0]["policy"]["max_in_flight"], 1);
+    assert!(Console::start(sandbox, &[]).get("/jobs").contains("waiting for its limit"));
+}

@@ -1,0 +1,82 @@
+//! Stores and enforces the limits of queues. Each function runs inside the caller's transaction.
+
+use std::time::Duration;
+
+use outbox_store::limits::{LimitedQueue, QueueLimits};
+use rusqlite::{Connection, params};
+
+use crate::error::Error;
+use crate::rows;
+
+/// A claim waits for this many seconds' worth of tokens, so that a high rate does not cause a stream of tiny claims.
+const MIN_CLAIM_SECONDS: f64 = 0.05;
+
+/// What a queue's limits allow a claim to take.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Admission {
+    /// At most this many rows, and at least one.
+    Rows(u64),
+    /// Nothing. See [`outbox_store::Claimer::limit_wait`] for the duration.
+    Wait(Duration),
+}
+
+/// Returns the limits of one queue, or of all queues.
+pub(crate) fn list(conn: &Connection, queue: Option<&str>) -> Result<Vec<LimitedQueue>, Error> {
+    rows::query_all(conn, include_str!("sql/limits.sql"), params![queue, rows::now(conn)?], |row| {
+        let limits = QueueLimits::from_columns([row.get(1)?, row.get(2)?, row.get(3)?]);
+        Ok(LimitedQueue::new(rows::text(row, 0)?, limits, row.get(4)?))
+    })
+}
+
+/// Replaces the limits of a registered queue, and returns whether they changed.
+pub(crate) fn set(conn: &Connection, queue: &str, limits: QueueLimits) -> Result<bool, Error> {
+    if list(conn, Some(queue))?.pop().map(|stored| stored.limits).unwrap_or_default() == limits {
+        return Ok(false);
+    }
+    let is_limited = limits != QueueLimits::default();
+    conn.execute(include_str!("sql/queue_set_limited.sql"), params![queue, is_limited])?;
+    conn.execute(include_str!("sql/limits_delete.sql"), [queue])?;
+    if is_limited {
+        let [max_in_flight, count, seconds] = limits.columns();
+        conn.execute(include_str!("sql/limits_insert.sql"), params![queue, max_in_flight, count, seconds])?;
+    }
+    Ok(true)
+}
+
+/// Decides how many of the `wanted` rows a claim may take. The caller reports what it took to [`spend_tokens`].
+pub(crate) fn admit(conn: &Connection, queue: &str, wanted: u64) -> Result<Admission, Error> {
+    let Some(LimitedQueue { limits, bucket_full_in, .. }) = list(conn, Some(queue))?.pop() else {
+        return Ok(Admission::Rows(wanted));
+    };
+    let mut admitted = wanted;
+    if let Some(max) = limits.max_in_flight {
+        let in_flight = conn
+            .prepare_cached(include_str!("sql/limits_in_flight.sql"))?
+            .query_row([queue], |row| row.get(0))?;
+        admitted = admitted.min(u64::from(max).saturating_sub(in_flight));
+        if admitted == 0 {
+            return Ok(Admission::Wait(Duration::ZERO));
+        }
+    }
+    if let Some(limit) = limits.rate_limit {
+        let tokens = limit.tokens(bucket_full_in);
+        let needed = (limit.rate() * MIN_CLAIM_SECONDS).ceil().min(admitted as f64);
+        if tokens < needed {
+            // The clock has a resolution of one millisecond.
+            let milliseconds = ((needed - tokens) / limit.rate() * 1000.0).ceil();
+            return Ok(Admission::Wait(Duration::from_millis(milliseconds as u64)));
+        }
+        admitted = admitted.min(tokens as u64);
+    }
+    Ok(Admission::Rows(admitted))
+}
+
+/// Takes one token per claimed row from the queue's token bucket.
+pub(crate) fn spend_tokens(conn: &Connection, queue: &str, claimed: u64) -> Result<(), Error> {
+    conn.prepare_cached(include_str!("sql/limits_spend.sql"))?.execute(params![
+        queue,
+        claimed,
+        rows::now(conn)?
+    ])?;
+    Ok(())
+}

@@ -1,0 +1,1 @@
+DELETE FROM outbox_limits WHERE queue = ?1

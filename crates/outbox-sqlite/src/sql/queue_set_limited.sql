@@ -1,0 +1,1 @@
+UPDATE outbox_queues SET limited = ?2 WHERE queue = ?1

@@ -1,0 +1,1 @@
+SELECT name, created_at, last_tick FROM outbox_schedules

@@ -1,0 +1,268 @@
+//! The limits that all processes of a queue share. See "Limits" in `docs/state-machine.md`.
+
+use std::fmt;
+use std::str::FromStr;
+use std::time::Duration;
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+
+/// The units of a rate limit, each with its length in seconds. The first name of a unit is the one that is printed.
+const UNITS: [(&[&str], u32); 3] =
+    [(&["s", "sec", "second"], 1), (&["m", "min", "minute"], 60), (&["h", "hour"], 3600)];
+
+/// The maximum rate at which a queue's events or jobs are claimed, by all processes together.
+///
+/// The claims are spread evenly over the period. After an idle time, a burst of up to one second's worth can start at
+/// once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RateLimit {
+    count: u32,
+    seconds: u32,
+}
+
+impl RateLimit {
+    /// Allows `count` per second. `count` must be at least 1.
+    #[must_use]
+    pub const fn per_second(count: u32) -> Self {
+        Self { count, seconds: 1 }
+    }
+
+    /// Allows `count` per minute. `count` must be at least 1.
+    #[must_use]
+    pub const fn per_minute(count: u32) -> Self {
+        Self { count, seconds: 60 }
+    }
+
+    /// Allows `count` per hour. `count` must be at least 1.
+    #[must_use]
+    pub const fn per_hour(count: u32) -> Self {
+        Self { count, seconds: 3600 }
+    }
+}
+
+#[doc(hidden)]
+impl RateLimit {
+    /// Returns the count, and the period in seconds.
+    #[must_use]
+    pub fn parts(self) -> (u32, u32) {
+        (self.count, self.seconds)
+    }
+
+    /// Returns the number of tokens that the bucket gains per second.
+    #[must_use]
+    pub fn rate(self) -> f64 {
+        f64::from(self.count) / f64::from(self.seconds)
+    }
+
+    /// Returns the number of tokens in a bucket that needs `full_in` to fill up.
+    #[must_use]
+    pub fn tokens(self, full_in: Duration) -> f64 {
+        self.rate().max(1.0) - self.rate() * full_in.as_secs_f64()
+    }
+}
+
+/// Formats the limit as in the configuration file, such as `100/s`.
+impl fmt::Display for RateLimit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match UNITS.iter().find(|(_, seconds)| *seconds == self.seconds) {
+            Some((names, _)) => write!(f, "{}/{}", self.count, names[0]),
+            None => write!(f, "{}/{}s", self.count, self.seconds),
+        }
+    }
+}
+
+impl Serialize for RateLimit {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+impl<'de> Deserialize<'de> for RateLimit {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = String::deserialize(deserializer)?;
+        Self::parse(&text)
+            .ok_or_else(|| de::Error::invalid_value(de::Unexpected::Str(&text), &Self::EXPECTED))
+    }
+}
+
+/// A limit that can be written as text in the configuration.
+pub trait LimitSetting: Sized + Serialize {
+    /// Describes the valid values.
+    const EXPECTED: &str;
+
+    /// Returns `None` if `text` is not a valid limit.
+    fn parse(text: &str) -> Option<Self>;
+}
+
+impl LimitSetting for u32 {
+    const EXPECTED: &str = r#"a whole number from 1 to 4294967295, or "off""#;
+
+    fn parse(text: &str) -> Option<Self> {
+        Self::from_str(text.trim()).ok().filter(|count| *count > 0)
+    }
+}
+
+impl LimitSetting for RateLimit {
+    const EXPECTED: &str = r#"a whole number of at least 1 per second, minute or hour, such as "100/s", "30/m" or "500/h", or "off""#;
+
+    fn parse(text: &str) -> Option<Self> {
+        let (count, unit) = text.split_once('/')?;
+        let (_, seconds) = UNITS.iter().find(|(names, _)| names.contains(&unit.trim()))?;
+        Some(Self { count: u32::parse(count)?, seconds: *seconds })
+    }
+}
+
+/// Serde support for a setting that is either a limit or `"off"`.
+pub mod or_off {
+    use std::fmt;
+    use std::marker::PhantomData;
+
+    use serde::de::{Error, Unexpected, Visitor};
+    use serde::{Deserializer, Serializer};
+
+    use super::LimitSetting;
+
+    struct OrOff<T>(PhantomData<T>);
+
+    impl<T: LimitSetting> Visitor<'_> for OrOff<T> {
+        type Value = Option<T>;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str(T::EXPECTED)
+        }
+
+        fn visit_str<E: Error>(self, text: &str) -> Result<Self::Value, E> {
+            if text.trim().eq_ignore_ascii_case("off") {
+                return Ok(None);
+            }
+            T::parse(text).map(Some).ok_or_else(|| E::invalid_value(Unexpected::Str(text), &self))
+        }
+
+        fn visit_i64<E: Error>(self, number: i64) -> Result<Self::Value, E> {
+            self.visit_str(&number.to_string())
+        }
+
+        fn visit_u64<E: Error>(self, number: u64) -> Result<Self::Value, E> {
+            self.visit_str(&number.to_string())
+        }
+    }
+
+    /// Deserializes `"off"` as `None`.
+    pub fn deserialize<'de, T: LimitSetting, D: Deserializer<'de>>(from: D) -> Result<Option<T>, D::Error> {
+        from.deserialize_any(OrOff(PhantomData))
+    }
+
+    /// Serializes `None` as `"off"`.
+    pub fn serialize<T: LimitSetting, S: Serializer>(limit: &Option<T>, to: S) -> Result<S::Ok, S::Error> {
+        match limit {
+            Some(limit) => limit.serialize(to),
+            None => to.serialize_str("off"),
+        }
+    }
+}
+
+/// The limits of one queue. The default is no limits.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QueueLimits {
+    /// The maximum number of claimed events or running jobs.
+    pub max_in_flight: Option<u32>,
+    /// The maximum rate of claimed events or jobs, including retries.
+    pub rate_limit: Option<RateLimit>,
+}
+
+impl QueueLimits {
+    /// Combines the two limits.
+    #[must_use]
+    pub fn new(max_in_flight: Option<u32>, rate_limit: Option<RateLimit>) -> Self {
+        Self { max_in_flight, rate_limit }
+    }
+
+    /// Reads the columns `max_in_flight`, `rate_count` and `rate_seconds` of `outbox_limits`.
+    #[must_use]
+    pub fn from_columns(columns: [Option<i64>; 3]) -> Self {
+        let [max_in_flight, count, seconds] =
+            columns.map(|column| column.map(|number| u32::try_from(number).unwrap_or(u32::MAX)));
+        Self::new(max_in_flight, count.zip(seconds).map(|(count, seconds)| RateLimit { count, seconds }))
+    }
+
+    /// Returns the columns that [`Self::from_columns`] reads.
+    #[must_use]
+    pub fn columns(self) -> [Option<i64>; 3] {
+        let (count, seconds) = self.rate_limit.map(RateLimit::parts).unzip();
+        [self.max_in_flight, count, seconds].map(|column| column.map(i64::from))
+    }
+}
+
+/// Lists the limits as in the configuration file.
+impl fmt::Display for QueueLimits {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (self.max_in_flight, self.rate_limit) {
+            (Some(max), Some(rate)) => write!(f, "max_in_flight = {max} and rate_limit = \"{rate}\""),
+            (Some(max), None) => write!(f, "max_in_flight = {max}"),
+            (None, Some(rate)) => write!(f, "rate_limit = \"{rate}\""),
+            (None, None) => f.write_str("no limits"),
+        }
+    }
+}
+
+/// A queue's stored limits and the state of its token bucket.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LimitedQueue {
+    /// The queue's name.
+    pub queue: String,
+    /// The limits that claims obey.
+    pub limits: QueueLimits,
+    /// The time until the token bucket is full again, by the database clock.
+    pub bucket_full_in: Duration,
+}
+
+impl LimitedQueue {
+    /// Wraps a row of `outbox_limits`. A bucket that is already full has a negative `full_in_seconds`.
+    #[must_use]
+    pub fn new(queue: String, limits: QueueLimits, full_in_seconds: f64) -> Self {
+        Self {
+            queue,
+            limits,
+            bucket_full_in: Duration::try_from_secs_f64(full_in_seconds).unwrap_or_default(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::rngs::StdRng;
+    use rand::seq::IndexedRandom;
+    use rand::{Rng, SeedableRng};
+
+    use super::*;
+
+    #[test]
+    fn rate_limits_are_parsed() {
+        assert_eq!(RateLimit::parse("100/s"), Some(RateLimit::per_second(100)));
+        assert_eq!(RateLimit::parse(" 30 / min "), Some(RateLimit::per_minute(30)));
+        assert_eq!(RateLimit::parse("1/hour"), Some(RateLimit::per_hour(1)));
+        for text in ["", "100", "0/s", "-1/s", "0.5/s", "1/ms", "1/d", "1/10s", "/s", "1/s/s", "4294967296/s"]
+        {
+            assert_eq!(RateLimit::parse(text), None, "{text:?}");
+        }
+    }
+
+    #[test]
+    fn any_accepted_text_survives_printing_and_storing() {
+        let pieces = ["0", "1", "99999", "/", "/s", "/m", "in", "/h", " ", "-", "+", ".", "é"];
+        let (mut rng, mut accepted) = (StdRng::seed_from_u64(1), 0);
+        for _ in 0..20_000 {
+            let text: String =
+                (0..rng.random_range(0..5)).map(|_| *pieces.choose(&mut rng).unwrap()).collect();
+            let Some(limit) = RateLimit::parse(&text) else { continue };
+            accepted += 1;
+            assert!(limit.rate() > 0.0, "{text:?}");
+            assert_eq!(RateLimit::parse(&limit.to_string()), Some(limit), "{text:?}");
+            let limits = QueueLimits::new(None, Some(limit));
+            assert_eq!(QueueLimits::from_columns(limits.columns()), limits, "{text:?}");
+        }
+        assert!(accepted > 100);
+    }
+}

@@ -1,0 +1,29 @@
+-- Internal. Returns how many of p_wanted rows a claim may take under the queue's limits. If none, wait_us is the time until the
+-- rate limit allows more, or 0 if max_in_flight is reached. The limits stay locked, so that claims of the queue take turns.
+-- The caller reports what it took to outbox_spend_tokens_v1.
+create or replace function {schema}.outbox_admit_v1(p_queue text, p_wanted int, out admitted int, out wait_us bigint)
+  language plpgsql security definer
+  set search_path = pg_catalog, pg_temp set jit = off
+as $outbox$
+declare v_limits {schema}.outbox_limits; v_rate float8; v_tokens float8; v_needed float8;
+begin
+  perform {schema}.outbox_require_privilege('UPDATE');
+  select * into v_limits from {schema}.outbox_limits where queue = p_queue for update;
+  admitted := p_wanted; wait_us := 0;
+  if v_limits.max_in_flight is not null then
+    -- This statement's snapshot is newer than the lock, so it includes the claim of the previous lock holder.
+    select least(p_wanted, greatest(v_limits.max_in_flight - coalesce(sum(task_count), 0), 0)) into admitted
+    from {schema}.outbox_claims where queue = p_queue;
+  end if;
+  v_rate := v_limits.rate_count::float8 / v_limits.rate_seconds;
+  if admitted > 0 and v_rate is not null then
+    v_tokens := greatest(v_rate, 1) - v_rate * greatest(date_part('epoch', v_limits.bucket_full_at - clock_timestamp()), 0);
+    -- Waiting for 50 ms worth of tokens keeps a high rate from causing a stream of tiny claims.
+    v_needed := least(admitted, ceil(v_rate / 20));
+    if v_tokens < v_needed then
+      admitted := 0; wait_us := ceil((v_needed - v_tokens) / v_rate * 1000000);
+    else
+      admitted := least(admitted, floor(v_tokens));
+    end if;
+  end if;
+end $outbox$;

@@ -1,0 +1,24 @@
+-- Replaces the limits of a registered queue, and returns whether they changed. NULL means no limit. Setting the same limits again
+-- does not refill the token bucket.
+create or replace function {schema}.outbox_set_limits_v1(
+    p_queue text, p_max_in_flight bigint, p_rate_count bigint, p_rate_seconds int)
+  returns boolean language plpgsql security definer
+  set search_path = pg_catalog, pg_temp
+as $outbox$
+declare v_limited boolean := num_nonnulls(p_max_in_flight, p_rate_count) > 0;
+begin
+  perform {schema}.outbox_require_privilege('UPDATE');
+  -- Most starts change nothing, and then need no lock.
+  if (p_max_in_flight, p_rate_count, p_rate_seconds) is not distinct from (
+      select (max_in_flight, rate_count, rate_seconds) from {schema}.outbox_queues q
+        left join {schema}.outbox_limits l on l.queue = q.queue and limited
+      where q.queue = p_queue) then
+    return false;
+  end if;
+  -- Claims lock the queue before its limits too.
+  update {schema}.outbox_queues set limited = v_limited where queue = p_queue;
+  delete from {schema}.outbox_limits where queue = p_queue;
+  insert into {schema}.outbox_limits (queue, max_in_flight, rate_count, rate_seconds)
+  select p_queue, p_max_in_flight, p_rate_count, p_rate_seconds where v_limited;
+  return true;
+end $outbox$;

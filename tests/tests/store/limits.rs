@@ -1,0 +1,102 @@
+//! Tests the token bucket of `rate_limit`, and `max_in_flight` under concurrent claims. The model test covers how limits
+//! interact with the rest of the protocol.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use outbox_store::contract::{insert, row};
+use outbox_store::jobs::JobsClaimed;
+use outbox_store::limits::QueueLimits;
+use outbox_store::{Claimed, JobPolicy, Ordering, QueuePolicy, RateLimit};
+use outbox_tests::harness::SqlHarness;
+
+use crate::engines::on_each_engine;
+use crate::jobs::worker::{ACK, Worker};
+
+async fn insert_keys(h: &dyn SqlHarness, count: usize) {
+    insert(h, &(0..count).map(|key| row(&key.to_string(), "x")).collect::<Vec<_>>()).await;
+}
+
+async fn worker(h: &dyn SqlHarness, change: impl FnOnce(&mut JobPolicy)) -> Worker {
+    let mut policy = JobPolicy::default();
+    change(&mut policy);
+    Worker::declare(h.store().await, "default", &policy).await
+}
+
+#[tokio::test]
+async fn concurrent_claims_never_exceed_max_in_flight() {
+    for ordering in [Ordering::Key, Ordering::None] {
+        on_each_engine(async |h| {
+            insert_keys(h, 200).await;
+            let mut workers = Vec::new();
+            for _ in 0..4 {
+                workers.push(
+                    worker(h, |policy| (policy.ordering, policy.max_in_flight) = (ordering, Some(5))).await,
+                );
+            }
+            for _ in 0..30 {
+                let jobs = join_all(workers.iter_mut().map(|worker| worker.claim(3))).await.concat();
+                assert_eq!(jobs.len(), 5, "{ordering:?}");
+                let acks: Vec<_> = jobs.iter().map(|job| (job.token, ACK)).collect();
+                workers[0].jobs().report(&acks).await.unwrap();
+            }
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
+async fn a_full_bucket_holds_one_second_of_tokens() {
+    on_each_engine(async |h| {
+        insert_keys(h, 50).await;
+        let mut worker = worker(h, |policy| policy.rate_limit = Some(RateLimit::per_minute(20 * 60))).await;
+        assert_eq!(worker.claim(50).await.len(), 20);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_claim_reports_when_the_next_token_is_due() {
+    for ordering in [Ordering::Key, Ordering::None] {
+        on_each_engine(async |h| {
+            let (store, limits) = (h.store().await, QueueLimits::new(None, Some(RateLimit::per_hour(2))));
+            store.register_queues(&["default"]).await.unwrap();
+            store.set_limits("default", limits).await.unwrap();
+            let mut claimer =
+                store.claimer(Arc::new(QueuePolicy { ordering, ..QueuePolicy::named("default") }));
+            insert_keys(h, 3).await;
+            assert!(
+                matches!(claimer.claim().await.unwrap(), Claimed::Rows(claim) if claim.events.len() == 1)
+            );
+            assert_eq!(claimer.limit_wait(), None);
+
+            // A restart declares the same limits again, which must not refill the bucket.
+            assert!(!store.set_limits("default", limits).await.unwrap());
+            assert!(matches!(claimer.claim().await.unwrap(), Claimed::Held));
+            let wait = claimer.limit_wait().unwrap();
+            assert!((Duration::from_mins(25)..=Duration::from_secs(1801)).contains(&wait), "{wait:?}");
+
+            assert!(store.set_limits("default", QueueLimits::default()).await.unwrap());
+            assert!(
+                matches!(claimer.claim().await.unwrap(), Claimed::Rows(claim) if claim.events.len() == 2)
+            );
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
+async fn a_queue_at_its_limit_is_limited_only_while_jobs_are_due() {
+    on_each_engine(async |h| {
+        insert(h, &[row("A", "A1")]).await;
+        let mut worker = worker(h, |policy| policy.max_in_flight = Some(1)).await;
+        let [token] = worker.expect(["A1"]).await;
+        assert!(matches!(worker.try_claim(1, false).await, JobsClaimed::Nothing(Claimed::Empty { .. })));
+        insert(h, &[row("B", "B1")]).await;
+        assert!(matches!(worker.try_claim(1, false).await, JobsClaimed::Limited(Duration::ZERO)));
+        worker.report(token, ACK).await;
+        worker.expect(["B1"]).await;
+    })
+    .await;
+}
