@@ -13,6 +13,7 @@ mod failures;
 mod http_receiver;
 mod idle;
 mod in_process;
+mod limits;
 mod operate;
 mod peers;
 mod pinned;
@@ -82,6 +83,14 @@ enum Benchmark {
         engine: Engine,
         #[command(flatten)]
         options: work::Options,
+    },
+    /// Measure how closely three processes per queue keep to a rate limit.
+    Limits {
+        /// The database engine.
+        engine: Engine,
+        /// Duration of the measurement.
+        #[arg(long, default_value_t = 60)]
+        seconds: u64,
     },
     /// Measure how a blocked key with many waiting events affects other keys.
     Blocked {
@@ -202,6 +211,7 @@ async fn measure(benchmark: Benchmark) -> Result<Report> {
     match benchmark {
         Benchmark::Drain { engine, work, options } => drain::run(engine, work, options).await,
         Benchmark::Work { engine, options } => work::run(engine, options).await,
+        Benchmark::Limits { engine, seconds } => limits::run(engine, seconds).await,
         Benchmark::Blocked { engine, work } => blocked::run(engine, work).await,
         Benchmark::Failures { engine, work, one_in } => failures::run(engine, work, one_in).await,
         Benchmark::Burst { engine, rows, runs } => burst::run(engine, rows, runs).await,
