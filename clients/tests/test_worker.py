@@ -121,16 +121,17 @@ def test_a_shutdown_requeues_jobs_after_the_grace_period(sqlite, start_worker, s
     assert sqlite.row(job_id, "status, retry_count, lost_count") == ("PENDING", 0, 0)
 
 
-def test_a_deleted_job_is_cancelled(sqlite, start_worker):
-    sqlite.start_relay()
-    job_id = sqlite.add_job("block")
-    worker = start_worker(sqlite.api, lease=4)
+def test_an_operator_cancels_a_running_job(outbox, start_worker):
+    outbox.start_relay()
+    job_id = outbox.add_job("block")
+    worker = start_worker(outbox.api, lease=6)
     worker.wait_for("started")
-    sqlite.query("DELETE FROM outbox_tasks")
+    outbox.run("cancel", "--running", "--id", job_id)
     worker.wait_for(f"cancelled {job_id}")
     worker.wait_for("an operator cancelled")
-    wait_until_done(worker, sqlite, sqlite.add_job("succeed"))
-    assert sqlite.count("outbox_claims") == 0
+    wait_until_done(worker, outbox, outbox.add_job("succeed"))
+    assert outbox.count("outbox_claims") == 0
+    assert outbox.row(job_id, "status") == ("FAILED",)
 
 
 def test_a_wrong_token_or_queue_stops_the_worker(sqlite, start_worker):
