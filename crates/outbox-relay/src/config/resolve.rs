@@ -115,7 +115,7 @@ impl LoadedConfig {
             match ValidSchedule::new(name, options.clone()) {
                 Ok(schedule) => schedules.push(schedule),
                 Err(found) => {
-                    problems.extend(found.iter().map(|problem| format!("schedules.{name}.{problem}")))
+                    problems.extend(found.iter().map(|problem| format!("schedules.{name}.{problem}")));
                 }
             }
         }

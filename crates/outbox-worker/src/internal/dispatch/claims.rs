@@ -176,7 +176,7 @@ impl ClaimLoop {
                 claimer.wait(delay.min(time_left).max(MIN_DELAY)).await;
             }
             (&(Pause::Idle(delay) | Pause::Poll(delay) | Pause::Limited(delay)), _) => {
-                sleep(delay.min(time_left)).await
+                sleep(delay.min(time_left)).await;
             }
         }
     }

@@ -151,7 +151,7 @@ impl Entry {
             }
             match (fired, event) {
                 (Fired::Enqueued, Some(event)) => {
-                    debug!(schedule = name, %tick, id = %event.id, "schedule fired")
+                    debug!(schedule = name, %tick, id = %event.id, "schedule fired");
                 }
                 (Fired::Skipped, Some(_)) => {
                     info!(schedule = name, %tick, "skipped a tick, because the previous event is unfinished");
