@@ -1,5 +1,7 @@
 //! `outbox schedules`: lists the configured schedules with their last and next ticks.
 
+use std::time::Duration;
+
 use clap::{Args, value_parser};
 use outbox_worker::internal::schedule::schedule_store;
 use serde::Serialize;
@@ -10,7 +12,7 @@ use super::database;
 use super::failure::Failure;
 use super::out::{self, Format};
 use crate::config::ResolvedConfig;
-use crate::operate::format::timestamp;
+use crate::operate::format::{duration, timestamp};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -46,6 +48,7 @@ struct Listed<'a> {
     queue: &'a str,
     last_tick: Option<String>,
     next: Vec<String>,
+    late_seconds: u64,
 }
 
 /// Runs `outbox schedules`.
@@ -65,6 +68,10 @@ pub(super) async fn schedules(settings: &ResolvedConfig, args: &SchedulesArgs) -
             .filter(|last| last.is_tick)
             .map(|last| timestamp(last.at)),
         next: schedule.calendar.ticks_after(after).take(args.next.into()).map(timestamp).collect(),
+        late_seconds: cursors
+            .by_name
+            .get(&schedule.name)
+            .map_or(0, |last| schedule.calendar.lateness(last.at, cursors.now).as_secs()),
     });
     match args.format {
         Format::Json => out::json(&listed.collect::<Vec<_>>()),
@@ -73,15 +80,26 @@ pub(super) async fn schedules(settings: &ResolvedConfig, args: &SchedulesArgs) -
         ),
         Format::Table => {
             let rows: Vec<_> = listed.flat_map(rows).collect();
-            out::table(["SCHEDULE", "CRON", "TIME ZONE", "QUEUE", "LAST TICK", "NEXT"], &rows)
+            out::table(["SCHEDULE", "CRON", "TIME ZONE", "QUEUE", "LAST TICK", "NEXT", "LATE BY"], &rows)
         }
     }
 }
 
 /// Returns one row per upcoming tick. Only the first row describes the schedule.
-fn rows(Listed { name, cron, timezone, queue, last_tick, next }: Listed<'_>) -> Vec<[String; 6]> {
-    let first =
-        [name, cron, timezone, queue, last_tick.as_deref().unwrap_or("-"), next.first().map_or("-", |at| at)];
-    let later = next.iter().skip(1).map(|tick| ["", "", "", "", "", tick]);
+fn rows(
+    Listed { name, cron, timezone, queue, last_tick, next, late_seconds }: Listed<'_>,
+) -> Vec<[String; 7]> {
+    let late_by =
+        if late_seconds == 0 { "-".to_owned() } else { duration(Duration::from_secs(late_seconds)) };
+    let first = [
+        name,
+        cron,
+        timezone,
+        queue,
+        last_tick.as_deref().unwrap_or("-"),
+        next.first().map_or("-", |at| at),
+        &late_by,
+    ];
+    let later = next.iter().skip(1).map(|tick| ["", "", "", "", "", tick, ""]);
     [first].into_iter().chain(later).map(|row| row.map(str::to_owned)).collect()
 }

@@ -116,6 +116,9 @@ fn allowed(expected: &str, in_file: bool) -> Cow<'_, str> {
             return format!("a duration{examples}{}", keyword.unwrap_or_default()).into();
         }
         expected if expected.contains("string") => ["text in quotes", "text"],
+        expected if expected.starts_with("enum ") => {
+            ["one of its keywords, in quotes", "one of its keywords"]
+        }
         expected if expected.contains("map") || expected.starts_with("struct") => ["a table", "a table"],
         other => return other.into(),
     };

@@ -146,11 +146,11 @@ impl EventDetails {
             EventState::Discarded => {
                 let state = state_label(event);
                 let restore = CommandLine::new("failed restore").option("id", event.id).to_string();
-                explanation(
-                    format!("{name} was {state} {ago}"),
-                    "The event will not be delivered unless you restore it.".to_owned(),
-                    Some(restore),
-                )
+                let mut text = "The event will not be delivered unless you restore it.".to_owned();
+                if self.job(view).is_some() && state == "cancelled" {
+                    text += " If the job was running, first check that its worker has stopped it, or it may run twice at once.";
+                }
+                explanation(format!("{name} was {state} {ago}"), text, Some(restore))
             }
             EventState::InFlight => {
                 let text = self.history.claim.as_ref().map_or_else(

@@ -18,23 +18,32 @@ pub(crate) fn limited(view: &View, queue: &QueueStats) -> Option<Reason> {
     if queue.paused || queue.pending == 0 || due_for.is_none() {
         return None;
     }
-    let in_flight: u64 =
-        view.claims.iter().filter(|claims| claims.queue == *name).map(|claims| claims.events).sum();
-    let (setting, cause) = match (limits.max_in_flight, limits.rate_limit) {
+    let claims = || view.claims.iter().filter(|claims| claims.queue == *name);
+    let in_flight: u64 = claims().map(|claims| claims.events).sum();
+    let (setting, cause, unresponsive) = match (limits.max_in_flight, limits.rate_limit) {
         (Some(max), _) if in_flight >= max.into() => {
-            ("max_in_flight", format!("The limit is {}, and it has been reached.", number(max.into())))
+            let mut cause = format!("The limit is {}, and it has been reached.", number(max.into()));
+            if view.jobs.contains_key(name) {
+                cause += " A cancelled job keeps its slot until its worker has stopped it.";
+            }
+            let mut silent =
+                view.relays.iter().filter(|relay| !relay.is_alive()).map(|relay| &relay.heartbeat.relay);
+            ("max_in_flight", cause, silent.find(|relay| claims().any(|claims| claims.relay == **relay)))
         }
         // Under load, the bucket refills a little between two claims.
         (_, Some(limit)) if limit.tokens(*bucket_full_in) < (limit.rate() / 2.0).max(1.0) => {
-            ("rate_limit", format!("They are claimed at {limit}."))
+            ("rate_limit", format!("They are claimed at {limit}."), None)
         }
         _ => return None,
     };
-    let title = format!("Queue {name:?} is waiting for its {setting} limit");
-    let text = format!(
-        "{}. {cause} To go faster, raise the queue's {setting}. More workers or relays do not help.",
-        events_waiting(queue.pending)
-    );
+    let advice = match unresponsive {
+        Some(relay) => {
+            format!("Process {relay} is not responding, and keeps its slots until their leases expire.")
+        }
+        None => format!("To go faster, raise the queue's {setting}. More workers or relays do not help."),
+    };
+    let title = format!("Queue {name:?} is waiting for its {setting}");
+    let text = format!("{}. {cause} {advice}", events_waiting(queue.pending));
     Some(Reason::new("limited", Severity::Notice, title, text).holding(name, queue.pending))
 }
 

@@ -9,13 +9,17 @@ use crate::command::CommandLine;
 pub(super) fn late_schedules(view: &View) -> impl Iterator<Item = Reason> {
     view.schedules.iter().filter(|schedule| schedule.is_late()).map(|schedule| {
         let name = &schedule.name;
-        let running = view.relays.iter().find(|relay| relay.is_alive() && relay.report.schedules.contains_key(name));
-        let advice = match running {
-            Some(relay) => format!(
+        let processes = view.relays.iter().filter(|relay| !relay.heartbeat.has_stopped && relay.report.schedules.contains_key(name));
+        let advice = match processes.max_by_key(|relay| relay.is_alive()) {
+            Some(relay) if relay.is_alive() => format!(
                 "Process {} runs the schedule. Check its log for errors, and restart it if you have changed the schedule.",
                 relay.heartbeat.relay
             ),
-            None => "No running process has this schedule. Start a relay or worker that has it.".to_owned(),
+            Some(relay) if !view.configured.schedules.contains_key(name) => format!(
+                "Process {} had the schedule, and has stopped responding. Start a relay or worker that has it. If you have removed the schedule, this report ends a day after that process's last heartbeat.",
+                relay.heartbeat.relay
+            ),
+            _ => "No running process has this schedule. Start a relay or worker that has it.".to_owned(),
         };
         let title = format!("Schedule {name:?} is {} late", duration(schedule.late_by));
         let tick = schedule.next_tick.map(timestamp).unwrap_or_default();

@@ -29,6 +29,7 @@ fn only_the_flag_cancels_a_running_job() {
     worker.wait_for_output("stopped");
     worker.wait_for_output("next");
     assert_eq!(sandbox.column(&id, "status || ' ' || receipt || ' ' || retry_count"), "FAILED cancelled 0");
+    assert!(sandbox.run(&["why", &id]).success().contains("may run twice at once"));
     let action = &sandbox.json(&["actions"])[0];
     assert_eq!(json!([action["what"], action["filter"]]), json!(["cancel", format!("--running --id {id}")]));
 

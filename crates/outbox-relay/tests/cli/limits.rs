@@ -83,5 +83,13 @@ fn jobs_that_wait_for_max_in_flight_do_not_need_more_workers() {
     let reasons = sandbox.json(&["why"]);
     assert_eq!(json!([reasons[0]["code"], reasons[0]["waiting"], reasons[1]]), json!(["limited", 1, null]));
     assert_eq!(sandbox.json(&["jobs"])[0]["policy"]["max_in_flight"], 1);
-    assert!(Console::start(sandbox, &[]).get("/jobs").contains("waiting for its limit"));
+    let console = Console::start(sandbox, &[]);
+    assert!(console.get("/jobs").contains("waiting for its limit"));
+
+    // The worker is killed, so its claim remains.
+    drop(worker);
+    console.sandbox.sql("UPDATE outbox_claims SET claimed_at = claimed_at - 600000");
+    console.sandbox.sql("UPDATE outbox_relays SET seen_at = seen_at - 600000");
+    let reasons = console.sandbox.json(&["why"]).to_string();
+    assert!(reasons.contains("keeps its slots until") && !reasons.contains("To go faster"), "{reasons}");
 }

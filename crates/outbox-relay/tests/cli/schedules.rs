@@ -51,7 +51,7 @@ fn the_next_ticks_are_listed() {
         sandbox.json(&["schedules", "--next", "2", "--after", "2027-03-27T02:30:00+01:00"]),
         json!([{
             "name": "report", "cron": "30 2 * * *", "timezone": "Europe/Berlin", "queue": "reports",
-            "last_tick": null, "next": next,
+            "last_tick": null, "next": next, "late_seconds": 0,
         }])
     );
     sandbox.run(&["check"]).success();
@@ -97,6 +97,7 @@ fn a_late_schedule_is_reported_until_it_runs() {
     assert_eq!([&reason["code"], &reason["queue"]], ["schedule-late", "reports"]);
     assert!(reason["text"].as_str().unwrap().contains("1972-02-29T00:00:00Z"), "{reason}");
     assert_eq!(sandbox.run(&["check"]).code, 1);
+    assert!(sandbox.json(&["schedules"])[0]["late_seconds"].as_u64().unwrap() > 86_400);
     let console = Console::start(sandbox, &[]);
     assert!(console.get("/").contains(" late</h2>") && console.get("/jobs").contains(" late)"));
     console.sandbox.run(&["work", "other", "--once", "--", "true"]).success();
@@ -113,4 +114,6 @@ fn the_schedule_of_a_crashed_process_is_known_from_its_heartbeat() {
     drop(relay);
     sandbox.sql("UPDATE outbox_schedules SET last_tick = 0");
     assert_eq!(sandbox.json(&["why"])[0]["code"], "schedule-late");
+    sandbox.sql("UPDATE outbox_relays SET seen_at = seen_at - 600000");
+    assert!(sandbox.json(&["why"]).to_string().contains("If you have removed the schedule"));
 }

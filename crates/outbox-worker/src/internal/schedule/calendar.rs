@@ -10,7 +10,7 @@ use jiff::tz::TimeZone;
 use time::{Duration, OffsetDateTime};
 
 const CRON_HELP: &str = "write five fields (minute, hour, day of month, month, day of week) such as \"30 2 * * *\", \
-                         six with leading seconds, or a name such as \"@daily\"";
+                         six with leading seconds, or a name such as \"@daily\". A range must be ascending";
 
 /// The times at which a schedule fires. They are whole seconds.
 #[derive(Clone, Debug)]
@@ -31,6 +31,13 @@ impl Calendar {
             CronParser::builder().year(Year::Disallowed).fixed_time_rule(FixedTimeRule::NoWildcard).build();
         let parsed = parser.parse(cron).map_err(|error| {
             format!("cron = {cron:?} is invalid ({}): {CRON_HELP}", error.to_string().trim_end_matches('.'))
+        });
+        let parsed = parsed.and_then(|parsed| match oversized_step(cron) {
+            Some(field) => Err(format!(
+                "cron = {cron:?} has a step that is larger than its {field} field, so the step would have no effect: \
+                 list the times instead, or use several schedules"
+            )),
+            None => Ok(parsed),
         });
         let zone = TimeZone::get(timezone).ok().filter(|zone| !zone.is_unknown()).ok_or_else(|| {
             format!(
@@ -87,6 +94,16 @@ impl Calendar {
     }
 }
 
+/// Returns the name of a time field whose step exceeds its range. For example, `*/90` does not mean every 90 minutes.
+fn oversized_step(cron: &str) -> Option<&'static str> {
+    let mut fields =
+        cron.split_whitespace().rev().skip(3).zip([("hour", 24), ("minute", 60), ("second", 60)]);
+    fields.find_map(|(field, (name, size))| {
+        let mut steps = field.split(',').filter_map(|item| item.split_once('/')?.1.parse::<u32>().ok());
+        steps.any(|step| step > size).then_some(name)
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use rand::rngs::StdRng;
@@ -121,8 +138,17 @@ mod tests {
 
     #[test]
     fn each_invalid_setting_is_named() {
-        for cron in ["", "61 * * * *", "* * * *", "0 0 0 * * * 2030", "0 0 30 2 *", "@reboot", "*/0 * * * *"]
-        {
+        for cron in [
+            "",
+            "61 * * * *",
+            "* * * *",
+            "0 0 0 * * * 2030",
+            "0 0 30 2 *",
+            "@reboot",
+            "*/0 * * * *",
+            "*/90 * * * *",
+            "0 0 */36 * * *",
+        ] {
             let problems = Calendar::new(cron, "UTC").unwrap_err();
             assert!(matches!(&problems[..], [one] if one.starts_with("cron = ")), "{problems:?}");
         }

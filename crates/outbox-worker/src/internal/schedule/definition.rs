@@ -71,6 +71,10 @@ impl Default for ScheduleOptions {
     }
 }
 
+pub(super) fn rfc3339(tick: OffsetDateTime) -> String {
+    tick.format(&Rfc3339).unwrap_or_default()
+}
+
 /// A schedule whose settings have been checked.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -117,7 +121,7 @@ impl ValidSchedule {
     /// Returns the event for a tick.
     pub(super) fn event(&self, tick: OffsetDateTime) -> TickEvent {
         let (name, options) = (&self.name, &self.options);
-        let at = tick.format(&Rfc3339).unwrap_or_default();
+        let at = rfc3339(tick);
         let mut event = TickEvent::default();
         // If a restored backup makes a tick fire again, consumers can recognise the duplicate.
         event.id = idempotent_id(&options.queue, &format!("outbox-schedule/{name}/{at}"));

@@ -10,7 +10,7 @@ use time::OffsetDateTime;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
-use super::definition::{Missed, ValidSchedule};
+use super::definition::{Missed, ValidSchedule, rfc3339};
 
 /// A tick counts as missed, and its schedule as late, once it has been due for this long.
 pub const LATE_THRESHOLD: Duration = Duration::from_secs(60);
@@ -147,14 +147,20 @@ impl Entry {
             let dropped_from = first_due.take().filter(|first| *first < tick || is_missed);
             match (fired, dropped_from) {
                 (Fired::AlreadyDone, _) | (_, None) => {}
-                (_, Some(since)) => warn!(schedule = name, %since, "skipped missed ticks of a schedule"),
+                (_, Some(since)) => {
+                    warn!(schedule = name, since = rfc3339(since), "skipped missed ticks of a schedule");
+                }
             }
             match (fired, event) {
                 (Fired::Enqueued, Some(event)) => {
-                    debug!(schedule = name, %tick, id = %event.id, "schedule fired");
+                    debug!(schedule = name, tick = rfc3339(tick), id = %event.id, "schedule fired");
                 }
                 (Fired::Skipped, Some(_)) => {
-                    info!(schedule = name, %tick, "skipped a tick, because the previous event is unfinished");
+                    info!(
+                        schedule = name,
+                        tick = rfc3339(tick),
+                        "skipped a tick, because the previous event is unfinished"
+                    );
                 }
                 _ => {}
             }
