@@ -140,7 +140,8 @@ async fn prometheus_accepts_rules_and_metrics() -> Result<()> {
     }
 
     let config = "[queues.default]\nsink = \"out\"\n[sinks.out]\ntype = \"null\"\n\
-                  [queues.jobs]\nworkers = true\n[workers]\nlisten = \"off\"\n";
+                  [queues.jobs]\nworkers = true\n[workers]\nlisten = \"off\"\n\
+                  [schedules.yearly]\ncron = \"@yearly\"\nqueue = \"jobs\"\n";
     let mut fixture = Fixture::new(Engine::Sqlite, config.to_owned()).await?;
     fixture
         .execute(
@@ -151,8 +152,8 @@ async fn prometheus_accepts_rules_and_metrics() -> Result<()> {
     let address = free_address()?;
     let relay = fixture.relay_listening("relay", &address)?;
     let is_there = || {
-        scrape(&address)
-            .is_ok_and(|text| text.contains("outbox_relays 1") && text.contains("process_open_fds"))
+        let expected = ["outbox_relays 1", "process_open_fds", "outbox_schedule_late_seconds"];
+        scrape(&address).is_ok_and(|text| expected.iter().all(|metric| text.contains(metric)))
     };
     wait_until("the metrics include the relay's own heartbeat", TIMEOUT, is_there)
         .with_context(|| relay.log())?;

@@ -51,8 +51,10 @@ async fn security_definer_functions_require_table_privileges() -> Result<()> {
                 "outbox_actions_v1",
                 "outbox_actions_v2",
                 "outbox_has_changed_keys_v1",
+                "outbox_limits_v1",
                 "outbox_relays_v1",
                 "outbox_replayed_events_v1",
+                "outbox_schedules_v1",
                 "outbox_selected_events_v1",
                 "outbox_tries_v1"
             ]
