@@ -29,6 +29,7 @@ mod protocol;
 mod released;
 mod repairs;
 mod scan_cursor;
+mod schedules;
 mod search;
 mod vectors;
 mod wake_up;
