@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use outbox_store::contract::{insert, row};
+use outbox_store::contract::{Harness, insert, row};
 use outbox_store::jobs::JobsClaimed;
 use outbox_store::limits::QueueLimits;
 use outbox_store::{Claimed, JobPolicy, Ordering, QueuePolicy, RateLimit};
 use outbox_tests::harness::SqlHarness;
 
-use crate::engines::on_each_engine;
+use crate::engines::{on_each_engine, on_each_postgres};
 use crate::jobs::worker::{ACK, Worker};
 
 async fn insert_keys(h: &dyn SqlHarness, count: usize) {
@@ -97,6 +97,26 @@ async fn a_queue_at_its_limit_is_limited_only_while_jobs_are_due() {
         assert!(matches!(worker.try_claim(1, false).await, JobsClaimed::Limited(Duration::ZERO)));
         worker.report(token, ACK).await;
         worker.expect(["B1"]).await;
+    })
+    .await;
+}
+
+/// Released relays know nothing about limits, but they claim through this function.
+#[tokio::test]
+async fn the_released_claim_function_obeys_limits() {
+    on_each_postgres(async |h| {
+        let store = h.store().await;
+        store.register_queues(&["default"]).await.unwrap();
+        store.set_limits("default", QueueLimits::new(Some(2), None)).await.unwrap();
+        insert_keys(h, 5).await;
+        for (token, expected) in [(1, &["Rows", "event", "event"][..]), (2, &["Held"])] {
+            let claim = format!(
+                "SELECT CASE WHEN event_id IS NULL THEN outcome ELSE 'event' END
+                 FROM outbox_claim_v1('default', {token}, 'old', 60000, 100, 1000000, false, 0, '-infinity',
+                     '{{}}', '{{}}', '{{}}', 0, false, 100)"
+            );
+            assert_eq!(h.texts(&claim).await, expected);
+        }
     })
     .await;
 }
