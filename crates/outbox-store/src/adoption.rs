@@ -1,6 +1,6 @@
 //! Adoption: forwarding the rows of an application's own table to the outbox. See `docs/migrating.md`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
 
@@ -48,6 +48,8 @@ pub struct SourceTable {
     pub columns: BTreeMap<String, String>,
     /// The SQL of each column's default, if it has one.
     pub defaults: BTreeMap<String, String>,
+    /// The columns that cannot be NULL.
+    pub not_null: BTreeSet<String>,
     /// SQL text that includes the table's `CHECK` constraints.
     pub checks: String,
     /// A column that numbers the rows as they are inserted, such as a serial column.

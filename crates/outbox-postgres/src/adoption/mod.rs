@@ -243,5 +243,6 @@ fn source_table(row: &PgRow) -> Result<SourceTable, sqlx::Error> {
         columns.into_iter().zip(types).zip(defaults).map(|((name, kind), default)| (name, kind, default));
     let mut table = SourceTable::new(row.try_get("name")?, columns);
     (table.checks, table.insertion_order) = (row.try_get("checks")?, row.try_get("insertion_order")?);
+    table.not_null.extend(row.try_get::<Vec<String>, _>("not_null")?);
     Ok(table)
 }

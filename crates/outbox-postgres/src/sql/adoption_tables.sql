@@ -5,6 +5,7 @@ select format('%I.%I', n.nspname, c.relname) as name, quote_ident(c.relname) as 
   array(
     select pg_get_expr(adbin, adrelid) from pg_catalog.pg_attribute left join pg_catalog.pg_attrdef on adrelid = attrelid and adnum = attnum
     where attrelid = c.oid and attnum > 0 and not attisdropped order by attnum) as defaults,
+  array(select attname::text from pg_catalog.pg_attribute where attrelid = c.oid and attnum > 0 and attnotnull) as not_null,
   (select coalesce(string_agg(pg_get_constraintdef(oid), ' '), '') from pg_catalog.pg_constraint where conrelid = c.oid and contype = 'c') as checks,
   (select quote_ident(attname) from pg_catalog.pg_attribute left join pg_catalog.pg_attrdef on adrelid = attrelid and adnum = attnum
     where attrelid = c.oid and not attisdropped and (attidentity <> '' or starts_with(pg_get_expr(adbin, adrelid), 'nextval('))

@@ -34,7 +34,10 @@ fn describe(conn: &Connection, name: String) -> Result<SourceTable, Error> {
     let sql = "SELECT lower(name), lower(type), dflt_value FROM pragma_table_xinfo(?1)";
     let columns = query_all(conn, sql, [&name], |row| Ok(row.try_into()?))?;
     let (has_rowid, checks) = definition(conn, &name)?;
+    let sql = r#"SELECT lower(name) FROM pragma_table_xinfo(?1) WHERE "notnull""#;
+    let not_null: Vec<String> = query_all(conn, sql, [&name], |row| Ok(row.get(0)?))?;
     let mut table = SourceTable::new(name, columns);
+    table.not_null.extend(not_null);
     (table.checks, table.insertion_order) = (checks, has_rowid.then(|| "_rowid_".to_owned()));
     Ok(table)
 }

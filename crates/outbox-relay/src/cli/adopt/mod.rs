@@ -1,6 +1,7 @@
 //! `outbox adopt`: forwards the rows of an application's own table to the outbox.
 
 mod args;
+mod debezium;
 mod diagnosis;
 mod presets;
 mod review;
@@ -34,7 +35,7 @@ pub(super) async fn adopt(settings: &ResolvedConfig, args: &AdoptArgs) -> Result
     let store = database::migrated(settings).await?;
     announce::database(settings);
     let adoptions = store.adoptions().context("this store does not support adoption")?;
-    let adopter = Adopter { adoptions, args };
+    let adopter = Adopter { adoptions, args, settings };
     let run = async {
         match args.undo {
             true => {
@@ -58,6 +59,7 @@ pub(super) async fn adopt(settings: &ResolvedConfig, args: &AdoptArgs) -> Result
 struct Adopter<'a> {
     adoptions: &'a dyn AdoptionStore,
     args: &'a AdoptArgs,
+    settings: &'a ResolvedConfig,
 }
 
 impl Adopter<'_> {
@@ -74,6 +76,7 @@ impl Adopter<'_> {
             );
         }
         review.warnings().into_iter().for_each(out::warning);
+        debezium::warnings(self.settings, &table, &mapping).into_iter().for_each(out::warning);
         if args.sql {
             return Ok(Output::Script(adoptions.adoption_script(&table, &mapping).await?));
         }
