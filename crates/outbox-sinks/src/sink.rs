@@ -83,6 +83,25 @@ pub trait Sink: Send + Sync {
         false
     }
 
+    /// Checks, without connecting, that the sink could ever deliver to `destination`.
+    ///
+    /// # Errors
+    /// Returns a one-line description of the problem and its fix.
+    #[doc(hidden)]
+    fn validate_destination(&self, _destination: &str) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Checks, without connecting, that the sink can send the headers of `message`. The relay passes a sample
+    /// with only its own headers, so an error is a mistake in the configuration.
+    ///
+    /// # Errors
+    /// Returns a one-line description of the problem.
+    #[doc(hidden)]
+    fn validate_headers(&self, _message: &Message<'_>) -> Result<(), String> {
+        Ok(())
+    }
+
     /// Returns a warning if `destination`, which may be a template, does not keep the order of its messages.
     #[doc(hidden)]
     fn order_warning(&self, _destination: &str) -> Option<String> {

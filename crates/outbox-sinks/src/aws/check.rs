@@ -3,16 +3,24 @@
 use tokio::time::Instant;
 
 use super::connection::Connection;
+use super::errors::Failure;
 use super::message::is_fifo;
+use super::region::SinkRegion;
 use super::service::Service;
 use crate::{ErrorKind, SendError};
 
 /// Checks that the service is reachable and accepts the credentials.
 pub(super) async fn health<S: Service>(
     connection: &Connection<S>,
+    region: &SinkRegion,
     deadline: Instant,
 ) -> Result<String, SendError> {
-    let response = connection.call(deadline, S::ping).await;
+    let response = connection
+        .call(deadline, |client| async move {
+            region.record(client.region());
+            client.ping().await
+        })
+        .await;
     let address = connection.address();
     match response {
         Ok(()) => Ok(format!("{address} responds")),
@@ -26,11 +34,18 @@ pub(super) async fn health<S: Service>(
 
 pub(super) async fn look_up<S: Service>(
     connection: &Connection<S>,
+    region: &SinkRegion,
     destination: &str,
     deadline: Instant,
 ) -> Result<String, String> {
     S::validate(destination)?;
-    let response = connection.call(deadline, |client| client.look_up(destination)).await;
+    let response = connection
+        .call(deadline, |client| async move {
+            region.record(client.region());
+            region.validate::<S>(destination).map_err(Failure::OtherRegion)?;
+            client.look_up(destination).await
+        })
+        .await;
     response.map_err(|failure| failure.describe(&format!("{} {destination}", S::DESTINATION)))
 }
 

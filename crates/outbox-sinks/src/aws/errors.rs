@@ -81,6 +81,8 @@ pub(super) enum Failure {
     Connection(String),
     Credentials(String),
     NoRegion,
+    /// The destination is in another region than the sink, so nothing was sent.
+    OtherRegion(String),
     Timeout,
 }
 
@@ -124,6 +126,7 @@ impl Failure {
             Self::Status(200..=299 | 500..) | Self::Timeout => ErrorKind::Server,
             Self::Status(_) | Self::Connection(_) | Self::NoRegion => ErrorKind::Sink,
             Self::Credentials(_) => ErrorKind::Authentication,
+            Self::OtherRegion(_) => ErrorKind::Place,
         }
     }
 
@@ -165,6 +168,7 @@ impl Failure {
             Self::NoRegion => {
                 format!("{subject}: no region is configured; set the sink's `region` or AWS_REGION")
             }
+            Self::OtherRegion(text) => format!("{subject}: {text}"),
             Self::Timeout => format!("{subject}: the request timed out"),
         }
     }

@@ -10,6 +10,7 @@ mod connection;
 mod errors;
 mod message;
 mod publish;
+mod region;
 mod schedule;
 mod service;
 #[cfg(feature = "sns")]
@@ -26,6 +27,7 @@ use tokio::time::Instant;
 
 use self::config::Options;
 use self::connection::Connection;
+use self::region::SinkRegion;
 use self::schedule::MAX_ENTRIES;
 use self::service::Service;
 use crate::answer::answers;
@@ -35,6 +37,7 @@ use crate::{Answer, Message, Progress, Report, SendError, SendMode, Sink};
 /// Delivers to the AWS service `S`.
 struct Aws<S> {
     connection: Reloading<Connection<S>>,
+    region: SinkRegion,
     /// The slots for requests in flight, shared by all batches.
     permits: Semaphore,
     concurrency: usize,
@@ -51,6 +54,7 @@ impl<S: Service> Aws<S> {
         let concurrency = options.concurrency as usize;
         Ok(Arc::new(Self {
             connection: Reloading::new(name, options, Connection::new)?,
+            region: SinkRegion::new(options.region.clone()),
             permits: Semaphore::new(concurrency),
             concurrency,
             request_timeout: options.request_timeout,
@@ -83,6 +87,11 @@ impl<S: Service> Sink for Aws<S> {
         SendMode::Requests(self.concurrency * MAX_ENTRIES)
     }
 
+    fn validate_destination(&self, destination: &str) -> Result<(), String> {
+        S::validate(destination)?;
+        self.region.validate::<S>(destination)
+    }
+
     fn order_warning(&self, destination: &str) -> Option<String> {
         check::order_warning::<S>(destination)
     }
@@ -92,7 +101,7 @@ impl<S: Service> Sink for Aws<S> {
     }
 
     async fn check_with_kind(&self, deadline: Instant) -> Result<String, SendError> {
-        check::health(&self.connection.get(), deadline).await
+        check::health(&self.connection.get(), &self.region, deadline).await
     }
 
     async fn reach(&self, deadline: Instant) -> Result<(), String> {
@@ -104,7 +113,7 @@ impl<S: Service> Sink for Aws<S> {
     }
 
     async fn look_up(&self, destination: &str, deadline: Instant) -> Result<Option<String>, String> {
-        check::look_up(&self.connection.get(), destination, deadline).await.map(Some)
+        check::look_up(&self.connection.get(), &self.region, destination, deadline).await.map(Some)
     }
 
     async fn close(&self) {}

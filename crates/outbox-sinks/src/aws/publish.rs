@@ -121,8 +121,13 @@ impl<S: Service> Aws<S> {
             }
             let sent = Instant::now();
             let deadline = progress.deadline().min(sent + self.request_timeout);
-            let result =
-                connection.call(deadline, |client| client.send(request.destination, &request.entries)).await;
+            let result = connection
+                .call(deadline, |client| async move {
+                    self.region.record(client.region());
+                    self.region.validate::<S>(request.destination).map_err(Failure::OtherRegion)?;
+                    client.send(request.destination, &request.entries).await
+                })
+                .await;
             let is_transient = result.as_ref().is_err_and(Failure::is_transient);
             response = Some(Response { sent, result });
             if !is_transient {

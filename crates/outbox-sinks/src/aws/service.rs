@@ -26,6 +26,12 @@ pub(super) trait Service: Send + Sync + 'static {
     /// Rejects a destination that cannot exist.
     fn validate(destination: &str) -> Result<(), Unsendable>;
 
+    /// Returns the region that a destination names, if any.
+    fn region_of(destination: &str) -> Option<&str>;
+
+    /// Returns the region that the client sends to.
+    fn region(&self) -> Option<&str>;
+
     /// Sends one request. Each entry's id is its position in `entries`.
     async fn send(&self, destination: &str, entries: &[Entry]) -> Result<Vec<EntryResult>, Failure>;
 

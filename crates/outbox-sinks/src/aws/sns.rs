@@ -14,6 +14,7 @@ use super::Aws;
 use super::config::Options;
 use super::errors::Failure;
 use super::message::{ATTRIBUTE_TYPE, Entry, is_destination_name};
+use super::region::is_region_code;
 use super::service::{EntryResult, Service};
 use crate::Sink;
 use crate::error::Unsendable;
@@ -61,6 +62,14 @@ impl Service for Sns {
             )
             .into()),
         }
+    }
+
+    fn region_of(destination: &str) -> Option<&str> {
+        destination.split(':').nth(3).filter(|region| is_region_code(region))
+    }
+
+    fn region(&self) -> Option<&str> {
+        self.0.config().region().map(AsRef::as_ref)
     }
 
     async fn send(&self, destination: &str, entries: &[Entry]) -> Result<Vec<EntryResult>, Failure> {

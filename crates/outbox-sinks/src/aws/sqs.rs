@@ -16,11 +16,30 @@ use super::Aws;
 use super::config::{MAX_MESSAGE_BYTES, Options};
 use super::errors::Failure;
 use super::message::{ATTRIBUTE_TYPE, Entry, is_destination_name};
+use super::region::is_region_code;
 use super::service::{EntryResult, Service};
 use crate::Sink;
 use crate::error::Unsendable;
 
 const MAX_NAME_BYTES: usize = 80;
+
+/// The IPv4 and dual-stack domains of each AWS partition, as listed in the SDK.
+const AWS_DOMAINS: [&str; 14] = [
+    ".amazonaws.com",
+    ".api.aws",
+    ".amazonaws.com.cn",
+    ".api.amazonwebservices.com.cn",
+    ".amazonaws.eu",
+    ".api.amazonwebservices.eu",
+    ".c2s.ic.gov",
+    ".api.aws.ic.gov",
+    ".sc2s.sgov.gov",
+    ".api.aws.scloud",
+    ".cloud.adc-e.uk",
+    ".api.cloud-aws.adc-e.uk",
+    ".csp.hci.ic.gov",
+    ".api.aws.hci.ic.gov",
+];
 
 /// The options of the SQS sink.
 #[derive(Clone, Debug, Deserialize)]
@@ -86,6 +105,26 @@ impl Service for Sqs {
         .into())
     }
 
+    /// Recognizes `sqs.REGION.DOMAIN`, its FIPS and VPC endpoint forms, and the legacy `REGION.queue.DOMAIN`.
+    fn region_of(destination: &str) -> Option<&str> {
+        let host = destination.split_once("://")?.1.split(['/', ':']).next()?.trim_end_matches('.');
+        let subdomain = AWS_DOMAINS.iter().find_map(|domain| {
+            let (subdomain, end) = host.split_at_checked(host.len().checked_sub(domain.len())?)?;
+            end.eq_ignore_ascii_case(domain).then_some(subdomain)
+        })?;
+        if subdomain.eq_ignore_ascii_case("queue") {
+            return Some("us-east-1");
+        }
+        // Other hosts, such as a load balancer in front of an emulator, do not give the queue's region.
+        let is_sqs =
+            |label: &str| ["sqs", "sqs-fips", "queue"].iter().any(|sqs| label.eq_ignore_ascii_case(sqs));
+        subdomain.split('.').find(|label| is_region_code(label)).filter(|_| subdomain.split('.').any(is_sqs))
+    }
+
+    fn region(&self) -> Option<&str> {
+        self.client.config().region().map(AsRef::as_ref)
+    }
+
     async fn send(&self, destination: &str, entries: &[Entry]) -> Result<Vec<EntryResult>, Failure> {
         let entries = entries.iter().enumerate().map(request_entry).collect::<Result<_, _>>()?;
         let request = self.client.send_message_batch().queue_url(self.url(destination).await?);
@@ -131,4 +170,31 @@ fn request_entry((position, entry): (usize, &Entry)) -> Result<SendMessageBatchR
         builder = builder.message_attributes(name, value.build()?);
     }
     builder.build()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_sqs_host_of_aws_names_a_region() {
+        for (host, expected) in [
+            ("sqs.us-east-2.amazonaws.com", Some("us-east-2")),
+            ("SQS.us-east-2.AmazonAWS.com.:443", Some("us-east-2")),
+            ("sqs-fips.us-gov-west-1.amazonaws.com", Some("us-gov-west-1")),
+            ("sqs.eu-west-1.api.aws", Some("eu-west-1")),
+            ("sqs.cn-north-1.amazonaws.com.cn", Some("cn-north-1")),
+            ("sqs.eusc-de-east-1.amazonaws.eu", Some("eusc-de-east-1")),
+            ("vpce-0a1b-2c3d-eu-west-1a.sqs.eu-west-1.vpce.amazonaws.com", Some("eu-west-1")),
+            ("ap-northeast-1.queue.amazonaws.com", Some("ap-northeast-1")),
+            ("queue.amazonaws.com", Some("us-east-1")),
+            ("emulator-1.us-west-2.elb.amazonaws.com", None),
+            ("sqs.us-east-1.localhost.localstack.cloud:4566", None),
+            ("sqs.us-east-1.notamazonaws.com", None),
+            ("127.0.0.1:9324", None),
+        ] {
+            assert_eq!(Sqs::region_of(&format!("https://{host}/123456789012/orders")), expected, "{host}");
+        }
+        assert_eq!(Sqs::region_of("us-east-1"), None);
+    }
 }

@@ -118,6 +118,17 @@ impl Template {
         Ok(request)
     }
 
+    /// Checks a message that has only the relay's own headers.
+    pub(super) fn validate_headers(&self, message: &Message<'_>) -> Result<(), Unsendable> {
+        let is_taken = |name: &str| name != CONTENT_TYPE && self.headers.contains_key(name);
+        if let Some((name, _)) = message.headers.iter().find(|(name, _)| is_taken(name)) {
+            return Err(
+                format!("the envelope sets header {name:?}; remove it from the sink's `headers`").into()
+            );
+        }
+        self.add_headers(&mut HeaderMap::new(), message)
+    }
+
     fn add_headers(&self, headers: &mut HeaderMap, message: &Message<'_>) -> Result<(), Unsendable> {
         for (header, text) in message.parts() {
             let (name, text) = match header {
@@ -136,7 +147,7 @@ impl Template {
             headers.remove(CONTENT_TYPE);
         }
         if let Some(destination) = &message.destination {
-            headers.insert(DESTINATION, value(&DESTINATION, destination)?);
+            headers.insert(DESTINATION, destination_value(destination)?);
         }
         Ok(())
     }
@@ -155,6 +166,10 @@ impl Template {
         }
         Ok(name)
     }
+}
+
+pub(super) fn destination_value(destination: &str) -> Result<HeaderValue, Unsendable> {
+    value(&DESTINATION, destination)
 }
 
 /// Converts text to a header value. Non-ASCII bytes are sent unchanged.

@@ -83,6 +83,14 @@ impl Sink for Http {
         self.limiter.is_slow(queue, destination)
     }
 
+    fn validate_destination(&self, destination: &str) -> Result<(), String> {
+        Ok(message::destination_value(destination).map(drop)?)
+    }
+
+    fn validate_headers(&self, message: &Message<'_>) -> Result<(), String> {
+        Ok(self.endpoint.get().template.validate_headers(message)?)
+    }
+
     async fn check(&self, deadline: Instant) -> Result<String, String> {
         self.check_with_kind(deadline).await.map_err(|error| error.error)
     }

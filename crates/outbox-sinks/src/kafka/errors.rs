@@ -7,12 +7,13 @@ use crate::ErrorKind;
 /// Maps a Kafka error code to an [`ErrorKind`].
 pub(super) fn error_kind(code: Code) -> ErrorKind {
     match code {
-        Code::MessageSizeTooLarge
-        | Code::MessageBatchTooLarge
-        | Code::InvalidMessageSize
-        | Code::InvalidTopic => ErrorKind::Message,
+        Code::MessageSizeTooLarge | Code::MessageBatchTooLarge | Code::InvalidMessageSize => {
+            ErrorKind::Message
+        }
         Code::InvalidRecord => ErrorKind::Content,
-        Code::UnknownTopic
+        // Malformed names are never sent, so an invalid topic is one that the broker reserves or cannot create.
+        Code::InvalidTopic
+        | Code::UnknownTopic
         | Code::UnknownTopicOrPartition
         | Code::UnknownTopicId
         | Code::UnknownPartition
@@ -116,6 +117,7 @@ mod tests {
             (Code::TopicAuthorizationFailed, ErrorKind::Place),
             (Code::UnknownTopicOrPartition, ErrorKind::Place),
             (Code::UnknownTopic, ErrorKind::Place),
+            (Code::InvalidTopic, ErrorKind::Place),
             (Code::ClusterAuthorizationFailed, ErrorKind::Sink),
             (Code::SaslAuthenticationFailed, ErrorKind::Authentication),
             (Code::SSL, ErrorKind::Sink),

@@ -124,6 +124,10 @@ impl Sink for Kafka {
             .map_or(Scope::Destination, Scope::Partition)
     }
 
+    fn validate_destination(&self, destination: &str) -> Result<(), String> {
+        errors::topic_name_error(destination).map_or(Ok(()), Err)
+    }
+
     async fn check(&self, deadline: Instant) -> Result<String, String> {
         self.check_with_kind(deadline).await.map_err(|error| error.error)
     }

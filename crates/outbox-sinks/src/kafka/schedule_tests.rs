@@ -122,7 +122,7 @@ fn a_message_that_overtook_a_rejected_one_is_reported_as_unsent() {
     let batch = messages(&events);
     let mut schedule = start(&batch);
     send_all(&mut schedule);
-    report(&mut schedule, 0, 0, Err(Code::InvalidTopic));
+    report(&mut schedule, 0, 0, Err(Code::InvalidMessageSize));
     report(&mut schedule, 1, 0, Ok(1));
     let reports = schedule.reports(&ProducerErrors::default());
     assert_eq!(error_kind(&reports[0]), Some(ErrorKind::Message));

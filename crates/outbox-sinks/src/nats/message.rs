@@ -101,7 +101,10 @@ fn header_value(name: &str, value: &str) -> Result<HeaderValue, Unsendable> {
 /// # Errors
 /// Returns an error if the destination is not a valid subject or is reserved by the server.
 pub(super) fn subject<'m>(message: &'m Message<'_>) -> Result<&'m str, Unsendable> {
-    let subject = message.destination.as_deref().unwrap_or_default();
+    valid_subject(message.destination.as_deref().unwrap_or_default())
+}
+
+pub(super) fn valid_subject(subject: &str) -> Result<&str, Unsendable> {
     let shown = || subject.chars().take(100).collect::<String>();
     let invalid = |why: &str| Err(format!("subject \"{}\": {why}", shown().escape_debug()).into());
     if subject.len() > MAX_SUBJECT_BYTES {

@@ -57,6 +57,14 @@ impl Sink for JetStream {
         SendMode::OnePerKey
     }
 
+    fn validate_destination(&self, destination: &str) -> Result<(), String> {
+        Ok(message::valid_subject(destination).map(drop)?)
+    }
+
+    fn validate_headers(&self, message: &Message<'_>) -> Result<(), String> {
+        Ok(message::headers(message).map(drop)?)
+    }
+
     async fn check(&self, deadline: Instant) -> Result<String, String> {
         self.check_with_kind(deadline).await.map_err(|error| error.error)
     }

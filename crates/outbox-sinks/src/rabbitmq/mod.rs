@@ -64,6 +64,10 @@ impl Sink for RabbitMq {
         SendMode::OnePerKey
     }
 
+    fn validate_destination(&self, destination: &str) -> Result<(), String> {
+        Ok(Address::parse(destination, &self.config.exchange).map(drop)?)
+    }
+
     async fn check(&self, deadline: Instant) -> Result<String, String> {
         self.check_with_kind(deadline).await.map_err(|error| error.error)
     }
