@@ -74,7 +74,7 @@ const METRICS: &[(Kind, &str, &str)] = &[
     (
         Kind::Counter,
         "outbox_held_total",
-        "Events snoozed after a send to an unavailable destination. These are not attempts.",
+        "Events snoozed after a send to an unavailable destination, or because of an invalid configuration. These are not attempts.",
     ),
     (
         Kind::Counter,

@@ -1,8 +1,12 @@
 //! Compiles and renders destination templates, which choose a topic or other destination for each event.
 
-use minijinja::{Environment, UndefinedBehavior, context};
-use outbox_store::Event;
+mod mistakes;
 
+use minijinja::{Environment, UndefinedBehavior};
+use outbox_store::Event;
+use serde::Serialize;
+
+pub(crate) use self::mistakes::Mistake;
 use crate::hints::closest;
 
 /// The event fields that a template can use.
@@ -48,7 +52,10 @@ impl DestinationTemplate {
             is_fixed.then(|| source.to_owned())
         };
         let template = Self { fixed, environment };
-        template.render_sample().map_err(|error| format!("template \"{source}\": {}", first_line(&error)))?;
+        // minijinja detects unknown filters and tests only while rendering.
+        template
+            .render_fields(&Fields::SAMPLE)
+            .map_err(|error| format!("template \"{source}\": {}", first_line(&error)))?;
         Ok(template)
     }
 
@@ -65,39 +72,65 @@ impl DestinationTemplate {
         if let Some(fixed) = &self.fixed {
             return Ok(fixed.clone());
         }
-        let rendered = self.render_fields(&context! {
-            id => event.id.to_string(),
-            seq => event.seq,
-            queue => queue,
-            aggregate_type => event.aggregate_type,
-            aggregate_id => event.aggregate_id,
-            event_type => event.event_type.as_deref().unwrap_or_default(),
-            content_type => event.content_type.as_deref().or(event.payload.default_content_type()).unwrap_or_default(),
-        });
-        let rendered = rendered.map_err(|error| first_line(&error))?;
-        if rendered.is_empty() {
-            Err("the destination template produced an empty string".to_owned())
-        } else {
-            Ok(rendered)
-        }
+        let id = event.id.to_string();
+        self.render_destination(&Fields::of(queue, &id, event))
     }
 
-    fn render_fields(&self, fields: &minijinja::Value) -> Result<String, minijinja::Error> {
+    fn render_destination(&self, fields: &Fields<'_>) -> Result<String, String> {
+        non_empty(self.render_fields(fields))
+    }
+
+    fn render_fields(&self, fields: &Fields<'_>) -> Result<String, minijinja::Error> {
         self.environment.get_template(TEMPLATE)?.render(fields)
     }
+}
 
-    /// Renders a sample event, because minijinja detects unknown filters and tests only while rendering.
-    fn render_sample(&self) -> Result<(), minijinja::Error> {
-        self.render_fields(&context! {
-            id => "00000000-0000-0000-0000-000000000000",
-            seq => 1,
-            queue => "default",
-            aggregate_type => "Order",
-            aggregate_id => "101",
-            event_type => "OrderCreated",
-            content_type => "application/json",
-        })
-        .map(|_| ())
+/// The values of [`FIELDS`] for one event.
+#[derive(Clone, Copy, Serialize)]
+struct Fields<'a> {
+    id: &'a str,
+    seq: i64,
+    queue: &'a str,
+    aggregate_type: &'a str,
+    aggregate_id: &'a str,
+    event_type: &'a str,
+    content_type: &'a str,
+}
+
+impl<'a> Fields<'a> {
+    const SAMPLE: Self = Self {
+        id: "00000000-0000-0000-0000-000000000000",
+        seq: 1,
+        queue: "default",
+        aggregate_type: "Order",
+        aggregate_id: "101",
+        event_type: "OrderCreated",
+        content_type: "application/json",
+    };
+
+    fn of(queue: &'a str, id: &'a str, event: &'a Event) -> Self {
+        Self {
+            id,
+            seq: event.seq,
+            queue,
+            aggregate_type: &event.aggregate_type,
+            aggregate_id: &event.aggregate_id,
+            event_type: event.event_type.as_deref().unwrap_or_default(),
+            content_type: event
+                .content_type
+                .as_deref()
+                .or(event.payload.default_content_type())
+                .unwrap_or_default(),
+        }
+    }
+}
+
+fn non_empty(rendered: Result<String, minijinja::Error>) -> Result<String, String> {
+    match rendered.map_err(|error| first_line(&error))? {
+        rendered if rendered.is_empty() => {
+            Err("the destination template produced an empty string".to_owned())
+        }
+        rendered => Ok(rendered),
     }
 }
 

@@ -364,9 +364,9 @@ pub(super) struct ShowArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct RunArgs {
-    /// Deliver the events that are due or in flight, then exit. The exit code is 1 if a sink outage leaves
-    /// events undelivered. Events that are snoozed because their destination is missing also stay
-    /// undelivered, but the exit code is still 0
+    /// Deliver the events that are due or in flight, then exit. The exit code is 1 if a sink outage or an
+    /// invalid `destination` setting leaves events undelivered. Events that are snoozed because their destination
+    /// does not exist also stay undelivered, but the exit code is still 0
     #[arg(long)]
     pub(super) once: bool,
 }

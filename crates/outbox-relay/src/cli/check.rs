@@ -14,10 +14,13 @@ use super::out::{self, Format};
 use super::{database, why, wrap};
 use crate::command::{CommandLine, context};
 use crate::config::{ConfigError, ResolvedConfig};
-use crate::operate::format::{counted, number};
+use crate::operate::format::{counted, number, sentence};
 use crate::operate::reason::{Reason, Severity};
 use crate::operate::verdict::QueueState;
 use crate::operate::view::{View, with_timeout};
+use crate::pipeline::review_queue;
+use crate::route::Mistake;
+use crate::settings::ResolvedQueue;
 use crate::worker_api::BearerTokens;
 
 /// Time limit for checking one sink or destination.
@@ -255,47 +258,58 @@ async fn queues(store: &dyn Store, settings: &ResolvedConfig) -> (Vec<Finding>, 
 
 async fn sinks(settings: &ResolvedConfig) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for (name, sink) in &settings.sinks {
+    for (name, resolved) in &settings.sinks {
         let what = format!("sink {name}");
-        let sink = match sink.spec.build(name) {
+        let sink = match resolved.spec.build(name) {
             Ok(sink) => sink,
             Err(error) => {
                 findings.push(Finding::failed(what, error));
                 continue;
             }
         };
-        match sink.check(Instant::now() + SINK_TIMEOUT).await {
-            Ok(detail) => {
-                findings.push(Finding::passed(what, detail));
-                findings.extend(destinations(name, &*sink, settings).await);
+        let checked = sink.check(Instant::now() + SINK_TIMEOUT).await;
+        let is_reachable = checked.is_ok();
+        findings.push(match checked {
+            Ok(detail) => Finding::passed(what, detail),
+            Err(error) => Finding::failed(what, error),
+        });
+        for queue in settings.queues.iter().filter(|queue| queue.sink == *name) {
+            let what = format!("destination of queue {}", queue.policy.name);
+            match review_queue(queue, &*sink, &resolved.envelope) {
+                Some(Mistake::Certain(error)) => {
+                    let advice = "Events wait until you correct the configuration and restart the relay.";
+                    findings.push(Finding::failed(what, format!("{} {advice}", sentence(&error))));
+                    continue;
+                }
+                Some(Mistake::Possible(error)) => findings.push(Finding::note(what, error)),
+                None => {}
             }
-            Err(error) => findings.push(Finding::failed(what, error)),
+            if is_reachable {
+                findings.extend(destination(queue, &*sink).await);
+            }
         }
         sink.close().await;
     }
     findings
 }
 
-/// Checks the destination of each queue that uses this sink. Templated destinations are not looked up, because
-/// their value depends on the event.
-async fn destinations(name: &str, sink: &dyn Sink, settings: &ResolvedConfig) -> Vec<Finding> {
+/// Checks a queue's destination at its sink. Templated destinations are not looked up, because their value depends on
+/// the event.
+async fn destination(queue: &ResolvedQueue, sink: &dyn Sink) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for queue in settings.queues.iter().filter(|queue| queue.sink == name) {
-        let Some(destination) = &queue.destination else { continue };
-        if let Some(warning) =
-            sink.order_warning(destination).filter(|_| queue.policy.ordering == Ordering::Key)
-        {
-            findings.push(Finding::note(format!("ordering of queue {}", queue.policy.name), warning));
-        }
-        if destination.contains('{') {
-            continue;
-        }
-        let what = format!("destination of queue {}", queue.policy.name);
-        match sink.look_up(destination, Instant::now() + SINK_TIMEOUT).await {
-            Ok(Some(detail)) => findings.push(Finding::passed(what, detail)),
-            Ok(None) => {}
-            Err(error) => findings.push(Finding::failed(what, error)),
-        }
+    let Some(destination) = &queue.destination else { return findings };
+    if let Some(warning) = sink.order_warning(destination).filter(|_| queue.policy.ordering == Ordering::Key)
+    {
+        findings.push(Finding::note(format!("ordering of queue {}", queue.policy.name), warning));
+    }
+    if destination.contains('{') {
+        return findings;
+    }
+    let what = format!("destination of queue {}", queue.policy.name);
+    match sink.look_up(destination, Instant::now() + SINK_TIMEOUT).await {
+        Ok(Some(detail)) => findings.push(Finding::passed(what, detail)),
+        Ok(None) => {}
+        Err(error) => findings.push(Finding::failed(what, error)),
     }
     findings
 }

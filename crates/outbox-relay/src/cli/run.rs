@@ -15,9 +15,10 @@ use super::{database, signals};
 use crate::config::console::ConsoleSettings;
 use crate::config::{ConfigError, ResolvedConfig};
 use crate::health::Health;
+use crate::pipeline::DrainReport;
 use crate::settings::EnvelopeFormat;
 use crate::worker_api::{BearerTokens, WorkerApi};
-use crate::{Drained, Relay, console, http, metrics};
+use crate::{Relay, console, http, metrics};
 
 /// Runs `outbox run`.
 pub(super) async fn run(
@@ -61,7 +62,7 @@ pub(super) async fn run(
             announce(&settings, listening);
             deliver(relay, &shutdown, args.once).await
         }
-        Ok(false) => Ok(Drained::default()),
+        Ok(false) => Ok(DrainReport::default()),
         Err(error) => Err(error),
     };
     shutdown.cancel();
@@ -115,24 +116,29 @@ fn announce(settings: &ResolvedConfig, listening: Option<SocketAddr>) {
     }
 }
 
-async fn deliver(relay: Relay, shutdown: &CancellationToken, once: bool) -> anyhow::Result<Drained> {
+async fn deliver(relay: Relay, shutdown: &CancellationToken, once: bool) -> anyhow::Result<DrainReport> {
     if once {
-        return relay.run_once(shutdown.clone()).await;
+        return relay.drain(shutdown.clone()).await;
     }
-    relay.run(shutdown.clone()).await.map(|()| Drained::default())
+    relay.run(shutdown.clone()).await.map(|()| DrainReport::default())
 }
 
-fn finish(drained: Drained) -> Result<(), Failure> {
+fn finish(DrainReport { drained, misconfigured }: DrainReport) -> Result<(), Failure> {
     if drained.is_complete() {
         return Ok(());
     }
-    let blocked: Vec<String> =
-        drained.blocked.iter().map(|(queue, sink)| format!("{queue} (sink {sink})")).collect();
-    let queues = blocked.join(", ");
-    Err(anyhow!(
-        "some due events were not delivered because their sink is unavailable: {queues}; see `outbox check`"
-    )
-    .into())
+    let unavailable = drained.blocked.iter().filter(|(queue, _)| !misconfigured.contains_key(queue));
+    let unavailable: Vec<String> =
+        unavailable.map(|(queue, sink)| format!("{queue} (sink {sink})")).collect();
+    let outage = (!unavailable.is_empty()).then(|| {
+        let queues = unavailable.join(", ");
+        format!("some due events were not delivered because their sink is unavailable: {queues}")
+    });
+    let mistakes = misconfigured
+        .iter()
+        .map(|(queue, error)| format!("some events of queue {queue} were not delivered: {error}"));
+    let problems: Vec<String> = outage.into_iter().chain(mistakes).collect();
+    Err(anyhow!("{}; see `outbox check`", problems.join("; ")).into())
 }
 
 /// A sink with its name and envelope format.

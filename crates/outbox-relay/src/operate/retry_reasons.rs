@@ -1,4 +1,5 @@
-//! Diagnoses events that wait for another attempt, because they were rejected or their destination is unavailable.
+//! Diagnoses events that wait for another attempt, because they were rejected, their destination is unavailable or
+//! their queue is misconfigured.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -6,12 +7,13 @@ use std::time::Duration;
 use outbox_store::{BlockedKey, EventState, PostponedEvents, QueueStats, SINK_IS_DOWN};
 
 use super::causes::{Cause, at_least, by_error};
-use super::format::{capitalized, duration, events_are, events_waiting, number};
+use super::format::{capitalized, duration, events_are, events_waiting, number, sentence};
 use super::groups::without_numbers;
 use super::job_details::is_error;
 use super::reason::{Reason, Severity};
 use super::view::View;
 use crate::command::CommandLine;
+use crate::settings::INVALID_CONFIGURATION;
 
 /// An event needs attention once it has waited this long for a retry, or has failed `MANY_ATTEMPTS` times. With
 /// the default backoff, both happen after about six minutes.
@@ -123,8 +125,11 @@ pub(super) fn retry_reasons(view: &View, queue: &QueueStats) -> Vec<Reason> {
         Evidence::Events(group) => group.events,
         Evidence::Key(key) => key.waiting,
     };
-    let mut reasons: Vec<Reason> =
-        by_error(retried, weight).iter().filter_map(|cause| rejected(view, name, cause)).collect();
+    let is_misconfigured = |(error, _): &mut (&str, _)| error.starts_with(INVALID_CONFIGURATION);
+    let waiting: Vec<_> =
+        snoozed.extract_if(.., is_misconfigured).chain(retried.extract_if(.., is_misconfigured)).collect();
+    let mut reasons = Vec::from_iter(misconfigured(view, name, &waiting));
+    reasons.extend(by_error(retried, weight).iter().filter_map(|cause| rejected(view, name, cause)));
     if !is_jobs {
         reasons.extend(by_error(snoozed, weight).iter().map(|cause| unavailable(view, name, cause)));
     }
@@ -193,4 +198,21 @@ fn unavailable(view: &View, queue: &str, cause: &Cause<'_, Evidence<'_>>) -> Rea
     let command = CommandLine::new("list").option("queue", queue).option("status", "waiting");
     let reason = Reason::new("destination", Severity::NeedsAttention, title, text);
     reason.holding(queue, totals.events + totals.behind).command(&command)
+}
+
+/// Reports the events that wait for a corrected configuration. They get one reason, although each error may name
+/// another destination.
+fn misconfigured(view: &View, queue: &str, waiting: &[(&str, Evidence<'_>)]) -> Option<Reason> {
+    let error = waiting.first()?.0.strip_prefix(INVALID_CONFIGURATION)?;
+    let items: Vec<_> = waiting.iter().map(|(_, item)| *item).collect();
+    let totals = Totals::of(view, &items);
+    let title = format!("Queue {queue:?}: a mistake in the configuration holds up events");
+    let text = format!(
+        "{} snoozed without using up retries. Last error: {}{} Correct the configuration and restart the relay. Delivery then resumes within about a minute.",
+        capitalized(&format!("{}{}", at_least(totals.is_capped), events_are(totals.events))),
+        sentence(error),
+        totals.describe_behind()
+    );
+    let reason = Reason::new("misconfigured", Severity::NeedsAttention, title, text);
+    Some(reason.holding(queue, totals.events + totals.behind).command(&CommandLine::new("check")))
 }

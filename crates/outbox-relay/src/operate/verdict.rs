@@ -112,7 +112,7 @@ impl QueueState {
             () if view.jobs.get(name).is_some_and(|jobs| jobs.workers.is_empty()) => Self::NoWorker,
             () if sink_error(view, name).is_some() => Self::SinkUnavailable,
             () if has(&["open-transaction"]) => Self::Locked,
-            () if has(&["destination"]) => Self::DestinationUnavailable,
+            () if has(&["destination", "misconfigured"]) => Self::DestinationUnavailable,
             () if has(&["blocked-key", "headless-key"]) => Self::KeysBlocked,
             () if has(&["retried-key"]) => Self::Retrying,
             () if has(&["limited"]) => Self::Limited,

@@ -13,5 +13,6 @@ mod process;
 mod state;
 mod store_backoff;
 
-pub(crate) use process::DispatcherHandle;
+pub(crate) use delivery::misconfiguration::review_queue;
+pub(crate) use process::{DispatcherHandle, DrainReport};
 pub use process::{Drained, Relay, RelayBuilder};

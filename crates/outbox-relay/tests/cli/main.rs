@@ -12,6 +12,8 @@ mod idempotency;
 mod init;
 mod jobs;
 mod limits;
+#[cfg(feature = "http")]
+mod misconfigured;
 mod operate;
 mod running;
 mod sandbox;

@@ -333,16 +333,30 @@ async fn a_sink_panic_stops_the_relay_with_an_error() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_missing_destination_error_explains_the_fix() {
+async fn an_event_without_any_destination_waits_and_holds_up_only_its_key() {
+    let mut fixture = Fixture::new(|_| Reply::Ack).await;
+    fixture.sinks.insert("default".into(), Arc::new(FnSink(|_| Answer::Acked { receipt: None })));
+    fixture.insert_to("default", "a", None).await;
+    fixture.insert_to("default", "a", Some("topic")).await;
+    fixture.insert_to("default", "b", Some("topic")).await;
+    let drained = fixture.relay().run_once(CancellationToken::new()).await.unwrap();
+    assert_eq!(drained.blocked, [("default".to_owned(), "default".to_owned())]);
+    assert_eq!(fixture.count("status = 'PENDING' AND retry_count = 0 AND aggregate_id = 'a'").await, 2);
+    assert_eq!(fixture.count("last_error LIKE '%[queues.default]%'").await, 1);
+    assert_eq!(fixture.count("status = 'PUBLISHED'").await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_event_that_cannot_be_encoded_blocks_its_key_only_if_dead_letters_do() {
     for (on_failed, published) in [(OnFailed::Skip, 2), (OnFailed::Block, 1)] {
         let mut fixture = Fixture::new(|_| Reply::Ack).await;
-        fixture.sinks.insert("default".into(), Arc::new(FnSink(|_| Answer::Acked { receipt: None })));
         fixture.settings("default").on_failed = on_failed;
-        fixture.insert_to("default", "a", None).await;
-        fixture.insert_to("default", "a", Some("topic")).await;
-        fixture.insert_to("default", "b", Some("topic")).await;
+        for key in ["a", "a", "b"] {
+            fixture.insert("default", key, "1").await;
+        }
+        fixture.execute(r#"UPDATE outbox_tasks SET headers = '{"outbox-id": "1"}' WHERE seq = 1"#).await;
         fixture.relay().run_once(CancellationToken::new()).await.unwrap();
-        assert_eq!(fixture.count("status = 'FAILED' AND last_error LIKE '%[queues.default]%'").await, 1);
+        assert_eq!(fixture.count("status = 'FAILED'").await, 1);
         assert_eq!(fixture.count("status = 'PUBLISHED'").await, published, "{on_failed:?}");
     }
 }

@@ -131,6 +131,10 @@ impl Fixture {
         .unwrap();
     }
 
+    pub(crate) async fn execute(&self, sql: &'static str) {
+        sqlx::query(sql).execute(&self.pool).await.unwrap();
+    }
+
     /// Counts the rows of `outbox_tasks` that match the SQL condition.
     pub(crate) async fn count(&self, condition: &'static str) -> i64 {
         let sql = format!("SELECT count(*) FROM outbox_tasks WHERE {condition}");

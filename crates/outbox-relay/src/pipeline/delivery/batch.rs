@@ -5,6 +5,7 @@ use std::sync::Arc;
 use outbox_store::Claim;
 
 use super::capacity::Reservation;
+use super::misconfiguration::Misconfiguration;
 use crate::metrics::QueueMetrics;
 use crate::pipeline::state::{Queue, Shared};
 
@@ -13,6 +14,7 @@ pub(super) struct Delivery {
     pub(super) shared: Arc<Shared>,
     pub(super) queue: Arc<Queue>,
     pub(super) metrics: Arc<QueueMetrics>,
+    pub(super) misconfiguration: Arc<Misconfiguration>,
     pub(super) claim: Claim,
     pub(super) reservation: Reservation,
     /// Whether the relay exits once no more events are due (`outbox run --once`).

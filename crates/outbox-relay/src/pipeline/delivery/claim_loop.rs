@@ -17,6 +17,7 @@ use tracing::{trace, warn};
 use super::batch::Delivery;
 use super::capacity::Capacity;
 use super::deliver::{deliver, skip};
+use super::misconfiguration::{Leftovers, Misconfiguration};
 use super::probe_search::ProbeSearch;
 use crate::database_errors::CLAIMING;
 use crate::metrics::QueueMetrics;
@@ -40,6 +41,9 @@ const RETURNED_TOKENS_PAUSE: Duration = Duration::from_millis(10);
 /// How often the loop reports liveness while it waits for an unavailable sink to recover.
 const PERMIT_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
+/// How often a drain checks whether the events that an earlier run has snoozed are due.
+const LEFTOVERS_POLL_INTERVAL: Duration = Duration::from_millis(250);
+
 /// How long a queue's loop runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mode {
@@ -50,7 +54,7 @@ pub(crate) enum Mode {
 }
 
 /// Why a queue's loop ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum QueueEnd {
     /// The relay is shutting down.
     Stopped,
@@ -58,12 +62,15 @@ pub(crate) enum QueueEnd {
     Drained,
     /// The sink became unavailable in [`Mode::Once`].
     SinkDown,
+    /// A mistake in the configuration left events undelivered in [`Mode::Once`]. The text is one event's error.
+    Misconfigured(String),
 }
 
 pub(crate) struct QueueLoop {
     shared: Arc<Shared>,
     queue: Arc<Queue>,
     metrics: Arc<QueueMetrics>,
+    misconfiguration: Arc<Misconfiguration>,
     claimer: Box<dyn Claimer>,
     in_flight: JoinSet<()>,
     capacity: Arc<Capacity>,
@@ -79,6 +86,7 @@ impl QueueLoop {
     pub(crate) fn new(shared: Arc<Shared>, queue: Arc<Queue>, mode: Mode) -> Self {
         let claimer = shared.store.claimer(Arc::clone(&queue.settings.policy));
         let metrics = Arc::new(QueueMetrics::new(queue.name(), &queue.sink.name));
+        let misconfiguration = Arc::new(Misconfiguration::new(&queue, mode == Mode::Once));
         let capacity = Capacity::new(Arc::clone(&queue));
         let (in_flight, settled) = (JoinSet::new(), capacity.subscribe());
         let (pacing, backoff) = (ClaimPacing::default(), StoreBackoff::default());
@@ -86,6 +94,7 @@ impl QueueLoop {
             shared,
             queue,
             metrics,
+            misconfiguration,
             claimer,
             in_flight,
             capacity,
@@ -188,7 +197,7 @@ impl QueueLoop {
             }
             (Ok(Claimed::Empty { next_due }), _) => {
                 if self.mode == Mode::Once && next_due.is_none_or(|due| !due.is_zero()) {
-                    return self.drained().await;
+                    return self.drained(next_due.is_some()).await;
                 }
                 let pause = self.pacing.after_empty(next_due);
                 self.wait_for_rows(pause).await;
@@ -209,7 +218,7 @@ impl QueueLoop {
                 // A settle frees both keys and slots.
                 _ => self.wait_for_other_keys(took).await,
             },
-            (Ok(Claimed::Paused), _) if self.mode == Mode::Once => return self.drained().await,
+            (Ok(Claimed::Paused), _) if self.mode == Mode::Once => return self.drained(false).await,
             (Ok(Claimed::Paused), _) => self.pause(PAUSED_POLL_INTERVAL).await,
             (Err(error), _) => self.wait_for_store(error).await?,
         }
@@ -226,6 +235,7 @@ impl QueueLoop {
             shared: Arc::clone(&self.shared),
             queue: Arc::clone(&self.queue),
             metrics: Arc::clone(&self.metrics),
+            misconfiguration: Arc::clone(&self.misconfiguration),
             reservation: self.capacity.reserve(claim.token, &claim.events),
             claim,
             is_drain: self.mode == Mode::Once,
@@ -234,13 +244,25 @@ impl QueueLoop {
 
     /// Ends the drain if no batch is in flight. Otherwise waits for one batch to finish and
     /// returns `None`. The caller must then claim again, in case that batch put events back in the queue.
-    async fn drained(&mut self) -> anyhow::Result<Option<QueueEnd>> {
-        if self.in_flight.is_empty() {
-            let may_be_outage = self.queue.sink.failures.lock().classifier.may_be_outage();
-            return Ok(Some(if may_be_outage { QueueEnd::SinkDown } else { QueueEnd::Drained }));
+    /// A drain also waits for events that were snoozed before the configuration was corrected.
+    async fn drained(&mut self, has_later_events: bool) -> anyhow::Result<Option<QueueEnd>> {
+        if !self.in_flight.is_empty() {
+            self.join_one_or_stop().await?;
+            return Ok(None);
         }
-        self.join_one_or_stop().await?;
-        Ok(None)
+        let leftovers =
+            self.misconfiguration.leftovers(&*self.shared.store, self.queue.name(), has_later_events);
+        let Some(leftovers) = self.shared.stop.run_until_cancelled(leftovers).await else { return Ok(None) };
+        let may_be_outage = self.queue.sink.failures.lock().classifier.may_be_outage();
+        Ok(match leftovers {
+            Leftovers::Undelivered(error) => Some(QueueEnd::Misconfigured(error)),
+            _ if may_be_outage => Some(QueueEnd::SinkDown),
+            Leftovers::None => Some(QueueEnd::Drained),
+            Leftovers::DueSoon => {
+                self.pause(LEFTOVERS_POLL_INTERVAL).await;
+                None
+            }
+        })
     }
 
     /// Returns the limits of the next claim. If the sink has no free capacity, waits briefly and returns `None`.

@@ -7,7 +7,7 @@ use tracing::{debug, info};
 
 use super::batch::Delivery;
 use super::decide::Outcome;
-use super::prepare::destination_of;
+use super::prepare::{Obstacle, destination_of};
 use crate::pipeline::availability::destination_breaker::DestinationBreakers;
 
 impl Delivery {
@@ -17,12 +17,18 @@ impl Delivery {
         let sends: Vec<(Scope, Instant)> = reports.iter().map(|report| (report.place, report.sent)).collect();
         let failures = &mut *self.queue.sink.failures.lock();
         let findings = failures.classifier.classify(messages, reports, &facts);
-        let outcome = |((message, (scope, sent)), finding)| match finding {
+        let outcome = |((message, (scope, sent)), finding): ((&Message<'_>, _), _)| match finding {
             Finding::Accepted { receipt } => {
                 record_success(&mut failures.destinations, message, scope, sent);
                 Outcome::Accepted { receipt }
             }
             Finding::Refused(mut failure) => {
+                // A sink may recognize an invalid destination only once it has connected, as when AWS supplies its region.
+                if failure.fault == FailureClass::Place
+                    && let Err(Obstacle::Configuration(error)) = self.queue.destination(message.event)
+                {
+                    return self.misconfiguration.snooze(&error);
+                }
                 self.record_failure(&mut failures.destinations, message, scope, &mut failure, &facts);
                 Outcome::Refused(failure)
             }

@@ -32,7 +32,8 @@ pub(crate) enum Outcome {
     /// The event was not sent, for example because an earlier event with the same key failed or
     /// `publish_timeout` expired.
     NotSent,
-    /// The event was not sent, because its destination is unavailable or slow. `after` is the minimum time to wait.
+    /// The event was not sent, because its destination is unavailable or slow, or its queue is misconfigured.
+    /// `after` is the minimum time to wait.
     DestinationUnavailable { after: Duration, error: String },
     /// The sink acknowledged the event.
     Accepted { receipt: Option<String> },

@@ -14,7 +14,7 @@ use crate::pipeline::availability::breaker::{Permit, SinkHealth};
 pub(super) async fn deliver(mut delivery: Delivery, permit: Permit) {
     delivery.claim.events.iter_mut().for_each(unset_empty);
     let is_probe = permit.is_probe();
-    let mut batch = prepare(&delivery.queue, &delivery.claim);
+    let mut batch = prepare(&delivery.queue, &delivery.misconfiguration, &delivery.claim);
     let is_owned = publish(&delivery, &mut batch, is_probe).await;
     let (mut outcomes, settled) = batch.into_results().into_outcomes();
     let queue = &delivery.queue;

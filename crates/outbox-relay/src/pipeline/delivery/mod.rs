@@ -18,6 +18,7 @@ mod classify;
 mod decide;
 mod deliver;
 mod encode;
+pub(super) mod misconfiguration;
 mod prepare;
 mod probe_search;
 mod publish;

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use super::capacity::Target;
 use super::decide::Outcome;
 use super::encode::{Unsendable, encode};
+use super::misconfiguration::Misconfiguration;
 use super::results::Results;
 use crate::pipeline::availability::destination_breaker::{Availability, PROBE_WAIT_DELAY};
 use crate::pipeline::state::Queue;
@@ -30,8 +31,27 @@ pub(super) struct Prepared<'a> {
     targets: Vec<Option<Target>>,
 }
 
-/// Routes and encodes each event. Events that cannot be converted get [`Outcome::Invalid`].
-pub(super) fn prepare<'a>(queue: &'a Queue, claim: &'a Claim) -> Prepared<'a> {
+/// The reason that an event cannot be converted to a message.
+pub(super) enum Obstacle {
+    /// The event's own values are invalid.
+    Event(String),
+    /// The queue's or sink's configuration is invalid.
+    Configuration(String),
+}
+
+impl From<Unsendable> for Obstacle {
+    fn from(Unsendable(error): Unsendable) -> Self {
+        Self::Event(error)
+    }
+}
+
+/// Routes and encodes each event. Events that cannot be converted get [`Outcome::Invalid`], or are snoozed if the
+/// configuration is the cause.
+pub(super) fn prepare<'a>(
+    queue: &'a Queue,
+    misconfiguration: &Misconfiguration,
+    claim: &'a Claim,
+) -> Prepared<'a> {
     let (events, policy) = (&claim.events, &queue.settings.policy);
     let mut prepared = Prepared {
         messages: Vec::with_capacity(events.len()),
@@ -44,15 +64,19 @@ pub(super) fn prepare<'a>(queue: &'a Queue, claim: &'a Claim) -> Prepared<'a> {
         if !prepared.results.is_open(position) {
             continue;
         }
-        match message(queue, claim, event) {
+        let header_error = misconfiguration.header_error.clone().map(Obstacle::Configuration);
+        match header_error.map_or_else(|| message(queue, claim, event), Err) {
             Ok(message) => {
                 prepared.messages.push(message);
                 prepared.positions.push(position);
             }
-            Err(error) if policy.failed_blocks_key() => {
-                prepared.results.stop_key(position, Outcome::Invalid(error.0));
+            Err(Obstacle::Configuration(error)) => {
+                prepared.results.stop_key(position, misconfiguration.snooze(&error));
             }
-            Err(error) => prepared.results.set(position, Outcome::Invalid(error.0)),
+            Err(Obstacle::Event(error)) if policy.failed_blocks_key() => {
+                prepared.results.stop_key(position, Outcome::Invalid(error));
+            }
+            Err(Obstacle::Event(error)) => prepared.results.set(position, Outcome::Invalid(error)),
         }
     }
     prepared
@@ -181,9 +205,9 @@ pub(super) fn destination_of<'m>(message: &'m Message<'_>) -> &'m str {
     message.destination.as_deref().unwrap_or_default()
 }
 
-fn message<'a>(queue: &'a Queue, claim: &Claim, event: &'a Event) -> Result<Message<'a>, Unsendable> {
+fn message<'a>(queue: &'a Queue, claim: &Claim, event: &'a Event) -> Result<Message<'a>, Obstacle> {
     if let Some(column) = event.unreadable_column() {
-        return Err(Unsendable(format!(
+        return Err(Obstacle::Event(format!(
             "{column}: contains bytes that cannot be converted from the database's encoding to UTF-8; correct the column with \
              an UPDATE and retry the event, or discard it"
         )));
@@ -205,21 +229,34 @@ impl Queue {
         self.template.as_ref().is_some_and(|template| !template.is_fixed())
     }
 
-    /// Returns the event's own destination if it has one. Otherwise renders the queue's template.
-    fn destination<'a>(&self, event: &'a Event) -> Result<Option<Cow<'a, str>>, Unsendable> {
-        let needed = self.sink.sink.needs_destination();
+    /// Returns the event's own destination if it has one. Otherwise renders the queue's template. If the event's own
+    /// values make the destination invalid, it is returned anyway, and the sink rejects it.
+    pub(super) fn destination<'a>(&self, event: &'a Event) -> Result<Option<Cow<'a, str>>, Obstacle> {
         if let Some(own) = event.destination.as_deref().filter(|own| !own.is_empty()) {
             return Ok(Some(own.into()));
         }
-        let rendered = self.template.as_ref().map(|template| template.render(self.name(), event));
-        match rendered {
-            Some(Ok(destination)) => Ok(Some(destination.into())),
-            Some(Err(error)) if needed => Err(Unsendable(format!("destination: {error}"))),
-            None if needed => Err(Unsendable(format!(
-                "no destination: set `destination` under [queues.{}], or the row's destination column",
-                self.name()
-            ))),
-            _ => Ok(None),
+        let (name, sink) = (self.name(), &*self.sink.sink);
+        let needed = sink.needs_destination();
+        let template = match &self.template {
+            Some(template) => template,
+            None if needed => {
+                return Err(Obstacle::Configuration(format!(
+                    "no destination: set `destination` under [queues.{name}], or the row's destination column"
+                )));
+            }
+            None => return Ok(None),
+        };
+        let (result, error) = match template.render(name, event) {
+            Ok(destination) => {
+                let error = sink.validate_destination(&destination).err();
+                (Ok(Some(destination.into())), error)
+            }
+            Err(error) if needed => (Err(Obstacle::Event(format!("destination: {error}"))), Some(error)),
+            Err(_) => (Ok(None), None),
+        };
+        match error.filter(|_| !template.is_event_at_fault(name, event, sink)) {
+            Some(error) => Err(Obstacle::Configuration(format!("queues.{name}.destination: {error}"))),
+            None => result,
         }
     }
 }

@@ -11,6 +11,7 @@ use super::batch::Delivery;
 use super::decide::{Outcome, RetryContext, decide};
 use super::results::Results;
 use crate::database_errors::SETTLING;
+use crate::settings::INVALID_CONFIGURATION;
 
 /// The backoff between retries when a batch's results cannot be written to the database.
 const RETRY_BACKOFF: ExponentialBackoff =
@@ -206,9 +207,12 @@ impl Delivery {
             match verdict {
                 Verdict::Published { .. } => published += 1,
                 Verdict::Retry { error, .. } => retried.push((event, error)),
-                // Report events that were sent to an unavailable destination. Events that were postponed
-                // without being sent are not reported here.
-                Verdict::Hold { error, .. } if outcome.failure_class() == Some(FailureClass::Place) => {
+                // Report events that were sent to an unavailable destination, or that wait for the configuration
+                // to be corrected. Other events that were postponed without being sent are not reported here.
+                Verdict::Hold { error, .. }
+                    if outcome.failure_class() == Some(FailureClass::Place)
+                        || error.starts_with(INVALID_CONFIGURATION) =>
+                {
                     held.push((event, error));
                 }
                 Verdict::Hold { .. } => {}

@@ -9,4 +9,5 @@ mod supervisor;
 
 pub use builder::RelayBuilder;
 pub(crate) use jobs::DispatcherHandle;
+pub(crate) use relay::DrainReport;
 pub use relay::{Drained, Relay};

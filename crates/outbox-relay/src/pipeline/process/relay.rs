@@ -16,16 +16,25 @@ use crate::pipeline::state::{Queue, Shared};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[expect(clippy::exhaustive_structs, reason = "part of the released API")]
 pub struct Drained {
-    /// The queues that could not be drained because their sink is unavailable, as `(queue, sink)` name pairs.
+    /// The queues that could not be drained because their sink is unavailable or their configuration is invalid, as
+    /// `(queue, sink)` name pairs.
     pub blocked: Vec<(String, String)>,
 }
 
 impl Drained {
-    /// Returns `true` unless an unavailable sink prevented a queue from being drained.
+    /// Returns `true` unless an unavailable sink or an invalid configuration prevented a queue from being drained.
     #[must_use]
     pub fn is_complete(&self) -> bool {
         self.blocked.is_empty()
     }
+}
+
+/// The result of a drain, with the details that [`Drained`] has no field for.
+#[derive(Debug, Default)]
+pub(crate) struct DrainReport {
+    pub(crate) drained: Drained,
+    /// The error of each blocked queue whose configuration is the cause.
+    pub(crate) misconfigured: BTreeMap<String, String>,
 }
 
 /// Delivers events from a store to sinks. See the [crate documentation](crate) for an example.

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
 use super::heartbeat::Heartbeats;
-use super::relay::{Drained, Relay};
+use super::relay::{DrainReport, Drained, Relay};
 use super::{jobs, monitor};
 use crate::config::error::ConfigError;
 use crate::metrics;
@@ -45,7 +45,7 @@ struct Tasks {
     set: JoinSet<anyhow::Result<TaskEnd>>,
     names: HashMap<Id, String>,
     queues_left: usize,
-    drained: Drained,
+    report: DrainReport,
 }
 
 impl Relay {
@@ -66,18 +66,23 @@ impl Relay {
     /// # Errors
     /// Returns the same errors as [`Relay::run`], and also fails if the database is unreachable.
     pub async fn run_once(self, shutdown: CancellationToken) -> anyhow::Result<Drained> {
+        self.drain(shutdown).await.map(|report| report.drained)
+    }
+
+    /// Works like [`Relay::run_once`], and also returns the errors of misconfigured queues.
+    pub(crate) async fn drain(self, shutdown: CancellationToken) -> anyhow::Result<DrainReport> {
         supervise(self, Mode::Once, shutdown).await
     }
 }
 
-async fn supervise(relay: Relay, mode: Mode, shutdown: CancellationToken) -> anyhow::Result<Drained> {
+async fn supervise(relay: Relay, mode: Mode, shutdown: CancellationToken) -> anyhow::Result<DrainReport> {
     metrics::describe();
     for name in relay.shared.sinks.keys() {
         metrics::sink_up(name, true);
         relay.shared.health.sink_breaker(name, None);
     }
     let Some(registered) = shutdown.run_until_cancelled(register(&relay, mode)).await else {
-        return Ok(Drained::default());
+        return Ok(DrainReport::default());
     };
     let dispatch = registered?;
     let mut scheduler = Scheduler::new(Arc::clone(&relay.shared.store), &relay.schedules);
@@ -116,7 +121,7 @@ async fn supervise(relay: Relay, mode: Mode, shutdown: CancellationToken) -> any
     result.and(ended)?;
     fired?;
     info!(relay = relay.shared.name, delivered, "relay stopped");
-    Ok(tasks.drained)
+    Ok(tasks.report)
 }
 
 /// Waits until the database file is replaced or deleted, and returns the store's error.
@@ -161,7 +166,7 @@ impl Tasks {
             set: JoinSet::new(),
             names: HashMap::new(),
             queues_left: relay.queues.len(),
-            drained: Drained::default(),
+            report: DrainReport::default(),
         };
         for queue in &relay.queues {
             let (name, sink) = (queue.name().to_owned(), queue.sink.name.clone());
@@ -220,8 +225,11 @@ impl Tasks {
         debug!(name, "task exited");
         if let TaskEnd::Queue { queue, sink, end } = &end {
             self.queues_left -= 1;
-            if *end == QueueEnd::SinkDown {
-                self.drained.blocked.push((queue.clone(), sink.clone()));
+            if matches!(end, QueueEnd::SinkDown | QueueEnd::Misconfigured(_)) {
+                self.report.drained.blocked.push((queue.clone(), sink.clone()));
+            }
+            if let QueueEnd::Misconfigured(error) = end {
+                self.report.misconfigured.insert(queue.clone(), error.clone());
             }
         }
         Ok(end)

@@ -1,6 +1,7 @@
 //! Tests the SQS and SNS sinks against emulators. Every endpoint is on 127.0.0.1, and all keys are dummies.
 
 mod delivery;
+mod destinations;
 mod errors;
 mod faults;
 mod gateway;
