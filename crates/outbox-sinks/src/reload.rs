@@ -37,7 +37,7 @@ struct State<T> {
 }
 
 /// A file's device, inode, change time and size. These reveal when the file is modified or replaced.
-type FileVersion = (u64, u64, i64, i64, u64);
+pub(crate) type FileVersion = (u64, u64, i64, i64, u64);
 
 impl<T: 'static> Reloading<T> {
     /// Builds the initial value.
@@ -97,7 +97,8 @@ impl<T: 'static> Reloading<T> {
     }
 }
 
-fn versions(files: &[PathBuf]) -> Vec<Option<FileVersion>> {
+/// Returns the current version of each file, or `None` if it is missing.
+pub(crate) fn versions(files: &[PathBuf]) -> Vec<Option<FileVersion>> {
     let version = |metadata: Metadata| {
         (metadata.dev(), metadata.ino(), metadata.ctime(), metadata.ctime_nsec(), metadata.size())
     };

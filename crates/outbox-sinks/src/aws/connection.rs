@@ -1,5 +1,7 @@
 //! Configures the AWS SDK: its HTTP client, region and credentials.
 
+use std::sync::{Arc, OnceLock};
+
 use aws_config::retry::RetryConfig;
 use aws_config::stalled_stream_protection::StalledStreamProtectionConfig;
 use aws_config::sts::AssumeRoleProvider;
@@ -12,9 +14,9 @@ use aws_smithy_http_client::tls::rustls_provider::CryptoMode;
 use aws_smithy_http_client::tls::{Provider, TlsContext, TrustStore};
 use aws_smithy_runtime_api::client::http::SharedHttpClient;
 use rustls::RootCertStore;
-use tokio::sync::OnceCell;
 use tokio::time::{Instant, timeout_at};
 
+use super::client_cache::{ClientCache, profile_files};
 use super::config::Options;
 use super::errors::Failure;
 use super::service::Service;
@@ -24,38 +26,51 @@ use crate::error::OptionError;
 pub(super) struct Connection<S> {
     options: Options,
     http: SharedHttpClient,
-    client: OnceCell<(S, Region)>,
+    clients: ClientCache<S>,
+    /// The region of the first client. Reloading the credentials must not move the sink to another region.
+    region: OnceLock<Region>,
 }
 
 impl<S: Service> Connection<S> {
     pub(super) fn new(options: &Options, name: &str) -> Result<Self, OptionError> {
-        Ok(Self { http: http_client(options, name)?, options: options.clone(), client: OnceCell::new() })
+        Ok(Self {
+            http: http_client(options, name)?,
+            options: options.clone(),
+            clients: ClientCache::new(profile_files()),
+            region: OnceLock::new(),
+        })
     }
 
     /// Makes an API call, and cancels it at `deadline`.
-    pub(super) async fn call<'c, T, F: Future<Output = Result<T, Failure>>>(
-        &'c self,
+    pub(super) async fn call<T, F: Future<Output = Result<T, Failure>>>(
+        &self,
         deadline: Instant,
-        call: impl FnOnce(&'c S) -> F,
+        call: impl FnOnce(Arc<S>) -> F,
     ) -> Result<T, Failure> {
-        let response = async { call(&self.client.get_or_try_init(|| self.load()).await?.0).await };
-        timeout_at(deadline, response).await.unwrap_or(Err(Failure::Timeout))
+        let slot = self.clients.current();
+        let response = async {
+            let client = slot.client.get_or_try_init(|| self.load()).await?;
+            call(Arc::clone(client)).await
+        };
+        let result = timeout_at(deadline, response).await.unwrap_or(Err(Failure::Timeout));
+        result.inspect_err(|failure| self.clients.record_failure(&slot, failure.kind()))
     }
 
     /// Returns the service's name, and its endpoint or region.
     pub(super) fn address(&self) -> String {
         let service = S::KIND.to_uppercase();
-        match (&self.options.endpoint, self.client.get()) {
+        match (&self.options.endpoint, self.region.get()) {
             (Some(endpoint), _) => format!("{service} at {endpoint}"),
-            (None, Some((_, region))) => format!("{service} in {region}"),
+            (None, Some(region)) => format!("{service} in {region}"),
             (None, None) => service,
         }
     }
 
-    async fn load(&self) -> Result<(S, Region), Failure> {
+    async fn load(&self) -> Result<Arc<S>, Failure> {
         let options = &self.options;
         let shared = self.shared_config().await;
-        let region = shared.region().cloned().ok_or(Failure::NoRegion)?;
+        let region = shared.region().ok_or(Failure::NoRegion)?;
+        self.region.get_or_init(|| region.clone());
         // These settings are for the service only. Credential providers keep their own timeouts and retries.
         let mut sdk = shared
             .to_builder()
@@ -69,14 +84,14 @@ impl<S: Service> Connection<S> {
             let provider = AssumeRoleProvider::builder(role).session_name("outbox").configure(&shared);
             sdk = sdk.credentials_provider(SharedCredentialsProvider::new(provider.build().await));
         }
-        Ok((S::new(&sdk.build(), options), region))
+        Ok(Arc::new(S::new(&sdk.build(), options)))
     }
 
     async fn shared_config(&self) -> SdkConfig {
         let options = &self.options;
         let mut loader = aws_config::defaults(BehaviorVersion::latest()).http_client(self.http.clone());
-        if let Some(region) = &options.region {
-            loader = loader.region(Region::new(region.clone()));
+        if let Some(region) = self.region.get().cloned().or_else(|| options.region.clone().map(Region::new)) {
+            loader = loader.region(region);
         }
         if let (Some(id), Some(secret)) = (&options.access_key_id, &options.secret_access_key) {
             let token = options.session_token.as_ref().map(|token| token.expose().to_owned());

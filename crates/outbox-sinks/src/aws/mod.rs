@@ -5,6 +5,7 @@
 //! API calls, which are behind the [`Service`] trait.
 
 mod check;
+mod client_cache;
 mod config;
 mod connection;
 mod errors;

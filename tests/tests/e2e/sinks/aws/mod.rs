@@ -5,6 +5,7 @@ mod destinations;
 mod errors;
 mod faults;
 mod gateway;
+mod rotation;
 mod setup;
 mod wire;
 
