@@ -22,6 +22,8 @@ config:
       bearer_token_file: /run/secrets/outbox/hook-token
       headers: { X-Note: 'a "b" \ <c> #d' }
     broker: { type: redis, password_file: /run/secrets/broker/password }
+  schedules:
+    new-year: { cron: 0 0 1 1 *, timezone: Europe/Berlin, queue: reports, payload: '{"full": true}' }
   console:
     hosts: [outbox.example.com]
 replicaCount: 3

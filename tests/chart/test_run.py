@@ -153,6 +153,18 @@ class Run(unittest.TestCase):
         relay.terminate()
         self.assertIn("order-7", self.finish(relay))
 
+    def test_a_schedule_fires_without_a_queue(self) -> None:
+        port = free_port()
+        schedule = ["config.schedules.often.cron=* * * * * *", "config.schedules.often.queue=reports"]
+        manifests = render("minimal.yaml", f"http.port={port}", "config.queues=null", "config.sinks=null", *schedule)
+        secrets = {"outbox": {"store-url": self.url("owner")}}
+        self.finish(self.start(manifests, "Job", secrets))
+        relay = self.start(manifests, "Deployment", secrets)
+        query = ["psql", "-XAt", self.url("owner"), "-c", "SELECT DISTINCT queue FROM outbox_tasks"]
+        self.wait_until(relay, lambda: subprocess.check_output(query, text=True) == "reports\n")
+        relay.terminate()
+        self.finish(relay)
+
     def test_a_misspelled_setting_fails_the_job(self) -> None:
         manifests = render("minimal.yaml", "config.queues.default.bacth=5")
         job = self.start(manifests, "Job", {"outbox": {"store-url": self.url("owner")}}, "pre-upgrade")

@@ -9,7 +9,7 @@ use figment::value::{Dict, Map, Tag, Value};
 use figment::{Figment, Metadata, Profile, Provider};
 
 use super::error::ConfigError;
-use super::syntax;
+use super::{syntax, tables};
 use crate::text::{self, Undecodable};
 
 /// Prefix of the environment variables that are read.
@@ -89,11 +89,11 @@ impl Layer {
         dict.remove(last);
     }
 
-    /// Renames queues and sinks to match their spelling in the file. Environment variable names are upper
-    /// case and cannot contain hyphens, so `MY_SINK` may refer to `My-Sink`.
+    /// Renames queues, sinks and schedules to match their spelling in the file. Environment variable names
+    /// are upper case and cannot contain hyphens, so `MY_SINK` may refer to `My-Sink`.
     pub(super) fn with_names_from(mut self, file: &Self) -> Self {
         let plain = |name: &str| name.to_lowercase().replace('-', "_");
-        for table in ["queues", "sinks"] {
+        for table in tables::with_free_names() {
             let Some(Value::Dict(_, known)) = file.dict.get(table) else { continue };
             let Some(Value::Dict(_, named)) = self.dict.get_mut(table) else { continue };
             for name in named.keys().filter(|name| !known.contains_key(*name)).cloned().collect::<Vec<_>>() {

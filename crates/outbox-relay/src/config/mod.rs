@@ -18,6 +18,7 @@ pub(crate) mod resolve;
 pub(crate) mod secrets;
 mod spelling;
 mod syntax;
+mod tables;
 #[cfg(test)]
 mod tests;
 mod underscores;

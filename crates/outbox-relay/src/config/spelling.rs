@@ -7,9 +7,7 @@ use serde::de::DeserializeOwned;
 
 use super::format::FileConfig;
 use super::layers::{Layer, origin_of};
-
-/// The tables that have a `listen` address, which can be `"off"`.
-const SERVERS: [&str; 3] = ["console", "http", "workers"];
+use super::tables;
 
 /// Returns the value that was meant by `text`, which caused `error`. Letter case and surrounding whitespace do
 /// not matter in booleans and keywords.
@@ -42,7 +40,7 @@ pub(super) fn respell_option(table: &mut Dict, error: &Error) -> bool {
 
 /// Converts `"off"` to lower case in the listen addresses.
 pub(super) fn normalize_listen(layer: &mut Layer) {
-    for path in SERVERS.map(|table| [table, "listen"].map(str::to_owned)) {
+    for path in tables::with_key("listen").map(|table| [table, "listen"].map(str::to_owned)) {
         if layer
             .get(&path)
             .and_then(Value::as_str)

@@ -1,13 +1,11 @@
 //! Suggests the right name for an environment variable that has one underscore where two are needed.
 
-use figment::error::Kind as ErrorKind;
 use figment::value::{Dict, Value};
 use outbox_sinks::SinkSpec;
-use serde::de::DeserializeOwned;
 
-use super::format::FileConfig;
-use super::layers::{Layer, Origin, insert};
+use super::layers::{Layer, Origin};
 use super::secrets::secret_stem;
+use super::tables::{keys_in, keys_of, with_free_names};
 
 /// Returns the variable that set the invalid value at `path`, and a hint, if other underscores would make that
 /// variable a valid setting.
@@ -27,7 +25,7 @@ pub(super) fn suggest(layer: &Layer, path: &[String]) -> Option<(String, String)
 /// Splits `words` at underscores into the path of a setting inside `table`, and returns the whole path.
 fn split(table: &[String], words: &str) -> Option<Vec<String>> {
     let child = |key: &str| [table, &[key.to_owned()]].concat();
-    let has_free_names = matches!(table, [name] if name == "queues" || name == "sinks");
+    let has_free_names = matches!(table, [name] if with_free_names().any(|free| free == name.as_str()));
     let known = keys(table);
     if known.contains(&secret_stem(words).unwrap_or(words)) {
         return Some(child(words));
@@ -40,19 +38,10 @@ fn split(table: &[String], words: &str) -> Option<Vec<String>> {
 /// Returns the keys that `table` accepts.
 fn keys(table: &[String]) -> Vec<&'static str> {
     if !matches!(table, [sinks, _] if sinks == "sinks") {
-        return keys_of::<FileConfig>(Dict::new(), table).to_vec();
+        return keys_in(table).to_vec();
     }
     let options = SinkSpec::TYPES
         .iter()
         .flat_map(|kind| keys_of::<SinkSpec>(Dict::from([("type".to_owned(), Value::from(*kind))]), &[]));
     options.copied().chain(["type", "envelope", "key_format", "value_format"]).collect()
-}
-
-/// The error for an unknown key lists the valid ones, so a new setting needs no change here.
-fn keys_of<T: DeserializeOwned>(mut values: Dict, table: &[String]) -> &'static [&'static str] {
-    insert(&mut values, &[table, &["?".to_owned()]].concat(), "".into());
-    match Value::from(values).deserialize::<T>().map_err(|error| error.kind) {
-        Err(ErrorKind::UnknownField(_, allowed)) => allowed,
-        _ => &[],
-    }
 }

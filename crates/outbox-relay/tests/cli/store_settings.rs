@@ -56,6 +56,14 @@ fn an_ignored_database_url_causes_a_warning() {
 }
 
 #[test]
+fn a_variable_overrides_a_schedule_whose_name_has_a_hyphen() {
+    let sandbox = Sandbox::new();
+    sandbox.write("outbox.toml", "[schedules.my-report]\ncron = \"@daily\"\nqueue = \"reports\"\n");
+    let outcome = sandbox.run_with(&["config", "show"], &[("OUTBOX_SCHEDULES__MY_REPORT__CRON", "@hourly")]);
+    assert!(outcome.stdout.contains("@hourly") && !outcome.stdout.contains("@daily"), "{outcome:?}");
+}
+
+#[test]
 fn a_variable_with_a_missing_underscore_suggests_the_right_name() {
     let sandbox = Sandbox::new();
     for (written, intended, code) in [
@@ -68,6 +76,7 @@ fn a_variable_with_a_missing_underscore_suggests_the_right_name() {
         ("QUEUES__DEFAULT_SINK", "QUEUES__DEFAULT__SINK", 78),
         ("SINKS_MY_SINK_PATH", "SINKS__MY_SINK__PATH", 0),
         ("SINKS__OUT_TYPE", "SINKS__OUT__TYPE", 78),
+        ("SCHEDULES_MY_REPORT_CRON", "SCHEDULES__MY_REPORT__CRON", 0),
     ] {
         let outcome = sandbox.run_with(&["config", "show"], &[(&format!("OUTBOX_{written}"), "hunter2")]);
         let expected = [format!("OUTBOX_{written} is not"), format!("did you mean OUTBOX_{intended}?")];
