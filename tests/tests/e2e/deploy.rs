@@ -4,7 +4,7 @@ use std::fs;
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
 use outbox_tests::brokers::free_port;
@@ -57,6 +57,18 @@ fn systemd_accepts_the_units_with_a_low_exposure_score() -> Result<()> {
         return Ok(());
     }
     ["outbox.service", "outbox-work@.service"].into_iter().try_for_each(check_unit)
+}
+
+/// The metric `process_start_time_seconds` needs the boot time in `/proc/stat`, which `ProcSubset=pid` hides.
+#[test]
+fn no_unit_hides_the_boot_time() -> Result<()> {
+    for entry in fs::read_dir(deploy("systemd"))? {
+        let path = entry?.path();
+        let unit = fs::read_to_string(&path)?;
+        let mut subsets = unit.lines().filter_map(|line| line.strip_prefix("ProcSubset="));
+        ensure!(subsets.all(|subset| subset == "all"), "{} restricts ProcSubset", path.display());
+    }
+    Ok(())
 }
 
 fn check_unit(file: &str) -> Result<()> {
@@ -150,6 +162,7 @@ async fn prometheus_accepts_rules_and_metrics() -> Result<()> {
         .await?;
     fixture.insert("a", 1).await?;
     let address = free_address()?;
+    let started = UNIX_EPOCH.elapsed()?.as_secs_f64();
     let relay = fixture.relay_listening("relay", &address)?;
     let is_there = || {
         let expected = ["outbox_relays 1", "process_open_fds", "outbox_schedule_late_seconds"];
@@ -162,6 +175,9 @@ async fn prometheus_accepts_rules_and_metrics() -> Result<()> {
     let mut lint = Command::new("promtool").args(["check", "metrics"]).stdin(Stdio::piped()).spawn()?;
     lint.stdin.take().context("promtool has no stdin")?.write_all(metrics.as_bytes())?;
     ensure!(lint.wait()?.success(), "{metrics}");
+    let start_time = metrics.lines().find_map(|line| line.strip_prefix("process_start_time_seconds "));
+    let start_time: f64 = start_time.context("the start time is missing")?.parse()?;
+    ensure!((start_time - started).abs() < TIMEOUT.as_secs_f64(), "{start_time} is not close to {started}");
 
     for file in ["prometheus/rules.yaml", "grafana/outbox.json"] {
         let text = fs::read_to_string(deploy(file))?;
