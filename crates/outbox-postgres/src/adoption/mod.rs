@@ -8,18 +8,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outbox_store::StoreError;
 use outbox_store::adoption::{
-    Adoption, AdoptionStore, Counts, ImportAs, Imported, Mapping, SourceTable, fill, in_option, still_pending,
+    Adoption, AdoptionStore, Counts, ImportAs, Imported, Mapping, SAMPLE_SIZE, SourceTable, TRIGGER_VERSION,
+    TextRow, fill, identifier, in_option, select_as_text, still_pending,
 };
+use outbox_store::{Event, StoreError};
 use sqlx::postgres::PgRow;
 use sqlx::{FromRow, Row, raw_sql};
 use tokio::time::{Instant, sleep};
 
-use self::script::{Script, Source};
+use self::script::{Script, Source, convert};
 use self::session::Transaction;
 use crate::cancel::Cancellations;
 use crate::error::store_error;
+use crate::event::read_event;
 use crate::server::Server;
 use crate::shared::Inner;
 use crate::wire::read;
@@ -73,6 +75,15 @@ impl Adopter {
             Some(problem) => Err(StoreError::Unfit(problem)),
             None => Ok(row),
         }
+    }
+
+    /// Runs a query that contains the operator's SQL.
+    async fn query(&self, sql: &str) -> Result<Vec<PgRow>, StoreError> {
+        let mut transaction = self.begin().await?;
+        transaction.execute("set transaction read only").await?;
+        let rows = transaction.rows(sql).await?;
+        transaction.end("rollback").await?;
+        Ok(rows)
     }
 
     /// Determines the type of each expression, and generates the statements.
@@ -168,8 +179,7 @@ impl AdoptionStore for Adopter {
         // Like the trigger's row, these rows have no system columns.
         let rows = |condition: &str| format!("(select * from {name} where {condition}) as {alias}");
         let mut transaction = self.begin().await?;
-        for (option, condition) in [("--pending", &mapping.pending), ("--failed", &mapping.failed)] {
-            let Some(condition) = condition else { continue };
+        for (option, condition) in mapping.conditions() {
             let sql = format!("select from {} where ({condition})", rows("false"));
             transaction.execute(&sql).await.map_err(in_option(option))?;
         }
@@ -180,9 +190,9 @@ impl AdoptionStore for Adopter {
             .map_err(in_option("--order-by"))?;
 
         let mut sample: Option<String> = None;
-        let locking = if mapping.mark.is_some() { "for update skip locked" } else { "" };
+        let locking = if mapping.pending.is_some() { "for update skip locked" } else { "" };
         // The old poller skips a locked row. Choose a recent pending row, which is unlikely to be overtaken then.
-        let orders = mapping.pending.iter().map(|_| "order by ctid desc").chain([""]);
+        let orders = mapping.replaces_poller().then_some("order by ctid desc").into_iter().chain([""]);
         for (condition, order) in mapping.sample_conditions().zip(orders) {
             let values =
                 [("table", name.as_str()), ("condition", &condition), ("order", order), ("locking", locking)];
@@ -192,10 +202,13 @@ impl AdoptionStore for Adopter {
             }
         }
         let is_sample = sample.as_deref().unwrap_or("false");
-        transaction.execute(&script.insert(ImportAs::Pending, &rows(is_sample))).await?;
-        if let (Some(pending), Some(mark)) = (&mapping.pending, &mapping.mark) {
-            let sql = format!("update {name} set {mark}\nwhere {is_sample} returning ({pending}) is true");
-            if transaction.value(&sql).await.map_err(in_option("--mark"))? == Some(true) {
+        transaction
+            .execute(&(script.insert(ImportAs::Pending, &rows(is_sample)) + " on conflict do nothing"))
+            .await?;
+        if let (Some(pending), Some(retire)) = (&mapping.pending, mapping.retire(name, is_sample)) {
+            let sql = format!("{retire} returning ({pending}) is true");
+            let is_pending = transaction.value(&sql).await.map_err(in_option(mapping.retire_option()))?;
+            if is_pending == Some(true) && mapping.mark.is_some() {
                 return Err(still_pending());
             }
         }
@@ -204,12 +217,34 @@ impl AdoptionStore for Adopter {
     }
 
     async fn count_rows(&self, table: &str, condition: &str) -> Result<u64, StoreError> {
+        let rows = self.query(&format!("select count(*) from {table} where ({condition})")).await?;
+        Ok(read(&rows, |row| row.try_get::<i64, _>(0))?.pop().unwrap_or_default().unsigned_abs())
+    }
+
+    async fn select(&self, table: &str, values: &[&str], clauses: &str) -> Result<Vec<TextRow>, StoreError> {
+        let rows = self.query(&select_as_text(table, values, clauses)).await?;
+        read(&rows, |row| (0..values.len()).map(|index| row.try_get(index)).collect())
+    }
+
+    async fn sample_events(
+        &self,
+        table: &SourceTable,
+        mapping: &Mapping,
+        condition: &str,
+    ) -> Result<Vec<(String, Event)>, StoreError> {
+        let script = self.script(table, mapping).await?;
+        let rows = format!("{} where {condition}\norder by ctid desc limit {SAMPLE_SIZE}", table.name);
+        let insert = script.insert(ImportAs::Pending, &rows);
         let mut transaction = self.begin().await?;
-        transaction.execute("set transaction read only").await?;
-        let count: Option<i64> =
-            transaction.value(&format!("select count(*) from {table} where ({condition})")).await?;
+        let rows = transaction
+            .rows(&fill(include_str!("../sql/adoption_sample_events.sql"), &[("insert", &insert)]))
+            .await?;
         transaction.end("rollback").await?;
-        Ok(count.unwrap_or_default().unsigned_abs())
+        read(&rows, |row| Ok((row.try_get("queue")?, read_event(row)?.1)))
+    }
+
+    fn is_future(&self, column: &str, kind: &str) -> String {
+        format!("{} > now()", convert("available_at", &identifier(column), kind).1)
     }
 
     async fn adoption_script(&self, table: &SourceTable, mapping: &Mapping) -> Result<String, StoreError> {
@@ -231,8 +266,13 @@ impl AdoptionStore for Adopter {
         if !inner.boolean(&inner.slow, exists).await? {
             return Ok(Vec::new());
         }
-        let rows = inner.rows(&inner.slow, inner.query(&inner.statements.adoptions)).await?;
-        read(&rows, |row| FromRow::from_row(row).map(Adoption::new))
+        let rows =
+            inner.rows(&inner.slow, inner.query(&inner.statements.adoptions).bind(TRIGGER_VERSION)).await?;
+        read(&rows, |row| {
+            let mut adoption = Adoption::new(FromRow::from_row(row)?);
+            adoption.is_outdated = row.try_get("is_outdated")?;
+            Ok(adoption)
+        })
     }
 }
 
@@ -244,5 +284,12 @@ fn source_table(row: &PgRow) -> Result<SourceTable, sqlx::Error> {
     let mut table = SourceTable::new(row.try_get("name")?, columns);
     (table.checks, table.insertion_order) = (row.try_get("checks")?, row.try_get("insertion_order")?);
     table.not_null.extend(row.try_get::<Vec<String>, _>("not_null")?);
+    table.unique.extend(row.try_get::<Vec<String>, _>("unique_columns")?);
+    table.partial_unique_indexes = row.try_get("partial_unique_indexes")?;
+    let (columns, labels): (Vec<String>, Vec<String>) =
+        (row.try_get("enum_columns")?, row.try_get("enum_labels")?);
+    for (column, label) in columns.into_iter().zip(labels) {
+        table.enum_labels.entry(column).or_default().push(label);
+    }
     Ok(table)
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use outbox_store::adoption::{Counts, ImportAs, MIN_UNIX_MILLIS, Mapping, fill};
+use outbox_store::adoption::{Counts, ImportAs, Insert, MIN_UNIX_MILLIS, Mapping, TRIGGER_VERSION, fill};
 
 use crate::sql::Schema;
 
@@ -41,7 +41,7 @@ impl<'a> Script<'a> {
 
     /// Returns the statements to run after [`SETTINGS`].
     pub(super) fn statements(&self) -> Vec<(Counts, String)> {
-        let Mapping { pending, mark, failed, options, .. } = self.mapping;
+        let Mapping { pending, failed, options, .. } = self.mapping;
         let (table, function) = (&self.source.name, function_name(self.schema, &self.source.name));
         let source = literal(table);
         let mut statements = vec![
@@ -49,19 +49,26 @@ impl<'a> Script<'a> {
             (Counts::Nothing, format!("lock table {table} in exclusive mode")),
             (Counts::Nothing, block(&self.render(include_str!("../sql/adoption_record_table.sql"), &[]))),
         ];
+        let adoptions = self.render("{schema}.outbox_adoptions", &[]);
+        let is_first_run = format!("not exists (select from {adoptions} a where a.source = {source})");
         if let Some(failed) = failed {
-            let adoptions = self.render("{schema}.outbox_adoptions", &[]);
-            let is_first_run = format!("not exists (select from {adoptions} a where a.source = {source})");
             statements.push((
                 Counts::Failed,
                 self.import(ImportAs::Failed, &format!("({failed}) and {is_first_run}")),
             ));
         }
-        if let (Some(pending), Some(mark)) = (pending, mark) {
-            statements.push((Counts::Pending, self.import(ImportAs::Pending, &format!("({pending})"))));
-            statements.push((Counts::Marked, format!("update {table} set {mark}\nwhere ({pending})")));
+        if let Some(condition) = self.mapping.import_condition(&is_first_run) {
+            statements.push((Counts::Pending, self.import(ImportAs::Pending, &condition)));
+            statements.extend(self.mapping.retire(table, &condition).map(|sql| (Counts::Marked, sql)));
         }
         let names = [("source", &*source), ("function", &literal(&function)), ("function_name", &function)];
+        // Only a constraint trigger can run at the commit.
+        let timing = match self.mapping.replaces_poller() {
+            true => {
+                [("is_deferred", "true"), ("kind", "constraint trigger"), ("timing", "initially deferred")]
+            }
+            false => [("is_deferred", "false"), ("kind", "trigger"), ("timing", "")],
+        };
         let mapped =
             self.mapping.columns.iter().filter(|(column, _)| **column != "last_error").map(|(_, sql)| sql);
         let expressions: Vec<String> = mapped.chain(pending).map(|sql| format!("({sql})")).collect();
@@ -79,7 +86,7 @@ impl<'a> Script<'a> {
                 dollar_quoted(&self.function_body())
             ),
             format!("revoke all on function {function}() from public"),
-            block(&self.render(include_str!("../sql/adoption_trigger.sql"), &names)),
+            block(&self.render(include_str!("../sql/adoption_trigger.sql"), &[names, timing].concat())),
             self.render(include_str!("../sql/adoption_record.sql"), &[&names[..], &record].concat()),
         ];
         statements.extend(rest.map(|sql| (Counts::Nothing, sql)));
@@ -99,35 +106,70 @@ impl<'a> Script<'a> {
     /// Returns the statement that copies the existing rows that meet `condition`.
     pub(super) fn import(&self, state: ImportAs, condition: &str) -> String {
         let order = self.mapping.order_by.as_ref().map_or(&self.source.primary_key[..], std::slice::from_ref);
-        let order = [order, &["ctid".to_owned()]].concat().join(", ");
-        self.insert(state, &format!("{} where {condition}\norder by {order}", self.source.name))
+        let order = format!("order by {}", [order, &["ctid".to_owned()]].concat().join(", "));
+        let rows = format!("{} where {condition}", self.source.name);
+        match self.mapping.columns.contains_key("id") {
+            true => self.insert_with_ids(state, &rows, &order),
+            false => self.insert(state, &format!("{rows}\n{order}")),
+        }
     }
 
-    /// Returns the statement that copies `rows`, which is the text after `FROM`.
+    /// Returns the statement that copies `rows`, which is the text after `FROM`. It fails if an id is taken.
     pub(super) fn insert(&self, state: ImportAs, rows: &str) -> String {
-        let (columns, values) = state.lists(&self.columns, "now()");
+        let insert = Insert::new(state, &self.columns, "now()");
         self.render(
             include_str!("../sql/adoption_insert.sql"),
-            &[("columns", &columns), ("values", &values), ("rows", rows)],
+            &[("columns", &insert.columns()), ("values", &insert.values()), ("rows", rows)],
+        )
+    }
+
+    fn insert_with_ids(&self, state: ImportAs, rows: &str, order: &str) -> String {
+        let insert = Insert::new(state, &self.columns, "now()");
+        // The type json has no equality operator.
+        let same = |left: &str, right: &str| format!("{left}::text is not distinct from {right}::text");
+        self.render(
+            include_str!("../sql/adoption_insert_with_ids.sql"),
+            &[
+                ("columns", &insert.columns()),
+                (
+                    "aliases",
+                    &insert.aliases("case when id_is_taken then gen_random_uuid() else outbox_id end"),
+                ),
+                ("values", &insert.values()),
+                ("order", order),
+                ("rows", rows),
+                ("is_same_event", &insert.is_same_event(same)),
+            ],
         )
     }
 
     fn function_body(&self) -> String {
-        let new_row = format!("(select new.*) as {}", self.source.alias);
-        let pending = self.mapping.pending.as_deref().unwrap_or("true");
-        let mut forward = self.insert(ImportAs::Pending, &new_row) + ";";
-        if let Some(mark) = &self.mapping.mark {
-            let key = self.source.primary_key.iter().map(|column| format!("{column} = new.{column}"));
-            let same_key =
-                key.reduce(|left, right| format!("{left} and {right}")).unwrap_or("false".to_owned());
-            let values = [("mark", mark.as_str()), ("pending", pending), ("same_key", &same_key)];
-            forward =
-                format!("{forward}\n{}", self.render(include_str!("../sql/adoption_mark_new.sql"), &values));
-        }
-        let source = literal(&self.source.name);
-        let values =
-            [("source", &*source), ("new_row", &new_row), ("pending", pending), ("forward", &forward)];
+        let table = &self.source.name;
+        let forward = if self.mapping.replaces_poller() {
+            let is_new_row = "ctid = outbox_location and tableoid = tg_relid";
+            let mut forward = self.copy_new_row(&format!("{table} where {is_new_row}"));
+            forward.extend(self.mapping.retire(table, is_new_row).map(|sql| format!("\n{sql};")));
+            let pending = self.mapping.pending.as_deref().unwrap_or("true");
+            let values = [("pending", pending), ("is_new_row", is_new_row), ("forward", &forward)];
+            self.render(include_str!("../sql/adoption_forward_at_commit.sql"), &values)
+        } else {
+            self.copy_new_row(&format!("(select new.*) as {}", self.source.alias))
+        };
+        let values = [("version", TRIGGER_VERSION), ("source", &literal(table)), ("forward", &forward)];
         self.render(include_str!("../sql/adoption_function.sql"), &values)
+    }
+
+    /// Returns the statements with which the trigger copies `row`, which is the text after `FROM`.
+    fn copy_new_row(&self, row: &str) -> String {
+        let insert = self.insert(ImportAs::Pending, row);
+        if !self.mapping.columns.contains_key("id") {
+            return insert + ";";
+        }
+        let with_ids = self.insert_with_ids(ImportAs::Pending, row, "");
+        fill(
+            include_str!("../sql/adoption_copy_new.sql"),
+            &[("insert", &insert), ("insert_with_ids", &with_ids)],
+        )
     }
 
     fn render(&self, template: &str, values: &[(&str, &str)]) -> String {
@@ -154,7 +196,7 @@ fn function_name(schema: &Schema, table: &str) -> String {
 }
 
 /// Converts `value`, whose type is `from`, for a column of `outbox_tasks`. Returns the column to use and its value.
-fn convert(column: &'static str, value: &str, from: &str) -> (&'static str, String) {
+pub(super) fn convert(column: &'static str, value: &str, from: &str) -> (&'static str, String) {
     let time = || match from {
         // The session's time zone differs between writers, so it must not matter.
         "timestamp without time zone" => format!("{value} at time zone 'UTC'"),
@@ -164,7 +206,8 @@ fn convert(column: &'static str, value: &str, from: &str) -> (&'static str, Stri
         _ => format!("{value}::timestamptz"),
     };
     match (column, from) {
-        ("payload", "json" | "jsonb") | ("headers", _) => (column, format!("{value}::json")),
+        ("payload", "json" | "jsonb") => (column, format!("{value}::json")),
+        ("headers", _) => (column, fill(include_str!("../sql/adoption_headers.sql"), &[("value", value)])),
         ("payload" | "payload_bytes", "bytea") => ("payload_bytes", value.to_owned()),
         ("payload" | "payload_bytes", _) => ("payload_bytes", format!("convert_to({value}::text, 'UTF8')")),
         ("id", _) => (column, format!("{value}::uuid")),

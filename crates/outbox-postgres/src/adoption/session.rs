@@ -43,6 +43,15 @@ impl<'a> Transaction<'a> {
         row.and_then(|row| row.as_ref().map(|row: &PgRow| row.try_get(0)).transpose()).map_err(mapping_error)
     }
 
+    /// Runs one statement, and returns its rows.
+    pub(super) async fn rows(&mut self, sql: &str) -> Result<Vec<PgRow>, StoreError> {
+        sqlx::query(self.tagged(sql))
+            .persistent(false)
+            .fetch_all(&mut self.connection)
+            .await
+            .map_err(mapping_error)
+    }
+
     fn tagged(&self, sql: &str) -> AssertSqlSafe<String> {
         // The SQL comes from the operator, and runs with the operator's database role.
         AssertSqlSafe(format!("{}\n{sql}", self.guard.tag))

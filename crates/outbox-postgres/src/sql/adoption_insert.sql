@@ -1,4 +1,3 @@
 insert into {schema}.outbox_tasks ({columns})
 select {values}
 from {rows}
-on conflict do nothing

@@ -13,6 +13,18 @@ select format('%I.%I', n.nspname, c.relname) as name, quote_ident(c.relname) as 
   array(
     select quote_ident(a.attname) from pg_catalog.pg_constraint k, unnest(k.conkey) with ordinality p (attnum, position), pg_catalog.pg_attribute a
     where k.conrelid = c.oid and k.contype = 'p' and a.attrelid = c.oid and a.attnum = p.attnum order by p.position) as primary_key,
+  array(
+    select attname::text from pg_catalog.pg_attribute join pg_catalog.pg_enum on enumtypid = atttypid
+    where attrelid = c.oid order by attnum, enumsortorder) as enum_columns,
+  array(
+    select enumlabel::text from pg_catalog.pg_attribute join pg_catalog.pg_enum on enumtypid = atttypid
+    where attrelid = c.oid order by attnum, enumsortorder) as enum_labels,
+  array(
+    select attname::text from pg_catalog.pg_index join pg_catalog.pg_attribute on attrelid = indrelid and attnum = indkey[0]
+    where indrelid = c.oid and indisunique and indisvalid and indnkeyatts = 1 and indpred is null) as unique_columns,
+  array(
+    select relname::text from pg_catalog.pg_index join pg_catalog.pg_class i on i.oid = indexrelid
+    where indrelid = c.oid and indisunique and indpred is not null order by 1) as partial_unique_indexes,
   case
     when c.relkind not in ('r', 'p') or c.relpersistence = 't' then 'it is not a regular table'
     when c.relispartition then 'it is a partition: adopt its parent table'

@@ -35,7 +35,7 @@ fn is_plain(c: char) -> bool {
 
 /// Splits a line at spaces, honouring single quotes and backslashes as sh does. Variables and globs are not
 /// expanded.
-pub(super) fn split(line: &str) -> Vec<String> {
+pub(crate) fn split(line: &str) -> Vec<String> {
     let (mut words, mut word) = (Vec::new(), None::<String>);
     let mut chars = line.chars();
     while let Some(c) = chars.next() {

@@ -13,6 +13,7 @@ mod process;
 mod state;
 mod store_backoff;
 
+pub(crate) use delivery::encode::encode;
 pub(crate) use delivery::misconfiguration::review_queue;
 pub(crate) use process::{DispatcherHandle, DrainReport};
 pub use process::{Drained, Relay, RelayBuilder};

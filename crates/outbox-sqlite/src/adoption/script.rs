@@ -1,8 +1,17 @@
-//! Generates the SQL of an adoption. The application's own SQLite library runs the trigger, so it must work on 3.24.
+//! Generates the SQL of an adoption. The application's own SQLite library runs the triggers, so they must work on 3.24.
+//!
+//! A trigger cannot run at the commit, and cannot tell where a transaction ends. A row is therefore copied when it is
+//! inserted, and linked to its event in `outbox_adopted_rows`. A second trigger copies the row again after each update,
+//! for as long as the inserting transaction may still be open.
 
-use outbox_store::adoption::{Counts, ImportAs, MIN_UNIX_MILLIS, Mapping, fill};
+use outbox_store::adoption::{
+    Counts, ImportAs, Insert, MIN_UNIX_MILLIS, Mapping, TRIGGER_VERSION, fill, identifier,
+};
 
-const NOW: &str = "CAST((julianday('now') - 2440587.5) * 86400000 AS INTEGER)";
+/// How long after a row was copied an update still replaces its event. The limit keeps the table of links small.
+const LINK_LIFETIME_MILLIS: u32 = 10 * 60 * 1000;
+
+pub(super) const NOW: &str = "CAST((julianday('now') - 2440587.5) * 86400000 AS INTEGER)";
 
 /// The statements that adopt one table.
 pub(super) struct Script<'a> {
@@ -30,39 +39,94 @@ impl<'a> Script<'a> {
     }
 
     pub(super) fn statements(&self) -> Vec<(Counts, String)> {
-        let Mapping { pending, mark, failed, options, .. } = self.mapping;
-        let (source, trigger) = (literal(self.name), trigger_name(self.name));
+        let Mapping { pending, failed, options, .. } = self.mapping;
+        let source = literal(self.name);
         let mut statements =
             vec![(Counts::Nothing, fill(include_str!("../sql/adoption_record_table.sql"), &[]))];
+        // Marking the backlog must not fire the triggers of an earlier run.
+        statements.extend(drop_triggers(self.name).map(|sql| (Counts::Nothing, sql)));
+        let is_first_run =
+            format!("NOT EXISTS (SELECT 1 FROM outbox_adoptions AS a WHERE a.source = {source})");
         if let Some(failed) = failed {
-            let is_first_run =
-                format!("NOT EXISTS (SELECT 1 FROM outbox_adoptions AS a WHERE a.source = {source})");
             statements.push((
                 Counts::Failed,
                 self.import(ImportAs::Failed, &format!("({failed}) AND {is_first_run}")),
             ));
         }
-        let same_key = self.row_key.iter().map(|column| format!("{column} = NEW.{column}"));
-        let mut is_new = same_key.collect::<Vec<_>>().join(" AND ");
-        let mut mark_new = String::new();
-        if let (Some(pending), Some(mark)) = (pending, mark) {
-            statements.push((Counts::Pending, self.import(ImportAs::Pending, &format!("({pending})"))));
-            statements.push((Counts::Marked, self.update(mark, &format!("({pending})"))));
-            // IS TRUE keeps SQLite from choosing an index on the status instead of the row's key.
-            is_new = format!("{is_new} AND ({pending}) IS TRUE");
-            mark_new = self.update(mark, &is_new) + ";\n";
+        if let Some(condition) = self.mapping.import_condition(&is_first_run) {
+            statements.push((Counts::Pending, self.import(ImportAs::Pending, &condition)));
+            statements.extend(self.retire(&condition).map(|sql| (Counts::Marked, sql)));
         }
-        let (table, insert) = (identifier(self.name), self.insert(ImportAs::Pending, &is_new));
         let pending = pending.as_deref().map_or("NULL".to_owned(), literal);
         let record =
             [("source", &*source), ("options", &literal(options)), ("pending", &pending), ("now", NOW)];
-        let rest = [
-            format!("DROP TRIGGER IF EXISTS {trigger}"),
-            format!("CREATE TRIGGER {trigger} AFTER INSERT ON {table} BEGIN\n{insert};\n{mark_new}END"),
-            fill(include_str!("../sql/adoption_record.sql"), &record),
-        ];
-        statements.extend(rest.map(|sql| (Counts::Nothing, sql)));
+        let record = fill(include_str!("../sql/adoption_record.sql"), &record);
+        statements.extend(self.triggers().into_iter().chain([record]).map(|sql| (Counts::Nothing, sql)));
         statements
+    }
+
+    /// Returns the statements that create the triggers.
+    fn triggers(&self) -> Vec<String> {
+        let ([insert_trigger, update_trigger], table) = (trigger_names(self.name), identifier(self.name));
+        let same_key = self.row_key.iter().map(|column| format!("{column} = NEW.{column}"));
+        let is_new_row = same_key.collect::<Vec<_>>().join(" AND ");
+        // IS TRUE keeps SQLite from choosing an index on the status instead of the row's key.
+        let is_pending = match &self.mapping.pending {
+            Some(pending) => format!("{is_new_row} AND ({pending}) IS TRUE"),
+            None => is_new_row.clone(),
+        };
+        let event = || Insert::new(ImportAs::Pending, &self.columns, NOW);
+        let insert = self.insert(&event(), &is_pending);
+        let mark = self.retire(&is_pending).map(|sql| sql + ";").unwrap_or_default();
+        let on_insert = |statements: &str| {
+            let values = [
+                ("trigger", &*insert_trigger),
+                ("table", &table),
+                ("version", TRIGGER_VERSION),
+                ("statements", statements),
+            ];
+            fill(include_str!("../sql/adoption_insert_trigger.sql"), &values)
+        };
+        let deletes = self.mapping.pending.is_some() && self.mapping.mark.is_none();
+        if !self.mapping.replaces_poller() || deletes {
+            return vec![on_insert(&format!("{insert};\n{mark}"))];
+        }
+
+        let (source, new_key, old_key) = (literal(self.name), self.link_key("NEW"), self.link_key("OLD"));
+        let link = [("source", &*source), ("new_key", &new_key), ("mark", &mark)];
+        let mark_and_activate = fill(include_str!("../sql/adoption_mark_linked.sql"), &link);
+        let expired_before = format!("{NOW} - {LINK_LIFETIME_MILLIS}");
+        let link =
+            [&link[..], &[("expired_before", &*expired_before), ("mark_and_activate", &mark_and_activate)]]
+                .concat();
+        let linked_seq =
+            format!("(SELECT seq FROM outbox_adopted_rows WHERE source = {source} AND row_key = {new_key})");
+        let payload = self.columns.iter().find(|(name, _)| *name == "payload").map_or("NULL", |(_, sql)| sql);
+        let on_update = [
+            ("trigger", &*update_trigger),
+            ("table", &table),
+            ("old_key", &old_key),
+            ("is_new_row", &is_new_row),
+            ("payload", payload),
+            ("linked_seq", &linked_seq),
+            ("insert", &self.insert(&event().with("seq", &linked_seq), &is_new_row)),
+        ];
+        vec![
+            fill(include_str!("../sql/adoption_links_table.sql"), &[]),
+            on_insert(&fill(
+                include_str!("../sql/adoption_link_new.sql"),
+                &[&link[..], &[("insert", &*insert)]].concat(),
+            )),
+            fill(include_str!("../sql/adoption_update_trigger.sql"), &[&link[..], &on_update].concat()),
+        ]
+    }
+
+    /// Returns the SQL for the `row_key` of the trigger's `OLD` or `NEW` row. The rowid alone would not do, because
+    /// `VACUUM` can give it to another row.
+    fn link_key(&self, row: &str) -> String {
+        let others = self.primary_key.iter().filter(|column| !self.row_key.contains(column));
+        let values = self.row_key.iter().chain(others).map(|column| format!("quote({row}.{column})"));
+        values.collect::<Vec<_>>().join(" || ',' || ")
     }
 
     /// Returns the statements in a savepoint, which works both inside and outside a transaction.
@@ -77,24 +141,50 @@ impl<'a> Script<'a> {
     /// Returns the statement that copies the existing rows that meet `condition`.
     pub(super) fn import(&self, state: ImportAs, condition: &str) -> String {
         let order = self.mapping.order_by.as_ref().map_or(&self.primary_key[..], std::slice::from_ref);
-        self.insert(state, &format!("{condition}\nORDER BY {}", [order, &self.row_key].concat().join(", ")))
+        let order = format!("ORDER BY {}", [order, &self.row_key].concat().join(", "));
+        let insert = Insert::new(state, &self.columns, NOW);
+        if !insert.has_id() {
+            return self.insert(&insert, &format!("{condition}\n{order}"));
+        }
+        let values = format!("{},\n  row_number() OVER ({order}) AS outbox_position", insert.values());
+        let is_repeated = "row_number() OVER (PARTITION BY lower(outbox_id) ORDER BY outbox_position) > 1";
+        self.insert_with_ids(&insert, &values, condition, is_repeated) + "\nORDER BY outbox_position"
     }
 
-    /// Returns the statement that copies `rows`, which is the text after `WHERE`.
-    pub(super) fn insert(&self, state: ImportAs, rows: &str) -> String {
-        let (columns, values) = state.lists(&self.columns, NOW);
+    /// Returns the statement that copies `rows`, which is the text after `WHERE`. They must not share an id.
+    fn insert(&self, insert: &Insert<'_>, rows: &str) -> String {
+        if insert.has_id() {
+            return self.insert_with_ids(insert, &insert.values(), rows, "0");
+        }
+        let (columns, table) = (insert.columns(), identifier(self.name));
         let values =
-            [("columns", &*columns), ("values", &values), ("table", &identifier(self.name)), ("rows", rows)];
+            [("columns", &*columns), ("values", &insert.values()), ("table", &table), ("rows", rows)];
         fill(include_str!("../sql/adoption_insert.sql"), &values)
     }
 
-    pub(super) fn update(&self, mark: &str, condition: &str) -> String {
-        format!("UPDATE {} SET {mark}\nWHERE {condition}", identifier(self.name))
+    /// `is_repeated` is the condition that an earlier one of the rows has the same id.
+    fn insert_with_ids(&self, insert: &Insert<'_>, values: &str, rows: &str, is_repeated: &str) -> String {
+        let id = fill(include_str!("../sql/adoption_id.sql"), &[("is_repeated", is_repeated)]);
+        fill(
+            include_str!("../sql/adoption_insert_with_ids.sql"),
+            &[
+                ("columns", &insert.columns()),
+                ("aliases", &insert.aliases(&id)),
+                ("values", values),
+                ("table", &identifier(self.name)),
+                ("rows", rows),
+                ("is_same_event", &insert.is_same_event(|left, right| format!("{left} IS {right}"))),
+            ],
+        )
+    }
+
+    pub(super) fn retire(&self, condition: &str) -> Option<String> {
+        self.mapping.retire(&identifier(self.name), condition)
     }
 }
 
 /// Converts `value` for a column of `outbox_tasks`. Returns the column to use and its value.
-fn convert(column: &'static str, value: &str) -> (&'static str, String) {
+pub(super) fn convert(column: &'static str, value: &str) -> (&'static str, String) {
     let with = |result: &str, value: &str| format!("(SELECT {result} FROM (SELECT {value} AS v))");
     // SQLite reads a time zone offset only if it has a colon.
     let text = "CASE WHEN v GLOB '*[+-][0-9][0-9][0-9][0-9]' THEN substr(v, 1, length(v) - 2) || ':' || substr(v, -2) ELSE v END";
@@ -115,6 +205,7 @@ fn convert(column: &'static str, value: &str) -> (&'static str, String) {
         // An unreadable time is left for `outbox_tasks` to reject, because NULL would deliver the event early.
         "available_at" => with(&format!("coalesce({millis}, v)"), value),
         "created_at" => with(&format!("coalesce({millis}, {NOW})"), value),
+        "headers" => fill(include_str!("../sql/adoption_headers.sql"), &[("value", value)]),
         "max_retries" => value.to_owned(),
         "priority" => format!("max(-32768, min(coalesce({value}, 0), 32767))"),
         _ => format!("CAST({value} AS TEXT)"),
@@ -122,12 +213,13 @@ fn convert(column: &'static str, value: &str) -> (&'static str, String) {
     (column, converted)
 }
 
-pub(super) fn trigger_name(table: &str) -> String {
-    identifier(&format!("outbox_adopt_{table}"))
+/// Returns the names of the triggers on `INSERT` and on `UPDATE`.
+fn trigger_names(table: &str) -> [String; 2] {
+    ["adopt", "recopy"].map(|purpose| identifier(&format!("outbox_{purpose}_{table}")))
 }
 
-pub(super) fn identifier(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
+pub(super) fn drop_triggers(table: &str) -> [String; 2] {
+    trigger_names(table).map(|trigger| format!("DROP TRIGGER IF EXISTS {trigger}"))
 }
 
 fn literal(text: &str) -> String {

@@ -1,4 +1,3 @@
 INSERT INTO outbox_tasks ({columns})
 SELECT {values}
 FROM {table} WHERE {rows}
-ON CONFLICT (id) DO NOTHING

@@ -1,11 +1,13 @@
 //! Implements [`AdoptionStore`] by running each operation on the read or write connection.
 
 use async_trait::async_trait;
-use outbox_store::StoreError;
-use outbox_store::adoption::{Adoption, AdoptionStore, Imported, Mapping, SourceTable};
+use outbox_store::adoption::{
+    Adoption, AdoptionStore, Imported, Mapping, SAMPLE_SIZE, SourceTable, TextRow, identifier, select_as_text,
+};
+use outbox_store::{Event, StoreError};
 
 use super::SqliteStore;
-use crate::adoption;
+use crate::{adoption, rows};
 
 #[async_trait]
 impl AdoptionStore for SqliteStore {
@@ -38,6 +40,33 @@ impl AdoptionStore for SqliteStore {
     async fn count_rows(&self, table: &str, condition: &str) -> Result<u64, StoreError> {
         let (table, condition) = (table.to_owned(), condition.to_owned());
         self.read(move |conn| adoption::count_rows(conn, &table, &condition)).await
+    }
+
+    async fn select(&self, table: &str, values: &[&str], clauses: &str) -> Result<Vec<TextRow>, StoreError> {
+        let sql = select_as_text(&identifier(table), values, clauses);
+        self.read(move |conn| adoption::query_texts(conn, &sql)).await
+    }
+
+    async fn sample_events(
+        &self,
+        table: &SourceTable,
+        mapping: &Mapping,
+        condition: &str,
+    ) -> Result<Vec<(String, Event)>, StoreError> {
+        let owned = || (table.name.clone(), mapping.clone());
+        let ((table, mapping), condition) = (owned(), condition.to_owned());
+        let sample = self
+            .read(move |conn| adoption::find_rows(conn, &table, &mapping, &condition, SAMPLE_SIZE))
+            .await?;
+        let (Some(sample), (table, mapping)) = (sample, owned()) else { return Ok(Vec::new()) };
+        let mut events =
+            self.write(move |conn| adoption::sample_events(conn, &table, &mapping, &sample)).await?;
+        events.iter_mut().for_each(|(_, event)| rows::classify(event));
+        Ok(events)
+    }
+
+    fn is_future(&self, column: &str, _kind: &str) -> String {
+        adoption::is_future(column)
     }
 
     async fn adoption_script(&self, table: &SourceTable, mapping: &Mapping) -> Result<String, StoreError> {

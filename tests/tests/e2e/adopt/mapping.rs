@@ -1,6 +1,6 @@
 //! Tests presets, custom mappings, mistakes and the life cycle of an adoption.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use serde_json::json;
 
 use super::{ADOPT_EVENTS, App, EVENTS, insert, on_both_engines, payloads};
@@ -15,6 +15,9 @@ on_both_engines!(
     the_jobs_preset_converts_times_and_limits,
     the_printed_script_adopts_a_table_with_awkward_names,
     check_suggests_a_command_that_repairs_the_adoption,
+    rows_are_deleted_in_place_of_a_poller_that_deletes_them,
+    rows_after_the_offset_of_a_poller_are_imported_once,
+    header_values_become_strings,
 );
 
 async fn rows_in_every_state_come_along_and_undo_stops_forwarding(engine: Engine) -> Result<()> {
@@ -83,7 +86,7 @@ async fn a_bad_mapping_changes_nothing(engine: Engine) -> Result<()> {
     let without_key = "INSERT INTO events (n, aggregate_id) VALUES (3, NULL);";
     app.run(&format!("{} {without_key} {}", insert(2, "PENDING"), insert(4, "PENDING"))).await?;
     fails(&app, &["--dry-run"], "NULL in 1 row")?;
-    fails(&app, &[], "aggregate_id")?;
+    fails(&app, &[], "NULL in 1 row")?;
     app.assert_untouched(3).await?;
 
     app.run("DELETE FROM events WHERE n >= 3").await?;
@@ -118,8 +121,8 @@ async fn the_debezium_preset_forwards_only_new_rows(engine: Engine) -> Result<()
     let mut app = App::new(engine, &format!("{table} {}", row(1, "'k'"))).await?;
     let result = app.json(&["adopt", "cdc", "--preset", "debezium"])?;
     assert_eq!(result["wal_position"].is_string(), engine == Engine::Postgres);
-    // An id that the outbox already has is skipped.
-    app.run(&format!("{} {} DELETE FROM cdc; {}", row(2, "'k'"), row(3, "NULL"), row(2, "'again'"))).await?;
+    // A row that the outbox already has is skipped.
+    app.run(&format!("{} {} DELETE FROM cdc; {}", row(2, "'k'"), row(3, "NULL"), row(2, "'k'"))).await?;
     let events = app
         .fixture
         .texts("SELECT id || ' ' || aggregate_id || ' ' || event_type FROM outbox_tasks ORDER BY seq")
@@ -212,25 +215,74 @@ async fn check_suggests_a_command_that_repairs_the_adoption(engine: Engine) -> R
     for (damage, expected, delivered) in [
         (format!("{disable}; {}", insert(1, "PENDING")), "trigger is missing or disabled", &[1][..]),
         (
-            format!("{} UPDATE events SET status = 'PENDING' WHERE n = 2", insert(2, "FAILED")),
+            format!(
+                "BEGIN; {} COMMIT; UPDATE events SET status = 'PENDING' WHERE n = 2",
+                insert(2, "FAILED")
+            ),
             "has 1 pending row",
             &[2],
         ),
         ("DROP TABLE events".to_owned(), "dropped or renamed", &[]),
     ] {
         app.run(&damage).await?;
-        let output = app.fails(&["check"], expected)?;
-        let command =
-            output.split('`').find_map(|part| part.strip_prefix("outbox adopt")).context(output.clone())?;
-        let mut shell = std::process::Command::new("sh");
-        let repair = shell
-            .args(["-c", &format!("\"$0\" adopt{command}")])
-            .arg(outbox_tests::process::outbox_bin()?)
-            .output()?;
-        ensure!(repair.status.success(), "{command}: {repair:?}");
+        app.paste(&app.fails(&["check"], expected)?)?;
         assert_eq!(app.deliver()?, delivered);
         app.fixture.outbox(&["check"])?;
     }
     assert_eq!(app.fixture.texts("SELECT DISTINCT event_type FROM outbox_tasks").await?, ["It's new"]);
+    Ok(())
+}
+
+/// A table without a status, and a mapping for it.
+const LOG: &str = "CREATE TABLE log (n integer PRIMARY KEY, body json); INSERT INTO log VALUES (1, '1'), (2, '2'), (3, '3')";
+const ADOPT_LOG: [&str; 8] =
+    ["adopt", "log", "--map", "aggregate_type='Log'", "--map", "aggregate_id=0", "--map", "payload=body"];
+
+async fn rows_are_deleted_in_place_of_a_poller_that_deletes_them(engine: Engine) -> Result<()> {
+    let mut app = App::new(engine, LOG).await?;
+    ensure!(
+        app.fixture
+            .outbox(&[&ADOPT_LOG[..], &["--dry-run"]].concat())?
+            .contains("existing rows are not delivered")
+    );
+    app.fixture.outbox(&[&ADOPT_LOG[..], &["--delete", "--dry-run"]].concat())?;
+    assert_eq!(app.fixture.number("SELECT count(*) FROM log").await?, 3);
+    app.fixture.outbox(&[&ADOPT_LOG[..], &["--delete"]].concat())?;
+    app.run("INSERT INTO log VALUES (4, '4')").await?;
+    assert_eq!(
+        (app.deliver()?, app.fixture.number("SELECT count(*) FROM log").await?),
+        (vec![1, 2, 3, 4], 0)
+    );
+    app.fixture.outbox(&["check"]).map(drop)
+}
+
+async fn rows_after_the_offset_of_a_poller_are_imported_once(engine: Engine) -> Result<()> {
+    let mut app = App::new(engine, LOG).await?;
+    let adopt = [&ADOPT_LOG[..], &["--backlog", "n > 1"]].concat();
+    assert_eq!((&app.json(&adopt)?["pending"], &app.json(&adopt)?["pending"]), (&json!(2), &json!(0)));
+    app.run("BEGIN; INSERT INTO log VALUES (4, '0'); UPDATE log SET body = '4' WHERE n = 4; COMMIT").await?;
+    assert_eq!(app.deliver()?, [2, 3, 4]);
+    app.fixture.outbox(&["check"]).map(drop)
+}
+
+async fn header_values_become_strings(engine: Engine) -> Result<()> {
+    let row = |n: u32| {
+        let headers = r#"{"version": 1.5, "urgent": true, "absent": null, "name": "a\"b", "list": [1]}"#;
+        format!("INSERT INTO events (n, payload, headers) VALUES ({n}, '{n}', '{headers}');")
+    };
+    let mut app =
+        App::new(engine, &format!("{EVENTS}; ALTER TABLE events ADD headers json; {}", row(1))).await?;
+    app.fixture.outbox(&ADOPT_EVENTS)?;
+    app.run(&format!("{} {}", row(2), insert(3, "PENDING"))).await?;
+    assert_eq!(app.deliver()?, [1, 2, 3]);
+    let stored = "SELECT DISTINCT CAST(headers AS text) FROM outbox_tasks WHERE headers IS NOT NULL";
+    let stored: Vec<serde_json::Value> = app
+        .fixture
+        .texts(stored)
+        .await?
+        .iter()
+        .map(|json| serde_json::from_str(json))
+        .collect::<Result<_, _>>()?;
+    assert_eq!(stored, [json!({"version": "1.5", "urgent": "true", "name": "a\"b", "list": "[1]"})]);
     Ok(())
 }

@@ -1,8 +1,11 @@
 //! Tests `outbox adopt` on both engines.
 
+mod commits;
 mod live;
 mod mapping;
 mod postgres;
+mod proposals;
+mod review;
 mod sqlite;
 
 use anyhow::{Context, Result, ensure};
@@ -58,6 +61,19 @@ impl App {
         let output = self.fixture.outbox_fails(arguments)?;
         ensure!(output.contains(expected), "{arguments:?}: expected {expected:?} in: {output}");
         Ok(output)
+    }
+
+    /// Runs the `outbox adopt` command that `output` suggests, through a shell.
+    fn paste(&self, output: &str) -> Result<()> {
+        let command = output
+            .split('`')
+            .find_map(|part| part.strip_prefix("outbox adopt"))
+            .context(output.to_owned())?;
+        let mut shell = std::process::Command::new("sh");
+        shell.args(["-c", &format!("\"$0\" adopt{command}")]).arg(outbox_tests::process::outbox_bin()?);
+        let result = shell.output()?;
+        ensure!(result.status.success(), "{command}: {result:?}");
+        Ok(())
     }
 
     /// Delivers the waiting events, and returns their payloads, which are numbers.

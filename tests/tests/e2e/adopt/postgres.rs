@@ -67,7 +67,7 @@ async fn serializable_writers_do_not_conflict() -> Result<()> {
     for (step, sql) in steps.iter().map(String::as_str).chain(["COMMIT"; 2]).enumerate() {
         run(&mut writers[step % 2], sql).await?;
     }
-    assert_eq!(app.deliver()?, [1, 2, 3, 4]);
+    assert_eq!(app.deliver()?, [1, 3, 2, 4], "rows are forwarded at their commit");
     Ok(())
 }
 
@@ -180,4 +180,31 @@ async fn check_reports_a_renamed_column() -> Result<()> {
     app.fixture.outbox(&ADOPT_EVENTS)?;
     app.run("ALTER TABLE events RENAME aggregate_id TO order_id").await?;
     app.fails(&["check"], "The mapping no longer fits the table").map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_row_is_forwarded_as_it_is_at_the_commit() -> Result<()> {
+    let mut app = App::new(Engine::Postgres, &EVENTS.replace("PRIMARY KEY", "")).await?;
+    app.fixture.outbox(&ADOPT_EVENTS)?;
+    let rows = [insert(1, "FAILED"), insert(2, "PENDING"), insert(3, "PENDING")].concat();
+    app.run(&format!(
+        "BEGIN; {rows} INSERT INTO events (n, aggregate_id, payload) VALUES (4, NULL, '4');
+         UPDATE events SET aggregate_id = 'k' WHERE n = 4; UPDATE events SET status = 'PENDING' WHERE n = 1;
+         UPDATE events SET status = 'FAILED' WHERE n = 2; DELETE FROM events WHERE n = 3; COMMIT"
+    ))
+    .await?;
+    assert_eq!(app.deliver()?, [1, 4]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_textbook_preset_uses_only_the_labels_of_a_status_enum() -> Result<()> {
+    let table = "CREATE TYPE state AS ENUM ('PENDING', 'PUBLISHED');
+        CREATE TABLE events (n int, aggregate_type text DEFAULT 'Order', aggregate_id text DEFAULT 'k', payload json,
+            status state, created_at timestamptz);";
+    let mut app = App::new(Engine::Postgres, &format!("{table} {}", insert(1, "PENDING"))).await?;
+    app.fixture.outbox(&ADOPT_EVENTS)?;
+    app.run(&insert(2, "PENDING")).await?;
+    assert_eq!(app.deliver()?, [1, 2]);
+    Ok(())
 }

@@ -104,3 +104,33 @@ async fn an_adopted_table_forwards_rows_until_the_adoption_is_undone() -> Result
     }
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn check_tells_how_to_replace_the_released_trigger_of_an_adopted_table() -> Result<()> {
+    let write = "INSERT INTO app_outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ('Invoice', '1', 'draft', '{}')";
+    for engine in ENGINES {
+        let directory = TempDir::new()?;
+        let mut fixture = upgraded("722e7b8", engine, &directory, LEASES_EXPIRED).await?;
+        // The check fails because the saved relays and workers are gone.
+        let output = fixture.outbox_fails(&["check"])?;
+        ensure!(
+            output.contains("An earlier release") && output.contains("app_outbox --preset textbook"),
+            "{output}"
+        );
+        fixture.outbox(&["adopt", "app_outbox", "--preset", "textbook"])?;
+        ensure!(!fixture.outbox_fails(&["check"])?.contains("An earlier release"));
+        for statement in [
+            "BEGIN",
+            write,
+            "UPDATE app_outbox SET event_type = 'final' WHERE event_type = 'draft'",
+            "COMMIT",
+        ] {
+            fixture.execute(statement).await?;
+        }
+        let forwarded = fixture
+            .texts("SELECT event_type FROM outbox_tasks WHERE event_type IN ('draft', 'final')")
+            .await?;
+        assert_eq!(forwarded, ["final"], "{engine:?}");
+    }
+    Ok(())
+}

@@ -1,9 +1,12 @@
 //! Finds the rows and tables that are not forwarded to the outbox, for `outbox check`.
 
 use outbox_store::StoreError;
-use outbox_store::adoption::{Adoption, AdoptionStore};
+use outbox_store::adoption::{Adoption, AdoptionStore, identifier};
 
+use super::args::MappingOptions;
 use super::presets::Preset;
+use super::sql::is_in;
+use super::statuses::{Census, Meaning};
 use crate::command::CommandLine;
 use crate::operate::format::counted;
 use crate::operate::view::with_timeout;
@@ -71,24 +74,81 @@ async fn inspect(store: &dyn AdoptionStore, adoption: &Adoption) -> (TableState,
         None => Ok(0),
     };
     match count {
-        Ok(0) => (
-            TableState::Forwarded(format!("adopted; forwarding {}", forwarded_rows(pending.as_deref()))),
-            None,
-        ),
-        Ok(rows) => repeat(format!(
-            "This adopted table has {}. Only INSERT is forwarded, so check whether something still updates the table.",
-            counted(rows, "pending row")
-        )),
-        Err(error) => (
+        Ok(0) => {}
+        Ok(rows) => {
+            return repeat(format!(
+                "This adopted table has {}. Only INSERT is forwarded, so check whether something still updates the table.",
+                counted(rows, "pending row")
+            ));
+        }
+        Err(error) => {
+            let notice = format!("The trigger is in place, but pending rows could not be counted: {error}.");
+            return outdated(adoption).unwrap_or((TableState::Notice(notice), None));
+        }
+    }
+    let statuses = with_timeout(inspect_statuses(store, adoption)).await.unwrap_or_else(|error| {
+        (
             TableState::Notice(format!(
-                "The trigger is in place, but pending rows could not be counted: {error}."
+                "The trigger is in place, but the rows could not be counted by status: {error}."
             )),
             None,
-        ),
+        )
+    });
+    match statuses {
+        (TableState::Broken(_), _) => statuses,
+        _ => outdated(adoption).unwrap_or(statuses),
     }
+}
+
+/// Reports a trigger that still works, but has faults that this release has corrected.
+fn outdated(adoption: &Adoption) -> Option<(TableState, Option<CommandLine>)> {
+    let notice = "An earlier release created this table's trigger, which can miss a row that reuses an id or is changed \
+                  before its commit. Adopt the table again to replace the trigger.";
+    let command = CommandLine::new("adopt").operand(&adoption.table).with_recorded(&adoption.options);
+    adoption.is_outdated.then(|| (TableState::Notice(notice.to_owned()), Some(command)))
+}
+
+/// Looks for rows that are neither pending, marked nor failed.
+async fn inspect_statuses(
+    store: &dyn AdoptionStore,
+    adoption: &Adoption,
+) -> Result<(TableState, Option<CommandLine>), StoreError> {
+    let forwarding = format!("adopted; forwarding {}", forwarded_rows(adoption.pending.as_deref()));
+    let (Some(mut options), Some(pending)) =
+        (MappingOptions::from_recorded(&adoption.options), &adoption.pending)
+    else {
+        return Ok((TableState::Forwarded(forwarding), None));
+    };
+    let table = store.source_table(&adoption.table).await?;
+    let census = Census::take(store, &table, &options.mapping(&table)).await?;
+    let Some(ignored) = census.describe_ignored() else {
+        return Ok((TableState::Forwarded(forwarding), None));
+    };
+    let problem = format!(
+        "This adopted table has {ignored}, which the relay ignores. It forwards only rows with {pending}."
+    );
+    let waiting = census.ignored().filter(|count| count.meaning().is_undelivered());
+    let waiting: Vec<&str> = waiting.filter_map(|count| count.status.as_deref()).collect();
+    if !waiting.is_empty() {
+        options.pending = Some(format!("({pending}) or {}", is_in(&identifier(&census.column), waiting)));
+        return Ok((TableState::Broken(problem), Some(options.command().operand(&adoption.table))));
+    }
+    let has = |meaning| census.ignored().any(|count| count.meaning() == meaning);
+    let state = if has(Meaning::Unknown) && !census.recognizes_rows() {
+        TableState::Broken(format!(
+            "{problem} To deliver these rows, adopt the table with another --pending."
+        ))
+    } else if has(Meaning::Unknown) || has(Meaning::Failed) {
+        TableState::Notice(problem)
+    } else {
+        TableState::Forwarded(format!("{forwarding}; ignoring {ignored}"))
+    };
+    Ok((state, None))
 }
 
 /// Describes the rows that the trigger forwards.
 pub(super) fn forwarded_rows(pending: Option<&str>) -> String {
-    pending.map_or_else(|| "every new row".to_owned(), |pending| format!("new rows with {pending}"))
+    pending
+        .filter(|pending| *pending != "true")
+        .map_or_else(|| "every new row".to_owned(), |pending| format!("new rows with {pending}"))
 }

@@ -4,11 +4,15 @@ mod args;
 mod debezium;
 mod diagnosis;
 mod presets;
+mod proposal;
 mod review;
+mod sample;
+mod sql;
+mod statuses;
 
 use std::time::Instant;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use outbox_store::adoption::{AdoptionStore, Imported, Mapping, SourceTable};
 use serde_json::{Value, json};
 
@@ -16,13 +20,16 @@ pub(super) use self::args::AdoptArgs;
 use self::diagnosis::forwarded_rows;
 pub(super) use self::diagnosis::{TableState, diagnose};
 use self::presets::Preset;
+use self::proposal::Proposal;
 use self::review::Review;
+use self::sample::Sample;
+use self::statuses::{Census, StatusCount};
 use super::failure::Failure;
 use super::out::{self, Format};
 use super::{announce, database, signals};
 use crate::command::CommandLine;
 use crate::config::ResolvedConfig;
-use crate::operate::format::{counted, events, latency};
+use crate::operate::format::{counted, events, latency, number};
 
 /// What the command prints.
 enum Output {
@@ -41,8 +48,8 @@ pub(super) async fn adopt(settings: &ResolvedConfig, args: &AdoptArgs) -> Result
             true => {
                 adopter.undo().await.with_context(|| format!("cannot undo the adoption of {}", args.table))
             }
-            false => adopter.adopt(settings.store.engine).await.with_context(|| {
-                let preset = args.preset.map(|preset| format!(" with the {} preset", preset.name()));
+            false => adopter.adopt().await.with_context(|| {
+                let preset = args.options.preset.map(|preset| format!(" with the {} preset", preset.name()));
                 format!("cannot adopt {}{}", args.table, preset.unwrap_or_default())
             }),
         }
@@ -63,54 +70,95 @@ struct Adopter<'a> {
 }
 
 impl Adopter<'_> {
-    async fn adopt(&self, engine: &str) -> Result<Output> {
-        let (adoptions, args) = (self.adoptions, self.args);
-        let table = adoptions.source_table(&args.table).await?;
-        let mapping = args.mapping(&table, engine);
-        let review = Review { args, table: &table, mapping: &mapping };
-        review.check_definition()?;
-        if !adoptions.try_mapping(&table, &mapping).await? {
-            out::warning(
-                "the table has no row to try the mapping on. A row that cannot be mapped fails its INSERT, so test \
-                 your producer after the adoption",
-            );
+    async fn adopt(&self) -> Result<Output> {
+        let (store, args) = (self.adoptions, self.args);
+        let table = store.source_table(&args.table).await?;
+        let mapping = args.options.mapping(&table);
+        let review = Review { store, options: &args.options, table: &table, mapping: &mapping };
+        if let Some(misfit) = review.definition_misfit() {
+            return Err(self.propose(&table, &misfit).await);
         }
-        review.warnings().into_iter().for_each(out::warning);
+        let has_rows = store.try_mapping(&table, &mapping).await?;
+        let census = Census::take(store, &table, &mapping).await?;
+        if let Some(misfit) = review.status_misfit(&census) {
+            return Err(self.propose(&table, &misfit).await);
+        }
+        let previous = store.adoptions().await?.into_iter().find(|adoption| adoption.table == table.name);
+        let to_import = |sql: &Option<String>| sql.clone().filter(|_| previous.is_none());
+        let to_import = [mapping.pending.clone().or(to_import(&mapping.backlog)), to_import(&mapping.failed)];
+        for condition in to_import.iter().flatten() {
+            review.check_keys(condition).await?;
+        }
+        let sample = Sample::convert(store, self.settings, &table, &mapping).await?;
+        // A few invalid rows must not prevent a repair.
+        if previous.is_none() {
+            sample.check()?;
+        }
+        review.warnings(&census, has_rows).await?.into_iter().chain(sample.warnings()).for_each(out::warning);
         debezium::warnings(self.settings, &table, &mapping).into_iter().for_each(out::warning);
         if args.sql {
-            return Ok(Output::Script(adoptions.adoption_script(&table, &mapping).await?));
+            return Ok(Output::Script(store.adoption_script(&table, &mapping).await?));
         }
-        let previous = adoptions.adoptions().await?.into_iter().find(|adoption| adoption.table == table.name);
         if let Some(previous) = previous.as_ref().filter(|previous| previous.options != mapping.options) {
             out::warning(format_args!("these options replace those of the last run: {}", previous.options));
         }
         if args.dry_run {
-            return self.dry_run(&review, previous.is_some()).await;
+            return self.dry_run(&review, &to_import, &census, &sample).await;
         }
-        let imported = adoptions.adopt(&table, &mapping).await?;
+        let imported = store.adopt(&table, &mapping).await?;
         Ok(self.adopted(&table, &mapping, &imported, previous.is_some()))
     }
 
-    async fn dry_run(&self, review: &Review<'_>, is_repeated: bool) -> Result<Output> {
+    /// Returns the error for a mapping that does not fit the table, with a better one.
+    async fn propose(&self, table: &SourceTable, misfit: &str) -> anyhow::Error {
+        match Proposal::derive(self.adoptions, table, &self.args.options).await {
+            Ok(proposal) => anyhow!("{misfit}. {proposal}"),
+            Err(error) => anyhow!("{misfit}, and reading the table to propose a mapping failed: {error}"),
+        }
+    }
+
+    /// `to_import` has the conditions for the backlog and the dead letters.
+    async fn dry_run(
+        &self,
+        review: &Review<'_>,
+        to_import: &[Option<String>; 2],
+        census: &Census,
+        sample: &Sample,
+    ) -> Result<Output> {
         let Review { table, mapping, .. } = review;
-        let Mapping { columns, pending, mark, failed, order_by, .. } = mapping;
         let count = async |condition: Option<&String>| match condition {
             Some(condition) => self.adoptions.count_rows(&table.name, condition).await,
             None => Ok(0),
         };
-        let (to_import, started) =
-            ([pending.as_ref(), failed.as_ref().filter(|_| !is_repeated)], Instant::now());
-        let (backlog, dead_letters) = (count(to_import[0]).await?, count(to_import[1]).await?);
+        let started = Instant::now();
+        let (backlog, dead_letters) =
+            (count(to_import[0].as_ref()).await?, count(to_import[1].as_ref()).await?);
         let search_time = started.elapsed();
-        for condition in to_import.into_iter().flatten() {
-            review.check_keys(self.adoptions, condition).await?;
-        }
-        let options = [("pending", pending), ("mark", mark), ("failed", failed), ("order by", order_by)];
         let mut lines = vec![format!("Mapping of {}:", table.name)];
-        lines.extend(columns.iter().map(|(column, sql)| format!("  {column} = {sql}")));
+        lines.extend(mapping.columns.iter().map(|(column, sql)| format!("  {column} = {sql}")));
+        let Mapping { pending, mark, backlog: first_rows, failed, order_by, .. } = mapping;
+        let options = [
+            ("pending", pending),
+            ("mark", mark),
+            ("backlog", first_rows),
+            ("failed", failed),
+            ("order by", order_by),
+        ];
         lines.extend(options.iter().filter_map(|(name, sql)| Some(format!("  {name}: {}", sql.as_ref()?))));
-        lines.push(format!("Would import {}, and forward new rows.", rows(backlog, dead_letters)));
-        if pending.is_some() || failed.is_some() {
+        lines.extend((!census.counts.is_empty()).then(|| format!("Rows by {}:", census.column)));
+        lines.extend(census.counts.iter().map(|count| {
+            format!("  {}: {} ({})", count.value(), number(count.rows), count.treatment.name())
+        }));
+        let invalid = sample.errors.len() as u64;
+        lines.push(format!(
+            "Converted a sample of {} to messages, with {}.",
+            counted(sample.size, "row"),
+            counted(invalid, "error")
+        ));
+        let deletes =
+            if self.args.options.delete { " Pending rows would be deleted from the table." } else { "" };
+        lines.push(format!("Would import {}, and forward new rows.{deletes}", rows(backlog, dead_letters)));
+        if to_import.iter().any(Option::is_some) {
             lines.push(format!(
                 "Writers wait while these rows are found and copied. Finding them took {}; allow about a second more \
                  per 30,000 rows.",
@@ -118,8 +166,16 @@ impl Adopter<'_> {
             ));
         }
         lines.push("Nothing was changed.".to_owned());
-        let json =
-            json!({ "table": table.name, "dry_run": true, "pending": backlog, "failed": dead_letters });
+        let status = |count: &StatusCount| json!({ "status": count.status, "rows": count.rows, "treated_as": count.treatment.name() });
+        let json = json!({
+            "table": table.name,
+            "dry_run": true,
+            "pending": backlog,
+            "failed": dead_letters,
+            "statuses": census.counts.iter().map(status).collect::<Vec<_>>(),
+            "sampled": sample.size,
+            "invalid": invalid,
+        });
         Ok(Output::Result { lines, json })
     }
 
@@ -140,7 +196,7 @@ impl Adopter<'_> {
         )];
         if skipped > 0 {
             lines.push(format!(
-                "Marked {} without importing, because the outbox already has an event with the same id.",
+                "Did not import {}, because the outbox already has an event with the same id and content.",
                 counted(skipped, "pending row")
             ));
         }
@@ -150,7 +206,9 @@ impl Adopter<'_> {
                     .to_owned(),
             );
         }
-        if let Some(position) = wal_position.as_ref().filter(|_| self.args.preset == Some(Preset::Debezium)) {
+        if let Some(position) =
+            wal_position.as_ref().filter(|_| self.args.options.preset == Some(Preset::Debezium))
+        {
             lines.push(format!(
                 "WAL position: {position}. Stop Debezium once its slot's confirmed_flush_lsn has passed it."
             ));
@@ -164,6 +222,21 @@ impl Adopter<'_> {
             "wal_position": wal_position,
         });
         Output::Result { lines, json }
+    }
+
+    /// Debezium misses every event that commits before its replication slot is ready.
+    async fn warn_about_new_slots(&self) {
+        let is_new =
+            "where slot_type = 'logical' and database = current_database() and confirmed_flush_lsn is null";
+        // The view does not exist on SQLite.
+        let slots =
+            self.adoptions.select("pg_replication_slots", &["slot_name"], is_new).await.unwrap_or_default();
+        for slot in slots.into_iter().flatten().flatten() {
+            out::warning(format_args!(
+                "the replication slot {slot} is still being created, because it waits for older transactions. It misses \
+                 the rows that commit until then. If it replaces the relay, adopt the table again now"
+            ));
+        }
     }
 
     async fn undo(&self) -> Result<Output> {
@@ -181,6 +254,7 @@ impl Adopter<'_> {
                 if adopted.is_empty() { "none".into() } else { adopted.join(", ") }
             );
         };
+        self.warn_about_new_slots().await;
         self.adoptions.undo_adoption(name).await?;
         let tasks = self.adoptions.tasks_table();
         let count = async |condition| {

@@ -3,6 +3,8 @@
 use clap::ValueEnum;
 use outbox_store::adoption::{COLUMNS, Mapping, SourceTable};
 
+use super::sql::{is_in, literal};
+
 /// A common table layout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Preset {
@@ -62,7 +64,7 @@ impl Preset {
     }
 
     /// Returns the mapping for `table`. Optional columns are included if the table has them.
-    pub(super) fn mapping(self, table: &SourceTable, engine: &str) -> Mapping {
+    pub(super) fn mapping(self, table: &SourceTable) -> Mapping {
         let has = |name: &str| table.columns.contains_key(name);
         let same_name = |names: &[&'static str]| -> Vec<(&'static str, String)> {
             names.iter().filter(|name| has(name)).map(|name| (*name, (*name).to_owned())).collect()
@@ -76,7 +78,8 @@ impl Preset {
                     .columns
                     .extend(same_name(&COLUMNS).into_iter().filter(|(name, _)| *name != "payload_bytes"));
                 // Rows of one transaction share a time. Those that the old poller has claimed came first.
-                mapping.order_by = has("created_at").then(|| "created_at, status = 'PENDING'".to_owned());
+                let claimed_first = if has("status") { ", cast(status as text) = 'PENDING'" } else { "" };
+                mapping.order_by = has("created_at").then(|| format!("created_at{claimed_first}"));
             }
             Self::Debezium => {
                 map("id", "id");
@@ -85,8 +88,7 @@ impl Preset {
                 map("event_type", "type");
             }
             Self::Jobs => {
-                let name = table.name.strip_prefix("public.").unwrap_or(&table.name);
-                map("aggregate_type", &format!("'{}'", name.replace('\'', "''")));
+                map("aggregate_type", &name_as_aggregate_type(table));
                 map("aggregate_id", "id");
                 if has("max_attempts") {
                     map("max_retries", "case when max_attempts > 0 then max_attempts - 1 end");
@@ -103,14 +105,23 @@ impl Preset {
                 ]));
             }
         }
-        if let Some(Statuses { pending, done, failed }) = self.statuses() {
-            mapping.pending = Some(format!("status in ('{}')", pending.join("', '")));
-            mapping.failed = Some(format!("status = '{failed}'"));
+        if let Some(Statuses { pending, done, failed }) = self.statuses().filter(|_| has("status")) {
+            // Comparing an enum with a value that it lacks is an error, and a cast to text would prevent the use of an index.
+            let labels = table.enum_labels.get("status");
+            let is_valid =
+                |status: &&str| labels.is_none_or(|labels| labels.iter().any(|label| label == status));
+            mapping.pending = Some(is_in("status", pending.iter().copied().filter(is_valid)));
+            mapping.failed = Some(failed).filter(is_valid).map(|failed| is_in("status", [failed]));
             // On SQLite, the format of the application's times is unknown.
-            let touches = self == Self::Textbook && has("updated_at") && engine == "postgres";
+            let touches = self == Self::Textbook && has("updated_at") && !table.is_sqlite;
             mapping.mark =
                 Some(format!("status = '{done}'{}", if touches { ", updated_at = now()" } else { "" }));
         }
         mapping
     }
+}
+
+/// Returns the SQL for the aggregate type of a table that has no such column.
+pub(super) fn name_as_aggregate_type(table: &SourceTable) -> String {
+    literal(table.name.strip_prefix("public.").unwrap_or(&table.name))
 }

@@ -1,0 +1,4 @@
+CREATE TRIGGER {trigger} AFTER INSERT ON {table} BEGIN
+{version}
+{statements}
+END
