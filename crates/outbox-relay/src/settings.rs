@@ -7,7 +7,7 @@ use outbox_store::limits::QueueLimits;
 use outbox_store::{QueuePolicy, RetryPolicy};
 use serde::{Deserialize, Serialize};
 
-use crate::debezium::ValueFormat;
+use crate::debezium::RecordFormat;
 
 /// The start of the `last_error` of an event that waits because of a mistake in its queue's settings. Other processes
 /// match this text.
@@ -115,12 +115,12 @@ impl From<QueueSettings> for ResolvedQueue {
 
 /// The message formats that the pipeline can encode. This is a private copy of [`Envelope`], so adding a
 /// variant does not break the public API.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum EnvelopeFormat {
     Raw,
     CloudeventsBinary,
     CloudeventsStructured,
-    Debezium(ValueFormat),
+    Debezium(Arc<RecordFormat>),
 }
 
 impl From<Envelope> for EnvelopeFormat {

@@ -1,5 +1,6 @@
 //! Lists the built-in sink types and builds a sink from its configuration.
 
+use std::panic::RefUnwindSafe;
 use std::sync::Arc;
 
 use serde::de::IgnoredAny;
@@ -94,10 +95,13 @@ impl SinkSpec {
     /// Sets the function that converts an event's aggregate id to its record key. Only Kafka has record keys.
     #[doc(hidden)]
     #[cfg_attr(not(feature = "kafka"), expect(unused_variables, reason = "no other sink has record keys"))]
-    pub fn set_record_key(&mut self, convert: fn(&str) -> String) {
+    pub fn set_record_key(
+        &mut self,
+        convert: impl Fn(&str) -> String + Send + Sync + RefUnwindSafe + 'static,
+    ) {
         #[cfg(feature = "kafka")]
         if let Kind::Kafka(options) = &mut self.0 {
-            options.convert_key = Some(convert);
+            options.convert_key = Some(crate::kafka::KeyConverter(Arc::new(convert)));
         }
     }
 }

@@ -169,7 +169,7 @@ fn build_sinks(settings: &ResolvedConfig) -> Result<Vec<NamedSink>, ConfigError>
     let mut sinks = Vec::new();
     for (name, sink) in &settings.sinks {
         match sink.spec.build(name) {
-            Ok(built) => sinks.push((name.clone(), built, sink.envelope)),
+            Ok(built) => sinks.push((name.clone(), built, sink.envelope.clone())),
             Err(problem) => problems.push(problem),
         }
     }

@@ -221,6 +221,9 @@ impl LoadedConfig {
             envelope: self.take_choice(name, &mut table, "envelope")?,
             key_format: self.take_choice(name, &mut table, "key_format")?,
             value_format: self.take_choice(name, &mut table, "value_format")?,
+            key_schema: self.take_choice(name, &mut table, "key_schema")?,
+            value_schema: self.take_choice(name, &mut table, "value_schema")?,
+            id_header: self.take_choice(name, &mut table, "id_header")?,
         };
         loop {
             let value = Value::Dict(Tag::Default, table.clone());

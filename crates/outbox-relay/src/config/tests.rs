@@ -212,6 +212,27 @@ fn the_debezium_envelope_needs_kafka_and_both_formats() {
 }
 
 #[test]
+fn a_debezium_schema_is_rejected_if_it_is_invalid_or_has_no_effect() {
+    let int64 = r#"{"type":"int64","optional":false}"#;
+    for (format, option, schema, expected) in [
+        ("json", "key_schema", "bigint", "sinks.x.key_schema: expected value"),
+        ("json", "key_schema", r#"["int64",false]"#, "Kafka Connect schema"),
+        ("json", "key_schema", r#"{"type":"int64"}"#, "`optional`"),
+        ("json", "key_schema", r#"{"type":"bytes","optional":false}"#, "`int64`"),
+        ("string", "key_schema", int64, "no effect"),
+        ("json", "value_schema", int64, "applies only to value_format"),
+        ("json-schema", "value_schema", int64, "use the type \"string\""),
+    ] {
+        let sink = format!(
+            "[sinks.x]\ntype = 'kafka'\nbrokers = '127.0.0.1:1'\nenvelope = 'debezium'\n\
+             key_format = '{format}'\nvalue_format = '{format}'\n{option} = '{schema}'"
+        );
+        assert_contains(&problem(&sink), &[expected]);
+    }
+    assert_contains(&problem(&format!("{SINK}id_header = 'row'")), &["id_header apply only to envelope"]);
+}
+
+#[test]
 fn sink_options_are_validated_for_the_sink_type() {
     assert_contains(&problem("sinks.x.path = \"p\""), &["sinks.x has no type", "\"file\""]);
     assert_contains(&problem("sinks.x.type = \"fil\""), &["sinks.x.type", "did you mean \"file\"?"]);

@@ -3,6 +3,7 @@
 use figment::value::{Dict, Value};
 use outbox_sinks::SinkSpec;
 
+use super::envelope::EnvelopeOptions;
 use super::layers::{Layer, Origin};
 use super::secrets::secret_stem;
 use super::tables::{keys_in, keys_of, with_free_names};
@@ -43,5 +44,5 @@ fn keys(table: &[String]) -> Vec<&'static str> {
     let options = SinkSpec::TYPES
         .iter()
         .flat_map(|kind| keys_of::<SinkSpec>(Dict::from([("type".to_owned(), Value::from(*kind))]), &[]));
-    options.copied().chain(["type", "envelope", "key_format", "value_format"]).collect()
+    options.copied().chain(["type"]).chain(EnvelopeOptions::NAMES).collect()
 }

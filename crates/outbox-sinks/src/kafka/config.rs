@@ -218,12 +218,12 @@ impl SaslMechanism {
 pub(crate) struct Options {
     config: Config,
     #[serde(skip)]
-    pub(crate) convert_key: KeyConverter,
+    pub(crate) convert_key: Option<KeyConverter>,
 }
 
 impl Options {
     pub(crate) fn build(&self, name: &str) -> Result<Arc<dyn Sink>, String> {
-        self.config.build_with(name, self.convert_key)
+        self.config.build_with(name, self.convert_key.clone())
     }
 }
 
@@ -260,7 +260,7 @@ impl Config {
         self.build_with(name, None)
     }
 
-    fn build_with(&self, name: &str, convert_key: KeyConverter) -> Result<Arc<dyn Sink>, String> {
+    fn build_with(&self, name: &str, convert_key: Option<KeyConverter>) -> Result<Arc<dyn Sink>, String> {
         let client = Reloading::new(name, self, Self::client)?;
         let creation = self.create.then(|| NewTopicSettings {
             partitions: self.partitions.map_or(-1, to_i32),

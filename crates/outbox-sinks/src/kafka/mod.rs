@@ -18,6 +18,9 @@ mod schedule;
 
 use std::borrow::Cow;
 use std::collections::HashMap;
+use std::fmt;
+use std::panic::RefUnwindSafe;
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use parking_lot::{Mutex, MutexGuard};
@@ -49,12 +52,21 @@ struct Topic {
 }
 
 /// A function that converts an aggregate id to a record key. Without one, the key is the id itself.
-type KeyConverter = Option<fn(&str) -> String>;
+///
+/// The bounds preserve the auto traits of the public `SinkSpec`.
+#[derive(Clone)]
+pub(crate) struct KeyConverter(pub(crate) Arc<dyn Fn(&str) -> String + Send + Sync + RefUnwindSafe>);
+
+impl fmt::Debug for KeyConverter {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("KeyConverter")
+    }
+}
 
 /// The key format, partitioner and size limits for records.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 struct RecordSettings {
-    convert_key: KeyConverter,
+    convert_key: Option<KeyConverter>,
     partitioner: Partitioner,
     batch_size: usize,
     max_message_bytes: u32,
@@ -63,7 +75,7 @@ struct RecordSettings {
 impl RecordSettings {
     fn key<'m>(&self, message: &Message<'m>) -> Cow<'m, str> {
         let id = &message.event.aggregate_id;
-        self.convert_key.map_or(id.into(), |convert| convert(id).into())
+        self.convert_key.as_ref().map_or(id.into(), |KeyConverter(convert)| convert(id).into())
     }
 }
 

@@ -20,7 +20,7 @@ const UNKNOWN_TOPIC_GRACE_PERIOD: Duration = Duration::from_secs(2);
 impl Kafka {
     pub(super) async fn send_all(&self, batch: &[Message<'_>], progress: &Progress) -> Vec<Report> {
         let began = Instant::now();
-        let mut schedule = Schedule::new(batch, self.records, began);
+        let mut schedule = Schedule::new(batch, self.records.clone(), began);
         let left = progress.deadline().saturating_duration_since(began);
         let Some(first) = batch.first().filter(|_| !progress.is_over()) else {
             return schedule.reports(&ProducerErrors::default());

@@ -58,7 +58,7 @@ impl Sample {
         let route = settings.queues.iter().find(|route| route.policy.name == queue);
         let sink = route.and_then(|route| settings.sinks.get(&route.sink));
         let encoding_error =
-            encode(sink.map_or(EnvelopeFormat::Raw, |sink| sink.envelope), &queue, &event).err();
+            encode(sink.map_or(EnvelopeFormat::Raw, |sink| sink.envelope.clone()), &queue, &event).err();
         let destination_error = || {
             let (route, spec) = (route?, &sink?.spec);
             // A sink may need secrets that this command lacks.

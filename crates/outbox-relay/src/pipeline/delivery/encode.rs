@@ -15,7 +15,7 @@ use serde::de::{MapAccess, Visitor};
 use time::format_description::well_known::Rfc3339;
 use time::{OffsetDateTime, UtcOffset};
 
-use crate::debezium::ValueFormat;
+use crate::debezium::RecordFormat;
 use crate::settings::EnvelopeFormat;
 
 /// The header prefix reserved for the relay.
@@ -72,7 +72,7 @@ pub(crate) fn encode<'a>(
     queue: &'a str,
     event: &'a Event,
 ) -> Result<Encoded<'a>, Unsendable> {
-    let mut custom = custom_headers(envelope, event)?;
+    let mut custom = custom_headers(&envelope, event)?;
     let body = event.payload.bytes().cloned();
     let encoded = match envelope {
         EnvelopeFormat::Raw => {
@@ -81,7 +81,7 @@ pub(crate) fn encode<'a>(
         EnvelopeFormat::CloudeventsBinary => {
             Encoded { headers: cloudevents_headers(event, content_type(event, &mut custom), custom), body }
         }
-        EnvelopeFormat::Debezium(format) => debezium(event, format, custom)?,
+        EnvelopeFormat::Debezium(format) => debezium(event, &format, custom)?,
         EnvelopeFormat::CloudeventsStructured => {
             let document = cloudevents_document(event, content_type(event, &mut custom).as_deref());
             let mut headers: Headers<'a> = Vec::with_capacity(1 + custom.len());
@@ -94,7 +94,7 @@ pub(crate) fn encode<'a>(
 }
 
 /// Parses and validates the headers set by the application, preserving their order.
-fn custom_headers(envelope: EnvelopeFormat, event: &Event) -> Result<Headers<'_>, Unsendable> {
+fn custom_headers<'a>(envelope: &EnvelopeFormat, event: &'a Event) -> Result<Headers<'a>, Unsendable> {
     let Some(text) = event.headers.as_deref() else { return Ok(Vec::new()) };
     let mut json = serde_json::Deserializer::from_str(text);
     let headers = json
@@ -111,7 +111,7 @@ fn custom_headers(envelope: EnvelopeFormat, event: &Event) -> Result<Headers<'_>
                 "headers: `{name}` begins with `{RELAY_PREFIX}`, which is reserved for the relay; rename it"
             )));
         }
-        if envelope != EnvelopeFormat::Raw && begins_with(name, CLOUDEVENTS_PREFIX) {
+        if *envelope != EnvelopeFormat::Raw && begins_with(name, CLOUDEVENTS_PREFIX) {
             return Err(Unsendable(format!(
                 "headers: `{name}` begins with `{CLOUDEVENTS_PREFIX}`, which is reserved for CloudEvents attributes; rename it"
             )));
@@ -160,18 +160,20 @@ fn raw_headers<'a>(
 
 fn debezium<'a>(
     event: &Event,
-    format: ValueFormat,
+    format: &RecordFormat,
     mut headers: Headers<'a>,
 ) -> Result<Encoded<'a>, Unsendable> {
-    let id = event.id.to_string();
+    let original_id = headers.iter().position(|(name, _)| format.id_header.as_deref() == Some(name.as_ref()));
+    let id = original_id.map_or_else(|| event.id.to_string().into(), |index| headers.remove(index).1);
     headers.retain(|(name, value)| name != DEBEZIUM_ID || !value.eq_ignore_ascii_case(&id));
     if headers.iter().any(|(name, _)| name == DEBEZIUM_ID) {
         return Err(Unsendable(format!(
-            "headers: `{DEBEZIUM_ID}` is reserved for the event's id in the Debezium envelope; rename it"
+            "headers: `{DEBEZIUM_ID}` is reserved for the event's id in the Debezium envelope; rename it, or set \
+             id_header = \"{DEBEZIUM_ID}\" in the sink to send it instead of the event's id"
         )));
     }
-    headers.insert(0, (DEBEZIUM_ID.into(), id.into()));
-    let body = format.convert(&event.payload).map_err(|error| {
+    headers.insert(0, (DEBEZIUM_ID.into(), id));
+    let body = format.value(&event.payload).map_err(|error| {
         Unsendable(format!(
             "payload: {error}; binary payloads need value_format = \"string\", which leaves them unchanged"
         ))

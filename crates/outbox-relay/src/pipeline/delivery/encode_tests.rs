@@ -5,6 +5,7 @@ use time::macros::datetime;
 use uuid::Uuid;
 
 use super::*;
+use crate::debezium::{KeyFormat, ValueFormat};
 
 fn event() -> Event {
     Event {
@@ -83,7 +84,7 @@ fn empty_values_are_treated_as_unset() {
         for envelope in
             [EnvelopeFormat::Raw, EnvelopeFormat::CloudeventsBinary, EnvelopeFormat::CloudeventsStructured]
         {
-            assert_eq!(encode(envelope, "default", &event), encode(envelope, "default", &bare));
+            assert_eq!(encode(envelope.clone(), "default", &event), encode(envelope, "default", &bare));
         }
     }
     let mut set = event();
@@ -156,15 +157,25 @@ fn cloudevents_structured_is_one_document() {
     }
 }
 
+fn debezium_headers(id_header: Option<&str>, headers: &str) -> Result<Vec<String>, Unsendable> {
+    let event = Event { headers: Some(headers.to_owned()), ..event() };
+    let plain = RecordFormat::new(KeyFormat::String, ValueFormat::String);
+    let format = RecordFormat { id_header: id_header.map(str::to_owned), ..plain };
+    encode(EnvelopeFormat::Debezium(format.into()), "default", &event).map(|encoded| lines(&encoded))
+}
+
 #[test]
 fn debezium_sends_the_id_once_and_only_the_rows_own_headers() {
     let id = event().id;
-    let encoded = |headers: String| {
-        let event = Event { headers: Some(headers), ..event() };
-        encode(EnvelopeFormat::Debezium(ValueFormat::String), "default", &event)
-            .map(|encoded| lines(&encoded))
-    };
     let expected = vec![format!("id: {id}"), "Content-Type: a/b".to_owned()];
-    assert_eq!(encoded(format!(r#"{{"Content-Type":"a/b","id":"{id}"}}"#)), Ok(expected));
-    assert!(encoded(r#"{"id":"7"}"#.to_owned()).unwrap_err().0.contains("`id` is reserved"));
+    assert_eq!(debezium_headers(None, &format!(r#"{{"Content-Type":"a/b","id":"{id}"}}"#)), Ok(expected));
+    assert!(debezium_headers(None, r#"{"id":"7"}"#).unwrap_err().0.contains("`id` is reserved"));
+}
+
+#[test]
+fn debezium_sends_the_value_of_the_id_header_option_if_the_event_has_that_header() {
+    let id = event().id;
+    assert_eq!(debezium_headers(Some("row"), r#"{"a":"b","row":"7"}"#).unwrap(), ["id: 7", "a: b"]);
+    assert_eq!(debezium_headers(Some("id"), r#"{"id":"AB"}"#).unwrap(), ["id: AB"]);
+    assert_eq!(debezium_headers(Some("row"), "{}").unwrap(), [format!("id: {id}")]);
 }
