@@ -1,6 +1,7 @@
 //! Tests `outbox adopt` on both engines.
 
 mod commits;
+mod debezium;
 mod live;
 mod mapping;
 mod postgres;
