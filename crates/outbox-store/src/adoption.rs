@@ -119,8 +119,11 @@ pub struct Mapping {
     pub pending: Option<String>,
     /// The `SET` list that makes a row no longer pending. If there is none, a row that meets `pending` is deleted.
     pub mark: Option<String>,
-    /// The condition for existing rows to deliver on the first run, if there is no `pending`.
+    /// The condition for existing rows to deliver, if there is no `pending`. It applies only to the first run, unless
+    /// `is_backlog_new`.
     pub backlog: Option<String>,
+    /// Whether the table is adopted already, with a different `backlog`.
+    pub is_backlog_new: bool,
     /// The condition for existing rows that become dead letters.
     pub failed: Option<String>,
     /// The order of existing rows. The default is the primary key.
@@ -146,6 +149,7 @@ impl Mapping {
     /// Returns the condition for existing rows to deliver. `is_first_run` is SQL too.
     #[must_use]
     pub fn import_condition(&self, is_first_run: &str) -> Option<String> {
+        let is_first_run = if self.is_backlog_new { "true" } else { is_first_run };
         let backlog = || Some(format!("({}) and {is_first_run}", self.backlog.as_ref()?));
         self.pending.as_ref().map(|pending| format!("({pending})")).or_else(backlog)
     }

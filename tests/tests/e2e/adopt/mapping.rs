@@ -262,6 +262,12 @@ async fn rows_after_the_offset_of_a_poller_are_imported_once(engine: Engine) -> 
     assert_eq!((&app.json(&adopt)?["pending"], &app.json(&adopt)?["pending"]), (&json!(2), &json!(0)));
     app.run("BEGIN; INSERT INTO log VALUES (4, '0'); UPDATE log SET body = '4' WHERE n = 4; COMMIT").await?;
     assert_eq!(app.deliver()?, [2, 3, 4]);
+    let trigger = if engine == Engine::Postgres { "outbox_adopt ON log" } else { "outbox_adopt_log" };
+    app.run(&format!("DROP TRIGGER {trigger}; INSERT INTO log VALUES (5, '5')")).await?;
+    app.fails(&["check"], "a new --backlog")?;
+    ensure!(app.fixture.outbox(&adopt)?.contains("a new --backlog"));
+    app.fixture.outbox(&[&ADOPT_LOG[..], &["--backlog", "n > 4"]].concat())?;
+    assert_eq!(app.deliver()?, [5]);
     app.fixture.outbox(&["check"]).map(drop)
 }
 

@@ -27,7 +27,7 @@ async fn a_cleanup_of_the_table_does_not_change_waiting_events() -> Result<()> {
     let mut app = App::new(Engine::Sqlite, EVENTS).await?;
     ensure!(app.fixture.outbox(&ADOPT_EVENTS)?.contains("SQLite cannot run a trigger at the commit"));
     app.run(&[1, 2, 3, 4].map(|n| insert(n, "PENDING")).concat()).await?;
-    app.run("UPDATE events SET payload = NULL WHERE n = 2; DELETE FROM events WHERE n = 3").await?;
+    app.run("UPDATE events SET payload = iif(n = 2, NULL, '{}'); DELETE FROM events WHERE n = 3").await?;
     // The new row takes the key of the deleted one, but not its event.
     app.run(&format!("{} UPDATE events SET payload = '0' WHERE n = 3", insert(3, "PUBLISHED"))).await?;
     app.run("UPDATE outbox_adopted_rows SET copied_at = 1; UPDATE outbox_tasks SET updated_at = 1").await?;

@@ -71,7 +71,7 @@ pub(super) struct MappingOptions {
     #[arg(long, conflicts_with = "mark", help_heading = MAPPING_HEADING)]
     pub(super) delete: bool,
 
-    /// The condition for existing rows to deliver on the first run, if your poller keeps an offset instead of marking rows
+    /// The condition for existing rows to deliver once, if your poller keeps an offset instead of marking rows
     #[arg(long, value_name = "SQL", conflicts_with_all = ["pending", "mark", "delete"], help_heading = MAPPING_HEADING)]
     pub(super) backlog: Option<String>,
 

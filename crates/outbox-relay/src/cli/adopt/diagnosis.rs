@@ -11,6 +11,10 @@ use crate::command::CommandLine;
 use crate::operate::format::counted;
 use crate::operate::view::with_timeout;
 
+/// Without `--pending`, nothing in a table shows which of its rows were forwarded.
+pub(super) const MISSED_ROWS: &str = "Rows that were written without the trigger are imported only if you adopt the table \
+                                      with a new --backlog that selects them.";
+
 /// The state of one of the application's tables.
 pub(in crate::cli) enum TableState {
     Forwarded(String),
@@ -57,9 +61,12 @@ async fn inspect(store: &dyn AdoptionStore, adoption: &Adoption) -> (TableState,
         return undo("This adopted table was dropped or renamed.".to_owned());
     }
     if !adoption.has_trigger {
-        return repeat(
-            "The adoption's trigger is missing or disabled, so new rows are not delivered.".to_owned(),
-        );
+        let problem = "The adoption's trigger is missing or disabled, so new rows are not delivered.";
+        return repeat(if pending.is_some() {
+            problem.to_owned()
+        } else {
+            format!("{problem} {MISSED_ROWS}")
+        });
     }
     if let Some(expressions) = &adoption.expressions
         && let Err(StoreError::Unfit(error)) =
@@ -77,7 +84,7 @@ async fn inspect(store: &dyn AdoptionStore, adoption: &Adoption) -> (TableState,
         Ok(0) => {}
         Ok(rows) => {
             return repeat(format!(
-                "This adopted table has {}. Only INSERT is forwarded, so check whether something still updates the table.",
+                "This adopted table has {}. Only new rows are forwarded, so check whether something makes committed rows pending again.",
                 counted(rows, "pending row")
             ));
         }

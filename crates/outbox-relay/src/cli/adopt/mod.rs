@@ -17,7 +17,8 @@ use outbox_store::adoption::{AdoptionStore, Imported, Mapping, SourceTable};
 use serde_json::{Value, json};
 
 pub(super) use self::args::AdoptArgs;
-use self::diagnosis::forwarded_rows;
+use self::args::MappingOptions;
+use self::diagnosis::{MISSED_ROWS, forwarded_rows};
 pub(super) use self::diagnosis::{TableState, diagnose};
 use self::presets::Preset;
 use self::proposal::Proposal;
@@ -73,7 +74,11 @@ impl Adopter<'_> {
     async fn adopt(&self) -> Result<Output> {
         let (store, args) = (self.adoptions, self.args);
         let table = store.source_table(&args.table).await?;
-        let mapping = args.options.mapping(&table);
+        let previous = store.adoptions().await?.into_iter().find(|adoption| adoption.table == table.name);
+        let mut mapping = args.options.mapping(&table);
+        let previous_options =
+            previous.as_ref().and_then(|previous| MappingOptions::from_recorded(&previous.options));
+        mapping.is_backlog_new = previous_options.is_some_and(|previous| previous.backlog != mapping.backlog);
         let review = Review { store, options: &args.options, table: &table, mapping: &mapping };
         if let Some(misfit) = review.definition_misfit() {
             return Err(self.propose(&table, &misfit).await);
@@ -83,9 +88,9 @@ impl Adopter<'_> {
         if let Some(misfit) = review.status_misfit(&census) {
             return Err(self.propose(&table, &misfit).await);
         }
-        let previous = store.adoptions().await?.into_iter().find(|adoption| adoption.table == table.name);
-        let to_import = |sql: &Option<String>| sql.clone().filter(|_| previous.is_none());
-        let to_import = [mapping.pending.clone().or(to_import(&mapping.backlog)), to_import(&mapping.failed)];
+        let backlog = mapping.backlog.clone().filter(|_| previous.is_none() || mapping.is_backlog_new);
+        let to_import =
+            [mapping.pending.clone().or(backlog), mapping.failed.clone().filter(|_| previous.is_none())];
         for condition in to_import.iter().flatten() {
             review.check_keys(condition).await?;
         }
@@ -96,6 +101,9 @@ impl Adopter<'_> {
         }
         review.warnings(&census, has_rows).await?.into_iter().chain(sample.warnings()).for_each(out::warning);
         debezium::warnings(self.settings, &table, &mapping).into_iter().for_each(out::warning);
+        if previous.as_ref().is_some_and(|previous| !previous.has_trigger) && to_import[0].is_none() {
+            out::warning(MISSED_ROWS);
+        }
         if args.sql {
             return Ok(Output::Script(store.adoption_script(&table, &mapping).await?));
         }

@@ -9,6 +9,7 @@ use super::presets::Preset;
 use super::proposal::{DUE_TIME_NAMES, is_time};
 use super::sql::{as_column, column_sql, first_literal, mentions, normalized};
 use super::statuses::{Census, Meaning};
+use crate::command::shell::quote;
 use crate::operate::format::counted;
 
 const KEY_COLUMNS: [&str; 2] = ["aggregate_type", "aggregate_id"];
@@ -171,10 +172,12 @@ impl Review<'_> {
 
     fn time_without_zone(&self) -> Option<String> {
         (self.source_type("available_at") == Some("timestamp without time zone")).then(|| {
-            format!(
-                "available_at has no time zone and is read as UTC. If it holds local times, add --map \
-                 \"available_at={} at time zone 'YOUR_ZONE'\"",
+            let map = quote(&format!(
+                "available_at={} at time zone 'YOUR_ZONE'",
                 self.mapping.columns["available_at"]
+            ));
+            format!(
+                "available_at has no time zone and is read as UTC. If it holds local times, add --map {map}"
             )
         })
     }
@@ -191,11 +194,11 @@ impl Review<'_> {
     }
 
     fn uncommitted_rows(&self) -> Option<String> {
-        let changes = if self.options.delete { "updates" } else { "cancels" };
+        let updates = if self.options.delete { ", and later updates of the row are lost" } else { "" };
         (self.table.is_sqlite && self.mapping.replaces_poller()).then(|| {
             format!(
-                "SQLite cannot run a trigger at the commit. A row is delivered as it was inserted if the same transaction \
-                 {changes}, replaces or deletes it"
+                "SQLite cannot run a trigger at the commit, so a row is delivered even if its own transaction deletes, \
+                 replaces or cancels it{updates}"
             )
         })
     }
@@ -220,10 +223,13 @@ impl Review<'_> {
                     Ok(_) | Err(StoreError::Unfit(_)) => continue,
                     Err(error) => return Err(error),
                 };
-            let sql = if is_due_time { column_sql(column) } else { identifier(column) };
+            let map = quote(&format!(
+                "available_at={}",
+                if is_due_time { column_sql(column) } else { identifier(column) }
+            ));
             warnings.push(format!(
-                "{column} {finding}, but it is not mapped, so rows are delivered at once. To delay them, add --map \
-                 'available_at={sql}'"
+                "{column} {finding}, but it is not mapped, so rows are delivered at once. Ignore this if it is an expiry \
+                 time. If rows must wait until that time, add --map {map}"
             ));
         }
         Ok(warnings)

@@ -7,6 +7,7 @@ use super::Proposal;
 use super::columns::CREATION_TIME_NAMES;
 use crate::cli::adopt::sql::{column_sql, first_literal, is_in, literal, mentions};
 use crate::cli::adopt::statuses::{MAX_STATUSES, Meaning};
+use crate::command::shell::quote;
 
 const STATUS_NAMES: &[&str] = &["status", "statusname", "state"];
 const FLAG_NAMES: &[&str] = &[
@@ -96,17 +97,23 @@ impl Proposal<'_> {
             self.options.pending.is_none() && with(|meaning| meaning == Meaning::Waiting).is_empty();
         let needs_mark = self.options.mark.is_none() && !self.options.delete && done.is_none();
         if needs_pending || needs_mark {
+            let example = quote(&format!("{sql} = 'VALUE'"));
             self.questions.push(format!(
-                "--pending \"{sql} = 'VALUE'\" for the status of a new row, and --mark \"{sql} = 'VALUE'\" for that of a \
-                 delivered one ({column} {seen})"
+                "--pending {example} for the status of a new row, and --mark {example} for that of a delivered one \
+                 ({column} {seen})"
             ));
             return Ok(None);
         }
         let unknown = with(|meaning| meaning == Meaning::Unknown);
         if !unknown.is_empty() && self.options.pending.is_none() {
             self.notes.push(format!(
-                "It does not deliver rows with {}; add them to --pending if it should",
+                "It does not deliver rows with {}; if it should, add them to --pending, and map any due time to available_at",
                 is_in(&sql, unknown)
+            ));
+        }
+        if self.options.pending.is_none() && !self.table.defaults.contains_key(column) {
+            self.notes.push(format!(
+                "{column} {seen}; make sure that --pending includes every status of a new row"
             ));
         }
         let failed = with(|meaning| meaning == Meaning::Failed);
