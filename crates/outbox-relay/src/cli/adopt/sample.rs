@@ -41,7 +41,7 @@ impl Sample {
             let is_imported = index == 0 && mapping.replaces_poller();
             match store.sample_events(table, mapping, &condition).await {
                 Ok(events) => {
-                    events.into_iter().for_each(|(queue, event)| sample.add(settings, queue, event))
+                    events.into_iter().for_each(|(queue, event)| sample.add(settings, queue, event));
                 }
                 Err(StoreError::Unfit(error)) if !is_imported => sample.old_row_error = Some(error),
                 Err(error) => return Err(error),

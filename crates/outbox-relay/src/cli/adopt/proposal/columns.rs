@@ -112,7 +112,8 @@ impl Proposal<'_> {
                 return Some("'all'".to_owned());
             }
             "payload" => {
-                self.questions.push("--map payload=SQL, to name the column that holds the message".to_owned())
+                self.questions
+                    .push("--map payload=SQL, to name the column that holds the message".to_owned());
             }
             _ => {}
         }
