@@ -1,6 +1,6 @@
 //! Claims batches of events, schedules safety scans, and waits for new events when a queue is empty.
 //!
-//! The database function `outbox_claim_v2` selects the rows. `docs/state-machine.md` explains its stages.
+//! The database function `outbox_claim_v2` selects the rows. `docs/internals/postgres-claim.md` explains its stages.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
