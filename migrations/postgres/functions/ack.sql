@@ -4,13 +4,16 @@
 --
 -- Raises SQLSTATE OB001 if the job is no longer running under this token. It runs as the owner, so EXECUTE is the only privilege
 -- that the caller needs.
+--
+-- Applications call this function. `token` is the job token, which consists of the job's id and its claim's token. The first
+-- 1,000 characters of `result` are stored as the job's receipt.
 create or replace function {schema}.outbox_ack(token text, result text default null) returns void
   language plpgsql security definer
   set search_path = pg_catalog, pg_temp
   set plan_cache_mode = force_generic_plan set enable_seqscan = off set enable_bitmapscan = off
   set enable_mergejoin = off set enable_hashjoin = off set jit = off
 as $outbox$
-declare v_id uuid; v_token bigint; v_done record; v_wake_up_key bigint;
+declare v_id uuid; v_token bigint; v_completed record; v_wake_up_key bigint;
 begin
   if (case when token ~* '^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}[.][0-9]{1,19}$'
       then substr(token, 38)::numeric <= 9223372036854775807 end) is not true then
@@ -20,22 +23,22 @@ begin
   v_id := left(token, 36); v_token := substr(token, 38);
   -- Wait for a concurrent heartbeat or sweep.
   perform from {schema}.outbox_claims c where c.token = v_token and job_id = v_id for update;
-  select * into v_done from {schema}.outbox_complete_jobs_v1(array[v_id], array[v_token], array[left(result, 1000)]);
+  select * into v_completed from {schema}.outbox_complete_jobs_v1(array[v_id], array[v_token], array[left(result, 1000)]);
   if not found then
     -- Another transaction may have locked the row. Wait for it only now, because this lookup can make SERIALIZABLE
     -- transactions conflict. See outbox_complete_jobs_v1.
     perform from {schema}.outbox_tasks where id = v_id and claim_token = v_token for no key update;
-    select * into v_done from {schema}.outbox_complete_jobs_v1(array[v_id], array[v_token], array[left(result, 1000)]);
+    select * into v_completed from {schema}.outbox_complete_jobs_v1(array[v_id], array[v_token], array[left(result, 1000)]);
   end if;
   if not found then
     raise exception 'outbox_lease_lost: the job is no longer running under this token' using errcode = 'OB001';
   end if;
-  insert into {schema}.outbox_acked select (v_done.job).*;
-  if v_done.unblock is not null then
-    -- Unblocking the key takes the queue's lock, which an open transaction must not hold. Leave it to the next claim.
-    insert into {schema}.outbox_changed_keys select (v_done.unblock).*;
-    -- Notify only if a claimer sleeps, as outbox_on_insert does.
-    v_wake_up_key := hashtextextended((v_done.job).queue, (quote_ident({schema_literal}) || '.outbox_tasks')::regclass::bigint);
+  insert into {schema}.outbox_acked select (v_completed.job).*;
+  if v_completed.unblock is not null then
+    -- Unblocking the key takes the lock on the queue's row, which an open transaction must not hold. Leave it to the next claim.
+    insert into {schema}.outbox_changed_keys select (v_completed.unblock).*;
+    -- Notify only if a relay or worker is sleeping on this queue. outbox_on_insert explains the advisory lock.
+    v_wake_up_key := hashtextextended((v_completed.job).queue, (quote_ident({schema_literal}) || '.outbox_tasks')::regclass::bigint);
     if not pg_try_advisory_xact_lock_shared(v_wake_up_key) then
       perform pg_notify('outbox_wake_up', v_wake_up_key::text);
     end if;

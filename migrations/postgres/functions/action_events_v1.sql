@@ -1,4 +1,6 @@
--- The events of an action, or the actions of an event.
+-- Returns the events that the operator action p_action has changed, or the actions that have changed the event p_id. Pass NULL
+-- for the other parameter. `queue` is the queue that the event was in before the action. Operator commands and the web console
+-- call this to show and undo actions.
 create or replace function {schema}.outbox_action_events_v1(p_action bigint, p_id uuid)
   returns table (action bigint, id uuid, queue text) language sql stable security definer
   set search_path = pg_catalog, pg_temp

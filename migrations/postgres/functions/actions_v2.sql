@@ -1,5 +1,6 @@
--- The audit log entries with a number up to p_newest, newest first. If p_command is set, only those that this command can resume.
--- A running action whose lease has expired is reported as interrupted.
+-- Returns the audit log entries with a number up to p_newest, newest first. If p_command is set, returns only the actions that
+-- this command can resume. A running action whose lease has expired is reported as interrupted. Operator commands and the web
+-- console call this function.
 create or replace function {schema}.outbox_actions_v2(p_newest bigint, p_command text, p_limit bigint)
   returns table (no bigint, at timestamptz, who text, what text, filter text, events bigint, undone_at timestamptz,
     state text, error text, total bigint, skipped bigint, can_resume boolean, interval_us bigint)

@@ -1,11 +1,15 @@
 -- Internal. Returns how many of p_wanted rows a claim may take under the queue's limits. If none, wait_us is the time until the
--- rate limit allows more, or 0 if max_in_flight is reached. The limits stay locked, so that claims of the queue take turns.
--- The caller reports what it took to outbox_spend_tokens_v1.
+-- rate limit allows more, or 0 if max_in_flight is reached. The queue's row in outbox_limits stays locked, so that claims of the
+-- queue take turns.
+--
+-- The claim functions call this before they select rows, and then pass the number of claimed rows to outbox_spend_tokens_v1.
 create or replace function {schema}.outbox_admit_v1(p_queue text, p_wanted int, out admitted int, out wait_us bigint)
   language plpgsql security definer
   set search_path = pg_catalog, pg_temp set jit = off
 as $outbox$
-declare v_limits {schema}.outbox_limits; v_rate float8; v_tokens float8; v_needed float8; v_latest_full_at timestamptz;
+declare
+  v_limits {schema}.outbox_limits; v_rate_per_second float8; v_tokens float8;
+  v_needed_tokens float8; v_latest_full_at timestamptz;
 begin
   perform {schema}.outbox_require_privilege('UPDATE');
   select * into v_limits from {schema}.outbox_limits where queue = p_queue for update;
@@ -15,18 +19,19 @@ begin
     select least(p_wanted, greatest(v_limits.max_in_flight - coalesce(sum(task_count), 0), 0)) into admitted
     from {schema}.outbox_claims where queue = p_queue;
   end if;
-  v_rate := v_limits.rate_count::float8 / v_limits.rate_seconds;
-  if admitted > 0 and v_rate is not null then
+  v_rate_per_second := v_limits.rate_count::float8 / v_limits.rate_seconds;
+  if admitted > 0 and v_rate_per_second is not null then
     -- Even an empty bucket is full again by this time. A later value comes from a clock that was ahead.
-    v_latest_full_at := clock_timestamp() + greatest(v_rate, 1) / v_rate * interval '1 s';
+    v_latest_full_at := clock_timestamp() + greatest(v_rate_per_second, 1) / v_rate_per_second * interval '1 s';
     if v_limits.bucket_full_at > v_latest_full_at then
       update {schema}.outbox_limits set bucket_full_at = v_latest_full_at where queue = p_queue returning * into v_limits;
     end if;
-    v_tokens := greatest(v_rate, 1) - v_rate * greatest(date_part('epoch', v_limits.bucket_full_at - clock_timestamp()), 0);
+    v_tokens := greatest(v_rate_per_second, 1)
+      - v_rate_per_second * greatest(date_part('epoch', v_limits.bucket_full_at - clock_timestamp()), 0);
     -- Waiting for 50 ms worth of tokens keeps a high rate from causing a stream of tiny claims.
-    v_needed := least(admitted, ceil(v_rate / 20));
-    if v_tokens < v_needed then
-      admitted := 0; wait_us := ceil((v_needed - v_tokens) / v_rate * 1000000);
+    v_needed_tokens := least(admitted, ceil(v_rate_per_second / 20));
+    if v_tokens < v_needed_tokens then
+      admitted := 0; wait_us := ceil((v_needed_tokens - v_tokens) / v_rate_per_second * 1000000);
     else
       admitted := least(admitted, floor(v_tokens));
     end if;

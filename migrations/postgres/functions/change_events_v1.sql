@@ -1,24 +1,36 @@
--- What operators do to events, to those of p_ids that it fits: 'retry' and 'discard' FAILED ones, 'cancel' those that wait,
--- 'restore' what was discarded or cancelled, 'replay' delivered ones, 'copy' them as new events, 'move' those that wait or FAILED
--- to the queue p_to, 'retry-now' those in backoff. 'cancel-running' also cancels running jobs, whose claims stay. p_action is the
--- record of it, if any. Returns how many.
+-- Applies an operator's change to the events in p_ids, and returns the number of events that it applied to. Operator commands and
+-- the web console call this function. p_what names the change, and events in any other state are skipped:
+--
+--   retry           Returns dead letters to PENDING, and resets their retry_count and lost_count.
+--   discard         Dismisses dead letters. They stay FAILED, but lose their failed_at.
+--   cancel          Withdraws PENDING events. They become FAILED without a failed_at, or PUBLISHED again if they were replayed.
+--   cancel-running  Like cancel, but also cancels running jobs. Their claims remain.
+--   restore         Returns cancelled events to PENDING, and makes discarded events dead letters again.
+--   replay          Returns PUBLISHED events to PENDING, and resets their retry_count and lost_count.
+--   copy            Inserts copies of PUBLISHED events as new events.
+--   move            Moves PENDING events and dead letters to the queue p_to.
+--   retry-now       Ends the backoff of events that wait for another attempt.
+--
+-- p_action is the number of the audit log entry under which the events are recorded, or NULL to record nothing.
 create or replace function {schema}.outbox_change_events_v1(p_what text, p_ids uuid[], p_to text, p_action bigint)
   returns bigint language plpgsql
   set search_path = pg_catalog, pg_temp
   set plan_cache_mode = force_generic_plan set enable_seqscan = off set enable_bitmapscan = off set jit = off
 as $outbox$
 declare
-  v_rows tid[]; v_waiting tid[]; v_settled tid[]; v_ids uuid[]; v_changes {schema}.outbox_changed_keys[];
-  v_running uuid[] := '{}';
+  v_rows tid[]; v_to_pending tid[]; v_to_failed tid[]; v_ids uuid[]; v_changed_keys {schema}.outbox_changed_keys[];
+  v_running_ids uuid[] := '{}';
 begin
   if p_what = 'cancel-running' then
-    -- A worker's report also locks the job before the queue.
-    v_running := {schema}.outbox_lock_running_events_v1(p_ids); p_what := 'cancel';
+    -- Lock the jobs before their queues. A worker's report takes the locks in the same order, so the two cannot deadlock.
+    v_running_ids := {schema}.outbox_lock_running_events_v1(p_ids); p_what := 'cancel';
   end if;
   perform {schema}.outbox_lock_events_v1(p_ids, p_to);
+  -- OFFSET 0 makes the planner look the rows up by id, instead of using an index that matches the conditions on their state.
   v_rows := array(
-    select cc from ( -- by the ids, whatever the rest says
-      select ctid cc, queue, status, failed_at, last_error, available_at from {schema}.outbox_tasks where id = any(p_ids) offset 0) t
+    select row_location from (
+      select ctid as row_location, queue, status, failed_at, last_error, available_at
+      from {schema}.outbox_tasks where id = any(p_ids) offset 0) t
     where case p_what
       when 'retry' then failed_at is not null
       when 'discard' then failed_at is not null
@@ -28,9 +40,9 @@ begin
       when 'copy' then status = 'PUBLISHED'
       when 'retry-now' then status = 'PENDING' and last_error is not null and available_at > now() and isfinite(available_at)
       when 'move' then queue <> p_to and (status = 'PENDING' or failed_at is not null) end);
-  -- Claims of an unordered queue do not lock it: what one has taken since stays as it is.
+  -- Claims of an unordered queue do not take the queue lock. Skip the rows that such a claim has taken in the meantime.
   v_rows := array(select ctid from {schema}.outbox_tasks where ctid = any(v_rows) and status <> 'PROCESSING' for update)
-    || array(select ctid from {schema}.outbox_tasks where id = any(v_running));
+    || array(select ctid from {schema}.outbox_tasks where id = any(v_running_ids));
   if v_rows = '{}' then return 0; end if;
   if p_action is not null then
     perform {schema}.outbox_note_action_v1(p_action, array_agg(id), array_agg(queue))
@@ -48,7 +60,8 @@ begin
     from {schema}.outbox_tasks where ctid = any(v_rows) order by seq;
     return cardinality(v_rows);
   elsif p_what = 'retry-now' then
-    -- The clock, not now(): after the lock it is beyond every claimer's due_from.
+    -- Use the clock instead of now(), which is the start of the transaction. A time that is read after taking the queue lock is
+    -- beyond the position that any relay's scan for due rows has reached, so no relay skips the row.
     update {schema}.outbox_tasks set available_at = clock_timestamp(), updated_at = now() where ctid = any(v_rows);
     return cardinality(v_rows);
   elsif p_what = 'replay' then
@@ -60,36 +73,39 @@ begin
     with marked as (
       update {schema}.outbox_tasks set headers = {schema}.outbox_with_header_v1(headers, 'x-outbox-replay',
         coalesce(p_action, (extract(epoch from clock_timestamp()) * 1000)::bigint)::text, true)
-      where ctid = any(v_rows) returning ctid cc)
-    select array_agg(cc) into v_rows from marked;
+      where ctid = any(v_rows) returning ctid as row_location)
+    select array_agg(row_location) into v_rows from marked;
   end if;
 
-  select array_agg(id), array_agg(cc) filter (where waits), array_agg(cc) filter (where not waits),
+  select array_agg(id), array_agg(row_location) filter (where becomes_pending),
+    array_agg(row_location) filter (where not becomes_pending),
     array_agg((queue, aggregate_type, aggregate_id, seq, null)::{schema}.outbox_changed_keys)
       filter (where {schema}.outbox_affects_block_v1(failed_at, settled_at, available_at, last_error))
-  into v_ids, v_waiting, v_settled, v_changes
+  into v_ids, v_to_pending, v_to_failed, v_changed_keys
   from (
-    select *, ctid as cc, case p_what
+    select *, ctid as row_location, case p_what
       when 'restore' then receipt is not distinct from 'cancelled'
       when 'move' then status = 'PENDING'
-      else p_what in ('retry', 'replay') end as waits
+      else p_what in ('retry', 'replay') end as becomes_pending
     from {schema}.outbox_tasks where ctid = any(v_rows)) t;
 
-  perform {schema}.outbox_transition_v1(v_waiting, 'PENDING', p_to, null,
+  perform {schema}.outbox_transition_v1(v_to_pending, 'PENDING', p_to, null,
     p_reset_counts => p_what in ('retry', 'replay'), p_settled_at => null);
-  perform {schema}.outbox_transition_v1(v_settled, 'FAILED', p_to,
+  perform {schema}.outbox_transition_v1(v_to_failed, 'FAILED', p_to,
     case p_what when 'discard' then 'discarded' when 'cancel' then 'cancelled' end,
     p_reset_counts => false, p_settled_at => case when p_what <> 'move' then now() end);
   if p_what = 'cancel' then
-    -- A replayed event returns to its last delivery. Its key's block is rebuilt below, so the triggers have nothing to do.
+    -- A replayed event returns to the state of its last delivery. Its key's block (its row in outbox_blocked_keys) is rebuilt
+    -- below, so the triggers for manual changes are turned off.
     perform set_config('outbox.in_transition', 'on', true);
-    update {schema}.outbox_tasks t set status = 'PUBLISHED', settled_at = d.delivered_at, receipt = d.receipt
-    from (select distinct on (id) * from {schema}.outbox_replayed_events_v1(v_ids) order by id, action desc) d
-    where t.id = d.id and t.id = any(v_ids);
+    update {schema}.outbox_tasks t set status = 'PUBLISHED', settled_at = delivery.delivered_at, receipt = delivery.receipt
+    from (select distinct on (id) * from {schema}.outbox_replayed_events_v1(v_ids) order by id, action desc) delivery
+    where t.id = delivery.id and t.id = any(v_ids);
     perform set_config('outbox.in_transition', '', true);
   end if;
 
-  perform {schema}.outbox_rebuild_blocks_v1(v_changes || array(
+  -- Rebuild the blocks of the keys that the events affected before the change, and of those that they affect now.
+  perform {schema}.outbox_rebuild_blocks_v1(v_changed_keys || array(
     select (queue, aggregate_type, aggregate_id, seq, null)::{schema}.outbox_changed_keys from {schema}.outbox_tasks
     where id = any(v_ids) and {schema}.outbox_affects_block_v1(failed_at, settled_at, available_at, last_error) is true));
   return cardinality(v_rows);

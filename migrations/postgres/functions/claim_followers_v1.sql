@@ -1,4 +1,7 @@
--- The released signature of outbox_claim_followers_v2.
+-- Compatibility only: current relays do not call this function.
+--
+-- Calls outbox_claim_followers_v2 without a horizon, so that no key is skipped for being too far ahead in the queue. The claim
+-- function of release 43ef3df used this signature.
 create or replace function {schema}.outbox_claim_followers_v1(
     p_queue text, p_block_from bigint, p_failed_blocks boolean, p_limit int, p_followers int, p_share int,
     out followers tid[], out key_types text[], out key_ids text[], out key_busy boolean[], out key_waits boolean[],

@@ -1,4 +1,7 @@
--- The released signature of outbox_claim_v2.
+-- Compatibility only: current relays do not call this function.
+--
+-- Claims a batch from an ordered queue for relays of releases b04bd5a and 43ef3df. It calls outbox_claim_v2, which describes the
+-- parameters and the result, and passes p_limit as both the total row limit and the limit per key.
 create or replace function {schema}.outbox_claim_v1(
     p_queue text, p_token bigint, p_relay text, p_lease_ms bigint, p_limit int, p_bytes bigint,
     p_full boolean, p_from bigint, p_due_from timestamptz,
@@ -13,7 +16,8 @@ create or replace function {schema}.outbox_claim_v1(
     event_destination text, event_created_at timestamptz, event_retry_count int, event_max_retries int,
     event_lost_count int, event_priority smallint, event_is_hold boolean)
   language sql
-  set work_mem = '32MB' -- the result would spill to disk beyond it
+  -- A result that exceeds work_mem would spill to disk.
+  set work_mem = '32MB'
 as $outbox$
   select * from {schema}.outbox_claim_v2(p_queue, p_token, p_relay, p_lease_ms, p_limit, p_bytes, p_full, p_from, p_due_from,
     p_watch, p_watch_from, p_watch_due_from, p_block_from, p_failed_blocks, p_window, p_limit, p_limit);

@@ -1,10 +1,14 @@
 -- Internal. Marks running jobs as PUBLISHED or deletes them, and deletes their claims. Skips jobs that are locked or no longer
--- running. Returns each completed job with its position in the arguments. The caller must have the block of `unblock` rebuilt.
+-- running. outbox_ack and outbox_ack_jobs_v1 call this with each job's id, claim token and result.
+--
+-- Returns one row per completed job. `n` is its position in the arguments, and `job` has its statistics. `unblock` is the key
+-- that the job was blocking, if any. The caller must make sure that outbox_rebuild_blocks_v1 is called for that key.
 --
 -- outbox_ack calls this inside an application's transaction, so it must not lock the queue or change any transaction setting.
 --
 -- That transaction may be SERIALIZABLE. An index scan then takes a predicate lock on a whole index page, which conflicts with
--- every insert into that page. Acks and enqueues insert into the primary key, so the row is found through outbox_due instead.
+-- every insert into that page. Acks and enqueues insert into the primary key, so the row is found through the index outbox_due
+-- instead.
 create or replace function {schema}.outbox_complete_jobs_v1(p_ids uuid[], p_tokens bigint[], p_results text[])
   returns table (n bigint, job {schema}.outbox_acked, unblock {schema}.outbox_changed_keys) language plpgsql
   set search_path = pg_catalog, pg_temp
@@ -15,14 +19,14 @@ declare v_now timestamptz := clock_timestamp();
 begin
   return query
     with running as materialized (
-      select x.ordinality as place, result, c.*, t.*
-      from unnest(p_ids, p_tokens, p_results) with ordinality x(wanted_id, wanted_token, result),
+      select wanted.ordinality as job_number, result, c.*, t.*
+      from unnest(p_ids, p_tokens, p_results) with ordinality wanted(wanted_id, wanted_token, result),
         lateral (
-          select ctid as claim_cc, job_id, queue, claimed_at, lease_until, seq_from, keep, key_type, key_id
+          select ctid as claim_location, job_id, queue, claimed_at, lease_until, seq_from, keep, key_type, key_id
           from {schema}.outbox_claims
           where token = wanted_token and job_id = wanted_id for update skip locked) c,
         lateral (
-          select ctid as cc, seq, event_type, retry_count from {schema}.outbox_tasks
+          select ctid as row_location, seq, event_type, retry_count from {schema}.outbox_tasks
           where ctid = coalesce(
               -- With `=` and no ORDER BY, the planner could choose to scan outbox_parked.
               (select ctid from {schema}.outbox_tasks
@@ -33,15 +37,15 @@ begin
               (select ctid from {schema}.outbox_tasks where id = c.job_id))
             and claim_token = wanted_token and status = 'PROCESSING' for no key update skip locked) t
       -- A concurrent update that committed just before the lock is invisible to the rest of this statement. Skip that job.
-      where (select true from {schema}.outbox_tasks where ctid = t.cc)),
-    ended as (delete from {schema}.outbox_claims c using running where c.ctid = claim_cc returning running.*),
+      where (select true from {schema}.outbox_tasks where ctid = t.row_location)),
+    ended as (delete from {schema}.outbox_claims c using running where c.ctid = claim_location returning running.*),
     -- The row keeps its claim_token, by which a repeated ack is recognised.
     kept as (
       update {schema}.outbox_tasks t set status = 'PUBLISHED', settled_at = v_now, updated_at = v_now, available_at = null,
         receipt = result, last_error = nullif(last_error, 'no answer yet')
-      from ended where keep and t.ctid = cc),
-    deleted as (delete from {schema}.outbox_tasks t using ended where not keep and t.ctid = cc)
-    select place, (queue, event_type, retry_count, date_part('epoch', v_now - claimed_at))::{schema}.outbox_acked,
+      from ended where keep and t.ctid = row_location),
+    deleted as (delete from {schema}.outbox_tasks t using ended where not keep and t.ctid = row_location)
+    select job_number, (queue, event_type, retry_count, date_part('epoch', v_now - claimed_at))::{schema}.outbox_acked,
       case when key_id is not null then (queue, key_type, key_id, seq, v_now)::{schema}.outbox_changed_keys end
     from ended;
 end $outbox$;

@@ -1,13 +1,13 @@
--- The outbox from any language: one call in the transaction that changes the business data.
+-- Writes an event to the outbox. An application in any language calls this in the transaction that changes its business data:
 --
 --   select outbox_enqueue('Order', '101', '{"total": 4200}', event_type => 'OrderCreated');
 --
--- Only the first two arguments are needed, and NULL means the default of each of the others. At most one of payload and
--- payload_bytes (neither: a tombstone), of delay and available_at, of idempotency_key and id. Returns the event's id; NULL
--- when a row with it was there already, which is then left as it is.
+-- Only the first two arguments are required. For each of the others, NULL selects the default. Pass at most one of payload and
+-- payload_bytes, one of delay and available_at, and one of idempotency_key and id. An event without either payload is a
+-- tombstone. Returns the event's id, or NULL if a row with that id already exists. The existing row is left unchanged.
 --
--- Runs with the rights of the caller: INSERT on outbox_tasks is needed and enough, so that EXECUTE for PUBLIC gives nobody
--- anything. No RETURNING and no conflict target, since both take the right to read.
+-- The function runs with the caller's privileges. INSERT on outbox_tasks is both necessary and sufficient, so granting EXECUTE to
+-- PUBLIC gives no role additional access. The inserts use neither RETURNING nor a conflict target, because both require SELECT.
 create or replace function {schema}.outbox_enqueue(
     aggregate_type text, aggregate_id text, payload json default null, event_type text default null,
     headers json default null, destination text default null, queue text default null, delay interval default null,
@@ -19,20 +19,20 @@ create or replace function {schema}.outbox_enqueue(
 as $outbox$
 declare
   v_queue text := coalesce(queue, 'default');
-  v_wrong text;
+  v_error text;
   v_hint text;
   v_hash bytea;
-  v_rows bigint;
-  -- a UUIDv7: milliseconds, then what gen_random_uuid gives, whose version 4 becomes 7 by two more bits
+  v_inserted_count bigint;
+  -- A UUIDv7: the time in milliseconds overwrites the start of a random UUID, and two more bits turn its version 4 into 7.
   v_id uuid := encode(set_bit(set_bit(overlay(uuid_send(gen_random_uuid())
     placing substring(int8send(floor(extract(epoch from clock_timestamp()) * 1000)::bigint) from 3) from 1 for 6),
     52, 1), 53, 1), 'hex')::uuid;
 begin
-  -- Most events are plainly right, which one expression sees: to look closely takes a tenth more. Their headers are short and
-  -- without escapes, and no row with their id can be there already.
+  -- Fast path. One expression shows that most events are valid, and the full validation below takes about 10% longer. These
+  -- events have short headers without escape sequences, and a new id, which cannot conflict with an existing row.
   if num_nulls(aggregate_type, aggregate_id) = 0 and num_nulls(payload, payload_bytes) > 0
     and num_nonnulls(delay, available_at, max_retries, priority, idempotency_key, id) = 0
-    -- none is empty, none has CR or LF, and all together have less than each may have
+    -- No value is empty or contains CR or LF, and their total length is within the lowest limit for a single value.
     and concat_ws(E'\x01', aggregate_type, aggregate_id, event_type, queue, destination, content_type)
       ~ '^[^\r\n\x01]+(\x01[^\r\n\x01]+)*$'
     and octet_length(concat(aggregate_type, aggregate_id, event_type, queue, destination, content_type)) <= 128
@@ -49,35 +49,35 @@ begin
   -- The limits are those of the crate outbox-schema.
   select case
       when value is null then format('%s: must not be NULL', name)
-      when octet_length(value) > most then format('%s: %s bytes, at most %s are allowed', name, octet_length(value), most)
+      when octet_length(value) > max_bytes then format('%s: %s bytes, at most %s are allowed', name, octet_length(value), max_bytes)
       when value = '' then format('%s: must not be empty', name)
       else format('%s: must not contain CR or LF', name)
     end,
     case
       when value is null then 'The aggregate type and id form the ordering key, for example ''Order'' and ''101''.'
-      when octet_length(value) > most then 'Brokers and indexes limit the length. Put long values in the payload.'
-      when value = '' and needed then 'The aggregate type and id form the ordering key, for example ''Order'' and ''101''.'
+      when octet_length(value) > max_bytes then 'Brokers and indexes limit the length. Put long values in the payload.'
+      when value = '' and is_required then 'The aggregate type and id form the ordering key, for example ''Order'' and ''101''.'
       when value = '' then 'Omit the argument, or pass NULL, to use the default.'
       else 'Remove the line break. The value may be used in a header or a destination name.'
     end
-  into v_wrong, v_hint
+  into v_error, v_hint
   from (values
       ('aggregate_type', aggregate_type, 255, true), ('aggregate_id', aggregate_id, 1024, true),
       ('event_type', event_type, 255, false), ('queue', queue, 128, false), ('destination', destination, 1024, false),
       ('content_type', content_type, 255, false), ('idempotency_key', idempotency_key, 1024, false))
-    argument (name, value, most, needed)
-  where value is null and needed or octet_length(value) > most or value = '' or value ~ E'[\r\n]'
+    argument (name, value, max_bytes, is_required)
+  where value is null and is_required or octet_length(value) > max_bytes or value = '' or value ~ E'[\r\n]'
   limit 1;
 
-  if v_wrong is null and headers is not null then
+  if v_error is null and headers is not null then
     if json_typeof(headers) <> 'object' then
-      v_wrong := format('headers: is a JSON %s', json_typeof(headers));
+      v_error := format('headers: is a JSON %s', json_typeof(headers));
       v_hint := 'Pass an object with string values, such as ''{"tenant": "acme"}''.';
     elsif headers::text ~ E'(^|[^\\\\])(\\\\\\\\)*\\\\u0000' then
-      v_wrong := 'headers: must not contain NUL';
+      v_error := 'headers: must not contain NUL';
       v_hint := 'Remove the NUL character, or put the value in the payload.';
     elsif (select count(*) from json_each(headers)) > 64 then
-      v_wrong := format('headers: %s headers, at most 64 are allowed', (select count(*) from json_each(headers)));
+      v_error := format('headers: %s headers, at most 64 are allowed', (select count(*) from json_each(headers)));
       v_hint := 'Put event data in the payload instead of in headers.';
     else
       select case
@@ -99,7 +99,7 @@ begin
           when json_typeof(value) <> 'string' then 'Header values must be strings: "1", not 1.'
           else 'Remove the line break, which would terminate the header.'
         end
-      into v_wrong, v_hint
+      into v_error, v_hint
       from json_each(headers)
       where octet_length(key) > 255 or key !~ E'^[A-Za-z0-9!#$%&''*+.^_`|~-]+$' or key ~* '^outbox-'
         or json_typeof(value) <> 'string' or octet_length(value #>> '{}') > 4096 or value #>> '{}' ~ E'[\r\n]'
@@ -107,39 +107,40 @@ begin
     end if;
   end if;
 
-  if v_wrong is not null then
+  if v_error is not null then
     null;
   elsif payload is not null and payload_bytes is not null then
-    v_wrong := 'payload: given together with payload_bytes';
+    v_error := 'payload: given together with payload_bytes';
     v_hint := 'Pass only one of them, or omit both to write a tombstone.';
   elsif coalesce(octet_length(payload::text), octet_length(payload_bytes)) > 16777216 then
-    v_wrong := format('payload: %s bytes, at most 16777216 are allowed',
+    v_error := format('payload: %s bytes, at most 16777216 are allowed',
       coalesce(octet_length(payload::text), octet_length(payload_bytes)));
     v_hint := 'Store the data elsewhere and send a reference to it.';
   elsif delay is not null and available_at is not null then
-    v_wrong := 'delay: given together with available_at';
+    v_error := 'delay: given together with available_at';
     v_hint := 'Pass either a relative delay or an absolute available_at time.';
   elsif delay < interval '0' then
-    v_wrong := 'delay: must not be negative';
+    v_error := 'delay: must not be negative';
     v_hint := 'Omit delay to deliver the event immediately.';
   elsif delay > interval '3650 days' or available_at > clock_timestamp() + interval '3650 days' then
-    v_wrong := case when delay is null then 'available_at' else 'delay' end || ': at most 3650 days are allowed';
+    v_error := case when delay is null then 'available_at' else 'delay' end || ': at most 3650 days are allowed';
     v_hint := 'Schedule the event for an earlier time.';
   elsif max_retries < 0 then
-    v_wrong := format('max_retries: is %s, must not be negative', max_retries);
+    v_error := format('max_retries: is %s, must not be negative', max_retries);
     v_hint := 'Use 0 for a single attempt, or NULL for the queue''s setting.';
   elsif priority not between -32768 and 32767 then
-    v_wrong := format('priority: is %s, must be from -32768 to 32767', priority);
+    v_error := format('priority: is %s, must be from -32768 to 32767', priority);
     v_hint := 'In unordered queues, events with a priority above 0 are delivered first.';
   elsif idempotency_key is not null and id is not null then
-    v_wrong := 'id: given together with idempotency_key';
+    v_error := 'id: given together with idempotency_key';
     v_hint := 'The id is derived from the idempotency key, so pass only one of them.';
   end if;
-  if v_wrong is not null then
-    raise exception using message = v_wrong, hint = v_hint, errcode = 'invalid_parameter_value';
+  if v_error is not null then
+    raise exception using message = v_error, hint = v_hint, errcode = 'invalid_parameter_value';
   end if;
 
-  if idempotency_key is not null then -- a UUIDv8 of a hash
+  -- Derive the id from the idempotency key, as a UUIDv8 that contains a hash of the queue and the key.
+  if idempotency_key is not null then
     v_hash := substring(sha256(
       convert_to(v_queue, 'UTF8') || E'\\x00'::bytea || convert_to(idempotency_key, 'UTF8')) for 16);
     v_id := encode(set_byte(set_byte(v_hash, 6, get_byte(v_hash, 6) & 15 | 128), 8, get_byte(v_hash, 8) & 63 | 128),
@@ -152,9 +153,9 @@ begin
     content_type, headers, destination, max_retries, priority, available_at)
   values (v_id, v_queue, aggregate_type, aggregate_id, event_type, payload, payload_bytes, content_type, headers,
     destination, max_retries, coalesce(priority, 0),
-    -- the clock, not now(): the transaction may have begun long ago
+    -- Use the clock instead of now(), because the transaction may have begun long ago.
     case when delay > interval '0' then clock_timestamp() + delay else available_at end)
   on conflict do nothing;
-  get diagnostics v_rows = row_count;
-  return case when v_rows = 1 then v_id end;
+  get diagnostics v_inserted_count = row_count;
+  return case when v_inserted_count = 1 then v_id end;
 end $outbox$;

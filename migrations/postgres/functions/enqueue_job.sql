@@ -1,4 +1,4 @@
--- Enqueues a job that has no ordering key:
+-- Enqueues a job that has no ordering key. Applications call this function:
 --
 --   select outbox_enqueue_job('mail', 'welcome', '{"to": "a@example.org"}');
 --

@@ -1,6 +1,10 @@
--- Internal. Reads the next p_limit rows of a retention scan, and returns those that retention may delete, without locking them.
--- With p_failed, it reads the dead letters after a key and seq. Otherwise it reads the other settled rows from p_settled_at on.
--- The next_ columns are the position of the next call, and are all NULL at the end of the scan.
+-- Internal. Reads the next p_limit rows of a retention scan for outbox_purge_v2. Returns the locations (ctids) of those that
+-- retention may delete, without locking them. These are the rows that failed or were settled before p_before, and that no
+-- unfinished action has selected.
+--
+-- If p_failed is true, it reads the dead letters after the position (p_type, p_id, p_seq), which is an ordering key and a seq.
+-- Otherwise it reads the other settled rows from p_settled_at on. The next_ columns are the position for the next call, and are
+-- all NULL at the end of the scan.
 create or replace function {schema}.outbox_expired_rows_v2(
     p_queue text, p_before timestamptz, p_failed boolean, p_settled_at timestamptz, p_type text, p_id text, p_seq bigint,
     p_limit int, out locations tid[], out rows_read bigint, out next_settled_at timestamptz, out next_type text, out next_id text,

@@ -1,5 +1,9 @@
--- The ids and seqs of FAILED rows: those of p_ids, or all of p_queue, or all. Oldest first beyond p_after; without one the
--- latest to fail come first. A function for its settings: without statistics the planner would read the whole table.
+-- Returns the id and seq of up to p_limit dead letters. p_ids and p_queue select the dead letters, and NULL matches all. Operator
+-- commands call this to list dead letters and to change them in batches.
+--
+-- If p_after is set, the result has the rows with a higher seq, oldest first. Otherwise the most recent failures come first.
+--
+-- This is a function only so that it can have planner settings. Without statistics, the planner would read the whole table.
 create or replace function {schema}.outbox_failed_v1(p_ids uuid[], p_queue text, p_after bigint, p_limit bigint)
   returns table (failed_id uuid, failed_seq bigint) language plpgsql stable
   set search_path = pg_catalog, pg_temp
@@ -7,9 +11,10 @@ create or replace function {schema}.outbox_failed_v1(p_ids uuid[], p_queue text,
 as $outbox$
 begin
   if p_ids is not null then
+    -- OFFSET 0 makes the planner look the rows up by id, instead of scanning all dead letters.
     return query
       select id, seq from (
-        select * from {schema}.outbox_tasks where id = any(p_ids) offset 0) t -- by the ids, not by all that have FAILED
+        select * from {schema}.outbox_tasks where id = any(p_ids) offset 0) t
       where t.failed_at is not null and (p_queue is null or queue = p_queue) and seq > coalesce(p_after, 0)
       order by case when p_after is null then t.failed_at end desc, case when p_after is null then -seq else seq end
       limit p_limit;

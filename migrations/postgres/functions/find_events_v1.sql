@@ -1,4 +1,7 @@
--- The search of earlier releases, which has no text search and no paging. See outbox_find_events_v2.
+-- Compatibility only: current relays do not call this function.
+--
+-- Searches for events for release 43ef3df. It calls outbox_find_events_v2, which describes the parameters and the result, without
+-- a text search and without paging.
 create or replace function {schema}.outbox_find_events_v1(
     p_queue text, p_kind text, p_statuses text[], p_type text, p_key_type text, p_key_id text, p_error text,
     p_since timestamptz, p_until timestamptz, p_window bigint, p_limit bigint)

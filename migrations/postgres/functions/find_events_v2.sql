@@ -1,12 +1,16 @@
--- Returns the latest matching events of one queue and one kind of row: 'ready', 'parked' (delayed, in backoff or
--- behind another event), 'failed' or 'settled' (delivered, discarded or cancelled).
+-- Returns the latest p_limit matching events of one queue and one kind of row, for the searches of operator commands and the web
+-- console. p_kind is 'ready', 'parked' (delayed, in backoff or behind another event), 'failed' or 'settled' (delivered, discarded
+-- or cancelled).
 --
--- A NULL argument matches everything, and an empty p_type matches events without a type. p_text matches an aggregate
--- id or part of a type, and p_id_prefix is an alternative to it. p_before_at and p_before_seq identify the last event
--- of the previous page.
+-- A NULL argument matches everything, and an empty p_type matches events without a type. p_key_type and p_key_id are an ordering
+-- key. p_text matches an aggregate id or part of a type, and p_id_prefix is an alternative to it. p_before_at and p_before_seq
+-- identify the last event of the previous page.
 --
--- No index covers types or errors, so the function scans about p_window rows at most and returns that count in
--- `looked`. If nothing matches, the result is one row with a NULL `place`.
+-- `place` is the row's ctid. `found_at` is the time by which events are sorted, and to which p_since and p_until apply: failed_at
+-- for 'failed' rows, settled_at for 'settled' rows, and otherwise created_at.
+--
+-- No index covers types or errors, so the function scans about p_window rows at most and returns that count in `looked`. If
+-- nothing matches, the result is one row with a NULL `place`.
 create or replace function {schema}.outbox_find_events_v2(
     p_queue text, p_kind text, p_statuses text[], p_type text, p_key_type text, p_key_id text, p_error text,
     p_since timestamptz, p_until timestamptz, p_window bigint, p_limit bigint,
@@ -21,8 +25,8 @@ begin
   return query
     with jobs as materialized (
       select token, job_id from {schema}.outbox_claims where p_kind = 'parked' and queue = p_queue and job_id is not null),
-    seen as materialized (
-      (select ctid cc, id, seq, created_at as at, status, event_type, aggregate_type, aggregate_id, last_error
+    scanned as materialized (
+      (select ctid as row_location, id, seq, created_at as event_time, status, event_type, aggregate_type, aggregate_id, last_error
         from {schema}.outbox_tasks
         where p_kind = 'ready' and queue = p_queue and settled_at is null and available_at is null
         order by seq desc limit p_window)
@@ -53,17 +57,18 @@ begin
         where p_kind = 'settled' and queue = p_queue and settled_at is not null and failed_at is null
           and (p_since is null or settled_at >= p_since) and (p_until is null or settled_at < p_until)
           and (p_before_at is null or settled_at <= p_before_at and (settled_at < p_before_at or seq < p_before_seq))
-        order by settled_at desc limit greatest(p_window, 20000)) s
+        order by settled_at desc limit greatest(p_window, 20000)) settled
         order by settled_at desc fetch first (p_window) rows with ties)),
-    fits as (
-      select cc, at, seq from seen
+    matching as (
+      select row_location, event_time, seq from scanned
       where (p_statuses is null or status::text = any(p_statuses)) and (p_type is null or coalesce(event_type, '') = p_type)
         and (p_key_type is null or aggregate_type = p_key_type and aggregate_id = p_key_id)
         and (p_error is null or strpos(lower(last_error), lower(p_error)) > 0)
-        and (p_since is null or at >= p_since) and (p_until is null or at < p_until)
+        and (p_since is null or event_time >= p_since) and (p_until is null or event_time < p_until)
         and (p_text is null or aggregate_id = p_text or strpos(lower(event_type), lower(p_text)) > 0
           or starts_with(id::text, p_id_prefix))
-        and (p_before_at is null or (at, seq) < (p_before_at, p_before_seq))
-      order by at desc, seq desc limit p_limit)
-    select n, cc, at from (select count(*) n from seen) c left join fits on true;
+        and (p_before_at is null or (event_time, seq) < (p_before_at, p_before_seq))
+      order by event_time desc, seq desc limit p_limit)
+    select scanned_count, row_location, event_time
+    from (select count(*) as scanned_count from scanned) counted left join matching on true;
 end $outbox$;

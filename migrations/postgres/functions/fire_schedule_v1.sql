@@ -1,6 +1,6 @@
--- Advances a schedule to p_tick and enqueues its event. Returns NULL if another process has already reached that tick, and
--- otherwise whether the event was enqueued. It is skipped if p_id is NULL, or if p_skip_overlap is true and the schedule's previous
--- event is unsettled.
+-- Advances the schedule p_name to p_tick and enqueues its event, which gets the id p_id. Relays and workers call this when a tick
+-- is due. Returns NULL if another process has already reached that tick, and otherwise whether the event was enqueued. The event
+-- is skipped if p_id is NULL, or if p_skip_overlap is true and the schedule's previous event is unsettled.
 create or replace function {schema}.outbox_fire_schedule_v1(
     p_name text, p_tick timestamptz, p_skip_overlap boolean, p_id uuid, p_queue text, p_type text, p_payload json, p_headers json)
   returns boolean language plpgsql security definer

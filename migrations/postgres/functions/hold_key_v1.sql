@@ -1,7 +1,13 @@
--- Lets a key wait for a row. The caller holds the queue's lock; p_block_from as the claim returned it, or 0. A released block
--- below stays as it is: followers in between still wait, and the walk stops at this row and makes it the hold.
--- A new block starts at the time when its row began to wait. The caller is about to overwrite available_at, and the age of the
--- oldest event must not restart at a failed attempt.
+-- Blocks the ordering key (p_type, p_id), so that its later events wait for the event p_seq. It creates or updates the key's
+-- block (its row in outbox_blocked_keys), and records the error p_reason there. The settle, split and sweep functions call this
+-- while they hold the lock on the queue's row. p_block_from is the claim's next_block_from, which is the lowest `no` to search,
+-- or 0.
+--
+-- If the key is already unblocked (`released`) at an earlier seq, it stays unblocked, because the parked events between the two
+-- positions still have to be delivered. A later claim's lookup of parked events stops at p_seq, and makes it the blocking event.
+--
+-- The `since` of a new block is the time at which the event began to wait. The caller is about to overwrite the event's
+-- available_at, and the age of the oldest event must not restart at a failed attempt.
 create or replace function {schema}.outbox_hold_key_v1(
     p_queue text, p_block_from bigint, p_type text, p_id text, p_seq bigint, p_reason text)
   returns void language plpgsql
@@ -11,7 +17,8 @@ begin
   update {schema}.outbox_blocked_keys set
     hold_after = least(hold_after, p_seq), released = released and hold_after < p_seq,
     follow_from = least(follow_from, p_seq), reason = p_reason
-  where ctid = ( -- The key's block is its newest, so this skips the dead versions of earlier ones.
+  -- The key's current block has its highest `no`, so the descending scan skips the dead versions of earlier blocks.
+  where ctid = (
     select ctid from {schema}.outbox_blocked_keys
     where queue = p_queue and aggregate_type = p_type and aggregate_id = p_id and no >= p_block_from order by no desc limit 1);
   if not found then

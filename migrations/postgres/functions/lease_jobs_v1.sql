@@ -1,4 +1,7 @@
--- The released signature of outbox_lease_jobs_v2.
+-- Compatibility only: current relays do not call this function.
+--
+-- Leases jobs for relays and workers of release 722e7b8. It calls outbox_lease_jobs_v2, which describes the parameters and the
+-- result, with a p_block_from of 0.
 create or replace function {schema}.outbox_lease_jobs_v1(
     p_queue text, p_token bigint, p_relay text, p_rows tid[], p_workers text[], p_leases_ms bigint[], p_ordered boolean,
     p_keep boolean)
@@ -8,7 +11,8 @@ create or replace function {schema}.outbox_lease_jobs_v1(
     event_destination text, event_created_at timestamptz, event_retry_count int, event_max_retries int,
     event_lost_count int, event_priority smallint, event_is_hold boolean, job_token bigint, due_at timestamptz)
   language sql
-  set work_mem = '32MB' -- the result would spill to disk beyond it
+  -- A result that exceeds work_mem would spill to disk.
+  set work_mem = '32MB'
 as $outbox$
   select * from {schema}.outbox_lease_jobs_v2(p_queue, p_token, p_relay, p_rows, p_workers, p_leases_ms, p_ordered, p_keep, 0);
 $outbox$;

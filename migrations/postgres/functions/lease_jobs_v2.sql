@@ -1,5 +1,10 @@
--- Internal. Leases the rows that a claim function has just selected in this transaction. Row n gets a claim of its own, with the
--- token p_token + n, the worker p_workers[n] and the lease p_leases_ms[n]. p_block_from is the claim's next_block_from.
+-- Internal. Leases the rows p_rows as jobs, and returns them. A relay or worker process calls this for the rows that a claim
+-- function has just selected in the same transaction. Row n gets a claim of its own, with the token p_token + n, the worker
+-- p_workers[n] and the lease p_leases_ms[n].
+--
+-- p_ordered is true for an ordered queue, where a job gives its key a block (a row in outbox_blocked_keys). p_keep is true if an
+-- ack keeps the row instead of deleting it. p_block_from is the claim's next_block_from, which is the lowest `no` to search in
+-- that table.
 --
 -- A running job looks like a retry that is due when its lease ends. Claims therefore do not scan it, and its key waits for it.
 --
@@ -19,47 +24,48 @@ create or replace function {schema}.outbox_lease_jobs_v2(
   set enable_mergejoin = off set enable_hashjoin = off set jit = off
   set work_mem = '32MB'
 as $outbox$
-declare v_now timestamptz := clock_timestamp(); v_leased int;
+declare v_now timestamptz := clock_timestamp(); v_leased_count int;
 begin
   if p_rows = '{}' then return; end if;
   perform {schema}.outbox_require_flush_v1();
   return query
     with job as materialized (
-      select cc, p_token + n as token, worker, lease_ms, v_now + lease_ms * interval '1 ms' as lease_until, t.*
-      from unnest(p_rows, p_workers, p_leases_ms) with ordinality x(cc, worker, lease_ms, n), lateral (
+      select row_location, p_token + job_number as token, worker, lease_ms,
+        v_now + lease_ms * interval '1 ms' as lease_until, t.*
+      from unnest(p_rows, p_workers, p_leases_ms) with ordinality selected(row_location, worker, lease_ms, job_number), lateral (
         select id, seq, aggregate_type as key_type, aggregate_id as key_id,
-          case when isfinite(available_at) then available_at else created_at end as due,
+          case when isfinite(available_at) then available_at else created_at end as became_due_at,
           -- A job without a key blocks nothing. After a retry or a manual change it has a block, which its ack must remove.
-          p_ordered and (aggregate_type <> 'outbox-job' or available_at is not null) as keyed
-        from {schema}.outbox_tasks where ctid = cc offset 0) t),
+          p_ordered and (aggregate_type <> 'outbox-job' or available_at is not null) as blocks_key
+        from {schema}.outbox_tasks where ctid = row_location offset 0) t),
     claims as (
       insert into {schema}.outbox_claims (token, queue, relay, claimed_at, lease_until, task_count, seq_from, seq_to,
         job_id, worker, lease_ms, keep, key_type, key_id)
       select token, p_queue, p_relay, v_now, lease_until, 1, seq, seq,
-        id, worker, lease_ms, p_keep, case when keyed then key_type end, case when keyed then key_id end
+        id, worker, lease_ms, p_keep, case when blocks_key then key_type end, case when blocks_key then key_id end
       from job),
-    keys as materialized (
+    job_keys as materialized (
       select key_type, key_id, seq, (select ctid from {schema}.outbox_blocked_keys
         where queue = p_queue and aggregate_type = key_type and aggregate_id = key_id and no >= p_block_from
-        order by no desc limit 1) as block
-      from job where keyed),
+        order by no desc limit 1) as block_location
+      from job where blocks_key),
     -- Claims visit unblocked keys in the order of `no`, so a new number makes the keys take turns.
     moved_blocks as (
       update {schema}.outbox_blocked_keys b set hold_after = seq, follow_from = seq, released = false, no = default,
         -- Claims search for the key's running job from this time on, so it must not be later even if the clock was set back.
         since = case when hold_after = seq then least(since, v_now) else v_now end
-      from keys where b.ctid = block),
+      from job_keys where b.ctid = block_location),
     new_blocks as (
       insert into {schema}.outbox_blocked_keys (queue, aggregate_type, aggregate_id, hold_after, follow_from, reason, since)
-      select p_queue, key_type, key_id, seq, seq, 'no answer yet', v_now from keys where block is null)
+      select p_queue, key_type, key_id, seq, seq, 'no answer yet', v_now from job_keys where block_location is null)
     update {schema}.outbox_tasks t set status = 'PROCESSING', claim_token = token, available_at = lease_until,
       last_error = coalesce(last_error, 'no answer yet'), held_since = null, updated_at = v_now
-    from job where t.ctid = cc and status = 'PENDING' and queue = p_queue
+    from job where t.ctid = row_location and status = 'PENDING' and queue = p_queue
     returning t.seq, t.ctid, t.id, aggregate_type, aggregate_id, event_type, payload, payload_bytes, content_type, headers,
-      destination, created_at, retry_count, max_retries, lost_count, priority, keyed, token, due;
-  get diagnostics v_leased = row_count;
-  if v_leased <> cardinality(p_rows) then
-    raise exception 'rows changed during the claim: could lease only % of % jobs', v_leased, cardinality(p_rows)
+      destination, created_at, retry_count, max_retries, lost_count, priority, blocks_key, token, became_due_at;
+  get diagnostics v_leased_count = row_count;
+  if v_leased_count <> cardinality(p_rows) then
+    raise exception 'rows changed during the claim: could lease only % of % jobs', v_leased_count, cardinality(p_rows)
       using errcode = '40001';
   end if;
 end $outbox$;

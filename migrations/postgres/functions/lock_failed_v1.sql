@@ -1,4 +1,7 @@
--- Begins what operators of the first release do to the FAILED rows among p_ids.
+-- Compatibility only: current relays do not call this function.
+--
+-- Locks the queues of the dead letters that p_ids and p_queue select, where NULL matches all. The functions of release b04bd5a
+-- called this before they retried or discarded dead letters. See outbox_lock_events_v1.
 create or replace function {schema}.outbox_lock_failed_v1(p_ids uuid[], p_queue text) returns void language sql
   set search_path = pg_catalog, pg_temp
 as $outbox$

@@ -1,9 +1,12 @@
--- Internal. Locks a job's claim and row without waiting. job_status is one of:
---   ok         the job is running. row_ctid is NULL if another transaction has locked the row.
---   cancelled  the claim exists, but the row has been changed or deleted manually
---   busy       another transaction has locked the claim
---   lost       there is no such claim
--- The caller pins the plans.
+-- Internal. Locks a job's claim and row without waiting, for outbox_heartbeat_job_v1 and outbox_settle_job_v1. job_status is one
+-- of:
+--
+--   ok         The job is running. row_ctid is NULL if another transaction has locked the row.
+--   cancelled  The claim exists, but the row has been changed or deleted manually.
+--   busy       Another transaction has locked the claim.
+--   lost       There is no such claim.
+--
+-- The function has no planner settings of its own, and relies on those of its caller.
 create or replace function {schema}.outbox_lock_job_v1(
     p_id uuid, p_token bigint, out job_status text, out claim {schema}.outbox_claims, out row_ctid tid)
   language plpgsql

@@ -1,5 +1,9 @@
--- Whether a row that could go lies before the place where a claimer's scans start. Under a pinned snapshot this reads every
--- entry that vacuum may not remove, so it is asked without the queue's lock; a claim goes back only where it says yes.
+-- Returns whether a relay's scan cursor may have skipped work in an ordered queue: a PENDING row that is ready with a seq below
+-- p_from, one that was due before p_due_from, or a manual change that no claim has processed. Relays call this for their periodic
+-- safety scan. Only if it returns true does the next claim scan the queue from the beginning.
+--
+-- While an old snapshot is open, this check reads every dead index entry that vacuum cannot remove. It therefore runs separately
+-- from the claim, without the queue lock.
 create or replace function {schema}.outbox_look_back_v1(p_queue text, p_from bigint, p_due_from timestamptz) returns boolean
   language plpgsql stable
   set search_path = pg_catalog, pg_temp

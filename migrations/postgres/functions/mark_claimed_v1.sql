@@ -1,4 +1,7 @@
--- Internal. Marks the rows of a new claim as PROCESSING, and returns their new locations. The caller pins the plans.
+-- Internal. Marks the rows of a new claim as PROCESSING, and returns their new locations (ctids). The claim functions call this
+-- when the relay will read the events after the commit. Raises SQLSTATE 40001 if a row has changed since it was selected.
+--
+-- The function has no planner settings of its own, and relies on those of its caller.
 create or replace function {schema}.outbox_mark_claimed_v1(p_queue text, p_token bigint, p_rows tid[]) returns tid[]
   language plpgsql
 as $outbox$

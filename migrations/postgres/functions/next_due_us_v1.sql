@@ -1,4 +1,5 @@
--- Microseconds until the next row of the queue is due, for a claim that has found none.
+-- Returns the number of microseconds until the queue's next delayed, retried or snoozed row is due, or NULL if there is no such
+-- row. The claim functions call this when they find nothing to claim, so that the relay knows how long it can sleep.
 create or replace function {schema}.outbox_next_due_us_v1(p_queue text) returns bigint language plpgsql
 as $outbox$
 begin

@@ -1,4 +1,5 @@
--- Deletes the attempt history of a deleted event. It runs with the owner's privileges, because relays need none for that table.
+-- Deletes the attempt history of a deleted event. The trigger outbox_on_delete calls this for rows of outbox_tasks that have a
+-- last_error. It runs with the owner's privileges, because relays need none for outbox_tries.
 create or replace function {schema}.outbox_on_delete() returns trigger language plpgsql security definer
   set search_path = pg_catalog, pg_temp set enable_seqscan = off
 as $outbox$

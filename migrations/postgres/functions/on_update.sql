@@ -1,5 +1,6 @@
--- Completes a plain SQL update of a row's status, queue or key, and records the keys that the row left and entered for the next
--- claim. It runs twice for an update that fires both triggers.
+-- Completes a plain SQL update of a row's status, queue or key, by making the row's other columns consistent with it. It also
+-- lists the keys that the row left and entered in outbox_changed_keys, for the next claim to process, and wakes sleeping relays.
+-- The triggers outbox_put_back and outbox_moved call this function, so it runs twice for an update that fires both.
 create or replace function {schema}.outbox_on_update() returns trigger language plpgsql security definer
   set search_path = pg_catalog, pg_temp
   set plan_cache_mode = force_generic_plan set enable_seqscan = off set enable_bitmapscan = off set jit = off
@@ -22,8 +23,8 @@ begin
     where {schema}.outbox_affects_block_v1(old.failed_at, old.settled_at, old.available_at, old.last_error)
     union all
     select queue, aggregate_type, aggregate_id, seq from {schema}.outbox_tasks
-    where id = new.id and {schema}.outbox_affects_block_v1(failed_at, settled_at, available_at, last_error) is true) k
-  where (select ordered from {schema}.outbox_queues q where q.queue = k.queue) is not false;
+    where id = new.id and {schema}.outbox_affects_block_v1(failed_at, settled_at, available_at, last_error) is true) changed_key
+  where (select ordered from {schema}.outbox_queues q where q.queue = changed_key.queue) is not false;
 
   if found or new.status in ('PENDING', 'PROCESSING') then
     perform pg_notify('outbox_wake_up', hashtextextended(old.queue, tg_relid::bigint)::text),

@@ -1,6 +1,9 @@
--- Bytes of a payload as it is delivered. The columns are stored uncompressed, so that their size is known without a look at
--- the payload; only what was copied from another table as it lay there may be compressed. One expression, which the planner
--- puts in place of the call. PostgreSQL 13 cannot tell: there the stored size has to do.
+-- Returns the size in bytes of a payload as it is delivered. Claims use this to limit the size of a batch and of their result.
+-- The body is a single expression, so that the planner inlines it.
+--
+-- The payload columns are stored uncompressed, so their size is known without reading the payload. Only a value that was copied
+-- from another table in its stored form may be compressed, and it is then measured as text. PostgreSQL 13 cannot report whether a
+-- value is compressed, so it gets a definition that always uses the stored size.
 do $outbox$
 begin
   execute format('create or replace function %I.outbox_payload_size_v1(payload json, payload_bytes bytea) returns bigint

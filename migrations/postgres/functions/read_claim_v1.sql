@@ -1,6 +1,9 @@
--- Internal. Returns the events of a committed claim, in any order, and locks no row. p_rows are the locations that the claim
--- returned. Rows that have moved since are missing from the result. If p_rows is NULL, the rows are searched for instead.
--- p_block_from is the claim's next_block_from, or NULL if none of its events blocks a key.
+-- Internal. Returns the events of a committed claim, in any order, and locks no row. A relay calls this if a claim was too large
+-- to return its events directly.
+--
+-- p_rows are the locations (ctids) that the claim returned. Rows that have moved since then are missing from the result. If
+-- p_rows is NULL, the function searches for the rows instead. p_block_from is the claim's next_block_from, or NULL if none of its
+-- events blocks a key. event_is_hold is true for an event that is blocking its key.
 create or replace function {schema}.outbox_read_claim_v1(p_token bigint, p_rows tid[], p_block_from bigint)
   returns table (
     event_seq bigint, event_ctid tid, event_id uuid, event_aggregate_type text, event_aggregate_id text,

@@ -1,4 +1,6 @@
--- The deliveries that these events had before they were replayed.
+-- Returns the deliveries that these events had before they were replayed, each with the number of the action that replayed it.
+-- Operator commands show them in an event's history, and outbox_change_events_v1 restores the latest one when it cancels a
+-- replay.
 create or replace function {schema}.outbox_replayed_events_v1(p_ids uuid[])
   returns table (id uuid, action bigint, delivered_at timestamptz, receipt text) language sql stable security definer
   set search_path = pg_catalog, pg_temp set enable_seqscan = off set jit = off

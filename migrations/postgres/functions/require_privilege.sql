@@ -1,6 +1,7 @@
--- Called first by the SECURITY DEFINER functions that keep the audit log, the attempts and the relay heartbeats. EXECUTE alone
--- proves nothing: read-only roles have it, and default privileges may give it to every role. Reading therefore requires SELECT on
--- outbox_tasks, and writing requires UPDATE.
+-- Raises an error unless the calling role has the privilege p_privilege on outbox_tasks. SECURITY DEFINER functions call this
+-- first, such as those that keep the audit log, the attempts and the relay heartbeats. EXECUTE alone proves nothing: read-only
+-- roles have it, and default privileges may give it to every role. Reading therefore requires SELECT on outbox_tasks, and writing
+-- requires UPDATE.
 create or replace function {schema}.outbox_require_privilege(p_privilege text) returns void language plpgsql stable
   set search_path = pg_catalog, pg_temp
 as $outbox$

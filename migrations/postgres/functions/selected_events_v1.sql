@@ -1,4 +1,5 @@
--- The events that an unfinished action has yet to change, in the order in which it will change them.
+-- Returns the events that an unfinished bulk action has yet to change, in the order in which it will change them. `target` is the
+-- queue to move the event to, if any. Operator commands call this function.
 create or replace function {schema}.outbox_selected_events_v1(p_action bigint) returns table (id uuid, target text)
   language sql stable security definer
   set search_path = pg_catalog, pg_temp

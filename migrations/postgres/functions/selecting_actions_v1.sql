@@ -1,5 +1,8 @@
--- Internal. The unfinished actions that have yet to change an event. The rule for reused ids is that of outbox_recorded_id_v1.
--- Retention calls this for every row, so it has no settings, which would stop PostgreSQL from inlining it.
+-- Internal. Returns the unfinished bulk actions that have yet to change the event with this id, seq and created_at. Retention
+-- must keep such an event. The rule for reused ids is that of outbox_recorded_id_v1.
+--
+-- outbox_expired_rows_v1 and outbox_expired_rows_v2 call this for every row. It therefore has no SET clauses, which would stop
+-- PostgreSQL from inlining it.
 create or replace function {schema}.outbox_selecting_actions_v1(p_id uuid, p_seq bigint, p_created_at timestamptz)
   returns table (action bigint) language sql stable
 as $outbox$

@@ -1,7 +1,11 @@
--- Changes the state of an unfinished action, and the hold on its queues. Returns false if the action can no longer be resumed, or if
--- p_expected_runner is set and another process has taken over.
+-- Changes the state of an unfinished bulk action. Operator commands and the web console call this to renew, resume, stop or
+-- finish an action. Returns false if the action can no longer be resumed, or if p_expected_runner is set and another process has
+-- taken over. A runner is the fencing token of the process that works on the action.
 --
--- With the state 'running', p_runner gets or renews the lease. A NULL p_runner ends the action permanently and deletes its selection.
+-- With the state 'running', p_runner gets or renews the lease. A NULL p_runner ends the action permanently and deletes its
+-- selection.
+--
+-- A running cancel suspends claims from its queues until the end of its lease, so the function also updates their held_until.
 create or replace function {schema}.outbox_set_action_state_v1(
     p_action bigint, p_expected_runner bigint, p_runner bigint, p_state text, p_error text, p_lease_ms bigint)
   returns boolean language plpgsql security definer
@@ -18,7 +22,7 @@ begin
   if not found then return false; end if;
   if p_runner is null then delete from {schema}.outbox_action_selection where action = p_action; end if;
   if v_queues is not null then
-    -- A queue that no relay has served yet may be unknown.
+    -- A queue that no relay has served yet may have no row.
     insert into {schema}.outbox_queues (queue) select * from unnest(v_queues) on conflict do nothing;
     perform from {schema}.outbox_queues where queue = any(v_queues) order by queue for update;
     update {schema}.outbox_queues q set held_until = (

@@ -1,4 +1,6 @@
--- Internal. Records how a queue is claimed, which tells outbox_on_update whether to park rows, and adapts the rows that wait.
+-- Internal. Records whether a queue is ordered, which tells outbox_on_update whether to park rows. It also adapts the waiting
+-- rows and the blocks of their keys (the rows in outbox_blocked_keys) to that ordering. The claim functions call this when the
+-- recorded ordering differs from theirs, and during the safety scan of an unordered queue.
 create or replace function {schema}.outbox_set_ordering_v1(p_queue text, p_ordered boolean) returns void
   language plpgsql security definer
   set search_path = pg_catalog, pg_temp
@@ -32,6 +34,7 @@ begin
         where b.queue = p_queue and b.aggregate_type = t.aggregate_type and b.aggregate_id = t.aggregate_id limit 1) is not true
     group by 2, 3 order by 4;
   else
+    -- An unordered queue has no blocked keys, so make its parked rows due.
     delete from {schema}.outbox_changed_keys where queue = p_queue;
     delete from {schema}.outbox_blocked_keys where queue = p_queue;
     update {schema}.outbox_tasks set available_at = clock_timestamp(), updated_at = now()

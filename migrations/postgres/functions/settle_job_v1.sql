@@ -1,4 +1,6 @@
--- Internal. Settles the claim of one job without waiting for its locks. Returns a status of outbox_lock_job_v1.
+-- Internal. Settles the claim of one job without waiting for its locks, and returns a job_status of outbox_lock_job_v1. A relay
+-- or worker process calls this with the job's id and claim token. outbox_settle_v2 describes the other parameters.
+--
 -- p_kind is R (retry), H (snooze), F (dead letter), Q (requeue), or A for an ack that outbox_ack_jobs_v1 has skipped.
 create or replace function {schema}.outbox_settle_job_v1(
     p_id uuid, p_token bigint, p_ordered boolean, p_failed_blocks boolean, p_kind text, p_delay_ms bigint, p_error text)
@@ -13,6 +15,7 @@ declare
   v_cancelled boolean := v_job.job_status = 'cancelled';
   v_rows tid[] := array_remove(array[v_job.row_ctid], null);
 begin
+  -- A repeated ack succeeds. It is recognised by the claim token, which an acked row keeps.
   if v_job.job_status = 'lost' and p_kind = 'A'
       and (select status from {schema}.outbox_tasks where id = p_id and claim_token = p_token) = 'PUBLISHED' then
     return 'ok';

@@ -1,7 +1,13 @@
--- Makes a claim of their own, p_apart, of those rows of a claim that have no answer yet, so that the others can be settled. They
--- leave the ready rows: each later claim would begin to look at them, and read all that was delivered since. In an ordered queue
--- their keys wait for them as for rows that are retried. p_block_from as the claim returned it. Returns where each row lies; none
--- when the claim is gone: another owner has the rows.
+-- Compatibility only: current relays do not call this function.
+--
+-- Moves the events p_ids, which the sink has not acknowledged yet, from the claim p_token to a new claim with the token p_apart,
+-- so that the other events can be settled. Relays of release 43ef3df call this, and so does Store::split in the Rust API. Current
+-- relays use outbox_settle_part_v1. Returns the new location (ctid) of each moved row. Returns no rows if the claim no longer
+-- exists, in which case another relay may own the events.
+--
+-- The moved rows get an available_at, so that they no longer count as ready rows. Otherwise every later claim would start its
+-- scan at them, and read past all the rows that were delivered since. In an ordered queue, they block their keys as retried
+-- events do. p_block_from is the claim's next_block_from, which is the lowest `no` to search in outbox_blocked_keys.
 create or replace function {schema}.outbox_split_v1(
     p_queue text, p_token bigint, p_apart bigint, p_ids uuid[], p_ordered boolean, p_block_from bigint)
   returns table (event_id uuid, event_ctid tid) language plpgsql
@@ -10,8 +16,9 @@ create or replace function {schema}.outbox_split_v1(
   set enable_mergejoin = off set enable_hashjoin = off set jit = off
 as $outbox$
 begin
-  perform set_config('synchronous_commit', 'off', true); -- as an attribute of the function it would do nothing
-  -- Whoever takes the claim apart meanwhile finds all rows in one of the two.
+  -- Commit asynchronously. A SET clause on the function would have no effect, because it is reverted before the commit.
+  perform set_config('synchronous_commit', 'off', true);
+  -- This update locks the claim, so a concurrent sweep finds every row in one of the two claims.
   update {schema}.outbox_claims set task_count = task_count - cardinality(p_ids) where token = p_token;
   if not found then return; end if;
   insert into {schema}.outbox_claims (token, queue, relay, claimed_at, lease_until, task_count, seq_from, seq_to)

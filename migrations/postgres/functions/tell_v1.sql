@@ -1,4 +1,5 @@
--- Writes down how a relay is.
+-- Stores the heartbeat of a relay or worker in outbox_relays. Each process calls this periodically. p_started is its start time,
+-- p_stops is true if it is shutting down, and p_report is its status as JSON.
 create or replace function {schema}.outbox_tell_v1(
     p_relay text, p_version text, p_host text, p_started timestamptz, p_stops boolean, p_report text)
   returns void language sql security definer

@@ -1,20 +1,28 @@
--- Internal. The one way for existing rows to enter or leave a queue, used by operator commands and by the trigger for plain SQL.
--- Gives the rows this status and makes the other columns agree. A NULL p_queue or p_settled_at keeps the row's own. A FAILED row
--- is a dead letter unless p_receipt is 'cancelled' or 'discarded'.
--- The caller pins the plans, and has the keys' blocks rebuilt afterwards.
+-- Internal. Gives the rows at the locations p_rows a new status, and makes their other columns consistent with it. This is the
+-- only way for existing rows to enter or leave a queue. Operator commands use it through outbox_change_events_v1, and plain SQL
+-- updates through outbox_on_update. The caller must then make sure that outbox_rebuild_blocks_v1 is called for the rows' keys.
+--
+-- A NULL p_queue or p_settled_at keeps the row's own value. A FAILED row is a dead letter unless p_receipt is 'cancelled' or
+-- 'discarded'. For rows that become PENDING, p_reset_counts resets retry_count and lost_count, and p_keep_backoff keeps a future
+-- available_at even if the row has an error.
+--
+-- The function has no planner settings of its own, and relies on those of its caller.
 create or replace function {schema}.outbox_transition_v1(
     p_rows tid[], p_status {schema}.outbox_status, p_queue text, p_receipt text, p_reset_counts boolean, p_settled_at timestamptz,
     p_keep_backoff boolean default false)
   returns void language plpgsql
 as $outbox$
 declare
-  -- The clock, not now(): relays watch a transaction from when it has its id, which is after it began.
+  -- Use the clock instead of now(), which is the start of the transaction. A relay's scan cursor tracks a transaction only from
+  -- when it has an id, and may have moved past the start time by then.
   v_now timestamptz := clock_timestamp();
-  v_given_up boolean := coalesce(p_receipt in ('cancelled', 'discarded'), false);
+  v_is_cancelled_or_discarded boolean := coalesce(p_receipt in ('cancelled', 'discarded'), false);
+  -- The triggers for manual changes do not fire while this setting is on.
   v_triggers_off text := set_config('outbox.in_transition', 'on', true);
 begin
   if p_status in ('PENDING', 'PROCESSING') then
-    -- A row in flight is taken out of its claim. A delayed row keeps its time.
+    -- A row in flight is taken out of its claim. A delayed row keeps its time. In an ordered queue, other rows are parked
+    -- (available_at is infinity), so that they cannot overtake earlier events with the same key.
     update {schema}.outbox_tasks t set status = 'PENDING', queue = coalesce(p_queue, queue),
       available_at = case
         when (last_error is null or p_keep_backoff) and isfinite(available_at) and available_at > v_now then available_at
@@ -33,8 +41,8 @@ begin
       -- A delayed row keeps its time, because it may be restored.
       available_at = case when last_error is null and isfinite(available_at) and available_at > v_now then available_at end,
       settled_at = coalesce(p_settled_at, settled_at, now()),
-      failed_at = case when p_status = 'FAILED' and not v_given_up then coalesce(failed_at, now()) end,
-      receipt = case when p_status = 'FAILED' or not v_given_up then p_receipt end,
+      failed_at = case when p_status = 'FAILED' and not v_is_cancelled_or_discarded then coalesce(failed_at, now()) end,
+      receipt = case when p_status = 'FAILED' or not v_is_cancelled_or_discarded then p_receipt end,
       claim_token = null, held_since = null, updated_at = now()
     where ctid = any(p_rows);
   end if;

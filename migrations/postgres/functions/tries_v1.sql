@@ -1,4 +1,6 @@
--- Refusals that were charged to an event since a time: not those of one that had its number before the table was emptied.
+-- Returns the failed delivery attempts of the event p_seq, oldest first, for the event's history in operator commands and the web
+-- console. Attempts before p_since are left out, because they may belong to an event that had the same seq before the table was
+-- truncated.
 create or replace function {schema}.outbox_tries_v1(p_seq bigint, p_since timestamptz) returns table (at timestamptz, error text)
   language sql stable security definer
   set search_path = pg_catalog, pg_temp
