@@ -25,7 +25,7 @@ selected as materialized (
 select outcome, next_from, next_due_from, pg_catalog.array_send(next_watch) as next_watch, next_watch_from,
   next_watch_due_from, next_block_from, next_due_us, made_at, missed,
   null::bigint as held_rows, pg_catalog.pg_postmaster_start_time() as server_started, file as table_file, job_tokens, waited_seconds,
-  -- Reading the jobs waits for the flush, without the queue lock.
+  -- Commit asynchronously. The statement that reads the jobs waits for the flush instead, without holding the queue lock.
   pg_catalog.set_config('synchronous_commit', 'off', true)
 -- The LIMIT keeps the estimated cost below the threshold for JIT, which stays enabled behind a pooler.
 from (select * from selected where outcome is not null limit 1) summary, lateral (

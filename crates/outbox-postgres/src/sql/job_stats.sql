@@ -34,7 +34,8 @@ select
     where not $3 or coalesce(
       (select false from {schema}.outbox_claims
         where queue = /*unescape*/($1) and key_type = d.aggregate_type and key_id = d.aggregate_id),
-      -- After outbox_ack, a block outlives its job until the next claim, so check that the job still blocks.
+      -- After outbox_ack, the key's row in outbox_blocked_keys remains until the next claim, so check that the job still blocks
+      -- the key.
       (select false from {schema}.outbox_blocked_keys b, lateral (
           select from {schema}.outbox_tasks t
           where t.queue = b.queue and t.aggregate_type = b.aggregate_type and t.aggregate_id = b.aggregate_id

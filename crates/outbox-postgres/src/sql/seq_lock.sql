@@ -1,4 +1,4 @@
--- Blocks inserts until the transaction ends. Otherwise a producer could draw a seq between reading and setting the
+-- Blocks inserts until the transaction ends. Otherwise a producer could be assigned a seq between reading and setting the
 -- sequence, and setval would move the sequence backwards.
 do $outbox$
 begin
