@@ -2,8 +2,8 @@
 //!
 //! Claiming a batch takes one autocommit statement, and settling it takes another. The rows of a large claim are
 //! read in between. Each statement calls a database function. The migrations install these functions. The function
-//! names include a version, so that old and new relays can run side by side. `docs/state-machine.md` describes the
-//! protocol.
+//! names include a version, so that old and new relays can run side by side.
+//! `docs/internals/claim-protocol.md` describes the protocol.
 
 mod admin;
 mod adopt_schema;

@@ -1,4 +1,4 @@
-//! The limits that all processes of a queue share. See "Limits" in `docs/state-machine.md`.
+//! The limits that all processes of a queue share. See "Limits" in `docs/internals/claim-protocol.md`.
 
 use std::fmt;
 use std::str::FromStr;

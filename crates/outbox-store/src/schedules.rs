@@ -1,4 +1,4 @@
-//! The database side of cron schedules. See "Schedules" in `docs/state-machine.md`.
+//! The database side of cron schedules. See "Schedules" in `docs/internals/claim-protocol.md`.
 
 use std::collections::BTreeMap;
 
