@@ -1,12 +1,12 @@
-# See it work: a relay on a temporary SQLite file with a demonstration event every second.
+# Run the demo: a relay on a temporary SQLite file, which delivers a sample event every second.
 dev:
-    cargo run -- dev
+    cargo dev
 
-# Every check and every test; `just test --long` for the long runs too.
+# Run all checks and tests. `just test --long` adds the long runs.
 test *args:
     scripts/test {{ args }}
 
-# What CI refuses before it tests.
+# Check the formatting, the lints and the documentation, as CI does.
 lint:
     cargo fmt --all --check
     cargo clippy --workspace --all-targets -- -D warnings
@@ -15,6 +15,6 @@ lint:
 fmt:
     cargo fmt --all
 
-# Licences, sources and known faults of all dependencies, by deny.toml; `cargo install --locked cargo-deny` once.
+# Check the dependencies' licences, sources and advisories against deny.toml. Needs `cargo install --locked cargo-deny`.
 deny:
     cargo deny check
