@@ -1,6 +1,6 @@
-# PostgreSQL, Apache Kafka and the relay between them, to try things out. From the root of the repository:
+# A trial setup with PostgreSQL, Apache Kafka and the relay. Run this in the repository root:
 #   docker compose -f deploy/compose/compose.yaml up --build
-# One Kafka node and a password in plain sight: see docs/deploy.md before it is more than a trial.
+# It has a single Kafka node and a hard-coded password, so do not use it in production. See docs/deploy.md.
 x-relay: &relay
   image: outbox
   environment:
@@ -21,7 +21,7 @@ services:
     volumes:
       - postgres:/var/lib/postgresql
     healthcheck:
-      # By TCP: while the database is being made, the server listens on its socket only.
+      # Connect over TCP, because the server already listens on its Unix socket while the database is being created.
       test: ["CMD", "pg_isready", "--host=127.0.0.1", "--username=outbox", "--dbname=outbox"]
       interval: 2s
       retries: 30
@@ -65,7 +65,7 @@ services:
   relay:
     <<: *relay
     restart: unless-stopped
-    # More than relay.shutdown_grace: what is in flight is settled or released before the end.
+    # This must exceed relay.shutdown_grace, so that the relay can settle or requeue its events in flight.
     stop_grace_period: 15s
     ports:
       - "127.0.0.1:9464:9464"

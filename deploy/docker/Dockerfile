@@ -1,5 +1,5 @@
 # syntax=docker/dockerfile:1
-# From the root of the repository:
+# Run this in the repository root:
 #   docker build -f deploy/docker/Dockerfile -t outbox .
 ARG RUST=1.95.0
 ARG DEBIAN=bookworm
@@ -7,11 +7,12 @@ ARG DEBIAN=bookworm
 ARG FEATURES=
 
 FROM rust:${RUST}-slim-${DEBIAN} AS build
-# librdkafka, zlib, zstd and SQLite are C and C++; OpenSSL, for Kafka's TLS, is configured by Perl; libsasl2 is for Kerberos.
+# librdkafka, zlib, zstd and SQLite need C and C++ compilers. Building OpenSSL for Kafka's TLS needs Perl.
+# Kerberos needs libsasl2.
 RUN apt-get update \
  && apt-get install -y --no-install-recommends g++ libsasl2-dev make perl pkg-config zlib1g-dev \
  && rm -rf /var/lib/apt/lists/*
-# The image has this toolchain; what rust-toolchain.toml adds to it is for development.
+# Use the base image's toolchain, because the extra components in rust-toolchain.toml are only for development.
 ARG RUST
 ENV RUSTUP_TOOLCHAIN=${RUST} \
     CARGO_PROFILE_RELEASE_STRIP=symbols
@@ -34,7 +35,7 @@ RUN case "${FEATURES}" in *kerberos*) kerberos="krb5-user libsasl2-modules-gssap
  && useradd --system --uid 10001 --user-group --create-home --home-dir /var/lib/outbox --shell /usr/sbin/nologin outbox
 COPY --from=build /usr/local/bin/outbox /usr/local/bin/outbox
 COPY --chmod=755 deploy/docker/healthcheck /usr/local/bin/outbox-healthcheck
-# The environment overrides the file: probes and metrics must be reachable from outside the container, by IPv4 and IPv6.
+# Override the configuration file, so that probes and metrics are reachable from outside the container over IPv4 and IPv6.
 ENV OUTBOX_HTTP__LISTEN=[::]:9464 \
     OUTBOX_LOG=json
 USER 10001:10001
