@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use outbox_runtime::process::database_errors::DatabaseErrors;
 use outbox_sinks::ErrorKind;
 use outbox_store::StoreError;
 use serde::Serialize;
 use time::OffsetDateTime;
 use tokio::sync::Notify;
 
-use crate::database_errors::DatabaseErrors;
 use crate::status_report::DatabaseErrorReport;
 
 /// The minimum time between log messages about the same ongoing problem.

@@ -13,7 +13,7 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
-use outbox_worker::internal::status::without_removed_series;
+use outbox_runtime::process::status::without_removed_series;
 use rustix::io::Errno;
 use serde::Serialize;
 use tokio::net::TcpListener;

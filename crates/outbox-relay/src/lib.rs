@@ -20,7 +20,6 @@ mod command;
 mod compat;
 pub mod config;
 mod console;
-mod database_errors;
 mod debezium;
 pub mod health;
 mod hints;

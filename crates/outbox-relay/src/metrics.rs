@@ -5,9 +5,9 @@ use std::time::Duration;
 use metrics::{
     Counter, Histogram, Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram,
 };
+use outbox_runtime::process::status::REMOVED;
+pub(crate) use outbox_runtime::process::status::store_up;
 use outbox_sinks::classify::FailureClass;
-use outbox_worker::internal::status::REMOVED;
-pub(crate) use outbox_worker::internal::status::store_up;
 
 #[derive(Clone, Copy, Debug)]
 enum Kind {

@@ -1,8 +1,8 @@
 //! The status that each heartbeat stores for the CLI and the web console. Worker processes write it too, so
-//! `outbox-worker` defines the types.
+//! `outbox-runtime` defines the types.
 
+pub(crate) use outbox_runtime::process::status::*;
 use outbox_sinks::ErrorKind;
-pub(crate) use outbox_worker::internal::status::*;
 
 /// Returns the value of [`SinkReport::error_kind`]. `kind` is `None` if the sink gave no definite response.
 ///

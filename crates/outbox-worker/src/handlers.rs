@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use outbox_runtime::jobs::dispatch::ClaimedJob;
+use outbox_runtime::jobs::runner::Executor;
 use outbox_schema::JobArgs;
 use outbox_store::jobs::Report;
 use serde::de::DeserializeOwned;
 use tracing::{Instrument, info_span};
 
 use crate::decode::decode;
-use crate::internal::dispatch::ClaimedJob;
-use crate::internal::runner::Executor;
 use crate::job::{Job, Run};
 use crate::job_error::JobError;
 

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use outbox_runtime::jobs::dispatch::ClaimedJob;
+use outbox_runtime::jobs::runner::JobControl;
 use outbox_schema::{JobArgs, KEYLESS_JOB_TYPE};
 use outbox_store::JobPolicy;
 use outbox_store::jobs::JobToken;
@@ -13,8 +15,6 @@ use time::OffsetDateTime;
 use uuid::Uuid;
 
 use crate::ack::{AckError, Connection};
-use crate::internal::dispatch::ClaimedJob;
-use crate::internal::runner::JobControl;
 
 /// One run of a job, with its decoded arguments. The `Debug` output omits the arguments and headers.
 pub struct Job<T> {

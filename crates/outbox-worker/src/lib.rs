@@ -84,8 +84,6 @@ mod ack;
 mod connect;
 mod decode;
 mod handlers;
-#[doc(hidden)]
-pub mod internal;
 mod job;
 mod job_error;
 mod queue;
@@ -94,15 +92,13 @@ mod worker;
 mod worker_error;
 
 pub use ack::{AckError, Connection};
-#[doc(inline)]
-pub use internal::schedule::{Missed, Overlap};
 pub use job::Job;
 pub use job_error::JobError;
 pub use outbox_schema::JobArgs;
 #[doc(inline)]
 pub use outbox_store::{JobPolicy, OnFailed, Ordering, Published, RateLimit, RetryPolicy, Store};
 pub use queue::Queue;
-pub use schedule::Schedule;
+pub use schedule::{Missed, Overlap, Schedule};
 pub use worker::Worker;
 pub use worker_error::WorkerError;
 

@@ -4,13 +4,13 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use outbox_runtime::jobs::runner::QueueRunner;
+use outbox_runtime::settings::{lease_problem, name_problem, policy_problems};
 use outbox_schema::{JobArgs, MAX_EVENT_TYPE_BYTES, MAX_QUEUE_BYTES};
 use outbox_store::JobPolicy;
 use serde::de::DeserializeOwned;
 
 use crate::handlers::Handlers;
-use crate::internal::runner::QueueRunner;
-use crate::internal::settings::{lease_problem, name_problem, policy_problems};
 use crate::job::Job;
 use crate::job_error::JobError;
 

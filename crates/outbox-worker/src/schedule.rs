@@ -1,9 +1,34 @@
 //! The builder for a cron schedule.
 
+use outbox_runtime::schedule::{self, ScheduleOptions, ValidSchedule};
 use outbox_schema::JobArgs;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-use crate::internal::schedule::{Missed, Overlap, ScheduleOptions, ValidSchedule};
+/// What a schedule does about the ticks that passed while no process was running it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum Missed {
+    /// Enqueues only the latest tick, however late it is.
+    #[default]
+    Latest,
+    /// Enqueues the last 1,000 ticks, in order.
+    All,
+    /// Enqueues only the latest tick, and only if it is less than 60 seconds late.
+    Skip,
+}
+
+/// What a schedule does if its previous job is still waiting or running.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum Overlap {
+    /// Enqueues the next job anyway. In an ordered queue, it runs after the previous one.
+    #[default]
+    Allow,
+    /// Skips the tick.
+    Skip,
+}
 
 /// Enqueues a job at the times of a cron expression.
 ///
@@ -22,12 +47,9 @@ impl Schedule {
     /// `name` identifies the schedule in the database. `cron` has five fields, such as `30 2 * * *`, or six with
     /// leading seconds. Names such as `@daily` work too.
     pub fn new<T: JobArgs + Serialize>(name: impl Into<String>, cron: impl Into<String>, args: &T) -> Self {
-        let mut options = ScheduleOptions {
-            cron: cron.into(),
-            queue: T::QUEUE.to_owned(),
-            event_type: Some(T::TYPE.to_owned()),
-            ..ScheduleOptions::default()
-        };
+        let mut options = ScheduleOptions::default();
+        (options.cron, options.queue) = (cron.into(), T::QUEUE.to_owned());
+        options.event_type = Some(T::TYPE.to_owned());
         let payload_error = serde_json::to_string(args).map(|json| options.payload = json).err();
         Self { name: name.into(), options, payload_error }
     }
@@ -40,13 +62,20 @@ impl Schedule {
 
     /// Sets the policy for ticks that pass while no process runs the schedule. The default is [`Missed::Latest`].
     pub fn missed(mut self, missed: Missed) -> Self {
-        self.options.missed = missed;
+        self.options.missed = match missed {
+            Missed::Latest => schedule::Missed::Latest,
+            Missed::All => schedule::Missed::All,
+            Missed::Skip => schedule::Missed::Skip,
+        };
         self
     }
 
     /// Sets the policy for a tick whose previous job is unfinished. The default is [`Overlap::Allow`].
     pub fn overlap(mut self, overlap: Overlap) -> Self {
-        self.options.overlap = overlap;
+        self.options.overlap = match overlap {
+            Overlap::Allow => schedule::Overlap::Allow,
+            Overlap::Skip => schedule::Overlap::Skip,
+        };
         self
     }
 

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use outbox_runtime::jobs::runner::Runner;
+use outbox_runtime::settings::{host_and_pid, name_problem};
 use outbox_store::Store;
 use outbox_store::jobs::JobStore;
 use tokio_util::sync::CancellationToken;
 
 use crate::connect::connect;
-use crate::internal::runner::Runner;
-use crate::internal::settings::{host_and_pid, name_problem};
 use crate::queue::Queue;
 use crate::schedule::Schedule;
 use crate::worker_error::{Cause, WorkerError};

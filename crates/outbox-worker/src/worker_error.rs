@@ -1,8 +1,7 @@
 //! The error that prevents a worker from starting, or stops it.
 
+use outbox_runtime::jobs::runner::RunError;
 use outbox_store::StoreError;
-
-use crate::internal::runner::RunError;
 
 /// An error from connecting or running a [`Worker`](crate::Worker). A failed job never causes this error.
 #[derive(Debug, thiserror::Error)]

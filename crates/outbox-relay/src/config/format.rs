@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytesize::ByteSize;
 use figment::value::Dict;
+use outbox_runtime::schedule::ScheduleOptions;
 use outbox_store::{OnFailed, Ordering, Published, RateLimit};
-use outbox_worker::internal::schedule::ScheduleOptions;
 use serde::{Deserialize, Serialize};
 
 use super::console::ConsoleConfig;

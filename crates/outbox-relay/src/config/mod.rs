@@ -24,15 +24,15 @@ mod tests;
 mod underscores;
 pub(crate) mod workers;
 
-pub use entries::Entry;
-pub use error::ConfigError;
 pub use outbox_postgres::{Config as PostgresConfig, Pooler, WakeUp};
+pub(crate) use outbox_runtime::settings::host_and_pid;
 pub use outbox_sinks::secret::SecretUrl;
 pub use outbox_sqlite::{Config as SqliteConfig, Synchronous};
-pub(crate) use outbox_worker::internal::settings::host_and_pid;
-pub(crate) use resolve::{ResolvedConfig, ResolvedStore};
 
 pub use crate::compat::{
     Config, Engine, HttpConfig, Loaded, QueueConfig, RelayConfig, Settings, StoreConfig, StoreSettings,
     SweeperConfig, load,
 };
+pub use entries::Entry;
+pub use error::ConfigError;
+pub(crate) use resolve::{ResolvedConfig, ResolvedStore};

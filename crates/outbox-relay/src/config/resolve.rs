@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use figment::error::{Actual, Kind as ErrorKind};
 use figment::value::{Dict, Tag, Value};
+use outbox_runtime::schedule::ValidSchedule;
+use outbox_runtime::settings::{backoff_problems, host_and_pid};
 use outbox_sinks::SinkSpec;
 use outbox_sinks::secret::SecretUrl;
 use outbox_store::limits::QueueLimits;
 use outbox_store::{Database, JobPolicy, QueuePolicy};
 use outbox_sweeper::SweeperSettings;
-use outbox_worker::internal::schedule::ValidSchedule;
-use outbox_worker::internal::settings::{backoff_problems, host_and_pid};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 

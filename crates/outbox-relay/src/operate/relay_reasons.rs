@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use outbox_runtime::process::database_errors::{CLAIMING, SETTLING};
 use outbox_store::QueueStats;
 
 use super::format::{counted, duration, events, events_waiting, sentence};
@@ -11,7 +12,6 @@ use super::reason::{Reason, Remedy, Severity};
 use super::relay_view::RelayView;
 use super::view::View;
 use crate::command::CommandLine;
-use crate::database_errors::{CLAIMING, SETTLING};
 use crate::status_report::DatabaseErrorReport;
 
 /// A relay that was shut down or never started is only a notice until events have waited for this long. This

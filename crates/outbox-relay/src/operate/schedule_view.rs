@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use outbox_runtime::process::status::ScheduleReport;
+use outbox_runtime::schedule::{Calendar, LATE_THRESHOLD};
 use outbox_store::schedules::Cursors;
-use outbox_worker::internal::schedule::{Calendar, LATE_THRESHOLD};
-use outbox_worker::internal::status::ScheduleReport;
 use time::OffsetDateTime;
 
 use super::format::{duration, timestamp};

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use outbox_runtime::process::status::ScheduleReport;
 use outbox_schema::KEYLESS_JOB_TYPE;
 use outbox_store::limits::LimitedQueue;
 use outbox_store::{
     Action, ActionState, AdminStore, BlockedKey, EventFilter, EventState, OpenClaims, PostponedEvents,
     QueueStats, RelayHeartbeat, RowLock, Session, Store, StoreError,
 };
-use outbox_worker::internal::status::ScheduleReport;
 use time::OffsetDateTime;
 use tokio::time::timeout;
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use outbox_runtime::jobs::dispatch::Dispatcher;
 use outbox_store::{QueueStats, Store};
-use outbox_worker::internal::dispatch::Dispatcher;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;

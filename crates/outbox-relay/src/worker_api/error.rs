@@ -2,7 +2,7 @@
 
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use outbox_worker::internal::dispatch::DispatchError;
+use outbox_runtime::jobs::dispatch::DispatchError;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ApiError {

@@ -1,6 +1,6 @@
 //! The HTTP API through which workers claim jobs and report on them. `docs/openapi.json` describes it.
 //!
-//! This module only translates between HTTP and the dispatcher of `outbox-worker`.
+//! This module only translates between HTTP and the dispatcher of `outbox-runtime`.
 
 mod auth;
 mod body;

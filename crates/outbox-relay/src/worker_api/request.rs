@@ -3,9 +3,9 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
+use outbox_runtime::jobs::dispatch::ClaimRequest;
 use outbox_store::jobs::{JobToken, Report};
 use outbox_store::{JobPolicy, RetryPolicy};
-use outbox_worker::internal::dispatch::ClaimRequest;
 use serde_json::Value;
 
 use super::error::ApiError;

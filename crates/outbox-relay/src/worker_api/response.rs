@@ -2,8 +2,8 @@
 
 use std::io::Write;
 
+use outbox_runtime::jobs::dispatch::ClaimedJob;
 use outbox_store::jobs::JobStatus;
-use outbox_worker::internal::dispatch::ClaimedJob;
 use serde::Serialize;
 use tokio::time::Instant;
 

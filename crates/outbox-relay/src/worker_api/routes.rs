@@ -8,8 +8,8 @@ use axum::extract::{ConnectInfo, Request, State};
 use axum::http::request::Parts;
 use axum::http::{Method, header};
 use axum::response::{IntoResponse, Response};
+use outbox_runtime::jobs::dispatch::{DispatchError, Dispatcher};
 use outbox_store::percent_decoded;
-use outbox_worker::internal::dispatch::{DispatchError, Dispatcher};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 

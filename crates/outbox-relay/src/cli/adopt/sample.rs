@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use anyhow::{Result, bail};
+use outbox_runtime::jobs::dispatch::unset_empty;
 use outbox_sinks::Sink;
 use outbox_store::adoption::{AdoptionStore, Mapping, SourceTable};
 use outbox_store::{Event, StoreError};
-use outbox_worker::internal::dispatch::unset_empty;
 
 use crate::config::ResolvedConfig;
 use crate::operate::format::counted;

@@ -6,9 +6,9 @@ use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use futures_util::future::join;
+use outbox_runtime::jobs::dispatch::ClaimedJob;
+use outbox_runtime::jobs::runner::JobControl;
 use outbox_store::jobs::Report;
-use outbox_worker::internal::dispatch::ClaimedJob;
-use outbox_worker::internal::runner::JobControl;
 use parking_lot::Mutex;
 use rustix::io::Errno;
 use tokio::io::AsyncWriteExt;

@@ -1,6 +1,6 @@
 //! `outbox work`: runs a command for each job in a queue.
 //!
-//! The runner in `outbox-worker` handles claims, heartbeats, timeouts and the shutdown. This module supplies
+//! The runner in `outbox-runtime` handles claims, heartbeats, timeouts and the shutdown. This module supplies
 //! its executor.
 
 mod args;
@@ -14,8 +14,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use outbox_runtime::jobs::runner::{Executor, QueueRunner, RunError, Runner};
 use outbox_store::{Store, StoreError};
-use outbox_worker::internal::runner::{Executor, QueueRunner, RunError, Runner};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use outbox_store::{Claim, ClaimLimits, Claimed, Claimer, StoreError};
-use outbox_worker::internal::claim_pacing::{
+use outbox_runtime::process::claim_pacing::{
     ClaimPacing, IDLE_POLL_INTERVAL, MIN_DELAY, PAUSED_POLL_INTERVAL,
 };
+use outbox_runtime::process::database_errors::CLAIMING;
+use outbox_store::{Claim, ClaimLimits, Claimed, Claimer, StoreError};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -19,7 +20,6 @@ use super::capacity::Capacity;
 use super::deliver::{deliver, skip};
 use super::misconfiguration::{Leftovers, Misconfiguration};
 use super::probe_search::ProbeSearch;
-use crate::database_errors::CLAIMING;
 use crate::metrics::QueueMetrics;
 use crate::pipeline::availability::breaker::Permit;
 use crate::pipeline::state::{Queue, Shared};

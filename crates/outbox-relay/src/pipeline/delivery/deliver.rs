@@ -1,7 +1,7 @@
 //! Delivers one claimed batch by running the prepare, publish, decide and settle stages.
 
+use outbox_runtime::jobs::dispatch::unset_empty;
 use outbox_store::SINK_IS_DOWN;
-use outbox_worker::internal::dispatch::unset_empty;
 
 use super::batch::Delivery;
 use super::decide::{Outcome, sink_health};

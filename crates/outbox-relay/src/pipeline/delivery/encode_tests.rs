@@ -1,6 +1,6 @@
 //! Tests the headers and body that each envelope produces.
 
-use outbox_worker::internal::dispatch::unset_empty;
+use outbox_runtime::jobs::dispatch::unset_empty;
 use time::macros::datetime;
 use uuid::Uuid;
 

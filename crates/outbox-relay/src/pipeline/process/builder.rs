@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use outbox_runtime::schedule::ValidSchedule;
 use outbox_sinks::Sink;
 use outbox_store::{JobPolicy, Store};
 use outbox_sweeper::SweeperSettings;
-use outbox_worker::internal::schedule::ValidSchedule;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use outbox_runtime::process::status::{HEARTBEAT_INTERVAL, HeartbeatWriter, ScheduleReport};
+use outbox_runtime::schedule::ValidSchedule;
 use outbox_store::QueueStats;
-use outbox_worker::internal::schedule::ValidSchedule;
-use outbox_worker::internal::status::{HEARTBEAT_INTERVAL, HeartbeatWriter, ScheduleReport};
 use time::OffsetDateTime;
 use tracing::info;
 

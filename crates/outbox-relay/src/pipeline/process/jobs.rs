@@ -3,10 +3,10 @@
 use std::sync::{Arc, OnceLock};
 
 use anyhow::Context;
+use outbox_runtime::jobs::dispatch::{DispatchTasks, Dispatcher, SWEEP_DELAY};
+use outbox_runtime::jobs::policy::Policies;
 use outbox_store::StoreError;
 use outbox_sweeper::SweeperSettings;
-use outbox_worker::internal::dispatch::{DispatchTasks, Dispatcher, SWEEP_DELAY};
-use outbox_worker::internal::policy::Policies;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 

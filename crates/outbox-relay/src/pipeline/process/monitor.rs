@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use outbox_runtime::process::status::{Gauges, POLL_INTERVAL};
 use outbox_store::QueueStats;
-use outbox_worker::internal::status::{Gauges, POLL_INTERVAL};
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
@@ -115,7 +115,7 @@ impl UnservedQueues {
 #[cfg(test)]
 mod tests {
     use metrics_exporter_prometheus::PrometheusBuilder;
-    use outbox_worker::internal::status::without_removed_series;
+    use outbox_runtime::process::status::without_removed_series;
 
     use super::*;
 

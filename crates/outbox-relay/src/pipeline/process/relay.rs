@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use outbox_runtime::schedule::ValidSchedule;
 use outbox_store::JobPolicy;
 use outbox_sweeper::SweeperSettings;
-use outbox_worker::internal::schedule::ValidSchedule;
 use tokio_util::task::TaskTracker;
 
 use crate::health::Health;

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{anyhow, bail};
+use outbox_runtime::jobs::dispatch::DispatchTasks;
+use outbox_runtime::schedule::Scheduler;
 use outbox_store::{Store, StoreError};
 use outbox_sweeper::Sweeper;
-use outbox_worker::internal::dispatch::DispatchTasks;
-use outbox_worker::internal::schedule::Scheduler;
 use tokio::task::{Id, JoinError, JoinSet};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;

@@ -5,7 +5,7 @@ use outbox_store::limits::QueueLimits;
 use outbox_store::{JobPolicy, RelayHeartbeat, Store, StoreError};
 use tracing::info;
 
-use super::status::{self, Consumer};
+use crate::process::status::{self, Consumer};
 
 /// Returns the store's interface for job queues.
 pub(super) fn job_store(store: &dyn Store) -> Result<&dyn JobStore, StoreError> {

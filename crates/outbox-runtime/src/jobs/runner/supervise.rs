@@ -11,7 +11,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tracing::{info, warn};
 
 use super::context::{Context, JobControl, QueueRunner, RunError, STOP_TIMEOUT};
-use crate::internal::dispatch::{ClaimedJob, HEARTBEATS_PER_LEASE};
+use crate::jobs::dispatch::{ClaimedJob, HEARTBEATS_PER_LEASE};
 
 /// The delay before a failed heartbeat is repeated.
 const HEARTBEAT_RETRY_INTERVAL: Duration = Duration::from_secs(1);

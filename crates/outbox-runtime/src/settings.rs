@@ -34,7 +34,9 @@ pub fn backoff_problems(retry: &RetryPolicy) -> Vec<String> {
     problems
 }
 
-pub(crate) fn policy_problems(policy: &JobPolicy) -> Vec<String> {
+/// Describes each invalid setting of a job queue's policy.
+#[must_use]
+pub fn policy_problems(policy: &JobPolicy) -> Vec<String> {
     let mut problems = backoff_problems(&policy.retry);
     problems.extend(lease_problem(policy.lease));
     if policy.batch_bytes == 0 {
@@ -49,13 +51,17 @@ pub(crate) fn policy_problems(policy: &JobPolicy) -> Vec<String> {
     problems
 }
 
-pub(crate) fn lease_problem(lease: Duration) -> Option<String> {
+/// Describes a lease that is out of range.
+#[must_use]
+pub fn lease_problem(lease: Duration) -> Option<String> {
     let range = JobPolicy::LEASE_RANGE;
     let [actual, min, max] = [lease, *range.start(), *range.end()].map(format_duration);
     (!range.contains(&lease)).then(|| format!("lease = \"{actual}\": it must be {min} to {max}"))
 }
 
-pub(crate) fn name_problem(setting: &str, name: &str, max_bytes: usize) -> Option<String> {
+/// Describes a name that is empty, too long or more than one line.
+#[must_use]
+pub fn name_problem(setting: &str, name: &str, max_bytes: usize) -> Option<String> {
     (name.is_empty() || name.len() > max_bytes || name.contains(['\0', '\r', '\n'])).then(|| {
         format!("{setting} = {name:?}: it must be 1 to {max_bytes} bytes long, without NUL, CR or LF")
     })

@@ -10,7 +10,6 @@ mod supervise;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use context::{Executor, JobControl, QueueRunner, RunError};
 use futures_util::future::join_all;
 use outbox_store::{SchemaState, Store, StoreError};
 use outbox_sweeper::SweeperSettings;
@@ -22,8 +21,9 @@ use tracing::{info, warn};
 
 use self::context::{Context, RETRY_BACKOFF, STOP_TIMEOUT};
 use super::dispatch::{DispatchTasks, Dispatcher, SWEEP_DELAY};
-use super::schedule::{Scheduler, ValidSchedule};
-use super::status;
+use crate::process::status;
+use crate::schedule::{Scheduler, ValidSchedule};
+pub use context::{Executor, JobControl, QueueRunner, RunError};
 
 /// The default for [`Runner::grace`].
 pub const DEFAULT_GRACE: Duration = Duration::from_secs(10);

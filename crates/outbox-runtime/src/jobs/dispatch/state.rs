@@ -11,8 +11,8 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
-use crate::internal::policy::{Policies, job_store};
-use crate::internal::status::Activity;
+use crate::jobs::policy::{Policies, job_store};
+use crate::process::status::Activity;
 
 /// The minimum time between two warnings about the same failing operation.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);

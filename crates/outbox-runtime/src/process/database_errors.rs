@@ -6,11 +6,12 @@ use std::time::Duration;
 use outbox_store::{StoreError, storable};
 use tokio::time::Instant;
 
-use crate::status_report::DatabaseErrorReport;
+use super::status::DatabaseErrorReport;
 
-/// The operations that delivery depends on. The names are stored in heartbeats.
-pub(crate) const CLAIMING: &str = "claiming";
-pub(crate) const SETTLING: &str = "settling";
+/// The name that heartbeats store for a failing claim.
+pub const CLAIMING: &str = "claiming";
+/// The name that heartbeats store for a failing settle.
+pub const SETTLING: &str = "settling";
 
 /// A transient error, such as a lost connection or a conflict, is reported once it has recurred for this long.
 const TRANSIENT_ERROR_THRESHOLD: Duration = Duration::from_secs(5);
@@ -24,7 +25,7 @@ const MAX_ERROR_BYTES: usize = 500;
 
 /// The failing operations of one relay, by operation and queue. The queue is empty for a relay-wide operation.
 #[derive(Debug, Default)]
-pub(crate) struct DatabaseErrors(BTreeMap<(String, String), Failing>);
+pub struct DatabaseErrors(BTreeMap<(String, String), Failing>);
 
 #[derive(Debug)]
 struct Failing {
@@ -36,7 +37,7 @@ struct Failing {
 
 impl DatabaseErrors {
     /// Records a failure. Returns whether it adds an entry to the report.
-    pub(crate) fn failed(&mut self, operation: &str, queue: &str, error: &StoreError) -> bool {
+    pub fn failed(&mut self, operation: &str, queue: &str, error: &StoreError) -> bool {
         let now = Instant::now();
         self.0.retain(|_, failing| now - failing.last < MAX_ERROR_AGE);
         let new = Failing { error: String::new(), first: now, last: now, is_reported: false };
@@ -50,7 +51,7 @@ impl DatabaseErrors {
     }
 
     /// Records a success. Returns whether it removes an entry from the report.
-    pub(crate) fn succeeded(&mut self, operation: &str, queue: &str) -> bool {
+    pub fn succeeded(&mut self, operation: &str, queue: &str) -> bool {
         !self.0.is_empty()
             && self
                 .0
@@ -58,7 +59,9 @@ impl DatabaseErrors {
                 .is_some_and(|failing| failing.is_reported)
     }
 
-    pub(crate) fn report(&self) -> Vec<DatabaseErrorReport> {
+    /// Returns the errors for the next heartbeat.
+    #[must_use]
+    pub fn report(&self) -> Vec<DatabaseErrorReport> {
         let current = self
             .0
             .iter()

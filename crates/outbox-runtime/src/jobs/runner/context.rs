@@ -11,8 +11,8 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-use crate::internal::dispatch::{ClaimedJob, DispatchError, Dispatcher};
-use crate::internal::schedule::ScheduleError;
+use crate::jobs::dispatch::{ClaimedJob, DispatchError, Dispatcher};
+use crate::schedule::ScheduleError;
 
 /// How long a cancelled job may take to stop before its future is dropped.
 pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(10);

@@ -15,7 +15,7 @@ use super::handout::Handout;
 use super::job::{ClaimedJob, read_headers, unset_empty};
 use super::reports::Reporter;
 use super::state::{DispatchError, Queue, State};
-use crate::internal::claim_pacing::{ClaimPacing, MIN_DELAY, PAUSED_POLL_INTERVAL};
+use crate::process::claim_pacing::{ClaimPacing, MIN_DELAY, PAUSED_POLL_INTERVAL};
 
 /// The maximum number of jobs in one claim.
 const MAX_JOBS_PER_CLAIM: usize = 500;

@@ -9,8 +9,8 @@ use tokio::time::sleep;
 
 use super::context::{Context, QueueRunner, RETRY_BACKOFF, RunError};
 use super::supervise::{record, supervise};
-use crate::internal::claim_pacing::IDLE_POLL_INTERVAL;
-use crate::internal::dispatch::{ClaimRequest, ClaimedJob};
+use crate::jobs::dispatch::{ClaimRequest, ClaimedJob};
+use crate::process::claim_pacing::IDLE_POLL_INTERVAL;
 
 /// How long one request waits for jobs. Each new request tells operators that the worker is alive.
 const CLAIM_WAIT: Duration = Duration::from_secs(30);

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 
 use super::jobs_report::JobsReport;
-use crate::internal::schedule::{ScheduleOptions, ValidSchedule};
+use crate::schedule::{ScheduleOptions, ValidSchedule};
 
 /// The number of minutes of history in a report.
 pub const MINUTES: usize = 60;

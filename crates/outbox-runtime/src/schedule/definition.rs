@@ -7,7 +7,7 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use super::calendar::Calendar;
-use crate::internal::settings::name_problem;
+use crate::settings::name_problem;
 
 /// What a schedule does about the ticks that passed while no process was running it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]

@@ -12,7 +12,7 @@ use super::activity::Activity;
 use super::gauges::{Gauges, POLL_INTERVAL, store_up};
 use super::heartbeat::{HEARTBEAT_INTERVAL, HeartbeatWriter};
 use super::report::{RelayReport, ScheduleReport};
-use crate::internal::schedule::ValidSchedule;
+use crate::schedule::ValidSchedule;
 
 /// How long a heartbeat may delay shutdown. The final one holds all the statistics of a short run.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);

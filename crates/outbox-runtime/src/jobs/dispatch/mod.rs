@@ -14,14 +14,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use claims::ClaimRequest;
-pub(super) use job::HEARTBEATS_PER_LEASE;
-pub use job::{ClaimedJob, unset_empty};
-pub use maintenance::SWEEP_DELAY;
 use outbox_store::jobs::{JobStatus, JobToken, Report};
 use outbox_store::{JobPolicy, Store, StoreError};
 use outbox_sweeper::SweeperSettings;
-pub use state::DispatchError;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -30,7 +25,12 @@ use self::claims::{ClaimLoop, Waiter};
 use self::reports::Reporter;
 use self::state::State;
 use super::policy::Policies;
-use super::status::Activity;
+use crate::process::status::Activity;
+pub use claims::ClaimRequest;
+pub(super) use job::HEARTBEATS_PER_LEASE;
+pub use job::{ClaimedJob, unset_empty};
+pub use maintenance::SWEEP_DELAY;
+pub use state::DispatchError;
 
 /// Claims jobs and records reports, as long as its [`DispatchTasks`] run.
 pub struct Dispatcher {

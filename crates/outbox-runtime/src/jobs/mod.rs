@@ -1,0 +1,9 @@
+//! Hands out and runs jobs.
+//!
+//! - [`dispatch`] hands out jobs and records their outcomes. The HTTP API uses it directly.
+//! - [`runner`] runs jobs in this process, for Rust handlers and for `outbox work`.
+//! - [`policy`] stores the policies of job queues.
+
+pub mod dispatch;
+pub mod policy;
+pub mod runner;

@@ -1,0 +1,8 @@
+//! The parts of a running process that the relay and the Rust worker share.
+//!
+//! This crate is internal and has no stable API. Applications use `outbox-relay` or `outbox-worker`.
+
+pub mod jobs;
+pub mod process;
+pub mod schedule;
+pub mod settings;
