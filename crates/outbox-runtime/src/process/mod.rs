@@ -2,4 +2,7 @@
 
 pub mod claim_pacing;
 pub mod database_errors;
+mod database_file;
 pub mod status;
+
+pub use database_file::database_replaced;

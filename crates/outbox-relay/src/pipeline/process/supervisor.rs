@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use anyhow::{anyhow, bail};
 use outbox_runtime::jobs::dispatch::DispatchTasks;
+use outbox_runtime::process::database_replaced;
 use outbox_runtime::schedule::Scheduler;
-use outbox_store::{Store, StoreError};
+use outbox_store::StoreError;
 use outbox_sweeper::Sweeper;
 use tokio::task::{Id, JoinError, JoinSet};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -28,9 +29,6 @@ const MAX_SETTLE_RESERVE: Duration = Duration::from_secs(2);
 
 /// The timeout for closing a sink's connections.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// How often to check whether the database file has been replaced or deleted.
-const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 const SWEEPER: &str = "sweeper";
 const SCHEDULER: &str = "scheduler";
@@ -122,16 +120,6 @@ async fn supervise(relay: Relay, mode: Mode, shutdown: CancellationToken) -> any
     fired?;
     info!(relay = relay.shared.name, delivered, "relay stopped");
     Ok(tasks.report)
-}
-
-/// Waits until the database file is replaced or deleted, and returns the store's error.
-async fn database_replaced(store: &dyn Store) -> StoreError {
-    loop {
-        if let Err(lost) = store.in_place() {
-            return lost;
-        }
-        sleep(FILE_CHECK_INTERVAL).await;
-    }
 }
 
 /// Registers the queues and declares their policies. A conflict with another process is a [`ConfigError`].

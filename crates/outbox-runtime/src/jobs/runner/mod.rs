@@ -21,7 +21,7 @@ use tracing::{info, warn};
 
 use self::context::{Context, RETRY_BACKOFF, STOP_TIMEOUT};
 use super::dispatch::{DispatchTasks, Dispatcher, SWEEP_DELAY};
-use crate::process::status;
+use crate::process::{database_replaced, status};
 use crate::schedule::{Scheduler, ValidSchedule};
 pub use context::{Executor, JobControl, QueueRunner, RunError};
 
@@ -30,9 +30,6 @@ pub const DEFAULT_GRACE: Duration = Duration::from_secs(10);
 
 /// How long a shutdown waits for the database after the last job must have stopped.
 const FINAL_REPORT_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// How often to check whether the database file has been replaced or deleted.
-const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The settings of a worker process.
 #[non_exhaustive]
@@ -199,11 +196,8 @@ async fn run_queues(context: &Arc<Context>, queues: Vec<QueueRunner>) -> Result<
 /// Moves a shutdown through its stages, and returns when it has taken too long. A replaced database file
 /// starts a shutdown too.
 async fn enforce_shutdown(context: &Context, store: &dyn Store, grace: Duration) {
-    while context.shutdown.run_until_cancelled(sleep(FILE_CHECK_INTERVAL)).await.is_some() {
-        if store.in_place().is_err() {
-            context.shutdown.cancel();
-        }
-    }
+    context.shutdown.run_until_cancelled(database_replaced(store)).await;
+    context.shutdown.cancel();
     context.dispatcher.stop_claiming();
     sleep(grace).await;
     context.grace_ended.cancel();
