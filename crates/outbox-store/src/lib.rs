@@ -41,6 +41,8 @@ mod text;
 #[doc(hidden)]
 pub use admin::action_store::{ACTION_LEASE, ActionLease, ActionStore, ActionUpdate, NewAction};
 pub use admin::audit::{Action, ActionState};
+#[doc(hidden)]
+pub use admin::change::ChangeKind;
 pub use admin::change::{Change, turn_of_claims};
 pub use admin::dead_letters::{FailedEvent, Selection};
 pub use admin::diagnostics::{BlockedKey, OpenClaims, PostponedEvents, RowLock, Session};

@@ -10,6 +10,7 @@ use super::failure::Failure;
 use super::out::{self, Format};
 use super::{announce, database};
 use crate::config::ResolvedConfig;
+use crate::operate::action_kind::ActionKind;
 use crate::operate::bulk;
 
 #[derive(Debug, clap::Args)]
@@ -52,8 +53,10 @@ pub(super) async fn advance_seq(settings: &ResolvedConfig, args: &AdvanceSeqArgs
     announce::database(settings);
     let admin = admin(&*store)?;
     let (previous, seq) = admin.advance_seq(advance).await.context("cannot advance the seq counter")?;
-    let action =
-        admin.begin_action(&bulk::operator_name(), "advance-seq", &options).await.with_context(|| {
+    let action = admin
+        .begin_action(&bulk::operator_name(), ActionKind::AdvanceSeq.name(), &options)
+        .await
+        .with_context(|| {
             format!("the seq counter is now at {seq}, but the audit log entry could not be written")
         })?;
     store.close().await;

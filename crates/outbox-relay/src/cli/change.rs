@@ -5,10 +5,10 @@ use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::anyhow;
-use outbox_store::jobs::JobQueue;
 use outbox_store::{
     Action, ActionState, AdminStore, Change, EventFilter, EventState, Published, QueuePolicy, Store,
 };
+use outbox_store::{ChangeKind, jobs::JobQueue};
 use serde_json::json;
 use time::OffsetDateTime;
 use tokio::time::timeout;
@@ -23,8 +23,9 @@ use super::out::{self, Format};
 use crate::command::CommandLine;
 use crate::config::ResolvedConfig;
 use crate::operate::bulk::{self, BulkOptions};
-use crate::operate::format::{events, number, proposed_action, timestamp};
+use crate::operate::format::{events, number, timestamp};
 use crate::operate::moves;
+use crate::operate::outcome::proposed_change;
 use crate::operate::reasons::table_lock;
 use crate::operate::view::{Configured, View};
 
@@ -42,7 +43,7 @@ pub(super) async fn change(
     let store = database::migrated(settings).await?;
     announce::database(settings);
     let admin = admin(&*store)?;
-    let options = CommandLine::for_action(kind.name()).flag("all", args.all);
+    let options = CommandLine::for_change(kind.kind()).flag("all", args.all);
     let command = format!(
         "{} {}",
         kind.name(),
@@ -159,7 +160,7 @@ fn print_dry_run(format: Format, kind: &Change, events: u64) -> Result<(), Failu
     match format {
         Format::Json => out::json(&json!({ "events": events })),
         Format::Table => {
-            out::line(format_args!("Would {}", proposed_action(kind.action_name(), events).to_lowercase()))
+            out::line(format_args!("Would {}", proposed_change(kind.kind(), events).to_lowercase()))
         }
     }
 }
@@ -218,7 +219,7 @@ fn confirm(kind: &Change, count: u64) -> Result<bool, Failure> {
     if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
         return Ok(true);
     }
-    out::ask(format_args!("{}? [y/N] ", proposed_action(kind.action_name(), count)));
+    out::ask(format_args!("{}? [y/N] ", proposed_change(kind.kind(), count)));
     let mut result = String::new();
     io::stdin().lock().read_line(&mut result).map_err(anyhow::Error::from)?;
     Ok(["y", "yes"].contains(&result.trim().to_lowercase().as_str()))
@@ -231,14 +232,14 @@ fn missing(kind: &Change, filter: &EventFilter, action: &Action) -> Option<Strin
     if count >= named {
         return None;
     }
-    let state = match kind {
-        Change::Retry | Change::Discard => "failed",
-        Change::Cancel => "waiting",
-        Change::CancelRunning => "waiting or running",
-        Change::RetryNow => "waiting for a retry",
-        Change::Restore => "discarded or cancelled",
-        Change::Replay | Change::Copy => "delivered",
-        _ => "waiting or failed",
+    let state = match kind.kind() {
+        ChangeKind::Retry | ChangeKind::Discard => "failed",
+        ChangeKind::Cancel => "waiting",
+        ChangeKind::CancelRunning => "waiting or running",
+        ChangeKind::RetryNow => "waiting for a retry",
+        ChangeKind::Restore => "discarded or cancelled",
+        ChangeKind::Replay | ChangeKind::Copy => "delivered",
+        ChangeKind::Move => "waiting or failed",
     };
     let (skipped, named) = (number(named - count), number(named));
     Some(format!(

@@ -14,6 +14,7 @@ use super::out::{self, Format};
 use super::{database, why, wrap};
 use crate::command::{CommandLine, context};
 use crate::config::{ConfigError, ResolvedConfig};
+use crate::operate::code::ReasonCode;
 use crate::operate::format::{counted, number, sentence};
 use crate::operate::reason::{Reason, Severity};
 use crate::operate::verdict::QueueState;
@@ -61,14 +62,14 @@ impl Finding {
         let what = match (&reason.queue, &reason.relay) {
             (Some(queue), _) => format!("queue {queue}"),
             (None, Some(relay)) => format!("relay {relay}"),
-            (None, None) if reason.code == "unfinished-action" => "actions".to_owned(),
+            (None, None) if reason.code == ReasonCode::UnfinishedAction => "actions".to_owned(),
             (None, None) => "database".to_owned(),
         };
         let command =
             reason.command.clone().filter(|command| *command != CommandLine::new("check").to_string());
         // A job queue that is busy or runs a long job is healthy, so only dead letters turn a notice into a
         // failure.
-        let ok = reason.severity == Severity::Notice && reason.code != "failed";
+        let ok = reason.severity == Severity::Notice && reason.code != ReasonCode::Failed;
         Self { ok, severity: Some(reason.severity), ..Self::failed(what, reason.paragraph()) }
             .suggesting(command)
     }

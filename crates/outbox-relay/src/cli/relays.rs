@@ -8,7 +8,7 @@ use super::failure::Failure;
 use super::out::{self, Format};
 use crate::config::ResolvedConfig;
 use crate::operate::format::{duration, number, timestamp};
-use crate::operate::relay_view::RelayView;
+use crate::operate::relay_view::{RelayState, RelayView};
 use crate::operate::view::View;
 use crate::status_report::WORKERS_SINK;
 
@@ -42,7 +42,7 @@ fn as_json(relay: &RelayView) -> serde_json::Value {
 fn row(relay: &RelayView) -> [String; 7] {
     let report = &relay.report;
     let state = match relay.state() {
-        "silent" | "stopped" => {
+        RelayState::Unresponsive | RelayState::Stopped => {
             format!("{} for {}", relay.state_label(), duration(relay.heartbeat.silent_for))
         }
         _ => relay.state_label().to_owned(),

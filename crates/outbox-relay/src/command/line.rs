@@ -5,6 +5,7 @@ use std::fmt;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::sync::OnceLock;
 
+use outbox_store::ChangeKind;
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode, percent_encode};
 
 use super::shell;
@@ -31,13 +32,14 @@ impl CommandLine {
         Self { subcommand, operand: None, options: Vec::new() }
     }
 
-    /// Creates the command line that performs an action. `name` is the name of its change, or its name in the audit log.
-    pub(crate) fn for_action(name: &str) -> Self {
-        match name {
-            "retry" | "discard" | "restore" => Self::new(&format!("failed {name}")),
-            "copy" => Self::new("replay --new-ids"),
-            "cancel-running" => Self::new("cancel").flag("running", true),
-            _ => Self::new(name),
+    /// Creates the command line that applies a change.
+    pub(crate) fn for_change(change: ChangeKind) -> Self {
+        use ChangeKind::*;
+        match change {
+            Retry | Discard | Restore => Self::new(&format!("failed {}", change.name())),
+            Copy => Self::new("replay --new-ids"),
+            CancelRunning => Self::new("cancel").flag("running", true),
+            Cancel | Replay | Move | RetryNow => Self::new(change.name()),
         }
     }
 

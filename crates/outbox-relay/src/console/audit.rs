@@ -11,9 +11,10 @@ use super::fields::invalid_value;
 use super::render::{Banner, PageError, PageResult};
 use super::request::ConsoleRequest;
 use crate::command::CommandLine;
-use crate::operate::format::{capitalized, counted, number, proposed_action};
+use crate::operate::action_kind::ActionKind;
+use crate::operate::format::{capitalized, counted, events, number};
 use crate::operate::job_tables::policy_change;
-use crate::operate::outcome::{can_undo, skipped, summary, undone_action};
+use crate::operate::outcome::{can_undo, proposed_change, skipped, summary, undone_action};
 use crate::operate::runner::action_store;
 
 /// The number of entries per page.
@@ -105,15 +106,12 @@ impl Entry {
     pub(super) fn of(action: &Action) -> Self {
         let (queue, policy) = policy_change(action).unzip();
         let (is_done, total) = (action.state == ActionState::Done, action.total.unwrap_or(action.events));
-        let title = match (action.what.as_str(), queue) {
-            (_, Some(queue)) => format!("Changed the policy of {queue}"),
-            ("forget", _) => format!("Removed queue {}", action.filter),
-            (what @ ("pause" | "resume"), _) => format!("{}d {}", capitalized(what), action.filter),
+        let title = match (queue, undone_action(action), ActionKind::of(action)) {
+            (Some(queue), ..) => format!("Changed the policy of {queue}"),
             _ if is_done => summary(action),
-            (what, _) => match undone_action(action) {
-                Some(no) => format!("Undo action {no}"),
-                None => proposed_action(what, total),
-            },
+            (_, Some(no), _) => format!("Undo action {no}"),
+            (.., ActionKind::Change(change)) => proposed_change(change, total),
+            _ => format!("{} {}", capitalized(&action.what), events(total)),
         };
         let (icon, cls, state) = match action.state {
             ActionState::Running => ("wait", "mid", "Running"),
@@ -166,10 +164,15 @@ fn buttons(action: &Action) -> Vec<Button> {
 
 /// Reconstructs the command line of an audit log entry.
 fn past_command(action: &Action) -> CommandLine {
-    let command = CommandLine::for_action(&action.what);
-    match (action.what.as_str(), undone_action(action)) {
-        ("pause" | "resume" | "forget", _) => command.operand(&action.filter),
-        (_, Some(no)) => CommandLine::new("actions undo").operand(no),
-        (_, None) => command.with_recorded(&action.filter),
+    if let Some(no) = undone_action(action) {
+        return CommandLine::new("actions undo").operand(no);
+    }
+    let command = CommandLine::new(&action.what);
+    match ActionKind::of(action) {
+        ActionKind::Change(change) => CommandLine::for_change(change).with_recorded(&action.filter),
+        ActionKind::Pause | ActionKind::Resume | ActionKind::Forget => command.operand(&action.filter),
+        ActionKind::AdvanceSeq | ActionKind::Policy | ActionKind::Unknown => {
+            command.with_recorded(&action.filter)
+        }
     }
 }

@@ -8,14 +8,15 @@ use axum::extract::Form;
 use axum::http::StatusCode;
 use axum::response::Response;
 use minijinja::{Value, context};
-use outbox_store::{Change, EventFilter};
+use outbox_store::{Change, ChangeKind, EventFilter};
 use uuid::Uuid;
 
 use super::fields::{Fields, invalid_value};
 use super::render::{Banner, PageError, PageResult};
 use super::request::ConsoleRequest;
 use crate::command::CommandLine;
-use crate::operate::format::{events, number, proposed_action};
+use crate::operate::format::{events, number};
+use crate::operate::outcome::proposed_change;
 use crate::operate::{bulk, moves};
 
 pub(super) type Params = BTreeMap<String, String>;
@@ -124,7 +125,7 @@ impl ChangeRequest {
     }
 
     pub(super) fn command(&self) -> CommandLine {
-        CommandLine::for_action(self.change.name())
+        CommandLine::for_change(self.change.kind())
             .filter(&self.filter, self.fields.group())
             .options("to", if self.needs_target() { Some("QUEUE") } else { self.change.to() })
     }
@@ -154,7 +155,7 @@ impl ChangeRequest {
                 );
                 Banner::new("warn", title, "Nothing was changed. Confirm again to continue.")
             }
-            None => Banner::new("warn", format!("{proposal}?"), effect(&self.change, count)),
+            None => Banner::new("warn", format!("{proposal}?"), effect(self.change.kind(), count)),
         };
         banner.lines.extend(selection.warning.clone());
         let unaffected = (self.filter.ids.len() as u64).saturating_sub(count);
@@ -205,7 +206,7 @@ pub(super) async fn question(
         let text = format!("Nothing was changed. {}", applies_to(&request.change));
         return Ok(render("message.html", Banner::new("look", "No matching events.", text), context! {}));
     }
-    let mut proposal = proposed_action(request.change.action_name(), count as u64);
+    let mut proposal = proposed_change(request.change.kind(), count as u64);
     let targets = request.needs_target().then(|| {
         let known = view.queues.iter().map(|queue| &queue.queue).chain(&view.configured.queues);
         known.filter(|name| Some(*name) != request.filter.queue.as_ref()).collect::<BTreeSet<_>>()
@@ -228,48 +229,50 @@ pub(super) async fn question(
 
 /// Explains which events a change can apply to.
 fn applies_to(change: &Change) -> &'static str {
-    match change {
-        Change::Retry | Change::Discard => "This action applies to failed events.",
-        Change::RetryNow => "This action applies to events that are waiting for a retry.",
-        Change::Cancel => "This action applies to waiting events.",
-        Change::CancelRunning => "This action applies to waiting events and running jobs.",
-        Change::Restore => "This action applies to discarded and cancelled events.",
-        Change::Replay | Change::Copy => "This action applies to delivered events.",
-        _ => "This action applies to both waiting and failed events.",
+    match change.kind() {
+        ChangeKind::Retry | ChangeKind::Discard => "This action applies to failed events.",
+        ChangeKind::RetryNow => "This action applies to events that are waiting for a retry.",
+        ChangeKind::Cancel => "This action applies to waiting events.",
+        ChangeKind::CancelRunning => "This action applies to waiting events and running jobs.",
+        ChangeKind::Restore => "This action applies to discarded and cancelled events.",
+        ChangeKind::Replay | ChangeKind::Copy => "This action applies to delivered events.",
+        ChangeKind::Move => "This action applies to both waiting and failed events.",
     }
 }
 
 /// Returns the text that explains a change's consequences when the operator is asked to confirm.
-pub(super) fn effect(change: &Change, count: u64) -> &'static str {
+pub(super) fn effect(change: ChangeKind, count: u64) -> &'static str {
     match (change, count) {
-        (Change::Retry, 1) => "This event will be queued for delivery with the same id.",
-        (Change::Retry, _) => "These events will be queued for delivery, oldest first, with the same ids.",
-        (Change::Discard | Change::Cancel, 1) => {
+        (ChangeKind::Retry, 1) => "This event will be queued for delivery with the same id.",
+        (ChangeKind::Retry, _) => {
+            "These events will be queued for delivery, oldest first, with the same ids."
+        }
+        (ChangeKind::Discard | ChangeKind::Cancel, 1) => {
             "This event will not be delivered. Later events with the same key will still be delivered. You can undo this in the audit log until retention deletes the event."
         }
-        (Change::Discard | Change::Cancel, _) => {
+        (ChangeKind::Discard | ChangeKind::Cancel, _) => {
             "These events will not be delivered. Later events with the same key will still be delivered. You can undo this in the audit log until retention deletes the events."
         }
-        (Change::CancelRunning, _) => {
+        (ChangeKind::CancelRunning, _) => {
             "A running job is stopped at its worker's next heartbeat, and is not retried. Work that it has already done is not undone. To run a cancelled job again, undo this in the audit log."
         }
-        (Change::Restore, _) => {
+        (ChangeKind::Restore, _) => {
             "A discarded event returns to the failed list. A cancelled event is queued for delivery."
         }
-        (Change::Replay, 1) => {
+        (ChangeKind::Replay, 1) => {
             "This event will be queued again. Unless you give it a new id, consumers that deduplicate will ignore it if they have already processed it."
         }
-        (Change::Replay, _) => {
+        (ChangeKind::Replay, _) => {
             "These events will be queued again, oldest first. Unless you give them new ids, consumers that deduplicate will ignore any that they have already processed."
         }
-        (Change::Copy, 1) => "A copy of this event will be queued with a new id.",
-        (Change::Copy, _) => "Copies of these events will be queued with new ids, oldest first.",
-        (Change::RetryNow, 1) => "This event will be retried without waiting for its backoff to end.",
-        (Change::RetryNow, _) => "These events will be retried without waiting for their backoff to end.",
-        (_, 1) => {
+        (ChangeKind::Copy, 1) => "A copy of this event will be queued with a new id.",
+        (ChangeKind::Copy, _) => "Copies of these events will be queued with new ids, oldest first.",
+        (ChangeKind::RetryNow, 1) => "This event will be retried without waiting for its backoff to end.",
+        (ChangeKind::RetryNow, _) => "These events will be retried without waiting for their backoff to end.",
+        (ChangeKind::Move, 1) => {
             "This event will move to the target queue. Until it is delivered, you can undo the move in the audit log."
         }
-        _ => {
+        (ChangeKind::Move, _) => {
             "These events will move to the target queue in order. Until they are delivered, you can undo the move in the audit log."
         }
     }

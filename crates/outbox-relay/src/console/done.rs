@@ -3,13 +3,14 @@
 use axum::extract::Path;
 use axum::http::StatusCode;
 use minijinja::context;
-use outbox_store::{Action, ActionState};
+use outbox_store::{Action, ActionState, ChangeKind};
 
 use super::audit::{self, Entry};
 use super::home::failed_count;
 use super::render::{Banner, PageError, PageResult};
 use super::request::ConsoleRequest;
 use crate::command::CommandLine;
+use crate::operate::action_kind::ActionKind;
 use crate::operate::format::{capitalized, sentence};
 use crate::operate::outcome::skipped;
 
@@ -64,11 +65,13 @@ fn banner(action: &Action, entry: &Entry) -> Banner {
 
 /// Describes the consequence of a completed action.
 fn result(action: &Action) -> &'static str {
-    match action.what.as_str() {
+    match ActionKind::of(action) {
         _ if action.events == 0 => "No events were changed.",
-        "discard" | "cancel" if action.events == 1 => "This event will not be delivered.",
-        "discard" | "cancel" => "These events will not be delivered.",
-        "restore" => {
+        ActionKind::Change(ChangeKind::Discard | ChangeKind::Cancel) if action.events == 1 => {
+            "This event will not be delivered."
+        }
+        ActionKind::Change(ChangeKind::Discard | ChangeKind::Cancel) => "These events will not be delivered.",
+        ActionKind::Change(ChangeKind::Restore) => {
             "Discarded events are back in the failed list. Cancelled events are queued for delivery."
         }
         _ => "You can follow the queue's progress on the overview.",

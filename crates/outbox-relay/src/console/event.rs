@@ -3,7 +3,7 @@
 use axum::extract::Path;
 use axum::http::StatusCode;
 use minijinja::{Value, context};
-use outbox_store::{EventState, Payload, StoredEvent};
+use outbox_store::{ChangeKind, EventState, Payload, StoredEvent};
 use serde::Serialize;
 use time::OffsetDateTime;
 use uuid::Uuid;
@@ -64,30 +64,41 @@ struct Button {
 
 fn buttons(event: &StoredEvent, is_running_job: bool) -> Vec<Button> {
     let id = event.id;
-    let button = |label, what: &str| Button {
+    let button = |label, what: ChangeKind| Button {
         label,
-        command: Some(CommandLine::for_action(what).option("id", id)),
-        fields: vec![("what", what.to_owned()), ("id", id.to_string())],
+        command: Some(CommandLine::for_change(what).option("id", id)),
+        fields: vec![("what", what.name().to_owned()), ("id", id.to_string())],
         ask: None,
     };
-    let confirmed =
-        |label, what| Button { ask: Some(format!("/ask?what={what}&id={id}")), ..button(label, what) };
+    let confirmed = |label, what: ChangeKind| Button {
+        ask: Some(format!("/ask?what={}&id={id}", what.name())),
+        ..button(label, what)
+    };
     let with_options = |label, what| Button { command: None, ..confirmed(label, what) };
     match event.state {
         EventState::Failed => {
-            vec![button("Retry", "retry"), button("Discard", "discard"), with_options("Move", "move")]
+            vec![
+                button("Retry", ChangeKind::Retry),
+                button("Discard", ChangeKind::Discard),
+                with_options("Move", ChangeKind::Move),
+            ]
         }
         EventState::Waiting => {
             let is_in_backoff = event.due_at > Some(OffsetDateTime::now_utc()) && event.last_error.is_some();
-            let retry = is_in_backoff.then(|| button("Retry now", "retry-now"));
+            let retry = is_in_backoff.then(|| button("Retry now", ChangeKind::RetryNow));
             retry
                 .into_iter()
-                .chain([confirmed("Cancel event", "cancel"), with_options("Move", "move")])
+                .chain([
+                    confirmed("Cancel event", ChangeKind::Cancel),
+                    with_options("Move", ChangeKind::Move),
+                ])
                 .collect()
         }
-        EventState::InFlight if is_running_job => vec![confirmed("Cancel running job", "cancel-running")],
-        EventState::Discarded => vec![button("Restore", "restore")],
-        EventState::Delivered => vec![confirmed("Replay", "replay")],
+        EventState::InFlight if is_running_job => {
+            vec![confirmed("Cancel running job", ChangeKind::CancelRunning)]
+        }
+        EventState::Discarded => vec![button("Restore", ChangeKind::Restore)],
+        EventState::Delivered => vec![confirmed("Replay", ChangeKind::Replay)],
         _ => Vec::new(),
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use axum::extract::Query;
 use minijinja::{Value, context};
-use outbox_store::{Change, EventFilter};
+use outbox_store::{ChangeKind, EventFilter};
 use serde::Serialize;
 use time::OffsetDateTime;
 
@@ -120,18 +120,18 @@ impl GroupRow {
         search.until.get_or_insert(now.replace_nanosecond(0).unwrap_or(now) + time::Duration::SECOND);
         let (these, filter) = (these(group.count), group.filter(&search));
         let selection = Fields::from_filter(&filter, Some(&group.group_id));
-        let command = |what: &str| CommandLine::for_action(what).filter(&filter, Some(&group.group_id));
+        let command = |what| CommandLine::for_change(what).filter(&filter, Some(&group.group_id));
         let event_type = group.event_type.clone().unwrap_or_else(|| "(no type)".to_owned());
-        let fields = |what: &str| {
+        let fields = |what: ChangeKind| {
             let mut fields = selection.non_empty();
-            let own = [("what", what.to_owned()), ("expect", group.count.to_string())];
+            let own = [("what", what.name().to_owned()), ("expect", group.count.to_string())];
             fields.extend(own);
             fields
         };
-        let ask = |what: &str, verb: &str, text| GroupAction {
+        let ask = |what: ChangeKind, verb: &str| GroupAction {
             label: format!("{verb} {these}"),
             question: format!("{verb} {} of type {event_type}?", events(group.count)),
-            text,
+            text: effect(what, group.count),
             button: format!("{verb} {}", events(group.count)),
             command: command(what),
             fields: fields(what),
@@ -166,12 +166,9 @@ impl GroupRow {
             )),
             first: group.first.unix_timestamp(),
             last: group.last.unix_timestamp(),
-            command: command("retry"),
+            command: command(ChangeKind::Retry),
             all: selection.url("/events", &[]),
-            asks: vec![
-                ask("retry", "Retry", effect(&Change::Retry, group.count)),
-                ask("discard", "Discard", effect(&Change::Discard, group.count)),
-            ],
+            asks: vec![ask(ChangeKind::Retry, "Retry"), ask(ChangeKind::Discard, "Discard")],
             events: group.events.iter().take(MAX_EVENTS_PER_GROUP).map(row).collect(),
         }
     }

@@ -10,6 +10,7 @@ use super::charts::{spark, throughput};
 use super::render::{Banner, PageResult};
 use super::request::ConsoleRequest;
 use crate::command::CommandLine;
+use crate::operate::code::ReasonCode;
 use crate::operate::format::{duration, events};
 use crate::operate::reason::{Reason, Remedy, Severity};
 use crate::operate::reasons::reasons;
@@ -110,7 +111,9 @@ impl<'r> ReasonRow<'r> {
     fn of(reason: &'r Reason) -> Self {
         let (icon, cls, word) = match (reason.severity, reason.code) {
             (Severity::Stopped, _) => ("bad", "bad", "Stopped"),
-            (Severity::Notice, _) | (_, "blocked-key" | "paused") => ("wait", "warn", "Waiting"),
+            (Severity::Notice, _) | (_, ReasonCode::BlockedKey | ReasonCode::Paused) => {
+                ("wait", "warn", "Waiting")
+            }
             _ => ("warn", "warn", "Needs attention"),
         };
         let (button, fields) = match &reason.remedy {

@@ -7,6 +7,7 @@ use minijinja::{Value, context};
 use super::render::{Banner, PageResult};
 use super::request::ConsoleRequest;
 use crate::command::CommandLine;
+use crate::operate::code::ReasonCode;
 use crate::operate::format::{counted, number, sentence};
 use crate::operate::job_queue::JobQueueView;
 use crate::operate::job_reasons::work_command;
@@ -48,7 +49,7 @@ pub(super) async fn page(console: ConsoleRequest) -> PageResult {
 fn banner(view: &View, workers: u64) -> Banner {
     let problem = reasons(view).into_iter().find(|reason| {
         reason.severity != Severity::Notice
-            && (reason.code == "schedule-late"
+            && (reason.code == ReasonCode::ScheduleLate
                 || reason.queue.as_ref().map_or(!view.jobs.is_empty(), |queue| view.jobs.contains_key(queue)))
     });
     if let Some(problem) = problem {

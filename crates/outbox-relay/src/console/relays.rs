@@ -10,7 +10,7 @@ use super::render::{Banner, PageResult};
 use super::request::ConsoleRequest;
 use crate::command::CommandLine;
 use crate::operate::format::{duration, latency};
-use crate::operate::relay_view::RelayView;
+use crate::operate::relay_view::{RelayState, RelayView};
 use crate::operate::view::View;
 
 pub(super) async fn page(console: ConsoleRequest) -> PageResult {
@@ -83,8 +83,8 @@ struct RelayRow {
 impl RelayRow {
     fn of(view: &View, relay: &RelayView) -> Self {
         let (icon, cls) = match relay.state() {
-            "runs" => ("ok", "ok"),
-            "stopped" => ("wait", "mid"),
+            RelayState::Running => ("ok", "ok"),
+            RelayState::Stopped => ("wait", "mid"),
             _ => ("warn", "warn"),
         };
         Self {

@@ -2,6 +2,8 @@
 
 use outbox_store::{Action, ActionState, QueueStats};
 
+use super::action_kind::ActionKind;
+use super::code::ReasonCode;
 use super::format::{duration, events, number, sentence, since};
 use super::reason::{Reason, Severity};
 use super::view::View;
@@ -22,7 +24,7 @@ pub(super) fn unfinished_actions(view: &View) -> Vec<Reason> {
             CommandLine::new("actions abort").operand(action.no)
         );
         let resume = CommandLine::new("actions resume").operand(action.no);
-        Reason::new("unfinished-action", Severity::NeedsAttention, title, text).command(&resume)
+        Reason::new(ReasonCode::UnfinishedAction, Severity::NeedsAttention, title, text).command(&resume)
     };
     view.unfinished.iter().filter(|action| action.state != ActionState::Running).map(reason).collect()
 }
@@ -30,12 +32,14 @@ pub(super) fn unfinished_actions(view: &View) -> Vec<Reason> {
 /// Explains a queue's delay with a running cancel, which holds the queues of its events until it has finished.
 pub(super) fn running_cancel(view: &View, queue: &QueueStats) -> Option<Reason> {
     let name = queue.queue.as_str();
-    let is_cancel = |action: &&Action| action.state == ActionState::Running && action.what == "cancel";
+    let is_cancel = |action: &&Action| {
+        action.state == ActionState::Running && ActionKind::of(action) == ActionKind::CANCEL
+    };
     let action = view.unfinished.iter().find(is_cancel).filter(|_| view.held.contains(&queue.queue))?;
     let title = format!("Queue {name:?} is held by a running cancel");
     let text = format!("{} Delivery continues when the cancel ends.", progress(view, action));
     Some(
-        Reason::new("action-running", Severity::Notice, title, text)
+        Reason::new(ReasonCode::ActionRunning, Severity::Notice, title, text)
             .of(queue)
             .command(&CommandLine::new("actions")),
     )

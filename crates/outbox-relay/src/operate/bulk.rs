@@ -4,11 +4,13 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use outbox_store::{
-    Action, ActionLease, ActionUpdate, AdminStore, Change, EventFilter, EventState, NewAction, StoreError,
+    Action, ActionLease, ActionUpdate, AdminStore, Change, ChangeKind, EventFilter, EventState, NewAction,
+    StoreError,
 };
 use time::OffsetDateTime;
 use uuid::Uuid;
 
+use super::action_kind::{ActionKind, eligible_states};
 use super::runner::{Runner, action_store};
 use super::view::View;
 use super::{groups, moves};
@@ -16,19 +18,6 @@ use crate::command::CommandLine;
 
 /// Maximum number of events read per query.
 pub(super) const PAGE_SIZE: u32 = 5_000;
-
-/// Returns the event states that a change applies to.
-fn states(change: &Change) -> &'static [EventState] {
-    match change {
-        Change::Retry | Change::Discard => &[EventState::Failed],
-        // An event that cannot be cancelled in flight returns to the queue if its delivery fails.
-        Change::Cancel | Change::CancelRunning => &[EventState::Waiting, EventState::InFlight],
-        Change::RetryNow => &[EventState::Waiting],
-        Change::Restore => &[EventState::Discarded],
-        Change::Replay | Change::Copy => &[EventState::Delivered],
-        _ => &[EventState::Waiting, EventState::Failed],
-    }
-}
 
 /// Returns the ids of the events to change, in `seq` order. An event must match the filter and be in a state
 /// that allows the change.
@@ -41,7 +30,7 @@ pub(crate) async fn select(
     group: Option<&str>,
 ) -> Result<Vec<Uuid>, StoreError> {
     let mut filter = super::filter::resolve_key(admin, filter, u32::MAX).await?;
-    let eligible = states(change);
+    let eligible = eligible_states(change.kind());
     match filter.states.is_empty() {
         true => filter.states = eligible.to_vec(),
         false => filter.states.retain(|state| eligible.contains(state)),
@@ -116,14 +105,14 @@ pub(crate) async fn start(
         // The oldest events may be in flight. Cancelling them last gives them time to return to the queue.
         ids.reverse();
     }
-    let mut new = new_action(change.action_name(), options);
+    let mut new = new_action(change.kind(), options);
     new.skipped = skipped;
     Runner::open(action_store(admin)?, new, &[(change.clone(), ids)]).await
 }
 
-pub(super) fn new_action(what: &str, options: &BulkOptions<'_>) -> NewAction {
+pub(super) fn new_action(change: ChangeKind, options: &BulkOptions<'_>) -> NewAction {
     let mut new = NewAction::default();
-    (new.who, new.what) = (options.who.to_owned(), what.to_owned());
+    (new.who, new.what) = (options.who.to_owned(), ActionKind::Change(change).name().to_owned());
     (new.filter, new.command) = (options.filter.to_owned(), options.command.to_owned());
     new.interval = interval(options.rate);
     new
@@ -149,7 +138,7 @@ pub(crate) async fn resume(
 ) -> anyhow::Result<Runner> {
     let (store, no) = (action_store(admin)?, action.no);
     ensure!(action.can_resume, "action {no} cannot be resumed: it is done, was aborted or has expired");
-    if action.what == "move" {
+    if ActionKind::of(action) == ActionKind::MOVE {
         for group in store.remaining_events(no).await?.chunk_by(|one, other| one.1 == other.1) {
             let ids: Vec<Uuid> = group.iter().map(|(id, _)| *id).collect();
             let to = group[0].1.as_deref().unwrap_or_default();

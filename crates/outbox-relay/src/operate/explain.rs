@@ -1,9 +1,11 @@
 //! Explains the current state of a single event, for `outbox why ID`, `outbox show` and the web console.
 
 use outbox_store::{
-    AdminStore, EventFilter, EventHistory, EventState, Ordering, SINK_IS_DOWN, StoreError, StoredEvent,
+    AdminStore, ChangeKind, EventFilter, EventHistory, EventState, Ordering, SINK_IS_DOWN, StoreError,
+    StoredEvent,
 };
 
+use super::code::Impact;
 use super::filter::{key_text, resolve_key, state_label};
 use super::format::{counted, duration, events_waiting, number, sentence, since, timestamp};
 use super::job_details::{JobDetails, hide_markers, is_snoozed};
@@ -187,9 +189,8 @@ impl EventDetails {
     fn why_waiting(&self, view: &View, name: &str) -> Explanation {
         let event = &self.history.event;
         let queue_problem = reasons(view).into_iter().find(|reason| {
-            let stops_queue = reason.severity == Severity::Stopped
-                || ["paused", "unknown-queue", "no-relay", "sink-down", "action-running"]
-                    .contains(&reason.code);
+            let stops_queue =
+                reason.severity == Severity::Stopped || reason.code.impact() == Impact::WholeQueue;
             stops_queue && view.affects(reason, &event.queue)
         });
         // An event that was postponed by a sink outage has no cause of its own.
@@ -228,7 +229,8 @@ impl EventDetails {
         let due = event.due_at.filter(|due| *due > view.now);
         let due = due.map(|due| format!("{} (in {})", timestamp(due), duration(since(due, view.now))));
         if let (Some(due), Some(error)) = (&due, &event.last_error) {
-            let command = Some(CommandLine::for_action("retry-now").option("id", event.id).to_string());
+            let command =
+                Some(CommandLine::for_change(ChangeKind::RetryNow).option("id", event.id).to_string());
             if let Some(job) = self.job(view) {
                 let command = command.filter(|_| !is_snoozed(event));
                 return Some(Explanation { command, ..job.why_postponed(name, due) });

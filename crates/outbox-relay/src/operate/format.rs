@@ -38,32 +38,6 @@ pub(crate) fn events_waiting(count: u64) -> String {
     format!("{} waiting", events_are(count))
 }
 
-/// Describes a proposed action, such as `Cancel 50 events`. `action` is the name used in the audit log.
-pub(crate) fn proposed_action(action: &str, count: u64) -> String {
-    match action {
-        "copy" if count == 1 => "Replay 1 event with a new id".to_owned(),
-        "copy" => format!("Replay {} with new ids", events(count)),
-        "retry-now" => format!("Retry {} now", events(count)),
-        _ => format!("{} {}", capitalized(action), events(count)),
-    }
-}
-
-/// Describes a completed action, such as `Cancelled 50 events`. `action` is the name used in the audit log.
-pub(crate) fn completed_action(action: &str, count: u64) -> String {
-    let events = events(count);
-    match action {
-        "retry" | "replay" => format!("Queued {events} for {action}"),
-        "copy" if count == 1 => "Queued 1 event for replay with a new id".to_owned(),
-        "copy" => format!("Queued {events} for replay with new ids"),
-        "retry-now" => format!("Ended the backoff of {events}"),
-        "discard" => format!("Discarded {events}"),
-        "cancel" => format!("Cancelled {events}"),
-        "restore" => format!("Restored {events}"),
-        "move" => format!("Moved {events}"),
-        _ => format!("{action}: {events}"),
-    }
-}
-
 /// Converts the first letter to upper case.
 pub(crate) fn capitalized(text: &str) -> String {
     let mut chars = text.chars();

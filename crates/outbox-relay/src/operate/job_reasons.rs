@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use outbox_store::QueueStats;
 
+use super::code::ReasonCode;
 use super::format::{counted, duration, number};
 use super::job_queue::JobQueueView;
 use super::limit_reasons::mention_limits;
@@ -79,8 +80,12 @@ fn no_worker(view: &View, queue: &QueueStats, due_for: Duration) -> Reason {
         }
     };
     let title = format!("Queue {name:?}: no worker is running");
-    let reason =
-        Reason::new("no-worker", Severity::Stopped, title, format!("{} {advice}", backlog(queue, due_for)));
+    let reason = Reason::new(
+        ReasonCode::NoWorker,
+        Severity::Stopped,
+        title,
+        format!("{} {advice}", backlog(queue, due_for)),
+    );
     Reason { command: Some(work_command(name)), ..reason.of(queue) }
 }
 
@@ -91,7 +96,7 @@ fn workers_idle(queue: &QueueStats, due_for: Duration) -> Reason {
         "{} If this persists, check the workers' logs. They may have just stopped, or be waiting for a database lock, such as a long write transaction on SQLite.",
         backlog(queue, due_for)
     );
-    let reason = Reason::new("workers-idle", Severity::Notice, title, text);
+    let reason = Reason::new(ReasonCode::WorkersIdle, Severity::Notice, title, text);
     reason.of(queue).command(&CommandLine::new("workers"))
 }
 
@@ -103,7 +108,7 @@ fn workers_busy(queue: &QueueStats, jobs: &JobQueueView, due_for: Duration) -> R
         number(jobs.workers.len() as u64),
         number(jobs.stats.running)
     );
-    let reason = Reason::new("workers-busy", Severity::Notice, title, text);
+    let reason = Reason::new(ReasonCode::WorkersBusy, Severity::Notice, title, text);
     Reason { waiting: queue.pending, ..reason.of(queue).command(&CommandLine::new("workers")) }
 }
 
@@ -117,7 +122,7 @@ fn mixed_consumers(view: &View, queue: &QueueStats) -> Option<Reason> {
         relay.heartbeat.relay,
         relay.report.queues.get(name)?.sink
     );
-    let reason = Reason::new("mixed-consumers", Severity::NeedsAttention, title, text);
+    let reason = Reason::new(ReasonCode::MixedConsumers, Severity::NeedsAttention, title, text);
     Some(Reason { waiting: 0, ..reason.of(queue).command(&CommandLine::new("relays")) })
 }
 
@@ -130,7 +135,7 @@ fn expired_leases(view: &View, queue: &QueueStats) -> Option<Reason> {
     };
     let title = format!("Queue {name:?}: jobs are stuck with expired leases");
     let text = format!("{} expired without being recovered. {advice}", counted(expired, "lease"));
-    let reason = Reason::new("expired-claims", Severity::NeedsAttention, title, text);
+    let reason = Reason::new(ReasonCode::ExpiredClaims, Severity::NeedsAttention, title, text);
     Some(Reason { waiting: expired, ..reason.of(queue).command(&CommandLine::new("sweep")) })
 }
 
@@ -143,7 +148,7 @@ fn last_attempt(JobQueueView { stats, .. }: &JobQueueView) -> Option<Reason> {
         );
         let text = "A job becomes a dead letter if its last attempt fails too. Review the errors.";
         let command = CommandLine::new("list").option("queue", &stats.queue).option("attempts-left", 1);
-        Reason::new("last-attempt", Severity::Notice, title, text.to_owned()).command(&command)
+        Reason::new(ReasonCode::LastAttempt, Severity::Notice, title, text.to_owned()).command(&command)
     })
 }
 
@@ -151,7 +156,7 @@ fn long_running(JobQueueView { stats, .. }: &JobQueueView) -> Option<Reason> {
     let (id, time) = stats.longest_run.filter(|(_, time)| *time >= LONG_RUN_THRESHOLD)?;
     let title = format!("Queue {:?}: a job has been running for {}", stats.queue, duration(time));
     let text = "Its lease has not expired. If the job should not take this long, stop it with `outbox cancel --running` and set a timeout.";
-    let reason = Reason::new("long-running", Severity::Notice, title, text.to_owned());
+    let reason = Reason::new(ReasonCode::LongRunning, Severity::Notice, title, text.to_owned());
     Some(reason.command(&CommandLine::new("show").operand(id)))
 }
 
@@ -159,7 +164,7 @@ fn priority_ignored(JobQueueView { stats, .. }: &JobQueueView) -> Option<Reason>
     (stats.priority_ignored > 0).then(|| {
         let title = format!("Queue {:?} ignores the priority of {}", stats.queue, counted(stats.priority_ignored, "job"));
         let text = "Priorities apply only with ordering = \"none\". Change the queue's policy, or put urgent jobs in a queue of their own.";
-        let reason = Reason::new("priority-ignored", Severity::Notice, title, text.to_owned());
+        let reason = Reason::new(ReasonCode::PriorityIgnored, Severity::Notice, title, text.to_owned());
         reason.command(&CommandLine::new("jobs").operand(&stats.queue))
     })
 }

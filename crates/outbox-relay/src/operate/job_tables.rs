@@ -5,6 +5,7 @@ use std::time::Duration;
 use outbox_store::{Action, JobPolicy};
 use serde_json::{Value, json};
 
+use super::action_kind::ActionKind;
 use super::format::{duration, latency, number};
 use super::job_queue::{JobQueueView, WorkerView};
 
@@ -66,7 +67,8 @@ pub(crate) fn policy(queue: &JobQueueView) -> String {
 
 /// If the audit log entry records a change of policy, returns the queue and a summary of its new policy.
 pub(crate) fn policy_change(action: &Action) -> Option<(&str, String)> {
-    let (queue, recorded) = action.filter.rsplit_once(": ").filter(|_| action.what == "policy")?;
+    let (queue, recorded) =
+        action.filter.rsplit_once(": ").filter(|_| ActionKind::of(action) == ActionKind::Policy)?;
     let Ok(policy) = serde_json::from_str(recorded) else { return Some((queue, recorded.to_owned())) };
     let (mut changed, defaults) = (settings(&policy), settings(&JobPolicy::default()));
     changed.retain(|setting| !defaults.contains(setting));

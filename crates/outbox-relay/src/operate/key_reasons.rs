@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use outbox_store::{BlockedKey, EventState, QueueStats};
+use outbox_store::{BlockedKey, ChangeKind, EventState, QueueStats};
 
 use super::causes::{Cause, at_least, by_error};
+use super::code::ReasonCode;
 use super::format::{counted, events_waiting};
 use super::reason::{Reason, Remedy, Severity};
 use super::view::{MAX_BLOCKED_KEYS, View};
@@ -48,8 +49,9 @@ fn summary(queue: &str, keys: &[&BlockedKey], is_cut: bool, state: &str) -> (Str
 fn behind_failed(queue: &QueueStats, cause: &Cause<'_, &BlockedKey>, is_cut: bool) -> Reason {
     let name = queue.queue.as_str();
     let (title, waiting) = summary(name, &cause.items, is_cut, "failed");
-    let reason =
-        |text| Reason::new("blocked-key", Severity::NeedsAttention, title, text).holding(name, waiting);
+    let reason = |text| {
+        Reason::new(ReasonCode::BlockedKey, Severity::NeedsAttention, title, text).holding(name, waiting)
+    };
     let (error, first) = (cause.describe(), cause.items[0]);
     if let ([_], Some((id, event_type, _))) = (&cause.items[..], &first.head) {
         let text = format!(
@@ -66,7 +68,7 @@ fn behind_failed(queue: &QueueStats, cause: &Cause<'_, &BlockedKey>, is_cut: boo
         "{error} Later events with these keys, such as {}/{}, are blocked to keep them in order.{total} Fix the cause and retry the failed events, or discard them.",
         first.key.0, first.key.1
     );
-    reason(text).command(&cause.select(CommandLine::for_action("retry"), name))
+    reason(text).command(&cause.select(CommandLine::for_change(ChangeKind::Retry), name))
 }
 
 fn behind_deleted(view: &View, queue: &QueueStats, keys: &[&BlockedKey], is_cut: bool) -> Reason {
@@ -76,6 +78,6 @@ fn behind_deleted(view: &View, queue: &QueueStats, keys: &[&BlockedKey], is_cut:
         "A blocking event in queue {name:?} was deleted. A running {} unblocks its key within a minute, or you can run a sweep now.",
         if view.jobs.contains_key(name) { "worker" } else { "relay" }
     );
-    let reason = Reason::new("headless-key", Severity::NeedsAttention, title, text);
+    let reason = Reason::new(ReasonCode::HeadlessKey, Severity::NeedsAttention, title, text);
     reason.holding(name, waiting).command(&CommandLine::new("sweep"))
 }

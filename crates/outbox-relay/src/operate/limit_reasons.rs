@@ -3,6 +3,7 @@
 use outbox_store::QueueStats;
 use outbox_store::limits::LimitedQueue;
 
+use super::code::ReasonCode;
 use super::format::{events_waiting, number};
 use super::reason::{Reason, Severity};
 use super::view::View;
@@ -44,7 +45,7 @@ pub(crate) fn limited(view: &View, queue: &QueueStats) -> Option<Reason> {
     };
     let title = format!("Queue {name:?} is waiting for its {setting}");
     let text = format!("{}. {cause} {advice}", events_waiting(queue.pending));
-    Some(Reason::new("limited", Severity::Notice, title, text).holding(name, queue.pending))
+    Some(Reason::new(ReasonCode::Limited, Severity::Notice, title, text).holding(name, queue.pending))
 }
 
 /// Adds the queue's limits to a reason for a backlog. They may be its cause even if the snapshot was taken at a moment

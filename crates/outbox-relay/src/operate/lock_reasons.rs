@@ -2,6 +2,7 @@
 
 use outbox_store::{QueueStats, RowLock, Session};
 
+use super::code::ReasonCode;
 use super::format::{duration, events};
 use super::reason::{Reason, Severity};
 use super::view::{QUERY_TIMEOUT, View};
@@ -18,7 +19,7 @@ pub(super) fn table_locks(view: &View) -> Vec<Reason> {
             duration(QUERY_TIMEOUT)
         );
         let title = "The database is slow or locked".to_owned();
-        reasons.push(Reason::new("slow-database", Severity::Stopped, title, text));
+        reasons.push(Reason::new(ReasonCode::SlowDatabase, Severity::Stopped, title, text));
     }
     for reason in reasons.iter_mut().filter(|reason| reason.severity == Severity::Stopped) {
         reason.waiting = view.queues.iter().map(|queue| queue.pending + queue.processing).sum();
@@ -34,13 +35,13 @@ pub(crate) fn table_lock(session: &Session) -> Option<Reason> {
     if session.pid == 0 {
         let text = "Another process holds the SQLite write lock, for example a sqlite3 shell with an open transaction. Commit or roll back that transaction.";
         let title = "Delivery has stopped: the database is locked".to_owned();
-        return Some(Reason::new("table-lock", Severity::Stopped, title, text.to_owned()));
+        return Some(Reason::new(ReasonCode::TableLock, Severity::Stopped, title, text.to_owned()));
     }
     let (severity, title) = match session.spares_delivery {
         true => (Severity::NeedsAttention, "An outbox table that operator commands need is locked"),
         false => (Severity::Stopped, "Delivery has stopped: an outbox table is locked"),
     };
-    Some(Reason::new("table-lock", severity, title.to_owned(), describe_holder(session)))
+    Some(Reason::new(ReasonCode::TableLock, severity, title.to_owned(), describe_holder(session)))
 }
 
 /// Reports the transactions that have locked the queue or some of its next events.
@@ -50,13 +51,13 @@ pub(super) fn row_locks(view: &View, queue: &QueueStats) -> Vec<Reason> {
         let holder = describe_holder(&lock.session);
         let Some(count) = lock.events else {
             let title = format!("Queue {name:?} is locked by an open transaction");
-            return Reason::new("open-transaction", Severity::Stopped, title, holder).of(queue);
+            return Reason::new(ReasonCode::OpenTransaction, Severity::Stopped, title, holder).of(queue);
         };
         let title = format!("Queue {name:?}: an open transaction has locked {}", events(count));
         let text = format!(
             "Locked events cannot be delivered, and neither can later events with the same key. {holder}"
         );
-        Reason::new("open-transaction", Severity::NeedsAttention, title, text).holding(name, count)
+        Reason::new(ReasonCode::OpenTransaction, Severity::NeedsAttention, title, text).holding(name, count)
     };
     view.row_locks.iter().filter(|lock| lock.queue == name && view.is_held_up(queue)).map(reason).collect()
 }

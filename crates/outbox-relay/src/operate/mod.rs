@@ -1,8 +1,10 @@
 //! Diagnostics and operator actions, shared by the command line and the web console.
 
+pub(crate) mod action_kind;
 mod action_reasons;
 pub(crate) mod bulk;
 mod causes;
+pub(crate) mod code;
 pub(crate) mod explain;
 pub(crate) mod filter;
 pub(crate) mod format;

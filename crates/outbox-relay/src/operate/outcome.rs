@@ -1,8 +1,9 @@
-//! Describes the result of a bulk action from its audit log entry, for both the CLI and the web console.
+//! Describes a bulk action and its result, for both the CLI and the web console.
 
-use outbox_store::{Action, ActionState};
+use outbox_store::{Action, ActionState, ChangeKind};
 
-use super::format::{completed_action, events, number};
+use super::action_kind::ActionKind;
+use super::format::{capitalized, events, number};
 use crate::command::CommandLine;
 
 const UNDO_PREFIX: &str = "undo ";
@@ -14,24 +15,54 @@ pub(super) fn undo_filter(no: i64) -> String {
 
 /// If `action` is an undo, returns the number of the action that it undoes.
 pub(crate) fn undone_action(action: &Action) -> Option<i64> {
-    let is_undo = matches!(action.what.as_str(), "restore" | "move");
+    let is_undo =
+        matches!(ActionKind::of(action), ActionKind::Change(ChangeKind::Restore | ChangeKind::Move));
     action.filter.strip_prefix(UNDO_PREFIX).filter(|_| is_undo)?.parse().ok()
 }
 
 /// Returns whether the action is of a kind that can be undone.
 pub(crate) fn can_undo(action: &Action) -> bool {
-    matches!(action.what.as_str(), "discard" | "cancel" | "move")
+    ActionKind::of(action).undone_by().is_some()
 }
 
-/// Says what the action has changed, such as `Cancelled 50 events`.
-pub(crate) fn summary(action: &Action) -> String {
-    if action.what == "advance-seq" {
-        return "Advanced the seq counter".to_owned();
+/// Describes a proposed change, such as `Cancel 50 events`.
+pub(crate) fn proposed_change(change: ChangeKind, count: u64) -> String {
+    match change {
+        ChangeKind::Copy if count == 1 => "Replay 1 event with a new id".to_owned(),
+        ChangeKind::Copy => format!("Replay {} with new ids", events(count)),
+        ChangeKind::RetryNow => format!("Retry {} now", events(count)),
+        _ => format!("{} {}", capitalized(change.recorded().name()), events(count)),
     }
-    let Some(no) = undone_action(action) else { return completed_action(&action.what, action.events) };
+}
+
+fn completed_change(change: ChangeKind, count: u64) -> String {
+    let events = events(count);
+    match change {
+        ChangeKind::Retry | ChangeKind::Replay => format!("Queued {events} for {}", change.name()),
+        ChangeKind::Copy if count == 1 => "Queued 1 event for replay with a new id".to_owned(),
+        ChangeKind::Copy => format!("Queued {events} for replay with new ids"),
+        ChangeKind::RetryNow => format!("Ended the backoff of {events}"),
+        ChangeKind::Discard => format!("Discarded {events}"),
+        ChangeKind::Cancel | ChangeKind::CancelRunning => format!("Cancelled {events}"),
+        ChangeKind::Restore => format!("Restored {events}"),
+        ChangeKind::Move => format!("Moved {events}"),
+    }
+}
+
+/// Describes what the action has changed, such as `Cancelled 50 events`.
+pub(crate) fn summary(action: &Action) -> String {
     let count = events(action.events);
+    let change = match ActionKind::of(action) {
+        ActionKind::Change(change) => change,
+        ActionKind::Pause => return format!("Paused {}", action.filter),
+        ActionKind::Resume => return format!("Resumed {}", action.filter),
+        ActionKind::Forget => return format!("Removed queue {}", action.filter),
+        ActionKind::AdvanceSeq => return "Advanced the seq counter".to_owned(),
+        ActionKind::Policy | ActionKind::Unknown => return format!("{}: {count}", action.what),
+    };
+    let Some(no) = undone_action(action) else { return completed_change(change, action.events) };
     let effect =
-        if action.what == "move" { format!("moved {count} back") } else { format!("restored {count}") };
+        if change == ChangeKind::Move { format!("moved {count} back") } else { format!("restored {count}") };
     match shortfall(action) {
         None => format!("Undid action {no}: {effect}"),
         Some(_) if action.events == 0 => format!("Action {no} was not undone"),
@@ -78,15 +109,15 @@ fn progress(action: &Action) -> String {
 
 /// Explains why events were skipped, if any were.
 pub(crate) fn skipped(action: &Action) -> Option<String> {
-    let reason = match action.what.as_str() {
+    let reason = match ActionKind::of(action) {
         _ if action.skipped == 0 => return None,
         _ if undone_action(action).is_some() => {
             "had been delivered, deleted or changed again since the original action"
         }
         // An event whose backoff has ended by itself needs nothing more.
-        "retry-now" => return None,
-        "cancel" => "were already delivered or in flight, or had been changed by another action",
-        "move" => "were in flight, or had been delivered, deleted or changed by another action",
+        ActionKind::Change(ChangeKind::RetryNow) => return None,
+        ActionKind::CANCEL => "were already delivered or in flight, or had been changed by another action",
+        ActionKind::MOVE => "were in flight, or had been delivered, deleted or changed by another action",
         _ => "had been deleted, or changed by another action",
     };
     Some(format!(

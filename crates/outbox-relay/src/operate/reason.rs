@@ -3,6 +3,7 @@
 use outbox_store::QueueStats;
 use serde::Serialize;
 
+use super::code::{Impact, ReasonCode};
 use super::format::sentence;
 use crate::command::CommandLine;
 
@@ -32,8 +33,7 @@ pub(crate) enum Remedy {
 /// A diagnosed problem and its impact.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Reason {
-    /// A machine-readable identifier that is stable across releases.
-    pub(crate) code: &'static str,
+    pub(crate) code: ReasonCode,
     pub(crate) severity: Severity,
     pub(crate) queue: Option<String>,
     /// A one-line summary.
@@ -52,7 +52,7 @@ pub(crate) struct Reason {
 }
 
 impl Reason {
-    pub(super) fn new(code: &'static str, severity: Severity, title: String, text: String) -> Self {
+    pub(super) fn new(code: ReasonCode, severity: Severity, title: String, text: String) -> Self {
         Self {
             code,
             severity,
@@ -78,9 +78,7 @@ impl Reason {
     /// Returns whether events are not being delivered as usual. That includes delays which are too recent to need
     /// an operator's attention.
     pub(crate) fn is_delay(&self) -> bool {
-        self.severity != Severity::Notice
-            || ["no-relay", "no-progress", "retried-key", "action-running", "database-error", "limited"]
-                .contains(&self.code)
+        self.severity != Severity::Notice || self.code.impact() != Impact::Nothing
     }
 
     /// Joins the title and the text into one paragraph.

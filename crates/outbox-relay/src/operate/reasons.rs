@@ -1,7 +1,7 @@
 //! Diagnoses why events are not being delivered, for `outbox why`, `outbox check` and the web console.
 //!
 //! The diagnosis is a pure function of a [`View`]. It combines the rules in the `*_reasons` modules, and gives one
-//! reason per queue and cause. Each reason code has a section in `docs/troubleshooting.md`.
+//! reason per queue and cause.
 
 use std::time::Duration;
 
@@ -9,6 +9,7 @@ use anyhow::anyhow;
 use outbox_store::QueueStats;
 
 use super::action_reasons::{running_cancel, unfinished_actions};
+use super::code::ReasonCode;
 use super::format::{counted, duration, events, events_waiting, since};
 use super::job_queue::JobQueueView;
 use super::job_reasons::job_reasons;
@@ -29,22 +30,6 @@ use crate::command::CommandLine;
 /// How long events must wait before a backlog is reported.
 const BACKLOG_THRESHOLD: Duration = Duration::from_secs(60);
 
-/// The problems that a table lock causes. For example, a relay cannot send heartbeats while SQLite is locked.
-const LOCK_SYMPTOMS: [&str; 12] = [
-    "no-relay",
-    "unresponsive-relay",
-    "database-error",
-    "stalled",
-    "expired-claims",
-    "open-transaction",
-    "no-progress",
-    "behind",
-    "no-worker",
-    "workers-idle",
-    "workers-busy",
-    "schedule-late",
-];
-
 /// Returns all problems that affect delivery. Table locks come first, and then the most severe problems.
 pub(crate) fn reasons(view: &View) -> Vec<Reason> {
     let mut reasons = database_errors(view);
@@ -64,7 +49,7 @@ pub(crate) fn reasons(view: &View) -> Vec<Reason> {
     reasons.sort_by_key(|reason| (reason.severity, std::cmp::Reverse(reason.waiting)));
     let mut locks = table_locks(view);
     if locks.iter().any(|lock| lock.severity == Severity::Stopped) {
-        reasons.retain(|reason| !LOCK_SYMPTOMS.contains(&reason.code));
+        reasons.retain(|reason| !reason.code.is_lock_symptom());
     }
     locks.sort_by_key(|lock| lock.severity);
     locks.extend(reasons);
@@ -100,7 +85,7 @@ fn advise_move_before_resume(reasons: &mut [Reason]) {
         if let Remedy::Move { queue, to, .. } = remedy
             && let Some(paused) = reasons
                 .iter_mut()
-                .find(|reason| reason.code == "paused" && reason.queue.as_ref() == Some(&to))
+                .find(|reason| reason.code == ReasonCode::Paused && reason.queue.as_ref() == Some(&to))
         {
             paused.text = format!(
                 "{} If the events in queue {queue:?} belong in the paused queue, move them before you resume the paused queue.",
@@ -124,7 +109,7 @@ fn queue_reasons(view: &View, queue: &QueueStats) -> Vec<Reason> {
     }
     let (cancel, limit) = (running_cancel(view, queue), limited(view, queue));
     if !locks.is_empty() || cancel.is_some() || limit.is_some() {
-        reasons.retain(|reason| !["workers-idle", "workers-busy"].contains(&reason.code));
+        reasons.retain(|reason| !matches!(reason.code, ReasonCode::WorkersIdle | ReasonCode::WorkersBusy));
     }
     reasons.extend(cancel);
     reasons.extend(limit);
@@ -142,8 +127,12 @@ fn paused(view: &View, queue: &QueueStats) -> Option<Reason> {
         });
         let waiting = events_waiting(queue.pending + queue.processing);
         let text = format!("{by}{waiting}. Resume the queue to continue delivery.");
-        let reason =
-            Reason::new("paused", Severity::NeedsAttention, format!("Queue {name:?} is paused"), text);
+        let reason = Reason::new(
+            ReasonCode::Paused,
+            Severity::NeedsAttention,
+            format!("Queue {name:?} is paused"),
+            text,
+        );
         reason.of(queue).remedy(Remedy::Resume { queue: name.to_owned() })
     })
 }
@@ -178,7 +167,9 @@ fn unexplained_delay(view: &View, queue: &QueueStats) -> Option<Reason> {
             ),
         };
         let (title, text) = (format!("Queue {name:?} has a backlog"), format!("{waiting}. {finding}"));
-        return Some(Reason::new("behind", Severity::NeedsAttention, title, text).of(queue).command(&watch));
+        return Some(
+            Reason::new(ReasonCode::Behind, Severity::NeedsAttention, title, text).of(queue).command(&watch),
+        );
     }
     // A delivery proves progress only if it was reported after the oldest event began to wait.
     let silence = view.serving(name).map(|relay| relay.heartbeat.silent_for).min()?;
@@ -190,7 +181,7 @@ fn unexplained_delay(view: &View, queue: &QueueStats) -> Option<Reason> {
         "{waiting}. The last heartbeat from a relay of this queue was {} ago. The relay may be between two batches, or it may have just stopped. Check again in a few seconds.",
         duration(silence)
     );
-    Some(Reason::new("no-progress", Severity::Notice, title, text).of(queue).command(&watch))
+    Some(Reason::new(ReasonCode::NoProgress, Severity::Notice, title, text).of(queue).command(&watch))
 }
 
 /// Reports the number of dead letters. Events that wait behind a dead letter are reported separately.
@@ -200,7 +191,7 @@ fn failed(queue: &QueueStats) -> Option<Reason> {
         let title = format!("{} in queue {name:?}", counted(queue.failed, "failed event"));
         let text = "Review the errors, then retry or discard the events.".to_owned();
         let command = CommandLine::new("failed groups").option("queue", name);
-        Reason::new("failed", Severity::Notice, title, text).holding(name, 0).command(&command)
+        Reason::new(ReasonCode::Failed, Severity::Notice, title, text).holding(name, 0).command(&command)
     })
 }
 

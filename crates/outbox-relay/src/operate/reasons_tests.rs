@@ -88,8 +88,10 @@ fn states(view: &View) -> Vec<&'static str> {
     view.queues.iter().map(|queue| QueueState::of(view, &reasons(view), queue).label()).collect()
 }
 
-fn codes(view: &View) -> Vec<&'static str> {
-    reasons(view).iter().map(|reason| reason.code).collect()
+/// Returns the codes as `outbox why --format json` prints them.
+fn codes(view: &View) -> Vec<String> {
+    let name = |reason: &Reason| serde_json::json!(reason.code).as_str().unwrap().to_owned();
+    reasons(view).iter().map(name).collect()
 }
 
 #[test]
@@ -110,10 +112,10 @@ fn a_queue_is_healthy_only_if_a_live_relay_makes_progress_or_has_nothing_to_do()
         (Verdict::NoRelay(vec!["orders".to_owned()]), vec!["no relay"])
     );
     for (waiting, age, relays, expected) in [
-        (5, 1, vec![], ("no-relay", Severity::Notice)),
-        (5, 4, vec![busy_relay(6)], ("no-progress", Severity::Notice)),
-        (5, 4, vec![busy_relay(15)], ("no-relay", Severity::Stopped)),
-        (0, 0, vec![busy_relay(30)], ("no-relay", Severity::Stopped)),
+        (5, 1, vec![], (ReasonCode::NoRelay, Severity::Notice)),
+        (5, 4, vec![busy_relay(6)], (ReasonCode::NoProgress, Severity::Notice)),
+        (5, 4, vec![busy_relay(15)], (ReasonCode::NoRelay, Severity::Stopped)),
+        (0, 0, vec![busy_relay(30)], (ReasonCode::NoRelay, Severity::Stopped)),
     ] {
         let view = view(vec![queue("orders", waiting, age)], relays);
         let found: Vec<_> = reasons(&view).iter().map(|reason| (reason.code, reason.severity)).collect();
@@ -309,7 +311,7 @@ fn each_job_problem_is_reported_with_the_expected_code() {
         (misspelt, &["unknown-queue"]),
     ] {
         assert_eq!(codes(&view), expected, "{view:?}");
-        for reason in reasons(&view).iter().filter(|reason| reason.code != "mixed-consumers") {
+        for reason in reasons(&view).iter().filter(|reason| reason.code != ReasonCode::MixedConsumers) {
             let text = reason.paragraph().to_lowercase();
             assert!(!text.contains("relay") && !text.contains("sink"), "{text}");
         }
@@ -364,19 +366,12 @@ fn assert_documented(names: &[&str]) {
     }
 }
 
-/// Reads the reason codes from the source, so that there is no separate list to keep up to date.
 #[test]
 fn every_reason_code_has_a_troubleshooting_section() {
-    let files = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/src/operate")).unwrap();
-    let rules =
-        files.map(|file| file.unwrap().path()).filter(|path| path.to_string_lossy().ends_with("reasons.rs"));
-    let source: String = rules.map(|path| std::fs::read_to_string(path).unwrap()).collect();
-    let calls = source.split("Reason::new(").skip(1);
-    let codes: Vec<&str> = calls
-        .map(|call| call.trim_start().strip_prefix('"').expect("a reason code must be a string literal"))
-        .map(|literal| literal.split_once('"').unwrap().0)
-        .collect();
-    assert_documented(&codes);
+    // The error for an unknown code lists all valid ones.
+    let error = serde_json::from_str::<ReasonCode>(r#""""#).unwrap_err().to_string();
+    let (_, list) = error.split_once("expected one of").unwrap();
+    assert_documented(&list.split('`').skip(1).step_by(2).collect::<Vec<_>>());
 }
 
 #[test]

@@ -6,10 +6,11 @@ use std::time::Duration;
 use outbox_runtime::process::database_errors::{CLAIMING, SETTLING};
 use outbox_store::QueueStats;
 
+use super::code::ReasonCode;
 use super::format::{counted, duration, events, events_waiting, sentence};
 use super::job_reasons::work_command;
 use super::reason::{Reason, Remedy, Severity};
-use super::relay_view::RelayView;
+use super::relay_view::{RelayState, RelayView};
 use super::view::View;
 use crate::command::CommandLine;
 use crate::status_report::DatabaseErrorReport;
@@ -62,7 +63,7 @@ pub(super) fn missing_relay(view: &View, queue: &QueueStats) -> Option<Reason> {
     };
     let severity = if age >= NO_RELAY_THRESHOLD { Severity::Stopped } else { Severity::Notice };
     let text = format!("{} (oldest: {}). {text}", events_waiting(count), duration(age));
-    Some(Reason::new("no-relay", severity, title, text).of(queue).command(&CommandLine::new("run")))
+    Some(Reason::new(ReasonCode::NoRelay, severity, title, text).of(queue).command(&CommandLine::new("run")))
 }
 
 fn describe_silence(relay: &RelayView) -> String {
@@ -81,7 +82,9 @@ fn unresponsive(queue: &QueueStats, relay: &RelayView) -> Reason {
         count => events_waiting(count),
     };
     let text = format!("{} {waiting}. If the relay has exited, start it again.", describe_silence(relay));
-    Reason::new("no-relay", Severity::Stopped, title, text).of(queue).command(&CommandLine::new("run"))
+    Reason::new(ReasonCode::NoRelay, Severity::Stopped, title, text)
+        .of(queue)
+        .command(&CommandLine::new("run"))
 }
 
 /// Reports a queue that is in no known configuration.
@@ -96,7 +99,8 @@ fn unserved(view: &View, queue: &QueueStats) -> Reason {
         text +=
             &format!(" If the events are background jobs, you only need a worker: `{}`.", work_command(name));
     }
-    let reason = Reason::new("unserved", Severity::Stopped, format!("No relay serves queue {name:?}"), text);
+    let reason =
+        Reason::new(ReasonCode::Unserved, Severity::Stopped, format!("No relay serves queue {name:?}"), text);
     reason.of(queue).command(&CommandLine::new("move").option("queue", name).option("to", "QUEUE"))
 }
 
@@ -124,7 +128,7 @@ pub(super) fn misspelt(view: &View, queue: &QueueStats) -> Option<Reason> {
         CommandLine::new("resume").operand(intended)
     );
     let moved = Remedy::Move { queue: name.to_owned(), to: intended.to_owned(), events: queue.pending };
-    Some(Reason::new("unknown-queue", Severity::NeedsAttention, title, text).of(queue).remedy(moved))
+    Some(Reason::new(ReasonCode::UnknownQueue, Severity::NeedsAttention, title, text).of(queue).remedy(moved))
 }
 
 /// Reports expired claims that have not been recovered, and the claims of unresponsive relays that are about to
@@ -138,7 +142,7 @@ pub(super) fn stuck_claims(view: &View, queue: &QueueStats) -> Vec<Reason> {
             counted(overdue, "claim")
         );
         let title = format!("Queue {name:?}: events are stuck in expired claims");
-        let reason = Reason::new("expired-claims", Severity::NeedsAttention, title, text);
+        let reason = Reason::new(ReasonCode::ExpiredClaims, Severity::NeedsAttention, title, text);
         return vec![reason.holding(name, queue.processing).command(&CommandLine::new("sweep"))];
     }
     // Without another relay, the queue's missing relay is the problem to report.
@@ -147,7 +151,8 @@ pub(super) fn stuck_claims(view: &View, queue: &QueueStats) -> Vec<Reason> {
     claims
         .filter_map(|claims| {
             let relay = view.relays.iter().find(|relay| relay.heartbeat.relay == claims.relay)?;
-            (relay.state() == "silent" && relay.heartbeat.version.is_some()).then_some((claims, relay))
+            (relay.state() == RelayState::Unresponsive && relay.heartbeat.version.is_some())
+                .then_some((claims, relay))
         })
         .map(|(claims, relay)| {
             let title = format!("Queue {name:?}: an unresponsive relay holds {}", events(claims.events));
@@ -157,7 +162,7 @@ pub(super) fn stuck_claims(view: &View, queue: &QueueStats) -> Vec<Reason> {
             };
             let text =
                 format!("{} Another relay takes over the claimed events {when}.", describe_silence(relay));
-            let reason = Reason::new("unresponsive-relay", Severity::NeedsAttention, title, text);
+            let reason = Reason::new(ReasonCode::UnresponsiveRelay, Severity::NeedsAttention, title, text);
             reason.holding(name, claims.events).command(&CommandLine::new("relays"))
         })
         .collect()
@@ -206,7 +211,7 @@ pub(super) fn database_errors(view: &View) -> Vec<Reason> {
             Some(queue) => format!("Queue {:?}: relay {relay} {problem}", queue.queue),
             None => format!("Relay {relay} {problem}"),
         };
-        let reason = Reason::new("database-error", severity, title, text);
+        let reason = Reason::new(ReasonCode::DatabaseError, severity, title, text);
         match queue {
             Some(queue) if is_stopped => reason.of(queue),
             Some(queue) => reason.holding(&queue.queue, queue.processing),
@@ -226,7 +231,7 @@ pub(super) fn stalled(view: &View) -> Vec<Reason> {
                 relay.report.stalled.join(", ")
             );
             let title = format!("Relay {} has stalled", relay.heartbeat.relay);
-            let reason = Reason::new("stalled", Severity::Stopped, title, text);
+            let reason = Reason::new(ReasonCode::Stalled, Severity::Stopped, title, text);
             Reason { relay: Some(relay.heartbeat.relay.clone()), ..reason }
         })
         .collect()

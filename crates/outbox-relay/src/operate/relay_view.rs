@@ -1,8 +1,22 @@
 //! The status of one relay or worker process, according to its latest heartbeat.
 
 use outbox_store::RelayHeartbeat;
+use serde::Serialize;
 
 use crate::status_report::{JobsReport, RelayReport, SinkReport};
+
+/// The state of a process. Its serialized names are stable across releases.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub(crate) enum RelayState {
+    #[serde(rename = "runs")]
+    Running,
+    #[serde(rename = "makes no progress")]
+    Stalled,
+    #[serde(rename = "silent")]
+    Unresponsive,
+    #[serde(rename = "stopped")]
+    Stopped,
+}
 
 /// A relay's latest heartbeat and the status report parsed from it.
 #[derive(Clone, Debug)]
@@ -21,23 +35,22 @@ impl RelayView {
         self.report.is_worker && self.heartbeat.has_stopped
     }
 
-    /// Returns the state for JSON output. These values are stable across releases.
-    pub(crate) fn state(&self) -> &'static str {
+    pub(crate) fn state(&self) -> RelayState {
         match (self.heartbeat.has_stopped, self.is_alive()) {
-            (true, _) => "stopped",
-            (false, true) if self.report.stalled.is_empty() => "runs",
-            (false, true) => "makes no progress",
-            (false, false) => "silent",
+            (true, _) => RelayState::Stopped,
+            (false, true) if self.report.stalled.is_empty() => RelayState::Running,
+            (false, true) => RelayState::Stalled,
+            (false, false) => RelayState::Unresponsive,
         }
     }
 
     /// Returns the relay's state as a label for CLI tables and the web console.
     pub(crate) fn state_label(&self) -> &'static str {
         match self.state() {
-            "runs" => "running",
-            "makes no progress" => "stalled",
-            "silent" => "unresponsive",
-            state => state,
+            RelayState::Running => "running",
+            RelayState::Stalled => "stalled",
+            RelayState::Unresponsive => "unresponsive",
+            RelayState::Stopped => "stopped",
         }
     }
 

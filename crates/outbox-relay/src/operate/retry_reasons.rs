@@ -4,9 +4,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use outbox_store::{BlockedKey, EventState, PostponedEvents, QueueStats, SINK_IS_DOWN};
+use outbox_store::{BlockedKey, ChangeKind, EventState, PostponedEvents, QueueStats, SINK_IS_DOWN};
 
 use super::causes::{Cause, at_least, by_error};
+use super::code::ReasonCode;
 use super::format::{capitalized, duration, events_are, events_waiting, number, sentence};
 use super::groups::without_numbers;
 use super::job_details::is_error;
@@ -153,7 +154,7 @@ fn severity(view: &View, queue: &str, totals: &Totals<'_>) -> Option<Severity> {
 fn rejected(view: &View, queue: &str, cause: &Cause<'_, Evidence<'_>>) -> Option<Reason> {
     let totals = Totals::of(view, &cause.items);
     let severity = severity(view, queue, &totals)?;
-    let retry_now = CommandLine::for_action("retry-now");
+    let retry_now = CommandLine::for_change(ChangeKind::RetryNow);
     let (title, command) = match totals.key.and_then(|key| Some((&key.key, key.head.as_ref()?.0))) {
         Some(((kind, key), id)) if totals.events == 1 => (
             format!("Key {kind}/{key}: an event in queue {queue:?} is being retried"),
@@ -178,7 +179,7 @@ fn rejected(view: &View, queue: &str, cause: &Cause<'_, Evidence<'_>>) -> Option
     }
     text += &totals.describe_behind();
     text += " Once you have fixed the cause, you can end the backoff and retry now.";
-    let reason = Reason::new("retried-key", severity, title, text);
+    let reason = Reason::new(ReasonCode::RetriedKey, severity, title, text);
     Some(reason.holding(queue, totals.events + totals.behind).command(&command))
 }
 
@@ -196,7 +197,7 @@ fn unavailable(view: &View, queue: &str, cause: &Cause<'_, Evidence<'_>>) -> Rea
         totals.describe_behind()
     );
     let command = CommandLine::new("list").option("queue", queue).option("status", "waiting");
-    let reason = Reason::new("destination", Severity::NeedsAttention, title, text);
+    let reason = Reason::new(ReasonCode::Destination, Severity::NeedsAttention, title, text);
     reason.holding(queue, totals.events + totals.behind).command(&command)
 }
 
@@ -213,6 +214,6 @@ fn misconfigured(view: &View, queue: &str, waiting: &[(&str, Evidence<'_>)]) -> 
         sentence(error),
         totals.describe_behind()
     );
-    let reason = Reason::new("misconfigured", Severity::NeedsAttention, title, text);
+    let reason = Reason::new(ReasonCode::Misconfigured, Severity::NeedsAttention, title, text);
     Some(reason.holding(queue, totals.events + totals.behind).command(&CommandLine::new("check")))
 }

@@ -11,6 +11,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
+use super::action_kind::ActionKind;
 use super::outcome::{resume_hint, undone_action};
 
 /// Maximum number of events changed per transaction. Relays cannot claim events from the affected queues
@@ -189,7 +190,7 @@ impl Runner {
         match self.action.interval {
             Some(interval) => interval * events as u32,
             // Its queues are held, so a pause would only delay their other events.
-            None if self.action.what == "cancel" => Duration::ZERO,
+            None if ActionKind::of(&self.action) == ActionKind::CANCEL => Duration::ZERO,
             None => took + turn_of_claims(took, rand::random()),
         }
     }

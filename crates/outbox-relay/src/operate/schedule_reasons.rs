@@ -1,5 +1,6 @@
 //! Diagnoses schedules that are late.
 
+use super::code::ReasonCode;
 use super::format::{duration, timestamp};
 use super::reason::{Reason, Severity};
 use super::view::View;
@@ -24,7 +25,7 @@ pub(super) fn late_schedules(view: &View) -> impl Iterator<Item = Reason> {
         let title = format!("Schedule {name:?} is {} late", duration(schedule.late_by));
         let tick = schedule.next_tick.map(timestamp).unwrap_or_default();
         let text = format!("The tick at {tick} has not been enqueued. {advice}");
-        let reason = Reason::new("schedule-late", Severity::NeedsAttention, title, text);
+        let reason = Reason::new(ReasonCode::ScheduleLate, Severity::NeedsAttention, title, text);
         reason.holding(&schedule.definition.queue, 0).command(&CommandLine::new("relays"))
     })
 }

@@ -3,6 +3,7 @@
 use outbox_sinks::ErrorKind;
 use outbox_store::{QueueStats, SINK_IS_DOWN};
 
+use super::code::ReasonCode;
 use super::format::{duration, events_waiting, sentence};
 use super::reason::{Reason, Severity};
 use super::relay_view::RelayView;
@@ -54,7 +55,7 @@ pub(super) fn sink_down(view: &View, queue: &QueueStats) -> Option<Reason> {
             sentence(error)
         );
         let command = CommandLine::new("list").option("queue", name).option("status", "waiting");
-        let reason = Reason::new("sink-down", Severity::NeedsAttention, title, text);
+        let reason = Reason::new(ReasonCode::SinkDown, Severity::NeedsAttention, title, text);
         return (suspect == name).then(|| reason.of(queue).command(&command));
     }
     if down.len() < relays.len() {
@@ -64,7 +65,7 @@ pub(super) fn sink_down(view: &View, queue: &QueueStats) -> Option<Reason> {
             relays.len()
         );
         let text = format!("Failing for {outage}: {} The other relays report no error.", sentence(error));
-        let reason = Reason::new("sink-partly-down", Severity::NeedsAttention, title, text);
+        let reason = Reason::new(ReasonCode::SinkPartlyDown, Severity::NeedsAttention, title, text);
         return Some(Reason { waiting: 0, ..reason.of(queue).command(&CommandLine::new("relays")) });
     }
     let (title, hint) = match is_authentication_failure(error, report.error_kind.as_deref()) {
@@ -83,7 +84,7 @@ pub(super) fn sink_down(view: &View, queue: &QueueStats) -> Option<Reason> {
         events_waiting(queue.pending + queue.processing)
     );
     Some(
-        Reason::new("sink-down", Severity::Stopped, title, text)
+        Reason::new(ReasonCode::SinkDown, Severity::Stopped, title, text)
             .of(queue)
             .command(&CommandLine::new("check")),
     )

@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use anyhow::ensure;
-use outbox_store::{Action, AdminStore, Change, EventFilter, EventState, StoreError};
+use anyhow::{bail, ensure};
+use outbox_store::{Action, AdminStore, Change, ChangeKind, EventFilter, EventState, StoreError};
 use uuid::Uuid;
 
+use super::action_kind::ActionKind;
 use super::bulk::{self, BulkOptions};
 use super::moves;
-use super::outcome::{can_undo, undo_filter};
+use super::outcome::undo_filter;
 use super::runner::{Runner, action_store};
 use super::view::View;
 
@@ -31,12 +32,14 @@ pub(crate) async fn start(
     }
     let action = bulk::find(admin, no).await?;
     ensure!(action.undone_at.is_none(), "action {no} has already been undone");
-    ensure!(can_undo(&action), "{} cannot be undone: only discard, cancel and move can", action.what);
+    let Some(change) = ActionKind::of(&action).undone_by() else {
+        bail!("{} cannot be undone: only discard, cancel and move can", action.what);
+    };
     bulk::abort(admin, no).await?;
 
-    let is_move = action.what == "move";
+    let is_move = change == ChangeKind::Move;
     let options = BulkOptions { who, filter: &filter, command: &filter, rate: None };
-    let mut undo = bulk::new_action(if is_move { "move" } else { "restore" }, &options);
+    let mut undo = bulk::new_action(change, &options);
     let events = admin.events_of(no).await?;
     ensure!(
         action.events == 0 || !events.is_empty(),
@@ -94,8 +97,10 @@ async fn actions_in_effect(
     let mut in_effect: HashMap<_, _> = events.iter().map(|(id, _)| (*id, vec![first.no])).collect();
     // When undoing a move, skip an event only if it was later moved again or replayed. A retried or restored
     // event must move back, to stay with the other events that share its key.
-    let supersedes =
-        |later: &Action| first.what != "move" || matches!(later.what.as_str(), "move" | "replay");
+    let supersedes = |later: &Action| {
+        ActionKind::of(first) != ActionKind::MOVE
+            || matches!(ActionKind::of(later), ActionKind::Change(ChangeKind::Move | ChangeKind::Replay))
+    };
     for later in all.iter().rev().filter(|later| later.no > first.no && later.events > 0 && supersedes(later))
     {
         for (id, _) in admin.events_of(later.no).await? {

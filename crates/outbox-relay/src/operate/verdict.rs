@@ -2,6 +2,7 @@
 
 use outbox_store::QueueStats;
 
+use super::code::ReasonCode;
 use super::format::{counted, events_waiting, sentence};
 use super::reason::{Reason, Severity};
 use super::sink_reasons::sink_error;
@@ -73,8 +74,8 @@ fn lacks_relay(view: &View, queue: &str) -> bool {
     !view.jobs.contains_key(queue) && view.serving(queue).next().is_none() && !view.has_legacy_relay()
 }
 
-/// The most important fact about one queue's delivery.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The most important fact about one queue's delivery. The more important states come first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum QueueState {
     Paused,
     Locked,
@@ -94,30 +95,43 @@ pub(crate) enum QueueState {
 impl QueueState {
     pub(crate) fn of(view: &View, reasons: &[Reason], queue: &QueueStats) -> Self {
         let name = queue.queue.as_str();
-        // An unfinished action, a late schedule or a lock on an auxiliary table does not delay a queue's events.
+        // An unfinished action or a lock on an auxiliary table does not delay a queue's events.
         let own = || {
             reasons.iter().filter(|reason| {
                 reason.is_delay()
-                    && reason.code != "schedule-late"
                     && view.affects(reason, name)
                     && (reason.queue.is_some() || reason.severity == Severity::Stopped)
             })
         };
-        let has = |codes: &[&str]| own().any(|reason| codes.contains(&reason.code));
+        let implies = |reason: &Reason, state| Self::implied_by(reason.code) == state;
+        let has = |state| own().any(|reason| implies(reason, state));
         match () {
             () if queue.paused => Self::Paused,
-            () if has(&["table-lock", "slow-database"]) => Self::Locked,
-            () if has(&["database-error"]) => Self::DatabaseError,
-            () if lacks_relay(view, name) || has(&["no-relay"]) => Self::NoRelay,
+            // A locked table explains every other problem, but a locked row does not.
+            () if own().any(|reason| reason.queue.is_none() && implies(reason, Self::Locked)) => Self::Locked,
+            () if has(Self::DatabaseError) => Self::DatabaseError,
+            () if lacks_relay(view, name) || has(Self::NoRelay) => Self::NoRelay,
             () if view.jobs.get(name).is_some_and(|jobs| jobs.workers.is_empty()) => Self::NoWorker,
             () if sink_error(view, name).is_some() => Self::SinkUnavailable,
-            () if has(&["open-transaction"]) => Self::Locked,
-            () if has(&["destination", "misconfigured"]) => Self::DestinationUnavailable,
-            () if has(&["blocked-key", "headless-key"]) => Self::KeysBlocked,
-            () if has(&["retried-key"]) => Self::Retrying,
-            () if has(&["limited"]) => Self::Limited,
-            () if own().next().is_some() => Self::Delayed,
-            () => Self::Enabled,
+            () => own().map(|reason| Self::implied_by(reason.code)).min().unwrap_or(Self::Enabled),
+        }
+    }
+
+    /// Returns the state of a queue whose only problem has this code, unless [`Self::of`] finds a more specific one.
+    fn implied_by(code: ReasonCode) -> Self {
+        use ReasonCode::*;
+        match code {
+            TableLock | SlowDatabase | OpenTransaction => Self::Locked,
+            DatabaseError => Self::DatabaseError,
+            NoRelay => Self::NoRelay,
+            Destination | Misconfigured => Self::DestinationUnavailable,
+            BlockedKey | HeadlessKey => Self::KeysBlocked,
+            RetriedKey => Self::Retrying,
+            Limited => Self::Limited,
+            ScheduleLate | UnfinishedAction => Self::Enabled,
+            ActionRunning | Behind | ExpiredClaims | Failed | LastAttempt | LongRunning | MixedConsumers
+            | NoProgress | NoWorker | Paused | PriorityIgnored | SinkDown | SinkPartlyDown | Stalled
+            | UnknownQueue | UnresponsiveRelay | Unserved | WorkersBusy | WorkersIdle => Self::Delayed,
         }
     }
 

@@ -13,6 +13,7 @@ use outbox_store::{
 use time::OffsetDateTime;
 use tokio::time::timeout;
 
+use super::action_kind::ActionKind;
 use super::format::since;
 use super::job_queue::{JobQueueView, WorkerView, merge_workers};
 use super::relay_view::RelayView;
@@ -174,7 +175,7 @@ impl View {
             self.row_locks = admin.row_locks().await?;
         }
         for action in admin.actions(MAX_SEARCHED_ACTIONS).await? {
-            if action.what == "pause" {
+            if ActionKind::of(&action) == ActionKind::Pause {
                 self.pauses.entry(action.filter).or_insert((action.who, action.at));
             } else if action.can_resume || action.state == ActionState::Running {
                 self.unfinished.push(action);

@@ -7,6 +7,9 @@ use tracing::info;
 
 use crate::process::status::{self, Consumer};
 
+/// The name that the audit log uses for a change of policy or limits.
+pub const POLICY_ACTION: &str = "policy";
+
 /// Returns the store's interface for job queues.
 pub(super) fn job_store(store: &dyn Store) -> Result<&dyn JobStore, StoreError> {
     store.jobs().ok_or_else(|| StoreError::Unfit("this store does not support job queues".to_owned()))
@@ -109,7 +112,7 @@ impl<'a> Policies<'a> {
 
     async fn record(&self, queue: &str, policy: &str) -> Result<(), StoreError> {
         let Some(admin) = self.store.operate() else { return Ok(()) };
-        admin.begin_action(self.process, "policy", &format!("{queue}: {policy}")).await.map(drop)
+        admin.begin_action(self.process, POLICY_ACTION, &format!("{queue}: {policy}")).await.map(drop)
     }
 
     async fn stored(&self, queue: &str) -> Result<Option<JobQueue>, StoreError> {

@@ -33,11 +33,26 @@ pub enum Change {
     CancelRunning,
 }
 
-impl Change {
-    /// Returns the name that SQL statements use for this change. The audit log uses it too, except that it records
-    /// both kinds of cancel as `cancel`.
+/// A [`Change`] without its data. It is exhaustive, so that the other crates of this project cannot overlook a new kind.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(clippy::exhaustive_enums, reason = "not part of the public API")]
+pub enum ChangeKind {
+    Retry,
+    Discard,
+    Cancel,
+    Restore,
+    Replay,
+    Copy,
+    Move,
+    RetryNow,
+    CancelRunning,
+}
+
+impl ChangeKind {
+    /// See [`Change::name`].
     #[must_use]
-    pub fn name(&self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Self::Retry => "retry",
             Self::Discard => "discard",
@@ -45,17 +60,41 @@ impl Change {
             Self::Restore => "restore",
             Self::Replay => "replay",
             Self::Copy => "copy",
-            Self::Move { .. } => "move",
+            Self::Move => "move",
             Self::RetryNow => "retry-now",
             Self::CancelRunning => "cancel-running",
         }
     }
 
-    /// Returns the name that the audit log uses for this change.
+    /// Returns the kind that the audit log records, which does not distinguish the two kinds of cancel.
+    #[must_use]
+    pub fn recorded(self) -> Self {
+        if self == Self::CancelRunning { Self::Cancel } else { self }
+    }
+}
+
+impl Change {
+    /// Returns the name that SQL statements use for this change. The audit log uses it too, except that it records
+    /// both kinds of cancel as `cancel`.
+    #[must_use]
+    pub fn name(&self) -> &'static str {
+        self.kind().name()
+    }
+
     #[doc(hidden)]
     #[must_use]
-    pub fn action_name(&self) -> &'static str {
-        if self.is_cancel() { Self::Cancel.name() } else { self.name() }
+    pub fn kind(&self) -> ChangeKind {
+        match self {
+            Self::Retry => ChangeKind::Retry,
+            Self::Discard => ChangeKind::Discard,
+            Self::Cancel => ChangeKind::Cancel,
+            Self::Restore => ChangeKind::Restore,
+            Self::Replay => ChangeKind::Replay,
+            Self::Copy => ChangeKind::Copy,
+            Self::Move { .. } => ChangeKind::Move,
+            Self::RetryNow => ChangeKind::RetryNow,
+            Self::CancelRunning => ChangeKind::CancelRunning,
+        }
     }
 
     /// Returns whether this is either kind of cancel.

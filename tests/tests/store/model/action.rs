@@ -12,7 +12,7 @@ impl Case<'_> {
         let store =
             self.relays[0].store.operate().and_then(|admin| admin.action_store()).expect("action store");
         let mut new = NewAction::default();
-        (new.what, new.total) = (change.action_name().to_owned(), ids.len() as u64);
+        (new.what, new.total) = (change.kind().recorded().name().to_owned(), ids.len() as u64);
         let mut lease = ActionLease::new(store.open_action(&new, 0).await.expect("open"), 0);
         for ids in ids.chunks(self.rng.random_range(1..=ids.len())) {
             assert!(store.add_events(lease, ids, change).await.expect("add events"));
