@@ -5,13 +5,12 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use outbox_runtime::process::database_errors::DatabaseErrors;
+use outbox_runtime::process::status::DatabaseErrorReport;
 use outbox_sinks::ErrorKind;
 use outbox_store::StoreError;
 use serde::Serialize;
 use time::OffsetDateTime;
 use tokio::sync::Notify;
-
-use crate::status_report::DatabaseErrorReport;
 
 /// The minimum time between log messages about the same ongoing problem.
 pub(crate) const LOG_REPEAT_INTERVAL: Duration = Duration::from_secs(60);

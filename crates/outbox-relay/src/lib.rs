@@ -16,25 +16,19 @@
 //! health and metrics endpoints, pass [`Relay::health`] to [`http::serve`].
 
 pub mod cli;
-mod command;
 mod compat;
 pub mod config;
-mod console;
 mod debezium;
 pub mod health;
-mod hints;
 pub mod http;
 pub mod logging;
 pub mod metrics;
 mod misplaced_database;
-mod operate;
 mod password_command;
 mod pipeline;
 pub mod route;
 pub mod settings;
-mod status_report;
 mod stores;
-mod terminal;
 mod text;
 mod worker_api;
 

@@ -3,11 +3,11 @@
 mod mistakes;
 
 use minijinja::{Environment, UndefinedBehavior};
+use outbox_admin::input::hints::closest;
 use outbox_store::Event;
 use serde::Serialize;
 
 pub(crate) use self::mistakes::Mistake;
-use crate::hints::closest;
 
 /// The event fields that a template can use.
 pub const FIELDS: &[&str] =

@@ -9,10 +9,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::debezium::RecordFormat;
 
-/// The start of the `last_error` of an event that waits because of a mistake in its queue's settings. Other processes
-/// match this text.
-pub(crate) const INVALID_CONFIGURATION: &str = "invalid configuration: ";
-
 /// The default for `relay.shutdown_grace`.
 pub(crate) const DEFAULT_SHUTDOWN_GRACE: Duration = Duration::from_secs(10);
 

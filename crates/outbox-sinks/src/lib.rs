@@ -64,6 +64,8 @@ pub use headers::Header;
 pub use message::Message;
 pub use progress::Progress;
 pub use registry::{NotInThisBuild, SinkSpec};
+#[doc(hidden)]
+pub use report::error_kind_name;
 pub use report::{ErrorKind, Report, Scope, SendError, SendResult};
 pub use sink::Sink;
 #[doc(hidden)]

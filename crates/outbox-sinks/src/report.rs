@@ -115,6 +115,25 @@ pub enum ErrorKind {
     Throttled,
 }
 
+/// Returns the name of a sink's error in a heartbeat. `kind` is `None` if the sink gave no definite response.
+///
+/// The names are stored in the database and printed by `outbox relays`, so they must not change.
+#[doc(hidden)]
+#[must_use]
+pub fn error_kind_name(kind: Option<ErrorKind>) -> &'static str {
+    match kind {
+        None | Some(ErrorKind::Server) => "timeout",
+        Some(ErrorKind::Message) => "event",
+        Some(ErrorKind::Content) => "content",
+        Some(ErrorKind::Access) => "access",
+        Some(ErrorKind::Authentication) => "authentication",
+        Some(ErrorKind::Place) => "destination",
+        Some(ErrorKind::Load | ErrorKind::Throttled) => "load",
+        Some(ErrorKind::Sink) => "sink",
+        Some(ErrorKind::Unclear) => "unknown",
+    }
+}
+
 impl Report {
     /// Creates a report with the default scope, [`Scope::Destination`].
     #[must_use]
@@ -181,5 +200,15 @@ impl SendError {
     #[must_use]
     pub fn until(self, retry_after: Option<Duration>) -> Self {
         Self { retry_after, ..self }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_server_error_has_the_class_of_a_timeout() {
+        assert_eq!([None, Some(ErrorKind::Server)].map(error_kind_name), ["timeout"; 2]);
     }
 }

@@ -85,6 +85,11 @@ pub const MAX_RETRIES_EXCEEDED: &str = "Max retries exceeded without ACK";
 /// text, because the SQL for `alarms` matches it.
 pub const SINK_IS_DOWN: &str = "the sink is down";
 
+/// The start of the `last_error` of an event that waits because of a mistake in its queue's settings. Other processes
+/// match this text.
+#[doc(hidden)]
+pub const INVALID_CONFIGURATION: &str = "invalid configuration: ";
+
 /// The header that a replay adds to an event. Its value differs for each replay.
 #[doc(hidden)]
 pub const REPLAY_HEADER: &str = "x-outbox-replay";

@@ -3,16 +3,16 @@
 use std::io::{self, IsTerminal};
 
 use anyhow::anyhow;
+use outbox_admin::actions::outcome::{can_undo, shortfall, summary, undone_action};
+use outbox_admin::actions::runner::Runner;
+use outbox_admin::command_line::CommandLine;
+use outbox_admin::format::events_are;
 use outbox_store::{Action, ActionState, AdminStore};
 use serde::Serialize;
 
 use super::failure::Failure;
 use super::out::{self, Format};
 use super::signals;
-use crate::command::CommandLine;
-use crate::operate::format::events_are;
-use crate::operate::outcome::{can_undo, shortfall, summary, undone_action};
-use crate::operate::runner::Runner;
 
 /// On a terminal, an action with more events than this shows its progress.
 const PROGRESS_THRESHOLD: u64 = 100;

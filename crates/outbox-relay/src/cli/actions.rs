@@ -1,6 +1,11 @@
 //! `outbox actions`: shows the audit log and undoes, resumes or aborts actions.
 
 use anyhow::anyhow;
+use outbox_admin::actions::bulk;
+use outbox_admin::actions::undo;
+use outbox_admin::format::{number, timestamp};
+use outbox_admin::status::job_tables::policy_change;
+use outbox_admin::status::view::View;
 use outbox_store::{Action, ActionState, Store};
 
 use super::action_run::{report, run};
@@ -10,10 +15,6 @@ use super::failure::Failure;
 use super::out::{self, Format};
 use super::{announce, database};
 use crate::config::ResolvedConfig;
-use crate::operate::format::{number, timestamp};
-use crate::operate::job_tables::policy_change;
-use crate::operate::view::{Configured, View};
-use crate::operate::{bulk, undo};
 
 /// Runs `outbox actions`.
 pub(super) async fn list(settings: &ResolvedConfig, limit: u32, format: Format) -> Result<(), Failure> {
@@ -57,7 +58,7 @@ pub(super) async fn change(
 ) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     announce::database(settings);
-    let (admin, view) = (admin(&*store)?, View::of(&*store, Configured::of(settings)).await?);
+    let (admin, view) = (admin(&*store)?, View::of(&*store, settings.configured()).await?);
     view.require_unlocked()?;
     let runner = match command {
         ActionsCommand::Undo { no } => {

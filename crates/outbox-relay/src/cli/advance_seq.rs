@@ -2,6 +2,8 @@
 
 use anyhow::Context;
 use clap::builder::RangedI64ValueParser;
+use outbox_admin::action_kind::ActionKind;
+use outbox_admin::actions::bulk;
 use outbox_store::SeqAdvance;
 use serde_json::json;
 
@@ -10,8 +12,6 @@ use super::failure::Failure;
 use super::out::{self, Format};
 use super::{announce, database};
 use crate::config::ResolvedConfig;
-use crate::operate::action_kind::ActionKind;
-use crate::operate::bulk;
 
 #[derive(Debug, clap::Args)]
 #[command(

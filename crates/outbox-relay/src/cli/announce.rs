@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use outbox_admin::format::timestamp;
 use time::{OffsetDateTime, UtcOffset};
 
 use super::out;
 use super::selection::FilterArgs;
 use crate::config::{ResolvedConfig, ResolvedStore};
-use crate::operate::format::timestamp;
 
 /// Prints the database that the command is about to change.
 pub(super) fn database(settings: &ResolvedConfig) {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::error::ErrorKind;
 use clap::{ArgGroup, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use outbox_admin::command_line::decode_arguments;
 use uuid::Uuid;
 
 use super::adopt::AdoptArgs;
@@ -16,7 +17,6 @@ use super::out::Format;
 use super::schedules::SchedulesArgs;
 use super::selection::{self, FILTER_HEADING, FilterArgs, Status};
 use super::work::WorkArgs;
-use crate::command::decode_arguments;
 use crate::logging::LogFormat;
 
 const GLOBAL_HEADING: &str = "Global options";
@@ -90,7 +90,7 @@ impl Cli {
         let cli = Self::from_arg_matches(&command.get_matches_from(decode_arguments(std::env::args_os())))
             .unwrap_or_else(|error| error.exit());
         if let Command::Adopt(args) = &cli.command
-            && let Some(problem) = args.usage_error()
+            && let Some(problem) = args.options.usage_error()
         {
             clap::Error::raw(ErrorKind::MissingRequiredArgument, format!("{problem}\n")).exit();
         }

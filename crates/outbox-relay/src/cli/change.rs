@@ -5,6 +5,13 @@ use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::anyhow;
+use outbox_admin::actions::bulk::{self, BulkOptions};
+use outbox_admin::actions::moves;
+use outbox_admin::actions::outcome::proposed_change;
+use outbox_admin::command_line::CommandLine;
+use outbox_admin::format::{events, number, timestamp};
+use outbox_admin::status::view::View;
+use outbox_admin::why::lock::table_lock;
 use outbox_store::{
     Action, ActionState, AdminStore, Change, EventFilter, EventState, Published, QueuePolicy, Store,
 };
@@ -20,14 +27,7 @@ use super::change_args::ChangeArgs;
 use super::database;
 use super::failure::Failure;
 use super::out::{self, Format};
-use crate::command::CommandLine;
 use crate::config::ResolvedConfig;
-use crate::operate::bulk::{self, BulkOptions};
-use crate::operate::format::{events, number, timestamp};
-use crate::operate::moves;
-use crate::operate::outcome::proposed_change;
-use crate::operate::reasons::table_lock;
-use crate::operate::view::{Configured, View};
 
 /// On a terminal, changing more events than this requires confirmation.
 const CONFIRMATION_THRESHOLD: usize = 100;
@@ -109,7 +109,7 @@ async fn select(
     require_known_queue(store, settings, filter.queue.as_deref()).await?;
     let ids = bulk::select(admin(store)?, kind, filter, group).await?;
     if let Some(to) = kind.to() {
-        let view = View::of(store, Configured::of(settings)).await?;
+        let view = View::of(store, settings.configured()).await?;
         moves::require_known_target(&view, to)?;
         moves::check_order(admin(store)?, &view, &ids, to).await?.into_iter().for_each(out::note);
     }
@@ -138,7 +138,7 @@ async fn resume(
             action.total.unwrap_or_default() - action.events - action.skipped,
         );
     }
-    let (admin, view) = (admin(store)?, View::of(store, Configured::of(settings)).await?);
+    let (admin, view) = (admin(store)?, View::of(store, settings.configured()).await?);
     let runner = bulk::resume(admin, &view, action, out::note).await?;
     let action = run(admin, runner.with_interval(bulk::interval(rate))).await?;
     // Events that these changes have processed no longer match the filter, so any that do are new.

@@ -1,10 +1,10 @@
 //! Defines the options of the commands that change events and queues.
 
 use clap::{ArgGroup, Args, Subcommand};
+use outbox_admin::actions::bulk;
 
 use super::out::Format;
 use super::selection::{FILTER_HEADING, FilterArgs};
-use crate::operate::bulk;
 
 /// Commands that change events require at least one of these options, to avoid changing every event by
 /// accident.

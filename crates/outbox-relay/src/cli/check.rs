@@ -3,22 +3,22 @@
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
+use outbox_admin::adoption::{self, TableState};
+use outbox_admin::command_line::{CommandLine, context};
+use outbox_admin::format::{counted, number, sentence};
+use outbox_admin::status::view::{View, with_timeout};
+use outbox_admin::why::code::ReasonCode;
+use outbox_admin::why::reason::{Reason, Severity};
+use outbox_admin::why::verdict::QueueState;
 use outbox_sinks::Sink;
 use outbox_store::{Ordering, QueueStats, SchemaState, Store};
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::adopt::{self, TableState};
 use super::failure::{Failure, one_line};
 use super::out::{self, Format};
 use super::{database, why, wrap};
-use crate::command::{CommandLine, context};
 use crate::config::{ConfigError, ResolvedConfig};
-use crate::operate::code::ReasonCode;
-use crate::operate::format::{counted, number, sentence};
-use crate::operate::reason::{Reason, Severity};
-use crate::operate::verdict::QueueState;
-use crate::operate::view::{View, with_timeout};
 use crate::pipeline::review_queue;
 use crate::route::Mistake;
 use crate::settings::ResolvedQueue;
@@ -121,7 +121,7 @@ fn print(findings: &[Finding], format: Format) -> Result<(), Failure> {
 /// Formats a finding for a terminal. Details that do not fit on its first line are wrapped below it.
 fn wrapped([state, what, detail]: &[String; 3], width: usize) -> Vec<String> {
     const INDENT: usize = 6;
-    let (heading, detail) = (format!("{state:INDENT$}{what}:"), crate::terminal::escape(detail));
+    let (heading, detail) = (format!("{state:INDENT$}{what}:"), outbox_admin::terminal::escape(detail));
     if heading.chars().count() + detail.chars().count() < width {
         return vec![format!("{heading} {detail}")];
     }
@@ -197,7 +197,7 @@ async fn database(settings: &ResolvedConfig) -> (Vec<Finding>, Option<View>) {
 /// Returns one finding for each table that is adopted or looks as if it should be.
 async fn application_tables(store: &dyn Store) -> Vec<Finding> {
     let Some(adoptions) = store.adoptions() else { return Vec::new() };
-    let tables = match adopt::diagnose(adoptions).await {
+    let tables = match adoption::diagnose(adoptions).await {
         Ok(tables) => tables,
         Err(error) => return vec![Finding::failed("adopted tables", error.to_string())],
     };

@@ -2,17 +2,16 @@
 
 use std::sync::Arc;
 
+use outbox_console::{Console, ConsoleSettings};
 use outbox_store::Store;
 use tokio::net::TcpListener;
 
 use super::args::ConsoleArgs;
 use super::failure::Failure;
 use super::{database, out, signals};
-use crate::config::console::{ConsoleConfig, ConsoleSettings, DEFAULT_LISTEN};
+use crate::config::console::{ConsoleConfig, DEFAULT_LISTEN};
 use crate::config::{ConfigError, ResolvedConfig};
-use crate::console::{self, Console};
 use crate::http;
-use crate::operate::view::Configured;
 
 /// Runs `outbox console`.
 pub(super) async fn console(
@@ -29,7 +28,7 @@ pub(super) async fn console(
     let shutdown = signals::shutdown()?;
     let address = listener.local_addr().map_err(anyhow::Error::from)?;
     out::line(format_args!("http://{address}"))?;
-    Ok(console::serve(listener, console, shutdown).await?)
+    Ok(outbox_console::serve(listener, console, shutdown).await?)
 }
 
 /// Checks the token file, binds the console's address and creates its shared state.
@@ -39,8 +38,8 @@ pub(super) async fn listen_at(
     store: Arc<dyn Store>,
 ) -> Result<(TcpListener, Arc<Console>), Failure> {
     if let Some(file) = &console.token_file {
-        console::read_token(file).map_err(ConfigError::from)?;
+        outbox_console::read_token(file).map_err(ConfigError::from)?;
     }
     let listener = http::bind_as("console.listen", &console.listen).await?;
-    Ok((listener, Console::new(store, console, Configured::of(settings))))
+    Ok((listener, Console::new(store, console, settings.configured())))
 }

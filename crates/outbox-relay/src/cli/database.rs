@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
+use outbox_admin::status::view::{QUERY_TIMEOUT, with_timeout};
+use outbox_admin::why::lock::table_lock;
 use outbox_store::{Address, ExponentialBackoff, ReadAgain, Refused, SchemaState, Store, StoreError};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::failure::one_line;
 use crate::config::{ConfigError, ResolvedConfig, ResolvedStore, secrets};
-use crate::operate::reasons::table_lock;
-use crate::operate::view::{QUERY_TIMEOUT, with_timeout};
 
 /// The error for a configuration without queues. The settings that it suggests can be pasted into
 /// `outbox.toml` unchanged.

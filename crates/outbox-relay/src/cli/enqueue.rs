@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use encoding_rs::{Encoding, UTF_8};
+use outbox_admin::command_line::CommandLine;
+use outbox_admin::input::filter::{state_label, state_name};
 use outbox_schema::{EnqueueError, Enqueued, KEYLESS_JOB_TYPE, MAX_PAYLOAD_BYTES, NewEvent};
 use outbox_store::{EventFilter, EventState, StoredEvent, is_json};
 use tokio::time::timeout;
@@ -14,9 +16,7 @@ use uuid::Uuid;
 use super::args::EnqueueArgs;
 use super::failure::Failure;
 use super::{announce, database, out};
-use crate::command::CommandLine;
 use crate::config::{ResolvedConfig, ResolvedStore};
-use crate::operate::filter::{state_label, state_name};
 use crate::text::{self, Undecodable};
 
 /// Maximum input size. UTF-16 input can be twice the size of the UTF-8 payload, plus a two-byte byte-order

@@ -1,6 +1,13 @@
 //! `outbox list` and `outbox show`: search for events and show their details.
 
 use anyhow::anyhow;
+use outbox_admin::command_line::CommandLine;
+use outbox_admin::format::{counted, number, timestamp};
+use outbox_admin::input::filter::{state_label, state_name};
+use outbox_admin::status::groups;
+use outbox_admin::status::view::{SEARCH_WINDOW, View};
+use outbox_admin::why::explain::EventDetails;
+use outbox_admin::why::job_details::hide_markers;
 use outbox_store::{EventState, FoundEvents, Payload, Store, StoredEvent};
 use serde::Serialize;
 use serde_json::json;
@@ -12,14 +19,7 @@ use super::out::{self, Format};
 use super::payload::PayloadFields;
 use super::selection::{FilterArgs, Status};
 use super::{announce, database};
-use crate::command::CommandLine;
 use crate::config::ResolvedConfig;
-use crate::operate::explain::EventDetails;
-use crate::operate::filter::{state_label, state_name};
-use crate::operate::format::{counted, number, timestamp};
-use crate::operate::groups;
-use crate::operate::job_details::hide_markers;
-use crate::operate::view::{Configured, SEARCH_WINDOW, View};
 
 /// Runs `outbox list`.
 pub(super) async fn list(settings: &ResolvedConfig, args: ListArgs) -> Result<(), Failure> {
@@ -104,7 +104,7 @@ fn row(event: &StoredEvent) -> [String; 8] {
 /// Runs `outbox show`.
 pub(super) async fn show(settings: &ResolvedConfig, args: ShowArgs) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
-    let view = View::of(&*store, Configured::of(settings)).await?;
+    let view = View::of(&*store, settings.configured()).await?;
     view.require_unlocked()?;
     let Some(details) = EventDetails::of(admin(&*store)?, &view, args.id).await? else {
         return Err(

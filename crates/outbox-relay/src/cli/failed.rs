@@ -1,5 +1,9 @@
 //! `outbox failed`: lists, groups, retries, discards and restores dead letters.
 
+use outbox_admin::command_line::CommandLine;
+use outbox_admin::format::{number, timestamp};
+use outbox_admin::input::filter::resolve_key;
+use outbox_admin::status::groups::{self, Group};
 use outbox_store::{Change, EventFilter, EventState, FailedEvent, Selection, Store};
 
 use super::args::FailedCommand;
@@ -9,11 +13,7 @@ use super::failure::Failure;
 use super::out::{self, Format};
 use super::selection::FilterArgs;
 use super::{announce, database};
-use crate::command::CommandLine;
 use crate::config::ResolvedConfig;
-use crate::operate::filter::resolve_key;
-use crate::operate::format::{number, timestamp};
-use crate::operate::groups::{self, Group};
 
 /// Runs `outbox failed`.
 pub(super) async fn failed(settings: &ResolvedConfig, command: FailedCommand) -> Result<(), Failure> {

@@ -2,9 +2,9 @@
 
 use std::io;
 
+use outbox_admin::command_line::context;
 use outbox_store::StoreError;
 
-use crate::command::context;
 use crate::config::ConfigError;
 
 /// Exit code for an invalid configuration (`EX_CONFIG` in `sysexits.h`).

@@ -3,6 +3,12 @@
 use std::time::Duration;
 
 use anyhow::anyhow;
+use outbox_admin::format::{counted, number, timestamp};
+use outbox_admin::input::hints::suggestion;
+use outbox_admin::status::job_queue::{JobQueueView, WorkerView};
+use outbox_admin::status::job_tables::{self, COUNTS_NOTE, TYPE_HEADINGS, WORKER_HEADINGS};
+use outbox_admin::status::view::View;
+use outbox_admin::why::job::work_command;
 use serde_json::{Value, json};
 use time::OffsetDateTime;
 
@@ -10,12 +16,6 @@ use super::database;
 use super::failure::Failure;
 use super::out::{self, Format};
 use crate::config::ResolvedConfig;
-use crate::hints::suggestion;
-use crate::operate::format::{counted, number, timestamp};
-use crate::operate::job_queue::{JobQueueView, WorkerView};
-use crate::operate::job_reasons::work_command;
-use crate::operate::job_tables::{self, COUNTS_NOTE, TYPE_HEADINGS, WORKER_HEADINGS};
-use crate::operate::view::{Configured, View};
 
 /// Runs `outbox workers`.
 pub(super) async fn workers(settings: &ResolvedConfig, format: Format) -> Result<(), Failure> {
@@ -57,7 +57,7 @@ pub(super) async fn jobs(
 
 async fn load(settings: &ResolvedConfig) -> Result<View, Failure> {
     let store = database::migrated(settings).await?;
-    let view = View::of(&*store, Configured::of(settings)).await?;
+    let view = View::of(&*store, settings.configured()).await?;
     view.require_unlocked()?;
     store.close().await;
     Ok(view)

@@ -1,13 +1,13 @@
 //! `outbox migrate`: applies, inspects or prints the schema migrations.
 
 use anyhow::anyhow;
+use outbox_admin::command_line::CommandLine;
 use outbox_store::SchemaState;
 
 use super::args::MigrateCommand;
 use super::failure::Failure;
 use super::out::{self, Format};
 use super::{announce, database, signals};
-use crate::command::CommandLine;
 use crate::config::ResolvedConfig;
 
 /// Runs `outbox migrate`.

@@ -39,10 +39,10 @@ mod wrap;
 
 use std::process::ExitCode;
 
+use outbox_admin::command_line::context;
 use outbox_store::{Change, StoreError};
 use tracing_subscriber::filter::LevelFilter;
 
-use crate::command::context;
 use crate::config::load::LoadedConfig;
 use crate::config::{ConfigError, ResolvedConfig};
 use crate::logging::{self, LogFormat};
@@ -130,7 +130,7 @@ async fn execute(cli: Cli) -> Result<(), Failure> {
         Command::Init(args) => return init::init(&args, cli.config.as_deref(), &cli.set),
         _ => {}
     }
-    context::init(cli.config.as_deref(), &cli.set);
+    context::init(cli.config.as_deref().map(crate::text::expand_home), &cli.set);
     let mut loaded = match cli.command {
         Command::Work(_) => LoadedConfig::load_without_sinks(cli.config.as_deref(), environment(), &cli.set)?,
         _ => LoadedConfig::load(cli.config.as_deref(), environment(), &cli.set)?,
@@ -141,7 +141,7 @@ async fn execute(cli: Cli) -> Result<(), Failure> {
     let settings = validate(&mut loaded, cli.log)?;
     match cli.command {
         Command::Run(args) => {
-            context::reject_masked(&cli.set)?;
+            context::reject_masked(&cli.set).map_err(crate::config::ConfigError::from)?;
             let console = loaded.config.console.settings().map_err(ConfigError::from)?;
             run::run(settings, console, args).await
         }

@@ -5,14 +5,14 @@ use std::fmt::Display;
 use std::io::{self, Write};
 use std::sync::OnceLock;
 
+use outbox_admin::format::{number, timestamp};
+use outbox_admin::terminal::{escape, escape_json, escape_multiline};
 use parking_lot::Mutex;
 use serde_json::json;
 use time::OffsetDateTime;
 
 use super::failure::Failure;
 use crate::logging::LogFormat;
-use crate::operate::format::{number, timestamp};
-use crate::terminal::{escape, escape_json, escape_multiline};
 
 /// The output format of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]

@@ -3,6 +3,10 @@
 use std::time::{Duration, Instant};
 
 use anyhow::anyhow;
+use outbox_admin::actions::bulk;
+use outbox_admin::command_line::CommandLine;
+use outbox_admin::format::events;
+use outbox_admin::status::view::View;
 use outbox_store::{QueuePolicy, Store, turn_of_claims};
 use serde_json::json;
 
@@ -11,11 +15,7 @@ use super::change_args::QueueArgs;
 use super::failure::Failure;
 use super::out::{self, Format};
 use super::{announce, database};
-use crate::command::CommandLine;
 use crate::config::ResolvedConfig;
-use crate::operate::bulk;
-use crate::operate::format::events;
-use crate::operate::view::{Configured, View};
 
 /// Maximum number of events deleted per transaction.
 const PURGE_BATCH_SIZE: u32 = 500;
@@ -44,7 +44,7 @@ pub(super) async fn set_paused(
 pub(super) async fn forget(settings: &ResolvedConfig, args: &QueueArgs) -> Result<(), Failure> {
     let (store, queue) = (database::migrated(settings).await?, args.queue.as_str());
     announce::database(settings);
-    let view = View::of(&*store, Configured::of(settings)).await?;
+    let view = View::of(&*store, settings.configured()).await?;
     view.require_unlocked()?;
     let stats = view.queue(queue);
     let is_empty = stats.is_none_or(|stats| stats.pending + stats.processing + stats.failed == 0);

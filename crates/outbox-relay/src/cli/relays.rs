@@ -1,5 +1,9 @@
 //! `outbox relays`: lists the relays and the status of their sinks.
 
+use outbox_admin::format::{duration, number, timestamp};
+use outbox_admin::status::relay_view::{RelayState, RelayView};
+use outbox_admin::status::view::View;
+use outbox_runtime::process::status::WORKERS_SINK;
 use serde_json::json;
 
 use super::change::admin;
@@ -7,10 +11,6 @@ use super::database;
 use super::failure::Failure;
 use super::out::{self, Format};
 use crate::config::ResolvedConfig;
-use crate::operate::format::{duration, number, timestamp};
-use crate::operate::relay_view::{RelayState, RelayView};
-use crate::operate::view::View;
-use crate::status_report::WORKERS_SINK;
 
 /// Runs `outbox relays`.
 pub(super) async fn relays(settings: &ResolvedConfig, format: Format) -> Result<(), Failure> {

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use anyhow::{Context, anyhow};
+use outbox_console::ConsoleSettings;
 use outbox_sinks::Sink;
 use outbox_store::Store;
 use tokio::net::TcpListener;
@@ -12,13 +13,12 @@ use tokio_util::sync::CancellationToken;
 use super::args::RunArgs;
 use super::failure::Failure;
 use super::{database, signals};
-use crate::config::console::ConsoleSettings;
 use crate::config::{ConfigError, ResolvedConfig};
 use crate::health::Health;
 use crate::pipeline::DrainReport;
 use crate::settings::EnvelopeFormat;
 use crate::worker_api::{BearerTokens, WorkerApi};
-use crate::{Relay, console, http, metrics};
+use crate::{Relay, http, metrics};
 
 /// Runs `outbox run`.
 pub(super) async fn run(
@@ -50,7 +50,7 @@ pub(super) async fn run(
     let server = listener.map(|listener| serve(listener, relay.health(), &shutdown)).transpose()?;
     let console = console.map(|(listener, console)| {
         let stop = shutdown.clone();
-        tokio::spawn(async move { console::serve(listener, console, stop).await })
+        tokio::spawn(async move { outbox_console::serve(listener, console, stop).await })
     });
     let worker_api = worker_api
         .map(|(listener, tokens)| {

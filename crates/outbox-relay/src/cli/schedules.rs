@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, value_parser};
+use outbox_admin::format::{duration, timestamp};
 use outbox_runtime::schedule::schedule_store;
 use serde::Serialize;
 use time::OffsetDateTime;
@@ -12,7 +13,6 @@ use super::database;
 use super::failure::Failure;
 use super::out::{self, Format};
 use crate::config::ResolvedConfig;
-use crate::operate::format::{duration, timestamp};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\

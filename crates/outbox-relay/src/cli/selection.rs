@@ -5,12 +5,12 @@ use std::convert::Infallible;
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
+use outbox_admin::command_line::CommandLine;
+use outbox_admin::input::filter;
+use outbox_admin::input::typed_time::TypedTime;
+use outbox_admin::status::groups;
 use outbox_store::{EventFilter, EventState};
 use uuid::Uuid;
-
-use crate::command::CommandLine;
-use crate::operate::typed_time::TypedTime;
-use crate::operate::{filter, groups};
 
 pub(super) const FILTER_HEADING: &str = "Filters";
 

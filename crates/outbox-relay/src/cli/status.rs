@@ -3,6 +3,13 @@
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
+use outbox_admin::format::{duration, number, timestamp};
+use outbox_admin::status::job_tables::COUNTS_NOTE;
+use outbox_admin::status::view::View;
+use outbox_admin::why::rules::reasons;
+use outbox_admin::why::sink::sink_error;
+use outbox_admin::why::verdict::QueueState;
+use outbox_runtime::process::status::WORKERS_SINK;
 use outbox_store::{QueueStats, Store};
 use serde_json::json;
 use time::OffsetDateTime;
@@ -11,13 +18,6 @@ use super::failure::{Failure, one_line};
 use super::out::{self, Format};
 use super::{database, jobs};
 use crate::config::ResolvedConfig;
-use crate::operate::format::{duration, number, timestamp};
-use crate::operate::job_tables::COUNTS_NOTE;
-use crate::operate::reasons::reasons;
-use crate::operate::sink_reasons::sink_error;
-use crate::operate::verdict::QueueState;
-use crate::operate::view::{Configured, View};
-use crate::status_report::WORKERS_SINK;
 
 /// The refresh interval of `--watch`.
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
@@ -47,7 +47,7 @@ pub(super) async fn status(settings: &ResolvedConfig, format: Format, watch: boo
 }
 
 async fn load(settings: &ResolvedConfig, store: &dyn Store) -> anyhow::Result<View> {
-    let view = View::of(store, Configured::of(settings)).await?;
+    let view = View::of(store, settings.configured()).await?;
     view.require_unlocked()?;
     Ok(view)
 }
@@ -101,7 +101,9 @@ fn served(view: &View, queue: &str) -> DeliveryStatus {
     let sinks: Vec<_> = view.serving(queue).filter_map(|relay| relay.sink_of(queue)).collect();
     DeliveryStatus {
         delivered: reports().map(|report| report.delivered).sum(),
-        rate: reports().map(|report| report.hour(minute - 1)[crate::status_report::MINUTES - 1].0).sum(),
+        rate: reports()
+            .map(|report| report.hour(minute - 1)[outbox_runtime::process::status::MINUTES - 1].0)
+            .sum(),
         relays: view.serving(queue).count(),
         sink: match view.jobs.contains_key(queue) {
             true => Some(WORKERS_SINK.to_owned()),

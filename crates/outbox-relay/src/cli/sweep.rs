@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use outbox_admin::command_line::CommandLine;
+use outbox_admin::format::number;
 use outbox_store::{QueuePolicy, Store, StoreError};
 use outbox_sweeper::Sweeper;
 
 use super::failure::Failure;
 use super::out::{self, Format};
 use super::{announce, database};
-use crate::command::CommandLine;
 use crate::config::ResolvedConfig;
-use crate::operate::format::number;
 
 /// Runs `outbox sweep`.
 pub(super) async fn sweep(settings: &ResolvedConfig, format: Format) -> Result<(), Failure> {

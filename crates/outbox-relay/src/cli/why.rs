@@ -1,6 +1,13 @@
 //! `outbox why`: explains why events are not being delivered.
 
 use anyhow::anyhow;
+use outbox_admin::format::number;
+use outbox_admin::input::filter;
+use outbox_admin::status::view::{SEARCH_WINDOW, View};
+use outbox_admin::why::explain::EventDetails;
+use outbox_admin::why::reason::Reason;
+use outbox_admin::why::rules::reasons;
+use outbox_admin::why::verdict::Verdict;
 use outbox_store::{Store, StoreError};
 use serde_json::json;
 use uuid::Uuid;
@@ -10,13 +17,6 @@ use super::database;
 use super::failure::Failure;
 use super::out::{self, Format};
 use crate::config::ResolvedConfig;
-use crate::operate::explain::EventDetails;
-use crate::operate::filter;
-use crate::operate::format::number;
-use crate::operate::reason::Reason;
-use crate::operate::reasons::reasons;
-use crate::operate::verdict::Verdict;
-use crate::operate::view::{Configured, SEARCH_WINDOW, View};
 
 /// Runs `outbox why`.
 pub(super) async fn why(
@@ -131,7 +131,7 @@ pub(super) async fn diagnose(
     store: &dyn Store,
     settings: &ResolvedConfig,
 ) -> Result<(View, Vec<Reason>), StoreError> {
-    let view = View::of(store, Configured::of(settings)).await?;
+    let view = View::of(store, settings.configured()).await?;
     let found = reasons(&view);
     Ok((view, found))
 }

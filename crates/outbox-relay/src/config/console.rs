@@ -1,9 +1,10 @@
 //! Parses and validates the `[console]` table, which configures the web console.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use axum::http::HeaderName;
+use outbox_console::{ConsoleSettings, is_loopback_host, parse_base_path};
 use serde::{Deserialize, Serialize};
 
 use crate::text::expand_home;
@@ -46,19 +47,6 @@ impl Default for ConsoleConfig {
             user_header: None,
         }
     }
-}
-
-/// The validated console settings.
-#[derive(Clone, Debug)]
-pub(crate) struct ConsoleSettings {
-    pub(crate) listen: String,
-    pub(crate) actions: bool,
-    pub(crate) payloads: bool,
-    pub(crate) token_file: Option<PathBuf>,
-    pub(crate) hosts: Vec<String>,
-    /// Starts with a slash and does not end with one.
-    pub(crate) base_path: Option<String>,
-    pub(crate) user_header: Option<HeaderName>,
 }
 
 impl ConsoleConfig {
@@ -114,30 +102,12 @@ impl ConsoleConfig {
     }
 }
 
-/// Returns `path` without its trailing slash, or `None` if it is not a plain absolute path. The result needs
-/// no escaping in a URL, a cookie or HTML, and cannot refer to another host.
-pub(crate) fn parse_base_path(path: &str) -> Option<&str> {
-    let path = path.strip_suffix('/').unwrap_or(path);
-    let is_plain = |segment: &str| {
-        !matches!(segment, "" | "." | "..")
-            && segment.chars().all(|c| c.is_ascii_alphanumeric() || "-._~".contains(c))
-    };
-    (path.is_empty() || path.strip_prefix('/')?.split('/').all(is_plain)).then_some(path)
-}
-
 /// Returns whether a listen address accepts connections only from this machine.
 pub(super) fn is_loopback(listen: &str) -> bool {
     match listen.parse::<SocketAddr>() {
         Ok(address) => address.ip().is_loopback(),
         Err(_) => listen.rsplit_once(':').is_some_and(|(host, _)| is_loopback_host(host)),
     }
-}
-
-/// Returns whether `host` is `localhost` or a loopback IP address.
-pub(crate) fn is_loopback_host(host: &str) -> bool {
-    let host = host.trim_start_matches('[').trim_end_matches(']');
-    host.eq_ignore_ascii_case("localhost")
-        || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }
 
 #[cfg(test)]
@@ -156,15 +126,5 @@ mod tests {
         }
         config.token_file = Some("/run/token".into());
         assert!(config.settings_at("0.0.0.0:1").is_ok());
-    }
-
-    #[test]
-    fn a_base_path_must_be_a_plain_absolute_path() {
-        for (path, expected) in [("", ""), ("/", ""), ("/outbox/", "/outbox"), ("/ops/v1.2", "/ops/v1.2")] {
-            assert_eq!(parse_base_path(path), Some(expected));
-        }
-        for path in ["outbox", "//host", "/a//b", "/..", "/a;b", "/\"", "/\\host", "/{id}", "https://host"] {
-            assert_eq!(parse_base_path(path), None, "{path}");
-        }
     }
 }

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 
 use figment::error::{Error, Kind as ErrorKind};
 use figment::value::Value;
+use outbox_admin::input::hints::{closest, quoted, suggestion};
 use outbox_sinks::secret;
 use serde::de::DeserializeOwned;
 
@@ -12,7 +13,6 @@ use super::error::ConfigError;
 use super::layers::{Layer, Origin, merge, unquoted};
 use super::spelling::respell;
 use super::underscores;
-use crate::hints::{closest, quoted, suggestion};
 
 /// Deserializes the merged layers and reports all invalid values at once. Serde stops at the first error, so
 /// this function records the error, removes the invalid value and tries again.

@@ -7,6 +7,9 @@ use std::time::Duration;
 
 use figment::error::{Actual, Kind as ErrorKind};
 use figment::value::{Dict, Tag, Value};
+use outbox_admin::input::hints::{closest, quoted, suggestion};
+use outbox_admin::status::view::Configured;
+use outbox_runtime::process::status::ScheduleReport;
 use outbox_runtime::schedule::ValidSchedule;
 use outbox_runtime::settings::{backoff_problems, host_and_pid};
 use outbox_sinks::SinkSpec;
@@ -24,7 +27,6 @@ use super::layers::{Origin, origin_of};
 use super::load::{LoadedConfig, Sinks};
 use super::workers::WorkersConfig;
 use super::{listen, spelling};
-use crate::hints::{closest, quoted, suggestion};
 use crate::route::DestinationTemplate;
 use crate::settings::{Backoff, EnvelopeFormat, ResolvedQueue, settle_margin};
 use crate::stores::{EngineError, StoreOptions, URLS};
@@ -63,6 +65,19 @@ impl ResolvedConfig {
         let mut names: Vec<&str> = pushed.chain(self.job_queues.keys()).map(String::as_str).collect();
         names.sort_unstable();
         names
+    }
+
+    /// Returns the settings that the diagnosis needs.
+    pub(crate) fn configured(&self) -> Configured {
+        let destination =
+            |queue: &ResolvedQueue| Some((queue.policy.name.clone(), queue.destination.clone()?));
+        Configured {
+            queues: self.queue_names().into_iter().map(str::to_owned).collect(),
+            job_queues: self.job_queues.keys().cloned().collect(),
+            destinations: self.queues.iter().filter_map(destination).collect(),
+            schedules: ScheduleReport::by_name(&self.schedules),
+            sweep_interval: self.sweep_interval,
+        }
     }
 
     /// Returns the schedule of sweeps and WAL checkpoints.

@@ -4,10 +4,10 @@ use std::fmt::Display;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use outbox_admin::input::hints::suggestion;
 use serde_json::{Map, Value};
 
 use super::error::ApiError;
-use crate::hints::suggestion;
 
 /// How much of an unknown field's name is quoted and compared with the known names.
 const MAX_NAME_CHARS: usize = 64;

@@ -8,6 +8,7 @@ use axum::extract::{ConnectInfo, Request, State};
 use axum::http::request::Parts;
 use axum::http::{Method, header};
 use axum::response::{IntoResponse, Response};
+use outbox_admin::input::hints::quoted;
 use outbox_runtime::jobs::dispatch::{DispatchError, Dispatcher};
 use outbox_store::percent_decoded;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -17,7 +18,6 @@ use super::auth::BearerTokens;
 use super::error::ApiError;
 use super::request::{self, ReportParser};
 use super::{body, response};
-use crate::hints::quoted;
 use crate::pipeline::DispatcherHandle;
 
 const OPENAPI: &str = include_str!("../../openapi.json");

@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
+use outbox_admin::command_line::shell;
 use outbox_store::adoption::{Mapping, SourceTable};
 
-use crate::command::shell;
 use crate::config::ResolvedConfig;
 use crate::debezium::{KeyFormat, RecordFormat, Schema, SchemaType, ValueFormat};
 use crate::settings::EnvelopeFormat;

@@ -2,35 +2,25 @@
 
 mod args;
 mod debezium;
-mod diagnosis;
-mod presets;
-mod proposal;
-mod review;
 mod sample;
-mod sql;
-mod statuses;
 
 use std::time::Instant;
 
 use anyhow::{Context, Result, anyhow, bail};
+use outbox_admin::adoption::{
+    Census, MISSED_ROWS, MappingOptions, Preset, Proposal, Review, StatusCount, forwarded_rows,
+};
+use outbox_admin::command_line::CommandLine;
+use outbox_admin::format::{counted, events, latency, number};
 use outbox_store::adoption::{AdoptionStore, Imported, Mapping, SourceTable};
 use serde_json::{Value, json};
 
 pub(super) use self::args::AdoptArgs;
-use self::args::MappingOptions;
-use self::diagnosis::{MISSED_ROWS, forwarded_rows};
-pub(super) use self::diagnosis::{TableState, diagnose};
-use self::presets::Preset;
-use self::proposal::Proposal;
-use self::review::Review;
 use self::sample::Sample;
-use self::statuses::{Census, StatusCount};
 use super::failure::Failure;
 use super::out::{self, Format};
 use super::{announce, database, signals};
-use crate::command::CommandLine;
 use crate::config::ResolvedConfig;
-use crate::operate::format::{counted, events, latency, number};
 
 /// What the command prints.
 enum Output {

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use anyhow::{Result, bail};
+use outbox_admin::format::counted;
 use outbox_runtime::jobs::dispatch::unset_empty;
 use outbox_sinks::Sink;
 use outbox_store::adoption::{AdoptionStore, Mapping, SourceTable};
 use outbox_store::{Event, StoreError};
 
 use crate::config::ResolvedConfig;
-use crate::operate::format::counted;
 use crate::pipeline::encode;
 use crate::route::DestinationTemplate;
 use crate::settings::{EnvelopeFormat, ResolvedQueue};

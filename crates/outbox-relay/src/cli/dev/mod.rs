@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Context;
+use outbox_admin::command_line::shell::quote;
 use outbox_sqlite::{SqliteOptions, SqliteStore, url_of_file};
 use outbox_store::{QueuePolicy, SchemaState, Selection, Store};
 use tempfile::TempDir;
@@ -17,7 +18,6 @@ use tokio_util::sync::CancellationToken;
 use super::args::DevArgs;
 use super::failure::Failure;
 use super::{database, out, signals};
-use crate::command::shell::quote;
 use crate::config::format::QueueOptions;
 use crate::settings::{Backoff, Envelope, QueueSettings};
 use crate::{Relay, text};

@@ -79,7 +79,7 @@ impl DevSink {
             id = event.id,
         );
         let mut out = io::stdout().lock();
-        writeln!(out, "{}", crate::terminal::escape(&line))?;
+        writeln!(out, "{}", outbox_admin::terminal::escape(&line))?;
         out.flush()
     }
 

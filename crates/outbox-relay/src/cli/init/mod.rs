@@ -9,12 +9,12 @@ use std::path::Path;
 
 use anyhow::anyhow;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
+use outbox_admin::command_line::{CommandLine, context};
 use outbox_sinks::secret::{SecretUrl, redact_url};
 use percent_encoding::percent_decode_str;
 
 use super::failure::Failure;
 use super::out;
-use crate::command::{CommandLine, context};
 use crate::config::ConfigError;
 use crate::stores::{StoreOptions, URLS};
 use crate::text;
@@ -53,7 +53,7 @@ pub(super) fn init(args: &InitArgs, config: Option<&Path>, sets: &[String]) -> R
         let problem = "init does not support --set: use --database and --sink, then edit the file";
         return Err(ConfigError::from(problem.to_owned()).into());
     }
-    context::init(config, &[]);
+    context::init(config.map(crate::text::expand_home), &[]);
     let mut store = StoreOptions::default();
     if let Some(url) = &args.database {
         store.url = SecretUrl::new(url);

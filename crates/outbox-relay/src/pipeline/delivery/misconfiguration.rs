@@ -7,6 +7,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use outbox_sinks::{Message, Sink};
+use outbox_store::INVALID_CONFIGURATION;
 use outbox_store::{Event, Store};
 use tokio::time::Instant;
 use tracing::{debug, error};
@@ -15,7 +16,7 @@ use super::decide::Outcome;
 use super::encode::encode;
 use crate::pipeline::state::Queue;
 use crate::route::{DestinationTemplate, Mistake};
-use crate::settings::{EnvelopeFormat, INVALID_CONFIGURATION, ResolvedQueue};
+use crate::settings::{EnvelopeFormat, ResolvedQueue};
 
 /// Events are snoozed for as long as the mistake has been affecting events, within these bounds. A large backlog is
 /// therefore rewritten rarely, and a mistake that is corrected at once causes little delay.

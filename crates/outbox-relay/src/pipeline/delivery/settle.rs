@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use outbox_runtime::process::database_errors::SETTLING;
 use outbox_sinks::classify::FailureClass;
+use outbox_store::INVALID_CONFIGURATION;
 use outbox_store::{Claim, Event, ExponentialBackoff, Settled, StoreError, Verdict};
 use tokio::time::{Instant, sleep};
 use tracing::{debug, error, info, warn};
@@ -11,7 +12,6 @@ use tracing::{debug, error, info, warn};
 use super::batch::Delivery;
 use super::decide::{Outcome, RetryContext, decide};
 use super::results::Results;
-use crate::settings::INVALID_CONFIGURATION;
 
 /// The backoff between retries when a batch's results cannot be written to the database.
 const RETRY_BACKOFF: ExponentialBackoff =

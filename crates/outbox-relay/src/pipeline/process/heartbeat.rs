@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_runtime::process::status::{HEARTBEAT_INTERVAL, HeartbeatWriter, ScheduleReport};
+use outbox_runtime::process::status::{QueueReport, RelayReport, SinkReport};
 use outbox_runtime::schedule::ValidSchedule;
+use outbox_sinks::error_kind_name;
 use outbox_store::QueueStats;
 use time::OffsetDateTime;
 use tracing::info;
 
 use crate::pipeline::state::{Queue, Shared};
-use crate::status_report::{QueueReport, RelayReport, SinkReport, error_kind_name};
 
 /// The delay before the early heartbeat that reports a new worker, a job's result, a database error or a
 /// change in a sink's availability. Waiting lets one heartbeat report several changes.

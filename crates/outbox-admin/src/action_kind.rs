@@ -1,0 +1,73 @@
+//! The kinds of operator action, and what each of them applies to.
+//!
+//! The matches here have no wildcard, so that a new kind does not compile until it is classified.
+
+use outbox_runtime::jobs::policy::POLICY_ACTION;
+use outbox_store::{Action, Change, ChangeKind, EventState};
+
+/// The kind of an entry in the audit log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ActionKind {
+    /// A bulk action that changes events.
+    Change(ChangeKind),
+    Pause,
+    Resume,
+    Forget,
+    AdvanceSeq,
+    Policy,
+    /// A kind that a later release has recorded.
+    Unknown,
+}
+
+impl ActionKind {
+    pub(crate) const CANCEL: Self = Self::Change(ChangeKind::Cancel);
+    pub(crate) const MOVE: Self = Self::Change(ChangeKind::Move);
+
+    pub fn of(action: &Action) -> Self {
+        let others = [Self::Pause, Self::Resume, Self::Forget, Self::AdvanceSeq, Self::Policy];
+        let change = Change::named(&action.what, Some("")).map(|change| Self::Change(change.kind()));
+        change.or_else(|| others.into_iter().find(|kind| kind.name() == action.what)).unwrap_or(Self::Unknown)
+    }
+
+    /// Returns the name that the audit log stores.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Change(change) => change.recorded().name(),
+            Self::Pause => "pause",
+            Self::Resume => "resume",
+            Self::Forget => "forget",
+            Self::AdvanceSeq => "advance-seq",
+            Self::Policy => POLICY_ACTION,
+            Self::Unknown => "unknown",
+        }
+    }
+
+    /// Returns the change that undoes an action of this kind, if there is one.
+    pub(crate) fn undone_by(self) -> Option<ChangeKind> {
+        use ChangeKind::*;
+        match self {
+            Self::Change(Discard | Cancel | CancelRunning) => Some(Restore),
+            Self::Change(Move) => Some(Move),
+            Self::Change(Retry | RetryNow | Restore | Replay | Copy)
+            | Self::Pause
+            | Self::Resume
+            | Self::Forget
+            | Self::AdvanceSeq
+            | Self::Policy
+            | Self::Unknown => None,
+        }
+    }
+}
+
+/// Returns the event states that a change applies to.
+pub(crate) fn eligible_states(change: ChangeKind) -> &'static [EventState] {
+    match change {
+        ChangeKind::Retry | ChangeKind::Discard => &[EventState::Failed],
+        // An event that cannot be cancelled in flight returns to the queue if its delivery fails.
+        ChangeKind::Cancel | ChangeKind::CancelRunning => &[EventState::Waiting, EventState::InFlight],
+        ChangeKind::RetryNow => &[EventState::Waiting],
+        ChangeKind::Restore => &[EventState::Discarded],
+        ChangeKind::Replay | ChangeKind::Copy => &[EventState::Delivered],
+        ChangeKind::Move => &[EventState::Waiting, EventState::Failed],
+    }
+}

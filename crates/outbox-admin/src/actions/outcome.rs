@@ -1,0 +1,128 @@
+//! Describes a bulk action and its result, for both the CLI and the web console.
+
+use outbox_store::{Action, ActionState, ChangeKind};
+
+use crate::action_kind::ActionKind;
+use crate::command_line::CommandLine;
+use crate::format::{capitalized, events, number};
+
+const UNDO_PREFIX: &str = "undo ";
+
+/// Returns the text that identifies the undo of an action in the audit log.
+pub(super) fn undo_filter(no: i64) -> String {
+    format!("{UNDO_PREFIX}{no}")
+}
+
+/// If `action` is an undo, returns the number of the action that it undoes.
+pub fn undone_action(action: &Action) -> Option<i64> {
+    let is_undo =
+        matches!(ActionKind::of(action), ActionKind::Change(ChangeKind::Restore | ChangeKind::Move));
+    action.filter.strip_prefix(UNDO_PREFIX).filter(|_| is_undo)?.parse().ok()
+}
+
+/// Returns whether the action is of a kind that can be undone.
+pub fn can_undo(action: &Action) -> bool {
+    ActionKind::of(action).undone_by().is_some()
+}
+
+/// Describes a proposed change, such as `Cancel 50 events`.
+pub fn proposed_change(change: ChangeKind, count: u64) -> String {
+    match change {
+        ChangeKind::Copy if count == 1 => "Replay 1 event with a new id".to_owned(),
+        ChangeKind::Copy => format!("Replay {} with new ids", events(count)),
+        ChangeKind::RetryNow => format!("Retry {} now", events(count)),
+        _ => format!("{} {}", capitalized(change.recorded().name()), events(count)),
+    }
+}
+
+fn completed_change(change: ChangeKind, count: u64) -> String {
+    let events = events(count);
+    match change {
+        ChangeKind::Retry | ChangeKind::Replay => format!("Queued {events} for {}", change.name()),
+        ChangeKind::Copy if count == 1 => "Queued 1 event for replay with a new id".to_owned(),
+        ChangeKind::Copy => format!("Queued {events} for replay with new ids"),
+        ChangeKind::RetryNow => format!("Ended the backoff of {events}"),
+        ChangeKind::Discard => format!("Discarded {events}"),
+        ChangeKind::Cancel | ChangeKind::CancelRunning => format!("Cancelled {events}"),
+        ChangeKind::Restore => format!("Restored {events}"),
+        ChangeKind::Move => format!("Moved {events}"),
+    }
+}
+
+/// Describes what the action has changed, such as `Cancelled 50 events`.
+pub fn summary(action: &Action) -> String {
+    let count = events(action.events);
+    let change = match ActionKind::of(action) {
+        ActionKind::Change(change) => change,
+        ActionKind::Pause => return format!("Paused {}", action.filter),
+        ActionKind::Resume => return format!("Resumed {}", action.filter),
+        ActionKind::Forget => return format!("Removed queue {}", action.filter),
+        ActionKind::AdvanceSeq => return "Advanced the seq counter".to_owned(),
+        ActionKind::Policy | ActionKind::Unknown => return format!("{}: {count}", action.what),
+    };
+    let Some(no) = undone_action(action) else { return completed_change(change, action.events) };
+    let effect =
+        if change == ChangeKind::Move { format!("moved {count} back") } else { format!("restored {count}") };
+    match shortfall(action) {
+        None => format!("Undid action {no}: {effect}"),
+        Some(_) if action.events == 0 => format!("Action {no} was not undone"),
+        Some(_) => format!("Partly undid action {no}: {effect}"),
+    }
+}
+
+/// Explains why the action has not changed every selected event. Returns `None` if it is complete.
+pub fn shortfall(action: &Action) -> Option<String> {
+    let no = action.no;
+    let unfinished = match action.state {
+        ActionState::Done => None,
+        ActionState::Running => {
+            Some(format!("action {no} is still running in another process {}", progress(action)))
+        }
+        _ if !action.can_resume => Some(format!("action {no} was aborted {}", progress(action))),
+        ActionState::Failed => Some(format!(
+            "action {no} failed {}: {}",
+            resume_hint(action),
+            action.error.as_deref().unwrap_or_default()
+        )),
+        _ => Some(format!("action {no} was interrupted {}", resume_hint(action))),
+    };
+    let problems: Vec<String> = unfinished.into_iter().chain(skipped(action)).collect();
+    (!problems.is_empty()).then(|| problems.join("; "))
+}
+
+/// Says how far an unfinished action got, and how to finish it.
+pub(super) fn resume_hint(action: &Action) -> String {
+    format!(
+        "{} (to finish it, run `{}`)",
+        progress(action),
+        CommandLine::new("actions resume").operand(action.no)
+    )
+}
+
+fn progress(action: &Action) -> String {
+    format!(
+        "after {} of {}",
+        number(action.events + action.skipped),
+        events(action.total.unwrap_or_default())
+    )
+}
+
+/// Explains why events were skipped, if any were.
+pub fn skipped(action: &Action) -> Option<String> {
+    let reason = match ActionKind::of(action) {
+        _ if action.skipped == 0 => return None,
+        _ if undone_action(action).is_some() => {
+            "had been delivered, deleted or changed again since the original action"
+        }
+        // An event whose backoff has ended by itself needs nothing more.
+        ActionKind::Change(ChangeKind::RetryNow) => return None,
+        ActionKind::CANCEL => "were already delivered or in flight, or had been changed by another action",
+        ActionKind::MOVE => "were in flight, or had been delivered, deleted or changed by another action",
+        _ => "had been deleted, or changed by another action",
+    };
+    Some(format!(
+        "skipped {} of {}, which {reason}",
+        number(action.skipped),
+        events(action.total.unwrap_or_default())
+    ))
+}

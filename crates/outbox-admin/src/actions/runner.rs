@@ -1,0 +1,197 @@
+//! Works through a bulk action's selection in batches. The progress is stored with each batch, so any process can resume
+//! the action.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, ensure};
+use outbox_store::{
+    Action, ActionLease, ActionStore, ActionUpdate, AdminStore, Change, NewAction, StoreError, turn_of_claims,
+};
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
+
+use super::outcome::{resume_hint, undone_action};
+use crate::action_kind::ActionKind;
+
+/// Maximum number of events changed per transaction. Relays cannot claim events from the affected queues
+/// until the transaction ends.
+const BATCH_SIZE: u32 = 500;
+
+/// The number of selected ids stored per transaction.
+const SELECTION_CHUNK_SIZE: usize = 5_000;
+
+/// How long a batch is retried while another session holds a conflicting lock.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
+const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+const RENEW_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Returns the storage of bulk actions.
+pub fn action_store(admin: &dyn AdminStore) -> Result<&dyn ActionStore, StoreError> {
+    admin
+        .action_store()
+        .ok_or_else(|| StoreError::Unfit("this store does not support bulk actions".to_owned()))
+}
+
+/// An action that this process is about to work on.
+#[must_use = "no event is changed until the action is run"]
+pub struct Runner {
+    lease: ActionLease,
+    /// The action's record, with the counts kept up to date.
+    action: Action,
+    renewed_at: Instant,
+}
+
+impl Runner {
+    /// Records an action and its selection. Each group of ids has its own change.
+    pub(crate) async fn open(
+        store: &dyn ActionStore,
+        mut new: NewAction,
+        groups: &[(Change, Vec<Uuid>)],
+    ) -> anyhow::Result<Self> {
+        new.total = new.skipped + groups.iter().map(|(_, ids)| ids.len() as u64).sum::<u64>();
+        let runner = rand::random();
+        let lease = ActionLease::new(store.open_action(&new, runner).await?, runner);
+        let stored = async {
+            for (change, ids) in groups {
+                for ids in ids.chunks(SELECTION_CHUNK_SIZE) {
+                    ensure!(store.add_events(lease, ids, change).await?, "action {} was aborted", lease.no);
+                }
+            }
+            Self::load(store, lease).await
+        };
+        let stored = stored.await;
+        if stored.is_err() {
+            // If this fails too, the lease expires.
+            let _ = store.update_action(lease, &ActionUpdate::Abort).await;
+        }
+        stored.context("cannot record the selected events; nothing was changed")
+    }
+
+    /// Takes over an unfinished action. Any other process that is working on it stops.
+    pub(super) async fn take_over(store: &dyn ActionStore, no: i64) -> anyhow::Result<Self> {
+        let lease = ActionLease::new(no, rand::random());
+        ensure!(store.update_action(lease, &ActionUpdate::TakeOver).await?, "action {no} has just ended");
+        Self::load(store, lease).await
+    }
+
+    async fn load(store: &dyn ActionStore, lease: ActionLease) -> anyhow::Result<Self> {
+        let action =
+            store.action(lease.no).await?.with_context(|| format!("there is no action {}", lease.no))?;
+        Ok(Self { lease, action, renewed_at: Instant::now() })
+    }
+
+    /// Returns the action's record as it was when this process started on it.
+    pub fn action(&self) -> &Action {
+        &self.action
+    }
+
+    /// Replaces the recorded rate limit for this run.
+    pub fn with_interval(mut self, interval: Option<Duration>) -> Self {
+        self.action.interval = interval;
+        self
+    }
+
+    /// Changes the remaining events until all are done or `stop` is cancelled, and returns the action's record.
+    /// `progress` gets the numbers of processed and of selected events after each batch.
+    ///
+    /// The caller must check the result with [`shortfall`](super::outcome::shortfall).
+    pub async fn run(
+        mut self,
+        admin: &dyn AdminStore,
+        stop: &CancellationToken,
+        progress: &(dyn Fn(u64, u64) + Send + Sync),
+    ) -> anyhow::Result<Action> {
+        let store = action_store(admin)?;
+        let ended = async {
+            let update = self.change_events(store, stop, progress).await?;
+            if update == ActionUpdate::Finish
+                && self.action.skipped == 0
+                && let Some(no) = undone_action(&self.action)
+            {
+                admin.undone(no).await?;
+            }
+            store.update_action(self.lease, &update).await
+        };
+        if let Err(error) = ended.await {
+            // If this fails too, the lease expires.
+            let _ = store.update_action(self.lease, &ActionUpdate::Fail(error.to_string())).await;
+            return Err(error).context(format!(
+                "action {} failed {}",
+                self.lease.no,
+                resume_hint(&self.action)
+            ));
+        }
+        Ok(Self::load(store, self.lease).await?.action)
+    }
+
+    /// Returns how the action ended. That update has no effect if another process has aborted it or taken it over.
+    async fn change_events(
+        &mut self,
+        store: &dyn ActionStore,
+        stop: &CancellationToken,
+        progress: &(dyn Fn(u64, u64) + Send + Sync),
+    ) -> Result<ActionUpdate, StoreError> {
+        let total = self.action.total.unwrap_or_default();
+        let (mut next_batch_at, mut locked_since) = (Instant::now(), None);
+        while self.action.events + self.action.skipped < total {
+            if stop.is_cancelled() || !self.renew(store).await? {
+                return Ok(ActionUpdate::Interrupt);
+            }
+            let started = Instant::now();
+            if started < next_batch_at {
+                stop.run_until_cancelled(sleep(RENEW_INTERVAL.min(next_batch_at - started))).await;
+                continue;
+            }
+            match store.apply_next(self.lease, self.batch_size()).await {
+                Ok(None) => return Ok(ActionUpdate::Interrupt),
+                Ok(Some((processed, changed))) => {
+                    self.action.events += changed;
+                    self.action.skipped += processed - changed;
+                    progress(self.action.events + self.action.skipped, total);
+                    (next_batch_at, locked_since) =
+                        (started + self.batch_time(processed, started.elapsed()), None);
+                }
+                Err(StoreError::Conflict(_))
+                    if locked_since.get_or_insert(started).elapsed() < LOCK_TIMEOUT =>
+                {
+                    next_batch_at = Instant::now() + LOCK_RETRY_INTERVAL;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(ActionUpdate::Finish)
+    }
+
+    /// Renews the lease if that is due. Returns `false` if this process has lost the action.
+    async fn renew(&mut self, store: &dyn ActionStore) -> Result<bool, StoreError> {
+        if self.renewed_at.elapsed() < RENEW_INTERVAL {
+            return Ok(true);
+        }
+        self.renewed_at = Instant::now();
+        match store.update_action(self.lease, &ActionUpdate::Renew).await {
+            // The next batch meets the same lock, and is retried.
+            Err(StoreError::Conflict(_)) => Ok(true),
+            renewed => renewed,
+        }
+    }
+
+    /// With a rate limit, a batch is one second's worth of events.
+    fn batch_size(&self) -> u32 {
+        let per_second = |interval: Duration| 1_000_000 / interval.as_micros().max(1);
+        self.action
+            .interval
+            .map_or(BATCH_SIZE, |interval| per_second(interval).clamp(1, BATCH_SIZE.into()) as u32)
+    }
+
+    /// Returns the time from the start of a batch to the start of the next one.
+    fn batch_time(&self, events: u64, took: Duration) -> Duration {
+        match self.action.interval {
+            Some(interval) => interval * events as u32,
+            // Its queues are held, so a pause would only delay their other events.
+            None if ActionKind::of(&self.action) == ActionKind::CANCEL => Duration::ZERO,
+            None => took + turn_of_claims(took, rand::random()),
+        }
+    }
+}

@@ -1,0 +1,5 @@
+//! Parses what operators type, and suggests corrections.
+
+pub mod filter;
+pub mod hints;
+pub mod typed_time;

@@ -1,0 +1,19 @@
+//! Status, diagnosis and repairs, shared by the command line and the web console.
+//!
+//! This crate is internal and has no stable API. Use the `outbox` command instead.
+#![allow(
+    missing_docs,
+    clippy::exhaustive_enums,
+    clippy::exhaustive_structs,
+    reason = "this crate is internal"
+)]
+
+pub mod action_kind;
+pub mod actions;
+pub mod adoption;
+pub mod command_line;
+pub mod format;
+pub mod input;
+pub mod status;
+pub mod terminal;
+pub mod why;

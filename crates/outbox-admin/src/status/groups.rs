@@ -1,0 +1,249 @@
+//! Groups dead letters by queue, event type and error.
+
+use std::collections::HashMap;
+
+use outbox_store::{AdminStore, EventFilter, EventState, FoundEvents, StoreError, StoredEvent};
+use serde::Serialize;
+use sha2::{Digest, Sha256};
+use time::OffsetDateTime;
+use uuid::Uuid;
+
+use super::view::SEARCH_WINDOW;
+use crate::command_line::is_copyable;
+use crate::input::filter::resolve_key;
+
+/// Maximum number of dead letters that are read for grouping.
+const MAX_GROUPED_EVENTS: u32 = 10_000;
+
+/// The number of events to read per query when searching for the members of a group.
+const PAGE_SIZE: u32 = 1000;
+
+/// Filter values longer than this are omitted from the command suggested for a group.
+const MAX_HINT_BYTES: usize = 80;
+
+/// The length in bytes of a group id, which is a truncated hash.
+const GROUP_ID_BYTES: usize = 6;
+
+/// Dead letters with the same queue, event type and error.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Group {
+    /// Identifies the group: the value for `--group`.
+    #[serde(rename = "group")]
+    pub group_id: String,
+    pub queue: String,
+    pub event_type: Option<String>,
+    /// The error of the most recent event. Other errors in the group may contain different numbers or ids.
+    pub error: String,
+    /// The longest text that all errors in the group share, usable with `--error`.
+    pub(crate) common: String,
+    pub count: u64,
+    #[serde(with = "time::serde::rfc3339")]
+    pub first: OffsetDateTime,
+    #[serde(with = "time::serde::rfc3339")]
+    pub last: OffsetDateTime,
+    /// The id of the most recent event.
+    pub example: Uuid,
+    #[serde(skip)]
+    pub events: Vec<StoredEvent>,
+}
+
+impl Group {
+    /// Returns a filter on this group's queue, event type and error text. The filter makes the suggested
+    /// command readable and fast. It can also match other groups, so combine it with the group id.
+    pub fn filter(&self, within: &EventFilter) -> EventFilter {
+        let hint = |text: &str| {
+            let is_readable =
+                (1..=MAX_HINT_BYTES).contains(&text.len()) && text.trim() == text && is_copyable(text);
+            is_readable.then(|| text.to_owned())
+        };
+        let mut filter = within.clone();
+        filter.states = vec![EventState::Failed];
+        filter.queue = filter.queue.or_else(|| hint(&self.queue));
+        filter.event_type = filter.event_type.or_else(|| hint(self.event_type.as_deref()?));
+        // Do not filter on an error that contains a backslash. The store displays undecodable bytes as
+        // backslash escapes, and searching for the escaped text would find nothing.
+        filter.error = filter.error.or_else(|| hint(&self.common).filter(|_| !self.error.contains('\\')));
+        filter
+    }
+}
+
+fn group_id_of(event: &StoredEvent) -> String {
+    let error = without_numbers(event.last_error.as_deref().unwrap_or_default());
+    let name = format!("{:?}", (&event.queue, &event.event_type, error));
+    Sha256::digest(name).iter().take(GROUP_ID_BYTES).map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// Parses the value of `--group`.
+pub fn parse_id(text: &str) -> Result<String, &'static str> {
+    let is_valid = text.len() == 2 * GROUP_ID_BYTES && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    is_valid.then(|| text.to_ascii_lowercase()).ok_or("copy the group's id from `outbox failed groups`")
+}
+
+/// Returns the ids of the dead letters that belong to the group and match the filter, in `seq` order.
+/// Discarded events are included only if `filter.states` contains `Discarded`.
+pub async fn members(
+    admin: &dyn AdminStore,
+    filter: &EventFilter,
+    group_id: &str,
+) -> Result<Vec<Uuid>, StoreError> {
+    let mut filter = resolve_key(admin, filter, u32::MAX).await?;
+    if filter.states.is_empty() {
+        filter.states.push(EventState::Failed);
+    }
+    filter.states.retain(|state| matches!(state, EventState::Failed | EventState::Discarded));
+    if filter.states.is_empty() {
+        return Ok(Vec::new());
+    }
+    let mut members = Vec::new();
+    for ids in admin.ids(&filter).await?.chunks(PAGE_SIZE as usize) {
+        let mut events = admin.find(&EventFilter::ids(ids.to_vec()), PAGE_SIZE, PAGE_SIZE).await?.events;
+        events.sort_by_key(|event| event.seq);
+        members.extend(events.iter().filter(|event| group_id_of(event) == group_id).map(|event| event.id));
+    }
+    Ok(members)
+}
+
+/// Returns the latest events that match the filter. If `group` is given, only that error group is searched.
+pub async fn find(
+    admin: &dyn AdminStore,
+    filter: &EventFilter,
+    group: Option<&str>,
+    limit: u32,
+) -> Result<FoundEvents, StoreError> {
+    let Some(group_id) = group else {
+        return admin.find(&resolve_key(admin, filter, SEARCH_WINDOW).await?, SEARCH_WINDOW, limit).await;
+    };
+    let mut found = FoundEvents::of(Vec::new(), limit, true);
+    for ids in members(admin, filter, group_id).await?.chunks(PAGE_SIZE as usize) {
+        found.events.extend(admin.find(&EventFilter::ids(ids.to_vec()), PAGE_SIZE, PAGE_SIZE).await?.events);
+        found = FoundEvents::of(found.events, limit, found.is_complete);
+    }
+    Ok(found)
+}
+
+/// Groups the matching dead letters, largest group first. The returned boolean is false if there were too
+/// many dead letters to read them all.
+pub async fn groups(
+    admin: &dyn AdminStore,
+    filter: &EventFilter,
+    only: Option<&str>,
+) -> Result<(Vec<Group>, bool), StoreError> {
+    let mut failed = resolve_key(admin, filter, MAX_GROUPED_EVENTS).await?;
+    failed.states = vec![EventState::Failed];
+    let found = match only {
+        Some(_) => find(admin, &failed, only, MAX_GROUPED_EVENTS).await?,
+        None => admin.find(&failed, MAX_GROUPED_EVENTS, MAX_GROUPED_EVENTS).await?,
+    };
+    Ok((group(found.events), found.is_complete))
+}
+
+/// Groups events, which must be sorted newest first.
+fn group(events: Vec<StoredEvent>) -> Vec<Group> {
+    let mut indexes = HashMap::new();
+    let mut groups: Vec<Group> = Vec::new();
+    for event in events {
+        let error = event.last_error.clone().unwrap_or_default();
+        let key = (event.queue.clone(), event.event_type.clone(), without_numbers(&error));
+        let index = *indexes.entry(key).or_insert_with(|| {
+            groups.push(Group {
+                group_id: group_id_of(&event),
+                queue: event.queue.clone(),
+                event_type: event.event_type.clone(),
+                common: common(&error),
+                error,
+                count: 0,
+                first: event.at(),
+                last: event.at(),
+                example: event.id,
+                events: Vec::new(),
+            });
+            groups.len() - 1
+        });
+        let group = &mut groups[index];
+        group.count += 1;
+        group.first = group.first.min(event.at());
+        group.events.push(event);
+    }
+    groups.sort_by_key(|group| std::cmp::Reverse((group.count, group.last)));
+    groups
+}
+
+/// Replaces numbers and ids with `#`, so that errors differing only in sizes, ids or times compare equal.
+pub(crate) fn without_numbers(error: &str) -> String {
+    pieces(error).collect::<Vec<_>>().join("#")
+}
+
+/// Splits an error at numbers and ids. Three-digit numbers are kept, because they may be HTTP status codes.
+fn pieces(error: &str) -> impl Iterator<Item = &str> {
+    let mut ranges = Vec::new();
+    let (mut start, mut from) = (0, 0);
+    for (at, c) in error.char_indices().chain([(error.len(), ' ')]) {
+        if c.is_ascii_alphanumeric() || c == '-' {
+            continue;
+        }
+        let word = &error[start..at];
+        let digits = word.bytes().filter(u8::is_ascii_digit).count();
+        let is_status = word.len() == 3 && digits == 3;
+        if digits > 0 && !is_status && word.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-') {
+            ranges.push(from..start);
+            from = at;
+        }
+        start = at + c.len_utf8();
+    }
+    ranges.push(from..error.len());
+    ranges.into_iter().map(move |range| &error[range])
+}
+
+/// Returns the longest part of an error that contains no variable number or id.
+pub(crate) fn common(error: &str) -> String {
+    let longest = pieces(error).map(str::trim).max_by_key(|piece| piece.len()).unwrap_or_default();
+    longest.to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn failed(seq: i64, event_type: &str, error: &str) -> StoredEvent {
+        let at = OffsetDateTime::UNIX_EPOCH + time::Duration::seconds(seq);
+        let mut event = StoredEvent::new(Uuid::now_v7(), seq, at);
+        (event.event_type, event.last_error) = (Some(event_type.to_owned()), Some(error.to_owned()));
+        event.state = EventState::Failed;
+        event
+    }
+
+    #[test]
+    fn errors_that_differ_in_numbers_are_one_group() {
+        let events = vec![
+            failed(9, "A", "message of 1204311 bytes: the server takes 1048576"),
+            failed(8, "A", "message of 7 bytes: the server takes 1048576"),
+            failed(7, "A", "422 Unprocessable Entity"),
+            failed(6, "A", "500 Internal Server Error"),
+            failed(5, "B", "422 Unprocessable Entity"),
+            failed(4, "A", "422 Unprocessable Entity"),
+            failed(3, "A", "no order 0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90"),
+        ];
+        let groups = group(events.clone());
+        let found: Vec<_> = groups.iter().map(|group| (group.count, group.common.as_str())).collect();
+        let expected = [
+            (2, "bytes: the server takes"),
+            (2, "422 Unprocessable Entity"),
+            (1, "500 Internal Server Error"),
+            (1, "422 Unprocessable Entity"),
+            (1, "no order"),
+        ];
+        assert_eq!(found, expected);
+        for group in &groups {
+            let matching =
+                events.iter().filter(|event| group.filter(&EventFilter::default()).fits(event)).count();
+            assert_eq!(matching as u64, group.count, "{group:?}");
+        }
+    }
+
+    #[test]
+    fn the_common_text_is_a_substring_of_any_error() {
+        for error in ["", "7", "é7 é", "  12345  ", "-"] {
+            assert!(error.contains(&common(error)), "{error:?}");
+        }
+    }
+}

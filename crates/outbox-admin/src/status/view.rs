@@ -1,0 +1,266 @@
+//! Loads a snapshot of the queues, relays, blocked keys and database sessions for diagnosis.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use outbox_runtime::process::status::RelayReport;
+use outbox_runtime::process::status::ScheduleReport;
+use outbox_schema::KEYLESS_JOB_TYPE;
+use outbox_store::limits::LimitedQueue;
+use outbox_store::{
+    Action, ActionState, AdminStore, BlockedKey, EventFilter, EventState, OpenClaims, PostponedEvents,
+    QueueStats, RelayHeartbeat, RowLock, Session, Store, StoreError,
+};
+use time::OffsetDateTime;
+use tokio::time::timeout;
+
+use super::job_queue::{JobQueueView, WorkerView, merge_workers};
+use super::relay_view::RelayView;
+use super::schedule_view::ScheduleView;
+use crate::action_kind::ActionKind;
+use crate::format::since;
+
+/// Maximum number of events scanned per queue when a search cannot use an index.
+pub const SEARCH_WINDOW: u32 = 100_000;
+
+/// The time limit for diagnostic queries. If loading a snapshot takes longer, the tables are assumed to be locked.
+pub const QUERY_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// Row locks are looked for only in a queue whose oldest event has waited for this long.
+pub(super) const ROW_LOCK_THRESHOLD: Duration = Duration::from_secs(5);
+
+/// An expired claim is reported once it has gone unrecovered for this many sweep intervals.
+const OVERDUE_SWEEPS: u32 = 3;
+
+/// Number of audit log entries that are searched for unfinished actions and for a queue's latest pause.
+const MAX_SEARCHED_ACTIONS: u32 = 1000;
+
+/// Maximum number of blocked keys in a snapshot.
+pub(crate) const MAX_BLOCKED_KEYS: u32 = 2000;
+
+/// Maximum number of snoozed events, and of events with a due time, that are scanned per queue.
+const POSTPONED_WINDOW: u32 = 5_000;
+
+/// Number of rows that are read to decide whether an unserved queue holds jobs.
+const SAMPLE_SIZE: u32 = 10;
+
+/// The parts of this process's configuration that the diagnosis needs.
+#[derive(Clone, Debug)]
+pub struct Configured {
+    /// The names of the configured queues.
+    pub queues: Vec<String>,
+    /// Those of `queues` that have `workers = true`.
+    pub job_queues: Vec<String>,
+    /// The `destination` setting of each queue that has one. It may be a template.
+    pub destinations: BTreeMap<String, String>,
+    pub schedules: BTreeMap<String, ScheduleReport>,
+    pub sweep_interval: Duration,
+}
+
+/// A snapshot of the outbox's status.
+#[derive(Debug)]
+pub struct View {
+    pub now: OffsetDateTime,
+    pub queues: Vec<QueueStats>,
+    /// The job queues, by name.
+    pub jobs: BTreeMap<String, JobQueueView>,
+    pub relays: Vec<RelayView>,
+    pub limits: Vec<LimitedQueue>,
+    pub schedules: Vec<ScheduleView>,
+    pub claims: Vec<OpenClaims>,
+    pub postponed: Vec<PostponedEvents>,
+    pub blocked: Vec<BlockedKey>,
+    pub sessions: Vec<Session>,
+    pub(crate) row_locks: Vec<RowLock>,
+    /// Whether the tables could not be read in time. If true, only `sessions` is complete.
+    pub is_locked: bool,
+    pub configured: Configured,
+    /// Who last paused each queue, and when.
+    pub(crate) pauses: BTreeMap<String, (String, OffsetDateTime)>,
+    /// The operator actions that are running or can be resumed.
+    pub unfinished: Vec<Action>,
+    /// The queues that a running cancel holds.
+    pub held: Vec<String>,
+}
+
+/// Awaits diagnostic queries for at most [`QUERY_TIMEOUT`].
+pub async fn with_timeout<T>(queries: impl Future<Output = Result<T, StoreError>>) -> Result<T, StoreError> {
+    timeout(QUERY_TIMEOUT, queries).await.unwrap_or_else(|_| {
+        Err(StoreError::Unavailable(format!("a query timed out after {} s", QUERY_TIMEOUT.as_secs()).into()))
+    })
+}
+
+impl View {
+    /// Creates a snapshot that has no queues, relays or sessions.
+    pub(crate) fn empty(configured: Configured) -> Self {
+        Self {
+            now: OffsetDateTime::now_utc(),
+            queues: Vec::new(),
+            jobs: BTreeMap::new(),
+            relays: Vec::new(),
+            limits: Vec::new(),
+            schedules: Vec::new(),
+            claims: Vec::new(),
+            postponed: Vec::new(),
+            blocked: Vec::new(),
+            sessions: Vec::new(),
+            row_locks: Vec::new(),
+            is_locked: false,
+            configured,
+            pauses: BTreeMap::new(),
+            unfinished: Vec::new(),
+            held: Vec::new(),
+        }
+    }
+
+    /// Loads a snapshot from the database.
+    ///
+    /// # Errors
+    /// Fails if the database is unavailable or rejects a query. A locked table is not an error: the snapshot
+    /// is returned with `is_locked` set.
+    pub async fn of(store: &dyn Store, configured: Configured) -> Result<Self, StoreError> {
+        let mut view = Self::empty(configured);
+        let Some(admin) = store.operate() else {
+            view.queues = with_timeout(store.stats()).await?;
+            return Ok(view);
+        };
+        view.sessions = with_timeout(admin.sessions()).await?;
+        // Do not start queries that would only wait for the lock. Each would keep a server connection busy.
+        view.is_locked = view.sessions.iter().any(|session| session.blocks_reads);
+        if view.is_locked {
+            return Ok(view);
+        }
+        match timeout(QUERY_TIMEOUT, view.load(store, admin)).await {
+            Ok(loaded) => loaded?,
+            Err(_) => {
+                view = Self::empty(view.configured);
+                (view.is_locked, view.sessions) = (true, with_timeout(admin.sessions()).await?);
+            }
+        }
+        Ok(view)
+    }
+
+    async fn load(&mut self, store: &dyn Store, admin: &dyn AdminStore) -> Result<(), StoreError> {
+        self.relays = Self::relays(admin).await?;
+        self.queues = store.stats().await?;
+        self.claims = admin.open_claims(self.configured.sweep_interval * OVERDUE_SWEEPS).await?;
+        self.jobs = self.job_queues(admin).await?;
+        self.limits = admin.limits().await?;
+        if let Some(schedules) = store.schedules() {
+            self.schedules =
+                ScheduleView::all(&self.configured.schedules, &self.relays, &schedules.cursors().await?);
+        }
+        self.blocked = admin.blocked_keys(MAX_BLOCKED_KEYS).await?;
+        if self.queues.iter().any(|queue| queue.pending + queue.processing > 0) {
+            self.postponed = admin.postponed(POSTPONED_WINDOW).await?;
+        }
+        if self.queues.iter().any(|queue| self.is_held_up(queue)) {
+            self.row_locks = admin.row_locks().await?;
+        }
+        for action in admin.actions(MAX_SEARCHED_ACTIONS).await? {
+            if ActionKind::of(&action) == ActionKind::Pause {
+                self.pauses.entry(action.filter).or_insert((action.who, action.at));
+            } else if action.can_resume || action.state == ActionState::Running {
+                self.unfinished.push(action);
+            }
+        }
+        if !self.unfinished.is_empty() {
+            self.held = admin.held_queues().await?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether the queue has a delay that a row lock could explain.
+    pub(crate) fn is_held_up(&self, queue: &QueueStats) -> bool {
+        let is_late = queue.oldest_pending_age.is_some_and(|age| age >= ROW_LOCK_THRESHOLD);
+        is_late && !queue.paused || self.overdue_claims(&queue.queue) > 0
+    }
+
+    /// Returns the number of the queue's expired claims that a sweep should already have recovered.
+    pub(crate) fn overdue_claims(&self, queue: &str) -> u64 {
+        self.claims.iter().filter(|claims| claims.queue == queue).map(|claims| claims.overdue).sum()
+    }
+
+    /// Returns the number of events that running relays report as delivered in the last one to two minutes.
+    pub(crate) fn recent_deliveries(&self, queue: &str) -> u64 {
+        let reports = self.serving(queue).filter_map(|relay| relay.report.queues.get(queue));
+        reports.flat_map(|report| report.minutes.iter().rev().take(2)).map(|minute| minute.0).sum()
+    }
+
+    /// Returns the destination of an event whose `destination` column is `own`, unless a template determines it.
+    pub(crate) fn destination<'a>(&'a self, queue: &str, own: Option<&'a str>) -> Option<&'a str> {
+        let configured = self.configured.destinations.get(queue).map(String::as_str);
+        own.or(configured.filter(|destination| !destination.contains('{')))
+    }
+
+    /// Returns whether any running relay has a version that predates heartbeats. The queues of such a relay
+    /// are unknown, so it could be serving any queue.
+    pub(crate) fn has_legacy_relay(&self) -> bool {
+        self.relays.iter().any(|relay| relay.heartbeat.version.is_none() && relay.is_alive())
+    }
+
+    /// Loads the queues that have a stored policy, and those that are waiting for their first worker.
+    async fn job_queues(&self, admin: &dyn AdminStore) -> Result<BTreeMap<String, JobQueueView>, StoreError> {
+        let stored = admin.job_stats().await?.into_iter();
+        let mut jobs: BTreeMap<_, _> = stored
+            .map(|stats| (stats.queue.clone(), JobQueueView::new(stats, &self.relays, self.now)))
+            .collect();
+        for name in self.queues.iter().map(|queue| &queue.queue).chain(&self.configured.job_queues) {
+            if !jobs.contains_key(name) && self.awaits_first_worker(admin, name).await? {
+                let due_for = self.queue(name).and_then(|queue| queue.oldest_pending_age);
+                jobs.insert(name.clone(), JobQueueView::unstored(name, due_for));
+            }
+        }
+        Ok(jobs)
+    }
+
+    /// Returns whether a queue without a stored policy is meant for workers. If it is not configured, the only
+    /// evidence is the key that jobs get when they are enqueued without one.
+    async fn awaits_first_worker(&self, admin: &dyn AdminStore, name: &String) -> Result<bool, StoreError> {
+        if self.configured.queues.contains(name) {
+            return Ok(self.configured.job_queues.contains(name) && self.serving(name).next().is_none());
+        }
+        let has_sink = self.relays.iter().any(|relay| relay.serves(name) && relay.jobs_of(name).is_none());
+        if has_sink || self.queue(name).is_none_or(|queue| queue.pending == 0) {
+            return Ok(false);
+        }
+        let mut waiting = EventFilter::default();
+        (waiting.queue, waiting.states) = (Some(name.clone()), vec![EventState::Waiting]);
+        let sample = admin.find(&waiting, SAMPLE_SIZE, SAMPLE_SIZE).await?;
+        Ok(sample.events.iter().any(|event| event.aggregate_type == KEYLESS_JOB_TYPE))
+    }
+
+    /// Returns the workers of all job queues.
+    pub fn workers(&self) -> Vec<WorkerView> {
+        merge_workers(self.jobs.values().flat_map(|queue| &queue.workers))
+    }
+
+    /// Returns whether any queue is known to have a sink, from the configuration or from a relay's report.
+    pub fn uses_sinks(&self) -> bool {
+        self.configured.queues.len() > self.configured.job_queues.len()
+            || self.relays.iter().any(|relay| !relay.report.sinks.is_empty())
+    }
+
+    /// Loads the relays and worker processes that were seen recently.
+    pub async fn relays(admin: &dyn AdminStore) -> Result<Vec<RelayView>, StoreError> {
+        let read = |heartbeat: RelayHeartbeat| {
+            let report = RelayReport::of(&heartbeat);
+            RelayView { heartbeat, report }
+        };
+        Ok(admin.relays().await?.into_iter().map(read).collect())
+    }
+
+    /// Returns the running relays that serve a queue.
+    pub fn serving(&self, queue: &str) -> impl Iterator<Item = &RelayView> {
+        self.relays.iter().filter(move |relay| relay.is_alive() && relay.serves(queue))
+    }
+
+    /// Returns the time from `start` to this snapshot, or zero if `start` is unknown.
+    pub(crate) fn elapsed_since(&self, start: Option<OffsetDateTime>) -> Duration {
+        start.map(|then| since(self.now, then)).unwrap_or_default()
+    }
+
+    pub fn queue(&self, name: &str) -> Option<&QueueStats> {
+        self.queues.iter().find(|queue| queue.queue == name)
+    }
+}

@@ -1,0 +1,82 @@
+//! The codes of `outbox why`, and their classification.
+//!
+//! The matches on [`ReasonCode`] have no wildcard, so that a new code does not compile until it is classified.
+
+use serde::Serialize;
+
+/// The kind of a problem. Its serialized name is stable across releases, and has a section in
+/// `docs/troubleshooting.md`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(serde::Deserialize))]
+#[serde(rename_all = "kebab-case")]
+pub enum ReasonCode {
+    ActionRunning,
+    Behind,
+    BlockedKey,
+    DatabaseError,
+    Destination,
+    ExpiredClaims,
+    Failed,
+    HeadlessKey,
+    LastAttempt,
+    Limited,
+    LongRunning,
+    Misconfigured,
+    MixedConsumers,
+    NoProgress,
+    NoRelay,
+    NoWorker,
+    OpenTransaction,
+    Paused,
+    PriorityIgnored,
+    RetriedKey,
+    ScheduleLate,
+    SinkDown,
+    SinkPartlyDown,
+    SlowDatabase,
+    Stalled,
+    TableLock,
+    UnfinishedAction,
+    UnknownQueue,
+    UnresponsiveRelay,
+    Unserved,
+    WorkersBusy,
+    WorkersIdle,
+}
+
+/// What a problem holds up, even while it is too recent to need an operator's attention.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Impact {
+    WholeQueue,
+    SomeEvents,
+    Nothing,
+}
+
+impl ReasonCode {
+    pub(super) fn impact(self) -> Impact {
+        use ReasonCode::*;
+        match self {
+            Paused | UnknownQueue | Unserved | NoRelay | NoWorker | SinkDown | ActionRunning | Stalled
+            | SlowDatabase => Impact::WholeQueue,
+            Behind | BlockedKey | DatabaseError | Destination | ExpiredClaims | HeadlessKey | Limited
+            | Misconfigured | MixedConsumers | NoProgress | OpenTransaction | RetriedKey | SinkPartlyDown
+            | TableLock | UnresponsiveRelay => Impact::SomeEvents,
+            WorkersIdle | WorkersBusy | LastAttempt | LongRunning | PriorityIgnored | Failed
+            | ScheduleLate | UnfinishedAction => Impact::Nothing,
+        }
+    }
+
+    /// Returns whether a table lock can cause the problem. For example, a relay cannot send heartbeats while SQLite is
+    /// locked.
+    pub(super) fn is_lock_symptom(self) -> bool {
+        use ReasonCode::*;
+        match self {
+            NoRelay | UnresponsiveRelay | DatabaseError | Stalled | ExpiredClaims | OpenTransaction
+            | NoProgress | Behind | NoWorker | WorkersIdle | WorkersBusy | ScheduleLate => true,
+            ActionRunning | BlockedKey | Destination | Failed | HeadlessKey | LastAttempt | Limited
+            | LongRunning | Misconfigured | MixedConsumers | Paused | PriorityIgnored | RetriedKey
+            | SinkDown | SinkPartlyDown | SlowDatabase | TableLock | UnfinishedAction | UnknownQueue
+            | Unserved => false,
+        }
+    }
+}

@@ -1,0 +1,170 @@
+//! Diagnoses the problems that are specific to job queues.
+
+use std::time::Duration;
+
+use outbox_store::QueueStats;
+
+use super::code::ReasonCode;
+use super::limit::mention_limits;
+use super::reason::{Reason, Severity};
+use crate::command_line::CommandLine;
+use crate::format::{counted, duration, number};
+use crate::status::job_queue::JobQueueView;
+use crate::status::view::View;
+
+/// How long a job must be due before missing or busy workers are reported. This allows time for a restart.
+const DUE_THRESHOLD: Duration = Duration::from_secs(30);
+
+/// A job that has been running for this long is reported, because its handler may have hung.
+const LONG_RUN_THRESHOLD: Duration = Duration::from_hours(1);
+
+/// Returns the command that starts a worker, with a placeholder for the user's program.
+pub fn work_command(queue: &str) -> String {
+    format!("{} -- COMMAND", CommandLine::new("work").operand(queue))
+}
+
+/// Returns how long the oldest claimable job has been due, if that is long enough to report.
+fn overdue(queue: &QueueStats, jobs: &JobQueueView) -> Option<Duration> {
+    jobs.stats.due_for.filter(|due_for| *due_for >= DUE_THRESHOLD && !queue.paused)
+}
+
+/// Returns the queue's problems with workers, leases and attempts.
+pub(super) fn job_reasons(view: &View, queue: &QueueStats, jobs: &JobQueueView) -> Vec<Reason> {
+    let consumers = mixed_consumers(view, queue).or_else(|| {
+        let due_for = overdue(queue, jobs)?;
+        Some(if jobs.workers.is_empty() {
+            no_worker(view, queue, due_for)
+        } else if jobs.stats.running == 0 {
+            mention_limits(view, queue, workers_idle(queue, due_for))
+        } else {
+            mention_limits(view, queue, workers_busy(queue, jobs, due_for))
+        })
+    });
+    let notices = [last_attempt(jobs), long_running(jobs), priority_ignored(jobs)];
+    let notices = notices.into_iter().flatten().map(|notice| Reason { waiting: 0, ..notice.of(queue) });
+    consumers.into_iter().chain(expired_leases(view, queue)).chain(notices).collect()
+}
+
+fn backlog(queue: &QueueStats, due_for: Duration) -> String {
+    format!(
+        "The queue has {}, and the oldest has been due for {}.",
+        counted(queue.pending, "waiting job"),
+        duration(due_for)
+    )
+}
+
+fn no_worker(view: &View, queue: &QueueStats, due_for: Duration) -> Reason {
+    let name = &queue.queue;
+    let processes = view.relays.iter().filter(|relay| relay.jobs_of(name).is_some());
+    let advice = match processes.min_by_key(|relay| (!relay.is_alive(), relay.heartbeat.silent_for)) {
+        None => "Start a worker.".to_owned(),
+        Some(last) => {
+            let (process, silence) = (&last.heartbeat.relay, duration(last.heartbeat.silent_for));
+            if last.is_alive() {
+                format!(
+                    "Relay {process} serves the queue, but no worker has asked it for a job recently. Start a worker, or check the address and token of your HTTP workers."
+                )
+            } else if !last.report.is_worker {
+                format!(
+                    "Relay {process}, which served the queue to HTTP workers, was last seen {silence} ago. Restart it, or start a worker that uses the database directly."
+                )
+            } else if last.heartbeat.has_stopped {
+                format!(
+                    "The last worker, {process}, exited normally {silence} ago. Start a worker, unless one runs on a schedule."
+                )
+            } else {
+                format!(
+                    "Worker {process} has sent no heartbeat for {silence}. It has crashed, hung or lost its database connection. Restart the worker or check its log."
+                )
+            }
+        }
+    };
+    let title = format!("Queue {name:?}: no worker is running");
+    let reason = Reason::new(
+        ReasonCode::NoWorker,
+        Severity::Stopped,
+        title,
+        format!("{} {advice}", backlog(queue, due_for)),
+    );
+    Reason { command: Some(work_command(name)), ..reason.of(queue) }
+}
+
+/// This is only a notice, because the snapshot may have been taken between two jobs.
+fn workers_idle(queue: &QueueStats, due_for: Duration) -> Reason {
+    let title = format!("Queue {:?}: jobs are due, but its workers are running none", queue.queue);
+    let text = format!(
+        "{} If this persists, check the workers' logs. They may have just stopped, or be waiting for a database lock, such as a long write transaction on SQLite.",
+        backlog(queue, due_for)
+    );
+    let reason = Reason::new(ReasonCode::WorkersIdle, Severity::Notice, title, text);
+    reason.of(queue).command(&CommandLine::new("workers"))
+}
+
+fn workers_busy(queue: &QueueStats, jobs: &JobQueueView, due_for: Duration) -> Reason {
+    let title = format!("Queue {:?}: jobs are waiting for a free worker", queue.queue);
+    let text = format!(
+        "{} Workers: {}. Running jobs: {}. To start jobs sooner, add workers or raise their concurrency.",
+        backlog(queue, due_for),
+        number(jobs.workers.len() as u64),
+        number(jobs.stats.running)
+    );
+    let reason = Reason::new(ReasonCode::WorkersBusy, Severity::Notice, title, text);
+    Reason { waiting: queue.pending, ..reason.of(queue).command(&CommandLine::new("workers")) }
+}
+
+/// Reports a relay that delivers the queue to a sink, as a version without job support can.
+fn mixed_consumers(view: &View, queue: &QueueStats) -> Option<Reason> {
+    let name = &queue.queue;
+    let relay = view.serving(name).find(|relay| relay.jobs_of(name).is_none())?;
+    let title = format!("Queue {name:?} is a job queue, but is also delivered to a sink");
+    let text = format!(
+        "Relay {} sends waiting jobs to sink {:?}, so workers never run those jobs. Remove the queue from that relay's configuration and restart it.",
+        relay.heartbeat.relay,
+        relay.report.queues.get(name)?.sink
+    );
+    let reason = Reason::new(ReasonCode::MixedConsumers, Severity::NeedsAttention, title, text);
+    Some(Reason { waiting: 0, ..reason.of(queue).command(&CommandLine::new("relays")) })
+}
+
+fn expired_leases(view: &View, queue: &QueueStats) -> Option<Reason> {
+    let name = &queue.queue;
+    let expired = Some(view.overdue_claims(name)).filter(|count| *count > 0)?;
+    let advice = match view.serving(name).next() {
+        Some(_) => "An open transaction may have locked the jobs. End it, then run a sweep.",
+        None => "No running process sweeps this queue. Start a worker, or run a sweep now.",
+    };
+    let title = format!("Queue {name:?}: jobs are stuck with expired leases");
+    let text = format!("{} expired without being recovered. {advice}", counted(expired, "lease"));
+    let reason = Reason::new(ReasonCode::ExpiredClaims, Severity::NeedsAttention, title, text);
+    Some(Reason { waiting: expired, ..reason.of(queue).command(&CommandLine::new("sweep")) })
+}
+
+fn last_attempt(JobQueueView { stats, .. }: &JobQueueView) -> Option<Reason> {
+    (stats.last_attempt > 0).then(|| {
+        let title = format!(
+            "Queue {:?} has {} with one attempt left",
+            stats.queue,
+            counted(stats.last_attempt, "job")
+        );
+        let text = "A job becomes a dead letter if its last attempt fails too. Review the errors.";
+        let command = CommandLine::new("list").option("queue", &stats.queue).option("attempts-left", 1);
+        Reason::new(ReasonCode::LastAttempt, Severity::Notice, title, text.to_owned()).command(&command)
+    })
+}
+
+fn long_running(JobQueueView { stats, .. }: &JobQueueView) -> Option<Reason> {
+    let (id, time) = stats.longest_run.filter(|(_, time)| *time >= LONG_RUN_THRESHOLD)?;
+    let title = format!("Queue {:?}: a job has been running for {}", stats.queue, duration(time));
+    let text = "Its lease has not expired. If the job should not take this long, stop it with `outbox cancel --running` and set a timeout.";
+    let reason = Reason::new(ReasonCode::LongRunning, Severity::Notice, title, text.to_owned());
+    Some(reason.command(&CommandLine::new("show").operand(id)))
+}
+
+fn priority_ignored(JobQueueView { stats, .. }: &JobQueueView) -> Option<Reason> {
+    (stats.priority_ignored > 0).then(|| {
+        let title = format!("Queue {:?} ignores the priority of {}", stats.queue, counted(stats.priority_ignored, "job"));
+        let text = "Priorities apply only with ordering = \"none\". Change the queue's policy, or put urgent jobs in a queue of their own.";
+        let reason = Reason::new(ReasonCode::PriorityIgnored, Severity::Notice, title, text.to_owned());
+        reason.command(&CommandLine::new("jobs").operand(&stats.queue))
+    })
+}

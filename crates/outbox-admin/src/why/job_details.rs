@@ -1,0 +1,184 @@
+//! Describes a single job: its worker, its lease and its attempts.
+
+use std::time::Duration;
+
+use outbox_store::jobs::SNOOZED;
+use outbox_store::{EventHistory, EventState, StoredEvent};
+use serde_json::{Value, json};
+use time::OffsetDateTime;
+
+use super::job::work_command;
+use super::reason::Explanation;
+use crate::command_line::CommandLine;
+use crate::format::{counted, duration, sentence, since, timestamp};
+use crate::status::job_queue::JobQueueView;
+
+/// The `last_error` that the stores give a job when it starts, unless it already has an error.
+const STARTED: &str = "no answer yet";
+
+/// A lease that expired this long ago has outlasted three sweeps at the default interval.
+const SWEEP_OVERDUE_THRESHOLD: Duration = Duration::from_secs(15);
+
+/// Returns whether a job's `last_error` is a real error, and not a marker of its state.
+pub(super) fn is_error(text: &str) -> bool {
+    text != STARTED && text != SNOOZED
+}
+
+/// Returns whether the job is waiting because its worker snoozed it.
+pub fn is_snoozed(job: &StoredEvent) -> bool {
+    job.state == EventState::Waiting && job.last_error.as_deref() == Some(SNOOZED)
+}
+
+/// Prepares a job's row for display. The stores record a running job like a failed event that is due when its
+/// lease ends, but it has neither an error nor a retry time.
+pub fn hide_markers(job: &mut StoredEvent) {
+    let had_marker = !is_snoozed(job) && job.last_error.take_if(|text| !is_error(text)).is_some();
+    let is_requeued = had_marker && job.due_at.is_some_and(|due| due <= OffsetDateTime::now_utc());
+    if job.state == EventState::InFlight || is_requeued {
+        job.due_at = None;
+    }
+}
+
+/// An event in a job queue.
+pub struct JobDetails<'a> {
+    pub(super) history: &'a EventHistory,
+    pub(crate) queue: &'a JobQueueView,
+}
+
+impl JobDetails<'_> {
+    /// Returns the number of the current attempt. For a waiting job that is the next attempt, and for a
+    /// finished job the final one.
+    fn attempt(&self) -> u32 {
+        let job = &self.history.event;
+        match job.state {
+            EventState::Failed => job.retry_count.max(1),
+            EventState::Discarded => job.retry_count,
+            _ => job.retry_count.saturating_add(1),
+        }
+    }
+
+    fn max_attempts(&self) -> Option<u32> {
+        let default = self.queue.stats.policy.as_ref().map(|policy| policy.max_retries);
+        // The limit may have been lowered since the job's earlier attempts.
+        Some(self.history.event.max_retries.or(default)?.saturating_add(1).max(self.attempt()))
+    }
+
+    /// Formats the attempt as `2 of 6`.
+    fn progress(&self) -> String {
+        let attempt = self.attempt();
+        self.max_attempts().map_or_else(|| attempt.to_string(), |max| format!("{attempt} of {max}"))
+    }
+
+    fn lease_end(&self) -> Option<OffsetDateTime> {
+        self.history.claim.as_ref().map(|(_, until)| *until)
+    }
+
+    /// Returns labelled values for `outbox show` and the event page.
+    pub fn facts(&self) -> Vec<(&'static str, String)> {
+        let job = &self.history.event;
+        let label = if job.state == EventState::Waiting { "Next attempt" } else { "Attempt" };
+        let mut facts = vec![(label, self.progress()), ("Lost leases", job.lost_count.to_string())];
+        if let Some((run, until)) = self.history.run.as_ref().zip(self.lease_end()) {
+            facts.push(("Worker", run.worker.clone()));
+            facts.push(("Started", format!("{} ago", duration(run.running_for))));
+            facts.push((if run.is_expired { "Lease expired" } else { "Lease ends" }, timestamp(until)));
+        }
+        facts
+    }
+
+    pub fn as_json(&self) -> Value {
+        let run = self.history.run.as_ref();
+        json!({
+            "attempt": self.attempt(),
+            "max_attempts": self.max_attempts(),
+            "lost_count": self.history.event.lost_count,
+            "worker": run.map(|run| &run.worker),
+            "running_seconds": run.map(|run| &run.running_for).map(Duration::as_secs_f64),
+            "lease_until": self.lease_end().map(timestamp),
+            "lease_expired": run.is_some_and(|run| run.is_expired),
+        })
+    }
+
+    /// Explains the states that only jobs have. Returns `None` if the job is explained like any other event.
+    pub(crate) fn why(&self, name: &str, now: OffsetDateTime) -> Option<Explanation> {
+        let job = &self.history.event;
+        match job.state {
+            EventState::InFlight => self.why_running(name, now),
+            EventState::Delivered => {
+                let result = job.receipt.as_deref().map(|result| format!("Result: {} ", sentence(result)));
+                Some(Explanation {
+                    title: format!("{name} was completed {} ago", duration(since(now, job.at()))),
+                    text: result.unwrap_or_default() + "Replay the job to run it again.",
+                    command: Some(CommandLine::new("replay").option("id", job.id).to_string()),
+                })
+            }
+            _ => None,
+        }
+    }
+
+    fn why_running(&self, name: &str, now: OffsetDateTime) -> Option<Explanation> {
+        let (run, until) = (self.history.run.as_ref()?, timestamp(self.lease_end()?));
+        let started = format!(
+            "Attempt {} started {} ago on worker {}.",
+            self.progress(),
+            duration(run.running_for),
+            run.worker
+        );
+        if run.is_expired {
+            let outlook = if since(now, self.lease_end()?) < SWEEP_OVERDUE_THRESHOLD {
+                "The next sweep will requeue the job, or make it a dead letter if it has lost too many leases."
+            } else {
+                "No sweep has recovered the job yet. Either none has run, or an open transaction has locked the job, for example with outbox_ack. End any such transaction, then run a sweep."
+            };
+            return Some(Explanation {
+                title: format!("{name} has an expired lease"),
+                text: format!(
+                    "{started} The lease ended at {until}, so the worker may have crashed or hung. {outlook}{}",
+                    self.setbacks()
+                ),
+                command: Some(CommandLine::new("sweep").to_string()),
+            });
+        }
+        let text =
+            format!("{started} The lease ends at {until} unless a heartbeat extends it.{}", self.setbacks());
+        Some(Explanation { title: format!("{name} is running"), text, command: None })
+    }
+
+    /// Explains a job that has run before and is next due at the time that `due` describes.
+    pub(super) fn why_postponed(&self, name: &str, due: &str) -> Explanation {
+        let (title, cause) = match is_snoozed(&self.history.event) {
+            true => (
+                format!("{name} is snoozed until {due}"),
+                "Its worker postponed the job, which does not count as an attempt. ",
+            ),
+            false => (format!("{name} is waiting for a retry at {due}"), ""),
+        };
+        let text = format!("{cause}The next attempt is {}.{}", self.progress(), self.setbacks());
+        Explanation { title, text, command: None }
+    }
+
+    /// Explains a job that is due and does not wait for any other job.
+    pub(super) fn why_due(&self, name: &str) -> Explanation {
+        let (stats, workers) = (&self.queue.stats, self.queue.workers.len() as u64);
+        let text = format!(
+            "Queue {:?} has {} and {}. The next attempt is {}.{}",
+            stats.queue,
+            counted(workers, "worker"),
+            counted(stats.running, "running job"),
+            self.progress(),
+            self.setbacks()
+        );
+        let command =
+            if workers == 0 { work_command(&stats.queue) } else { CommandLine::new("workers").to_string() };
+        Explanation { title: format!("{name} is waiting for a worker"), text, command: Some(command) }
+    }
+
+    /// Describes any lost leases and the last nack. Each sentence starts with a space.
+    fn setbacks(&self) -> String {
+        let job = &self.history.event;
+        let losses = (job.lost_count > 0)
+            .then(|| format!(" It has lost {} before.", counted(job.lost_count.into(), "lease")));
+        let error = job.last_error.as_deref().filter(|text| is_error(text));
+        losses.into_iter().chain(error.map(|error| format!(" Last error: {}", sentence(error)))).collect()
+    }
+}

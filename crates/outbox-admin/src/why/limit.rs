@@ -1,0 +1,58 @@
+//! Diagnoses queues whose events wait for `max_in_flight` or `rate_limit`.
+
+use outbox_store::QueueStats;
+use outbox_store::limits::LimitedQueue;
+
+use super::code::ReasonCode;
+use super::reason::{Reason, Severity};
+use crate::format::{events_waiting, number};
+use crate::status::view::View;
+
+fn limits<'v>(view: &'v View, queue: &QueueStats) -> Option<&'v LimitedQueue> {
+    view.limits.iter().find(|limited| limited.queue == queue.queue)
+}
+
+/// Reports a queue that has due events and has reached one of its limits.
+pub fn limited(view: &View, queue: &QueueStats) -> Option<Reason> {
+    let (name, LimitedQueue { limits, bucket_full_in, .. }) = (&queue.queue, limits(view, queue)?);
+    let due_for = view.jobs.get(name).map_or(queue.oldest_pending_age, |jobs| jobs.stats.due_for);
+    if queue.paused || queue.pending == 0 || due_for.is_none() {
+        return None;
+    }
+    let claims = || view.claims.iter().filter(|claims| claims.queue == *name);
+    let in_flight: u64 = claims().map(|claims| claims.events).sum();
+    let (setting, cause, unresponsive) = match (limits.max_in_flight, limits.rate_limit) {
+        (Some(max), _) if in_flight >= max.into() => {
+            let mut cause = format!("The limit is {}, and it has been reached.", number(max.into()));
+            if view.jobs.contains_key(name) {
+                cause += " A cancelled job keeps its slot until its worker has stopped it.";
+            }
+            let mut silent =
+                view.relays.iter().filter(|relay| !relay.is_alive()).map(|relay| &relay.heartbeat.relay);
+            ("max_in_flight", cause, silent.find(|relay| claims().any(|claims| claims.relay == **relay)))
+        }
+        // Under load, the bucket refills a little between two claims.
+        (_, Some(limit)) if limit.tokens(*bucket_full_in) < (limit.rate() / 2.0).max(1.0) => {
+            ("rate_limit", format!("They are claimed at {limit}."), None)
+        }
+        _ => return None,
+    };
+    let advice = match unresponsive {
+        Some(relay) => {
+            format!("Process {relay} is not responding, and keeps its slots until their leases expire.")
+        }
+        None => format!("To go faster, raise the queue's {setting}. More workers or relays do not help."),
+    };
+    let title = format!("Queue {name:?} is waiting for its {setting}");
+    let text = format!("{}. {cause} {advice}", events_waiting(queue.pending));
+    Some(Reason::new(ReasonCode::Limited, Severity::Notice, title, text).holding(name, queue.pending))
+}
+
+/// Adds the queue's limits to a reason for a backlog. They may be its cause even if the snapshot was taken at a moment
+/// when they were not reached.
+pub(super) fn mention_limits(view: &View, queue: &QueueStats, mut reason: Reason) -> Reason {
+    if let Some(LimitedQueue { limits, .. }) = limits(view, queue) {
+        reason.text += &format!(" The queue also has {limits}, which may be the cause.");
+    }
+    reason
+}

@@ -1,0 +1,238 @@
+//! Diagnoses relays that are missing, unresponsive, stalled or unable to use the database.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use outbox_runtime::process::database_errors::{CLAIMING, SETTLING};
+use outbox_runtime::process::status::DatabaseErrorReport;
+use outbox_store::QueueStats;
+
+use super::code::ReasonCode;
+use super::job::work_command;
+use super::reason::{Reason, Remedy, Severity};
+use crate::command_line::CommandLine;
+use crate::format::{counted, duration, events, events_waiting, sentence};
+use crate::status::relay_view::{RelayState, RelayView};
+use crate::status::view::View;
+
+/// A relay that was shut down or never started is only a notice until events have waited for this long. This
+/// allows time for a restart.
+const NO_RELAY_THRESHOLD: Duration = Duration::from_secs(30);
+
+/// A relay has missed a heartbeat if it has been silent for this long.
+const MISSED_HEARTBEAT_THRESHOLD: Duration = Duration::from_secs(15);
+
+/// An idle relay claims an event well within this time.
+pub(super) const CLAIM_THRESHOLD: Duration = Duration::from_secs(3);
+
+/// Reports a queue that has no responsive relay.
+pub(super) fn missing_relay(view: &View, queue: &QueueStats) -> Option<Reason> {
+    let name = queue.queue.as_str();
+    if queue.paused || view.has_legacy_relay() {
+        return None;
+    }
+    let (count, age) = (queue.pending + queue.processing, queue.oldest_pending_age.unwrap_or_default());
+    let is_configured = view.configured.queues.iter().any(|one| one == name);
+    let relays = view.relays.iter().filter(|relay| relay.serves(name));
+    let last = relays.min_by_key(|relay| (!relay.is_alive(), relay.heartbeat.silent_for));
+    let (title, text) = match last {
+        Some(relay) if !relay.heartbeat.has_stopped => {
+            let is_missed = relay.heartbeat.silent_for >= MISSED_HEARTBEAT_THRESHOLD && age >= CLAIM_THRESHOLD;
+            // An empty queue that was removed from the configuration no longer needs a relay.
+            let is_needed = count > 0 || is_configured || view.configured.queues.is_empty();
+            return (is_needed && (is_missed || !relay.is_alive())).then(|| unresponsive(queue, relay));
+        }
+        None if count > 0 && !is_configured => {
+            return Some(misspelt(view, queue).unwrap_or_else(|| unserved(view, queue)));
+        }
+        _ if queue.oldest_pending_age.is_none() => return None,
+        Some(relay) => (
+            format!("Queue {name:?}: its relay was shut down"),
+            format!(
+                "Relay {} shut down normally {} ago. Start the relay again.",
+                relay.heartbeat.relay,
+                duration(relay.heartbeat.silent_for)
+            ),
+        ),
+        None if view.relays.iter().any(|relay| relay.is_alive() && !relay.report.is_worker) => (
+            format!("No relay serves queue {name:?}"),
+            "The running relays are not configured for this queue. Restart a relay with the current configuration."
+                .to_owned(),
+        ),
+        None => (format!("Queue {name:?}: no relay is running"), "Start a relay.".to_owned()),
+    };
+    let severity = if age >= NO_RELAY_THRESHOLD { Severity::Stopped } else { Severity::Notice };
+    let text = format!("{} (oldest: {}). {text}", events_waiting(count), duration(age));
+    Some(Reason::new(ReasonCode::NoRelay, severity, title, text).of(queue).command(&CommandLine::new("run")))
+}
+
+fn describe_silence(relay: &RelayView) -> String {
+    format!(
+        "Relay {} on {} has sent no heartbeat for {}. It has crashed or hung, or it cannot write to the database, for example because the disk is full. It cannot report its errors without heartbeats, so check its log.",
+        relay.heartbeat.relay,
+        relay.heartbeat.host,
+        duration(relay.heartbeat.silent_for)
+    )
+}
+
+fn unresponsive(queue: &QueueStats, relay: &RelayView) -> Reason {
+    let title = format!("Queue {:?}: its relay is unresponsive", queue.queue);
+    let waiting = match queue.pending + queue.processing {
+        0 => "No events are waiting yet".to_owned(),
+        count => events_waiting(count),
+    };
+    let text = format!("{} {waiting}. If the relay has exited, start it again.", describe_silence(relay));
+    Reason::new(ReasonCode::NoRelay, Severity::Stopped, title, text)
+        .of(queue)
+        .command(&CommandLine::new("run"))
+}
+
+/// Reports a queue that is in no known configuration.
+fn unserved(view: &View, queue: &QueueStats) -> Reason {
+    let name = queue.queue.as_str();
+    let mut text = format!(
+        "{}. Add [queues.{name}] to a relay's configuration, or move the events to another queue.",
+        events_waiting(queue.pending + queue.processing)
+    );
+    // Jobs that have a key look like any other event until their first worker starts.
+    if !view.uses_sinks() {
+        text +=
+            &format!(" If the events are background jobs, you only need a worker: `{}`.", work_command(name));
+    }
+    let reason =
+        Reason::new(ReasonCode::Unserved, Severity::Stopped, format!("No relay serves queue {name:?}"), text);
+    reason.of(queue).command(&CommandLine::new("move").option("queue", name).option("to", "QUEUE"))
+}
+
+/// Treats `name` as a typo and returns the closest name in `served`. The maximum edit distance is 1, or 2 for
+/// long names.
+pub(super) fn similar_queue<'n>(name: &str, served: &[&'n str]) -> Option<&'n str> {
+    let distance = |other: &str| strsim::damerau_levenshtein(name, other);
+    let max_distance = (name.chars().count() / 6).clamp(1, 2);
+    served.iter().copied().filter(|other| distance(other) <= max_distance).min_by_key(|other| distance(other))
+}
+
+/// Reports an unknown queue whose name is almost that of a known queue.
+pub(super) fn misspelt(view: &View, queue: &QueueStats) -> Option<Reason> {
+    let (name, waiting) = (queue.queue.as_str(), events_waiting(queue.pending + queue.processing));
+    let reported = view.relays.iter().flat_map(|relay| relay.report.queues.keys());
+    let stored = view.jobs.values().filter(|jobs| jobs.is_stored).map(|jobs| &jobs.stats.queue);
+    let known = reported.chain(&view.configured.queues).chain(stored).map(String::as_str);
+    let intended = similar_queue(name, &known.collect::<Vec<_>>()).filter(|intended| *intended != name)?;
+    let consumer = if view.jobs.contains_key(intended) { "worker" } else { "relay" };
+    let title = format!("No {consumer} serves queue {name:?}. Did you mean {intended:?}?");
+    let text = format!(
+        "{waiting}. To keep each key's events in order: (1) pause the target queue with `{}`, (2) correct the queue name in \
+         the application, (3) move the events with the command shown, (4) resume the target queue with `{}`.",
+        CommandLine::new("pause").operand(intended),
+        CommandLine::new("resume").operand(intended)
+    );
+    let moved = Remedy::Move { queue: name.to_owned(), to: intended.to_owned(), events: queue.pending };
+    Some(Reason::new(ReasonCode::UnknownQueue, Severity::NeedsAttention, title, text).of(queue).remedy(moved))
+}
+
+/// Reports expired claims that have not been recovered, and the claims of unresponsive relays that are about to
+/// expire.
+pub(super) fn stuck_claims(view: &View, queue: &QueueStats) -> Vec<Reason> {
+    let name = queue.queue.as_str();
+    let overdue = view.overdue_claims(name);
+    if overdue > 0 {
+        let text = format!(
+            "{} expired without being recovered. Either no running relay sweeps this queue, or another session has locked one of the claimed events.",
+            counted(overdue, "claim")
+        );
+        let title = format!("Queue {name:?}: events are stuck in expired claims");
+        let reason = Reason::new(ReasonCode::ExpiredClaims, Severity::NeedsAttention, title, text);
+        return vec![reason.holding(name, queue.processing).command(&CommandLine::new("sweep"))];
+    }
+    // Without another relay, the queue's missing relay is the problem to report.
+    let claims =
+        view.claims.iter().filter(|claims| claims.queue == name && view.serving(name).next().is_some());
+    claims
+        .filter_map(|claims| {
+            let relay = view.relays.iter().find(|relay| relay.heartbeat.relay == claims.relay)?;
+            (relay.state() == RelayState::Unresponsive && relay.heartbeat.version.is_some())
+                .then_some((claims, relay))
+        })
+        .map(|(claims, relay)| {
+            let title = format!("Queue {name:?}: an unresponsive relay holds {}", events(claims.events));
+            let when = match claims.expires_in.is_zero() {
+                true => "at the next sweep".to_owned(),
+                false => format!("once their lease expires in {}", duration(claims.expires_in)),
+            };
+            let text =
+                format!("{} Another relay takes over the claimed events {when}.", describe_silence(relay));
+            let reason = Reason::new(ReasonCode::UnresponsiveRelay, Severity::NeedsAttention, title, text);
+            reason.holding(name, claims.events).command(&CommandLine::new("relays"))
+        })
+        .collect()
+}
+
+/// The relays on which one operation fails, each with its error.
+type RelayErrors<'a> = Vec<(&'a str, &'a DatabaseErrorReport)>;
+
+/// Reports the database errors in the relays' heartbeats, once per queue and operation.
+pub(super) fn database_errors(view: &View) -> Vec<Reason> {
+    let mut failing: BTreeMap<_, RelayErrors<'_>> = BTreeMap::new();
+    for relay in view.relays.iter().filter(|relay| relay.is_alive()) {
+        for error in &relay.report.database_errors {
+            let key = (error.queue.as_deref(), error.operation.as_str());
+            failing.entry(key).or_default().push((&relay.heartbeat.relay, error));
+        }
+    }
+    let reason = |((queue, operation), relays): ((Option<&str>, &str), RelayErrors<'_>)| {
+        let (relay, error) = relays[0];
+        let problem = match operation {
+            CLAIMING => "cannot claim events".to_owned(),
+            SETTLING => "cannot record delivery results".to_owned(),
+            _ => format!("gets a database error while {operation}"),
+        };
+        let others = match relays.len() as u64 - 1 {
+            0 => String::new(),
+            count => format!(" The same operation fails on {}.", counted(count, "other relay")),
+        };
+        let repeats =
+            if operation == SETTLING { " Events whose results are lost are delivered again." } else { "" };
+        let text = format!(
+            "Failing for {}: {}{others}{repeats} The relay keeps retrying. Fix the error in the database.",
+            duration(Duration::from_secs(error.failing_for.max(1))),
+            sentence(&error.error)
+        );
+        let queue = queue.and_then(|queue| view.queue(queue));
+        let is_stopped = queue
+            .is_some_and(|queue| operation == CLAIMING && view.serving(&queue.queue).count() <= relays.len());
+        let severity = match queue {
+            _ if is_stopped => Severity::Stopped,
+            Some(_) => Severity::NeedsAttention,
+            // Delivery does not depend on relay-wide operations, such as counting rows.
+            None => Severity::Notice,
+        };
+        let title = match queue {
+            Some(queue) => format!("Queue {:?}: relay {relay} {problem}", queue.queue),
+            None => format!("Relay {relay} {problem}"),
+        };
+        let reason = Reason::new(ReasonCode::DatabaseError, severity, title, text);
+        match queue {
+            Some(queue) if is_stopped => reason.of(queue),
+            Some(queue) => reason.holding(&queue.queue, queue.processing),
+            None => Reason { relay: Some(relay.to_owned()), ..reason },
+        }
+    };
+    failing.into_iter().map(reason).collect()
+}
+
+/// Reports relays that still send heartbeats but have stopped making progress.
+pub(crate) fn stalled(view: &View) -> Vec<Reason> {
+    let stalled = view.relays.iter().filter(|relay| relay.is_alive() && !relay.report.stalled.is_empty());
+    stalled
+        .map(|relay| {
+            let text = format!(
+                "These tasks are not making progress: {}. Restart the relay, and please report this as a bug.",
+                relay.report.stalled.join(", ")
+            );
+            let title = format!("Relay {} has stalled", relay.heartbeat.relay);
+            let reason = Reason::new(ReasonCode::Stalled, Severity::Stopped, title, text);
+            Reason { relay: Some(relay.heartbeat.relay.clone()), ..reason }
+        })
+        .collect()
+}

@@ -1,0 +1,219 @@
+//! Diagnoses events that wait for another attempt, because they were rejected, their destination is unavailable or
+//! their queue is misconfigured.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use outbox_store::INVALID_CONFIGURATION;
+use outbox_store::{BlockedKey, ChangeKind, EventState, PostponedEvents, QueueStats, SINK_IS_DOWN};
+
+use super::causes::{Cause, at_least, by_error};
+use super::code::ReasonCode;
+use super::job_details::is_error;
+use super::reason::{Reason, Severity};
+use crate::command_line::CommandLine;
+use crate::format::{capitalized, duration, events_are, events_waiting, number, sentence};
+use crate::status::groups::without_numbers;
+use crate::status::view::View;
+
+/// An event needs attention once it has waited this long for a retry, or has failed `MANY_ATTEMPTS` times. With
+/// the default backoff, both happen after about six minutes.
+pub(super) const RETRY_THRESHOLD: Duration = Duration::from_secs(5 * 60);
+const MANY_ATTEMPTS: u32 = 4;
+
+/// If nothing else is being delivered, an event needs attention after its second attempt or after this wait. The
+/// wait is longer than a heartbeat interval, so that other deliveries would have been reported.
+const NO_DELIVERY_THRESHOLD: Duration = Duration::from_secs(15);
+
+/// Maximum number of destinations that one reason names.
+const MAX_NAMED_DESTINATIONS: usize = 3;
+
+#[derive(Clone, Copy)]
+enum Evidence<'a> {
+    Events(&'a PostponedEvents),
+    /// A key whose blocking event waits for another attempt.
+    Key(&'a BlockedKey),
+}
+
+/// The totals of the events that have one cause.
+#[derive(Default)]
+struct Totals<'a> {
+    events: u64,
+    /// The number of later events that wait for them.
+    behind: u64,
+    is_capped: bool,
+    attempts: u32,
+    waited: Duration,
+    due_in: Option<Duration>,
+    /// The key that has been blocked the longest.
+    key: Option<&'a BlockedKey>,
+    destinations: BTreeSet<&'a str>,
+}
+
+impl<'a> Totals<'a> {
+    fn of(view: &'a View, items: &[Evidence<'a>]) -> Self {
+        let (mut totals, mut keys) = (Self::default(), 0);
+        for item in items {
+            match *item {
+                Evidence::Events(group) => {
+                    totals.events += group.events;
+                    totals.is_capped |= group.is_capped;
+                    totals.attempts = totals.attempts.max(group.attempts);
+                    totals.waited = totals.waited.max(group.waited);
+                    totals.due_in = Some(totals.due_in.map_or(group.due_in, |due| due.min(group.due_in)));
+                    totals.destinations.extend(view.destination(&group.queue, group.destination.as_deref()));
+                }
+                Evidence::Key(key) => {
+                    (keys, totals.behind) = (keys + 1, totals.behind + key.waiting);
+                    totals.is_capped |= key.is_capped;
+                    totals.key = totals.key.filter(|other| other.held_for >= key.held_for).or(Some(key));
+                }
+            }
+        }
+        totals.events = totals.events.max(keys);
+        totals
+    }
+
+    /// Returns a sentence about the later events, with a leading space, if there are any.
+    fn describe_behind(&self) -> String {
+        match self.behind {
+            0 => String::new(),
+            count => {
+                let waiting = format!("{}{}", at_least(self.is_capped), events_waiting(count));
+                format!(" {} behind {}.", capitalized(&waiting), if self.events == 1 { "it" } else { "them" })
+            }
+        }
+    }
+
+    /// Names the destinations, as in `destination "a"` or `destinations "a", "b", "c" and 2 more`.
+    fn describe_destinations(&self) -> Option<String> {
+        let names = self.destinations.iter().take(MAX_NAMED_DESTINATIONS).map(|name| format!("{name:?}"));
+        let names = names.collect::<Vec<_>>().join(", ");
+        match self.destinations.len() {
+            0 => None,
+            1 => Some(format!("destination {names}")),
+            2..=MAX_NAMED_DESTINATIONS => Some(format!("destinations {names}")),
+            count => Some(format!("destinations {names} and {} more", count - MAX_NAMED_DESTINATIONS)),
+        }
+    }
+}
+
+/// Returns one reason per error of the queue's postponed events. Events that wait for an unavailable sink are
+/// left out, because the outage is reported separately.
+pub(super) fn retry_reasons(view: &View, queue: &QueueStats) -> Vec<Reason> {
+    let name = queue.queue.as_str();
+    let is_own = |error: &str| is_error(error) && !error.starts_with(SINK_IS_DOWN);
+    let groups = view.postponed.iter().filter(|group| group.queue == name && is_own(&group.error));
+    let (snoozed, retried): (Vec<_>, Vec<_>) = groups.partition(|group| group.is_snoozed);
+    let snooze_errors: BTreeSet<String> = snoozed.iter().map(|group| without_numbers(&group.error)).collect();
+    let [mut snoozed, mut retried] = [snoozed, retried].map(|groups| {
+        groups.into_iter().map(|group| (group.error.as_str(), Evidence::Events(group))).collect::<Vec<_>>()
+    });
+    let is_jobs = view.jobs.contains_key(name);
+    for key in view.blocked.iter().filter(|key| key.queue == name) {
+        let Some(error) = key.reason.as_deref().filter(|error| is_own(error)) else { continue };
+        match key.head {
+            // A job holds its key while it runs, however long that takes.
+            Some((_, _, EventState::InFlight)) if is_jobs => {}
+            Some((_, _, EventState::Waiting | EventState::InFlight)) => {
+                let is_snoozed = snooze_errors.contains(&without_numbers(error));
+                if is_snoozed { &mut snoozed } else { &mut retried }.push((error, Evidence::Key(key)));
+            }
+            _ => {}
+        }
+    }
+    let weight = |item: &Evidence<'_>| match item {
+        Evidence::Events(group) => group.events,
+        Evidence::Key(key) => key.waiting,
+    };
+    let is_misconfigured = |(error, _): &mut (&str, _)| error.starts_with(INVALID_CONFIGURATION);
+    let waiting: Vec<_> =
+        snoozed.extract_if(.., is_misconfigured).chain(retried.extract_if(.., is_misconfigured)).collect();
+    let mut reasons = Vec::from_iter(misconfigured(view, name, &waiting));
+    reasons.extend(by_error(retried, weight).iter().filter_map(|cause| rejected(view, name, cause)));
+    if !is_jobs {
+        reasons.extend(by_error(snoozed, weight).iter().map(|cause| unavailable(view, name, cause)));
+    }
+    reasons
+}
+
+/// Returns how serious the retries are, or `None` if they are not worth reporting.
+fn severity(view: &View, queue: &str, totals: &Totals<'_>) -> Option<Severity> {
+    let is_held_long = totals.key.is_some_and(|key| key.held_for >= RETRY_THRESHOLD);
+    // Retries are routine for jobs. And a key is the only evidence if its event lies beyond the scanned rows, or
+    // has just been requeued.
+    if view.jobs.contains_key(queue) || totals.due_in.is_none() {
+        return (is_held_long || totals.waited >= RETRY_THRESHOLD).then_some(Severity::NeedsAttention);
+    }
+    let is_persistent = totals.waited >= RETRY_THRESHOLD || totals.attempts >= MANY_ATTEMPTS;
+    let is_total =
+        view.recent_deliveries(queue) == 0 && (totals.attempts > 1 || totals.waited >= NO_DELIVERY_THRESHOLD);
+    Some(if is_persistent || is_total { Severity::NeedsAttention } else { Severity::Notice })
+}
+
+fn rejected(view: &View, queue: &str, cause: &Cause<'_, Evidence<'_>>) -> Option<Reason> {
+    let totals = Totals::of(view, &cause.items);
+    let severity = severity(view, queue, &totals)?;
+    let retry_now = CommandLine::for_change(ChangeKind::RetryNow);
+    let (title, command) = match totals.key.and_then(|key| Some((&key.key, key.head.as_ref()?.0))) {
+        Some(((kind, key), id)) if totals.events == 1 => (
+            format!("Key {kind}/{key}: an event in queue {queue:?} is being retried"),
+            retry_now.option("id", id),
+        ),
+        _ => {
+            let count = format!("{}{}", at_least(totals.is_capped), events_are(totals.events));
+            (format!("Queue {queue:?}: {count} being retried"), cause.select(retry_now, queue))
+        }
+    };
+    let mut text = cause.describe();
+    if let Some(destinations) = totals.describe_destinations() {
+        text += &format!(" Sent to {destinations}.");
+    }
+    if let Some(due_in) = totals.due_in {
+        let up_to = if totals.events == 1 { "" } else { "up to " };
+        let due = if due_in.is_zero() { "now".to_owned() } else { format!("in {}", duration(due_in)) };
+        text += &format!(
+            " Failed attempts: {up_to}{}. The next attempt is due {due}.",
+            number(totals.attempts.into())
+        );
+    }
+    text += &totals.describe_behind();
+    text += " Once you have fixed the cause, you can end the backoff and retry now.";
+    let reason = Reason::new(ReasonCode::RetriedKey, severity, title, text);
+    Some(reason.holding(queue, totals.events + totals.behind).command(&command))
+}
+
+fn unavailable(view: &View, queue: &str, cause: &Cause<'_, Evidence<'_>>) -> Reason {
+    let totals = Totals::of(view, &cause.items);
+    let title = format!(
+        "Queue {queue:?}: {} {} unavailable or slow",
+        totals.describe_destinations().unwrap_or_else(|| "a destination".to_owned()),
+        if totals.destinations.len() > 1 { "are" } else { "is" }
+    );
+    let text = format!(
+        "{} snoozed. {}{} The relay keeps retrying, and delivery resumes automatically once the destination is available.",
+        capitalized(&format!("{}{}", at_least(totals.is_capped), events_are(totals.events))),
+        cause.describe(),
+        totals.describe_behind()
+    );
+    let command = CommandLine::new("list").option("queue", queue).option("status", "waiting");
+    let reason = Reason::new(ReasonCode::Destination, Severity::NeedsAttention, title, text);
+    reason.holding(queue, totals.events + totals.behind).command(&command)
+}
+
+/// Reports the events that wait for a corrected configuration. They get one reason, although each error may name
+/// another destination.
+fn misconfigured(view: &View, queue: &str, waiting: &[(&str, Evidence<'_>)]) -> Option<Reason> {
+    let error = waiting.first()?.0.strip_prefix(INVALID_CONFIGURATION)?;
+    let items: Vec<_> = waiting.iter().map(|(_, item)| *item).collect();
+    let totals = Totals::of(view, &items);
+    let title = format!("Queue {queue:?}: a mistake in the configuration holds up events");
+    let text = format!(
+        "{} snoozed without using up retries. Last error: {}{} Correct the configuration and restart the relay. Delivery then resumes within about a minute.",
+        capitalized(&format!("{}{}", at_least(totals.is_capped), events_are(totals.events))),
+        sentence(error),
+        totals.describe_behind()
+    );
+    let reason = Reason::new(ReasonCode::Misconfigured, Severity::NeedsAttention, title, text);
+    Some(reason.holding(queue, totals.events + totals.behind).command(&CommandLine::new("check")))
+}

@@ -1,0 +1,462 @@
+//! Tests the diagnosis rules. Also checks that the troubleshooting guide covers every reason code and alert.
+
+use std::collections::BTreeMap;
+
+use outbox_runtime::process::status::{DatabaseErrorReport, JobsReport, RelayReport};
+use outbox_store::{
+    Action, ActionState, BlockedKey, BusyWorker, EventState, JobQueueStats, OpenClaims, PostponedEvents,
+    RelayHeartbeat, RowLock, SINK_IS_DOWN, Session,
+};
+use time::OffsetDateTime;
+use uuid::Uuid;
+
+use super::*;
+use crate::status::relay_view::RelayView;
+use crate::status::view::Configured;
+use crate::why::lock::describe_session;
+use crate::why::relay::similar_queue;
+use crate::why::retry::RETRY_THRESHOLD;
+use crate::why::verdict::{QueueState, Verdict};
+
+fn queue(name: &str, pending: u64, age: u64) -> QueueStats {
+    let oldest_pending_age = (age > 0).then(|| Duration::from_secs(age));
+    QueueStats { queue: name.to_owned(), pending, oldest_pending_age, ..QueueStats::default() }
+}
+
+/// Returns a relay that delivers the queue `orders` to the sink `kafka`.
+fn relay(silent_for: u64, error: Option<&str>) -> RelayView {
+    let now = OffsetDateTime::now_utc();
+    let mut heartbeat = RelayHeartbeat::new("relay-1".to_owned(), "host".to_owned(), now);
+    (heartbeat.version, heartbeat.silent_for) = (Some("1".to_owned()), Duration::from_secs(silent_for));
+    let mut report = RelayReport::default();
+    report.queues.entry("orders".to_owned()).or_default().sink = "kafka".to_owned();
+    let sink = report.sinks.entry("kafka".to_owned()).or_default();
+    (sink.error, sink.since) = (error.map(str::to_owned), Some(now));
+    RelayView { heartbeat, report }
+}
+
+fn view(queues: Vec<QueueStats>, relays: Vec<RelayView>) -> View {
+    let configured = Configured {
+        queues: vec!["orders".to_owned()],
+        job_queues: Vec::new(),
+        destinations: BTreeMap::new(),
+        schedules: BTreeMap::new(),
+        sweep_interval: Duration::from_secs(5),
+    };
+    View { queues, relays, ..View::empty(configured) }
+}
+
+/// Returns a relay that has recently delivered events.
+fn busy_relay(silent_for: u64) -> RelayView {
+    let mut relay = relay(silent_for, None);
+    relay.report.queues.get_mut("orders").unwrap().record(1, 500, 0, None);
+    relay
+}
+
+fn postponed(error: &str, events: u64, is_snoozed: bool) -> PostponedEvents {
+    let mut group = PostponedEvents::default();
+    (group.queue, group.error, group.events) = ("orders".to_owned(), error.to_owned(), events);
+    (group.is_snoozed, group.attempts) = (is_snoozed, u32::from(!is_snoozed));
+    group
+}
+
+fn claims(overdue: u64) -> OpenClaims {
+    let mut claims = OpenClaims::default();
+    (claims.queue, claims.relay) = ("orders".to_owned(), "relay-1".to_owned());
+    (claims.events, claims.overdue) = (5, overdue);
+    claims
+}
+
+fn row_lock() -> RowLock {
+    let mut lock = RowLock::new("orders".to_owned(), Session::new(7, Duration::from_secs(90)));
+    lock.events = Some(1);
+    lock
+}
+
+/// Returns a key with two events behind its blocking event.
+fn blocked_key(id: u64, state: EventState, error: &str) -> BlockedKey {
+    let mut key = BlockedKey::new("orders".to_owned(), ("Order".to_owned(), id.to_string()), Duration::ZERO);
+    (key.head, key.reason, key.waiting) = (Some((Uuid::now_v7(), None, state)), Some(error.to_owned()), 2);
+    key
+}
+
+fn verdict(view: &View) -> Verdict {
+    Verdict::of(view, &reasons(view), None)
+}
+
+fn states(view: &View) -> Vec<&'static str> {
+    view.queues.iter().map(|queue| QueueState::of(view, &reasons(view), queue).label()).collect()
+}
+
+/// Returns the codes as `outbox why --format json` prints them.
+fn codes(view: &View) -> Vec<String> {
+    let name = |reason: &Reason| serde_json::json!(reason.code).as_str().unwrap().to_owned();
+    reasons(view).iter().map(name).collect()
+}
+
+#[test]
+fn a_queue_is_healthy_only_if_a_live_relay_makes_progress_or_has_nothing_to_do() {
+    let mut sending = view(vec![queue("orders", 5, 20)], vec![relay(3, None)]);
+    sending.queues[0].processing = 1;
+    for view in [
+        sending,
+        view(vec![queue("orders", 0, 0)], vec![relay(20, None)]),
+        view(vec![queue("orders", 5, 1)], vec![relay(3, None)]),
+        view(vec![queue("orders", 5000, 40)], vec![busy_relay(3)]),
+    ] {
+        assert_eq!((codes(&view), verdict(&view)), (vec![], Verdict::Healthy), "{view:?}");
+    }
+    let idle = view(vec![queue("orders", 0, 0)], vec![]);
+    assert_eq!(
+        (verdict(&idle), states(&idle)),
+        (Verdict::NoRelay(vec!["orders".to_owned()]), vec!["no relay"])
+    );
+    for (waiting, age, relays, expected) in [
+        (5, 1, vec![], (ReasonCode::NoRelay, Severity::Notice)),
+        (5, 4, vec![busy_relay(6)], (ReasonCode::NoProgress, Severity::Notice)),
+        (5, 4, vec![busy_relay(15)], (ReasonCode::NoRelay, Severity::Stopped)),
+        (0, 0, vec![busy_relay(30)], (ReasonCode::NoRelay, Severity::Stopped)),
+    ] {
+        let view = view(vec![queue("orders", waiting, age)], relays);
+        let found: Vec<_> = reasons(&view).iter().map(|reason| (reason.code, reason.severity)).collect();
+        assert_eq!(found, [expected], "{view:?}");
+        assert!(matches!(verdict(&view), Verdict::Problems { .. }), "{view:?}");
+    }
+}
+
+#[test]
+fn each_problem_is_reported_with_the_expected_code() {
+    let mut held = view(vec![queue("orders", 5, 100)], vec![relay(3, None)]);
+    (held.postponed, held.claims) = (vec![postponed("no topic x", 2, true)], vec![claims(1)]);
+    let mut frozen = view(vec![queue("orders", 0, 0)], vec![relay(45, None), relay(3, None)]);
+    (frozen.claims, frozen.relays[1].heartbeat.relay) = (vec![claims(0)], "relay-2".to_owned());
+    let mut paused = view(vec![queue("orders", 5, 100)], vec![relay(3, None)]);
+    paused.queues[0].paused = true;
+    let mut failed = view(vec![queue("orders", 0, 0)], vec![relay(3, None)]);
+    failed.queues[0].failed = 7;
+    let mut stalled = view(vec![], vec![relay(3, None)]);
+    stalled.relays[0].report.stalled = vec!["queue orders".to_owned()];
+    let mut locked = view(vec![], vec![]);
+    locked.is_locked = true;
+    let mut innocent = view(vec![queue("orders", 5, 100)], vec![relay(3, None)]);
+    innocent.sessions = vec![Session::new(7, Duration::from_secs(90))];
+    let mut open = view(vec![queue("orders", 5, 100)], vec![relay(3, None)]);
+    open.row_locks = vec![row_lock()];
+    let mut retried = view(vec![queue("orders", 5, 100)], vec![relay(3, None)]);
+    retried.blocked = vec![blocked_key(1, EventState::Waiting, "HTTP 409")];
+    retried.blocked[0].held_for = RETRY_THRESHOLD;
+    let mut sqlite_lock = view(vec![queue("orders", 5, 100)], vec![relay(50, None)]);
+    sqlite_lock.sessions = vec![Session::new(0, Duration::ZERO)];
+    sqlite_lock.sessions[0].locks_table = true;
+    let mut rejected = view(vec![queue("orders", 5, 100)], vec![relay(3, None)]);
+    let mut error = DatabaseErrorReport::default();
+    (error.operation, error.queue) = ("claiming".to_owned(), Some("orders".to_owned()));
+    rejected.relays[0].report.database_errors = vec![error];
+    let with_cancel = |state, held: &str| {
+        let mut view = view(vec![queue("orders", 5, 100)], vec![relay(3, None)]);
+        let mut action = Action::new(1, view.now, "alice".to_owned(), "cancel".to_owned(), String::new());
+        view.held = vec![held.to_owned()];
+        action.state = state;
+        view.unfinished = vec![action];
+        view
+    };
+    let partly = view(vec![queue("orders", 5, 1)], vec![relay(3, None), relay(3, Some("no route"))]);
+    let mut old = view(vec![queue("orders", 5, 40)], vec![relay(3, None)]);
+    (old.relays[0].heartbeat.version, old.relays[0].report) = (None, RelayReport::default());
+    for (view, expected) in [
+        (view(vec![queue("orders", 5, 100)], vec![]), &["no-relay"][..]),
+        (view(vec![queue("orders", 5, 100)], vec![relay(60, None)]), &["no-relay"]),
+        (view(vec![queue("orders", 5, 100)], vec![relay(3, Some("401 Unauthorized"))]), &["sink-down"]),
+        (view(vec![queue("orders", 5, 100)], vec![relay(3, None)]), &["behind"]),
+        (view(vec![queue("ordres", 5, 0)], vec![relay(3, None)]), &["unknown-queue"]),
+        (view(vec![queue("webhooks", 5, 0)], vec![relay(3, None)]), &["unserved"]),
+        (held, &["destination", "expired-claims"]),
+        (paused, &["paused"]),
+        (failed, &["failed"]),
+        (stalled, &["stalled"]),
+        (locked, &["slow-database"]),
+        (open, &["open-transaction"]),
+        (retried, &["retried-key"]),
+        (innocent, &["behind"]),
+        (frozen, &["unresponsive-relay"]),
+        (sqlite_lock, &["table-lock"]),
+        (rejected, &["database-error"]),
+        (with_cancel(ActionState::Running, "orders"), &["action-running"]),
+        (with_cancel(ActionState::Running, "billing"), &["behind"]),
+        (with_cancel(ActionState::Interrupted, ""), &["behind", "unfinished-action"]),
+        (partly, &["sink-partly-down"]),
+        (old, &[]),
+    ] {
+        assert_eq!(codes(&view), expected, "{view:?}");
+    }
+}
+
+#[test]
+fn an_authentication_failure_is_recognised_by_its_kind_or_by_the_text_of_an_older_relay() {
+    for (kind, error, expected) in [
+        (Some("authentication"), "wrong password", true),
+        (Some("access"), "HTTP 407", true),
+        (Some("sink"), "noauth.example.com: connection refused", false),
+        (Some("from-a-later-version"), "HTTP 401", false),
+        (None, "WRONGPASS invalid username-password pair", true),
+        (None, "connection refused", false),
+    ] {
+        let mut relay = relay(3, Some(error));
+        relay.report.sinks.get_mut("kafka").unwrap().error_kind = kind.map(str::to_owned);
+        let title = &reasons(&view(vec![queue("orders", 5, 100)], vec![relay]))[0].title;
+        assert_eq!(title.contains("authentication to sink"), expected, "{kind:?}, {error}: {title}");
+    }
+}
+
+#[test]
+fn only_similar_queue_names_are_suggested() {
+    let served = ["orders", "orders-us", "shipments", "mailing"];
+    for (name, expected) in [
+        ("ordres", Some("orders")),
+        ("order", Some("orders")),
+        ("shimpents", Some("shipments")),
+        ("orders-eu", None),
+        ("payments", None),
+        ("billing", None),
+        ("users", None),
+    ] {
+        assert_eq!(similar_queue(name, &served), expected, "{name}");
+    }
+}
+
+#[test]
+fn reasons_are_sorted_by_severity_and_suggest_commands() {
+    let mut view = view(
+        vec![queue("orders", 5, 100), queue("ordres", 7, 100)],
+        vec![relay(3, Some("connection refused"))],
+    );
+    let id = Uuid::now_v7();
+    let mut key =
+        BlockedKey::new("orders".to_owned(), ("Invoice".to_owned(), "7".to_owned()), BACKLOG_THRESHOLD);
+    (key.head, key.waiting) = (Some((id, Some("InvoiceIssued".to_owned()), EventState::Failed)), 6);
+    view.blocked = vec![key];
+    let found = reasons(&view);
+    let commands: Vec<_> = found.iter().map(|reason| reason.command.clone().unwrap_or_default()).collect();
+    let retry = format!("outbox failed retry --id {id}");
+    assert_eq!(commands, ["outbox check", "outbox move --queue ordres --to orders", &retry]);
+    assert!(found[2].title.contains("Invoice/7: 6 events are waiting"), "{found:?}");
+}
+
+/// Returns an `outbox work` process for the queue `orders`.
+fn worker(silent_for: u64) -> RelayView {
+    let mut report = RelayReport::default();
+    report.is_worker = true;
+    report.queues.entry("orders".to_owned()).or_default().jobs = Some(JobsReport::default());
+    let mut heartbeat = relay(silent_for, None).heartbeat;
+    heartbeat.relay = "worker-1".to_owned();
+    RelayView { heartbeat, report }
+}
+
+/// Returns a snapshot in which `orders` is a job queue with old waiting jobs, and nothing is configured.
+fn job_view(processes: Vec<RelayView>, change: impl FnOnce(&mut JobQueueStats)) -> View {
+    let mut view = view(vec![queue("orders", 5, 900)], processes);
+    view.configured.queues.clear();
+    let mut stats = JobQueueStats::default();
+    stats.queue = "orders".to_owned();
+    change(&mut stats);
+    view.jobs.insert("orders".to_owned(), JobQueueView::new(stats, &view.relays, view.now));
+    view
+}
+
+fn make_overdue(stats: &mut JobQueueStats) {
+    stats.due_for = Some(Duration::from_secs(30));
+}
+
+#[test]
+fn each_job_problem_is_reported_with_the_expected_code() {
+    let running = |minutes| {
+        job_view(vec![worker(3)], |stats| {
+            stats.longest_run = Some((Uuid::nil(), Duration::from_mins(minutes)));
+        })
+    };
+    let mut paused = job_view(vec![], make_overdue);
+    paused.queues[0].paused = true;
+    let mut expired = job_view(vec![], |_| {});
+    expired.claims = vec![claims(1)];
+    let mut idle = job_view(vec![worker(3)], make_overdue);
+    idle.row_locks = vec![row_lock()];
+    let mut busy = job_view(vec![], |stats| {
+        make_overdue(stats);
+        (stats.running, stats.workers) = (1, vec![BusyWorker::default()]);
+    });
+    busy.sessions = vec![Session::new(7, Duration::from_secs(90))];
+    let mut misspelt = job_view(vec![], |_| {});
+    misspelt.queues.push(queue("ordres", 1, 1));
+    misspelt.jobs.insert("ordres".to_owned(), JobQueueView::unstored("ordres", None));
+    let crashed = job_view(vec![worker(60)], |stats| {
+        make_overdue(stats);
+        stats.workers = vec![BusyWorker::default()];
+        stats.workers[0].relay = "worker-1".to_owned();
+    });
+    for (view, expected) in [
+        (crashed, &["no-worker"][..]),
+        (job_view(vec![], make_overdue), &["no-worker"]),
+        (job_view(vec![], |stats| stats.due_for = Some(Duration::from_secs(29))), &[]),
+        (job_view(vec![worker(3)], make_overdue), &["workers-idle"]),
+        (job_view(vec![worker(3), relay(3, None)], |_| {}), &["mixed-consumers"]),
+        (job_view(vec![worker(3), relay(60, None)], |_| {}), &[]),
+        (job_view(vec![], |stats| stats.last_attempt = 1), &["last-attempt"]),
+        (job_view(vec![], |stats| stats.priority_ignored = 1), &["priority-ignored"]),
+        (running(59), &[]),
+        (running(60), &["long-running"]),
+        (paused, &["paused"]),
+        (expired, &["expired-claims"]),
+        (idle, &["open-transaction"]),
+        (busy, &["workers-busy"]),
+        (misspelt, &["unknown-queue"]),
+    ] {
+        assert_eq!(codes(&view), expected, "{view:?}");
+        for reason in reasons(&view).iter().filter(|reason| reason.code != ReasonCode::MixedConsumers) {
+            let text = reason.paragraph().to_lowercase();
+            assert!(!text.contains("relay") && !text.contains("sink"), "{text}");
+        }
+    }
+}
+
+#[test]
+fn a_missing_worker_is_explained_by_the_last_process() {
+    let mut exited = worker(40);
+    exited.heartbeat.has_stopped = true;
+    let (mut api, mut lost_api) = (worker(3), worker(60));
+    (api.report.is_worker, lost_api.report.is_worker) = (false, false);
+    for (process, expected) in [
+        (exited, "exited normally 40 s ago"),
+        (worker(60), "no heartbeat for 1 min"),
+        (api, "no worker has asked it"),
+        (lost_api, "was last seen 1 min ago"),
+    ] {
+        let found = reasons(&job_view(vec![worker(900), process], make_overdue));
+        assert!(found[0].text.contains(expected), "{found:?}");
+        assert_eq!(found[0].command.as_deref(), Some("outbox work orders -- COMMAND"));
+    }
+}
+
+#[test]
+fn only_a_failing_job_is_reported_for_holding_its_key() {
+    for (state, reason, expected) in [
+        (EventState::Waiting, "exit status 1", &["retried-key"][..]),
+        (EventState::Failed, "exit status 1", &["blocked-key"]),
+        (EventState::InFlight, "exit status 1", &[]),
+        (EventState::Waiting, "no answer yet", &[]),
+        (EventState::Waiting, outbox_store::jobs::SNOOZED, &[]),
+    ] {
+        let mut view = job_view(vec![worker(3)], |_| {});
+        let mut key =
+            BlockedKey::new("orders".to_owned(), ("User".to_owned(), "1".to_owned()), RETRY_THRESHOLD);
+        (key.head, key.reason) = (Some((Uuid::nil(), None, state)), Some(reason.to_owned()));
+        view.blocked = vec![key];
+        assert_eq!(codes(&view), expected, "{state:?}, {reason}");
+    }
+}
+
+#[track_caller]
+fn assert_documented(names: &[&str]) {
+    let guide = include_str!("../../../../docs/troubleshooting.md");
+    assert!(!names.is_empty(), "found no names to check");
+    for name in names {
+        assert!(
+            guide.lines().any(|line| line.starts_with("### ") && line.contains(&format!("`{name}`"))),
+            "docs/troubleshooting.md has no section for `{name}`"
+        );
+    }
+}
+
+#[test]
+fn every_reason_code_has_a_troubleshooting_section() {
+    // The error for an unknown code lists all valid ones.
+    let error = serde_json::from_str::<ReasonCode>(r#""""#).unwrap_err().to_string();
+    let (_, list) = error.split_once("expected one of").unwrap();
+    assert_documented(&list.split('`').skip(1).step_by(2).collect::<Vec<_>>());
+}
+
+#[test]
+fn every_alert_has_a_troubleshooting_section() {
+    let rules = include_str!("../../../../deploy/prometheus/rules.yaml");
+    let alerts: Vec<&str> = rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
+    assert_documented(&alerts);
+}
+
+#[test]
+fn blocked_keys_are_reported_once_per_error_with_totals_and_one_command() {
+    let mut view = view(vec![queue("orders", 620, 0)], vec![busy_relay(3)]);
+    let too_large = |id| blocked_key(id, EventState::Failed, &format!("HTTP 413 for {} bytes", id + 1000));
+    let others = (0..10).map(|id| blocked_key(id, EventState::Failed, &format!("HTTP {}", 420 + id)));
+    view.blocked = (0..300).map(too_large).chain(others).collect();
+    let found = reasons(&view);
+    assert_eq!(
+        found[0].title,
+        "Queue \"orders\": 300 keys are blocked by failed events, and 600 events are waiting"
+    );
+    assert_eq!(
+        found[0].command.as_deref(),
+        Some("outbox failed retry --queue orders --error 'HTTP 413 for'")
+    );
+    assert!(found[1].text.starts_with("They have 8 different errors"), "{found:?}");
+    assert_eq!(found[1].command.as_deref(), Some("outbox failed retry --queue orders"));
+    assert_eq!(verdict(&view).headline(), "620 events are waiting. 4 problems found.");
+    view.blocked[0].is_capped = true;
+    assert!(reasons(&view)[0].title.ends_with("at least 600 events are waiting"));
+}
+
+#[test]
+fn retries_are_reported_at_once_and_need_attention_if_they_persist_or_nothing_is_delivered() {
+    for (relay, attempts, waited, expected) in [
+        (relay(3, None), 1, 1, Severity::Notice),
+        (relay(3, None), 1, 15, Severity::NeedsAttention),
+        (relay(3, None), 2, 1, Severity::NeedsAttention),
+        (busy_relay(3), 3, 200, Severity::Notice),
+        (busy_relay(3), 4, 1, Severity::NeedsAttention),
+        (busy_relay(3), 1, 300, Severity::NeedsAttention),
+    ] {
+        let mut view = view(vec![queue("orders", 150, 1)], vec![relay]);
+        view.postponed = vec![postponed("HTTP 409", 50, false)];
+        (view.postponed[0].attempts, view.postponed[0].waited) = (attempts, Duration::from_secs(waited));
+        view.blocked = (0..50).map(|id| blocked_key(id, EventState::Waiting, "HTTP 409")).collect();
+        let [reason] = &reasons(&view)[..] else { panic!("{view:?}") };
+        assert_eq!((reason.severity, reason.waiting), (expected, 150), "{attempts} attempts, {waited} s");
+        assert_eq!(reason.command.as_deref(), Some("outbox retry-now --queue orders --error 'HTTP 409'"));
+    }
+}
+
+#[test]
+fn a_failing_destination_is_named() {
+    let mut view = view(vec![queue("orders", 5, 1)], vec![relay(3, None)]);
+    view.postponed = vec![postponed("HTTP 503", 2, true), postponed("HTTP 503", 3, true)];
+    view.postponed[0].destination = Some("a".to_owned());
+    view.configured.destinations.insert("orders".to_owned(), "b".to_owned());
+    let [reason] = &reasons(&view)[..] else { panic!("{view:?}") };
+    assert_eq!(reason.title, r#"Queue "orders": destinations "a", "b" are unavailable or slow"#);
+    assert_eq!((reason.waiting, states(&view)), (5, vec!["destination unavailable"]));
+}
+
+#[test]
+fn one_server_error_is_not_an_outage_of_the_sinks_other_queues() {
+    let mut relay = relay(3, Some("HTTP 500"));
+    relay.report.sinks.get_mut("kafka").unwrap().error_kind = Some("timeout".to_owned());
+    relay.report.queues.entry("billing".to_owned()).or_default().sink = "kafka".to_owned();
+    let mut view = view(vec![queue("orders", 1, 1), queue("billing", 0, 0)], vec![relay]);
+    view.postponed = vec![postponed(&format!("{SINK_IS_DOWN}: HTTP 500"), 1, true)];
+    assert_eq!((reasons(&view)[0].severity, states(&view)[1]), (Severity::NeedsAttention, "enabled"));
+    view.postponed[0].events = 2;
+    assert_eq!((reasons(&view)[0].severity, states(&view)[1]), (Severity::Stopped, "sink unavailable"));
+}
+
+#[test]
+fn severities_keep_their_released_json_values() {
+    let severities = [Severity::Stopped, Severity::NeedsAttention, Severity::Notice];
+    assert_eq!(serde_json::to_string(&severities).unwrap(), r#"["stopped","needs-you","can-wait"]"#);
+}
+
+#[test]
+fn a_session_is_described_with_or_without_an_application_name() {
+    let mut session = Session::new(7, Duration::from_secs(90));
+    session.user = "app".to_owned();
+    assert_eq!(describe_session(&session), "pid 7 (user app)");
+    session.application = "psql".to_owned();
+    assert_eq!(describe_session(&session), "pid 7 (psql, user app)");
+}

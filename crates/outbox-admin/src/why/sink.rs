@@ -1,0 +1,115 @@
+//! Diagnoses sink outages from the relays' heartbeats.
+
+use outbox_runtime::process::status::SinkReport;
+use outbox_sinks::ErrorKind;
+use outbox_sinks::error_kind_name;
+use outbox_store::{QueueStats, SINK_IS_DOWN};
+
+use super::code::ReasonCode;
+use super::reason::{Reason, Severity};
+use crate::command_line::CommandLine;
+use crate::format::{duration, events_waiting, sentence};
+use crate::status::relay_view::RelayView;
+use crate::status::view::View;
+
+/// Lowercase fragments of sink errors that indicate an authentication failure. They apply only to the
+/// heartbeats of older relays, which have no error kind.
+const REFUSED_LOGINS: [&str; 10] = [
+    "http 401",
+    "http 403",
+    "unauthorized",
+    "authentication failed",
+    "authentication failure",
+    "authorization violation",
+    "access_refused",
+    "access refused",
+    "wrongpass",
+    "noauth",
+];
+
+fn is_authentication_failure(error: &str, kind: Option<&str>) -> bool {
+    let Some(kind) = kind else {
+        let lowercase = error.to_lowercase();
+        return REFUSED_LOGINS.iter().any(|words| lowercase.contains(words));
+    };
+    // An access error causes a sink outage only if all events get it, which points to the credentials.
+    [ErrorKind::Authentication, ErrorKind::Access]
+        .into_iter()
+        .any(|known| kind == error_kind_name(Some(known)))
+}
+
+/// Reports a sink that is unavailable to some or all of the queue's relays.
+pub(super) fn sink_down(view: &View, queue: &QueueStats) -> Option<Reason> {
+    let name = queue.queue.as_str();
+    let relays: Vec<&RelayView> = view.serving(name).collect();
+    let down: Vec<_> = relays
+        .iter()
+        .filter_map(|relay| relay.sink_of(name))
+        .filter_map(|(sink, report)| report.error.as_deref().map(|error| (sink, error, report)))
+        .collect();
+    let (sink, error, report) = down.first()?;
+    let outage = duration(view.elapsed_since(report.since));
+    if let Some(suspect) = queue_of_only_failure(view, sink, report) {
+        let title = format!("Queue {name:?}: sink {sink:?} failed to accept one event");
+        let text = format!(
+            "Failing for {outage}: {} No other event has failed, so the cause may be the sink or this event. The relay keeps retrying it without using up retries, and probes the sink with the next event that arrives.",
+            sentence(error)
+        );
+        let command = CommandLine::new("list").option("queue", name).option("status", "waiting");
+        let reason = Reason::new(ReasonCode::SinkDown, Severity::NeedsAttention, title, text);
+        return (suspect == name).then(|| reason.of(queue).command(&command));
+    }
+    if down.len() < relays.len() {
+        let title = format!(
+            "Queue {name:?}: sink {sink:?} is unavailable to {} of {} relays",
+            down.len(),
+            relays.len()
+        );
+        let text = format!("Failing for {outage}: {} The other relays report no error.", sentence(error));
+        let reason = Reason::new(ReasonCode::SinkPartlyDown, Severity::NeedsAttention, title, text);
+        return Some(Reason { waiting: 0, ..reason.of(queue).command(&CommandLine::new("relays")) });
+    }
+    let (title, hint) = match is_authentication_failure(error, report.error_kind.as_deref()) {
+        true => (
+            format!("Queue {name:?}: authentication to sink {sink:?} failed"),
+            "Update the credentials. The relay reloads secret files automatically. If the credentials are not in a secret file, restart the relay.",
+        ),
+        false => (
+            format!("Queue {name:?}: sink {sink:?} is unavailable"),
+            "Delivery resumes automatically when the sink recovers.",
+        ),
+    };
+    let text = format!(
+        "Failing for {outage}: {} {}. The outage does not use up retries. {hint}",
+        sentence(error),
+        events_waiting(queue.pending + queue.processing)
+    );
+    Some(
+        Reason::new(ReasonCode::SinkDown, Severity::Stopped, title, text)
+            .of(queue)
+            .command(&CommandLine::new("check")),
+    )
+}
+
+/// Returns the queue of the event whose server error or timeout is the only evidence of a sink's outage.
+fn queue_of_only_failure<'v>(view: &'v View, sink: &str, report: &SinkReport) -> Option<&'v str> {
+    let uses_sink = |queue: &str| {
+        view.serving(queue).any(|relay| relay.sink_of(queue).is_some_and(|(name, _)| name == sink))
+    };
+    let mut failed = view
+        .postponed
+        .iter()
+        .filter(|group| group.error.starts_with(SINK_IS_DOWN) && uses_sink(&group.queue));
+    let only = failed.next().filter(|group| group.events == 1 && failed.next().is_none())?;
+    (report.error_kind.as_deref() == Some(error_kind_name(None))).then_some(&only.queue)
+}
+
+/// Returns the error of the queue's sink, unless it concerns only one event of another queue.
+pub fn sink_error<'v>(view: &'v View, queue: &str) -> Option<&'v str> {
+    let sinks = view.relays.iter().filter(|relay| relay.is_alive()).filter_map(|relay| relay.sink_of(queue));
+    sinks
+        .filter(|(sink, report)| {
+            queue_of_only_failure(view, sink, report).is_none_or(|suspect| suspect == queue)
+        })
+        .find_map(|(_, report)| report.error.as_deref())
+}

@@ -1,0 +1,155 @@
+//! Summarizes a diagnosis: the overall verdict, the total of delayed events, and the state of each queue.
+
+use outbox_store::QueueStats;
+
+use super::code::ReasonCode;
+use super::reason::{Reason, Severity};
+use super::sink::sink_error;
+use crate::format::{counted, events_waiting, sentence};
+use crate::status::view::View;
+
+/// PostgreSQL's statistics are estimates above this number of events.
+const MAX_EXACT_COUNT: u64 = 10_000;
+
+/// The overall result of a diagnosis.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// Every queue has a running relay that is making progress or has nothing to do.
+    Healthy,
+    /// Nothing is delayed, but these queues have no relay that would deliver their next event.
+    NoRelay(Vec<String>),
+    /// Events are delayed, or an operator has to act.
+    Problems { severity: Severity, headline: String },
+}
+
+impl Verdict {
+    /// Returns the verdict on one queue, or on all queues if `only` is `None`.
+    pub fn of(view: &View, reasons: &[Reason], only: Option<&str>) -> Self {
+        let in_scope = |name: &str| only.is_none_or(|only| only == name);
+        let is_relevant =
+            |reason: &&Reason| reason.is_delay() && only.is_none_or(|only| view.affects(reason, only));
+        let delays: Vec<&Reason> = reasons.iter().filter(is_relevant).collect();
+        let Some(severity) = delays.iter().map(|reason| reason.severity).min() else {
+            let reported = view.queues.iter().map(|queue| &queue.queue).filter(|name| {
+                view.configured.queues.is_empty() && view.relays.iter().any(|relay| relay.serves(name))
+            });
+            let names = view.configured.queues.iter().chain(reported);
+            let unserved: Vec<String> =
+                names.filter(|name| in_scope(name) && lacks_relay(view, name)).cloned().collect();
+            return if unserved.is_empty() { Self::Healthy } else { Self::NoRelay(unserved) };
+        };
+        // Several problems can delay the same events, so a queue's sum is limited to the events that it has.
+        let delayed = |queue: &QueueStats| {
+            let own = delays.iter().filter(|reason| view.affects(reason, &queue.queue));
+            own.map(|reason| reason.waiting).sum::<u64>().min(queue.pending + queue.processing)
+        };
+        let waiting: u64 = view.queues.iter().filter(|queue| in_scope(&queue.queue)).map(delayed).sum();
+        let problems = counted(delays.len() as u64, "problem");
+        let headline = match (waiting, &delays[..]) {
+            (0, [one]) => sentence(&one.title),
+            (0, _) => format!("{problems} found."),
+            (..MAX_EXACT_COUNT, _) => format!("{}. {problems} found.", events_waiting(waiting)),
+            _ => format!("About {}. {problems} found.", events_waiting(waiting)),
+        };
+        Self::Problems { severity, headline }
+    }
+
+    /// Returns the verdict in one or two sentences.
+    pub fn headline(&self) -> String {
+        match self {
+            Self::Healthy => "No delivery problems found.".to_owned(),
+            Self::NoRelay(queues) => match &queues[..] {
+                [one] => format!("No events are due, but no relay is running for queue {one:?}."),
+                _ => format!(
+                    "No events are due, but no relay is running for {}.",
+                    counted(queues.len() as u64, "queue")
+                ),
+            },
+            Self::Problems { headline, .. } => headline.clone(),
+        }
+    }
+}
+
+fn lacks_relay(view: &View, queue: &str) -> bool {
+    !view.jobs.contains_key(queue) && view.serving(queue).next().is_none() && !view.has_legacy_relay()
+}
+
+/// The most important fact about one queue's delivery. The more important states come first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum QueueState {
+    Paused,
+    Locked,
+    DatabaseError,
+    NoRelay,
+    NoWorker,
+    SinkUnavailable,
+    DestinationUnavailable,
+    KeysBlocked,
+    Retrying,
+    Limited,
+    Delayed,
+    /// The queue is being served, and nothing delays its events.
+    Enabled,
+}
+
+impl QueueState {
+    pub fn of(view: &View, reasons: &[Reason], queue: &QueueStats) -> Self {
+        let name = queue.queue.as_str();
+        // An unfinished action or a lock on an auxiliary table does not delay a queue's events.
+        let own = || {
+            reasons.iter().filter(|reason| {
+                reason.is_delay()
+                    && view.affects(reason, name)
+                    && (reason.queue.is_some() || reason.severity == Severity::Stopped)
+            })
+        };
+        let implies = |reason: &Reason, state| Self::implied_by(reason.code) == state;
+        let has = |state| own().any(|reason| implies(reason, state));
+        match () {
+            () if queue.paused => Self::Paused,
+            // A locked table explains every other problem, but a locked row does not.
+            () if own().any(|reason| reason.queue.is_none() && implies(reason, Self::Locked)) => Self::Locked,
+            () if has(Self::DatabaseError) => Self::DatabaseError,
+            () if lacks_relay(view, name) || has(Self::NoRelay) => Self::NoRelay,
+            () if view.jobs.get(name).is_some_and(|jobs| jobs.workers.is_empty()) => Self::NoWorker,
+            () if sink_error(view, name).is_some() => Self::SinkUnavailable,
+            () => own().map(|reason| Self::implied_by(reason.code)).min().unwrap_or(Self::Enabled),
+        }
+    }
+
+    /// Returns the state of a queue whose only problem has this code, unless [`Self::of`] finds a more specific one.
+    fn implied_by(code: ReasonCode) -> Self {
+        use ReasonCode::*;
+        match code {
+            TableLock | SlowDatabase | OpenTransaction => Self::Locked,
+            DatabaseError => Self::DatabaseError,
+            NoRelay => Self::NoRelay,
+            Destination | Misconfigured => Self::DestinationUnavailable,
+            BlockedKey | HeadlessKey => Self::KeysBlocked,
+            RetriedKey => Self::Retrying,
+            Limited => Self::Limited,
+            ScheduleLate | UnfinishedAction => Self::Enabled,
+            ActionRunning | Behind | ExpiredClaims | Failed | LastAttempt | LongRunning | MixedConsumers
+            | NoProgress | NoWorker | Paused | PriorityIgnored | SinkDown | SinkPartlyDown | Stalled
+            | UnknownQueue | UnresponsiveRelay | Unserved | WorkersBusy | WorkersIdle => Self::Delayed,
+        }
+    }
+
+    /// Returns the state as `outbox status` prints it. These values are stable across releases.
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Paused => "paused",
+            Self::Locked => "locked",
+            Self::DatabaseError => "database error",
+            Self::NoRelay => "no relay",
+            Self::NoWorker => "no worker",
+            Self::SinkUnavailable => "sink unavailable",
+            Self::DestinationUnavailable => "destination unavailable",
+            Self::KeysBlocked => "keys blocked",
+            Self::Retrying => "retrying",
+            Self::Limited => "limited",
+            Self::Delayed => "delayed",
+            Self::Enabled => "enabled",
+        }
+    }
+}

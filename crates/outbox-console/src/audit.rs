@@ -1,0 +1,178 @@
+//! The audit log page, which lists operator actions page by page.
+
+use std::collections::BTreeMap;
+
+use axum::extract::Query;
+use minijinja::context;
+use outbox_admin::action_kind::ActionKind;
+use outbox_admin::actions::outcome::{can_undo, proposed_change, skipped, summary, undone_action};
+use outbox_admin::actions::runner::action_store;
+use outbox_admin::command_line::CommandLine;
+use outbox_admin::format::{capitalized, counted, events, number};
+use outbox_admin::status::job_tables::policy_change;
+use outbox_store::{Action, ActionState};
+use serde::Serialize;
+
+use super::fields::invalid_value;
+use super::render::{Banner, PageError, PageResult};
+use super::request::ConsoleRequest;
+
+/// The number of entries per page.
+const PAGE_SIZE: u32 = 50;
+
+pub(super) async fn page(
+    console: ConsoleRequest,
+    Query(params): Query<BTreeMap<String, String>>,
+) -> PageResult {
+    let view = console.unlocked_view().await?;
+    let error_page = |error| console.error_page(error);
+    let invalid = |text| invalid_value("the page position", text, "expected the id of an action");
+    let before = params
+        .get("before")
+        .map(|no| no.parse::<i64>().map_err(|_| invalid(no)))
+        .transpose()
+        .map_err(error_page)?;
+    let newest = before.map_or(i64::MAX, |no| no.saturating_sub(1));
+    let mut actions = find(&console, newest, PAGE_SIZE + 1).await.map_err(error_page)?;
+    let has_more = actions.len() > PAGE_SIZE as usize;
+    actions.truncate(PAGE_SIZE as usize);
+    let values = context! {
+        entries => actions.iter().map(Entry::of).collect::<Vec<_>>(),
+        newest => before.map(|_| "/audit"),
+        older => actions.last().filter(|_| has_more).map(|last| format!("/audit?before={}", last.no)),
+    };
+    let failed = view.queues.iter().map(|queue| queue.failed).sum();
+    Ok(console.page("audit.html", "audit", &CommandLine::new("actions"), &banner(&actions), failed, values))
+}
+
+/// Returns up to `limit` entries with a number up to `newest`, newest first.
+pub(super) async fn find(
+    console: &ConsoleRequest,
+    newest: i64,
+    limit: u32,
+) -> Result<Vec<Action>, PageError> {
+    Ok(action_store(console.admin()?)?.find_actions(newest, None, limit).await?)
+}
+
+fn banner(actions: &[Action]) -> Banner {
+    let text = "Actions from the console and the command line, newest first.";
+    let mut banner =
+        Banner::new("hand", "Audit log", if actions.is_empty() { "No actions are recorded." } else { text });
+    let stopped = actions.iter().filter(|action| is_stopped(action)).count() as u64;
+    if stopped > 0 {
+        banner
+            .lines
+            .push(format!("{} on this page did not finish and can be resumed.", counted(stopped, "action")));
+    }
+    banner
+}
+
+/// Returns whether an action is unfinished and no process is working on it.
+fn is_stopped(action: &Action) -> bool {
+    action.can_resume && action.state != ActionState::Running
+}
+
+/// An audit log entry as the templates show it.
+#[derive(Serialize)]
+pub(super) struct Entry {
+    no: i64,
+    at: i64,
+    who: String,
+    /// What the action did, or for an unfinished action, what it set out to do.
+    pub(super) title: String,
+    pub(super) icon: &'static str,
+    cls: &'static str,
+    pub(super) state: &'static str,
+    is_running: bool,
+    /// The numbers of processed and selected events, if the action is unfinished.
+    progress: Option<(u64, u64)>,
+    /// The numbers of changed and skipped events, unless the action changed every selected event.
+    counts: Option<String>,
+    error: Option<String>,
+    command: Option<CommandLine>,
+    policy: Option<String>,
+    undone_at: Option<i64>,
+    buttons: Vec<Button>,
+}
+
+#[derive(Serialize)]
+struct Button {
+    label: &'static str,
+    command: CommandLine,
+    fields: [(&'static str, String); 2],
+}
+
+impl Entry {
+    pub(super) fn of(action: &Action) -> Self {
+        let (queue, policy) = policy_change(action).unzip();
+        let (is_done, total) = (action.state == ActionState::Done, action.total.unwrap_or(action.events));
+        let title = match (queue, undone_action(action), ActionKind::of(action)) {
+            (Some(queue), ..) => format!("Changed the policy of {queue}"),
+            _ if is_done => summary(action),
+            (_, Some(no), _) => format!("Undo action {no}"),
+            (.., ActionKind::Change(change)) => proposed_change(change, total),
+            _ => format!("{} {}", capitalized(&action.what), events(total)),
+        };
+        let (icon, cls, state) = match action.state {
+            ActionState::Running => ("wait", "mid", "Running"),
+            ActionState::Failed => ("bad", "bad", "Failed"),
+            _ if action.undone_at.is_some() => ("hand", "mid", "Undone"),
+            ActionState::Done if skipped(action).is_some() => ("warn", "warn", "Incomplete"),
+            ActionState::Done => ("ok", "ok", "Done"),
+            _ if action.can_resume => ("warn", "warn", "Interrupted"),
+            _ => ("warn", "warn", "Aborted"),
+        };
+        let skip_count = match action.skipped {
+            0 => String::new(),
+            count => format!(", {} skipped", number(count)),
+        };
+        Self {
+            no: action.no,
+            at: action.at.unix_timestamp(),
+            who: action.who.clone(),
+            title,
+            icon,
+            cls,
+            state,
+            is_running: action.state == ActionState::Running,
+            progress: (!is_done).then_some((action.events + action.skipped, total)),
+            counts: (!is_done || action.skipped > 0)
+                .then(|| format!("{} of {} changed{skip_count}", number(action.events), number(total))),
+            error: action.error.clone(),
+            command: policy.is_none().then(|| past_command(action)),
+            policy,
+            undone_at: action.undone_at.map(time::OffsetDateTime::unix_timestamp),
+            buttons: buttons(action),
+        }
+    }
+}
+
+fn buttons(action: &Action) -> Vec<Button> {
+    let is_undoable = can_undo(action) && action.events > 0 && action.undone_at.is_none();
+    let all = [
+        (is_stopped(action), "Resume", "resume", "resume-action"),
+        (action.can_resume, "Abort", "abort", "abort"),
+        (is_undoable, "Undo", "undo", "undo"),
+    ];
+    let button = |(_, label, subcommand, what): (bool, &'static str, &str, &str)| Button {
+        label,
+        command: CommandLine::new(&format!("actions {subcommand}")).operand(action.no),
+        fields: [("what", what.to_owned()), ("action", action.no.to_string())],
+    };
+    all.into_iter().filter(|(applies, ..)| *applies).map(button).collect()
+}
+
+/// Reconstructs the command line of an audit log entry.
+fn past_command(action: &Action) -> CommandLine {
+    if let Some(no) = undone_action(action) {
+        return CommandLine::new("actions undo").operand(no);
+    }
+    let command = CommandLine::new(&action.what);
+    match ActionKind::of(action) {
+        ActionKind::Change(change) => CommandLine::for_change(change).with_recorded(&action.filter),
+        ActionKind::Pause | ActionKind::Resume | ActionKind::Forget => command.operand(&action.filter),
+        ActionKind::AdvanceSeq | ActionKind::Policy | ActionKind::Unknown => {
+            command.with_recorded(&action.filter)
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! The page of one operator action, with its progress or result, and buttons to resume, abort or undo it.
+
+use axum::extract::Path;
+use axum::http::StatusCode;
+use minijinja::context;
+use outbox_admin::action_kind::ActionKind;
+use outbox_admin::actions::outcome::skipped;
+use outbox_admin::command_line::CommandLine;
+use outbox_admin::format::{capitalized, sentence};
+use outbox_store::{Action, ActionState, ChangeKind};
+
+use super::audit::{self, Entry};
+use super::home::failed_count;
+use super::render::{Banner, PageError, PageResult};
+use super::request::ConsoleRequest;
+
+/// Returns the path of the page of action `no`.
+pub(super) fn path(no: i64) -> String {
+    format!("/done/{no}")
+}
+
+pub(super) async fn page(console: ConsoleRequest, Path(no): Path<String>) -> PageResult {
+    let no: i64 = no.parse().map_err(|_| console.not_found())?;
+    let failed = failed_count(&console).await?;
+    let found = audit::find(&console, no, 1).await.map_err(|error| console.error_page(error))?;
+    let Some(action) = found.first().filter(|action| action.no == no) else {
+        let banner = Banner::new("look", "Action not found.", "The audit log has no entry with this ID.");
+        return Err(console.error_page(PageError::Request(StatusCode::NOT_FOUND, banner)));
+    };
+    let entry = Entry::of(action);
+    let banner = banner(action, &entry);
+    Ok(console.page("done.html", "", &CommandLine::new("actions"), &banner, failed, context! { entry }))
+}
+
+fn banner(action: &Action, entry: &Entry) -> Banner {
+    let (title, text) = match action.state {
+        ActionState::Running => {
+            (format!("Running: {}.", entry.title), "You can leave this page while the action runs.")
+        }
+        _ if action.undone_at.is_some() => {
+            (format!("Undone: {}.", entry.title), "The audit log lists the undo as a separate action.")
+        }
+        ActionState::Done => (sentence(&entry.title), result(action)),
+        _ => {
+            let text = match action.can_resume {
+                true => {
+                    "Resume the action to change the remaining events, or abort it to leave them as they are."
+                }
+                false => "The remaining events were not changed.",
+            };
+            (format!("{}: {}.", entry.state, entry.title), text)
+        }
+    };
+    let mut banner = Banner::new(entry.icon, title, text);
+    if let Some(skipped) = skipped(action) {
+        // The usual text describes a complete success.
+        if action.state == ActionState::Done && action.undone_at.is_none() {
+            banner.lines.clear();
+        }
+        banner.lines.push(sentence(&capitalized(&skipped)));
+    }
+    banner.lines.extend(action.error.as_ref().map(|error| format!("Error: {error}")));
+    banner
+}
+
+/// Describes the consequence of a completed action.
+fn result(action: &Action) -> &'static str {
+    match ActionKind::of(action) {
+        _ if action.events == 0 => "No events were changed.",
+        ActionKind::Change(ChangeKind::Discard | ChangeKind::Cancel) if action.events == 1 => {
+            "This event will not be delivered."
+        }
+        ActionKind::Change(ChangeKind::Discard | ChangeKind::Cancel) => "These events will not be delivered.",
+        ActionKind::Change(ChangeKind::Restore) => {
+            "Discarded events are back in the failed list. Cancelled events are queued for delivery."
+        }
+        _ => "You can follow the queue's progress on the overview.",
+    }
+}

@@ -1,0 +1,182 @@
+//! Converts between event filters and the fields of forms and query strings.
+
+use std::collections::BTreeMap;
+
+use axum::http::StatusCode;
+use outbox_admin::format::{capitalized, sentence, timestamp};
+use outbox_admin::input::filter;
+use outbox_store::EventFilter;
+use serde::Serialize;
+
+use super::render::{Banner, PageError};
+
+/// The unparsed fields of the search form.
+#[derive(Clone, Debug, Default, Serialize)]
+pub(super) struct Fields {
+    pub(super) id: String,
+    pub(super) queue: String,
+    #[serde(rename = "type")]
+    pub(super) event_type: String,
+    pub(super) key: String,
+    pub(super) error: String,
+    group: String,
+    pub(super) status: String,
+    pub(super) since: String,
+    pub(super) until: String,
+}
+
+impl Fields {
+    /// Reads fields that a user typed, trimming surrounding whitespace.
+    pub(super) fn from_user_input(params: BTreeMap<String, String>) -> Self {
+        let trimmed = |(name, value): (String, String)| match name.as_str() {
+            // The queue comes from a drop-down list, so any whitespace is part of its name.
+            "queue" => (name, value),
+            _ => (name, value.trim().to_owned()),
+        };
+        Self::from_hidden_inputs(params.into_iter().map(trimmed).collect())
+    }
+
+    /// Reads the values of hidden form inputs, without trimming whitespace. Browsers submit line breaks as
+    /// CRLF, which is converted back to LF.
+    pub(super) fn from_hidden_inputs(mut params: BTreeMap<String, String>) -> Self {
+        let mut take = |name: &str| params.remove(name).unwrap_or_default().replace("\r\n", "\n");
+        Self {
+            id: take("id"),
+            queue: take("queue"),
+            event_type: take("type"),
+            key: take("key"),
+            error: take("error"),
+            group: take("group"),
+            status: take("status"),
+            since: take("since"),
+            until: take("until"),
+        }
+    }
+
+    /// Converts a filter to form fields.
+    pub(super) fn from_filter(filter: &EventFilter, group: Option<&str>) -> Self {
+        let text = |value: &Option<String>| value.clone().unwrap_or_default();
+        Self {
+            id: filter.ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(","),
+            queue: text(&filter.queue),
+            event_type: text(&filter.event_type),
+            key: filter.key.as_ref().map(|(kind, id)| format!("{kind}/{id}")).unwrap_or_default(),
+            error: text(&filter.error),
+            group: group.unwrap_or_default().to_owned(),
+            status: filter
+                .states
+                .first()
+                .map(|state| filter::state_name(*state).to_owned())
+                .unwrap_or_default(),
+            since: filter.since.map(timestamp).unwrap_or_default(),
+            until: filter.until.map(timestamp).unwrap_or_default(),
+        }
+    }
+
+    /// Returns the error group that the search is limited to.
+    pub(super) fn group(&self) -> Option<&str> {
+        Some(self.group.as_str()).filter(|group| !group.is_empty())
+    }
+
+    /// Parses the fields into a filter.
+    pub(super) fn filter(&self) -> Result<EventFilter, PageError> {
+        let text = |value: &String| (!value.is_empty()).then(|| value.clone());
+        let time = |name: &str, value: &String| match value.as_str() {
+            "" => Ok(None),
+            value => filter::time(value).map(Some).map_err(|why| invalid_value(name, value, &why)),
+        };
+        let mut found = EventFilter::default();
+        for id in self.id.split(',').filter(|id| !id.is_empty()) {
+            let id = id.trim();
+            found.ids.push(id.parse().map_err(|_| invalid_value("ID", id, "expected a UUID"))?);
+        }
+        found.queue = text(&self.queue);
+        found.event_type = text(&self.event_type);
+        if !self.key.is_empty() {
+            found.key = Some(filter::key(&self.key).map_err(|why| invalid_value("Key", &self.key, why))?);
+        }
+        found.error = text(&self.error);
+        if !self.status.is_empty() {
+            found.states =
+                vec![filter::state(&self.status).map_err(|why| invalid_value("State", &self.status, &why))?];
+        }
+        found.since = time("Since", &self.since)?;
+        found.until = time("Until", &self.until)?;
+        Ok(found)
+    }
+
+    /// Returns the non-empty fields, for a query string or hidden inputs.
+    pub(super) fn non_empty(&self) -> Vec<(&'static str, String)> {
+        let all = [
+            ("id", &self.id),
+            ("queue", &self.queue),
+            ("type", &self.event_type),
+            ("key", &self.key),
+            ("error", &self.error),
+            ("group", &self.group),
+            ("status", &self.status),
+            ("since", &self.since),
+            ("until", &self.until),
+        ];
+        all.into_iter()
+            .filter(|(_, value)| !value.is_empty())
+            .map(|(name, value)| (name, value.clone()))
+            .collect()
+    }
+
+    /// Returns the URL of `page`. The query string contains the non-empty fields, followed by the pairs in
+    /// `more`.
+    pub(super) fn url(&self, page: &str, more: &[(&'static str, String)]) -> String {
+        url(page, &[&self.non_empty()[..], more].concat())
+    }
+}
+
+/// The unparsed search fields for jobs. As on the command line, they cannot select events for a change.
+#[derive(Debug, Serialize)]
+pub(super) struct JobFields {
+    expired: String,
+    attempts_left: String,
+}
+
+impl JobFields {
+    pub(super) fn from_user_input(params: &BTreeMap<String, String>) -> Self {
+        let get = |name: &str| params.get(name).map_or("", |value| value.trim()).to_owned();
+        Self { expired: get("expired"), attempts_left: get("attempts_left") }
+    }
+
+    /// Returns the non-empty fields, for a query string.
+    pub(super) fn non_empty(&self) -> Vec<(&'static str, String)> {
+        let all = [("expired", self.expired.clone()), ("attempts_left", self.attempts_left.clone())];
+        all.into_iter().filter(|(_, value)| !value.is_empty()).collect()
+    }
+
+    /// Parses the fields and adds them to `filter`.
+    pub(super) fn narrow(&self, mut filter: EventFilter) -> Result<EventFilter, PageError> {
+        filter.expired = match self.expired.as_str() {
+            "" => false,
+            "yes" => true,
+            other => return Err(invalid_value("Lease", other, "expected expired=yes")),
+        };
+        if !self.attempts_left.is_empty() {
+            let invalid =
+                |_| invalid_value("Attempts left", &self.attempts_left, "expected a number, such as 1");
+            filter.attempts_left = Some(self.attempts_left.parse().map_err(invalid)?);
+        }
+        Ok(filter)
+    }
+}
+
+pub(super) fn invalid_value(name: &str, value: &str, why: &str) -> PageError {
+    let banner =
+        Banner::new("warn", format!("Invalid value for {name}: {value}"), sentence(&capitalized(why)));
+    PageError::Request(StatusCode::BAD_REQUEST, banner)
+}
+
+pub(super) fn url(page: &str, fields: &[(&'static str, String)]) -> String {
+    let encoded = |text: &str| {
+        percent_encoding::utf8_percent_encode(text, percent_encoding::NON_ALPHANUMERIC).to_string()
+    };
+    let query: Vec<String> =
+        fields.iter().map(|(name, value)| format!("{name}={}", encoded(value))).collect();
+    if query.is_empty() { page.to_owned() } else { format!("{page}?{}", query.join("&")) }
+}

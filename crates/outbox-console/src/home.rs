@@ -1,0 +1,240 @@
+//! The overview page: current problems, their fixes and the status of each queue.
+
+use axum::response::Response;
+use minijinja::{Value, context};
+use outbox_admin::command_line::CommandLine;
+use outbox_admin::format::{duration, events};
+use outbox_admin::status::view::View;
+use outbox_admin::why::code::ReasonCode;
+use outbox_admin::why::reason::{Reason, Remedy, Severity};
+use outbox_admin::why::rules::reasons;
+use outbox_admin::why::verdict::{QueueState, Verdict};
+use outbox_runtime::process::status::{MINUTES, WORKERS_SINK};
+use outbox_store::QueueStats;
+use serde::Serialize;
+use time::OffsetDateTime;
+
+use super::charts::{spark, throughput};
+use super::render::{Banner, PageResult};
+use super::request::ConsoleRequest;
+
+pub(super) async fn page(console: ConsoleRequest) -> PageResult {
+    let view = console.view().await.map_err(|error| console.error_page(error.into()))?;
+    let (active, rest): (Vec<_>, Vec<_>) = reasons(&view).into_iter().partition(Reason::is_delay);
+    let queues: Vec<QueueRow> = view
+        .queues
+        .iter()
+        .filter(|queue| is_used(&view, queue))
+        .map(|queue| QueueRow::of(&view, &active, queue))
+        .collect();
+    let failed = view.queues.iter().map(|queue| queue.failed).sum();
+    let banner = banner(&view, &active, &queues);
+    let reasons: Vec<ReasonRow<'_>> = active.iter().map(ReasonRow::of).collect();
+    let values = context! { reasons, rest, queues };
+    Ok(console.page("home.html", "now", &CommandLine::new("why"), &banner, failed, values))
+}
+
+/// Returns false for queues that the overview hides, such as an unused `default` queue.
+fn is_used(view: &View, queue: &QueueStats) -> bool {
+    queue.pending + queue.processing + queue.failed > 0
+        || queue.paused
+        || view.jobs.contains_key(&queue.queue)
+        || view.relays.iter().any(|relay| relay.serves(&queue.queue))
+}
+
+fn banner(view: &View, active: &[Reason], queues: &[QueueRow]) -> Banner {
+    if active.is_empty()
+        && view.relays.is_empty()
+        && view.jobs.is_empty()
+        && view.queues.iter().all(|queue| queue.last_seq == 0)
+    {
+        return Banner::new(
+            "new",
+            "No events yet.",
+            format!("Enqueue an event, then start a relay with: {}", CommandLine::new("run")),
+        );
+    }
+    let out: u64 = queues.iter().map(|queue| queue.out).sum();
+    let failed: u64 = queues.iter().map(|queue| queue.failed).sum();
+    let verdict = Verdict::of(view, active, None);
+    if let Verdict::NoRelay(_) = verdict {
+        let failures = if failed > 0 { format!("{} failed. ", events(failed)) } else { String::new() };
+        let text = format!("{failures}Start a relay with: {}", CommandLine::new("run"));
+        return Banner::new("warn", verdict.headline(), text);
+    }
+    if active.is_empty() && failed > 0 {
+        let title = format!("{} failed. No other problems found.", events(failed));
+        return Banner::new("warn", title, "Review the errors, then retry or discard the events.");
+    }
+    if active.is_empty() {
+        let oldest = view.queues.iter().filter_map(|queue| queue.oldest_pending_age).max();
+        let waits = oldest.map_or_else(
+            || "No events are due.".to_owned(),
+            |age| format!("The oldest waiting event is {} old.", duration(age)),
+        );
+        return Banner::new(
+            "ok",
+            verdict.headline(),
+            format!("Delivered {} in the last hour. {waits}", events(out)),
+        );
+    }
+    let healthy: Vec<&str> =
+        queues.iter().filter(|queue| queue.state == "flow").map(|queue| queue.name.as_str()).collect();
+    let others = match healthy.as_slice() {
+        [] => String::new(),
+        [one] => format!(" No delays were found in queue {one}."),
+        [first @ .., last] => {
+            format!(" No delays were found in queues {} and {last}.", first.join(", "))
+        }
+    };
+    Banner::new(
+        if matches!(verdict, Verdict::Problems { severity: Severity::Stopped, .. }) { "bad" } else { "warn" },
+        verdict.headline(),
+        format!("See below for causes and fixes.{others}"),
+    )
+}
+
+/// A problem as the template shows it, with an optional button that fixes it.
+#[derive(Serialize)]
+struct ReasonRow<'r> {
+    icon: &'static str,
+    cls: &'static str,
+    word: &'static str,
+    title: &'r str,
+    text: &'r str,
+    command: Option<&'r str>,
+    button: Option<String>,
+    fields: Vec<(&'static str, String)>,
+}
+
+impl<'r> ReasonRow<'r> {
+    fn of(reason: &'r Reason) -> Self {
+        let (icon, cls, word) = match (reason.severity, reason.code) {
+            (Severity::Stopped, _) => ("bad", "bad", "Stopped"),
+            (Severity::Notice, _) | (_, ReasonCode::BlockedKey | ReasonCode::Paused) => {
+                ("wait", "warn", "Waiting")
+            }
+            _ => ("warn", "warn", "Needs attention"),
+        };
+        let (button, fields) = match &reason.remedy {
+            Some(Remedy::Resume { queue }) => {
+                (format!("Resume {queue}"), vec![("what", "resume".to_owned()), ("queue", queue.clone())])
+            }
+            Some(Remedy::Move { queue, to, events: count }) => {
+                let fields = [("what", "move"), ("queue", queue), ("to", to)];
+                let fields = fields.map(|(name, value)| (name, value.to_owned()));
+                (format!("Move {} to {to}", events(*count)), fields.to_vec())
+            }
+            Some(Remedy::Retry { id }) => {
+                ("Retry".to_owned(), vec![("what", "retry".to_owned()), ("id", id.to_string())])
+            }
+            None => (String::new(), Vec::new()),
+        };
+        let button = (!button.is_empty()).then_some(button);
+        Self {
+            icon,
+            cls,
+            word,
+            title: &reason.title,
+            text: &reason.text,
+            command: reason.command.as_deref(),
+            button,
+            fields,
+        }
+    }
+}
+
+/// A row of the queue table.
+#[derive(Serialize)]
+struct QueueRow {
+    name: String,
+    sink: String,
+    state: &'static str,
+    means: &'static str,
+    note: &'static str,
+    cls: &'static str,
+    throughput: Value,
+    ages: Value,
+    fails: Value,
+    per_in: u64,
+    per_out: u64,
+    waiting: u64,
+    age: String,
+    failed: u64,
+    #[serde(skip)]
+    out: u64,
+}
+
+impl QueueRow {
+    fn of(view: &View, active: &[Reason], stats: &QueueStats) -> Self {
+        let name = stats.queue.as_str();
+        let minute = OffsetDateTime::now_utc().unix_timestamp() / 60;
+        let (mut into, mut out, mut failed, mut waiting, mut ages) =
+            ([0; MINUTES], [0; MINUTES], [0; MINUTES], [0; MINUTES], [0; MINUTES]);
+        for report in view.relays.iter().filter_map(|relay| relay.report.queues.get(name)) {
+            for (index, seen) in report.hour(minute).iter().enumerate() {
+                out[index] += seen.0;
+                failed[index] += seen.1;
+                waiting[index] = seen.2.max(waiting[index]);
+                ages[index] = seen.3.max(ages[index]);
+            }
+        }
+        // Relays do not count enqueued events, so calculate the count as delivered + failed + growth of the
+        // backlog.
+        for index in 0..MINUTES {
+            let before = if index == 0 { waiting[0] } else { waiting[index - 1] };
+            into[index] = (out[index] + failed[index] + waiting[index]).saturating_sub(before);
+        }
+        let served = match view.jobs.contains_key(name) {
+            true => Some(WORKERS_SINK),
+            false => view.serving(name).find_map(|relay| relay.sink_of(name)).map(|(sink, _)| sink),
+        };
+        let (state, means, note, cls) = flow(QueueState::of(view, active, stats));
+        let age_class =
+            if stats.oldest_pending_age.is_some_and(|age| age.as_secs() > 60) { "warn" } else { "" };
+        Self {
+            name: name.to_owned(),
+            sink: served.unwrap_or("no relay").to_owned(),
+            state,
+            means,
+            note,
+            cls,
+            throughput: Value::from_safe_string(throughput(&into, &out)),
+            ages: Value::from_safe_string(spark(
+                &ages,
+                60.0,
+                "Age of the oldest waiting event, plotted over the last hour",
+                age_class,
+            )),
+            fails: Value::from_safe_string(spark(&failed, 5.0, "Failures in the last hour", "bad")),
+            // Use the previous minute, because the current one is incomplete.
+            per_in: into[MINUTES - 2],
+            per_out: out[MINUTES - 2],
+            waiting: stats.pending + stats.processing,
+            age: stats.oldest_pending_age.map_or_else(|| "–".to_owned(), duration),
+            failed: stats.failed,
+            out: out.iter().sum(),
+        }
+    }
+}
+
+/// Returns the symbol between a queue and its sink, the symbol's label, a note, and the note's CSS class.
+fn flow(state: QueueState) -> (&'static str, &'static str, &'static str, &'static str) {
+    match state {
+        QueueState::Enabled => ("flow", "delivers to", "", ""),
+        QueueState::Paused => ("paused", "delivery paused to", "paused", "warn"),
+        QueueState::NoWorker => ("nobody", "is waiting for", "no worker is running", "warn"),
+        QueueState::NoRelay => ("nobody", "is served by", "no relay serves this queue", "warn"),
+        QueueState::Limited => ("blocked", "delivers within its limits to", "waiting for its limit", "warn"),
+        QueueState::SinkUnavailable | QueueState::Locked | QueueState::DatabaseError => {
+            ("refused", "cannot deliver to", state.label(), "bad")
+        }
+        _ => ("blocked", "partly blocked, delivers to", state.label(), "warn"),
+    }
+}
+
+/// Returns the number of dead letters, for the badge in the navigation bar.
+pub(super) async fn failed_count(console: &ConsoleRequest) -> Result<u64, Response> {
+    let view = console.unlocked_view().await?;
+    Ok(view.queues.iter().map(|queue| queue.failed).sum())
+}

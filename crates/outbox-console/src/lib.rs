@@ -1,0 +1,97 @@
+//! The web console: server-rendered pages with the same diagnostics and actions as the command line.
+//!
+//! This crate is internal and has no stable API. Run `outbox console` instead.
+#![allow(missing_docs, clippy::exhaustive_structs, reason = "this crate is internal")]
+
+mod actions;
+mod audit;
+mod auth;
+mod charts;
+mod confirm;
+mod done;
+mod event;
+mod failures;
+mod fields;
+mod home;
+mod jobs;
+mod json;
+mod login;
+mod relays;
+mod render;
+mod request;
+mod search;
+mod settings;
+mod state;
+mod throttle;
+
+use std::sync::Arc;
+
+use anyhow::Context;
+use axum::Router;
+use axum::http::header;
+use axum::middleware;
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, post};
+use tokio::net::TcpListener;
+use tokio_util::sync::CancellationToken;
+
+pub use auth::read_token;
+use request::ConsoleRequest;
+pub use settings::{ConsoleSettings, is_loopback_host, parse_base_path};
+pub use state::Console;
+
+/// Serves the console until `shutdown` is cancelled.
+///
+/// # Errors
+/// Returns an error if the listener fails.
+pub async fn serve(
+    listener: TcpListener,
+    console: Arc<Console>,
+    shutdown: CancellationToken,
+) -> anyhow::Result<()> {
+    let store = Arc::clone(&console.store);
+    let server = axum::serve(listener, router(console));
+    let ended = tokio::select! {
+        () = shutdown.cancelled() => Ok(()),
+        ended = server => ended.context("the web console's listener failed"),
+    };
+    store.close().await;
+    ended
+}
+
+/// Serves the pages at the root, and also under `console.base_path` if that is set.
+fn router(console: Arc<Console>) -> Router {
+    match console.settings.base_path.clone() {
+        Some(base) => {
+            let pages = pages(console);
+            Router::new().nest_service(&base, pages.clone()).fallback_service(pages)
+        }
+        None => pages(console),
+    }
+}
+
+fn pages(console: Arc<Console>) -> Router {
+    let file = |kind: &'static str, text: &'static str| get(async move || asset(kind, text));
+    Router::new()
+        .route("/", get(home::page))
+        .route("/failures", get(failures::page))
+        .route("/relays", get(relays::page))
+        .route("/jobs", get(jobs::page))
+        .route("/events", get(search::page))
+        .route("/event/{id}", get(event::page))
+        .route("/audit", get(audit::page))
+        .route("/ask", get(confirm::page).post(confirm::page))
+        .route("/do", post(actions::act))
+        .route("/done/{action}", get(done::page))
+        .layer(middleware::from_fn_with_state(Arc::clone(&console), login::require_access))
+        .route("/login", get(async |console: ConsoleRequest| console.redirect("/")).post(login::submit))
+        .route("/style.css", file("text/css; charset=utf-8", include_str!("pages/style.css")))
+        .route("/app.js", file("text/javascript; charset=utf-8", include_str!("pages/app.js")))
+        .fallback(async |console: ConsoleRequest| console.not_found())
+        .layer(middleware::map_response(auth::headers))
+        .with_state(console)
+}
+
+fn asset(kind: &'static str, text: &'static str) -> Response {
+    ([(header::CONTENT_TYPE, kind), (header::CACHE_CONTROL, "max-age=300")], text).into_response()
+}

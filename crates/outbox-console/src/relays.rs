@@ -1,0 +1,140 @@
+//! The Relays page: relay heartbeats and sink status.
+
+use std::time::Duration;
+
+use minijinja::context;
+use outbox_admin::command_line::CommandLine;
+use outbox_admin::format::{duration, latency};
+use outbox_admin::status::relay_view::{RelayState, RelayView};
+use outbox_admin::status::view::View;
+use serde::Serialize;
+use time::OffsetDateTime;
+
+use super::render::{Banner, PageResult};
+use super::request::ConsoleRequest;
+
+pub(super) async fn page(console: ConsoleRequest) -> PageResult {
+    let view = console.view().await.map_err(|error| console.error_page(error.into()))?;
+    let relays: Vec<RelayRow> = view
+        .relays
+        .iter()
+        .filter(|relay| !relay.is_finished_worker())
+        .map(|relay| RelayRow::of(&view, relay))
+        .collect();
+    let sinks: Vec<SinkRow> = view.relays.iter().filter(|relay| relay.is_alive()).flat_map(sinks).collect();
+    let failed = view.queues.iter().map(|queue| queue.failed).sum();
+    let values = context! { relays, sinks };
+    Ok(console.page("relays.html", "relays", &CommandLine::new("relays"), &banner(&view), failed, values))
+}
+
+fn banner(view: &View) -> Banner {
+    let relays = || view.relays.iter().filter(|relay| !relay.report.is_worker);
+    if !view.jobs.is_empty() && !view.uses_sinks() && relays().next().is_none() {
+        let text =
+            "Workers that use the database directly need no relay. See the Jobs page for their status.";
+        return Banner::new("look", "No relay is in use.", text);
+    }
+    let alive = relays().filter(|relay| relay.is_alive()).count();
+    let silent: Vec<&RelayView> =
+        relays().filter(|relay| !relay.is_alive() && !relay.heartbeat.has_stopped).collect();
+    let deliver = match alive {
+        0 => "No relay is running.".to_owned(),
+        1 => "1 relay is running.".to_owned(),
+        count => format!("{count} relays are running."),
+    };
+    let Some(gone) = silent.iter().min_by_key(|relay| relay.heartbeat.silent_for) else {
+        let text = if alive == 0 {
+            format!("Start one on any host that can reach the database: {}", CommandLine::new("run"))
+        } else {
+            "Relays send a heartbeat every 10 s.".to_owned()
+        };
+        return Banner::new(if alive == 0 { "bad" } else { "ok" }, deliver, text);
+    };
+    let text = format!(
+        "Relay {} sent its last heartbeat {} ago and did not shut down normally. Its in-flight events can be recovered by another relay once their lease expires.",
+        gone.heartbeat.relay,
+        duration(gone.heartbeat.silent_for)
+    );
+    Banner::new(
+        if alive == 0 { "bad" } else { "warn" },
+        format!(
+            "{deliver} {} unresponsive.",
+            if silent.len() == 1 { "1 is".to_owned() } else { format!("{} are", silent.len()) }
+        ),
+        text,
+    )
+}
+
+#[derive(Serialize)]
+struct RelayRow {
+    icon: &'static str,
+    cls: &'static str,
+    name: String,
+    is_worker: bool,
+    host: String,
+    version: String,
+    state: &'static str,
+    seen: i64,
+    started: i64,
+    queues: String,
+    delivered: u64,
+}
+
+impl RelayRow {
+    fn of(view: &View, relay: &RelayView) -> Self {
+        let (icon, cls) = match relay.state() {
+            RelayState::Running => ("ok", "ok"),
+            RelayState::Stopped => ("wait", "mid"),
+            _ => ("warn", "warn"),
+        };
+        Self {
+            icon,
+            cls,
+            name: relay.heartbeat.relay.clone(),
+            is_worker: relay.report.is_worker,
+            host: relay.heartbeat.host.clone(),
+            version: relay.heartbeat.version.clone().unwrap_or_else(|| "an older version".to_owned()),
+            state: relay.state_label(),
+            seen: (view.now - relay.heartbeat.silent_for).unix_timestamp(),
+            started: relay.heartbeat.started_at.unix_timestamp(),
+            queues: relay.report.queues.keys().cloned().collect::<Vec<_>>().join(", "),
+            delivered: relay.report.queues.values().map(|queue| queue.delivered).sum(),
+        }
+    }
+}
+
+#[derive(Serialize)]
+struct SinkRow {
+    icon: &'static str,
+    cls: &'static str,
+    name: String,
+    kind: String,
+    relay: String,
+    state: &'static str,
+    since: Option<i64>,
+    error: String,
+    outage: Option<(i64, i64)>,
+    p50: String,
+    p99: String,
+}
+
+fn sinks(relay: &RelayView) -> impl Iterator<Item = SinkRow> + '_ {
+    let within = |seconds: Option<f64>| {
+        seconds
+            .and_then(|seconds| Duration::try_from_secs_f64(seconds).ok())
+            .map_or_else(|| "–".to_owned(), latency)
+    };
+    relay.report.sinks.iter().map(move |(name, sink)| SinkRow {
+        icon: if sink.error.is_some() { "bad" } else { "ok" },
+        cls: if sink.error.is_some() { "bad" } else { "ok" },
+        name: name.clone(),
+        kind: sink.kind.clone(),
+        relay: relay.heartbeat.relay.clone(),
+        state: if sink.error.is_some() { "Unavailable" } else { "Available" },
+        since: sink.since.map(OffsetDateTime::unix_timestamp),
+        error: sink.error.clone().unwrap_or_else(|| "–".to_owned()),
+        outage: sink.last_outage,
+        p50: within(sink.within.map(|(p50, _)| p50)),
+        p99: within(sink.within.map(|(_, p99)| p99)),
+    })
+}

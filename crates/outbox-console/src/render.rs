@@ -1,0 +1,156 @@
+//! Loads the HTML templates and defines the types that pages are rendered from.
+
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use minijinja::value::{Rest, ViaDeserialize};
+use minijinja::{AutoEscape, Environment, UndefinedBehavior, Value};
+use outbox_admin::format::{duration, number, since};
+use outbox_store::StoreError;
+use serde::Serialize;
+use time::OffsetDateTime;
+use time::format_description::BorrowedFormatItem;
+use time::macros::format_description;
+
+const CLOCK: &[BorrowedFormatItem<'_>] = format_description!("[hour]:[minute]:[second]");
+const DAY_CLOCK: &[BorrowedFormatItem<'_>] =
+    format_description!("[month repr:short] [day padding:none], [hour]:[minute]:[second]");
+const EXACT: &[BorrowedFormatItem<'_>] =
+    format_description!("[weekday repr:short] [year]-[month]-[day] [hour]:[minute]:[second] UTC");
+const MACHINE: &[BorrowedFormatItem<'_>] =
+    format_description!("[year]-[month]-[day]T[hour]:[minute]:[second]Z");
+
+/// Longer words are shortened in headings, buttons and tables.
+const MAX_WORD_CHARS: usize = 80;
+
+/// The compiled templates.
+pub(super) struct Pages(Environment<'static>);
+
+impl Pages {
+    pub(super) fn new() -> Self {
+        let mut templates = Environment::new();
+        // Event data is untrusted, so every template escapes its values.
+        templates.set_auto_escape_callback(|_| AutoEscape::Html);
+        templates.set_undefined_behavior(UndefinedBehavior::Lenient);
+        templates.set_trim_blocks(true);
+        templates.set_lstrip_blocks(true);
+        for (name, text) in [
+            ("base.html", include_str!("pages/base.html")),
+            ("parts.html", include_str!("pages/parts.html")),
+            ("filter.html", include_str!("pages/filter.html")),
+            ("home.html", include_str!("pages/home.html")),
+            ("message.html", include_str!("pages/message.html")),
+            ("login.html", include_str!("pages/login.html")),
+            ("failures.html", include_str!("pages/failures.html")),
+            ("events.html", include_str!("pages/events.html")),
+            ("event.html", include_str!("pages/event.html")),
+            ("confirm.html", include_str!("pages/confirm.html")),
+            ("done.html", include_str!("pages/done.html")),
+            ("audit.html", include_str!("pages/audit.html")),
+            ("jobs.html", include_str!("pages/jobs.html")),
+            ("relays.html", include_str!("pages/relays.html")),
+        ] {
+            if let Err(error) = templates.add_template(name, text) {
+                unreachable!("{name}: {error:#}");
+            }
+        }
+        templates.add_filter("short", |text: &str| shorten_words(text));
+        templates.add_function("num", |count: u64| number(count));
+        templates.add_function("plain_clock", |at: i64| format(from_unix(at), CLOCK));
+        templates.add_function("clock", |at: i64| {
+            let is_today = from_unix(at).date() == OffsetDateTime::now_utc().date();
+            time_element(from_unix(at), &format(from_unix(at), if is_today { CLOCK } else { DAY_CLOCK }))
+        });
+        templates.add_function("ago", |at: i64, suffix: Rest<ViaDeserialize<String>>| {
+            let suffix = suffix.first().map_or(" ago", |suffix| suffix.0.as_str());
+            time_element(
+                from_unix(at),
+                &format!("{}{suffix}", duration(since(OffsetDateTime::now_utc(), from_unix(at)))),
+            )
+        });
+        Self(templates)
+    }
+
+    pub(super) fn render(&self, name: &str, values: Value) -> Result<String, minijinja::Error> {
+        self.0.get_template(name)?.render(values)
+    }
+}
+
+/// Replaces the middle of each very long word, such as a generated queue name, with an ellipsis. Commands and
+/// the details of an event always show the full text.
+fn shorten_words(text: &str) -> String {
+    let shorten = |word: &str| {
+        let length = word.chars().count();
+        if length <= MAX_WORD_CHARS {
+            return word.to_owned();
+        }
+        let (start, end) =
+            (word.chars().take(MAX_WORD_CHARS / 3), word.chars().skip(length - MAX_WORD_CHARS / 5));
+        start.chain(['…']).chain(end).collect()
+    };
+    text.split(' ').map(shorten).collect::<Vec<_>>().join(" ")
+}
+
+fn from_unix(seconds: i64) -> OffsetDateTime {
+    OffsetDateTime::from_unix_timestamp(seconds).unwrap_or(OffsetDateTime::UNIX_EPOCH)
+}
+
+fn format(time: OffsetDateTime, format: &[BorrowedFormatItem<'_>]) -> String {
+    time.format(format).unwrap_or_default()
+}
+
+/// Renders a `<time>` element with the exact time as a tooltip. `shown` is not escaped and must be trusted.
+fn time_element(time: OffsetDateTime, shown: &str) -> Value {
+    let (machine, exact) = (format(time, MACHINE), format(time, EXACT));
+    Value::from_safe_string(format!("<time datetime=\"{machine}\" title=\"{exact}\">{shown}</time>"))
+}
+
+/// The headline at the top of a page, and the text below it.
+#[derive(Debug, Default, Serialize)]
+pub(super) struct Banner {
+    icon: &'static str,
+    /// The CSS class that sets the icon's colour.
+    cls: &'static str,
+    pub(super) title: String,
+    pub(super) lines: Vec<String>,
+}
+
+impl Banner {
+    pub(super) fn new(icon: &'static str, title: impl Into<String>, line: impl Into<String>) -> Self {
+        let cls = if ["ok", "warn", "bad"].contains(&icon) { icon } else { "mid" };
+        Self { icon, cls, title: title.into(), lines: vec![line.into()] }
+    }
+}
+
+/// An error that prevents a page from being rendered.
+pub(super) enum PageError {
+    Store(StoreError),
+    /// The request is invalid or refers to something that does not exist.
+    Request(StatusCode, Banner),
+    Template(minijinja::Error),
+}
+
+impl From<StoreError> for PageError {
+    fn from(error: StoreError) -> Self {
+        Self::Store(error)
+    }
+}
+
+impl From<minijinja::Error> for PageError {
+    fn from(error: minijinja::Error) -> Self {
+        Self::Template(error)
+    }
+}
+
+/// The requested page, or an error page.
+pub(super) type PageResult = Result<Response, Response>;
+
+pub(super) fn html(page: Result<String, minijinja::Error>) -> Response {
+    match page {
+        Ok(page) => ([(header::CONTENT_TYPE, "text/html; charset=utf-8")], page).into_response(),
+        Err(error) => {
+            tracing::error!(error = %format!("{error:#}"), "cannot render a web console page");
+            (StatusCode::INTERNAL_SERVER_ERROR, "Cannot render this page. See the server log for details.")
+                .into_response()
+        }
+    }
+}

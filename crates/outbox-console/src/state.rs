@@ -1,0 +1,63 @@
+//! The state shared by all request handlers: the store, the cached snapshot and the templates.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use outbox_admin::status::view::{Configured, View};
+use outbox_store::{AdminStore, Store, StoreError};
+use tokio::sync::Mutex;
+
+use super::auth::Auth;
+use super::render::Pages;
+use super::settings::ConsoleSettings;
+
+/// How long the snapshot of the outbox's status is cached. This limits the load on the database regardless of
+/// the number of viewers.
+const VIEW_CACHE_TTL: Duration = Duration::from_secs(2);
+
+/// The state that all request handlers share.
+pub struct Console {
+    pub(super) store: Arc<dyn Store>,
+    pub(super) settings: ConsoleSettings,
+    configured: Configured,
+    pub(super) pages: Pages,
+    pub(super) auth: Auth,
+    view: Mutex<Option<(Instant, Arc<View>)>>,
+}
+
+impl Console {
+    pub fn new(store: Arc<dyn Store>, settings: ConsoleSettings, configured: Configured) -> Arc<Self> {
+        let (pages, auth) = (Pages::new(), Auth::new(&settings));
+        Arc::new(Self { store, settings, configured, pages, auth, view: Mutex::new(None) })
+    }
+
+    pub(super) fn admin(&self) -> Result<&dyn AdminStore, StoreError> {
+        self.store
+            .operate()
+            .ok_or_else(|| StoreError::Unfit("this store does not support operator commands".to_owned()))
+    }
+
+    /// Returns the cached snapshot, reloading it if it has expired.
+    pub(super) async fn view(&self) -> Result<Arc<View>, StoreError> {
+        let mut last = self.view.lock().await;
+        if let Some((asked, view)) = &*last
+            && asked.elapsed() < VIEW_CACHE_TTL
+        {
+            return Ok(Arc::clone(view));
+        }
+        let view = Arc::new(View::of(&*self.store, self.configured.clone()).await?);
+        *last = Some((Instant::now(), Arc::clone(&view)));
+        Ok(view)
+    }
+
+    /// Clears the cached snapshot, for example after a change.
+    pub(super) async fn invalidate_view(&self) {
+        *self.view.lock().await = None;
+    }
+
+    /// Loads a new status snapshot, for safety checks that must not rely on cached data.
+    pub(super) async fn fresh_view(&self) -> Result<Arc<View>, StoreError> {
+        self.invalidate_view().await;
+        self.view().await
+    }
+}
