@@ -1,19 +1,14 @@
 //! `outbox work`: runs a command for each job in a queue.
 //!
-//! The runner in `outbox-runtime` handles claims, heartbeats, timeouts and the shutdown. This module supplies
-//! its executor.
+//! `outbox-runtime` handles claims, heartbeats, timeouts, the commands and the shutdown. This module configures it.
 
 mod args;
-mod capture;
-mod executor;
-mod group;
-mod output;
-mod program;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use outbox_runtime::jobs::command::{CommandExecutor, Program};
 use outbox_runtime::jobs::runner::{Executor, QueueRunner, RunError, Runner};
 use outbox_store::{Store, StoreError};
 use tokio::time::timeout;
@@ -21,8 +16,6 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 pub(super) use self::args::WorkArgs;
-use self::executor::CommandExecutor;
-use self::program::Program;
 use super::failure::Failure;
 use super::{database, signals};
 use crate::config::{ConfigError, ResolvedConfig, host_and_pid};
@@ -38,18 +31,19 @@ const FORCED_FLUSH_TIMEOUT: Duration = Duration::from_millis(100);
 pub(super) async fn work(settings: &ResolvedConfig, args: WorkArgs) -> Result<(), Failure> {
     reject_sink_queue(settings, &args.queue)?;
     database::check_files(&settings.store)?;
-    let executor = CommandExecutor::new(Program::new(&args.command)?, args.timeout);
+    let executor =
+        CommandExecutor::new(Program::new(&args.command).map_err(ConfigError::from)?, args.timeout);
     let executor = Arc::new(executor.context("cannot start the threads that write output")?);
     // Commands can fill standard error. Logging to it directly would then block the thread that sends heartbeats.
-    let stderr = executor.stderr.clone();
-    let _redirect = logging::Redirect::to(move |line| stderr.push_log(line));
+    let logger = Arc::clone(&executor);
+    let _redirect = logging::Redirect::to(move |line| logger.push_log(line));
     let shutdown = signals::shutdown_with(kill_commands(Arc::clone(&executor)))?;
     let result = serve(settings, &args, &executor, &shutdown).await;
     if args.once {
         shutdown.run_until_cancelled(executor.flush()).await;
     }
     let _ = timeout(FLUSH_TIMEOUT, executor.flush()).await;
-    executor.failure.lock().take().map_or(result, |failure| Err(failure.into()))
+    executor.take_failure().map_or(result, |failure| Err(ConfigError::from(failure).into()))
 }
 
 fn reject_sink_queue(settings: &ResolvedConfig, name: &str) -> Result<(), ConfigError> {
@@ -63,7 +57,7 @@ fn reject_sink_queue(settings: &ResolvedConfig, name: &str) -> Result<(), Config
 
 async fn kill_commands(executor: Arc<CommandExecutor>) {
     let _ = timeout(FORCED_FLUSH_TIMEOUT, executor.flush()).await;
-    executor.groups.kill_before_exit();
+    executor.kill_before_exit();
 }
 
 async fn serve(

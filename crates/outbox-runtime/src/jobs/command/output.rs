@@ -20,7 +20,6 @@ const MAX_LOG_BACKLOG_BYTES: usize = 8 * MAX_BACKLOG_BYTES;
 const WRITE_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// One of the worker's output streams.
-#[derive(Clone)]
 pub(super) struct Output {
     chunks: mpsc::Sender<Vec<u8>>,
     /// The number of queued bytes.

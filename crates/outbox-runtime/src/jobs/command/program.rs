@@ -9,8 +9,6 @@ use rustix::fs::{Access, access};
 use rustix::io::Errno;
 use tokio::process::Command;
 
-use crate::config::ConfigError;
-
 /// The directories that the C library searches if `PATH` is not set.
 const DEFAULT_PATH: &str = "/bin:/usr/bin";
 
@@ -20,14 +18,14 @@ const MAX_SHEBANG_BYTES: u64 = 256;
 const SHEBANG_HINT: &str = "check its #! line, and make sure that its lines end with LF instead of CRLF";
 
 /// A program and its arguments.
-pub(super) struct Program {
+pub struct Program {
     name: OsString,
     arguments: Vec<OsString>,
 }
 
 impl Program {
     /// Fails if the first word does not name an executable file.
-    pub(super) fn new(words: &[OsString]) -> Result<Self, ConfigError> {
+    pub fn new(words: &[OsString]) -> Result<Self, String> {
         let mut words = words.iter().cloned();
         let program = Self { name: words.next().unwrap_or_default(), arguments: words.collect() };
         find(&program.name)
@@ -44,7 +42,7 @@ impl Program {
     }
 
     /// Adds the likely cause and its fix to an error from starting the program.
-    pub(super) fn explain(&self, error: &io::Error) -> ConfigError {
+    pub(super) fn explain(&self, error: &io::Error) -> String {
         let cause = find(&self.name).err().unwrap_or_else(|| match Errno::from_io_error(error) {
             Some(Errno::NOENT) => format!("its interpreter was not found; {SHEBANG_HINT}"),
             Some(Errno::NOEXEC) => {
@@ -55,8 +53,8 @@ impl Program {
         self.error(&cause)
     }
 
-    fn error(&self, cause: &str) -> ConfigError {
-        format!("cannot run {:?}: {cause}", self.name).into()
+    fn error(&self, cause: &str) -> String {
+        format!("cannot run {:?}: {cause}", self.name)
     }
 }
 

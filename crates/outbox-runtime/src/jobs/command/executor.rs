@@ -6,8 +6,6 @@ use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use futures_util::future::join;
-use outbox_runtime::jobs::dispatch::ClaimedJob;
-use outbox_runtime::jobs::runner::JobControl;
 use outbox_store::jobs::Report;
 use parking_lot::Mutex;
 use rustix::io::Errno;
@@ -21,7 +19,8 @@ use super::capture::Capture;
 use super::group::{ProcessGroup, ProcessGroups};
 use super::output::Output;
 use super::program::Program;
-use crate::config::ConfigError;
+use crate::jobs::dispatch::ClaimedJob;
+use crate::jobs::runner::JobControl;
 
 /// The exit code that makes a job a dead letter (`EX_DATAERR` in `sysexits.h`).
 const EXIT_PERMANENT: i32 = 65;
@@ -39,19 +38,20 @@ const SPAWN_RETRY_DELAY: Duration = Duration::from_secs(1);
 const MAX_OUTPUT_WAIT: Duration = Duration::from_secs(10);
 
 /// The state that all jobs of a worker share.
-pub(super) struct CommandExecutor {
+pub struct CommandExecutor {
     program: Program,
     /// How long a job waits for full output. The wait must end before the job times out.
     output_wait: Duration,
-    pub(super) groups: ProcessGroups,
-    pub(super) stdout: Output,
-    pub(super) stderr: Output,
+    groups: ProcessGroups,
+    stdout: Output,
+    stderr: Output,
     /// The reason why the program cannot be started for any job.
-    pub(super) failure: Mutex<Option<ConfigError>>,
+    failure: Mutex<Option<String>>,
 }
 
 impl CommandExecutor {
-    pub(super) fn new(program: Program, job_timeout: Option<Duration>) -> io::Result<Self> {
+    /// Starts the threads that write the output of commands.
+    pub fn new(program: Program, job_timeout: Option<Duration>) -> io::Result<Self> {
         Ok(Self {
             program,
             output_wait: job_timeout.map_or(MAX_OUTPUT_WAIT, |limit| MAX_OUTPUT_WAIT.min(limit / 2)),
@@ -63,12 +63,7 @@ impl CommandExecutor {
     }
 
     /// Runs a job. Dropping the future kills its processes. Cancels `shutdown` if the program is unusable.
-    pub(super) async fn run(
-        &self,
-        job: &ClaimedJob,
-        control: &JobControl,
-        shutdown: &CancellationToken,
-    ) -> Report {
+    pub async fn run(&self, job: &ClaimedJob, control: &JobControl, shutdown: &CancellationToken) -> Report {
         if self.stdout.is_full() || self.stderr.is_full() {
             tokio::select! {
                 _ = join(self.stdout.wait_for_room(), self.stderr.wait_for_room()) => {}
@@ -88,8 +83,23 @@ impl CommandExecutor {
         }
     }
 
+    /// Queues one of this process's log lines for standard error, without blocking.
+    pub fn push_log(&self, line: &[u8]) {
+        self.stderr.push_log(line);
+    }
+
+    /// Kills all running commands. Call this only just before the process exits.
+    pub fn kill_before_exit(&self) {
+        self.groups.kill_before_exit();
+    }
+
+    /// Returns the reason why the program could not be started, if that has stopped the worker.
+    pub fn take_failure(&self) -> Option<String> {
+        self.failure.lock().take()
+    }
+
     /// Waits until all queued output has been written.
-    pub(super) async fn flush(&self) {
+    pub async fn flush(&self) {
         // Standard error comes last, because a failure to write standard output is logged there.
         self.stdout.flush().await;
         self.stderr.flush().await;
