@@ -8,9 +8,11 @@
     reason = "this crate is internal"
 )]
 
+pub mod access;
 pub mod action_kind;
 pub mod actions;
 pub mod adoption;
+pub mod check;
 pub mod command_line;
 pub mod format;
 pub mod input;

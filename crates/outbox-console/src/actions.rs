@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use outbox_admin::actions::bulk::{self, BulkOptions};
 use outbox_admin::actions::runner::Runner;
-use outbox_admin::actions::undo;
+use outbox_admin::actions::{queues, undo};
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::{capitalized, sentence};
 use tokio::sync::oneshot;
@@ -58,9 +58,7 @@ async fn set_paused(console: &ConsoleRequest, params: &Params, paused: bool) -> 
     if console.view().await?.queue(queue).is_none() {
         return Err(bad_request("Queue not found.", "Nothing was changed."));
     }
-    console.store.set_paused(queue, paused).await?;
-    let what = if paused { "pause" } else { "resume" };
-    console.admin()?.begin_action(&console.operator(), what, queue).await?;
+    queues::set_paused(&*console.store, queue, paused, &console.operator()).await?;
     Ok(console.redirect("/audit"))
 }
 

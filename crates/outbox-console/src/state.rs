@@ -32,9 +32,7 @@ impl Console {
     }
 
     pub(super) fn admin(&self) -> Result<&dyn AdminStore, StoreError> {
-        self.store
-            .operate()
-            .ok_or_else(|| StoreError::Unfit("this store does not support operator commands".to_owned()))
+        outbox_admin::access::admin(&*self.store)
     }
 
     /// Returns the cached snapshot, reloading it if it has expired.

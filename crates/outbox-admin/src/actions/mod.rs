@@ -3,5 +3,7 @@
 pub mod bulk;
 pub mod moves;
 pub mod outcome;
+pub mod queues;
+pub mod retention;
 pub mod runner;
 pub mod undo;

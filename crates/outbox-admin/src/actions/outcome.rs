@@ -1,6 +1,6 @@
 //! Describes a bulk action and its result, for both the CLI and the web console.
 
-use outbox_store::{Action, ActionState, ChangeKind};
+use outbox_store::{Action, ActionState, ChangeKind, EventFilter};
 
 use crate::action_kind::ActionKind;
 use crate::command_line::CommandLine;
@@ -124,5 +124,28 @@ pub fn skipped(action: &Action) -> Option<String> {
         "skipped {} of {}, which {reason}",
         number(action.skipped),
         events(action.total.unwrap_or_default())
+    ))
+}
+
+/// Returns an error message if an event given with `--id` was not selected. Without this check, a mistyped
+/// id would go unnoticed.
+pub fn missing_ids(change: ChangeKind, filter: &EventFilter, action: &Action) -> Option<String> {
+    let (named, count) = (filter.ids.len() as u64, action.total.unwrap_or_default());
+    if count >= named {
+        return None;
+    }
+    let state = match change {
+        ChangeKind::Retry | ChangeKind::Discard => "failed",
+        ChangeKind::Cancel => "waiting",
+        ChangeKind::CancelRunning => "waiting or running",
+        ChangeKind::RetryNow => "waiting for a retry",
+        ChangeKind::Restore => "discarded or cancelled",
+        ChangeKind::Replay | ChangeKind::Copy => "delivered",
+        ChangeKind::Move => "waiting or failed",
+    };
+    let (skipped, named) = (number(named - count), number(named));
+    Some(format!(
+        "skipped {skipped} of {named} given ids: the event's state must be {state}, and the event must match any other filters. Check its state with `{}`",
+        CommandLine::new("show ID")
     ))
 }

@@ -16,7 +16,7 @@ pub const MISSED_ROWS: &str = "Rows that were written without the trigger are im
                                       with a new --backlog that selects them.";
 
 /// The state of one of the application's tables.
-pub enum TableState {
+pub(crate) enum TableState {
     Forwarded(String),
     /// Something that may be intended, or that could not be checked.
     Notice(String),
@@ -25,7 +25,7 @@ pub enum TableState {
 }
 
 /// Returns the state of each table that is adopted or fits a preset, with the command that fixes it.
-pub async fn diagnose(
+pub(crate) async fn diagnose(
     store: &dyn AdoptionStore,
 ) -> Result<Vec<(String, TableState, Option<CommandLine>)>, StoreError> {
     let adoptions = with_timeout(store.adoptions()).await?;

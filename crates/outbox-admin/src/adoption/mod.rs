@@ -8,7 +8,8 @@ mod review;
 mod sql;
 mod statuses;
 
-pub use diagnosis::{MISSED_ROWS, TableState, diagnose, forwarded_rows};
+pub use diagnosis::{MISSED_ROWS, forwarded_rows};
+pub(crate) use diagnosis::{TableState, diagnose};
 pub use options::MappingOptions;
 pub use presets::Preset;
 pub use proposal::Proposal;

@@ -1,6 +1,7 @@
 //! `outbox actions`: shows the audit log and undoes, resumes or aborts actions.
 
 use anyhow::anyhow;
+use outbox_admin::access::admin;
 use outbox_admin::actions::bulk;
 use outbox_admin::actions::undo;
 use outbox_admin::format::{number, timestamp};
@@ -9,7 +10,6 @@ use outbox_admin::status::view::View;
 use outbox_store::{Action, ActionState, Store};
 
 use super::action_run::{report, run};
-use super::change::admin;
 use super::change_args::ActionsCommand;
 use super::failure::Failure;
 use super::out::{self, Format};

@@ -2,12 +2,12 @@
 
 use anyhow::Context;
 use clap::builder::RangedI64ValueParser;
+use outbox_admin::access::admin;
 use outbox_admin::action_kind::ActionKind;
 use outbox_admin::actions::bulk;
 use outbox_store::SeqAdvance;
 use serde_json::json;
 
-use super::change::admin;
 use super::failure::Failure;
 use super::out::{self, Format};
 use super::{announce, database};

@@ -1,24 +1,19 @@
 //! Implements the commands that change events: retry, retry-now, discard, restore, cancel, move and replay.
 
 use std::io::{self, BufRead, IsTerminal};
-use std::pin::pin;
-use std::time::Duration;
 
 use anyhow::anyhow;
+use outbox_admin::access::{admin, unless_locked};
 use outbox_admin::actions::bulk::{self, BulkOptions};
-use outbox_admin::actions::moves;
-use outbox_admin::actions::outcome::proposed_change;
+use outbox_admin::actions::outcome::{missing_ids, proposed_change};
+use outbox_admin::actions::queues::require_known_queue;
+use outbox_admin::actions::{moves, retention};
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::{events, number, timestamp};
 use outbox_admin::status::view::View;
-use outbox_admin::why::lock::table_lock;
-use outbox_store::{
-    Action, ActionState, AdminStore, Change, EventFilter, EventState, Published, QueuePolicy, Store,
-};
-use outbox_store::{ChangeKind, jobs::JobQueue};
+use outbox_store::jobs::JobQueue;
+use outbox_store::{Action, ActionState, Change, EventFilter, EventState, QueuePolicy, Store};
 use serde_json::json;
-use time::OffsetDateTime;
-use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::action_run::{report, run};
@@ -57,7 +52,7 @@ pub(super) async fn change(
     announce::time_range(&args.events);
     let (filter, group) = (args.events.filter(Vec::new()), args.events.group.as_deref());
     let ids = unless_locked(admin, select(settings, &*store, &kind, &filter, group)).await?;
-    warn_about_retention(&policies(settings, &*store).await?, &kind, &filter);
+    retention::notes(&policies(settings, &*store).await?, &kind, &filter).into_iter().for_each(out::note);
     if args.dry_run {
         store.close().await;
         return print_dry_run(args.format, &kind, ids.len() as u64);
@@ -78,7 +73,7 @@ pub(super) async fn change(
         note_running_jobs(&*store, &kind, &filter).await?;
     }
     store.close().await;
-    report(args.format, &action, in_flight, missing(&kind, &filter, &action))
+    report(args.format, &action, in_flight, missing_ids(kind.kind(), &filter, &action))
 }
 
 /// Explains how a cancel treats running jobs, after it has left events in flight.
@@ -102,11 +97,13 @@ async fn select(
     kind: &Change,
     filter: &EventFilter,
     group: Option<&str>,
-) -> Result<Vec<Uuid>, Failure> {
+) -> anyhow::Result<Vec<Uuid>> {
     if filter.since.zip(filter.until).is_some_and(|(since, until)| since >= until) {
-        return Err(anyhow!("--since must be earlier than --until").into());
+        return Err(anyhow!("--since must be earlier than --until"));
     }
-    require_known_queue(store, settings, filter.queue.as_deref()).await?;
+    if let Some(queue) = &filter.queue {
+        require_known_queue(store, &settings.configured(), queue).await?;
+    }
     let ids = bulk::select(admin(store)?, kind, filter, group).await?;
     if let Some(to) = kind.to() {
         let view = View::of(store, settings.configured()).await?;
@@ -165,54 +162,10 @@ fn print_dry_run(format: Format, kind: &Change, events: u64) -> Result<(), Failu
     }
 }
 
-/// How often a slow command checks whether it is waiting for a table lock.
-const LOCK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
-
-/// Awaits `result`, a future that queries the database. If an outbox table is locked, stops waiting and
-/// returns an error that names the session holding the lock.
-pub(super) async fn unless_locked<T>(
-    admin: &dyn AdminStore,
-    result: impl Future<Output = Result<T, Failure>>,
-) -> Result<T, Failure> {
-    let mut result = pin!(result);
-    loop {
-        if let Ok(result) = timeout(LOCK_CHECK_INTERVAL, &mut result).await {
-            return result;
-        }
-        if let Some(lock) = admin.sessions().await?.iter().find_map(table_lock) {
-            return Err(anyhow!(lock.paragraph()).into());
-        }
-    }
-}
-
-/// Returns the store's administration interface.
-pub(super) fn admin(store: &dyn Store) -> Result<&dyn AdminStore, Failure> {
-    store.operate().ok_or_else(|| anyhow!("this store does not support operator commands").into())
-}
-
 /// Returns the queues that have a stored job policy.
-pub(super) async fn job_queues(store: &dyn Store) -> Result<Vec<JobQueue>, Failure> {
+pub(super) async fn job_queues(store: &dyn Store) -> anyhow::Result<Vec<JobQueue>> {
     let Some(jobs) = store.jobs() else { return Ok(Vec::new()) };
     Ok(jobs.job_queues().await?)
-}
-
-/// Rejects a queue that is neither configured nor in the database, because the name is probably a typo.
-pub(super) async fn require_known_queue(
-    store: &dyn Store,
-    settings: &ResolvedConfig,
-    queue: Option<&str>,
-) -> Result<(), Failure> {
-    let Some(queue) = queue else { return Ok(()) };
-    if settings.queue_names().contains(&queue) {
-        return Ok(());
-    }
-    let stats = store.stats().await?;
-    if stats.iter().any(|one| one.queue == queue) {
-        return Ok(());
-    }
-    let known: Vec<&str> = stats.iter().map(|one| one.queue.as_str()).collect();
-    let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
-    Err(anyhow!("no queue {queue:?} in the database; known queues: {known}").into())
 }
 
 fn confirm(kind: &Change, count: u64) -> Result<bool, Failure> {
@@ -225,65 +178,11 @@ fn confirm(kind: &Change, count: u64) -> Result<bool, Failure> {
     Ok(["y", "yes"].contains(&result.trim().to_lowercase().as_str()))
 }
 
-/// Returns an error message if an event given with `--id` was not selected. Without this check, a mistyped
-/// id would go unnoticed.
-fn missing(kind: &Change, filter: &EventFilter, action: &Action) -> Option<String> {
-    let (named, count) = (filter.ids.len() as u64, action.total.unwrap_or_default());
-    if count >= named {
-        return None;
-    }
-    let state = match kind.kind() {
-        ChangeKind::Retry | ChangeKind::Discard => "failed",
-        ChangeKind::Cancel => "waiting",
-        ChangeKind::CancelRunning => "waiting or running",
-        ChangeKind::RetryNow => "waiting for a retry",
-        ChangeKind::Restore => "discarded or cancelled",
-        ChangeKind::Replay | ChangeKind::Copy => "delivered",
-        ChangeKind::Move => "waiting or failed",
-    };
-    let (skipped, named) = (number(named - count), number(named));
-    Some(format!(
-        "skipped {skipped} of {named} given ids: the event's state must be {state}, and the event must match any other filters. Check its state with `{}`",
-        CommandLine::new("show ID")
-    ))
-}
-
 /// Returns the policies of the configured queues that have a sink, and of all job queues.
 async fn policies(settings: &ResolvedConfig, store: &dyn Store) -> Result<Vec<QueuePolicy>, Failure> {
     let stored = job_queues(store).await?;
     let stored = stored.iter().filter_map(|queue| Some(queue.policy().ok()?.for_queue(&queue.name)));
     Ok(settings.queues.iter().map(|queue| QueuePolicy::clone(&queue.policy)).chain(stored).collect())
-}
-
-/// Warns if a replay may be incomplete because delivered events in its time range may have been deleted.
-fn warn_about_retention(policies: &[QueuePolicy], kind: &Change, filter: &EventFilter) {
-    if !matches!(kind, Change::Replay | Change::Copy) || !filter.ids.is_empty() {
-        return;
-    }
-    for policy in policies {
-        if filter.queue.as_ref().is_some_and(|name| *name != policy.name) {
-            continue;
-        }
-        let name = &policy.name;
-        if policy.published == Published::Delete {
-            out::note(format_args!(
-                "Queue {name:?} keeps no delivered events to replay (queues.{name}.published is \"delete\")."
-            ));
-            continue;
-        }
-        let Some(oldest) =
-            policy.keep_for.try_into().ok().and_then(|kept| OffsetDateTime::now_utc().checked_sub(kept))
-        else {
-            continue;
-        };
-        if oldest > OffsetDateTime::UNIX_EPOCH && filter.since.is_none_or(|since| since < oldest) {
-            let kept = humantime::format_duration(policy.keep_for);
-            let cutoff = timestamp(oldest);
-            out::note(format_args!(
-                "Queue {name:?}: events delivered before {cutoff} are past retention and may already be deleted (queues.{name}.keep_for is {kept})."
-            ));
-        }
-    }
 }
 
 /// Prints a note that a list was truncated. `all` is the total, if it is known.

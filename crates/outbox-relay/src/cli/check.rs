@@ -3,16 +3,12 @@
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
-use outbox_admin::adoption::{self, TableState};
-use outbox_admin::command_line::{CommandLine, context};
-use outbox_admin::format::{counted, number, sentence};
+use outbox_admin::access::{result_or_lock, unless_blocked};
+use outbox_admin::check::{self, Finding};
+use outbox_admin::format::sentence;
 use outbox_admin::status::view::{View, with_timeout};
-use outbox_admin::why::code::ReasonCode;
-use outbox_admin::why::reason::{Reason, Severity};
-use outbox_admin::why::verdict::QueueState;
 use outbox_sinks::Sink;
-use outbox_store::{Ordering, QueueStats, SchemaState, Store};
-use serde::Serialize;
+use outbox_store::{Ordering, SchemaState, Store};
 use tokio::time::Instant;
 
 use super::failure::{Failure, one_line};
@@ -26,59 +22,6 @@ use crate::worker_api::BearerTokens;
 
 /// Time limit for checking one sink or destination.
 const SINK_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The result of one check.
-#[derive(Debug, Serialize)]
-struct Finding {
-    /// The component that was checked.
-    what: String,
-    /// Whether the check passed.
-    ok: bool,
-    /// The result, including the fix if the check failed.
-    detail: String,
-    /// How serious the problem is, or `None` if there is nothing to report.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    severity: Option<Severity>,
-    /// A command that fixes the problem or shows more detail.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    command: Option<String>,
-}
-
-impl Finding {
-    fn passed(what: impl Into<String>, detail: impl Into<String>) -> Self {
-        Self { what: what.into(), ok: true, detail: detail.into(), severity: None, command: None }
-    }
-
-    fn note(what: impl Into<String>, detail: impl Into<String>) -> Self {
-        Self { severity: Some(Severity::Notice), ..Self::passed(what, detail) }
-    }
-
-    fn failed(what: impl Into<String>, detail: impl Into<String>) -> Self {
-        let detail = context::add_to_message(&detail.into());
-        Self { ok: false, severity: Some(Severity::Stopped), ..Self::passed(what, detail) }
-    }
-
-    fn of(reason: &Reason) -> Self {
-        let what = match (&reason.queue, &reason.relay) {
-            (Some(queue), _) => format!("queue {queue}"),
-            (None, Some(relay)) => format!("relay {relay}"),
-            (None, None) if reason.code == ReasonCode::UnfinishedAction => "actions".to_owned(),
-            (None, None) => "database".to_owned(),
-        };
-        let command =
-            reason.command.clone().filter(|command| *command != CommandLine::new("check").to_string());
-        // A job queue that is busy or runs a long job is healthy, so only dead letters turn a notice into a
-        // failure.
-        let ok = reason.severity == Severity::Notice && reason.code != ReasonCode::Failed;
-        Self { ok, severity: Some(reason.severity), ..Self::failed(what, reason.paragraph()) }
-            .suggesting(command)
-    }
-
-    fn suggesting(mut self, command: Option<String>) -> Self {
-        self.detail.extend(command.iter().map(|command| format!(" Suggested command: `{command}`")));
-        Self { command, ..self }
-    }
-}
 
 /// Runs `outbox check`.
 pub(super) async fn check(settings: &ResolvedConfig, format: Format) -> Result<(), Failure> {
@@ -177,7 +120,7 @@ async fn database(settings: &ResolvedConfig) -> (Vec<Finding>, Option<View>) {
     };
     // Skip the schema inspection if a table is locked, because the inspection would wait for the lock.
     if view.as_ref().is_none_or(|view| !view.is_locked) {
-        match database::unless_blocked(&*store, store.flaws()).await {
+        match unless_blocked(&*store, store.flaws()).await {
             Ok(problems) => {
                 findings.extend(problems.into_iter().map(|problem| Finding::failed("schema", problem)));
             }
@@ -188,33 +131,14 @@ async fn database(settings: &ResolvedConfig) -> (Vec<Finding>, Option<View>) {
     }
     findings.extend(queues);
     if view.as_ref().is_some_and(|view| !view.is_locked) {
-        findings.extend(application_tables(&*store).await);
+        findings.extend(check::application_tables(&*store).await);
     }
     store.close().await;
     (findings, view)
 }
 
-/// Returns one finding for each table that is adopted or looks as if it should be.
-async fn application_tables(store: &dyn Store) -> Vec<Finding> {
-    let Some(adoptions) = store.adoptions() else { return Vec::new() };
-    let tables = match adoption::diagnose(adoptions).await {
-        Ok(tables) => tables,
-        Err(error) => return vec![Finding::failed("adopted tables", error.to_string())],
-    };
-    let finding = |(table, state, command): (String, TableState, Option<CommandLine>)| {
-        let what = format!("table {table}");
-        let finding = match state {
-            TableState::Forwarded(detail) => Finding::passed(what, detail),
-            TableState::Notice(detail) => Finding::note(what, detail),
-            TableState::Broken(detail) => Finding::failed(what, detail),
-        };
-        finding.suggesting(command.as_ref().map(ToString::to_string))
-    };
-    tables.into_iter().map(finding).collect()
-}
-
 async fn schema(store: &dyn Store) -> Option<Finding> {
-    Some(match database::schema_state_unless_locked(store).await.transpose()? {
+    Some(match result_or_lock(store, store.schema_state()).await.ok()? {
         Ok(state) => match database::require_current(&state) {
             Ok(()) => match state {
                 SchemaState::Current { applied } => Finding::passed("schema", format!("version {applied}")),
@@ -226,35 +150,13 @@ async fn schema(store: &dyn Store) -> Option<Finding> {
     })
 }
 
-/// Returns one finding per healthy queue and one per problem, and the snapshot that they are based on.
+/// Returns the findings for the queues, and the snapshot that they are based on.
 async fn queues(store: &dyn Store, settings: &ResolvedConfig) -> (Vec<Finding>, Option<View>) {
     let (view, reasons) = match why::diagnose(store, settings).await {
         Ok(found) => found,
         Err(error) => return (vec![Finding::failed("queues", error.to_string())], None),
     };
-    let is_healthy =
-        |stats: &&QueueStats| reasons.iter().all(|reason| reason.queue.as_ref() != Some(&stats.queue));
-    let passed = view.queues.iter().filter(is_healthy).map(|stats| {
-        let QueueStats { queue, pending, processing, blocked_keys, .. } = stats;
-        let mut detail = format!(
-            "{} waiting, {} in flight, {}",
-            number(*pending),
-            number(*processing),
-            counted(*blocked_keys, "blocked key")
-        );
-        if let Some(jobs) = view.jobs.get(queue) {
-            detail += &format!(", {}", counted(jobs.workers.len() as u64, "worker"));
-        }
-        let what = format!("queue {queue}");
-        match QueueState::of(&view, &reasons, stats) {
-            QueueState::NoRelay if settings.queue_names().contains(&queue.as_str()) => {
-                Finding::note(what, detail + ", no relay is running")
-            }
-            QueueState::Locked => Finding::note(what, detail + ", locked"),
-            _ => Finding::passed(what, detail),
-        }
-    });
-    (passed.chain(reasons.iter().map(Finding::of)).collect(), Some(view))
+    (check::queues(&view, &reasons), Some(view))
 }
 
 async fn sinks(settings: &ResolvedConfig) -> Vec<Finding> {

@@ -5,10 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
-use outbox_admin::status::view::{QUERY_TIMEOUT, with_timeout};
-use outbox_admin::why::lock::table_lock;
+use outbox_admin::access::{result_or_lock, unless_blocked};
 use outbox_store::{Address, ExponentialBackoff, ReadAgain, Refused, SchemaState, Store, StoreError};
-use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::failure::one_line;
@@ -67,7 +65,7 @@ pub(super) async fn migrated(settings: &ResolvedConfig) -> anyhow::Result<Arc<dy
 /// then report that lock.
 pub(super) async fn for_diagnosis(settings: &ResolvedConfig) -> anyhow::Result<Arc<dyn Store>> {
     let store = open(settings).await?;
-    if let Some(state) = schema_state_unless_locked(&*store).await.transpose() {
+    if let Ok(state) = result_or_lock(&*store, store.schema_state()).await {
         require_usable(settings, state)?;
     }
     Ok(store)
@@ -76,37 +74,6 @@ pub(super) async fn for_diagnosis(settings: &ResolvedConfig) -> anyhow::Result<A
 fn require_usable(settings: &ResolvedConfig, state: Result<SchemaState, StoreError>) -> anyhow::Result<()> {
     let checked = state.map_err(anyhow::Error::from).and_then(|state| require_current(&state));
     checked.with_context(|| format!("cannot use {}", settings.store.url))
-}
-
-/// Reads the schema version, or returns `None` if a table lock prevents that.
-pub(super) async fn schema_state_unless_locked(store: &dyn Store) -> Result<Option<SchemaState>, StoreError> {
-    match timeout(QUERY_TIMEOUT, store.schema_state()).await {
-        Ok(state) => state.map(Some),
-        Err(_) => match describe_lock(store).await {
-            Some(_) => Ok(None),
-            None => with_timeout(store.schema_state()).await.map(Some),
-        },
-    }
-}
-
-/// Awaits a query. If it is slow because a table is locked, fails with an error that names the lock's holder.
-pub(super) async fn unless_blocked<T>(
-    store: &dyn Store,
-    query: impl Future<Output = Result<T, StoreError>>,
-) -> Result<T, StoreError> {
-    let mut query = std::pin::pin!(query);
-    if let Ok(result) = timeout(QUERY_TIMEOUT, &mut query).await {
-        return result;
-    }
-    match describe_lock(store).await {
-        Some(lock) => Err(StoreError::Unavailable(lock.into())),
-        None => with_timeout(query).await,
-    }
-}
-
-async fn describe_lock(store: &dyn Store) -> Option<String> {
-    let sessions = with_timeout(store.operate()?.sessions()).await.ok()?;
-    sessions.iter().filter(|session| session.blocks_reads).find_map(table_lock).map(|lock| lock.paragraph())
 }
 
 /// Waits for the database and verifies its schema. Returns false if shutdown is requested first.

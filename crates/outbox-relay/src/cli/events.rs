@@ -1,6 +1,8 @@
 //! `outbox list` and `outbox show`: search for events and show their details.
 
 use anyhow::anyhow;
+use outbox_admin::access::{admin, unless_locked};
+use outbox_admin::actions::queues::require_known_queue;
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::{counted, number, timestamp};
 use outbox_admin::input::filter::{state_label, state_name};
@@ -13,7 +15,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::args::{ListArgs, ShowArgs};
-use super::change::{admin, job_queues, note_truncated, require_known_queue, unless_locked};
+use super::change::{job_queues, note_truncated};
 use super::failure::{Failure, one_line};
 use super::out::{self, Format};
 use super::payload::PayloadFields;
@@ -78,7 +80,8 @@ pub(super) async fn warn_about_unknown_queue(
     settings: &ResolvedConfig,
     events: &FilterArgs,
 ) {
-    if let Err(Failure::Runtime(error)) = require_known_queue(store, settings, events.queue.as_deref()).await
+    if let Some(queue) = &events.queue
+        && let Err(error) = require_known_queue(store, &settings.configured(), queue).await
     {
         out::warning(one_line(&error));
     }

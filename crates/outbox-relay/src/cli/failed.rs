@@ -1,5 +1,6 @@
 //! `outbox failed`: lists, groups, retries, discards and restores dead letters.
 
+use outbox_admin::access::{admin, unless_locked};
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::{number, timestamp};
 use outbox_admin::input::filter::resolve_key;
@@ -7,7 +8,7 @@ use outbox_admin::status::groups::{self, Group};
 use outbox_store::{Change, EventFilter, EventState, FailedEvent, Selection, Store};
 
 use super::args::FailedCommand;
-use super::change::{admin, change, note_truncated, unless_locked};
+use super::change::{change, note_truncated};
 use super::events::warn_about_unknown_queue;
 use super::failure::Failure;
 use super::out::{self, Format};
@@ -60,7 +61,7 @@ async fn list(
 }
 
 /// Returns the dead letters that match the options, and their number.
-async fn select(store: &dyn Store, args: &FilterArgs) -> Result<(Selection, u64), Failure> {
+async fn select(store: &dyn Store, args: &FilterArgs) -> anyhow::Result<(Selection, u64)> {
     let (admin, filter) = (admin(store)?, args.filter(vec![EventState::Failed]));
     let mut whole_queue = EventFilter::default();
     (whole_queue.queue, whole_queue.states) = (filter.queue.clone(), filter.states.clone());

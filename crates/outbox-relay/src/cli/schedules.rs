@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, value_parser};
+use outbox_admin::access::unless_blocked;
 use outbox_admin::format::{duration, timestamp};
 use outbox_runtime::schedule::schedule_store;
 use serde::Serialize;
@@ -54,7 +55,7 @@ struct Listed<'a> {
 /// Runs `outbox schedules`.
 pub(super) async fn schedules(settings: &ResolvedConfig, args: &SchedulesArgs) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
-    let cursors = database::unless_blocked(&*store, schedule_store(&*store)?.cursors()).await?;
+    let cursors = unless_blocked(&*store, schedule_store(&*store)?.cursors()).await?;
     store.close().await;
     let after = args.after.unwrap_or(cursors.now);
     let listed = settings.schedules.iter().map(|schedule| Listed {

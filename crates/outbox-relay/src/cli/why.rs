@@ -1,6 +1,8 @@
 //! `outbox why`: explains why events are not being delivered.
 
 use anyhow::anyhow;
+use outbox_admin::access::admin;
+use outbox_admin::actions::queues::require_known_queue;
 use outbox_admin::format::number;
 use outbox_admin::input::filter;
 use outbox_admin::status::view::{SEARCH_WINDOW, View};
@@ -12,7 +14,6 @@ use outbox_store::{Store, StoreError};
 use serde_json::json;
 use uuid::Uuid;
 
-use super::change::{admin, require_known_queue};
 use super::database;
 use super::failure::Failure;
 use super::out::{self, Format};
@@ -67,7 +68,7 @@ async fn subject<'a>(
     let mut keys: Vec<_> = spellings.into_iter().filter_map(|text| filter::key(text).ok()).collect();
     keys.dedup();
     if keys.is_empty() {
-        require_known_queue(store, settings, Some(what)).await?;
+        require_known_queue(store, &settings.configured(), what).await?;
         return Ok(Subject::Queues(Some(what)));
     }
     for key in keys {
