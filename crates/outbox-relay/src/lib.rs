@@ -23,7 +23,6 @@ pub mod health;
 pub mod http;
 pub mod logging;
 pub mod metrics;
-mod misplaced_database;
 mod password_command;
 mod pipeline;
 pub mod route;

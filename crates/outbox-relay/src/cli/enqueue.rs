@@ -36,8 +36,11 @@ pub(super) async fn enqueue(settings: &ResolvedConfig, args: EnqueueArgs) -> Res
         }
         error => error.into(),
     })?;
-    let ResolvedStore { url, database, .. } = &settings.store;
-    let enqueued = database.enqueue(url.expose(), event).await;
+    let ResolvedStore { url, database, misplaced, .. } = &settings.store;
+    let enqueued = match misplaced {
+        Some(problem) => Err(anyhow!(problem.clone())),
+        None => database.enqueue(url.expose(), event).await.map_err(anyhow::Error::from),
+    };
     let enqueued = enqueued.with_context(|| format!("cannot enqueue into {url}"))?;
     announce::database(settings);
     out::line(enqueued.id())?;

@@ -13,6 +13,7 @@ pub(crate) mod format;
 mod layers;
 mod listen;
 pub(crate) mod load;
+mod misplaced_database;
 mod read;
 pub(crate) mod resolve;
 pub(crate) mod secrets;

@@ -25,12 +25,13 @@ use super::error::ConfigError;
 use super::format::{FileConfig, HttpOptions, QueueOptions, SINK_ONLY_KEYS};
 use super::layers::{Origin, origin_of};
 use super::load::{LoadedConfig, Sinks};
+use super::misplaced_database;
 use super::workers::WorkersConfig;
 use super::{listen, spelling};
 use crate::route::DestinationTemplate;
 use crate::settings::{Backoff, EnvelopeFormat, ResolvedQueue, settle_margin};
 use crate::stores::{EngineError, StoreOptions, URLS};
-use crate::{misplaced_database, text};
+use crate::text;
 
 /// The maximum batch size. It limits how many events are redelivered after a relay crashes.
 const MAX_BATCH: u32 = 50_000;
@@ -93,6 +94,8 @@ pub(crate) struct ResolvedStore {
     /// The engine's name, as in `[store.ENGINE]`.
     pub(crate) engine: &'static str,
     pub(crate) database: Arc<dyn Database>,
+    /// Set if the SQLite file does not exist, but one of that name lies beside the configuration file.
+    pub(crate) misplaced: Option<String>,
 }
 
 /// The validated settings of one sink.
@@ -199,8 +202,8 @@ impl LoadedConfig {
             None => url,
         };
         self.warnings.extend(remarks.iter().map(|remark| format!("store.url ({origin}): {remark}")));
-        let database = misplaced_database::explain(database, url.expose(), self.file.as_deref());
-        Ok(ResolvedStore { url, engine, database })
+        let misplaced = self.file.as_deref().and_then(|file| misplaced_database::problem(url.expose(), file));
+        Ok(ResolvedStore { url, engine, database, misplaced })
     }
 
     fn origin(&self, key: &str) -> String {
