@@ -34,8 +34,8 @@ pub(crate) fn set(conn: &Connection, queue: &str, limits: QueueLimits) -> Result
         return Ok(false);
     }
     let is_limited = limits != QueueLimits::default();
-    conn.execute(include_str!("sql/queue_set_limited.sql"), params![queue, is_limited])?;
-    conn.execute(include_str!("sql/limits_delete.sql"), [queue])?;
+    conn.execute("UPDATE outbox_queues SET limited = ?2 WHERE queue = ?1", params![queue, is_limited])?;
+    conn.execute("DELETE FROM outbox_limits WHERE queue = ?1", [queue])?;
     if is_limited {
         let [max_in_flight, count, seconds] = limits.columns();
         conn.execute(include_str!("sql/limits_insert.sql"), params![queue, max_in_flight, count, seconds])?;
@@ -51,7 +51,7 @@ pub(crate) fn admit(conn: &Connection, queue: &str, wanted: u64) -> Result<Admis
     let mut admitted = wanted;
     if let Some(max) = limits.max_in_flight {
         let in_flight = conn
-            .prepare_cached(include_str!("sql/limits_in_flight.sql"))?
+            .prepare_cached("SELECT coalesce(sum(task_count), 0) FROM outbox_claims WHERE queue = ?1")?
             .query_row([queue], |row| row.get(0))?;
         admitted = admitted.min(u64::from(max).saturating_sub(in_flight));
         if admitted == 0 {

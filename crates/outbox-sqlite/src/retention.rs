@@ -106,7 +106,7 @@ pub(crate) fn find_old_actions(conn: &Connection) -> Result<OldActions, Error> {
 /// Deletes one batch of old heartbeats, attempts and audit log details. Returns whether more may remain.
 pub(crate) fn purge_history(conn: &Connection, actions: &OldActions) -> Result<bool, Error> {
     let now = rows::now(conn)?;
-    conn.prepare_cached(include_str!("sql/tidy_relays.sql"))?.execute([now])?;
+    conn.prepare_cached("DELETE FROM outbox_relays WHERE seen_at < ?1 - 86400000")?.execute([now])?;
     let mut ended = query_all(conn, include_str!("sql/tidy_unfinished.sql"), [now], |row| Ok(row.get(0)?))?;
     ended.extend_from_slice(&actions.with_selection);
     let attempts = conn

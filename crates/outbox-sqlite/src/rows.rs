@@ -15,7 +15,9 @@ pub(crate) const INFINITY: i64 = i64::MAX;
 
 /// Returns the database's current time, in milliseconds since the Unix epoch.
 pub(crate) fn now(conn: &Connection) -> Result<i64, Error> {
-    Ok(conn.prepare_cached(include_str!("sql/now.sql"))?.query_row([], |row| row.get(0))?)
+    Ok(conn
+        .prepare_cached("SELECT CAST((julianday('now') - 2440587.5) * 86400000 AS INTEGER)")?
+        .query_row([], |row| row.get(0))?)
 }
 
 /// Converts a stored timestamp to a date. An out-of-range value, which only manual SQL can produce, becomes

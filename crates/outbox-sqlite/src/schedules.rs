@@ -37,6 +37,7 @@ pub(crate) fn fire(
     let id = id.to_string();
     conn.prepare_cached(include_str!("sql/schedule_enqueue.sql"))?
         .execute(params![id, queue, name, event_type, payload, headers])?;
-    conn.prepare_cached(include_str!("sql/schedule_set_last_id.sql"))?.execute(params![name, id])?;
+    conn.prepare_cached("UPDATE outbox_schedules SET last_id = ?2 WHERE name = ?1")?
+        .execute(params![name, id])?;
     Ok(Fired::Enqueued)
 }

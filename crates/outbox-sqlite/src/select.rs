@@ -326,7 +326,9 @@ impl<'c> Scan<'c> {
     }
 
     fn read_running_keys(&mut self) -> Result<(), Error> {
-        let mut statement = self.conn.prepare_cached(include_str!("sql/key_is_running.sql"))?;
+        let mut statement = self.conn.prepare_cached(
+            "SELECT 1 FROM outbox_claims WHERE queue = ?1 AND key_type = ?2 AND key_id = ?3",
+        )?;
         for (index, state) in self.states.iter_mut().enumerate() {
             let Key { aggregate_type, aggregate_id } = self.keys.get(index);
             state.running = statement.exists(params![self.policy.name, aggregate_type, aggregate_id])?;
@@ -567,7 +569,9 @@ fn select_unordered(
     let ready = || picked.iter().copied().filter(|seq| ready_seqs.contains(seq));
     let held = picked.is_empty()
         && conn
-            .prepare_cached(include_str!("sql/in_flight.sql"))?
+            .prepare_cached(
+                "SELECT EXISTS (SELECT 1 FROM outbox_claims WHERE queue = ?1 AND job_id IS NULL)",
+            )?
             .query_row([&policy.name], |row| row.get(0))?;
     Ok(SelectedRows {
         ready_range: ready().min().zip(ready().max()),

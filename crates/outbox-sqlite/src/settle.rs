@@ -37,7 +37,7 @@ pub(crate) fn settle(
     remaining: usize,
 ) -> Result<SettleOutcome, Error> {
     let claimed: Option<usize> = conn
-        .prepare_cached(include_str!("sql/claim_size.sql"))?
+        .prepare_cached("SELECT task_count FROM outbox_claims WHERE token = ?1")?
         .query_row([token], |row| row.get(0))
         .optional()?;
     let Some(claimed) = claimed else {
@@ -209,6 +209,7 @@ pub(crate) fn snooze_errors(conn: &Connection, ids: &[Uuid]) -> Result<HashMap<U
 
 /// Adds a failed attempt to the event's history.
 fn record_attempt(conn: &Connection, seq: i64, now: i64, error: &str) -> Result<(), Error> {
-    conn.prepare_cached(include_str!("sql/attempt_insert.sql"))?.execute(params![seq, now, error])?;
+    conn.prepare_cached("INSERT INTO outbox_tries (seq, at, error) VALUES (?1, ?2, ?3)")?
+        .execute(params![seq, now, error])?;
     Ok(())
 }

@@ -62,7 +62,8 @@ pub(crate) fn apply_next(
     let Some((_, change)) = next.first() else { return Ok(None) };
     let ids: Vec<Uuid> = next.iter().take_while(|(_, other)| other == change).map(|(id, _)| *id).collect();
     let changed = change_events(conn, change, &ids, Some(lease.no))?;
-    conn.prepare_cached(include_str!("../sql/action_advance.sql"))?.execute(params![lease.no, ids.len()])?;
+    conn.prepare_cached("UPDATE outbox_actions SET processed = processed + ?2 WHERE no = ?1")?
+        .execute(params![lease.no, ids.len()])?;
     conn.prepare_cached(include_str!("../sql/action_unselect.sql"))?.execute([lease.no])?;
     Ok(Some((ids.len() as u64, changed)))
 }
@@ -87,7 +88,10 @@ pub(crate) fn update(conn: &Connection, lease: ActionLease, update: &ActionUpdat
 
 /// Returns the events that an action has yet to change, each with its target queue.
 pub(crate) fn remaining(conn: &Connection, no: i64) -> Result<Vec<(Uuid, Option<String>)>, Error> {
-    query_all(conn, include_str!("../sql/action_remaining.sql"), [no], |row| {
-        Ok((rows::id(row, 0)?, rows::optional_text(row, 1)?))
-    })
+    query_all(
+        conn,
+        "SELECT id, target FROM outbox_action_selection WHERE action = ?1 ORDER BY ordinal",
+        [no],
+        |row| Ok((rows::id(row, 0)?, rows::optional_text(row, 1)?)),
+    )
 }

@@ -11,7 +11,8 @@ use crate::rows::{self, optional_date, query_all};
 
 /// Records a new action and returns its number.
 pub(crate) fn begin(conn: &Connection, actor: &str, operation: &str, filter: &str) -> Result<i64, Error> {
-    conn.prepare_cached(include_str!("../sql/action_begin.sql"))?.execute([actor, operation, filter])?;
+    conn.prepare_cached("INSERT INTO outbox_actions (who, what, filter) VALUES (?1, ?2, ?3)")?
+        .execute([actor, operation, filter])?;
     Ok(conn.last_insert_rowid())
 }
 
@@ -57,5 +58,8 @@ pub(crate) fn events_of(conn: &Connection, action: i64) -> Result<Vec<(Uuid, Str
 /// Marks an action as undone. Returns false if it does not exist or was already undone.
 pub(crate) fn mark_undone(conn: &Connection, action: i64) -> Result<bool, Error> {
     let now = rows::now(conn)?;
-    Ok(conn.prepare_cached(include_str!("../sql/action_undone.sql"))?.execute([action, now])? > 0)
+    Ok(conn
+        .prepare_cached("UPDATE outbox_actions SET undone_at = ?2 WHERE no = ?1 AND undone_at IS NULL")?
+        .execute([action, now])?
+        > 0)
 }

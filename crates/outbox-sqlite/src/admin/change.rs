@@ -51,10 +51,13 @@ pub(crate) fn change_events(
         let (delivered_at, receipt) =
             last_delivery.map(|last| (rows::timestamp(last.at), last.receipt)).unzip();
         let (sql, arguments): (&str, &[&dyn ToSql]) = match (change, state) {
-            (Change::Retry, EventState::Failed) => (include_str!("../sql/change_requeue.sql"), params![seq]),
-            (Change::RetryNow, EventState::Waiting) if is_in_backoff => {
-                (include_str!("../sql/change_retry_now.sql"), params![seq, now])
+            (Change::Retry, EventState::Failed) => {
+                ("UPDATE outbox_tasks SET status = 'PENDING' WHERE seq = ?1", params![seq])
             }
+            (Change::RetryNow, EventState::Waiting) if is_in_backoff => (
+                "UPDATE outbox_tasks SET available_at = ?2, updated_at = ?2 WHERE seq = ?1",
+                params![seq, now],
+            ),
             (Change::Replay, EventState::Delivered) => {
                 (include_str!("../sql/change_replay.sql"), params![seq, replay_id])
             }
@@ -75,7 +78,7 @@ pub(crate) fn change_events(
             }
             (Change::Copy, EventState::Delivered) => (include_str!("../sql/change_copy.sql"), params![seq]),
             (Change::Move { to }, EventState::Waiting | EventState::Failed) if *to != queue => {
-                (include_str!("../sql/change_move.sql"), params![seq, now, *to])
+                ("UPDATE outbox_tasks SET queue = ?3, updated_at = ?2 WHERE seq = ?1", params![seq, now, *to])
             }
             _ => continue,
         };
@@ -94,7 +97,8 @@ pub(crate) fn change_events(
         changed += 1;
     }
     if let Some(action) = action {
-        conn.prepare_cached(include_str!("../sql/action_count.sql"))?.execute(params![action, changed])?;
+        conn.prepare_cached("UPDATE outbox_actions SET events = events + ?2 WHERE no = ?1")?
+            .execute(params![action, changed])?;
     }
     Ok(changed)
 }

@@ -72,7 +72,9 @@ pub(crate) fn open_claims(conn: &Connection, overdue: Duration) -> Result<Vec<Op
 
 /// Returns the queues from which a running cancel prevents claims.
 pub(crate) fn held_queues(conn: &Connection) -> Result<Vec<String>, Error> {
-    query_all(conn, include_str!("../sql/held_queues.sql"), [rows::now(conn)?], |row| rows::text(row, 0))
+    query_all(conn, "SELECT queue FROM outbox_queues WHERE held_until > ?1", [rows::now(conn)?], |row| {
+        rows::text(row, 0)
+    })
 }
 
 /// Reads a number of milliseconds. A negative number becomes zero. It is read as a float, because SQLite

@@ -140,11 +140,18 @@ pub(crate) fn history(conn: &Connection, id: Uuid) -> Result<Option<EventHistory
     if history.claim.is_some() {
         history.run = job_stats::runs(conn, &history.event.queue, Some(id))?.pop().map(|(.., run)| run);
     }
-    history.tries = query_all(conn, include_str!("../sql/event_attempts.sql"), [history.event.seq], |row| {
-        Ok(EventTry { at: rows::date(row.get(0)?), error: rows::text(row, 1)? })
-    })?;
-    history.actions =
-        query_all(conn, include_str!("../sql/event_actions.sql"), [id.to_string()], |row| Ok(row.get(0)?))?;
+    history.tries = query_all(
+        conn,
+        "SELECT at, error FROM outbox_tries WHERE seq = ?1 ORDER BY at, rowid",
+        [history.event.seq],
+        |row| Ok(EventTry { at: rows::date(row.get(0)?), error: rows::text(row, 1)? }),
+    )?;
+    history.actions = query_all(
+        conn,
+        "SELECT action FROM outbox_action_events WHERE id = ?1 ORDER BY action",
+        [id.to_string()],
+        |row| Ok(row.get(0)?),
+    )?;
     history.deliveries = super::audit_log::deliveries(conn, id)?;
     Ok(Some(history))
 }

@@ -11,7 +11,7 @@ pub(crate) fn advance(conn: &Connection, advance: SeqAdvance) -> Result<(i64, i6
         conn.query_row(include_str!("../sql/sequence.sql"), [], |row| Ok((row.get(0)?, row.get(1)?)))?;
     let target = advance.target(counter, highest_seq)?;
     // The row does not exist before the first insert, and `sqlite_sequence` has no key for an upsert.
-    conn.execute(include_str!("../sql/sequence_delete.sql"), [])?;
-    conn.execute(include_str!("../sql/sequence_insert.sql"), [target])?;
+    conn.execute("DELETE FROM sqlite_sequence WHERE name = 'outbox_tasks'", [])?;
+    conn.execute("INSERT INTO sqlite_sequence (name, seq) VALUES ('outbox_tasks', ?1)", [target])?;
     Ok((counter, target))
 }

@@ -8,14 +8,19 @@ use crate::error::Error;
 use crate::{limits, rows};
 
 pub(crate) fn list(conn: &Connection) -> Result<Vec<JobQueue>, Error> {
-    rows::query_all(conn, include_str!("../sql/job_queues.sql"), [], |row| {
-        Ok(JobQueue::new(rows::text(row, 0)?, rows::text(row, 1)?))
-    })
+    rows::query_all(
+        conn,
+        "SELECT queue, job_policy FROM outbox_queues WHERE job_policy IS NOT NULL ORDER BY queue",
+        [],
+        |row| Ok(JobQueue::new(rows::text(row, 0)?, rows::text(row, 1)?)),
+    )
 }
 
 /// Returns the queue's policy as JSON, or `None` if it is not a job queue.
 pub(super) fn stored(conn: &Connection, queue: &str) -> Result<Option<String>, Error> {
-    Ok(conn.prepare_cached(include_str!("../sql/job_policy.sql"))?.query_row([queue], |row| row.get(0))?)
+    Ok(conn
+        .prepare_cached("SELECT (SELECT job_policy FROM outbox_queues WHERE queue = ?1)")?
+        .query_row([queue], |row| row.get(0))?)
 }
 
 pub(crate) fn replace(

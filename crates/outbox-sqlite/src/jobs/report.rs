@@ -61,7 +61,9 @@ fn record_one(
     let Some(mut claim) = found.pop() else {
         let is_repeated_ack = matches!(report, Report::Ack { .. })
             && conn
-                .prepare_cached(include_str!("../sql/job_is_acked.sql"))?
+                .prepare_cached(
+                    "SELECT 1 FROM outbox_tasks WHERE id = ?2 AND claim_token = -?1 AND status = 'PUBLISHED'",
+                )?
                 .exists(params![token.claim, id])?;
         return Ok(if is_repeated_ack { JobStatus::Ok } else { JobStatus::Lost }.into());
     };
@@ -73,9 +75,9 @@ fn record_one(
     }
     match report {
         Report::Heartbeat => {
-            conn.prepare_cached(include_str!("../sql/job_extend_claim.sql"))?
+            conn.prepare_cached("UPDATE outbox_claims SET lease_until = ?2 WHERE token = ?1")?
                 .execute([token.claim, claim.renewed_until])?;
-            conn.prepare_cached(include_str!("../sql/job_extend_row.sql"))?
+            conn.prepare_cached("UPDATE outbox_tasks SET available_at = ?2 WHERE seq = ?1")?
                 .execute([claim.seq, claim.renewed_until])?;
             return Ok(JobStatus::Ok.into());
         }
@@ -116,13 +118,14 @@ impl Ended {
             (Value::Object(self.receipts).to_string(), Value::from_iter(self.claims).to_string());
         conn.prepare_cached(include_str!("../sql/jobs_ack.sql"))?.execute(params![receipts, now])?;
         conn.prepare_cached(include_str!("../sql/jobs_unblock_keys.sql"))?.execute([&claims])?;
-        conn.prepare_cached(include_str!("../sql/jobs_delete_claims.sql"))?.execute([&claims])?;
+        conn.prepare_cached("DELETE FROM outbox_claims WHERE token IN (SELECT value FROM json_each(?1))")?
+            .execute([&claims])?;
         Ok(())
     }
 }
 
 pub(crate) fn has_sql_acks(conn: &Connection, queue: &str) -> Result<bool, Error> {
-    Ok(conn.prepare_cached(include_str!("../sql/jobs_any_acked.sql"))?.exists([queue])?)
+    Ok(conn.prepare_cached("SELECT 1 FROM outbox_acked WHERE queue = ?1")?.exists([queue])?)
 }
 
 pub(crate) fn take_sql_acks(conn: &Connection, queue: &str, limit: u32) -> Result<Vec<FinishedJob>, Error> {

@@ -1,1 +1,0 @@
-INSERT INTO outbox_actions (who, what, filter) VALUES (?1, ?2, ?3)

@@ -1,1 +1,0 @@
-INSERT INTO outbox_tries (seq, at, error) VALUES (?1, ?2, ?3)

@@ -1,1 +1,0 @@
-UPDATE outbox_tasks SET status = 'PENDING' WHERE seq = ?1

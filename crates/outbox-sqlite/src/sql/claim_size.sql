@@ -1,1 +1,0 @@
-SELECT task_count FROM outbox_claims WHERE token = ?1

@@ -1,1 +1,0 @@
-SELECT queue FROM outbox_queues WHERE held_until > ?1

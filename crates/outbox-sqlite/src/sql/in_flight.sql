@@ -1,1 +1,0 @@
-SELECT EXISTS (SELECT 1 FROM outbox_claims WHERE queue = ?1 AND job_id IS NULL)

@@ -1,1 +1,0 @@
-UPDATE outbox_tasks SET available_at = ?2 WHERE seq = ?1

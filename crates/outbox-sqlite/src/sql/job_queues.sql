@@ -1,1 +1,0 @@
-SELECT queue, job_policy FROM outbox_queues WHERE job_policy IS NOT NULL ORDER BY queue

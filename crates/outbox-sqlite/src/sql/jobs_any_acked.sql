@@ -1,1 +1,0 @@
-SELECT 1 FROM outbox_acked WHERE queue = ?1

@@ -1,1 +1,0 @@
-DELETE FROM outbox_limits WHERE queue = ?1

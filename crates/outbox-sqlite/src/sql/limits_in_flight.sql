@@ -1,1 +1,0 @@
-SELECT coalesce(sum(task_count), 0) FROM outbox_claims WHERE queue = ?1
