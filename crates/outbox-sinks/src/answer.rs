@@ -1,6 +1,6 @@
 //! The result types of [`Sink::publish`](crate::Sink::publish), and their conversions to and from [`Report`].
 //!
-//! They exist for backward compatibility. The relay and the classifier use only [`Report`].
+//! They are the simple way to write a sink. The relay and the classifier use only [`Report`].
 
 use std::time::Duration;
 
@@ -82,7 +82,7 @@ impl Answer {
         Self::Refused(Refusal { cause, error: error.into(), retry_after: None, silent: false })
     }
 
-    /// Creates the result for a send that timed out. Use [`crate::batch::silence_cause`] to choose the cause.
+    /// Creates the result for a send that timed out. Pass [`Cause::Sink`]; the relay then determines the cause.
     #[must_use]
     pub fn silence(cause: Cause) -> Self {
         Self::Refused(Refusal::silence(cause))

@@ -46,10 +46,8 @@ pub trait Sink: Send + Sync {
     ///   could reorder them, keep at most one message per key in flight.
     /// * If a message is not acknowledged, leave later messages with the same key [`Answer::Unsent`] where
     ///   possible.
-    /// * Report a timeout as [`Cause::Unclear`] if a later send to the same destination or partition was
-    ///   acknowledged. Otherwise report it as [`Cause::Sink`].
+    /// * Report a timeout with [`Answer::silence`] and [`Cause::Sink`]. The relay determines the cause itself.
     ///
-    /// [`Cause::Unclear`]: crate::Cause::Unclear
     /// [`Cause::Sink`]: crate::Cause::Sink
     async fn publish(&self, batch: &[Message<'_>], deadline: Instant) -> Vec<Answer>;
 
@@ -57,7 +55,8 @@ pub trait Sink: Send + Sync {
     ///
     /// This is the method that the relay calls. The deadline and ordering rules of [`Sink::publish`] apply.
     /// Implementations should record each accepted message in `progress` while others are still in flight.
-    /// The default implementation converts the result of [`Sink::publish`].
+    /// The default implementation converts the result of [`Sink::publish`]. Override it to report an
+    /// [`ErrorKind`](crate::ErrorKind) that an [`Answer`] cannot express, such as `Throttled`.
     async fn deliver(&self, batch: &[Message<'_>], progress: &Progress) -> Vec<Report> {
         let sent = Instant::now();
         let answers = self.publish(batch, progress.deadline()).await;

@@ -27,28 +27,28 @@ fn small() -> ModelConfig {
 }
 
 #[test]
-fn one_relay() {
+fn invariants_hold_with_one_relay() {
     assert_holds(&small());
 }
 
 #[test]
-fn one_relay_where_failed_rows_block() {
+fn invariants_hold_with_one_relay_where_failed_rows_block() {
     assert_holds(&ModelConfig { block: true, ..small() });
 }
 
 #[test]
-fn two_relays() {
+fn invariants_hold_with_two_relays() {
     assert_holds(&ModelConfig { rows: 2, relays: 2, ..small() });
     assert_holds(&ModelConfig { rows: 2, relays: 2, block: true, ..small() });
 }
 
 #[test]
-fn two_relays_and_writers_in_any_order() {
+fn invariants_hold_with_two_relays_and_writers_in_any_order() {
     assert_holds(&ModelConfig { rows: 2, serial: false, relays: 2, ..small() });
 }
 
 #[test]
-fn one_relay_with_applications_that_lock_rows() {
+fn invariants_hold_with_one_relay_with_applications_that_lock_rows() {
     assert_holds(&ModelConfig { locks: true, ..small() });
     assert_holds(&ModelConfig { locks: true, block: true, ..small() });
 }
