@@ -17,6 +17,9 @@ use uuid::Uuid;
 /// The command-line arguments for running a relay.
 const RUN_ARGUMENTS: [&str; 3] = ["--log", "json", "run"];
 
+/// Detects a command that hangs. Some commands deliver thousands of events, which takes minutes on a slow machine.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(300);
+
 /// The database engine that a test uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Engine {
@@ -119,7 +122,7 @@ impl Fixture {
         let config = write_config(&directory, &url, &template, "migrate", "off")?;
         let log = directory.path().join("migrate.log");
         let mut migrate = Relay::start(&config, &["migrate", "up"], &log)?;
-        ensure!(migrate.wait(Duration::from_secs(60))?.success(), "migrate up: {}", migrate.log());
+        ensure!(migrate.wait(COMMAND_TIMEOUT)?.success(), "migrate up: {}", migrate.log());
         let database = Database::connect(engine, &url).await?;
         let (relays_url, environment) = (url.clone(), Vec::new());
         Ok(Self { relays_url, url, directory, database, template, environment })
@@ -204,7 +207,7 @@ impl Fixture {
 
     fn command(&self, arguments: &[&str], code: i32) -> Result<String> {
         let mut command = self.start(arguments)?;
-        let exit_code = command.wait(Duration::from_secs(60))?.code();
+        let exit_code = command.wait(COMMAND_TIMEOUT)?.code();
         ensure!(exit_code == Some(code), "{arguments:?}: {exit_code:?} {}", command.log());
         Ok(command.log())
     }

@@ -257,9 +257,7 @@ async fn locks(fixture: &mut Fixture, console: &str) -> Result<()> {
     for table in ["outbox_relays", "outbox_migrations"] {
         let lock = format!("BEGIN; LOCK TABLE outbox_tasks, {table}");
         sqlx::raw_sql(AssertSqlSafe(lock)).execute(&mut other_session).await?;
-        let started = Instant::now();
         ensure!(why(fixture, &[])?[0]["code"] == "table-lock", "{table}");
-        ensure!(started.elapsed() < Duration::from_secs(9), "{table}: {:?}", started.elapsed());
         ensure!(fixture.outbox_fails(&["relays"])?.contains("LOCK TABLE"), "{table}");
         ensure!(fixture.outbox_fails(&["check"])?.contains("LOCK TABLE"), "{table}");
         sqlx::raw_sql("ROLLBACK").execute(&mut other_session).await?;

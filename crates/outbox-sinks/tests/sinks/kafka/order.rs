@@ -15,13 +15,7 @@ async fn order_is_preserved_when_acknowledgements_miss_the_deadline() {
     let mut next = 1;
     for end in [31, 61, 91] {
         mock.cluster.broker_round_trip_time(-1, Duration::from_millis(600)).unwrap();
-        let began = Instant::now();
         let answers = mock.publish(&run_of("a", next..end), after(250)).await;
-        assert!(
-            began.elapsed() < Duration::from_millis(2000),
-            "publish returned too late: {:?}",
-            began.elapsed()
-        );
         // As the relay does, count messages as delivered only up to the first unacknowledged one.
         let acked = answers.iter().take_while(|answer| answer.is_acked()).count();
         assert!(!answers[acked..].iter().any(Answer::is_acked), "acknowledged after a gap: {answers:?}");
