@@ -20,6 +20,8 @@ install_quick_packages() {
   command -v sqlite3 >/dev/null || missing+=(sqlite3)
   command -v zsh >/dev/null || missing+=(zsh)
   command -v fish >/dev/null || missing+=(fish)
+  command -v pkg-config >/dev/null || missing+=(pkg-config)
+  pkg-config --exists openssl 2>/dev/null || missing+=(libssl-dev)
   command -v openssl >/dev/null || missing+=(openssl)
   apt_install "${missing[@]}"
 }
@@ -36,7 +38,6 @@ install_other_packages() {
     for program in buildah debootstrap jq; do command -v $program >/dev/null || missing+=("$program"); done
     # Kafka's login by Kerberos, and a realm to log in to.
     [ -e /usr/include/sasl/sasl.h ] || missing+=(libsasl2-dev)
-    command -v pkg-config >/dev/null || missing+=(pkg-config)
     compgen -G '/usr/lib/*/sasl2/libgssapiv2.so' >/dev/null || missing+=(libsasl2-modules-gssapi-mit)
     command -v krb5kdc >/dev/null || missing+=(krb5-kdc)
     command -v kadmin.local >/dev/null || missing+=(krb5-admin-server)
