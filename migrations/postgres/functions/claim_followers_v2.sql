@@ -1,85 +1,103 @@
--- The walk over the followers of unblocked keys, for a claim, which holds the queue's lock: those that may be claimed, up to
--- p_followers of a key and p_share in all, and of each key whether one of it is in flight (busy) and whether others wait. Ends
--- the blocks behind which nothing is left. Skips keys whose followers start beyond the seq p_horizon, and keys with a
--- running job.
+-- Internal. Walks over the unblocked keys and finds their claimable followers, up to p_followers per key and p_share in total.
+-- It skips keys with a running job, and keys whose followers start beyond the seq p_horizon. The caller is a claim, which
+-- holds the queue lock. p_limit is its batch size.
+--
+-- A key's followers end at its next blocking event: a retried row or, with p_failed_blocks, a dead letter. When a key has no
+-- followers left, that event blocks it again. Without such an event, its block is deleted.
 create or replace function {schema}.outbox_claim_followers_v2(
     p_queue text, p_block_from bigint, p_failed_blocks boolean, p_limit int, p_followers int, p_share int, p_horizon bigint,
-    out followers tid[], out key_types text[], out key_ids text[], out key_busy boolean[], out key_waits boolean[],
-    out more boolean, out cleared boolean, out changed boolean)
+    out followers tid[],
+    out key_types text[],    -- The four key_* arrays have one element for each visited key that stays unblocked.
+    out key_ids text[],
+    out key_busy boolean[],  -- Whether the key has a row in flight.
+    out key_waits boolean[], -- Whether the key has followers that are not in flight.
+    out more boolean,        -- Whether a limit was reached, so that there may be more followers.
+    out cleared boolean,     -- Whether a block was deleted, or a key was blocked again.
+    out changed boolean)     -- Whether a block's follow_from and number have advanced.
   language plpgsql
 as $outbox$
-declare v_walk record;
+declare
+  v_key record;
 begin
   followers := '{}'; key_types := '{}'; key_ids := '{}'; key_busy := '{}'; key_waits := '{}';
   more := false; cleared := false; changed := false;
-  for v_walk in
-    with key as materialized (
-      select no, aggregate_type a, aggregate_id i, follow_from, (
-        select seq from {schema}.outbox_tasks t where p_failed_blocks and queue = p_queue and failed_at is not null
-          and aggregate_type = b.aggregate_type and aggregate_id = b.aggregate_id and seq >= b.follow_from
-        order by seq limit 1) failed,
+  for v_key in
+    with unblocked as materialized (
+      select no, aggregate_type as key_type, aggregate_id as key_id, follow_from,
+        (select seq from {schema}.outbox_tasks
+          where p_failed_blocks and queue = p_queue and failed_at is not null
+            and aggregate_type = block.aggregate_type and aggregate_id = block.aggregate_id and seq >= block.follow_from
+          order by seq limit 1) as dead_letter_seq,
         -- One row is enough to see that a key is in flight. Its other rows must not use up the share of the other keys.
         case when p_followers > 1 and (
           select status = 'PROCESSING' from {schema}.outbox_tasks
-          where queue = p_queue and aggregate_type = b.aggregate_type and aggregate_id = b.aggregate_id and seq >= b.follow_from
-            and settled_at is null and available_at is not null and (available_at = 'infinity' or last_error is not null)
-          order by seq limit 1) then 1 else p_followers end wanted
-      from {schema}.outbox_blocked_keys b
+          where queue = p_queue and aggregate_type = block.aggregate_type and aggregate_id = block.aggregate_id
+            and seq >= block.follow_from and settled_at is null and available_at is not null
+            and (available_at = 'infinity' or last_error is not null)
+          order by seq limit 1) then 1 else p_followers end as rows_to_read
+      from {schema}.outbox_blocked_keys block
       where queue = p_queue and no >= p_block_from and released and follow_from <= p_horizon
         and (select token from {schema}.outbox_claims
-          where queue = p_queue and key_type = b.aggregate_type
-            and key_id = b.aggregate_id and claimed_at >= b.since limit 1) is null
+          where queue = p_queue and key_type = block.aggregate_type and key_id = block.aggregate_id
+            and claimed_at >= block.since limit 1) is null
       order by no limit p_share),
-    walk as (
-      select key.*, x.*, coalesce(
-        least(min(seq) filter (where retried) over (partition by no), failed), 9223372036854775807) head
-      from key left join lateral (
-        -- a delayed row (a time, no error) holds nothing back: passed over
-        select ctid cc, seq, status, isfinite(available_at) retried from {schema}.outbox_tasks
-        where queue = p_queue and aggregate_type = key.a and aggregate_id = key.i and seq >= key.follow_from
+    key_rows as (
+      select unblocked.*, waiting.*, coalesce(
+        least(min(seq) filter (where is_retried) over (partition by no), dead_letter_seq), 9223372036854775807) as blocking_seq
+      from unblocked left join lateral (
+        -- Delayed rows, which have a time but no error, are not part of their key's order.
+        select ctid as row_location, seq, status, isfinite(available_at) as is_retried from {schema}.outbox_tasks
+        where queue = p_queue and aggregate_type = key_type and aggregate_id = key_id and seq >= follow_from
           and settled_at is null and available_at is not null and (available_at = 'infinity' or last_error is not null)
-        order by seq limit key.wanted) x on true
-      limit 2 * p_share) -- keys that this leaves unread count as busy below
-    select no, a, i, follow_from, nullif(head, 9223372036854775807) head,
-      min(seq) filter (where seq < head) first_follower,
-      array_agg(cc order by seq) filter (where seq < head) followers,
-      -- If the walk was cut off, search from the key's end, which avoids reading all its rows in flight.
-      coalesce(bool_or(status = 'PENDING' and not retried), false) or count(*) = wanted and (
+        order by seq limit rows_to_read) waiting on true
+      limit 2 * p_share) -- The scan claims nothing from the keys that this limit cuts off.
+    select no, key_type, key_id, follow_from, nullif(blocking_seq, 9223372036854775807) as blocking_seq,
+      min(seq) filter (where seq < blocking_seq) as first_follower_seq,
+      array_agg(row_location order by seq) filter (where seq < blocking_seq) as follower_rows,
+      -- If the key has more rows than were read, search from its end, which avoids reading all its rows in flight.
+      coalesce(bool_or(status = 'PENDING' and not is_retried), false) or count(*) = rows_to_read and (
         select seq from {schema}.outbox_tasks
-        where queue = p_queue and aggregate_type = walk.a and aggregate_id = walk.i and seq >= walk.follow_from
+        where queue = p_queue and aggregate_type = key_type and aggregate_id = key_id and seq >= follow_from
           and settled_at is null and available_at is not null and available_at = 'infinity' and status = 'PENDING'
-        order by seq desc limit 1) is not null waits,
-      -- A head in flight keeps its key busy and becomes the hold only when it is back: its claim may have been told
-      -- that there is no block, and would then publish the row without releasing it.
-      coalesce(bool_or(status = 'PROCESSING' and seq <= head), false) busy
-    from walk group by no, a, i, follow_from, wanted, head order by no
+        order by seq desc limit 1) is not null as has_waiting_followers,
+      -- A blocking event in flight must not block its key again yet. Its claim may not have marked it with event_is_hold,
+      -- and would then settle it without unblocking the key.
+      coalesce(bool_or(status = 'PROCESSING' and seq <= blocking_seq), false) as is_in_flight
+    from key_rows group by no, key_type, key_id, follow_from, rows_to_read, key_rows.blocking_seq order by no
   loop
-    if not v_walk.busy and v_walk.first_follower is null then
-      if v_walk.head is null then
+    if not v_key.is_in_flight and v_key.first_follower_seq is null then
+      if v_key.blocking_seq is null then
         delete from {schema}.outbox_blocked_keys
-        where queue = p_queue and aggregate_type = v_walk.a and aggregate_id = v_walk.i and no = v_walk.no;
+        where queue = p_queue and aggregate_type = v_key.key_type and aggregate_id = v_key.key_id and no = v_key.no;
       else
-        update {schema}.outbox_blocked_keys set hold_after = v_walk.head, follow_from = v_walk.head, released = false,
-          reason = coalesce(
-            (select last_error from {schema}.outbox_tasks where queue = p_queue and aggregate_type = v_walk.a
-              and aggregate_id = v_walk.i and seq = v_walk.head and failed_at is not null limit 1),
-            (select last_error from {schema}.outbox_tasks where queue = p_queue and aggregate_type = v_walk.a
-              and aggregate_id = v_walk.i and seq = v_walk.head and settled_at is null and available_at is not null limit 1))
-        where queue = p_queue and aggregate_type = v_walk.a and aggregate_id = v_walk.i and no = v_walk.no;
+        update {schema}.outbox_blocked_keys
+        set hold_after = v_key.blocking_seq, follow_from = v_key.blocking_seq, released = false, reason = coalesce(
+          (select last_error from {schema}.outbox_tasks
+            where queue = p_queue and aggregate_type = v_key.key_type and aggregate_id = v_key.key_id
+              and seq = v_key.blocking_seq and failed_at is not null limit 1),
+          (select last_error from {schema}.outbox_tasks
+            where queue = p_queue and aggregate_type = v_key.key_type and aggregate_id = v_key.key_id
+              and seq = v_key.blocking_seq and settled_at is null and available_at is not null limit 1))
+        where queue = p_queue and aggregate_type = v_key.key_type and aggregate_id = v_key.key_id and no = v_key.no;
       end if;
       cleared := true;
       continue;
     end if;
-    key_types := key_types || v_walk.a; key_ids := key_ids || v_walk.i; key_busy := key_busy || v_walk.busy;
-    key_waits := key_waits || (not v_walk.busy or v_walk.waits);
-    continue when v_walk.busy;
-    followers := followers || v_walk.followers[1 : p_share - cardinality(followers)];
-    more := more or cardinality(v_walk.followers) = p_followers or cardinality(followers) = p_share;
-    -- Not every time: each version of this row costs its readers while an old snapshot is open. The new number moves
-    -- the key to the back, so that keys whose backlog never ends cannot hide the others.
-    if v_walk.first_follower - v_walk.follow_from >= p_limit then
-      update {schema}.outbox_blocked_keys set follow_from = v_walk.first_follower, no = default
-      where queue = p_queue and aggregate_type = v_walk.a and aggregate_id = v_walk.i and no = v_walk.no;
+
+    key_types := key_types || v_key.key_type;
+    key_ids := key_ids || v_key.key_id;
+    key_busy := key_busy || v_key.is_in_flight;
+    key_waits := key_waits || (not v_key.is_in_flight or v_key.has_waiting_followers);
+    continue when v_key.is_in_flight;
+
+    followers := followers || v_key.follower_rows[1 : p_share - cardinality(followers)];
+    more := more or cardinality(v_key.follower_rows) = p_followers or cardinality(followers) = p_share;
+    -- Advance follow_from past the delivered followers, but only once per batch size, because every version of the block
+    -- slows its readers down while an old snapshot is open. The new number moves the key to the back, so that keys whose
+    -- backlog never ends cannot hide the others.
+    if v_key.first_follower_seq - v_key.follow_from >= p_limit then
+      update {schema}.outbox_blocked_keys set follow_from = v_key.first_follower_seq, no = default
+      where queue = p_queue and aggregate_type = v_key.key_type and aggregate_id = v_key.key_id and no = v_key.no;
       changed := true;
     end if;
   end loop;

@@ -1,27 +1,34 @@
--- Lets rows wait behind the blocking events of their keys, for a claim, which holds the queue's lock. p_below are those of them
--- that lie below the place where the walk over their key has arrived. Returns how many: fewer where another transaction has some
--- of them (p_touched).
+-- Internal. Parks the rows in p_park, so that later scans skip them. The caller is a claim, which holds the queue lock.
+-- p_below lists those of the rows that come before their block's follow_from, or not after its hold_after. p_touched is true
+-- if another transaction may have locked some of the rows, which are then skipped. Returns the number of parked rows.
 create or replace function {schema}.outbox_claim_park_v1(p_queue text, p_park tid[], p_below tid[], p_touched boolean)
   returns int language plpgsql
 as $outbox$
-declare v_wanted int := cardinality(p_park); v_n int;
+declare
+  v_wanted_count int := cardinality(p_park);
+  v_parked_count int;
 begin
-  -- They committed late, or a manual change parked a later row first. No parked row may lie at or below hold_after.
-  -- A row that precedes its key's running job releases the block. The job's claim still makes the key wait.
+  -- These rows committed late, or a manual change parked a later row first. Move their blocks back, because the walk would
+  -- not find them, and because no parked row may lie at or below hold_after. A row that precedes its key's running job
+  -- releases the block. The job's claim still makes the key wait.
   if p_below is not null then
-    update {schema}.outbox_blocked_keys b set follow_from = x.seq, hold_after = least(hold_after, x.seq - 1),
-      released = released or x.seq <= hold_after
-    from (select aggregate_type a, aggregate_id i, min(seq) seq from {schema}.outbox_tasks
-      where ctid = any(p_below) group by 1, 2) x
-    where b.queue = p_queue and b.aggregate_type = x.a and b.aggregate_id = x.i and x.seq <= b.follow_from;
+    update {schema}.outbox_blocked_keys block
+    set follow_from = first_seq, hold_after = least(hold_after, first_seq - 1), released = released or first_seq <= hold_after
+    from (
+      select aggregate_type as key_type, aggregate_id as key_id, min(seq) as first_seq
+      from {schema}.outbox_tasks where ctid = any(p_below) group by key_type, key_id) early
+    where block.queue = p_queue and block.aggregate_type = key_type and block.aggregate_id = key_id
+      and first_seq <= block.follow_from;
   end if;
+
   if p_touched then p_park := {schema}.outbox_claim_unlocked_v1(p_queue, p_park); end if;
   update {schema}.outbox_tasks set available_at = 'infinity', updated_at = now()
   where ctid = any(p_park) and status = 'PENDING' and queue = p_queue;
-  get diagnostics v_n = row_count;
-  if v_n < v_wanted and not p_touched then
-    -- One was changed since the scan, and rows behind it are parked now.
-    raise exception 'rows changed during the claim: could park only % of % rows', v_n, v_wanted using errcode = '40001';
+  get diagnostics v_parked_count = row_count;
+  if v_parked_count < v_wanted_count and not p_touched then
+    -- A row was updated since the scan. Roll back, because later rows of its key must not be parked without it.
+    raise exception 'rows changed during the claim: could park only % of % rows', v_parked_count, v_wanted_count
+      using errcode = '40001';
   end if;
-  return v_n;
+  return v_parked_count;
 end $outbox$;

@@ -1,24 +1,30 @@
--- Locks rows that another transaction has touched, and returns those that may be claimed or parked. It does not wait: where
--- the other one still has a row, its key is left out from there on, as a later row must not go, nor be parked, without it.
--- NULL when a row is not in its place any more: it was changed meanwhile, and whose key it is cannot be told.
+-- Internal. Locks p_rows without waiting, and returns those that may be claimed or parked. A row that another transaction has
+-- locked is left out, and so are the later rows of its key, which must not be claimed or parked without it. Returns NULL if
+-- no row is left. It also returns NULL if a row was updated since the scan, because its old ctid no longer reveals its key.
 create or replace function {schema}.outbox_claim_unlocked_v1(p_queue text, p_rows tid[]) returns tid[] language plpgsql
 as $outbox$
-declare v_rows tid[]; v_n int;
+declare
+  v_locked_count int;
+  v_usable_rows tid[];
 begin
   perform from {schema}.outbox_tasks
   where ctid = any(p_rows) and status = 'PENDING' and queue = p_queue for update skip locked;
-  get diagnostics v_n = row_count;
-  if v_n = cardinality(p_rows) then return p_rows; end if;
+  get diagnostics v_locked_count = row_count;
+  if v_locked_count = cardinality(p_rows) then return p_rows; end if;
+
   with locked as materialized (
-    select ctid cc from {schema}.outbox_tasks
+    select ctid as row_location from {schema}.outbox_tasks
     where ctid = any(p_rows) and status = 'PENDING' and queue = p_queue for update skip locked),
   wanted as materialized (
-    select ctid cc, seq, aggregate_type a, aggregate_id i from {schema}.outbox_tasks
+    select ctid as row_location, seq, aggregate_type as key_type, aggregate_id as key_id from {schema}.outbox_tasks
     where ctid = any(p_rows) and status = 'PENDING' and queue = p_queue),
-  taken as materialized (select a, i, min(seq) seq from wanted where cc not in (select cc from locked) group by a, i)
-  select array_agg(cc) filter (where not exists (
-    select from taken where taken.a = wanted.a and taken.i = wanted.i and taken.seq <= wanted.seq))
-  into v_rows
+  skipped as materialized (
+    select key_type, key_id, min(seq) as first_seq from wanted
+    where row_location not in (select row_location from locked) group by key_type, key_id)
+  select array_agg(row_location) filter (where not exists (
+    select from skipped
+    where skipped.key_type = wanted.key_type and skipped.key_id = wanted.key_id and skipped.first_seq <= wanted.seq))
+  into v_usable_rows
   from wanted having count(*) = cardinality(p_rows);
-  return v_rows;
+  return v_usable_rows;
 end $outbox$;

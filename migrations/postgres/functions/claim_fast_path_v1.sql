@@ -1,0 +1,61 @@
+-- Internal. Stage 4 of outbox_claim_v2 for the common case: a queue without blocks, due rows or suspected poison messages.
+-- It takes about half as long as outbox_claim_general_path_v1, and changes nothing. It returns NULL if the general path is
+-- needed. Otherwise it returns a selection as outbox_claim_scan_v1 does, but without is_stale and the fields for jobs.
+create or replace function {schema}.outbox_claim_fast_path_v1(
+    p_queue text, p_plan record, p_from bigint, p_due_from timestamptz, p_watch_from bigint[], p_watch_due_from timestamptz[])
+  returns record language plpgsql
+as $outbox$
+declare
+  v_scan_from bigint := p_from;
+  v_scan_due_from timestamptz := p_due_from;
+  v_selection record;
+begin
+  -- Start where any watched transaction may have rows, whether or not it has ended. That is correct for every snapshot,
+  -- but too slow if a transaction has been open for long.
+  for v_index in 1 .. cardinality(p_watch_from) loop
+    v_scan_from := least(v_scan_from, p_watch_from[v_index]);
+    v_scan_due_from := least(v_scan_due_from, p_watch_due_from[v_index]);
+  end loop;
+  if p_from - v_scan_from > 4 * p_plan.batch_size then return null; end if;
+
+  -- EXISTS would drop the ORDER BY, and could then read all parked rows through the index outbox_parked.
+  with due as materialized (
+    select (select seq from {schema}.outbox_tasks
+      where queue = p_queue and settled_at is null and available_at < 'infinity'
+        and available_at >= v_scan_due_from and available_at <= now()
+      order by available_at, seq limit 1) is null as nothing_is_due),
+  ready as materialized (
+    select ctid as row_location, seq, aggregate_type as key_type, aggregate_id as key_id, status = 'PENDING' as is_pending,
+      lost_count, xmax <> 0 as may_be_locked, {schema}.outbox_payload_size_v1(payload, payload_bytes) as payload_size
+    from {schema}.outbox_tasks
+    where queue = p_queue and seq >= v_scan_from and settled_at is null and available_at is null
+      and (select nothing_is_due from due)
+    order by seq limit p_plan.fast_window_rows),
+  scanned as (
+    select count(*) as ready_count, count(*) filter (where is_pending) as pending_count, min(seq) as first_scanned_seq
+    from ready),
+  selected as (
+    select array_agg(row_location) as batch, count(*) as batch_count, min(seq) as first_ready_seq, max(seq) as last_ready_seq,
+      bool_or(may_be_locked) as may_be_locked,
+      coalesce(max(lost_count) <= 0 and sum(payload_size) <= p_plan.max_bytes, true) as batch_fits
+    from (
+      select row_location, seq, may_be_locked, lost_count, payload_size from ready
+      where is_pending and (key_type, key_id) not in (select key_type, key_id from ready where not is_pending)
+      order by seq limit least(p_plan.max_rows, p_plan.batch_size)) claimable)
+  select batch, first_ready_seq, last_ready_seq, null::bigint[] as blocking_seqs, may_be_locked,
+    pg_current_snapshot() as scan_snapshot, v_scan_from as scan_from, v_scan_due_from as scan_due_from,
+    first_scanned_seq as next_from,
+    case when p_plan.skips_distant_due and ready_count >= p_plan.window_rows then v_scan_due_from else now() end as next_due_from,
+    greatest(ready_count - pending_count, batch_count) as held_rows,
+    0::bigint as missed_count,
+    case when batch_count = p_plan.max_rows then pending_count else batch_count end as claimable_count,
+    ready_count >= p_plan.window_rows as has_more,
+    false as should_retry,
+    ready_count > pending_count as has_waiting_keys
+  into v_selection
+  from due, scanned, selected
+  where nothing_is_due and batch_fits and case
+    when p_plan.spreads then ready_count < p_plan.fast_window_rows and batch_count <= p_plan.max_key_rows
+    else ready_count < p_plan.fast_window_rows or batch_count >= p_plan.min_claimable end;
+  return v_selection;
+end $outbox$;

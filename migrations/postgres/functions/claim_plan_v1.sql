@@ -1,0 +1,83 @@
+-- Internal. Stage 2 of outbox_claim_v2: computes the limits of the first scan. The later stages receive the result as p_plan.
+--
+-- There are three kinds of claim:
+-- * A regular batch takes any number of rows per key.
+-- * A batch that spreads over keys takes at most max_key_rows per key, because its sink sends the events of one key slowly.
+--   It parks the backlog of busy keys if that backlog hides other keys.
+-- * A claim of jobs takes one row per key, and none for a key with a running job.
+create or replace function {schema}.outbox_claim_plan_v1(
+    p_token bigint, p_window int,
+    inout is_jobs boolean,
+    inout is_full_scan boolean,
+    inout batch_size int,          -- The scan limits derive from this size, even if max_rows is lower.
+    inout max_rows int,
+    inout max_key_rows int,
+    inout max_bytes bigint,
+    out spreads boolean,
+    out turn text,                 -- The kind of row that gets the first half of the batch: due, follower or ready.
+    out skips_distant_due boolean, -- Whether the scan leaves out due rows whose seq is beyond the window of ready rows.
+    out window_rows int,
+    out max_window_rows int,
+    out min_claimable int,         -- The window grows if the scan finds fewer claimable rows than this.
+    out max_parked int,            -- The maximum number of rows to park.
+    out max_loaded_blocks int,     -- With more blocks than this, the scan looks each key up in the index.
+    out total_followers int,       -- The maximum number of followers to read for all keys together.
+    out key_followers int,         -- The same for one key.
+    out max_key_followers int,     -- The value of key_followers once the window has grown.
+    out may_defer_followers boolean,
+    out allows_fast_path boolean,
+    out fast_window_rows int)
+  language plpgsql immutable
+as $outbox$
+begin
+  spreads := max_key_rows < batch_size;
+  -- The caller advances the turn after each claim, so that even claims of one row starve no kind of row.
+  turn := case p_token % 3 when 0 then 'due' when 1 then 'follower' else 'ready' end;
+  -- Distant due rows cannot be claimed yet, and could fill the window. Skipping them takes time, so it is done only in
+  -- the turn of due rows.
+  skips_distant_due := turn = 'due' and not is_full_scan;
+  -- A quarter of the batch is enough. With half, a key that owns every second row would keep making the window grow, and
+  -- rows that cannot be parked yet would pile up in it.
+  min_claimable := (max_rows + 3) / 4;
+
+  if is_jobs then
+    -- The scan limits must not shrink to nothing when a worker wants a single job.
+    batch_size := greatest(batch_size, 16);
+    window_rows := batch_size;
+    max_window_rows := greatest(batch_size, 2048);
+    min_claimable := greatest(min_claimable, least(max_rows, 16), 8);
+    max_parked := 2 * max_window_rows;
+    -- Every running job with a key has a block, so a job queue usually has more blocks than a claim has candidates.
+    max_loaded_blocks := 0;
+    total_followers := batch_size;
+    key_followers := 1;
+    max_key_followers := 1;
+    may_defer_followers := false;
+    allows_fast_path := false;
+    return;
+  end if;
+
+  max_window_rows := 64 * batch_size;
+  window_rows := least(greatest(p_window, batch_size), max_window_rows);
+  max_parked := batch_size;
+  max_loaded_blocks := 2000;
+  if spreads then
+    total_followers := greatest(batch_size / 2, max_rows, 1);
+    key_followers := max_key_rows;
+    max_key_followers := max_key_rows;
+    may_defer_followers := false;
+    -- The fast path cannot limit the rows per key, so it is only worth trying on a nearly empty queue.
+    fast_window_rows := least(batch_size + 1, 64);
+    allows_fast_path := not is_full_scan and p_window <= batch_size + fast_window_rows;
+  else
+    -- One key with a large backlog leaves most of the batch to the others. Many keys that were unblocked together still
+    -- catch up quickly.
+    total_followers := greatest(batch_size / 2, 1);
+    key_followers := greatest(batch_size / 16, 1);
+    max_key_followers := batch_size;
+    -- A window of two batches means that the previous claim was full, so the queue is busy without its followers.
+    may_defer_followers := turn <> 'follower' and p_window >= 2 * batch_size;
+    fast_window_rows := window_rows;
+    allows_fast_path := not is_full_scan;
+  end if;
+end $outbox$;

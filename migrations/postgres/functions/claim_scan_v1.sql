@@ -1,0 +1,183 @@
+-- Internal. The second step of outbox_claim_general_path_v1: reads the candidates, and decides which of them to claim and
+-- which to park. It changes nothing. p_walk is the result of outbox_claim_walk_v1.
+--
+-- The result is a selection. Its other fields serve the general path, and outbox_claim_v2 reads these:
+--   batch                            The rows to claim, or NULL.
+--   first_ready_seq, last_ready_seq  The range of the batch's ready rows, by which the sweep finds them.
+--   blocking_seqs                    The batch's blocking events.
+--   may_be_locked                    Whether a row to claim or park has an xmax, as it does if it is locked.
+--   scan_snapshot                    The snapshot that the scan used.
+--   scan_from, scan_due_from         Where the cursor made the scan start.
+--   next_from, next_due_from         Where the next scan starts. next_from is NULL if there were no ready rows.
+--   held_rows                        An estimate of the unclaimable rows that the next scan will read first.
+--   missed_count                     The number of rows in the batch that lie before the cursor.
+--   claimable_count                  The number of claimable rows, including those that did not fit the batch.
+--   has_more                         Whether there may be rows that the scan did not read.
+--   should_retry                     Whether another claim may find rows at once, even if the batch is empty.
+--   has_waiting_keys                 Whether a key has rows in flight or followers.
+--   is_stale                         Whether a concurrent update has invalidated the selection.
+--   claimable_jobs                   All claimable jobs, including those that did not fit the batch.
+--   job_backlog                      Later jobs that have filled the window, for outbox_claim_park_jobs_v1.
+--
+-- This must remain one statement, so that the scan's start, the scan and the list of open transactions share a snapshot.
+-- Otherwise a producer could commit after the start was chosen. The scan would miss that producer's row, but could see and
+-- claim a later row of the same key.
+--
+-- The rules use IN and NOT IN, which become hash lookups. Joins would be planned for few rows, as nested loops.
+create or replace function {schema}.outbox_claim_scan_v1(
+    p_queue text, p_plan record, p_from bigint, p_due_from timestamptz,
+    p_watch xid8[], p_watch_from bigint[], p_watch_due_from timestamptz[],
+    p_block_from bigint, p_blocks {schema}.outbox_blocked_keys[], p_has_many_blocks boolean,
+    p_walk record, p_followers_go_last boolean)
+  returns record language plpgsql
+as $outbox$
+declare
+  -- These values are read for every row, and a variable is faster to read than a record's field.
+  v_is_jobs boolean := p_plan.is_jobs;
+  v_spreads boolean := p_plan.spreads;
+  v_max_rows int := p_plan.max_rows;
+  v_max_weight int := p_plan.batch_size;
+  v_max_bytes bigint := p_plan.max_bytes;
+  v_selection record;
+begin
+  -- 1. Read the candidates. A watched transaction that has ended may have committed rows before the cursor.
+  with scan_start as materialized (
+    select least(p_from, min(rescan_from)) as scan_from, least(p_due_from, min(rescan_due_from)) as scan_due_from
+    from unnest(p_watch, p_watch_from, p_watch_due_from) watched(transaction_id, rescan_from, rescan_due_from)
+    where pg_visible_in_snapshot(transaction_id, (select pg_current_snapshot()))),
+  candidates as materialized (
+    select candidate.* from scan_start, {schema}.outbox_claim_candidates_v1(p_queue,
+      case when p_plan.is_full_scan then 0 else scan_from end,
+      case when p_plan.is_full_scan then '-infinity' else scan_due_from end,
+      p_walk.followers, p_plan.window_rows, v_max_rows, p_plan.turn, p_plan.skips_distant_due, p_followers_go_last) candidate),
+  scanned as materialized (
+    select count(*) filter (where is_ready) as ready_count, max(seq) filter (where is_ready) as last_scanned_seq,
+      count(*) filter (where is_due) as due_count, max(due_at) as last_scanned_due_at,
+      count(*) filter (where is_follower) as follower_count, max(seq) filter (where is_follower) as last_follower_seq,
+      greatest(count(*) filter (where is_ready), count(*) filter (where is_due)) >= p_plan.window_rows as window_is_full,
+      bool_or(status = 'PROCESSING') as has_rows_in_flight,
+      count(*) filter (where is_ready and status = 'PROCESSING') as ready_in_flight_count,
+      count(*) filter (where is_due and status = 'PROCESSING') as due_in_flight_count,
+      min(seq) filter (where is_ready and status = 'PROCESSING') as first_in_flight_seq,
+      min(due_at) filter (where status = 'PROCESSING') as first_in_flight_due_at,
+      -- A due row or follower beyond a full window may have an earlier row of its key that the scan did not reach.
+      case when count(*) filter (where is_ready) < p_plan.window_rows then 9223372036854775807
+        else max(seq) filter (where is_ready) end as max_safe_seq
+    from candidates),
+
+  -- 2. Collect the state of their keys.
+  walked_keys as materialized (
+    select * from unnest(p_walk.key_types, p_walk.key_ids, p_walk.key_busy, p_walk.key_waits)
+      walked(key_type, key_id, is_in_flight, has_waiting_followers)),
+  -- An index lookup for each row would add a tenth to a claim, and more while an old snapshot keeps a key's former blocks.
+  loaded_blocks as materialized (select * from unnest(p_blocks) where not p_has_many_blocks),
+  -- A manual change parks a row even if earlier rows of its key are still ready. The row waits until those are parked too.
+  overtaking_followers as materialized (
+    select seq from (
+      select seq, is_follower,
+        min(seq) filter (where not is_follower) over (partition by key_type collate "C", key_id collate "C") as first_unparked_seq
+      from candidates where seq <= (select last_follower_seq from scanned)) by_key
+    where is_follower and seq > first_unparked_seq),
+  key_positions as materialized (
+    select seq, row_number() over same_key as position_in_key,
+      count(*) over (same_key rows between unbounded preceding and unbounded following) as key_row_count
+    from candidates where v_spreads
+    window same_key as (partition by key_type collate "C", key_id collate "C" order by seq)),
+
+  -- 3. Classify the PENDING candidates. Unless this is materialized, every aggregate below evaluates the rules again.
+  classified as materialized (
+    select seq, is_ready, is_due, is_follower, has_turn, may_be_locked, lost_count, payload_size, row_location,
+      -- A row is claimable if its key has nothing in flight, and if it would overtake no other row of its key.
+      (key_type, key_id) not in (select key_type, key_id from candidates where status = 'PROCESSING')
+        and case when block.released
+          then is_follower and (key_type, key_id) in (select key_type, key_id from walked_keys where not is_in_flight)
+            and seq not in (select seq from overtaking_followers)
+          else block.hold_after is null or seq <= block.hold_after end
+        and (not v_is_jobs or not has_running_job and seq in (select min(seq) from candidates group by key_type, key_id))
+        and (not v_spreads or seq not in (select seq from key_positions where position_in_key > p_plan.max_key_rows))
+        and (is_ready or seq <= (select max_safe_seq from scanned)) as is_claimable,
+      -- A row is blocked if it has to wait for a blocking event, a running job or followers. Once the last followers of
+      -- an unblocked key are in flight, its new rows stay ready, so that the block can end.
+      coalesce(not is_follower and case when block.released
+          then (key_type, key_id) not in (select key_type, key_id from walked_keys where not has_waiting_followers)
+          else seq > block.hold_after or block.hold_after is not null and has_running_job end, false)
+        and (not is_due or seq <= (select max_safe_seq from scanned)) as is_blocked,
+      -- A key with only a few rows does not count as busy, because they are cheaper to read again than to park.
+      v_spreads and is_ready and coalesce(block.released, true) and seq in (
+        select seq from key_positions
+        where key_row_count > greatest(p_plan.max_key_rows, p_plan.batch_size / 64)) as has_busy_key,
+      -- Low priority applies to all rows of a key, so that they stay in order.
+      is_low_priority or (key_type, key_id) in (select key_type, key_id from candidates where is_low_priority) as goes_last,
+      due_at, block.hold_after, block.follow_from, key_type, key_id
+    from candidates candidate
+    left join loaded_blocks loaded on loaded.aggregate_type = key_type and loaded.aggregate_id = key_id
+    left join {schema}.outbox_claim_find_block_v1(p_queue, key_type, key_id, p_block_from, p_has_many_blocks, v_is_jobs)
+      looked_up on true
+    cross join lateral (
+      select coalesce(loaded.hold_after, looked_up.hold_after) as hold_after,
+        coalesce(loaded.follow_from, looked_up.follow_from) as follow_from,
+        coalesce(loaded.released, looked_up.released) as released, looked_up.is_running is true as has_running_job) block
+    where status = 'PENDING'),
+
+  -- 4. Fill the batch. The kind of row whose turn it is gets the first half, but only with the first claimable row of each
+  -- key, so that the keys stay in order. Due rows go by their due times, and the followers of jobs by their blocks' numbers.
+  first_half as materialized (
+    select seq from classified
+    where (select due_count + follower_count > 0 from scanned) and has_turn
+      and seq in (select min(seq) from classified where is_claimable group by key_type, key_id)
+    order by due_at, case when v_is_jobs then array_position(p_walk.followers, row_location) end, seq
+    limit (v_max_rows + 1) / 2),
+  running_totals as (
+    select *, count(*) filter (where is_blocked) over batch_order as blocked_so_far,
+      count(*) filter (where is_claimable) over batch_order as rows_so_far,
+      sum(payload_size) filter (where is_claimable) over batch_order as bytes_so_far,
+      -- Each expired claim multiplies a row's weight by 8, so that a poison message ends up in a batch of its own.
+      sum(8 ^ least(greatest(lost_count, 0), 7)) filter (where is_claimable) over batch_order as weight_so_far
+    from classified
+    window batch_order as (order by seq not in (select seq from first_half), goes_last, seq rows unbounded preceding)),
+  decided as (
+    select *, is_blocked and blocked_so_far <= p_plan.max_parked as will_park,
+      -- The first row always fits, whatever its size.
+      is_claimable and (rows_so_far = 1
+        or rows_so_far <= v_max_rows and weight_so_far <= v_max_weight and bytes_so_far <= v_max_bytes) as will_claim
+    from running_totals),
+
+  -- 5. Summarize the decisions as a selection.
+  selected as (
+    select array_agg(row_location) filter (where will_claim) as batch,
+      min(seq) filter (where will_claim and is_ready) as first_ready_seq,
+      max(seq) filter (where will_claim and is_ready) as last_ready_seq,
+      array_agg(seq) filter (where will_claim and seq = hold_after) as blocking_seqs,
+      count(*) filter (where will_claim and (is_ready and seq < (select scan_from from scan_start)
+        or is_due and due_at < (select scan_due_from from scan_start))) as missed_count,
+      bool_or(may_be_locked) filter (where will_claim or will_park) as may_be_locked,
+      array_agg(row_location) filter (where will_park) as blocked_rows,
+      array_agg(row_location) filter (where will_park and (seq < follow_from or seq <= hold_after)) as early_blocked_rows,
+      -- The rows that wait only because their key has more rows than one claim takes.
+      array_agg(row_location) filter (where (v_is_jobs or has_busy_key) and not is_follower and not is_claimable
+        and not is_blocked and seq <= (select max_safe_seq from scanned)) as backlog,
+      array_agg(row_location) filter (where v_is_jobs and is_claimable) as claimable_jobs,
+      count(*) filter (where is_claimable) as claimable_count,
+      count(*) filter (where is_claimable and has_turn) > 0 as turn_has_rows,
+      min(seq) filter (where is_ready and not will_park) as first_unparked_seq,
+      min(due_at) filter (where not will_park) as first_unparked_due_at
+    from decided)
+  select *, pg_current_snapshot() as scan_snapshot,
+    -- The cursor stays at the first row that is not parked, even if that row is in the batch. Until the row is settled,
+    -- later scans must see that its key is in flight.
+    coalesce(least(first_unparked_seq, first_in_flight_seq), last_scanned_seq + 1) as next_from,
+    least(first_unparked_due_at, first_in_flight_due_at, case
+      when p_plan.skips_distant_due and ready_count >= p_plan.window_rows then scan_due_from
+      when due_count < p_plan.window_rows then now() else last_scanned_due_at end) as next_due_from,
+    -- This is not a sum, because the previous batch is usually settled before the next claim.
+    greatest(ready_in_flight_count, due_in_flight_count, cardinality(batch)) as held_rows,
+    window_is_full or p_walk.more as has_more,
+    p_walk.cleared as should_retry, -- Keys whose blocks have just ended may have taken the place of keys with followers.
+    has_rows_in_flight or cardinality(p_walk.key_types) > 0 as has_waiting_keys,
+    -- If a follower was updated after the walk, the scan has missed it. The followers behind it must not overtake it.
+    follower_count < cardinality(p_walk.followers) as is_stale,
+    case when v_is_jobs and window_is_full and claimable_count < greatest(v_max_rows, p_plan.min_claimable)
+      then backlog end as job_backlog
+  into v_selection from selected, scanned, scan_start;
+  return v_selection;
+end $outbox$;
