@@ -38,6 +38,12 @@ pub fn skip(reason: &str) {
     }
 }
 
+/// Returns whether this is a run of `scripts/test --long`, in which tests use more events and more time.
+#[must_use]
+pub fn is_long_run() -> bool {
+    std::env::var_os("OUTBOX_TEST_LONG").is_some()
+}
+
 /// Waits until fewer than two CPU-heavy tests are running. Hold the permit for the whole test.
 ///
 /// Call this in soak tests, memory tests and tests that start their own Kafka or RabbitMQ. Running more than

@@ -38,7 +38,7 @@ pub(crate) fn seed() -> u64 {
 
 /// Returns the parameters of a chaos test. The test lasts 25 seconds, or 75 with `scripts/test --long`.
 fn chaos_run(engine: Engine, relays: usize, load: Load) -> ChaosRun {
-    let long = std::env::var_os("OUTBOX_TEST_LONG").is_some();
+    let long = outbox_tests::is_long_run();
     let (duration, kills) = if long { (Duration::from_secs(75), 40) } else { (Duration::from_secs(25), 10) };
     ChaosRun { engine, relays, load, duration, kills }
 }

@@ -24,7 +24,7 @@ struct Backlog {
 }
 
 fn backlogs() -> [Backlog; 2] {
-    let long = std::env::var_os("OUTBOX_TEST_LONG").is_some();
+    let long = outbox_tests::is_long_run();
     let (small, large) = if long { (1_000_000, 200) } else { (50_000, 20) };
     [Backlog { rows: small, bytes: 2_000 }, Backlog { rows: large, bytes: 5_000_000 }]
 }
@@ -48,7 +48,7 @@ async fn run(engine: Engine) -> Result<()> {
         }
     }
     // An unoptimized build is too slow at signing this much for every run.
-    if std::env::var_os("OUTBOX_TEST_LONG").is_some() {
+    if outbox_tests::is_long_run() {
         let (_server, sink, queue) = discarding_sqs().await?;
         drain(engine, &queue, &sink, Backlog { rows: 100_000, bytes: 2_000 }).await?;
     }

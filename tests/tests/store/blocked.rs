@@ -25,7 +25,7 @@ const PHASES: [(&str, f64); 3] = [("parking", 1.35), ("blocked", 1.1), ("release
 /// Returns the number of events that wait on the blocked key. Each phase delivers the same number of events
 /// for other keys.
 fn rows() -> usize {
-    if std::env::var_os("OUTBOX_TEST_LONG").is_some() { 100_000 } else { 20_000 }
+    if outbox_tests::is_long_run() { 100_000 } else { 20_000 }
 }
 
 /// Delivering a backlog accesses about as many pages whether or not one of its keys is blocked.

@@ -11,7 +11,7 @@ use super::clock::Direction;
 
 /// Returns the duration that the environment sets for soak tests, or else `default_secs`.
 pub(crate) fn soak_duration_or(default_secs: u64) -> Duration {
-    let usual = if std::env::var_os("OUTBOX_TEST_LONG").is_some() { 75 } else { default_secs };
+    let usual = if outbox_tests::is_long_run() { 75 } else { default_secs };
     let secs = std::env::var("OUTBOX_TEST_SOAK").ok().and_then(|secs| secs.parse().ok());
     Duration::from_secs(secs.unwrap_or(usual))
 }

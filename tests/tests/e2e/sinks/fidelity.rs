@@ -12,8 +12,6 @@ use uuid::Uuid;
 use super::{Broker, Received, relay_config};
 use crate::fixture::{Engine, Fixture};
 
-/// The number of events per run.
-pub(crate) const EVENTS: usize = 20_000;
 const KEYS: usize = 200;
 
 /// Broker limitations that the test allows for when comparing sent and received messages.
@@ -35,7 +33,8 @@ struct Sent {
 pub(crate) async fn run(broker: &dyn Broker, engine: Engine, limits: Limits) -> Result<()> {
     let destination = format!("fidelity-{}", Uuid::now_v7().simple());
     broker.create(&destination).await?;
-    run_with(broker, engine, &destination, EVENTS, limits).await
+    let events = if outbox_tests::is_long_run() { 20_000 } else { 4_000 };
+    run_with(broker, engine, &destination, events, limits).await
 }
 
 /// Works like [`run`], with a destination that exists and a multiple of 200 events.

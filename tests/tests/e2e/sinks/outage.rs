@@ -20,11 +20,7 @@ const DOWNTIME: Duration = Duration::from_millis(500);
 
 /// Returns the number of kills and the minimum test duration. Both are higher with `scripts/test --long`.
 fn plan() -> (u32, Duration) {
-    if std::env::var_os("OUTBOX_TEST_LONG").is_some() {
-        (5, Duration::from_secs(60))
-    } else {
-        (2, Duration::from_secs(12))
-    }
+    if outbox_tests::is_long_run() { (5, Duration::from_secs(60)) } else { (2, Duration::from_secs(12)) }
 }
 
 /// Repeatedly kills and restarts the broker while writers enqueue events and one relay delivers them.

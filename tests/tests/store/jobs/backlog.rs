@@ -11,7 +11,7 @@ use super::worker::{ACK, HOUR, Worker};
 use crate::engines::on_each_engine;
 
 fn backlog() -> usize {
-    if std::env::var_os("OUTBOX_TEST_LONG").is_some() { 100_000 } else { 5000 }
+    if outbox_tests::is_long_run() { 100_000 } else { 5000 }
 }
 
 /// Inserts jobs with the label `bulk`. `key` is a SQL expression that may use the job's number `n`.

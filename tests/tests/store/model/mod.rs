@@ -87,12 +87,14 @@ async fn sqlite_behaves_as_the_model() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn postgres_behaves_as_the_model() {
+    // Except in a long run, the server versions share the cases.
+    let cases_per_server = if outbox_tests::is_long_run() { 700 } else { 700 / shared().len() as u64 };
     for server in shared() {
         let mut databases: Vec<Arc<dyn SqlHarness>> = Vec::new();
         for _ in 0..WORKERS {
             databases.push(Arc::new(PostgresHarness::new(server).await));
         }
-        let (cases, elapsed) = run(databases, 700).await;
+        let (cases, elapsed) = run(databases, cases_per_server).await;
         report("postgres", cases, elapsed);
     }
 }
