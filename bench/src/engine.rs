@@ -53,9 +53,7 @@ impl Server {
 
     pub(crate) async fn fresh_database(&self) -> Result<Database> {
         match self {
-            Self::Postgres(server) => {
-                Ok(Database { url: server.create_database(None).await?, _directory: None })
-            }
+            Self::Postgres(server) => Ok(Database { url: server.create_database().await?, _directory: None }),
             Self::Sqlite => {
                 let directory = TempDir::new()?;
                 let url = format!("sqlite://{}", directory.path().join("outbox.db").display());

@@ -11,6 +11,8 @@ use std::sync::{LazyLock, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
+use outbox_postgres::{PostgresOptions, PostgresStore};
+use outbox_store::Store;
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
 use tokio::sync::OnceCell;
@@ -54,7 +56,7 @@ fn installed_bin() -> anyhow::Result<PathBuf> {
 }
 
 /// Returns the servers for the store contract tests: the installed version, and a second version if
-/// `OUTBOX_TEST_POSTGRES18_BIN` is set. Each starts once per test binary, with `fsync` disabled.
+/// `OUTBOX_TEST_POSTGRES18_BIN` is set. Each starts once per test binary, with `fsync` and autovacuum disabled.
 ///
 /// # Panics
 /// Panics if a server cannot be started.
@@ -89,7 +91,9 @@ pub fn oldest() -> Option<&'static Postgres> {
 }
 
 fn start_shared(bin: PathBuf) -> Postgres {
-    Postgres::start(Options { bin, fsync: false, settings: Vec::new() }).expect("cannot start PostgreSQL")
+    // Autovacuum would keep visiting the hundreds of databases that finished tests leave behind.
+    let settings = vec!["autovacuum=off".to_owned()];
+    Postgres::start(Options { bin, fsync: false, settings }).expect("cannot start PostgreSQL")
 }
 
 /// Waits until a SQL expression or scalar query evaluates to true.
@@ -312,13 +316,16 @@ impl Postgres {
         format!("postgres:///{database}?host={}&port={}&user=postgres", self.dir.display(), self.port)
     }
 
-    /// Creates a database, optionally as a copy of `template`, and returns its URL.
+    /// Creates an empty database and returns its URL.
     ///
     /// # Errors
     /// Returns an error if the connection or `CREATE DATABASE` fails.
-    pub async fn create_database(&self, template: Option<&str>) -> anyhow::Result<String> {
+    pub async fn create_database(&self) -> anyhow::Result<String> {
+        self.copy_database("template0").await
+    }
+
+    async fn copy_database(&self, template: &str) -> anyhow::Result<String> {
         let name = format!("t{}", self.databases.fetch_add(1, Ordering::Relaxed));
-        let template = template.unwrap_or("template0");
         let mut admin = PgConnection::connect(&self.url("postgres")).await?;
         let create = format!("CREATE DATABASE {name} TEMPLATE {template}");
         sqlx::raw_sql(AssertSqlSafe(create)).execute(&mut admin).await?;
@@ -326,15 +333,19 @@ impl Postgres {
         Ok(self.url(&name))
     }
 
-    /// Returns the name of the server's template database. The first call creates the database and populates
-    /// it by calling `prepare` with the database URL.
-    pub async fn template<F: Future<Output = ()>>(&self, prepare: impl FnOnce(String) -> F) -> &str {
-        let make = async || {
-            let url = self.create_database(None).await.expect("template");
-            prepare(url.clone()).await;
-            url.rsplit('/').next().unwrap_or_default().to_owned()
+    /// Creates a database with the current schema and returns its URL. Only the first call runs the migrations.
+    ///
+    /// # Errors
+    /// Returns an error if the database cannot be created or migrated.
+    pub async fn create_migrated_database(&self) -> anyhow::Result<String> {
+        let migrate = async || {
+            let url = self.create_database().await?;
+            let store = PostgresStore::connect(PostgresOptions::from_url(&url)?).await?;
+            store.migrate().await?;
+            store.close().await;
+            anyhow::Ok(url.rsplit('/').next().unwrap_or_default().to_owned())
         };
-        self.template.get_or_init(make).await
+        self.copy_database(self.template.get_or_try_init(migrate).await?).await
     }
 }
 

@@ -41,8 +41,7 @@ async fn run(db: impl PgExecutor<'_>, sql: String) {
 impl PostgresHarness {
     /// Creates a migrated database on `server`.
     pub async fn new(server: &'static Postgres) -> Self {
-        let template = server.template(migrate).await;
-        let url = server.create_database(Some(template)).await.expect("database");
+        let url = server.create_migrated_database().await.expect("database");
         let admin = Mutex::new(PgConnection::connect(&url).await.expect("connect"));
         Self {
             server,
@@ -74,12 +73,6 @@ impl PostgresHarness {
     pub async fn edit(&self, sql: &str) {
         run(&mut *self.admin.lock().await, sql.to_owned()).await;
     }
-}
-
-async fn migrate(url: String) {
-    let store = open(&url, "migrate").await;
-    store.migrate().await.expect("migrate");
-    store.close().await;
 }
 
 #[async_trait]
@@ -128,7 +121,7 @@ impl Harness for PostgresHarness {
     }
 
     async fn unmigrated(&self) -> Arc<dyn Store> {
-        let url = self.server.create_database(None).await.expect("database");
+        let url = self.server.create_database().await.expect("database");
         Arc::new(open(&url, "relay").await)
     }
 

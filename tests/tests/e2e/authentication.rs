@@ -29,7 +29,7 @@ async fn server_with_password() -> Result<(Postgres, PgConnection, String)> {
     };
     let server = Postgres::start(options)?;
     fs::remove_file(hba)?;
-    let url = server.create_database(None).await?;
+    let url = server.create_database().await?;
     let mut db = connect(&url).await?;
     let name = url.rsplit('/').next().unwrap_or_default();
     sql(&mut db, &format!("create role relay login password 'first'; alter database {name} owner to relay"))
@@ -227,7 +227,7 @@ async fn an_authentication_failure_at_startup_is_fatal() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn role_settings_are_reported_or_overridden() -> Result<()> {
     for server in shared() {
-        let url = server.create_database(None).await?;
+        let url = server.create_database().await?;
         let mut db = connect(&url).await?;
         let name = url.rsplit('/').next().unwrap_or_default().to_owned();
         let cli = Cli::new(&format!("url = \"{url}\""))?;

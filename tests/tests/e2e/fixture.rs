@@ -107,7 +107,7 @@ impl Fixture {
     pub(crate) async fn new(engine: Engine, template: String) -> Result<Self> {
         let directory = TempDir::new()?;
         let url = match engine {
-            Engine::Postgres => postgres::shared()[0].create_database(None).await?,
+            Engine::Postgres => postgres::shared()[0].create_migrated_database().await?,
             Engine::Sqlite => format!("sqlite://{}", directory.path().join("outbox.db").display()),
         };
         Self::build(engine, directory, url, template).await

@@ -21,7 +21,7 @@ pub(crate) fn documented_grants(role: &str) -> Result<String> {
 /// Creates a migrated database and a role without privileges. Returns the owner's connection, the role's name
 /// and a CLI that connects as that role.
 pub(crate) async fn unprivileged_role() -> Result<(PgConnection, String, Cli)> {
-    let url = shared()[0].create_database(None).await?;
+    let url = shared()[0].create_database().await?;
     Cli::new(&format!("url = \"{url}\""))?.succeeds(&["migrate", "up"])?;
     let mut db = connect(&url).await?;
     let role = format!("relay_{}", url.rsplit('/').next().unwrap_or_default());

@@ -10,7 +10,7 @@ const ID: &str = "0198f0c2-7e1a-7c3e-9d4e-2f1b6a5c8d90";
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_database_command_works() -> Result<()> {
     let Some(server) = oldest() else { return Ok(()) };
-    let url = server.create_database(None).await?;
+    let url = server.create_database().await?;
     let cli = Cli::new(&format!("url = \"{url}\"\n[queues.other]\nsink = \"out\"\nordering = \"none\""))?;
     let run = |commands: &str| {
         commands

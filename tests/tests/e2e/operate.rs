@@ -144,7 +144,7 @@ async fn paused(engine: Engine) -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn delivery_resumes_after_a_database_crash() -> Result<()> {
     let server = Postgres::start(Options::installed()?)?;
-    let url = server.create_database(None).await?;
+    let url = server.create_database().await?;
     let sink = Controller::bind(|_| Reply::Ack).await?;
     let queue = "lease = \"2s\"\npublish_timeout = \"1500ms\"";
     let mut fixture = Fixture::with_url(Engine::Postgres, url.clone(), config(&sink, queue)).await?;

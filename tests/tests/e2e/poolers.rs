@@ -13,7 +13,7 @@ const POOLER_SETTING: &str = "postgres.pooler = \"transaction\"";
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_relay_and_commands_work_through_a_configured_pooler() -> Result<()> {
     let server = &shared()[0];
-    let direct = server.create_database(None).await?;
+    let direct = server.create_database().await?;
     let pooler = Pgbouncer::start(server, "pool_mode = session")?;
     let cli = Cli::new(&format!("url = \"{}\"\n{POOLER_SETTING}", pooler.url(&direct)))?;
     cli.succeeds(&["migrate", "up"])?;
@@ -32,7 +32,7 @@ async fn the_relay_and_commands_work_through_a_configured_pooler() -> Result<()>
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejected_startup_parameters_suggest_the_pooler_setting() -> Result<()> {
     let server = &shared()[0];
-    let direct = server.create_database(None).await?;
+    let direct = server.create_database().await?;
     let pooler = Pgbouncer::start(server, "pool_mode = transaction")?;
     let cli = Cli::new(&format!("url = \"{}\"", pooler.url(&direct)))?;
     for arguments in
@@ -49,7 +49,7 @@ async fn rejected_startup_parameters_suggest_the_pooler_setting() -> Result<()> 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_transaction_pooler_needs_prepared_statement_support() -> Result<()> {
     let server = &shared()[0];
-    let direct = server.create_database(None).await?;
+    let direct = server.create_database().await?;
     Cli::new(&format!("url = \"{direct}\""))?.succeeds(&["migrate", "up"])?;
     let settings = "pool_mode = transaction\ndefault_pool_size = 4\nserver_round_robin = 1";
     let prepared_statements = "max_prepared_statements = 200";

@@ -39,7 +39,7 @@ async fn certificates_are_used_and_missing_ones_are_named() -> Result<()> {
     fs::set_permissions(certificates.path(), fs::Permissions::from_mode(0o755))?;
     outbox_tests::postgres::chown_to_server(&certificates.path().join("server.key"))?;
     let server = server(&certificates)?;
-    let plain = server.create_database(None).await?.replace("127.0.0.1", "localhost");
+    let plain = server.create_database().await?.replace("127.0.0.1", "localhost");
     let file = |name: &str| certificates.path().join(name).display().to_string();
     let cli = |query: &str| Cli::new(&format!("url = \"{plain}?sslmode=verify-full{query}\""));
     let (ca, crt, key) = (file("ca.crt"), file("client.crt"), file("client.key"));

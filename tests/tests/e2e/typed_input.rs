@@ -25,7 +25,7 @@ async fn a_repeated_idempotency_key_is_reported_with_any_privileges() -> Result<
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn postgres_output_and_extreme_values_are_accepted() -> Result<()> {
-    let url = shared()[0].create_database(None).await?;
+    let url = shared()[0].create_database().await?;
     let cli = Cli::new(&format!("url = \"{}\"", url.replace("postgres@", "postgres:hunter2@")))?;
     let output = cli.succeeds(&["migrate", "up"])?;
     let database = format!("Database: {} (PostgreSQL at ", url.rsplit('/').next().unwrap_or_default());

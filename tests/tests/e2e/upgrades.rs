@@ -29,7 +29,7 @@ struct BusyDatabase {
 
 impl BusyDatabase {
     async fn new(server: &Postgres, statement: &str) -> Result<Self> {
-        let url = server.create_database(None).await?;
+        let url = server.create_database().await?;
         let (mut admin, mut application) = (connect(&url).await?, connect(&url).await?);
         let owner = format!("owner_{}", rand::random::<u32>());
         let script = migrations_sql("public")?;
@@ -123,7 +123,7 @@ async fn an_applications_own_outbox_tasks_is_left_alone() -> Result<()> {
     let file = directory.path().join("app.db");
     std::fs::write(&file, "")?;
     for (engine, url, objects) in [
-        (Engine::Postgres, shared()[0].create_database(None).await?, "pg_class where relname like 'outbox%'"),
+        (Engine::Postgres, shared()[0].create_database().await?, "pg_class where relname like 'outbox%'"),
         (
             Engine::Sqlite,
             format!("sqlite://{}", file.display()),
@@ -154,7 +154,7 @@ async fn an_applications_own_outbox_tasks_is_left_alone() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_table_can_be_cleaned_up_under_a_publication_for_all_tables() -> Result<()> {
-    let mut database = connect(&shared()[0].create_database(None).await?).await?;
+    let mut database = connect(&shared()[0].create_database().await?).await?;
     sql(&mut database, "create publication everything for all tables").await?;
     sql(&mut database, &migrations_sql("public")?).await?;
     sql(&mut database, "select outbox_tidy_v1()").await?;

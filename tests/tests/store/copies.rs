@@ -21,7 +21,7 @@ async fn run(url: &str, sql: &str) {
 
 /// Copies a database's schema, without rows, into a new database and returns the new URL.
 async fn schema_only(from: &str) -> String {
-    let to = shared()[0].create_database(None).await.expect("database");
+    let to = shared()[0].create_database().await.expect("database");
     let bin = Options::installed().expect("PostgreSQL").bin;
     let copy = format!(
         "'{0}/pg_dump' --schema-only '{from}' | '{0}/psql' -q -v ON_ERROR_STOP=1 '{to}'",

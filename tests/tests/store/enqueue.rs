@@ -17,7 +17,7 @@ pub(crate) struct Database {
 }
 
 pub(crate) async fn database(server: &Postgres, schema: &str) -> Database {
-    let url = server.create_database(None).await.unwrap();
+    let url = server.create_database().await.unwrap();
     let mut owner = PgConnection::connect(&url).await.unwrap();
     let quoted = format!("\"{}\"", schema.replace('"', "\"\""));
     let role = format!("producer_of_{}", url.rsplit('/').next().unwrap());

@@ -137,7 +137,7 @@ async fn consumer_sql() {
         "SELECT (SELECT count(*) FROM processed_events), (SELECT count(*) FROM processed_seqs)";
     let twice = |engine| consumer_blocks(engine).chain(consumer_blocks(engine));
     for server in shared() {
-        let url = server.create_database(None).await.unwrap();
+        let url = server.create_database().await.unwrap();
         let mut connection = sqlx::PgConnection::connect(&url).await.unwrap();
         for block in twice(Engine::Postgres) {
             sqlx::raw_sql(block).execute(&mut connection).await.expect(block);

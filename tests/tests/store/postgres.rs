@@ -59,7 +59,7 @@ async fn run(db: &mut PgConnection, sql: impl Into<String>) {
 async fn the_migration_script_supports_schema_names_that_need_quoting() {
     const SCHEMA: &str = "we\"ird 'x' 5%s";
     for server in shared() {
-        let url = server.create_database(None).await.expect("database");
+        let url = server.create_database().await.expect("database");
         let mut db = PgConnection::connect(&url).await.expect("connect");
         let mut options = PostgresOptions::from_url(&url).expect("url");
         SCHEMA.clone_into(&mut options.schema);
@@ -200,7 +200,7 @@ async fn rows_that_swap_ctids_keep_their_verdicts() {
 #[tokio::test]
 async fn an_upgrade_by_an_external_tool_preserves_owners_and_grants() {
     for server in shared() {
-        let url = server.create_database(None).await.expect("database");
+        let url = server.create_database().await.expect("database");
         let mut db = PgConnection::connect(&url).await.expect("connect");
         for file in FIRST_RELEASE_MIGRATIONS {
             run(&mut db, file.replace("{schema}", "public")).await;
@@ -241,7 +241,7 @@ async fn an_upgrade_by_an_external_tool_preserves_owners_and_grants() {
 #[tokio::test]
 async fn the_migration_script_runs_inside_an_external_transaction() {
     for server in shared() {
-        let url = server.create_database(None).await.expect("database");
+        let url = server.create_database().await.expect("database");
         let mut db = PgConnection::connect(&url).await.expect("connect");
         let store =
             PostgresStore::connect(PostgresOptions::from_url(&url).expect("url")).await.expect("connect");

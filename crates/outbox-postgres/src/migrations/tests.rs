@@ -54,7 +54,7 @@ struct Database {
 
 impl Database {
     async fn with(server: &Postgres, migrations: &[Migration]) -> Self {
-        let url = server.create_database(None).await.unwrap();
+        let url = server.create_database().await.unwrap();
         let database = Self { connection: PgConnection::connect(&url).await.unwrap(), url };
         database.migrator(60).apply(migrations).await.unwrap();
         database

@@ -41,7 +41,7 @@ impl Store {
                 let settings = vec!["wal_writer_delay=1s".to_owned()];
                 let options = Options { fsync: false, settings, ..Options::installed()? };
                 let server = Postgres::start_with_env(options, &environment)?;
-                let fixture = Fixture::with_url(engine, server.create_database(None).await?, config).await?;
+                let fixture = Fixture::with_url(engine, server.create_database().await?, config).await?;
                 (Some(server), fixture)
             }
             Engine::Sqlite => {

@@ -107,7 +107,7 @@ async fn balances_stay_exact_with_postgres_and_a_webhook() -> Result<()> {
 }
 
 async fn on_postgres(transport: Transport) -> Result<()> {
-    let url = postgres::shared()[0].create_database(None).await?;
+    let url = postgres::shared()[0].create_database().await?;
     demo(Some(&url), Some(&transport.from))?;
     Shop::open(Engine::Postgres, transport, PathBuf::new()).await?.run_with_kills().await
 }
@@ -144,7 +144,7 @@ impl Consumer {
         extra: &[&str],
     ) -> Result<Self> {
         let url = match engine {
-            Engine::Postgres => postgres::shared()[0].create_database(None).await?,
+            Engine::Postgres => postgres::shared()[0].create_database().await?,
             Engine::Sqlite => format!("sqlite://{}", directory.join(format!("{name}.db")).display()),
         };
         let arguments = [

@@ -89,7 +89,7 @@ pub(crate) async fn restore(release: &str, engine: Engine, directory: &Path) -> 
         std::fs::copy(released(release, "sqlite.db"), &file)?;
         return Ok(format!("sqlite://{}", file.display()));
     }
-    let url = shared()[0].create_database(None).await?;
+    let url = shared()[0].create_database().await?;
     let program = Options::installed()?.bin.join("psql");
     let load = [OsStr::new("-q"), "-v".as_ref(), "ON_ERROR_STOP=1".as_ref(), "-f".as_ref()];
     let loaded =

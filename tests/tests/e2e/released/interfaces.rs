@@ -148,7 +148,7 @@ async fn check_schema(engine: Engine, file: &str, query: &str) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_application_using_the_released_api_still_works() -> Result<()> {
-    let url = shared()[0].create_database(None).await?;
+    let url = shared()[0].create_database().await?;
     let mut command = command(released_app_bin()?);
     command.env("OUTBOX_BIN", outbox_bin()?).env("OUTBOX_COMPAT_PG", url);
     let output = tokio::task::spawn_blocking(move || command.output()).await??;

@@ -55,7 +55,7 @@ impl Database {
     }
 
     async fn postgres(server: &'static Postgres) -> Self {
-        Self::Postgres { server, url: server.create_database(None).await.unwrap() }
+        Self::Postgres { server, url: server.create_database().await.unwrap() }
     }
 
     pub(super) fn is_postgres(&self) -> bool {
