@@ -24,7 +24,7 @@ use outbox_tests::postgres::shared;
 /// The number of relays that serve the default queue in each case.
 const RELAYS: usize = 3;
 /// The number of databases per engine that run cases concurrently.
-const WORKERS: u64 = 2;
+const WORKERS: u64 = 4;
 /// A case uses job queues if its seed is a multiple of this number.
 const JOB_SEED_DIVISOR: u64 = 3;
 
