@@ -327,7 +327,9 @@ impl Postgres {
     async fn copy_database(&self, template: &str) -> anyhow::Result<String> {
         let name = format!("t{}", self.databases.fetch_add(1, Ordering::Relaxed));
         let mut admin = PgConnection::connect(&self.url("postgres")).await?;
-        let create = format!("CREATE DATABASE {name} TEMPLATE {template}");
+        // Copying the files takes half the time of the default since PostgreSQL 15.
+        let strategy = if admin.server_version_num() >= Some(150_000) { "STRATEGY FILE_COPY" } else { "" };
+        let create = format!("CREATE DATABASE {name} TEMPLATE {template} {strategy}");
         sqlx::raw_sql(AssertSqlSafe(create)).execute(&mut admin).await?;
         admin.close().await?;
         Ok(self.url(&name))
