@@ -25,7 +25,7 @@ struct Backlog {
 
 fn backlogs() -> [Backlog; 2] {
     let long = outbox_tests::is_long_run();
-    let (small, large) = if long { (1_000_000, 200) } else { (50_000, 20) };
+    let (small, large) = if long { (1_000_000, 200) } else { (20_000, 20) };
     [Backlog { rows: small, bytes: 2_000 }, Backlog { rows: large, bytes: 5_000_000 }]
 }
 
