@@ -29,7 +29,7 @@ fn an_invalid_setting_is_named() {
     let sandbox = Sandbox::migrated();
     let valid = ["--set=schedules.a.cron=@daily", "--set=schedules.a.queue=default"];
     for (setting, words) in [
-        ("schedules.a.cron=61 * * * *", &["schedules.a.cron", "five fields"][..]),
+        ("schedules.a.cron=61 * * * *", &["schedules.a.cron", "minute field (0-59)"][..]),
         ("schedules.a.cron=0 0 30 2 *", &["schedules.a.cron", "never fires"]),
         ("schedules.a.timezone=Europe/Berlim", &["schedules.a.timezone", "IANA"]),
         ("schedules.a.payload={a: 1}", &["schedules.a.payload", "not JSON"]),

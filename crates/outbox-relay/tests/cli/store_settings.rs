@@ -56,11 +56,15 @@ fn an_ignored_database_url_causes_a_warning() {
 }
 
 #[test]
-fn a_variable_overrides_a_schedule_whose_name_has_a_hyphen() {
+fn a_variable_overrides_a_schedule_whose_name_has_a_hyphen_or_a_capital_letter() {
     let sandbox = Sandbox::new();
-    sandbox.write("outbox.toml", "[schedules.my-report]\ncron = \"@daily\"\nqueue = \"reports\"\n");
-    let outcome = sandbox.run_with(&["config", "show"], &[("OUTBOX_SCHEDULES__MY_REPORT__CRON", "@hourly")]);
-    assert!(outcome.stdout.contains("@hourly") && !outcome.stdout.contains("@daily"), "{outcome:?}");
+    for name in ["my-report", "My_Report"] {
+        sandbox
+            .write("outbox.toml", &format!("[schedules.{name}]\ncron = \"@daily\"\nqueue = \"reports\"\n"));
+        let outcome =
+            sandbox.run_with(&["config", "show"], &[("OUTBOX_SCHEDULES__MY_REPORT__CRON", "@hourly")]);
+        assert!(outcome.stdout.contains("@hourly") && !outcome.stdout.contains("@daily"), "{outcome:?}");
+    }
 }
 
 #[test]

@@ -3,19 +3,16 @@
 use std::collections::VecDeque;
 use std::iter::successors;
 
-use croner::Cron;
-use croner::parser::{CronParser, FixedTimeRule, Year};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use time::{Duration, OffsetDateTime};
 
-const CRON_HELP: &str = "write five fields (minute, hour, day of month, month, day of week) such as \"30 2 * * *\", \
-                         six with leading seconds, or a name such as \"@daily\". A range must be ascending";
+use super::expression::Expression;
 
 /// The times at which a schedule fires. They are whole seconds.
 #[derive(Clone, Debug)]
 pub struct Calendar {
-    cron: Cron,
+    expression: Expression,
     zone: TimeZone,
 }
 
@@ -26,39 +23,32 @@ impl Calendar {
     ///
     /// Describes each invalid argument. The descriptions start with `cron` or `timezone`.
     pub fn new(cron: &str, timezone: &str) -> Result<Self, Vec<String>> {
-        // With the default rule, "30 2,14 * * *" would fire twice in a repeated hour.
-        let parser =
-            CronParser::builder().year(Year::Disallowed).fixed_time_rule(FixedTimeRule::NoWildcard).build();
-        let parsed = parser.parse(cron).map_err(|error| {
-            format!("cron = {cron:?} is invalid ({}): {CRON_HELP}", error.to_string().trim_end_matches('.'))
-        });
-        let parsed = parsed.and_then(|parsed| match oversized_step(cron) {
-            Some(field) => Err(format!(
-                "cron = {cron:?} has a step that is larger than its {field} field, so the step would have no effect: \
-                 list the times instead, or use several schedules"
-            )),
-            None => Ok(parsed),
-        });
         let zone = TimeZone::get(timezone).ok().filter(|zone| !zone.is_unknown()).ok_or_else(|| {
             format!(
                 "timezone = {timezone:?} is unknown: use an IANA name such as \"Europe/Berlin\", or \"UTC\""
             )
         });
-        let calendar = match (parsed, zone) {
-            (Ok(cron), Ok(zone)) => Self { cron, zone },
-            (cron, zone) => return Err(cron.err().into_iter().chain(zone.err()).collect()),
+        let calendar = match (Expression::parse(cron), zone) {
+            (Ok(expression), Ok(zone)) => Self { expression, zone },
+            (expression, zone) => return Err(expression.err().into_iter().chain(zone.err()).collect()),
         };
         match calendar.next_after(OffsetDateTime::UNIX_EPOCH) {
             Some(_) => Ok(calendar),
-            None => Err(vec![format!("cron = {cron:?} never fires: check that its day exists in its month")]),
+            None => Err(vec![Expression::never_fires(cron)]),
         }
+    }
+
+    /// Describes each way in which the expression is easy to misread. The descriptions start with `cron`.
+    #[must_use]
+    pub fn warnings(&self) -> &[String] {
+        &self.expression.warnings
     }
 
     /// Returns the first tick after `time`, in UTC.
     #[must_use]
     pub fn next_after(&self, time: OffsetDateTime) -> Option<OffsetDateTime> {
         let start = Timestamp::from_second(time.unix_timestamp()).ok()?.to_zoned_datetime(self.zone.clone());
-        let next = self.cron.find_next_occurrence(&start, false).ok()?;
+        let next = self.expression.cron.find_next_occurrence(&start, false).ok()?;
         OffsetDateTime::from_unix_timestamp(next.timestamp().as_second()).ok()
     }
 
@@ -94,16 +84,6 @@ impl Calendar {
     }
 }
 
-/// Returns the name of a time field whose step exceeds its range. For example, `*/90` does not mean every 90 minutes.
-fn oversized_step(cron: &str) -> Option<&'static str> {
-    let mut fields =
-        cron.split_whitespace().rev().skip(3).zip([("hour", 24), ("minute", 60), ("second", 60)]);
-    fields.find_map(|(field, (name, size))| {
-        let mut steps = field.split(',').filter_map(|item| item.split_once('/')?.1.parse::<u32>().ok());
-        steps.any(|step| step > size).then_some(name)
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use rand::rngs::StdRng;
@@ -134,21 +114,12 @@ mod tests {
         assert_eq!(ticks("30 2 * * *", "Europe/Berlin", night), ["31 00:30", "1 01:30", "2 01:30"]);
         assert_eq!(ticks("30 2,14 * * *", "Europe/Berlin", night), ["31 00:30", "31 13:30", "1 01:30"]);
         assert_eq!(ticks("30 * * * *", "Europe/Berlin", night), ["31 00:30", "31 01:30", "31 02:30"]);
+        assert_eq!(ticks("30 0/1 * * *", "Europe/Berlin", night), ["31 00:30", "31 01:30", "31 02:30"]);
     }
 
     #[test]
     fn each_invalid_setting_is_named() {
-        for cron in [
-            "",
-            "61 * * * *",
-            "* * * *",
-            "0 0 0 * * * 2030",
-            "0 0 30 2 *",
-            "@reboot",
-            "*/0 * * * *",
-            "*/90 * * * *",
-            "0 0 */36 * * *",
-        ] {
+        for cron in ["", "61 * * * *", "0 0 30 2 *"] {
             let problems = Calendar::new(cron, "UTC").unwrap_err();
             assert!(matches!(&problems[..], [one] if one.starts_with("cron = ")), "{problems:?}");
         }

@@ -2,6 +2,7 @@
 
 mod calendar;
 mod definition;
+mod expression;
 mod scheduler;
 
 pub use calendar::Calendar;
