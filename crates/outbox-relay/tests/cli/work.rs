@@ -34,11 +34,19 @@ fn write_program(sandbox: &Sandbox, text: &str) {
     sandbox.paste("/bin/cp source program").success();
 }
 
-fn wait_for_death(pid: &str) {
+fn has_ended(pid: &str) -> bool {
     let path = format!("/proc/{}/stat", pid.trim().parse::<u32>().unwrap());
-    wait_until("the process has ended", || {
-        std::fs::read_to_string(&path).map_or(true, |stat| stat.contains(") Z "))
-    });
+    std::fs::read_to_string(path).map_or(true, |stat| stat.contains(") Z "))
+}
+
+fn wait_for_death(pid: &str) {
+    wait_until("the process has ended", || has_ended(pid));
+}
+
+/// Returns a shell command that runs `script` in another process group, as `timeout` does on Linux.
+fn in_other_group(script: &str) -> String {
+    let wrapper = if cfg!(target_os = "linux") { "timeout 1h " } else { "" };
+    format!("{wrapper}sh -c '{script}'")
 }
 
 #[test]
@@ -151,7 +159,8 @@ fn a_shutdown_finishes_running_jobs_and_starts_no_others() {
 
 #[test]
 fn a_child_that_survives_sigterm_is_killed_after_a_delay_or_a_second_signal() {
-    let script = format!(r#"sh -c 'trap "echo terminated" TERM; echo $$; {WAIT_FOR_GO}' & wait"#);
+    let script =
+        in_other_group(&format!(r#"trap "echo terminated" TERM; echo $$; {WAIT_FOR_GO}"#)) + " & wait";
     for (is_forced, code, state) in [(false, 0, UNTOUCHED), (true, 1, "PROCESSING 0 0")] {
         let sandbox = sandbox();
         let id = sandbox.enqueue_job("mail", "a", &[]);
@@ -166,6 +175,67 @@ fn a_child_that_survives_sigterm_is_killed_after_a_delay_or_a_second_signal() {
         assert_eq!(worker.wait_for_exit().0, code);
         wait_for_death(&pid);
         assert_eq!(sandbox.column(&id, STATE), state);
+    }
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "other systems stop only the process group")]
+fn the_next_job_starts_after_all_leftover_processes_except_a_new_session_have_ended() {
+    let sandbox = sandbox();
+    let first = format!(
+        "{} & setsid sh -c 'echo $$ > daemon; {WAIT_FOR_GO}' & until [ -s child -a -s daemon ]; do sleep 0.1; done",
+        in_other_group(&format!("echo $$ > child; {WAIT_FOR_GO}"))
+    );
+    sandbox.write("first", &first);
+    sandbox.write("second", "! grep -s ') [^Z] ' /proc/$(cat child)/stat");
+    let ids = ["first", "second"].map(|name| sandbox.enqueue_job("mail", name, &[]));
+    sandbox.run(&work(&["--once"], ". ./$JOB_TYPE")).success();
+    assert_eq!(ids.map(|id| sandbox.column(&id, STATE)), [DONE; 2]);
+    assert!(!has_ended(&sandbox.read("daemon")));
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
+fn a_suspended_command_can_clean_up_before_its_job_is_released() {
+    let sandbox = sandbox();
+    let id = sandbox.enqueue_job("mail", "a", &[]);
+    let script = "trap 'touch cleaned; exit' TERM; echo $$; kill -STOP $$";
+    let worker = sandbox.start(&work(&["--grace", "0s"], script));
+    let stat = format!("/proc/{}/stat", worker.wait_for_output(""));
+    wait_until("the command is suspended", || sandbox.read(&stat).contains(") T "));
+    worker.signal(Signal::TERM);
+    assert_eq!(worker.wait_for_exit().0, 0);
+    assert!(sandbox.path("cleaned").exists());
+    assert_eq!(sandbox.column(&id, STATE), UNTOUCHED);
+}
+
+#[test]
+fn a_command_does_not_inherit_the_ignored_sigpipe() {
+    let sandbox = sandbox();
+    let id = sandbox.enqueue_job("mail", "a", &[]);
+    sandbox.run(&work(&["--once"], "kill -PIPE $$")).success();
+    assert_eq!(sandbox.column(&id, "last_error"), "killed by signal 13");
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn orphans_are_reaped_and_commands_keep_their_exit_status() {
+    use std::os::unix::process::CommandExt;
+
+    let sandbox = sandbox();
+    let ids = [(); 8].map(|()| sandbox.enqueue_job("mail", "a", &[]));
+    // Each job waits until its orphan has been reaped. `kill -0` succeeds for a zombie.
+    let script = "orphan=$(setsid sleep 0.1 > /dev/null & echo $!)
+                  while [ -e outbox.db ] && kill -0 $orphan; do sleep 0.1; done; exit 65";
+    let mut command = sandbox.command(&work(&["--once", "--concurrency", "8", "--timeout", "50s"], script));
+    // A subreaper inherits orphans as process 1 does, but needs no PID namespace.
+    let become_subreaper = || Ok(rustix::process::set_child_subreaper(Some(rustix::process::getpid()))?);
+    // SAFETY: The closure only makes system calls.
+    #[allow(unsafe_code)]
+    let output = unsafe { command.pre_exec(become_subreaper) }.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    for id in ids {
+        assert!(sandbox.column(&id, "last_error").starts_with("exit status 65"), "{output:?}");
     }
 }
 
@@ -189,25 +259,78 @@ fn a_missing_program_is_rejected_without_any_job() {
 fn a_script_that_cannot_start_stops_the_worker_and_costs_no_attempt() {
     let sandbox = sandbox();
     let id = sandbox.enqueue_job("mail", "a", &[]);
-    for script in ["#!/absent\n", "#!/bin/sh\r\n", "#!/usr/bin/env sh\r\n"] {
+    for script in ["#!/absent\n", "#!/bin/sh\r\n", "#!/usr/bin/env sh\r\n", "true\n"] {
         write_program(&sandbox, script);
         let (code, log) = sandbox.start(&["work", "mail", "--", "./program"]).wait_for_exit();
-        assert!(code == 78 && log.concat().contains("check its #! line"), "{code}: {log:?}");
+        assert!(code == 78 && log.concat().contains("#!"), "{code}: {log:?}");
         assert_eq!(sandbox.column(&id, STATE), UNTOUCHED);
     }
 }
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "other systems run a file that is open for writing")]
-fn a_job_is_snoozed_while_the_program_is_being_written() {
+fn a_job_waits_while_the_program_is_being_written() {
     let sandbox = sandbox();
     let id = sandbox.enqueue_job("mail", "a", &[]);
     write_program(&sandbox, "#!/bin/sh\n");
     let writer = File::options().append(true).open(sandbox.path("program")).unwrap();
     let worker = sandbox.start(&["work", "mail", "--", "./program"]);
-    worker.wait_for_log("snoozing the job");
+    worker.wait_for_log("open for writing");
     drop(writer);
     wait_until("the job is done", || sandbox.column(&id, STATE) == DONE);
+}
+
+#[test]
+fn a_worker_outlives_a_deployment_and_no_job_loses_an_attempt() {
+    let sandbox = sandbox();
+    write_program(&sandbox, "#!/usr/bin/env ./shell\n");
+    sandbox.paste("/bin/ln -s /bin/sh shell").success();
+    let worker = sandbox.start(&["work", "mail", "--", "./program"]);
+    worker.wait_for_log("worker started");
+    for (damage, cause, repair) in [
+        ("/bin/mv program away", "check the path", "/bin/mv away program"),
+        ("/bin/chmod -x program", "not executable", "/bin/chmod +x program"),
+        ("/bin/mv shell away", "interpreter", "/bin/mv away shell"),
+        (": > program", "not a program", "/bin/cp source program"),
+    ] {
+        sandbox.paste(damage).success();
+        let id = sandbox.enqueue_job("mail", "a", &[]);
+        worker.wait_for_log(cause);
+        sandbox.paste(repair).success();
+        wait_until("the job is done", || sandbox.column(&id, "status") == "PUBLISHED");
+        assert_eq!(sandbox.column(&id, STATE), DONE, "{damage}");
+    }
+}
+
+#[test]
+fn a_program_that_disappears_for_good_is_reported_and_costs_no_attempt() {
+    let sandbox = sandbox();
+    let id = sandbox.enqueue_job("mail", "a", &[]);
+    // A shell exits like this if its script disappears just after it has started.
+    write_program(&sandbox, "#!/bin/sh\nrm program; exit 127\n");
+    let outcome = sandbox.run(&["work", "mail", "--once", "--", "./program"]);
+    assert!(outcome.code == 78 && outcome.stderr.contains("check the path (tried for 10s)"), "{outcome:?}");
+    assert_eq!(sandbox.column(&id, STATE), UNTOUCHED);
+}
+
+#[test]
+fn a_program_that_changes_itself_in_every_run_still_uses_up_attempts() {
+    let sandbox = sandbox();
+    let id = sandbox.enqueue_job("mail", "a", &["--max-retries", "0"]);
+    write_program(&sandbox, "#!/bin/sh\necho run; echo >> program; exit 2\n");
+    assert_eq!(sandbox.run(&["work", "mail", "--once", "--", "./program"]).success(), "run\nrun\n");
+    assert_eq!(sandbox.column(&id, "status"), "FAILED");
+}
+
+#[test]
+fn the_documented_script_retries_an_unknown_job_type() {
+    let manual = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/jobs/command.md"));
+    let manual = manual.unwrap();
+    let script = manual.split("```").find_map(|block| block.strip_prefix("sh\n")).unwrap();
+    let sandbox = sandbox();
+    let ids = ["welcome", "newer"].map(|name| sandbox.enqueue_job("mail", name, &[]));
+    sandbox.run(&work(&["--once"], script)).success();
+    assert_eq!(ids.map(|id| sandbox.column(&id, "status")), ["PUBLISHED", "PENDING"]);
 }
 
 #[test]

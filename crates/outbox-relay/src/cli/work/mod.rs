@@ -27,13 +27,21 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 /// The same limit for an exit that a second signal forces.
 const FORCED_FLUSH_TIMEOUT: Duration = Duration::from_millis(100);
 
+/// How long a worker waits for a program that a deployment may be replacing. It then exits, so that its supervisor
+/// and `outbox check` report the problem.
+const OUTAGE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The same limit with `--once`, whose caller is waiting for the result.
+const ONCE_OUTAGE_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// Runs `outbox work`.
 pub(super) async fn work(settings: &ResolvedConfig, args: WorkArgs) -> Result<(), Failure> {
     reject_sink_queue(settings, &args.queue)?;
     database::check_files(&settings.store)?;
-    let executor =
-        CommandExecutor::new(Program::new(&args.command).map_err(ConfigError::from)?, args.timeout);
-    let executor = Arc::new(executor.context("cannot start the threads that write output")?);
+    let program = Program::new(&args.command).map_err(ConfigError::from)?;
+    let outage_timeout = if args.once { ONCE_OUTAGE_TIMEOUT } else { OUTAGE_TIMEOUT };
+    let executor = CommandExecutor::new(program, args.timeout, outage_timeout);
+    let executor = Arc::new(executor.context("cannot start the threads that serve commands")?);
     // Commands can fill standard error. Logging to it directly would then block the thread that sends heartbeats.
     let logger = Arc::clone(&executor);
     let _redirect = logging::Redirect::to(move |line| logger.push_log(line));
@@ -43,7 +51,14 @@ pub(super) async fn work(settings: &ResolvedConfig, args: WorkArgs) -> Result<()
         shutdown.run_until_cancelled(executor.flush()).await;
     }
     let _ = timeout(FLUSH_TIMEOUT, executor.flush()).await;
-    executor.take_failure().map_or(result, |failure| Err(ConfigError::from(failure).into()))
+    match executor.take_failure() {
+        None => result,
+        // A supervisor may not restart a worker after a configuration error, but the program may come back.
+        Some(failure) if !failure.was_never_usable && !args.once => {
+            Err(anyhow::Error::msg(failure.message).into())
+        }
+        Some(failure) => Err(ConfigError::from(failure.message).into()),
+    }
 }
 
 fn reject_sink_queue(settings: &ResolvedConfig, name: &str) -> Result<(), ConfigError> {

@@ -1,8 +1,11 @@
 //! Runs the command for one job, and turns its exit status into a report.
 
+use std::collections::BTreeMap;
+use std::ffi::{CString, OsString};
 use std::io;
 use std::os::unix::process::ExitStatusExt;
-use std::process::{ExitStatus, Stdio};
+use std::process::ExitStatus;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join;
@@ -10,15 +13,18 @@ use outbox_store::jobs::Report;
 use parking_lot::Mutex;
 use rustix::io::Errno;
 use tokio::io::AsyncWriteExt;
-use tokio::process::{Child, Command};
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 use tracing::warn;
 
 use super::capture::Capture;
-use super::group::{ProcessGroup, ProcessGroups};
+use super::outage::{Outage, ProgramFailure};
 use super::output::Output;
-use super::program::Program;
+use super::process_table;
+use super::program::{Program, Version};
+use super::session::{Pipes, Session, Sessions};
 use crate::jobs::dispatch::ClaimedJob;
 use crate::jobs::runner::JobControl;
 
@@ -28,10 +34,13 @@ const EXIT_PERMANENT: i32 = 65;
 /// The exit code that snoozes a job (`EX_TEMPFAIL`).
 const EXIT_SNOOZE: i32 = 75;
 
+/// The exit codes with which shells, Python and Perl report that they cannot read their script.
+const EXITS_UNREADABLE_SCRIPT: [i32; 3] = [2, 126, 127];
+
 /// How long other processes may continue after the command has exited. This lets a filter such as `tee` finish.
 const LEFTOVER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long a job is snoozed if its command temporarily cannot start.
+/// How long a job is snoozed if the system lacks the resources to start its command.
 const SPAWN_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The longest time that a job stays claimed, without having started, while the worker's output is full.
@@ -42,27 +51,44 @@ pub struct CommandExecutor {
     program: Program,
     /// How long a job waits for full output. The wait must end before the job times out.
     output_wait: Duration,
-    groups: ProcessGroups,
+    sessions: Arc<Sessions>,
+    _reaper: AbortOnDropHandle<()>,
     stdout: Output,
     stderr: Output,
+    outage: Mutex<Outage>,
     /// The reason why the program cannot be started for any job.
-    failure: Mutex<Option<String>>,
+    failure: Mutex<Option<ProgramFailure>>,
 }
 
 impl CommandExecutor {
-    /// Starts the threads that write the output of commands.
-    pub fn new(program: Program, job_timeout: Option<Duration>) -> io::Result<Self> {
+    /// Starts the threads that write the output of commands, and the task that reaps orphans. This needs a
+    /// multi-threaded runtime. If the program cannot be started for `outage_timeout`, the worker shuts down.
+    pub fn new(
+        program: Program,
+        job_timeout: Option<Duration>,
+        outage_timeout: Duration,
+    ) -> io::Result<Self> {
+        if cfg!(target_os = "linux") && !process_table::is_available() {
+            warn!(
+                "/proc does not list this worker's processes, so stopping a job stops only its process group"
+            );
+        }
+        let (sessions, child_signals) = (Arc::<Sessions>::default(), signal(SignalKind::child())?);
+        let reaper = Arc::clone(&sessions);
+        let reaper = tokio::spawn(async move { reaper.reap_orphans(child_signals).await });
         Ok(Self {
             program,
             output_wait: job_timeout.map_or(MAX_OUTPUT_WAIT, |limit| MAX_OUTPUT_WAIT.min(limit / 2)),
-            groups: ProcessGroups::default(),
+            sessions,
+            _reaper: AbortOnDropHandle::new(reaper),
             stdout: Output::start("stdout", io::stdout())?,
             stderr: Output::start("stderr", io::stderr())?,
+            outage: Mutex::new(Outage::new(outage_timeout)),
             failure: Mutex::default(),
         })
     }
 
-    /// Runs a job. Dropping the future kills its processes. Cancels `shutdown` if the program is unusable.
+    /// Runs a job. Dropping the future kills its processes. Cancels `shutdown` if the program stays unusable.
     pub async fn run(&self, job: &ClaimedJob, control: &JobControl, shutdown: &CancellationToken) -> Report {
         if self.stdout.is_full() || self.stderr.is_full() {
             tokio::select! {
@@ -73,14 +99,45 @@ impl CommandExecutor {
             // The next claim restarts the job's timeout, so a slow reader does not use up its attempts.
             return Report::REQUEUE;
         }
-        match self.groups.spawn(&mut self.command(job)) {
-            Ok((leader, group)) => self.communicate(job, control, leader, group).await,
-            Err(error) => spawn_report(job, &error).unwrap_or_else(|| {
-                *self.failure.lock() = Some(self.program.explain(&error));
-                shutdown.cancel();
-                Report::REQUEUE
-            }),
+        let version = match self.program.check() {
+            Ok(version) => version,
+            Err(error) => return self.wait_for_program(error, false, control, shutdown).await,
+        };
+        let error = match environment(job)
+            .and_then(|variables| self.sessions.spawn(self.program.words(), &variables))
+        {
+            Ok((session, pipes)) => {
+                self.outage.lock().record_start();
+                return self.communicate(job, control, session, pipes, version).await;
+            }
+            Err(error) => error,
+        };
+        if let Some(report) = spawn_report(job, &error) {
+            return report;
         }
+        let is_unchanged = error.kind() != io::ErrorKind::ExecutableFileBusy && self.program.is_unchanged();
+        self.wait_for_program(self.program.explain(&error), is_unchanged, control, shutdown).await
+    }
+
+    /// Holds a job's slot for a moment, so that the worker does not claim and requeue jobs at full speed.
+    async fn wait_for_program(
+        &self,
+        error: String,
+        is_unchanged: bool,
+        control: &JobControl,
+        shutdown: &CancellationToken,
+    ) -> Report {
+        // The job has not started, so its timeout must not fail the attempt.
+        control.set_finished();
+        let pause = self.outage.lock().record_failure(error, is_unchanged);
+        match pause {
+            Ok(pause) => drop(shutdown.run_until_cancelled(sleep(pause)).await),
+            Err(failure) => {
+                *self.failure.lock() = Some(failure);
+                shutdown.cancel();
+            }
+        }
+        Report::REQUEUE
     }
 
     /// Queues one of this process's log lines for standard error, without blocking.
@@ -90,11 +147,11 @@ impl CommandExecutor {
 
     /// Kills all running commands. Call this only just before the process exits.
     pub fn kill_before_exit(&self) {
-        self.groups.kill_before_exit();
+        self.sessions.kill_before_exit();
     }
 
     /// Returns the reason why the program could not be started, if that has stopped the worker.
-    pub fn take_failure(&self) -> Option<String> {
+    pub fn take_failure(&self) -> Option<ProgramFailure> {
         self.failure.lock().take()
     }
 
@@ -105,36 +162,17 @@ impl CommandExecutor {
         self.stderr.flush().await;
     }
 
-    /// No setting is exported, so a password from a file or `--set` stays out of the command's environment.
-    fn command(&self, job: &ClaimedJob) -> Command {
-        let mut command = self.program.command();
-        command
-            .env("JOB_ID", job.event.id.to_string())
-            .env("JOB_TOKEN", job.token.to_string())
-            .env("JOB_QUEUE", &*job.queue)
-            .env("JOB_TYPE", job.event.event_type.as_deref().unwrap_or_default())
-            .env("JOB_AGGREGATE_TYPE", &job.event.aggregate_type)
-            .env("JOB_AGGREGATE_ID", &job.event.aggregate_id)
-            .env("JOB_ATTEMPT", job.attempt.to_string())
-            .env("JOB_MAX_ATTEMPTS", job.max_attempts.to_string())
-            .env("JOB_HEADERS", serde_json::json!(job.headers).to_string())
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped());
-        command
-    }
-
     /// Writes the payload and forwards the output until the command has exited.
     async fn communicate(
         &self,
         job: &ClaimedJob,
         control: &JobControl,
-        mut leader: Child,
-        group: ProcessGroup<'_>,
+        session: Session<'_>,
+        Pipes { mut stdin, stdout, stderr }: Pipes,
+        version: Version,
     ) -> Report {
-        let mut stdin = leader.stdin.take().expect("standard input is piped");
-        let mut stdout = Capture::new(leader.stdout.take().expect("standard output is piped"), &self.stdout);
-        let mut stderr = Capture::new(leader.stderr.take().expect("standard error is piped"), &self.stderr);
+        let (mut stdout, mut stderr) =
+            (Capture::new(stdout, &self.stdout), Capture::new(stderr, &self.stderr));
         let input = async move {
             if let Some(payload) = job.event.payload.bytes() {
                 // The command need not read its input.
@@ -146,37 +184,65 @@ impl CommandExecutor {
             std::future::pending().await
         };
         let status = tokio::select! {
-            status = wait(job, control, leader, group) => status,
+            status = wait(job, control, session) => status,
             never = streams => never,
         };
         let (result, error) = (stdout.finish().await, stderr.finish().await);
         match status {
+            Ok(status) if self.was_interrupted(job, status, version) => {
+                let (queue, id) = (&*job.queue, job.event.id);
+                warn!(queue, %id, "a command failed while being replaced; requeuing the job");
+                Report::REQUEUE
+            }
             Ok(status) => exit_report(status, result, error),
             Err(error) => Report::nack(format!("cannot read the command's exit status: {error}"), false),
         }
     }
+
+    /// An interpreter opens its script after it has started, and a deployment can remove the script in between.
+    fn was_interrupted(&self, job: &ClaimedJob, status: ExitStatus, version: Version) -> bool {
+        status.code().is_some_and(|code| EXITS_UNREADABLE_SCRIPT.contains(&code))
+            && self.program.check() != Ok(version)
+            && self.outage.lock().record_interruption(job.event.id.as_u128())
+    }
 }
 
-/// Waits for the command and the rest of its group, and stops them if the job is cancelled.
-async fn wait(
-    job: &ClaimedJob,
-    control: &JobControl,
-    mut leader: Child,
-    group: ProcessGroup<'_>,
-) -> io::Result<ExitStatus> {
+/// No setting is exported, so a password from a file or `--set` stays out of the command's environment.
+fn environment(job: &ClaimedJob) -> io::Result<Vec<CString>> {
+    let additions = [
+        ("JOB_ID", job.event.id.to_string()),
+        ("JOB_TOKEN", job.token.to_string()),
+        ("JOB_QUEUE", job.queue.to_string()),
+        ("JOB_TYPE", job.event.event_type.as_deref().unwrap_or_default().to_owned()),
+        ("JOB_AGGREGATE_TYPE", job.event.aggregate_type.clone()),
+        ("JOB_AGGREGATE_ID", job.event.aggregate_id.clone()),
+        ("JOB_ATTEMPT", job.attempt.to_string()),
+        ("JOB_MAX_ATTEMPTS", job.max_attempts.to_string()),
+        ("JOB_HEADERS", serde_json::json!(job.headers).to_string()),
+    ];
+    let mut variables: BTreeMap<_, _> = std::env::vars_os().collect();
+    variables.extend(additions.map(|(name, value)| (name.into(), value.into())));
+    let entry = |(name, value): (OsString, OsString)| {
+        Ok(CString::new([name.as_encoded_bytes(), b"=", value.as_encoded_bytes()].concat())?)
+    };
+    variables.into_iter().map(entry).collect()
+}
+
+/// Waits for the command and the rest of its session, and stops them if the job is cancelled.
+async fn wait(job: &ClaimedJob, control: &JobControl, mut session: Session<'_>) -> io::Result<ExitStatus> {
     tokio::select! {
-        status = leader.wait() => {
+        status = session.wait_for_leader() => {
             control.set_finished();
-            if timeout(LEFTOVER_TIMEOUT, group.wait_until_empty()).await.is_err() {
+            if timeout(LEFTOVER_TIMEOUT, session.wait_until_empty()).await.is_err() {
                 warn!(queue = &*job.queue, id = %job.event.id, "killed processes that a command left running");
             }
             status
         }
         () = control.cancelled() => {
-            // If this takes too long, the runner drops the future, which kills the group.
-            group.terminate();
-            let status = leader.wait().await;
-            group.wait_until_empty().await;
+            // If this takes too long, the runner drops the future, which kills the session.
+            session.terminate();
+            let status = session.wait_for_leader().await;
+            session.wait_until_empty().await;
             status
         }
     }
@@ -185,7 +251,7 @@ async fn wait(
 /// Returns the report for a job whose command did not start, or `None` if the program itself is unusable.
 fn spawn_report(job: &ClaimedJob, error: &io::Error) -> Option<Report> {
     let cause = match Errno::from_io_error(error) {
-        Some(Errno::AGAIN | Errno::TXTBSY | Errno::NOMEM | Errno::MFILE | Errno::NFILE | Errno::INTR) => {
+        Some(Errno::AGAIN | Errno::NOMEM | Errno::MFILE | Errno::NFILE | Errno::INTR) => {
             warn!(queue = &*job.queue, id = %job.event.id, %error, "cannot start the command; snoozing the job");
             return Some(Report::Snooze { delay: Some(SPAWN_RETRY_DELAY) });
         }

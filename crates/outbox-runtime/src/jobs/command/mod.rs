@@ -2,9 +2,13 @@
 
 mod capture;
 mod executor;
-mod group;
+mod outage;
 mod output;
+mod process_table;
 mod program;
+mod session;
+mod system;
 
 pub use executor::CommandExecutor;
+pub use outage::ProgramFailure;
 pub use program::Program;

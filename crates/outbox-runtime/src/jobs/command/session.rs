@@ -1,0 +1,178 @@
+//! Runs each command in its own session, so that stopping a job stops every process that the command has started.
+//!
+//! A process group is not enough, because `timeout` and shells with job control start groups of their own.
+
+use std::collections::HashSet;
+use std::ffi::CString;
+use std::io;
+use std::os::unix::process::ExitStatusExt;
+use std::process::ExitStatus;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process_group, waitpid};
+use tokio::net::unix::pipe::{Receiver, Sender};
+use tokio::signal::unix::{self, SignalKind};
+use tokio::task::block_in_place;
+use tokio::time::sleep;
+use tracing::warn;
+
+use super::process_table::live_groups;
+use super::system::{exited_child, session_id, spawn_session};
+
+/// How often to check whether processes have ended. The system has no notification for a session.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// That interval grows to this length, because each check lists all processes.
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(160);
+
+/// How long killed processes may take to end. The runner waits one second for a dropped job.
+const KILL_TIMEOUT: Duration = Duration::from_millis(800);
+
+/// For how many checks an exited child is left to other code that may have started it. Counting checks instead of
+/// time keeps a suspended worker from taking the child's exit status when it resumes.
+const MAX_OWNER_CHECKS: u32 = 250;
+
+/// The worker's ends of a command's standard streams.
+pub(super) struct Pipes {
+    pub(super) stdin: Sender,
+    pub(super) stdout: Receiver,
+    pub(super) stderr: Receiver,
+}
+
+/// The ids of the sessions that may still have processes. Each is also the id of the session's leader.
+#[derive(Default)]
+pub(super) struct Sessions(Mutex<HashSet<Pid>>);
+
+impl Sessions {
+    /// Starts a command as the leader of a new session.
+    pub(super) fn spawn(
+        &self,
+        words: &[CString],
+        environment: &[CString],
+    ) -> io::Result<(Session<'_>, Pipes)> {
+        let child_signals = unix::signal(SignalKind::child())?;
+        // The lock hides the child from the reaper. On macOS, it also keeps other commands from inheriting the pipes.
+        let mut ids = self.0.lock();
+        let ((input, stdin), (stdout, output), (stderr, errors)) = (io::pipe()?, io::pipe()?, io::pipe()?);
+        let pipes = Pipes {
+            stdin: Sender::from_owned_fd(stdin.into())?,
+            stdout: Receiver::from_owned_fd(stdout.into())?,
+            stderr: Receiver::from_owned_fd(stderr.into())?,
+        };
+        let id = spawn_session(words, environment, [input.into(), output.into(), errors.into()])?;
+        ids.insert(id);
+        Ok((Session { id, sessions: self, child_signals, is_empty: false }, pipes))
+    }
+
+    /// Kills every session. The process must exit next, because this blocks all jobs forever.
+    pub(super) fn kill_before_exit(&self) {
+        let ids = self.0.lock();
+        for id in ids.iter() {
+            signal_session(*id, &[Signal::KILL]);
+        }
+        // While the lock is held, no job can start, or report its command's death as a failed attempt.
+        std::mem::forget(ids);
+    }
+
+    /// Reaps the children that nothing else waits for: killed commands, and the orphans that the worker inherits as
+    /// process 1 of a container.
+    pub(super) async fn reap_orphans(&self, mut child_signals: unix::Signal) {
+        let own_session = session_id(getpid());
+        let (mut previous, mut checks) = (None, 0);
+        loop {
+            let is_reaped = {
+                let ids = self.0.lock();
+                exited_child().map(|child| {
+                    checks = if previous.replace(child) == Some(child) { checks + 1 } else { 0 };
+                    // Other children of the worker, such as `store.password_command`, stay in the worker's session.
+                    let may_have_owner = session_id(child).is_none_or(|session| Some(session) == own_session);
+                    let is_orphan = !ids.contains(&child) && (!may_have_owner || checks >= MAX_OWNER_CHECKS);
+                    is_orphan && waitpid(Some(child), WaitOptions::NOHANG).is_ok()
+                })
+            };
+            match is_reaped {
+                Some(true) => tokio::task::yield_now().await,
+                // The system keeps returning this child until its owner has reaped it.
+                Some(false) => sleep(POLL_INTERVAL).await,
+                None if child_signals.recv().await.is_none() => return,
+                None => {}
+            }
+        }
+    }
+}
+
+/// Sends signals to each group of a session. Unlike a signal to a process, this also reaches a child that is being
+/// started. Returns whether the session had processes.
+fn signal_session(id: Pid, signals: &[Signal]) -> bool {
+    let groups = live_groups(id);
+    // The leader comes first, so that a script does not continue with its next line when its child has ended.
+    let leader_first = groups.get(&id).into_iter().chain(groups.iter().filter(|group| **group != id));
+    for group in leader_first {
+        for signal in signals {
+            let _ = kill_process_group(*group, *signal);
+        }
+    }
+    !groups.is_empty()
+}
+
+/// The processes of one job. Dropping this value kills them, and waits until they have ended.
+pub(super) struct Session<'a> {
+    id: Pid,
+    sessions: &'a Sessions,
+    child_signals: unix::Signal,
+    is_empty: bool,
+}
+
+impl Session<'_> {
+    pub(super) fn terminate(&self) {
+        // A suspended process handles SIGTERM only after it has been continued.
+        signal_session(self.id, &[Signal::TERM, Signal::CONT]);
+    }
+
+    /// Waits for the command itself. Dropping the future loses nothing.
+    pub(super) async fn wait_for_leader(&mut self) -> io::Result<ExitStatus> {
+        loop {
+            if let Some((_, status)) = waitpid(Some(self.id), WaitOptions::NOHANG)? {
+                return Ok(ExitStatus::from_raw(status.as_raw()));
+            }
+            self.child_signals.recv().await.ok_or_else(|| io::Error::other("the worker is exiting"))?;
+        }
+    }
+
+    /// Waits for the remaining processes. Wait for the leader first, or its exit status is lost.
+    pub(super) async fn wait_until_empty(mut self) {
+        let mut interval = POLL_INTERVAL;
+        while !live_groups(self.id).is_empty() {
+            sleep(interval).await;
+            interval = MAX_POLL_INTERVAL.min(interval * 2);
+        }
+        // The system may now reuse the id, so it must get no more signals.
+        self.is_empty = true;
+    }
+}
+
+impl Drop for Session<'_> {
+    fn drop(&mut self) {
+        // This also leaves a killed leader to the reaper.
+        self.sessions.0.lock().remove(&self.id);
+        if self.is_empty {
+            return;
+        }
+        // A killed process keeps its locks and ports until it has ended, so the key's next job must wait for that.
+        block_in_place(|| {
+            let deadline = Instant::now() + KILL_TIMEOUT;
+            while signal_session(self.id, &[Signal::KILL]) {
+                if Instant::now() >= deadline {
+                    let session = self.id.as_raw_pid();
+                    warn!(
+                        session,
+                        "a command's processes are still running after SIGKILL; releasing its job"
+                    );
+                    return;
+                }
+                std::thread::sleep(POLL_INTERVAL);
+            }
+        });
+    }
+}
