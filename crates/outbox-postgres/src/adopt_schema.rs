@@ -26,6 +26,7 @@ pub(crate) const MARKERS: &[(i64, &str)] = &[
     (27, "table outbox_schedules"),
     (29, "index outbox_claims_key"),
     (30, "column outbox_action_selection.max_seq"),
+    (33, "column outbox_limits.rate_burst"),
 ];
 
 /// The last migration of the first release. A complete copy of a schema contains at least the objects that

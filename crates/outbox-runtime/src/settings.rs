@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use humantime::format_duration;
+use outbox_store::limits::MAX_RATE_BURST;
 use outbox_store::{JobPolicy, RetryPolicy};
 
 /// The upper limit for `retry.max`. A longer delay is probably a typo.
@@ -48,7 +49,20 @@ pub fn policy_problems(policy: &JobPolicy) -> Vec<String> {
     if let Some(limit) = policy.rate_limit.filter(|limit| limit.parts().0 == 0) {
         problems.push(format!("rate_limit = \"{limit}\": it must be at least 1, or `None` for no limit"));
     }
+    problems.extend(burst_problem(policy.rate_limit.is_some(), policy.rate_burst));
     problems
+}
+
+/// Describes a `rate_burst` that is out of range, or that has no rate limit to apply to.
+#[must_use]
+pub fn burst_problem(has_rate_limit: bool, rate_burst: Option<u32>) -> Option<String> {
+    let burst = rate_burst?;
+    if !(1..=MAX_RATE_BURST).contains(&burst) {
+        return Some(format!("rate_burst = {burst}: it must be 1 to {MAX_RATE_BURST}"));
+    }
+    (!has_rate_limit).then(|| {
+        format!("rate_burst = {burst}: it requires a rate limit; set rate_limit, or remove rate_burst")
+    })
 }
 
 /// Describes a lease that is out of range.

@@ -2,14 +2,11 @@
 
 use std::time::Duration;
 
-use outbox_store::limits::{LimitedQueue, QueueLimits};
+use outbox_store::limits::{LimitedQueue, QueueLimits, TokenBucket};
 use rusqlite::{Connection, params};
 
 use crate::error::Error;
 use crate::rows;
-
-/// A claim waits for this many seconds' worth of tokens, so that a high rate does not cause a stream of tiny claims.
-const MIN_CLAIM_SECONDS: f64 = 0.05;
 
 /// What a queue's limits allow a claim to take.
 #[derive(Clone, Copy, Debug)]
@@ -23,8 +20,8 @@ pub(crate) enum Admission {
 /// Returns the limits of one queue, or of all queues.
 pub(crate) fn list(conn: &Connection, queue: Option<&str>) -> Result<Vec<LimitedQueue>, Error> {
     rows::query_all(conn, include_str!("sql/limits.sql"), params![queue, rows::now(conn)?], |row| {
-        let limits = QueueLimits::from_columns([row.get(1)?, row.get(2)?, row.get(3)?]);
-        Ok(LimitedQueue::new(rows::text(row, 0)?, limits, row.get(4)?))
+        let limits = QueueLimits::from_columns([row.get(1)?, row.get(2)?, row.get(3)?, row.get(4)?]);
+        Ok(LimitedQueue::new(rows::text(row, 0)?, limits, row.get(5)?))
     })
 }
 
@@ -37,8 +34,11 @@ pub(crate) fn set(conn: &Connection, queue: &str, limits: QueueLimits) -> Result
     conn.execute("UPDATE outbox_queues SET limited = ?2 WHERE queue = ?1", params![queue, is_limited])?;
     conn.execute("DELETE FROM outbox_limits WHERE queue = ?1", [queue])?;
     if is_limited {
-        let [max_in_flight, count, seconds] = limits.columns();
-        conn.execute(include_str!("sql/limits_insert.sql"), params![queue, max_in_flight, count, seconds])?;
+        let [max_in_flight, count, seconds, burst] = limits.columns();
+        conn.execute(
+            include_str!("sql/limits_insert.sql"),
+            params![queue, max_in_flight, count, seconds, burst],
+        )?;
     }
     Ok(true)
 }
@@ -59,17 +59,21 @@ pub(crate) fn admit(conn: &Connection, queue: &str, wanted: u64) -> Result<Admis
         }
     }
     if let Some(limit) = limits.rate_limit {
+        let bucket = TokenBucket::new(limit, limits.rate_burst);
+        // Older processes ignore the burst, and can spend the tokens of a default bucket. Forgiving that debt would let
+        // them exceed the rate.
+        let max_spent = bucket.capacity.max(TokenBucket::new(limit, None).capacity);
         // Even an empty bucket fills within this time. A longer time comes from a clock that was ahead.
-        let max_full_in = Duration::from_secs_f64(limit.tokens(Duration::ZERO) / limit.rate());
+        let max_full_in = Duration::from_secs_f64(max_spent / bucket.rate);
         if bucket_full_in > max_full_in {
             let full_at = rows::now(conn)? as f64 + max_full_in.as_secs_f64() * 1000.0;
             conn.execute(include_str!("sql/limits_cap_bucket.sql"), params![queue, full_at])?;
         }
-        let tokens = limit.tokens(bucket_full_in.min(max_full_in));
-        let needed = (limit.rate() * MIN_CLAIM_SECONDS).ceil().min(admitted as f64);
+        let tokens = bucket.tokens(bucket_full_in.min(max_full_in));
+        let needed = bucket.min_claim.min(admitted as f64);
         if tokens < needed {
             // The clock has a resolution of one millisecond.
-            let milliseconds = ((needed - tokens) / limit.rate() * 1000.0).ceil();
+            let milliseconds = ((needed - tokens) / bucket.rate * 1000.0).ceil();
             return Ok(Admission::Wait(Duration::from_millis(milliseconds as u64)));
         }
         admitted = admitted.min(tokens as u64);

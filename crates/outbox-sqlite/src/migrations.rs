@@ -65,6 +65,12 @@ const MIGRATIONS: &[Migration] = &[
         breaking: false,
         sql: include_str!("../migrations/0009_reused_ids.sql"),
     },
+    Migration {
+        version: 10,
+        name: "rate_burst",
+        breaking: false,
+        sql: include_str!("../migrations/0010_rate_burst.sql"),
+    },
 ];
 
 const TABLE: &str = include_str!("sql/migrations_table.sql");

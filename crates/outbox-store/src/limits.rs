@@ -10,10 +10,19 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 const UNITS: [(&[&str], u32); 3] =
     [(&["s", "sec", "second"], 1), (&["m", "min", "minute"], 60), (&["h", "hour"], 3600)];
 
+/// The largest `rate_burst`. At the lowest rate, the time to fill a bucket must still fit in a timestamp.
+pub const MAX_RATE_BURST: u32 = 1_000_000;
+
+/// A claim waits for this many seconds' worth of tokens, so that a high rate does not cause a stream of tiny claims.
+const MIN_CLAIM_SECONDS: f64 = 0.05;
+
+/// A claim can be this many seconds late before a small bucket overflows, which would lower the sustained rate.
+const LATE_CLAIM_SECONDS: f64 = 0.05;
+
 /// The maximum rate at which a queue's events or jobs are claimed, by all processes together.
 ///
 /// The claims are spread evenly over the period. After an idle time, a burst of up to one second's worth can start at
-/// once.
+/// once, unless the queue sets `rate_burst`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RateLimit {
     count: u32,
@@ -53,11 +62,37 @@ impl RateLimit {
     pub fn rate(self) -> f64 {
         f64::from(self.count) / f64::from(self.seconds)
     }
+}
 
-    /// Returns the number of tokens in a bucket that needs `full_in` to fill up.
+/// The dimensions of a queue's token bucket. `outbox_admit_v1` computes the same values on PostgreSQL.
+#[derive(Clone, Copy, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct TokenBucket {
+    /// The number of tokens that the bucket gains per second.
+    pub rate: f64,
+    /// The number of tokens in a full bucket.
+    pub capacity: f64,
+    /// The number of tokens that a claim waits for, unless it wants fewer.
+    pub min_claim: f64,
+}
+
+impl TokenBucket {
+    /// Returns the bucket for the settings `rate_limit` and `rate_burst`.
+    #[must_use]
+    pub fn new(limit: RateLimit, burst: Option<u32>) -> Self {
+        let rate = limit.rate();
+        let min_claim = (rate * MIN_CLAIM_SECONDS).ceil();
+        let Some(burst) = burst.map(f64::from) else {
+            return Self { rate, capacity: rate.max(1.0), min_claim };
+        };
+        let min_claim = min_claim.min((burst / 2.0).ceil());
+        Self { rate, capacity: burst.max(min_claim + rate * LATE_CLAIM_SECONDS), min_claim }
+    }
+
+    /// Returns the number of tokens in the bucket when it needs `full_in` to fill up.
     #[must_use]
     pub fn tokens(self, full_in: Duration) -> f64 {
-        self.rate().max(1.0) - self.rate() * full_in.as_secs_f64()
+        self.capacity - self.rate * full_in.as_secs_f64()
     }
 }
 
@@ -89,6 +124,8 @@ impl<'de> Deserialize<'de> for RateLimit {
 pub trait LimitSetting: Sized + Serialize {
     /// Describes the valid values.
     const EXPECTED: &str;
+    /// The text that stands for `None`.
+    const UNSET: &str = "off";
 
     /// Returns `None` if `text` is not a valid limit.
     fn parse(text: &str) -> Option<Self>;
@@ -112,7 +149,22 @@ impl LimitSetting for RateLimit {
     }
 }
 
-/// Serde support for a setting that is either a limit or `"off"`.
+/// The number in a `rate_burst` setting.
+#[derive(Clone, Copy, Debug, Serialize)]
+#[non_exhaustive]
+pub struct RateBurst(pub u32);
+
+impl LimitSetting for RateBurst {
+    const EXPECTED: &str = r#"a whole number from 1 to 1000000, or "auto""#;
+    // "off" could be misread as a burst of 1.
+    const UNSET: &str = "auto";
+
+    fn parse(text: &str) -> Option<Self> {
+        u32::parse(text).filter(|burst| *burst <= MAX_RATE_BURST).map(Self)
+    }
+}
+
+/// Serde support for a setting that is either a limit or [`LimitSetting::UNSET`].
 pub mod or_off {
     use std::fmt;
     use std::marker::PhantomData;
@@ -132,7 +184,7 @@ pub mod or_off {
         }
 
         fn visit_str<E: Error>(self, text: &str) -> Result<Self::Value, E> {
-            if text.trim().eq_ignore_ascii_case("off") {
+            if text.trim().eq_ignore_ascii_case(T::UNSET) {
                 return Ok(None);
             }
             T::parse(text).map(Some).ok_or_else(|| E::invalid_value(Unexpected::Str(text), &self))
@@ -147,16 +199,16 @@ pub mod or_off {
         }
     }
 
-    /// Deserializes `"off"` as `None`.
+    /// Deserializes [`LimitSetting::UNSET`] as `None`.
     pub fn deserialize<'de, T: LimitSetting, D: Deserializer<'de>>(from: D) -> Result<Option<T>, D::Error> {
         from.deserialize_any(OrOff(PhantomData))
     }
 
-    /// Serializes `None` as `"off"`.
+    /// Serializes `None` as [`LimitSetting::UNSET`].
     pub fn serialize<T: LimitSetting, S: Serializer>(limit: &Option<T>, to: S) -> Result<S::Ok, S::Error> {
         match limit {
             Some(limit) => limit.serialize(to),
-            None => to.serialize_str("off"),
+            None => to.serialize_str(T::UNSET),
         }
     }
 }
@@ -169,28 +221,37 @@ pub struct QueueLimits {
     pub max_in_flight: Option<u32>,
     /// The maximum rate of claimed events or jobs, including retries.
     pub rate_limit: Option<RateLimit>,
+    /// The size of the rate limit's token bucket. The default is one second's worth of tokens.
+    pub rate_burst: Option<u32>,
 }
 
 impl QueueLimits {
-    /// Combines the two limits.
+    /// Combines the two limits, with the default burst.
     #[must_use]
     pub fn new(max_in_flight: Option<u32>, rate_limit: Option<RateLimit>) -> Self {
-        Self { max_in_flight, rate_limit }
+        Self { max_in_flight, rate_limit, rate_burst: None }
     }
 
-    /// Reads the columns `max_in_flight`, `rate_count` and `rate_seconds` of `outbox_limits`.
+    /// Sets the burst if there is a rate limit.
     #[must_use]
-    pub fn from_columns(columns: [Option<i64>; 3]) -> Self {
-        let [max_in_flight, count, seconds] =
+    pub fn with_burst(self, rate_burst: Option<u32>) -> Self {
+        Self { rate_burst: self.rate_limit.and(rate_burst), ..self }
+    }
+
+    /// Reads the columns `max_in_flight`, `rate_count`, `rate_seconds` and `rate_burst` of `outbox_limits`.
+    #[must_use]
+    pub fn from_columns(columns: [Option<i64>; 4]) -> Self {
+        let [max_in_flight, count, seconds, burst] =
             columns.map(|column| column.map(|number| u32::try_from(number).unwrap_or(u32::MAX)));
         Self::new(max_in_flight, count.zip(seconds).map(|(count, seconds)| RateLimit { count, seconds }))
+            .with_burst(burst)
     }
 
     /// Returns the columns that [`Self::from_columns`] reads.
     #[must_use]
-    pub fn columns(self) -> [Option<i64>; 3] {
+    pub fn columns(self) -> [Option<i64>; 4] {
         let (count, seconds) = self.rate_limit.map(RateLimit::parts).unzip();
-        [self.max_in_flight, count, seconds].map(|column| column.map(i64::from))
+        [self.max_in_flight, count, seconds, self.rate_burst].map(|column| column.map(i64::from))
     }
 }
 
@@ -202,7 +263,8 @@ impl fmt::Display for QueueLimits {
             (Some(max), None) => write!(f, "max_in_flight = {max}"),
             (None, Some(rate)) => write!(f, "rate_limit = \"{rate}\""),
             (None, None) => f.write_str("no limits"),
-        }
+        }?;
+        self.rate_burst.map_or(Ok(()), |burst| write!(f, " with rate_burst = {burst}"))
     }
 }
 
@@ -260,7 +322,8 @@ mod tests {
             accepted += 1;
             assert!(limit.rate() > 0.0, "{text:?}");
             assert_eq!(RateLimit::parse(&limit.to_string()), Some(limit), "{text:?}");
-            let limits = QueueLimits::new(None, Some(limit));
+            let burst = rng.random_bool(0.5).then(|| rng.random_range(1..=MAX_RATE_BURST));
+            let limits = QueueLimits::new(None, Some(limit)).with_burst(burst);
             assert_eq!(QueueLimits::from_columns(limits.columns()), limits, "{text:?}");
         }
         assert!(accepted > 100);

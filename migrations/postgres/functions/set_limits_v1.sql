@@ -1,25 +1,10 @@
--- Replaces the limits of a registered queue, and returns whether they changed. Relays call this when they start, and it is also
--- part of storing a job queue's policy. The rate limit is p_rate_count events per p_rate_seconds, and NULL means no limit.
--- Setting the same limits again does not refill the token bucket.
+-- Replaces the limits of a registered queue, like outbox_set_limits_v2. Older processes call this. Their configuration cannot have
+-- a burst, so a stored burst is removed.
 create or replace function {schema}.outbox_set_limits_v1(
     p_queue text, p_max_in_flight bigint, p_rate_count bigint, p_rate_seconds int)
   returns boolean language plpgsql security definer
   set search_path = pg_catalog, pg_temp
 as $outbox$
-declare v_limited boolean := num_nonnulls(p_max_in_flight, p_rate_count) > 0;
 begin
-  perform {schema}.outbox_require_privilege('UPDATE');
-  -- The limits are usually unchanged when a process starts, and no lock is needed in that case.
-  if (p_max_in_flight, p_rate_count, p_rate_seconds) is not distinct from (
-      select (max_in_flight, rate_count, rate_seconds) from {schema}.outbox_queues q
-        left join {schema}.outbox_limits l on l.queue = q.queue and limited
-      where q.queue = p_queue) then
-    return false;
-  end if;
-  -- Lock the queue's row before its limits. Claims take the locks in the same order, so the two cannot deadlock.
-  update {schema}.outbox_queues set limited = v_limited where queue = p_queue;
-  delete from {schema}.outbox_limits where queue = p_queue;
-  insert into {schema}.outbox_limits (queue, max_in_flight, rate_count, rate_seconds)
-  select p_queue, p_max_in_flight, p_rate_count, p_rate_seconds where v_limited;
-  return true;
+  return {schema}.outbox_set_limits_v2(p_queue, p_max_in_flight, p_rate_count, p_rate_seconds, null);
 end $outbox$;

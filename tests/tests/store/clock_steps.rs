@@ -34,6 +34,25 @@ async fn a_rate_limit_waits_for_at_most_one_bucket() {
 }
 
 #[tokio::test]
+async fn a_large_burst_waits_for_one_token_and_is_not_refilled() {
+    on_each_engine(async |h| {
+        insert(h, &[row("A", "A1")]).await;
+        let mut policy = JobPolicy::default();
+        (policy.rate_limit, policy.rate_burst) = (Some(RateLimit::per_minute(1)), Some(100));
+        let mut worker = Worker::declare(h.store().await, "default", &policy).await;
+        assert_eq!(worker.claim(1).await.len(), 1);
+        insert(h, &[row("B", "B1")]).await;
+        h.sql(&format!("UPDATE outbox_limits SET bucket_full_at = bucket_full_at + {STEP}")).await;
+
+        let JobsClaimed::Limited(wait) = worker.try_claim(1, false).await else {
+            panic!("expected no token")
+        };
+        assert!((30..=60).contains(&wait.as_secs()), "{wait:?}");
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_sweep_restarts_leases_that_began_in_the_future() {
     on_each_engine(async |h| {
         insert(h, &[row("A", "A1"), row("B", "B1").queue("jobs")]).await;

@@ -7,9 +7,9 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use outbox_store::contract::{Harness, Relay, insert, labels, published, retry, row};
 use outbox_store::jobs::JobsClaimed;
-use outbox_store::limits::QueueLimits;
+use outbox_store::limits::{MAX_RATE_BURST, QueueLimits};
 use outbox_store::{Claimed, JobPolicy, Ordering, QueuePolicy, RateLimit, Verdict};
-use outbox_tests::harness::SqlHarness;
+use outbox_tests::harness::{SqlHarness, SqliteHarness};
 
 use crate::engines::{on_each_engine, on_each_postgres};
 use crate::jobs::worker::{ACK, Worker};
@@ -54,6 +54,59 @@ async fn a_full_bucket_holds_one_second_of_tokens() {
         assert_eq!(worker.claim(50).await.len(), 20);
     })
     .await;
+}
+
+#[tokio::test]
+async fn rate_burst_sets_the_size_of_the_bucket() {
+    on_each_engine(async |h| {
+        let mut relay = Relay::new(h, 50).await;
+        insert_keys(h, 100).await;
+        for (rate, burst, at_once) in [
+            (RateLimit::per_second(10), 1, 1),
+            (RateLimit::per_second(100), 10, 10),
+            (RateLimit::per_second(100), 4, 7),
+            (RateLimit::per_second(100), 1, 6),
+            (RateLimit::per_minute(30), 30, 30),
+            (RateLimit::per_hour(1), MAX_RATE_BURST, 46),
+        ] {
+            let limits = QueueLimits::new(None, Some(rate)).with_burst(Some(burst));
+            assert!(relay.store.set_limits("default", limits).await.unwrap());
+            assert!(!relay.store.set_limits("default", limits).await.unwrap());
+            let claim = relay.rows().await;
+            assert_eq!(claim.events.len(), at_once, "{limits}");
+            relay.settle_all(&claim, published()).await;
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn an_older_process_that_declares_a_policy_removes_the_burst() {
+    on_each_engine(async |h| {
+        insert_keys(h, 5).await;
+        let rate_limit = Some(RateLimit::per_hour(1));
+        worker(h, |policy| (policy.rate_limit, policy.rate_burst) = (rate_limit, Some(3))).await;
+        let mut older = JobPolicy::default();
+        older.rate_limit = rate_limit;
+        h.sql(&format!("UPDATE outbox_queues SET job_policy = '{}'", older.to_json())).await;
+        if h.concurrent_writers() {
+            h.sql("SELECT outbox_set_limits_v1('default', NULL, 1, 3600)").await;
+        }
+        assert_eq!(Worker::declare(h.store().await, "default", &older).await.claim(5).await.len(), 1);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_small_burst_does_not_forgive_the_tokens_that_an_older_process_has_spent() {
+    let h = &SqliteHarness::new().await;
+    insert_keys(h, 1).await;
+    let rate_limit = Some(RateLimit::per_second(100));
+    let mut worker = worker(h, |policy| (policy.rate_limit, policy.rate_burst) = (rate_limit, Some(1))).await;
+    // This is lowered to the second that an older process can spend, however slow the test is.
+    h.sql("UPDATE outbox_limits SET bucket_full_at = unixepoch('subsec') * 1000 + 3600000").await;
+    let JobsClaimed::Limited(wait) = worker.try_claim(1, false).await else { panic!("expected no token") };
+    assert!((950..=951).contains(&wait.as_millis()), "{wait:?}");
 }
 
 #[tokio::test]

@@ -1,7 +1,9 @@
 //! Diagnoses queues whose events wait for `max_in_flight` or `rate_limit`.
 
+use std::time::Duration;
+
 use outbox_store::QueueStats;
-use outbox_store::limits::LimitedQueue;
+use outbox_store::limits::{LimitedQueue, TokenBucket};
 
 use super::code::ReasonCode;
 use super::reason::{Reason, Severity};
@@ -10,6 +12,11 @@ use crate::status::view::View;
 
 fn limits<'v>(view: &'v View, queue: &QueueStats) -> Option<&'v LimitedQueue> {
     view.limits.iter().find(|limited| limited.queue == queue.queue)
+}
+
+/// Returns whether the bucket is nearly empty. Under load, it refills a little between two claims.
+fn is_drained(bucket: TokenBucket, full_in: Duration) -> bool {
+    bucket.tokens(full_in) < (bucket.rate.min(bucket.capacity) / 2.0).max(1.0)
 }
 
 /// Reports a queue that has due events and has reached one of its limits.
@@ -31,9 +38,10 @@ pub fn limited(view: &View, queue: &QueueStats) -> Option<Reason> {
                 view.relays.iter().filter(|relay| !relay.is_alive()).map(|relay| &relay.heartbeat.relay);
             ("max_in_flight", cause, silent.find(|relay| claims().any(|claims| claims.relay == **relay)))
         }
-        // Under load, the bucket refills a little between two claims.
-        (_, Some(limit)) if limit.tokens(*bucket_full_in) < (limit.rate() / 2.0).max(1.0) => {
-            ("rate_limit", format!("They are claimed at {limit}."), None)
+        (_, Some(limit)) if is_drained(TokenBucket::new(limit, limits.rate_burst), *bucket_full_in) => {
+            let burst =
+                limits.rate_burst.map(|burst| format!(", with a rate_burst of {}", number(burst.into())));
+            ("rate_limit", format!("They are claimed at {limit}{}.", burst.unwrap_or_default()), None)
         }
         _ => return None,
     };

@@ -114,6 +114,8 @@ pub(super) const MIGRATIONS: &[Migration] = &[
     migration!(30, "0030_reused_ids", breaking: false, locks: &["outbox_action_events", "outbox_action_selection"]),
     Migration { version: 31, name: "0031_functions", breaking: false, change: Change::Functions },
     Migration { version: 32, name: "0032_functions", breaking: false, change: Change::Functions },
+    migration!(33, "0033_rate_burst", breaking: false, locks: &["outbox_limits"]),
+    Migration { version: 34, name: "0034_functions", breaking: false, change: Change::Functions },
 ];
 
 /// The triggers on `outbox_tasks`. They must fire regardless of `session_replication_role`.
@@ -193,6 +195,7 @@ pub(super) const FUNCTIONS: &[&str] = functions![
     "require_privilege",
     "set_action_state_v1",
     "set_limits_v1",
+    "set_limits_v2",
     "set_ordering_v1",
     "settle_job_v1",
     "settle_part_v1",

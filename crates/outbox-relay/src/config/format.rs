@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytesize::ByteSize;
 use figment::value::Dict;
 use outbox_runtime::schedule::ScheduleOptions;
+use outbox_store::limits::RateBurst;
 use outbox_store::{OnFailed, Ordering, Published, RateLimit};
 use serde::{Deserialize, Serialize};
 
@@ -86,6 +87,15 @@ pub(crate) struct QueueOptions {
     /// The maximum rate at which all processes together claim events or jobs.
     #[serde(with = "outbox_store::limits::or_off")]
     pub(crate) rate_limit: Option<RateLimit>,
+    /// How many events or jobs the rate limit allows at once after an idle time.
+    #[serde(with = "outbox_store::limits::or_off")]
+    pub(crate) rate_burst: Option<RateBurst>,
+}
+
+impl QueueOptions {
+    pub(crate) fn burst(&self) -> Option<u32> {
+        self.rate_burst.map(|burst| burst.0)
+    }
 }
 
 impl Default for QueueOptions {
@@ -108,6 +118,7 @@ impl Default for QueueOptions {
             retry: Backoff::default(),
             max_in_flight: None,
             rate_limit: None,
+            rate_burst: None,
         }
     }
 }

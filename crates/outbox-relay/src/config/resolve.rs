@@ -11,7 +11,7 @@ use outbox_admin::input::hints::{closest, quoted, suggestion};
 use outbox_admin::status::view::Configured;
 use outbox_runtime::process::status::ScheduleReport;
 use outbox_runtime::schedule::ValidSchedule;
-use outbox_runtime::settings::{backoff_problems, host_and_pid};
+use outbox_runtime::settings::{backoff_problems, burst_problem, host_and_pid};
 use outbox_sinks::SinkSpec;
 use outbox_sinks::secret::SecretUrl;
 use outbox_store::limits::QueueLimits;
@@ -378,6 +378,7 @@ fn job_policy(
     }
     let mut policy = JobPolicy::from_parts(&policy(name, queue), queue.retry.policy());
     (policy.max_in_flight, policy.rate_limit) = (queue.max_in_flight, queue.rate_limit);
+    policy.rate_burst = queue.burst();
     policy
 }
 
@@ -405,7 +406,7 @@ fn push_queue(
         destination: queue.destination.clone(),
         publish_timeout: queue.publish_timeout,
         retry: queue.retry.clone(),
-        limits: Some(QueueLimits::new(queue.max_in_flight, queue.rate_limit)),
+        limits: Some(QueueLimits::new(queue.max_in_flight, queue.rate_limit).with_burst(queue.burst())),
     };
     check_lease(name, &settings, problems);
     (problems.len() == before).then_some(settings)
@@ -474,6 +475,9 @@ fn check_limits(name: &str, queue: &QueueOptions, problems: &mut Vec<String>) {
     }
     if queue.publish_timeout.is_zero() {
         problems.push(format!("queues.{name}.publish_timeout is 0: it must be longer, such as \"20s\""));
+    }
+    if let Some(problem) = burst_problem(queue.rate_limit.is_some(), queue.burst()) {
+        problems.push(format!("queues.{name}.{problem}"));
     }
 }
 

@@ -1,4 +1,4 @@
-//! Tests the settings `max_in_flight` and `rate_limit`, and the diagnosis of a queue that waits for them.
+//! Tests the settings `max_in_flight`, `rate_limit` and `rate_burst`, and the diagnosis of a queue that waits for them.
 
 use std::time::{Duration, Instant};
 
@@ -13,6 +13,8 @@ fn an_invalid_limit_is_named() {
     for (key, values, hint) in [
         ("max_in_flight", &["0", "-1", "1.5", "\"ten\"", "true", "4294967296"][..], "a whole number from 1"),
         ("rate_limit", &["100", "\"0/s\"", "\"1/d\"", "\"0.5/s\"", "\"\""], "\"100/s\""),
+        ("rate_burst", &["0", "1000001", "\"off\""], "a whole number from 1 to 1000000"),
+        ("rate_burst", &["5"], "set rate_limit, or remove rate_burst"),
     ] {
         for value in values {
             sandbox.write("bad.toml", &format!("[queues.mail]\nworkers = true\n{key} = {value}"));
@@ -24,6 +26,10 @@ fn an_invalid_limit_is_named() {
         [("OUTBOX_QUEUES__DEFAULT__MAX_IN_FLIGHT", "3"), ("OUTBOX_QUEUES__DEFAULT__RATE_LIMIT", "off")];
     sandbox.run_with(&["run", "--once"], &environment).success();
     assert_eq!(sandbox.json(&["actions"])[0]["filter"], "default: max_in_flight = 3");
+    let environment =
+        [("OUTBOX_QUEUES__DEFAULT__RATE_LIMIT", "9/s"), ("OUTBOX_QUEUES__DEFAULT__RATE_BURST", "2")];
+    sandbox.run_with(&["run", "--once"], &environment).success();
+    assert_eq!(sandbox.json(&["actions"])[0]["filter"], "default: rate_limit = \"9/s\" with rate_burst = 2");
 }
 
 #[test]
@@ -82,6 +88,22 @@ fn a_queue_that_waits_for_its_rate_limit_is_explained() {
     console.sandbox.run(&["run", "--once"]).success();
     assert_eq!(console.sandbox.delivered().len(), 2);
     drop(relay);
+}
+
+#[test]
+fn a_burst_of_jobs_starts_and_the_rest_wait_for_the_rate_limit() {
+    let sandbox = Sandbox::migrated();
+    for _ in 0..3 {
+        sandbox.enqueue_job("mail", "welcome", &[]);
+    }
+    sandbox.sql("UPDATE outbox_tasks SET created_at = created_at - 600000");
+    sandbox.write("outbox.toml", "queues.mail = { workers = true, rate_limit = '1/h', rate_burst = 2 }");
+    let _worker = sandbox.start(&["work", "mail", "--", "true"]);
+    wait_until("the burst has ended", || {
+        let reasons = sandbox.json(&["why"]);
+        reasons[0]["waiting"] == 1 && reasons.to_string().contains("claimed at 1/h, with a rate_burst of 2")
+    });
+    assert_eq!(sandbox.json(&["jobs"])[0]["policy"]["rate_burst"], 2);
 }
 
 #[test]

@@ -39,6 +39,10 @@ pub struct JobPolicy {
     /// The maximum rate at which jobs start, in all processes together. Retries count too.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rate_limit: Option<RateLimit>,
+    /// How many jobs can start at once after an idle time, from 1 to 1,000,000. It requires `rate_limit`. `None` allows
+    /// as many as `rate_limit` does in one second. A small burst can be exceeded by 50 ms worth of jobs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rate_burst: Option<u32>,
 }
 
 impl Default for JobPolicy {
@@ -79,13 +83,14 @@ impl JobPolicy {
             batch_bytes,
             max_in_flight: None,
             rate_limit: None,
+            rate_burst: None,
         }
     }
 
     /// Returns the limits that all workers share.
     #[must_use]
     pub fn limits(&self) -> QueueLimits {
-        QueueLimits::new(self.max_in_flight, self.rate_limit)
+        QueueLimits::new(self.max_in_flight, self.rate_limit).with_burst(self.rate_burst)
     }
 
     /// Returns the settings in the form that claims and sweeps take.

@@ -44,6 +44,8 @@ async fn invalid_settings_are_rejected_before_any_job_runs() {
         (with_policy(|policy| policy.batch_bytes = 0), "policy.batch_bytes"),
         (with_policy(|policy| policy.max_in_flight = Some(0)), "policy.max_in_flight"),
         (with_policy(|policy| policy.rate_limit = Some(RateLimit::per_hour(0))), "policy.rate_limit"),
+        (with_policy(|policy| policy.rate_burst = Some(0)), "policy.rate_burst = 0: it must be 1 to"),
+        (with_policy(|policy| policy.rate_burst = Some(1)), "it requires a rate limit"),
         (with_policy(|policy| policy.retry.factor = f64::NAN), "policy.retry.factor"),
         (with_policy(|policy| policy.retry.jitter = 2.0), "policy.retry.jitter"),
         (with_policy(|policy| policy.retry.max = Duration::ZERO), "policy.retry.max"),

@@ -47,7 +47,10 @@ impl Progress {
         probe_time: Duration,
     ) -> Self {
         let token = settings.rate_per_second.map_or(Duration::ZERO, |rate| Duration::from_secs(1) / rate);
-        let time_per_row = token + row_duration / parallelism.min(settings.max_in_flight.unwrap_or(u32::MAX));
+        // A small burst makes the batches small, and a relay has only a few batches in flight.
+        let parallelism =
+            [settings.max_in_flight, settings.rate_burst].into_iter().flatten().fold(parallelism, u32::min);
+        let time_per_row = token + row_duration / parallelism;
         // Two steps back can follow each other, at the end of one round of faults and the start of the next.
         let clock_steps = if settings.has_clock_steps { CLOCK_STEP * 2 } else { Duration::ZERO };
         let stored_times = settings.lease + SWEEP_INTERVAL + MAX_RETRY_DELAY + MAX_DELAY + clock_steps;

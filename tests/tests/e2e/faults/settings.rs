@@ -50,6 +50,7 @@ pub(crate) struct Settings {
     pub(crate) retention: Retention,
     pub(crate) max_in_flight: Option<u32>,
     pub(crate) rate_per_second: Option<u32>,
+    pub(crate) rate_burst: Option<u32>,
     pub(crate) has_notifications: bool,
     pub(crate) has_schedule: bool,
     pub(crate) has_delays: bool,
@@ -72,6 +73,7 @@ impl Settings {
             retention: Retention::Keep,
             max_in_flight: None,
             rate_per_second: None,
+            rate_burst: None,
             has_notifications: true,
             has_schedule: false,
             has_delays: false,
@@ -94,6 +96,7 @@ impl Settings {
             retention: pick(rng, retentions),
             max_in_flight,
             rate_per_second,
+            rate_burst: rate_per_second.and(pick(rng, &[None, Some(1), Some(4), Some(500)])),
             has_notifications: rng.random(),
             // An opening needs an otherwise empty queue.
             has_schedule: rng.random() && !starts_with_frozen_claim && !starts_with_clock_ahead,
@@ -138,6 +141,7 @@ impl Settings {
         };
         text.extend(self.max_in_flight.map(|rows| format!("max_in_flight = {rows}\n")));
         text.extend(self.rate_per_second.map(|rate| format!("rate_limit = \"{rate}/s\"\n")));
+        text.extend(self.rate_burst.map(|burst| format!("rate_burst = {burst}\n")));
         text
     }
 }

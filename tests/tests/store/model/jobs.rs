@@ -129,7 +129,7 @@ impl JobCase<'_> {
                         self.case.log_step(format!("  job {} as {}", job.event.seq, job.token.claim));
                         assert!(!defer_suspects || job.event.lost_count < SUSPECT_LOST_COUNT);
                         self.leases.leased(&mut self.case.model, &queue, job);
-                        self.case.record_admission(&queue, Some(job.token.claim));
+                        self.case.record_admission(&queue, Some(job.token.claim), 1);
                         self.tokens.push(job.token);
                     }
                     self.check_priorities(&queue, &jobs).await;
@@ -164,7 +164,7 @@ impl JobCase<'_> {
             if is_snoozed && entry.state == State::Pending && row != *before {
                 assert!(entry.lost_count >= SUSPECT_LOST_COUNT.into(), "job {} is no suspect", row.seq);
                 entry.state = State::Waiting;
-                self.case.record_admission(queue, None);
+                self.case.record_admission(queue, None, 1);
                 self.case.log_step(format!("  job {} is deferred", row.seq));
                 self.case.h.park(row.seq, When::In(HOUR), Some(SNOOZED)).await;
             }

@@ -12,8 +12,8 @@ use super::reference::QUEUES;
 #[derive(Default)]
 pub(super) struct Limits {
     limits: QueueLimits,
-    /// The rate is so low that the bucket holds one token, and only the test refills it.
-    is_bucket_empty: bool,
+    /// The rate is so low that only the test refills the bucket.
+    spent_tokens: usize,
     /// The tokens of all claims of the limited queue, including ended ones.
     claims: HashSet<i64>,
 }
@@ -22,8 +22,9 @@ impl Case<'_> {
     /// Gives the queue random limits, or none. Claims that are in flight may already exceed them.
     pub(super) async fn change_limits(&mut self) {
         let max_in_flight = self.rng.random_bool(0.3).then(|| self.rng.random_range(1..6));
-        let rate_limit = self.rng.random_bool(0.1).then_some(RateLimit::per_hour(1));
-        self.set_limits(QueueLimits::new(max_in_flight, rate_limit)).await;
+        let rate_limit = self.rng.random_bool(0.2).then_some(RateLimit::per_hour(1));
+        let rate_burst = self.rng.random_bool(0.6).then(|| self.rng.random_range(1..8));
+        self.set_limits(QueueLimits::new(max_in_flight, rate_limit).with_burst(rate_burst)).await;
     }
 
     pub(super) async fn set_limits(&mut self, limits: QueueLimits) {
@@ -31,12 +32,14 @@ impl Case<'_> {
         let is_changed = self.relays[0].store.set_limits(QUEUES[0], limits).await.expect("set limits");
         assert_eq!(is_changed, limits != self.limits.limits);
         self.limits.limits = limits;
-        self.limits.is_bucket_empty &= !is_changed;
+        if is_changed {
+            self.limits.spent_tokens = 0;
+        }
     }
 
-    /// Lets enough time pass for the next token.
+    /// Lets enough time pass to fill the bucket.
     pub(super) async fn refill_bucket(&mut self) {
-        if std::mem::take(&mut self.limits.is_bucket_empty) {
+        if std::mem::take(&mut self.limits.spent_tokens) > 0 {
             self.log_step("the bucket refills".to_owned());
             // Both engines read this value as a time in 1970.
             self.h.sql("UPDATE outbox_limits SET bucket_full_at = '19700101'").await;
@@ -45,19 +48,19 @@ impl Case<'_> {
 
     /// Returns how many rows the limits allow a claim to take.
     pub(super) fn admitted(&self, queue: &str) -> usize {
-        let Limits { limits, is_bucket_empty, claims } = &self.limits;
+        let Limits { limits, spent_tokens, claims } = &self.limits;
         let own = self.model.active_claims.iter().filter(|(token, _)| claims.contains(token));
         let in_flight: usize = own.map(|(_, rows)| rows.len()).sum();
         let slots = limits.max_in_flight.map(|max| (max as usize).saturating_sub(in_flight));
-        let tokens = limits.rate_limit.map(|_| usize::from(!is_bucket_empty));
+        let tokens = limits.rate_limit.map(|_| limits.rate_burst.unwrap_or(1) as usize - spent_tokens);
         slots.into_iter().chain(tokens).min().filter(|_| queue == QUEUES[0]).unwrap_or(usize::MAX)
     }
 
-    /// Records that a claim has taken rows. `claim` is `None` if it has already returned them to the queue.
-    pub(super) fn record_admission(&mut self, queue: &str, claim: Option<i64>) {
+    /// Records that a claim has taken `rows` rows. `claim` is `None` if it has already returned them to the queue.
+    pub(super) fn record_admission(&mut self, queue: &str, claim: Option<i64>, rows: usize) {
         if queue == QUEUES[0] {
             self.limits.claims.extend(claim);
-            self.limits.is_bucket_empty = self.limits.limits.rate_limit.is_some();
+            self.limits.spent_tokens += self.limits.limits.rate_limit.map_or(0, |_| rows);
         }
     }
 

@@ -106,7 +106,7 @@ impl PushCase<'_> {
                     "the claim exceeds its limit per key"
                 );
                 assert!(seqs.len() <= admitted, "the queue's limits admit only {admitted} rows");
-                self.case.record_admission(queue, Some(claim.token));
+                self.case.record_admission(queue, Some(claim.token), claim.events.len());
                 self.case.model.claimed(queue, &claim);
                 self.batches.push(Batch { relay, claim });
                 return true;
