@@ -27,6 +27,7 @@ def test_each_way_to_end_a_handler_has_its_outcome(outbox, start_worker):
     outbox.start_relay()
     types = ["succeed", "fail", "permanent", "snooze", "unknown", "generator"]
     jobs = {job_type: outbox.add_job(job_type) for job_type in types}
+    outbox.query("UPDATE outbox_tasks SET lost_count = 2 WHERE id = ?", jobs["snooze"])
     worker = start_worker(outbox.api, concurrency=3)
     wait_until_done(worker, outbox, jobs["succeed"])
     for job_type, error in [("fail", "Error: broken"), ("unknown", "no handler"), ("generator", "generator")]:
@@ -35,7 +36,7 @@ def test_each_way_to_end_a_handler_has_its_outcome(outbox, start_worker):
     assert wait_for_error(worker, outbox, jobs["permanent"]) == "no such user"
     assert outbox.row(jobs["permanent"], "status") == ("FAILED",)
     wait_for_error(worker, outbox, jobs["snooze"])
-    assert outbox.row(jobs["snooze"], "status, retry_count") == ("PENDING", 0)
+    assert outbox.row(jobs["snooze"], "status, retry_count, lost_count") == ("PENDING", 0, 0)
     assert worker.stop() == 0
 
 

@@ -79,6 +79,15 @@ def test_a_job_that_ignores_its_timeout_fails_but_keeps_its_slot(mock, start_wor
     wait_for_requests(worker, mock, "claim", 2)
 
 
+def test_a_snooze_is_repeated_without_the_field_that_an_older_relay_rejects(mock, start_worker):
+    mock.responses["snooze"] = [503, 400, "ok"]
+    plain = {"token": f"{mock.add_job('snooze', lost_count=1)}.1", "delay_seconds": 3600}
+    worker = start_worker(mock.url)
+    resetting = plain | {"reset_lost_count": True}
+    assert wait_for_requests(worker, mock, "snooze", 3) == [resetting, resetting, plain]
+    assert worker.stop() == 0
+
+
 def test_only_one_suspected_poison_job_runs_at_a_time(mock, start_worker, release):
     first, second, ordinary = (mock.add_job("wait", lost_count=count) for count in [2, 2, 1])
     mock.responses["snooze"] = ["busy"]
@@ -86,6 +95,7 @@ def test_only_one_suspected_poison_job_runs_at_a_time(mock, start_worker, releas
     snooze = wait_for_requests(worker, mock, "snooze", 4)[0]
     assert snooze["token"].startswith(second)
     assert 1 <= snooze["delay_seconds"] <= 2
+    assert "reset_lost_count" not in snooze
     assert "started" not in worker.output
     mock.responses["snooze"] = ["ok"]
     worker.wait_for(f"started {first}")

@@ -34,7 +34,7 @@ export async function runHandler(
     // Only the database knows whether the ack was committed. If it was, the nack has no effect.
     return ackAttempted ? nack(ACK_NOT_COMMITTED) : { action: "ack" };
   } catch (error) {
-    if (error instanceof Snooze) return snooze(error.seconds);
+    if (error instanceof Snooze) return { ...snooze(error.seconds), resetsLostCount: true };
     if (!job.cancelled) warn("job failed", { id: job.id, type: job.eventType, cause: error });
     if (error instanceof Permanent) return nack(error.message || error.name, true);
     return nack(error instanceof Error ? `${error.name}: ${error.message}` : inspect(error));

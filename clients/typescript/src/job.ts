@@ -18,7 +18,7 @@ export interface Job<Payload = unknown> {
   /** Starts at 1. */
   readonly attempt: number;
   readonly maxAttempts: number;
-  /** How often the job's lease has expired. */
+  /** How often the job's lease has expired. A `Snooze` resets it. */
   readonly lostCount: number;
   readonly createdAt: Date;
   /** Whether the handler must stop. It also changes while the handler blocks. The handler's result is then ignored. */

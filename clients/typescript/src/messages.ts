@@ -43,6 +43,8 @@ export const SUSPECT = 2;
 export interface Outcome {
   action: "ack" | "nack" | "snooze";
   fields?: object;
+  /** True for a snooze that the handler has requested, which shows that the job did not crash this process. */
+  resetsLostCount?: boolean;
 }
 
 export type Warn = (message: string, fields: Record<string, unknown>) => void;

@@ -29,7 +29,7 @@ pub struct Job<T> {
     pub attempt: u32,
     /// The number of the last attempt. If that attempt fails, the job becomes a dead letter.
     pub max_attempts: u32,
-    /// How often this job's lease has expired, for example because its worker crashed.
+    /// How often this job's lease has expired, for example because its worker crashed. A snooze resets it.
     pub lost_count: u32,
     /// The length of the lease, which the worker renews for you.
     pub lease: Duration,

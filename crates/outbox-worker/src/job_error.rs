@@ -45,7 +45,7 @@ impl JobError {
     }
 
     /// Runs the job again after `delay`, up to a year, without counting this attempt. Later jobs with the same
-    /// key keep waiting.
+    /// key keep waiting. A snooze resets [`lost_count`](crate::Job::lost_count), but earlier failed attempts still count.
     #[must_use]
     pub fn snooze(delay: Duration) -> Self {
         Self { outcome: Outcome::Snooze(delay), cause: None }
@@ -80,7 +80,7 @@ impl JobError {
 
     pub(crate) fn report(&self) -> Report {
         if self.is_snooze() {
-            return Report::Snooze { delay: self.delay() };
+            return Report::RequestedSnooze { delay: self.delay() };
         }
         Report::Nack { error: self.to_string(), permanent: self.is_permanent(), delay: self.delay() }
     }

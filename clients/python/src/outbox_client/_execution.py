@@ -90,7 +90,7 @@ class Execution:
 
     def _fail(self, error: BaseException) -> None:
         if isinstance(error, Snooze):
-            self.end(snooze(error.seconds))
+            self.end(snooze(error.seconds, resets_lost_count=True))
             return
         text, is_permanent = describe(error), isinstance(error, Permanent)
         if not self.control.cancelled:

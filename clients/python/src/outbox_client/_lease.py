@@ -5,10 +5,11 @@ import random
 import threading
 import time
 from collections.abc import Callable
+from contextlib import suppress
 
 from ._api import REQUEST_TIMEOUT, Api, Unavailable, WorkerError
 from ._execution import Execution
-from ._outcome import REQUEUE, nack
+from ._outcome import REQUEUE, Outcome, nack
 
 # How long a cancelled handler may take to stop before its job is reported anyway.
 STOP_TIMEOUT = 10.0
@@ -35,11 +36,11 @@ class Lease:
     def record(self, abandoned: threading.Event) -> None:
         """Reports the outcome, and retries while the relay is unavailable or the job is locked."""
         execution = self._execution
-        action, fields = execution.outcome or REQUEUE
+        outcome = execution.outcome or REQUEUE
         delay, has_warned = 0.05, False
         while True:
             try:
-                status = self._api.report(action, {"token": execution.fields["token"], **fields})
+                status = self._report(outcome)
                 if status != "busy":
                     break
             except Unavailable as error:
@@ -56,6 +57,15 @@ class Lease:
         has_expired = time.monotonic() >= self._renewed_at + self._length and not execution.control.acked
         if (status == "cancelled" or (status == "lost" and has_expired)) and not execution.control.cancelled:
             execution.warn("job finished after losing its lease; its outcome was not recorded", status)
+
+    def _report(self, outcome: Outcome) -> str:
+        job = self._execution.fields
+        item = {"token": job["token"], **outcome.fields}
+        if outcome.resets_lost_count and job["lost_count"] > 0:
+            # An older relay rejects this field. Any other cause of a rejection also fails the next request.
+            with suppress(WorkerError):
+                return self._api.report(outcome.action, {**item, "reset_lost_count": True})
+        return self._api.report(outcome.action, item)
 
     def _renew_until(self, event: threading.Event, timeout: float) -> bool:
         deadline = time.monotonic() + timeout

@@ -7,10 +7,12 @@ from typing import NamedTuple
 class Outcome(NamedTuple):
     action: str
     fields: dict[str, object]
+    # True for a snooze that the handler has requested, which shows that the job did not crash this process.
+    resets_lost_count: bool = False
 
 
-def snooze(seconds: float) -> Outcome:
-    return Outcome("snooze", {"delay_seconds": seconds})
+def snooze(seconds: float, *, resets_lost_count: bool = False) -> Outcome:
+    return Outcome("snooze", {"delay_seconds": seconds}, resets_lost_count)
 
 
 def nack(error: str, *, permanent: bool = False) -> Outcome:

@@ -101,11 +101,10 @@ export class Lease {
 
   /** Reports the outcome, and retries while the relay is unavailable or the job is locked. */
   async #record(): Promise<void> {
-    const { action, fields } = this.#outcome;
     let status = "busy";
     for (let delayMs = 50, hasWarned = false; ; delayMs = Math.min(delayMs * 2, RETRY_INTERVAL_MS)) {
       try {
-        status = await this.context.api.report(action, { token: this.job.token, ...fields });
+        status = await this.#report(this.#outcome);
       } catch (error) {
         if (!(error instanceof Unavailable)) throw error;
         if (!hasWarned) this.#warn("cannot record a job's outcome; retrying", error.message);
@@ -119,6 +118,19 @@ export class Lease {
     if ((status === "cancelled" || (status === "lost" && hasExpired)) && !Atomics.load(this.flags, CANCELLED)) {
       this.#warn("job finished after losing its lease; its outcome was not recorded", status);
     }
+  }
+
+  async #report({ action, fields, resetsLostCount }: Outcome): Promise<string> {
+    const item = { token: this.job.token, ...fields };
+    if (resetsLostCount && this.job.lost_count > 0) {
+      try {
+        return await this.context.api.report(action, { ...item, reset_lost_count: true });
+      } catch (error) {
+        // An older relay rejects this field. Any other cause of a rejection also fails the next request.
+        if (error instanceof Unavailable) throw error;
+      }
+    }
+    return this.context.api.report(action, item);
   }
 
   #warn(message: string, cause: string): void {

@@ -140,12 +140,14 @@ impl Batch<'_> {
             delays.push(delay);
             errors.push(error);
         }
+        let resets: Vec<_> = indices.iter().map(|&index| self.reports[index].1.resets_lost_count()).collect();
         let query = || {
             self.query(&self.inner.statements.jobs_settle, &indices)
                 .bind(policy.ordering == Ordering::Key)
                 .bind(policy.for_queue(queue).failed_blocks_key())
                 .bind(&kinds)
                 .bind(&delays)
+                .bind(&resets)
         };
         let statuses = read(&self.run_with_texts(query, errors).await?, read_status)?;
         for ((index, status), job) in indices.into_iter().zip(statuses).zip(successes) {

@@ -198,6 +198,7 @@ pub(super) const FUNCTIONS: &[&str] = functions![
     "set_limits_v2",
     "set_ordering_v1",
     "settle_job_v1",
+    "settle_job_v2",
     "settle_part_v1",
     "settle_v1",
     "settle_v2",

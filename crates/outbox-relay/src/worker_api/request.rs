@@ -72,17 +72,26 @@ pub(super) fn ack(fields: &mut Fields) -> Result<Report, ApiError> {
 pub(super) fn nack(fields: &mut Fields) -> Result<Report, ApiError> {
     Ok(Report::Nack {
         error: fields.required("error", "a string that describes the failure", string)?,
-        permanent: fields.optional("permanent", "true or false", |value| value.as_bool())?.unwrap_or(false),
+        permanent: flag(fields, "permanent")?,
         delay: delay(fields)?,
     })
 }
 
 pub(super) fn snooze(fields: &mut Fields) -> Result<Report, ApiError> {
-    Ok(Report::Snooze { delay: delay(fields)? })
+    let delay = delay(fields)?;
+    // The default must stay false, because released clients send a plain snooze for suspected poison jobs.
+    Ok(match flag(fields, "reset_lost_count")? {
+        true => Report::RequestedSnooze { delay },
+        false => Report::Snooze { delay },
+    })
 }
 
 pub(super) fn heartbeat(_: &mut Fields) -> Result<Report, ApiError> {
     Ok(Report::Heartbeat)
+}
+
+fn flag(fields: &mut Fields, name: &'static str) -> Result<bool, ApiError> {
+    Ok(fields.optional(name, "true or false", |value| value.as_bool())?.unwrap_or(false))
 }
 
 fn delay(fields: &mut Fields) -> Result<Option<Duration>, ApiError> {

@@ -82,8 +82,10 @@ fn the_exit_status_decides_the_outcome() {
     ]
     .map(|(script, expected)| (sandbox.enqueue_job("mail", script, &[]), expected));
     sandbox.write("outbox.toml", "[queues.mail]\nworkers = true\nretry = { initial = '1h', max = '1h' }");
+    sandbox.sql("UPDATE outbox_tasks SET lost_count = 1");
     sandbox.run(&work(&["--once"], "eval \"$JOB_TYPE\"")).success();
     for (id, expected) in jobs {
+        assert_eq!(sandbox.column(&id, "lost_count") == "0", expected.contains("snoozed"), "{expected}");
         assert_eq!(sandbox.column(&id, "status || ' ' || last_error"), expected);
     }
 }

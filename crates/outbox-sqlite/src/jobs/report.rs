@@ -103,6 +103,12 @@ fn record_one(
                 &[RowVerdict { seq: claim.seq, verdict }],
                 0,
             )?;
+            if report.resets_lost_count() {
+                conn.prepare_cached(
+                    "UPDATE outbox_tasks SET lost_count = 0 WHERE seq = ?1 AND lost_count > 0",
+                )?
+                .execute([claim.seq])?;
+            }
             claim.job.outcome = outcome;
         }
     }

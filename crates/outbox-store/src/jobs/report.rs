@@ -31,9 +31,15 @@ pub enum Report {
         /// Replaces the queue's backoff.
         delay: Option<Duration>,
     },
-    /// The job should run again later. This does not count as an attempt.
+    /// The worker has not run the job to its end, and it should run again later. This does not count as an attempt.
     Snooze {
         /// The default is the queue's `retry.initial`. Zero requeues the job immediately.
+        delay: Option<Duration>,
+    },
+    /// A snooze that the job itself has requested. It also resets `lost_count`, because the job has run without crashing
+    /// its worker.
+    RequestedSnooze {
+        /// The same as for [`Report::Snooze`].
         delay: Option<Duration>,
     },
 }
@@ -46,6 +52,12 @@ impl Report {
     #[must_use]
     pub fn nack(error: String, permanent: bool) -> Self {
         Self::Nack { error, permanent, delay: None }
+    }
+
+    /// Returns whether recording this report sets the job's `lost_count` to 0.
+    #[must_use]
+    pub fn resets_lost_count(&self) -> bool {
+        matches!(self, Self::RequestedSnooze { .. })
     }
 
     /// Returns the report's result or error message, shortened and safe to store.
@@ -78,8 +90,10 @@ impl Report {
                 let after = delay.unwrap_or_else(|| policy.retry.delay(retry_count, rand::random()));
                 (Verdict::Retry { after: after.min(RetryPolicy::MAX_DELAY), error }, JobOutcome::Nack)
             }
-            Self::Snooze { delay: Some(Duration::ZERO) } => (Verdict::Release, JobOutcome::Snooze),
-            Self::Snooze { delay } => {
+            Self::Snooze { delay } | Self::RequestedSnooze { delay } if delay == Some(Duration::ZERO) => {
+                (Verdict::Release, JobOutcome::Snooze)
+            }
+            Self::Snooze { delay } | Self::RequestedSnooze { delay } => {
                 let after = delay.unwrap_or(policy.retry.initial).min(RetryPolicy::MAX_DELAY);
                 (Verdict::Hold { after, error: SNOOZED.to_owned() }, JobOutcome::Snooze)
             }

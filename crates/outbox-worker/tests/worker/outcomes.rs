@@ -43,8 +43,11 @@ async fn each_result_is_recorded(db: Db) {
     ];
     let (events, expected): (Vec<_>, Vec<_>) = cases.into_iter().unzip();
     db.enqueue(events).await;
+    db.texts("UPDATE outbox_tasks SET lost_count = 1 RETURNING aggregate_id").await;
     db.worker().await.queue(queue().concurrency(3).handle(obey)).run_once().await.unwrap();
     assert_eq!(db.jobs().await, expected);
+    let reset = db.texts("SELECT last_error FROM outbox_tasks WHERE lost_count = 0").await;
+    assert_eq!(reset, ["snoozed by the worker"]);
 }
 
 async fn a_handler_receives_the_row(db: Db) {

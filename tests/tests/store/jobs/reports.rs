@@ -1,5 +1,7 @@
 //! Tests repeated, stale and malformed reports, through the store and through `outbox_ack`.
 
+use std::time::Duration;
+
 use outbox_store::contract::{insert, row};
 use outbox_store::jobs::{JobStatus, JobToken, Report};
 use outbox_tests::harness::{SqlHarness, SqliteHarness};
@@ -25,6 +27,25 @@ async fn only_an_ack_can_be_repeated_and_it_changes_nothing() {
         }
         assert_eq!(worker.try_report(JobToken::new(a.id, b.claim), ACK).await, JobStatus::Lost);
         assert_eq!(h.rows().await, rows);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn only_a_requested_snooze_resets_lost_count_and_it_keeps_the_attempts() {
+    on_each_engine(async |h| {
+        let seqs = insert(h, &["A", "B", "C", "D", "E"].map(|key| row(key, key))).await;
+        for seq in seqs {
+            h.set_counts(seq, 1, 2).await;
+        }
+        let mut worker = Worker::new(h).await;
+        let tokens = worker.expect(["A", "B", "C", "D", "E"]).await;
+        let [later, now] = [None, Some(Duration::ZERO)].map(|delay| Report::RequestedSnooze { delay });
+        let reports = tokens.into_iter().zip([SNOOZE, later.clone(), REQUEUE, now, nack(false)]);
+        worker.jobs().report(&reports.collect::<Vec<_>>()).await.unwrap();
+        assert_eq!(worker.try_report(tokens[0], later).await, JobStatus::Lost);
+        let counts: Vec<_> = h.rows().await.iter().map(|row| (row.retry_count, row.lost_count)).collect();
+        assert_eq!(counts, [(1, 2), (1, 0), (1, 2), (1, 0), (2, 2)]);
     })
     .await;
 }

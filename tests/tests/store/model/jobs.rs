@@ -1,6 +1,7 @@
 //! Runs one randomised case in which workers claim jobs.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use outbox_store::contract::{Available, Row, When, Writer};
 use outbox_store::jobs::poison::SUSPECT_LOST_COUNT;
@@ -194,12 +195,14 @@ impl JobCase<'_> {
     async fn report_any(&mut self) {
         let mut reports = Vec::new();
         for _ in 0..[1, 1, 2, 5][self.case.rng.random_range(0..4)] {
-            let report = match self.case.rng.random_range(0..12) {
+            let report = match self.case.rng.random_range(0..14) {
                 0..4 => ACK,
                 4..7 => Report::Heartbeat,
                 7 | 8 => nack(false),
                 9 => nack(true),
                 10 => SNOOZE,
+                11 => Report::RequestedSnooze { delay: Some(HOUR) },
+                12 => Report::RequestedSnooze { delay: Some(Duration::ZERO) },
                 _ => REQUEUE,
             };
             reports.extend(self.pick_token().map(|token| (token, report)));

@@ -1,13 +1,14 @@
 //! Extends the reference model with the leases of jobs, and predicts the replies to workers' reports.
 
 use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
 
 use outbox_store::contract::{published, release, retry};
 use outbox_store::jobs::{JobOutcome, JobStatus, JobToken, LeasedJob, Report};
 use outbox_store::{OnFailed, Ordering, QueuePolicy, Verdict};
 
 use super::reference::{Entry, KEYLESS_PREFIX, Reference, State};
-use crate::jobs::worker::{HOUR, REQUEUE};
+use crate::jobs::worker::HOUR;
 
 /// A job's claim. It keeps blocking its original key even if an operator changes or moves the row.
 #[derive(Debug)]
@@ -103,11 +104,18 @@ impl Leases {
                 (retry(), JobOutcome::Nack)
             }
             Report::Nack { .. } => (Verdict::Failed { error: String::new() }, JobOutcome::Failed),
-            _ if *report == REQUEUE => (release(), JobOutcome::Snooze),
+            Report::Snooze { delay } | Report::RequestedSnooze { delay }
+                if *delay == Some(Duration::ZERO) =>
+            {
+                (release(), JobOutcome::Snooze)
+            }
             _ => (Verdict::Hold { after: HOUR, error: String::new() }, JobOutcome::Snooze),
         };
         self.active.remove(index);
         model.settled(token.claim, &[verdict]);
+        if is_running && matches!(report, Report::RequestedSnooze { .. }) {
+            model.entry(seq).lost_count = 0;
+        }
         if is_running && model.rows[&seq].state == State::Published {
             self.acked.insert(token, seq);
         }

@@ -38,10 +38,14 @@ fn jobs_and_reports_follow_the_openapi_document() {
     assert_eq!(api.report(NACK, second, json!({"error": "bad", "permanent": true})), "ok");
     assert_eq!(sandbox.column(second["id"].as_str().unwrap(), "status || ' ' || last_error"), "FAILED bad");
     assert_eq!(api.report(HEARTBEAT, first, json!({})), "ok");
+    sandbox.sql("UPDATE outbox_tasks SET lost_count = 2");
     assert_eq!(api.report(SNOOZE, first, json!({"delay_seconds": 0})), "ok");
+    let suspect = api.claim();
+    assert_eq!(suspect["lost_count"], 2);
+    assert_eq!(api.report(SNOOZE, &suspect, json!({"delay_seconds": 0, "reset_lost_count": true})), "ok");
     assert_eq!(api.report(NACK, &api.claim(), json!({"error": "", "delay_seconds": 0.01})), "ok");
     let retried = api.claim();
-    assert_eq!(retried["attempt"], 2);
+    assert_eq!([&retried["attempt"], &retried["lost_count"]], [2, 0]);
     assert_eq!(api.report(ACK, first, json!({})), "lost");
     assert_eq!(api.report(ACK, &retried, json!({"result": "€".repeat(400)})), "ok");
     assert_eq!(sandbox.column(first["id"].as_str().unwrap(), "receipt"), "€".repeat(333));
@@ -77,6 +81,7 @@ fn bad_requests_are_explained_and_change_nothing() {
         (NACK, json!({"jobs": [item]}), "jobs[0].error is missing"),
         (NACK, json!({"jobs": [{"token": token, "error": "a", "permanent": 1}]}), "true or false"),
         (SNOOZE, json!({"jobs": [{"token": token, "delay_seconds": 31_536_001}]}), "0 to 31536000"),
+        (SNOOZE, json!({"jobs": [{"token": token, "reset_lost_count": 1}]}), "true or false"),
     ] {
         assert!(
             openapi::check(&openapi::operation(request).unwrap()["requestBody"], &body).is_err(),

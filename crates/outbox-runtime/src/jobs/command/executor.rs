@@ -267,7 +267,7 @@ fn spawn_report(job: &ClaimedJob, error: &io::Error) -> Option<Report> {
 fn exit_report(status: ExitStatus, result: Option<String>, error: Option<String>) -> Report {
     match status.code() {
         Some(0) => Report::Ack { result },
-        Some(EXIT_SNOOZE) => Report::Snooze { delay: None },
+        Some(EXIT_SNOOZE) => Report::RequestedSnooze { delay: None },
         Some(code) => {
             let detail = error.map(|line| format!(": {line}")).unwrap_or_default();
             Report::nack(format!("exit status {code}{detail}"), code == EXIT_PERMANENT)
