@@ -159,7 +159,7 @@ impl Adopter<'_> {
         if to_import.iter().any(Option::is_some) {
             lines.push(format!(
                 "Writers wait while these rows are found and copied. Finding them took {}; allow about a second more \
-                 per 30,000 rows.",
+                 per 20,000 rows.",
                 latency(search_time)
             ));
         }
