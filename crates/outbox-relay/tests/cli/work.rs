@@ -212,6 +212,14 @@ fn a_suspended_command_can_clean_up_before_its_job_is_released() {
 }
 
 #[test]
+fn a_command_can_make_itself_a_group_leader() {
+    let sandbox = sandbox();
+    let id = sandbox.enqueue_job("mail", "a", &[]);
+    sandbox.run(&["work", "mail", "--once", "--", "perl", "-e", "setpgrp(0, 0) or die $!"]).success();
+    assert_eq!(sandbox.column(&id, STATE), DONE);
+}
+
+#[test]
 fn a_command_does_not_inherit_the_ignored_sigpipe() {
     let sandbox = sandbox();
     let id = sandbox.enqueue_job("mail", "a", &[]);

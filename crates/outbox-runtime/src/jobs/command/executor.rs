@@ -103,15 +103,14 @@ impl CommandExecutor {
             Ok(version) => version,
             Err(error) => return self.wait_for_program(error, false, control, shutdown).await,
         };
-        let error = match environment(job)
-            .and_then(|variables| self.sessions.spawn(self.program.words(), &variables))
-        {
-            Ok((session, pipes)) => {
-                self.outage.lock().record_start();
-                return self.communicate(job, control, session, pipes, version).await;
-            }
-            Err(error) => error,
-        };
+        let error =
+            match environment(job).and_then(|variables| self.sessions.spawn(&self.program, &variables)) {
+                Ok((session, pipes)) => {
+                    self.outage.lock().record_start();
+                    return self.communicate(job, control, session, pipes, version).await;
+                }
+                Err(error) => error,
+            };
         if let Some(report) = spawn_report(job, &error) {
             return report;
         }
@@ -231,7 +230,7 @@ fn environment(job: &ClaimedJob) -> io::Result<Vec<CString>> {
 /// Waits for the command and the rest of its session, and stops them if the job is cancelled.
 async fn wait(job: &ClaimedJob, control: &JobControl, mut session: Session<'_>) -> io::Result<ExitStatus> {
     tokio::select! {
-        status = session.wait_for_leader() => {
+        status = session.wait_for_command() => {
             control.set_finished();
             if timeout(LEFTOVER_TIMEOUT, session.wait_until_empty()).await.is_err() {
                 warn!(queue = &*job.queue, id = %job.event.id, "killed processes that a command left running");
@@ -241,7 +240,7 @@ async fn wait(job: &ClaimedJob, control: &JobControl, mut session: Session<'_>) 
         () = control.cancelled() => {
             // If this takes too long, the runner drops the future, which kills the session.
             session.terminate();
-            let status = session.wait_for_leader().await;
+            let status = session.wait_for_command().await;
             session.wait_until_empty().await;
             status
         }

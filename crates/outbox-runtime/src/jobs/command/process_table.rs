@@ -5,7 +5,7 @@ use std::fs;
 
 use rustix::process::{Pid, getpid, test_kill_process_group};
 
-use super::system::session_id;
+use super::system::{Spawned, session_id};
 
 /// Returns whether `/proc` lists processes by the ids that this process uses. It does not in a PID namespace that
 /// has kept its parent's `/proc`.
@@ -15,16 +15,16 @@ pub(super) fn is_available() -> bool {
 }
 
 /// Returns the groups of a session that have a running or suspended process. Without `/proc`, this finds only the
-/// leader's group.
-pub(super) fn live_groups(session: Pid) -> HashSet<Pid> {
+/// command's group.
+pub(super) fn live_groups(Spawned { command, session }: Spawned) -> HashSet<Pid> {
     let mut scan = Scan::of(session);
     if scan.live.is_empty() && scan.saw_exit {
         // A process may have started a child and exited while the list was being read.
         scan = Scan::of(session);
     }
     // `/proc` can hide processes, such as those of other users.
-    if !scan.with_zombies.contains(&session) && test_kill_process_group(session).is_ok() {
-        scan.live.insert(session);
+    if !scan.with_zombies.contains(&command) && test_kill_process_group(command).is_ok() {
+        scan.live.insert(command);
     }
     scan.live
 }

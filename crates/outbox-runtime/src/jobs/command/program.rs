@@ -44,8 +44,13 @@ impl Program {
         Ok(Self { name, words, version_at_startup })
     }
 
-    /// Returns the name and the arguments. The name is looked up for each job, so that a deployment can replace the
-    /// program.
+    /// Returns the file to run. The name is looked up for each job, so that a deployment can replace the program.
+    pub(super) fn path(&self) -> io::Result<CString> {
+        let (path, _) = find(&self.name).map_err(|_| Errno::NOENT)?;
+        Ok(CString::new(path.as_os_str().as_bytes())?)
+    }
+
+    /// Returns the name and the arguments.
     pub(super) fn words(&self) -> &[CString] {
         &self.words
     }

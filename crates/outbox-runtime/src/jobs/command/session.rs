@@ -10,7 +10,7 @@ use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process_group, waitpid};
+use rustix::process::{Signal, WaitOptions, getpid, kill_process_group, waitpid};
 use tokio::net::unix::pipe::{Receiver, Sender};
 use tokio::signal::unix::{self, SignalKind};
 use tokio::task::block_in_place;
@@ -18,7 +18,8 @@ use tokio::time::sleep;
 use tracing::warn;
 
 use super::process_table::live_groups;
-use super::system::{exited_child, session_id, spawn_session};
+use super::program::Program;
+use super::system::{Spawned, exited_child, session_id, spawn_session};
 
 /// How often to check whether processes have ended. The system has no notification for a session.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -40,18 +41,18 @@ pub(super) struct Pipes {
     pub(super) stderr: Receiver,
 }
 
-/// The ids of the sessions that may still have processes. Each is also the id of the session's leader.
+/// The sessions that may still have processes.
 #[derive(Default)]
-pub(super) struct Sessions(Mutex<HashSet<Pid>>);
+pub(super) struct Sessions(Mutex<HashSet<Spawned>>);
 
 impl Sessions {
-    /// Starts a command as the leader of a new session.
+    /// Starts a command in a new session.
     pub(super) fn spawn(
         &self,
-        words: &[CString],
+        program: &Program,
         environment: &[CString],
     ) -> io::Result<(Session<'_>, Pipes)> {
-        let child_signals = unix::signal(SignalKind::child())?;
+        let (path, child_signals) = (program.path()?, unix::signal(SignalKind::child())?);
         // The lock hides the child from the reaper. On macOS, it also keeps other commands from inheriting the pipes.
         let mut ids = self.0.lock();
         let ((input, stdin), (stdout, output), (stderr, errors)) = (io::pipe()?, io::pipe()?, io::pipe()?);
@@ -60,7 +61,8 @@ impl Sessions {
             stdout: Receiver::from_owned_fd(stdout.into())?,
             stderr: Receiver::from_owned_fd(stderr.into())?,
         };
-        let id = spawn_session(words, environment, [input.into(), output.into(), errors.into()])?;
+        let streams = [input.into(), output.into(), errors.into()];
+        let id = spawn_session(&path, program.words(), environment, streams)?;
         ids.insert(id);
         Ok((Session { id, sessions: self, child_signals, is_empty: false }, pipes))
     }
@@ -87,7 +89,8 @@ impl Sessions {
                     checks = if previous.replace(child) == Some(child) { checks + 1 } else { 0 };
                     // Other children of the worker, such as `store.password_command`, stay in the worker's session.
                     let may_have_owner = session_id(child).is_none_or(|session| Some(session) == own_session);
-                    let is_orphan = !ids.contains(&child) && (!may_have_owner || checks >= MAX_OWNER_CHECKS);
+                    let is_orphan = ids.iter().all(|id| id.command != child)
+                        && (!may_have_owner || checks >= MAX_OWNER_CHECKS);
                     is_orphan && waitpid(Some(child), WaitOptions::NOHANG).is_ok()
                 })
             };
@@ -104,11 +107,12 @@ impl Sessions {
 
 /// Sends signals to each group of a session. Unlike a signal to a process, this also reaches a child that is being
 /// started. Returns whether the session had processes.
-fn signal_session(id: Pid, signals: &[Signal]) -> bool {
+fn signal_session(id: Spawned, signals: &[Signal]) -> bool {
     let groups = live_groups(id);
-    // The leader comes first, so that a script does not continue with its next line when its child has ended.
-    let leader_first = groups.get(&id).into_iter().chain(groups.iter().filter(|group| **group != id));
-    for group in leader_first {
+    // The command comes first, so that a script does not continue with its next line when its child has ended.
+    let command_first =
+        groups.get(&id.command).into_iter().chain(groups.iter().filter(|group| **group != id.command));
+    for group in command_first {
         for signal in signals {
             let _ = kill_process_group(*group, *signal);
         }
@@ -118,7 +122,7 @@ fn signal_session(id: Pid, signals: &[Signal]) -> bool {
 
 /// The processes of one job. Dropping this value kills them, and waits until they have ended.
 pub(super) struct Session<'a> {
-    id: Pid,
+    id: Spawned,
     sessions: &'a Sessions,
     child_signals: unix::Signal,
     is_empty: bool,
@@ -131,16 +135,16 @@ impl Session<'_> {
     }
 
     /// Waits for the command itself. Dropping the future loses nothing.
-    pub(super) async fn wait_for_leader(&mut self) -> io::Result<ExitStatus> {
+    pub(super) async fn wait_for_command(&mut self) -> io::Result<ExitStatus> {
         loop {
-            if let Some((_, status)) = waitpid(Some(self.id), WaitOptions::NOHANG)? {
+            if let Some((_, status)) = waitpid(Some(self.id.command), WaitOptions::NOHANG)? {
                 return Ok(ExitStatus::from_raw(status.as_raw()));
             }
             self.child_signals.recv().await.ok_or_else(|| io::Error::other("the worker is exiting"))?;
         }
     }
 
-    /// Waits for the remaining processes. Wait for the leader first, or its exit status is lost.
+    /// Waits for the remaining processes. Wait for the command first, or its exit status is lost.
     pub(super) async fn wait_until_empty(mut self) {
         let mut interval = POLL_INTERVAL;
         while !live_groups(self.id).is_empty() {
@@ -154,7 +158,7 @@ impl Session<'_> {
 
 impl Drop for Session<'_> {
     fn drop(&mut self) {
-        // This also leaves a killed leader to the reaper.
+        // This also leaves a killed command to the reaper.
         self.sessions.0.lock().remove(&self.id);
         if self.is_empty {
             return;
@@ -164,7 +168,7 @@ impl Drop for Session<'_> {
             let deadline = Instant::now() + KILL_TIMEOUT;
             while signal_session(self.id, &[Signal::KILL]) {
                 if Instant::now() >= deadline {
-                    let session = self.id.as_raw_pid();
+                    let session = self.id.session.as_raw_pid();
                     warn!(
                         session,
                         "a command's processes are still running after SIGKILL; releasing its job"

@@ -2,76 +2,88 @@
 
 #![allow(unsafe_code)]
 
-use std::ffi::{CString, c_char, c_int, c_short};
-use std::io;
+use std::ffi::{CStr, CString};
+use std::io::{self, Read};
 use std::mem::MaybeUninit;
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::{AsRawFd, OwnedFd, RawFd};
+use std::os::unix::process::CommandExt;
+use std::process::Command;
 
 use rustix::process::Pid;
 
+/// The ids of a command that has been started.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) struct Spawned {
+    /// The command, which is a child of this process and leads its own process group.
+    pub(super) command: Pid,
+    pub(super) session: Pid,
+}
+
+/// Starts the file at `path` in a new session, with `streams` as its standard input, output and error.
+///
+/// A session's leader cannot call `setpgid`, as some programs do at startup. A short-lived child therefore creates the
+/// session, and starts the command as its own sibling.
+pub(super) fn spawn_session(
+    path: &CStr,
+    words: &[CString],
+    environment: &[CString],
+    [input, output, errors]: [OwnedFd; 3],
+) -> io::Result<Spawned> {
+    let (mut receiver, sender) = io::pipe()?;
+    let (path, arguments, environment) = (path.to_owned(), addresses(words), addresses(environment));
+    let start = move || {
+        enter_session(sender.as_raw_fd())?;
+        // SAFETY: Both arrays end with a null pointer, and their strings outlive the call to `spawn` below.
+        unsafe { libc::execve(path.as_ptr(), arguments.as_ptr().cast(), environment.as_ptr().cast()) };
+        Err(io::Error::last_os_error())
+    };
+    // `Command` would let `/bin/sh` run any file that the system rejects, such as a truncated binary, so `start` never
+    // returns to it without an error.
+    let mut command = Command::new("unused");
+    // SAFETY: The closure only makes system calls.
+    let mut child = unsafe { command.stdin(input).stdout(output).stderr(errors).pre_exec(start) }.spawn()?;
+    // This closes the pipe's other end.
+    drop(command);
+    let session = Pid::from_child(&child);
+    if cfg!(not(target_os = "linux")) {
+        return Ok(Spawned { command: session, session });
+    }
+    let mut id = [0; size_of::<i32>()];
+    let received = receiver.read_exact(&mut id);
+    child.wait()?;
+    let command = received.ok().and_then(|()| Pid::from_raw(i32::from_ne_bytes(id)));
+    Ok(Spawned { command: command.ok_or(rustix::io::Errno::INTR)?, session })
+}
+
+/// Creates a session, and returns in a new process of that session. The calling process writes that one's id to
+/// `report`, and exits.
 #[cfg(target_os = "linux")]
-const SPAWN_FLAGS: c_short = libc::POSIX_SPAWN_SETSIGDEF as c_short | libc::POSIX_SPAWN_SETSID;
+fn enter_session(report: RawFd) -> io::Result<()> {
+    rustix::process::setsid()?;
+    let (flags, unused) = (libc::c_long::from(libc::CLONE_PARENT | libc::SIGCHLD), 0_usize);
+    // SAFETY: Without a stack or shared memory, this is a fork. Both processes then only make system calls.
+    unsafe {
+        match libc::syscall(libc::SYS_clone, flags, unused, unused, unused, unused) {
+            -1 => Err(io::Error::last_os_error()),
+            0 => Ok(rustix::process::setpgid(None, None)?),
+            id => {
+                let id = (id as i32).to_ne_bytes();
+                libc::write(report, id.as_ptr().cast(), id.len());
+                libc::_exit(0)
+            }
+        }
+    }
+}
 
 /// Other systems have no `/proc` from which to list a session, so a process group is all that can be stopped.
 #[cfg(not(target_os = "linux"))]
-const SPAWN_FLAGS: c_short = libc::POSIX_SPAWN_SETSIGDEF as c_short | libc::POSIX_SPAWN_SETPGROUP as c_short;
-
-/// Starts a program as the leader of a new session, with `streams` as its standard input, output and error.
-///
-/// `std::process::Command` can start a session only with `pre_exec`. It then copies this process for each job, and
-/// lets `/bin/sh` run any file that the system rejects, such as a truncated binary.
-pub(super) fn spawn_session(
-    words: &[CString],
-    environment: &[CString],
-    streams: [OwnedFd; 3],
-) -> io::Result<Pid> {
-    let program = words.first().ok_or(io::ErrorKind::NotFound)?;
-    let (arguments, environment) = (pointers(words), pointers(environment));
-    let (mut actions, mut attributes, mut signals) =
-        (MaybeUninit::uninit(), MaybeUninit::uninit(), MaybeUninit::uninit());
-    let (actions, attributes, signals) =
-        (actions.as_mut_ptr(), attributes.as_mut_ptr(), signals.as_mut_ptr());
-    let mut id = 0;
-    // SAFETY: Each object is initialized before it is used, does not move, and is destroyed once. The arrays end
-    // with a null pointer, and their strings and the descriptors outlive the calls.
-    unsafe {
-        check(libc::posix_spawn_file_actions_init(actions))?;
-        let result = check(libc::posix_spawnattr_init(attributes)).and_then(|()| {
-            let mut spawn = || {
-                for (stream, number) in streams.iter().zip(0..) {
-                    check(libc::posix_spawn_file_actions_adddup2(actions, stream.as_raw_fd(), number))?;
-                }
-                // Rust programs ignore SIGPIPE, and a command would inherit that.
-                libc::sigemptyset(signals);
-                libc::sigaddset(signals, libc::SIGPIPE);
-                check(libc::posix_spawnattr_setsigdefault(attributes, signals))?;
-                check(libc::posix_spawnattr_setflags(attributes, SPAWN_FLAGS))?;
-                let (arguments, environment) = (arguments.as_ptr(), environment.as_ptr());
-                check(libc::posix_spawnp(
-                    &raw mut id,
-                    program.as_ptr(),
-                    actions,
-                    attributes,
-                    arguments,
-                    environment,
-                ))
-            };
-            let result = spawn();
-            libc::posix_spawnattr_destroy(attributes);
-            result
-        });
-        libc::posix_spawn_file_actions_destroy(actions);
-        result?;
-    }
-    Ok(Pid::from_raw(id).expect("a new child has an id"))
+fn enter_session(_: RawFd) -> io::Result<()> {
+    Ok(rustix::process::setpgid(None, None)?)
 }
 
-fn pointers(strings: &[CString]) -> Vec<*mut c_char> {
-    strings.iter().map(|string| string.as_ptr().cast_mut()).chain([std::ptr::null_mut()]).collect()
-}
-
-fn check(code: c_int) -> io::Result<()> {
-    if code == 0 { Ok(()) } else { Err(io::Error::from_raw_os_error(code)) }
+/// Returns a null-terminated array of pointers, as numbers, because a closure for another process must be `Send`.
+fn addresses(strings: &[CString]) -> Vec<usize> {
+    strings.iter().map(|string| string.as_ptr().expose_provenance()).chain([0]).collect()
 }
 
 /// Returns the id of a process's session, or `None` if the process does not exist.
