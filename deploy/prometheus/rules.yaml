@@ -156,3 +156,14 @@ groups:
         annotations:
           summary: 'Schedule {{ reReplaceAll "\\pC" "?" $labels.schedule }} is late'
           description: 'outbox why'
+
+      - alert: OutboxScheduleSkipping
+        # A single run has held up 60 ticks, or has held up ticks for an hour.
+        expr: >-
+          max by (schedule) (outbox_schedule_skipped_ticks) >= 60
+          or max by (schedule) (min_over_time(outbox_schedule_skipped_ticks[1h]) and outbox_schedule_skipped_ticks offset 1h > 0) > 0
+        for: 2m
+        labels: { severity: ticket }
+        annotations:
+          summary: 'Schedule {{ reReplaceAll "\\pC" "?" $labels.schedule }} keeps skipping its ticks'
+          description: 'outbox why'

@@ -168,3 +168,22 @@ tests:
         exp_alerts:
           - exp_labels: { schedule: nightly, severity: ticket }
             exp_annotations: { summary: 'Schedule nightly is late', description: 'outbox why' }
+
+  - interval: 1m
+    input_series:
+      - { series: 'outbox_schedule_skipped_ticks{schedule="frequent",instance="a"}', values: '0+20x70' }
+      - { series: 'outbox_schedule_skipped_ticks{schedule="daily",instance="a"}', values: '1x70' }
+      - { series: 'outbox_schedule_skipped_ticks{schedule="slow",instance="a"}', values: '1x30 0 1x39' }
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: OutboxScheduleSkipping
+        exp_alerts:
+          - exp_labels: { schedule: frequent, severity: ticket }
+            exp_annotations: { summary: 'Schedule frequent keeps skipping its ticks', description: 'outbox why' }
+      - eval_time: 70m
+        alertname: OutboxScheduleSkipping
+        exp_alerts:
+          - exp_labels: { schedule: frequent, severity: ticket }
+            exp_annotations: { summary: 'Schedule frequent keeps skipping its ticks', description: 'outbox why' }
+          - exp_labels: { schedule: daily, severity: ticket }
+            exp_annotations: { summary: 'Schedule daily keeps skipping its ticks', description: 'outbox why' }

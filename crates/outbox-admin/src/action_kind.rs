@@ -5,6 +5,8 @@
 use outbox_runtime::jobs::policy::POLICY_ACTION;
 use outbox_store::{Action, Change, ChangeKind, EventState};
 
+use crate::command_line::CommandLine;
+
 /// The kind of an entry in the audit log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ActionKind {
@@ -15,6 +17,7 @@ pub enum ActionKind {
     Forget,
     AdvanceSeq,
     Policy,
+    Schedule(ScheduleAction),
     /// A kind that a later release has recorded.
     Unknown,
 }
@@ -26,7 +29,10 @@ impl ActionKind {
     pub fn of(action: &Action) -> Self {
         let others = [Self::Pause, Self::Resume, Self::Forget, Self::AdvanceSeq, Self::Policy];
         let change = Change::named(&action.what, Some("")).map(|change| Self::Change(change.kind()));
-        change.or_else(|| others.into_iter().find(|kind| kind.name() == action.what)).unwrap_or(Self::Unknown)
+        change
+            .or_else(|| ScheduleAction::named(&action.what).map(Self::Schedule))
+            .or_else(|| others.into_iter().find(|kind| kind.name() == action.what))
+            .unwrap_or(Self::Unknown)
     }
 
     /// Returns the name that the audit log stores.
@@ -38,6 +44,7 @@ impl ActionKind {
             Self::Forget => "forget",
             Self::AdvanceSeq => "advance-seq",
             Self::Policy => POLICY_ACTION,
+            Self::Schedule(action) => action.name(),
             Self::Unknown => "unknown",
         }
     }
@@ -54,8 +61,40 @@ impl ActionKind {
             | Self::Forget
             | Self::AdvanceSeq
             | Self::Policy
+            | Self::Schedule(_)
             | Self::Unknown => None,
         }
+    }
+}
+
+/// What an operator can do with a schedule.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ScheduleAction {
+    Run,
+    Pause,
+    Resume,
+}
+
+impl ScheduleAction {
+    pub fn named(name: &str) -> Option<Self> {
+        [Self::Run, Self::Pause, Self::Resume].into_iter().find(|action| action.name() == name)
+    }
+
+    /// Returns the name that the audit log stores.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Run => "run-schedule",
+            Self::Pause => "pause-schedule",
+            Self::Resume => "resume-schedule",
+        }
+    }
+
+    pub(crate) fn verb(self) -> &'static str {
+        self.name().trim_end_matches("-schedule")
+    }
+
+    pub fn command(self, schedule: &str) -> CommandLine {
+        CommandLine::new(&format!("schedules {}", self.verb())).operand(schedule)
     }
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 use axum::extract::Form;
 use axum::http::StatusCode;
 use axum::response::Response;
+use outbox_admin::action_kind::ScheduleAction;
 use outbox_admin::actions::bulk::{self, BulkOptions};
 use outbox_admin::actions::runner::Runner;
 use outbox_admin::actions::{queues, undo};
@@ -15,9 +16,9 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::confirm::{ChangeRequest, Params, bad_request, params, question};
-use super::done;
 use super::render::{Banner, PageError, PageResult};
 use super::request::ConsoleRequest;
+use super::{done, schedule};
 
 /// How long a request waits for its action to be recorded. After that, the audit log is shown instead.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
@@ -49,7 +50,10 @@ async fn perform(console: &ConsoleRequest, params: &Params) -> Result<Response, 
         Some("undo") => undo(console, action_number(params)?).await,
         Some("resume-action") => resume(console, action_number(params)?).await,
         Some("abort") => abort(console, action_number(params)?).await,
-        _ => change(console, params).await,
+        what => match what.and_then(ScheduleAction::named) {
+            Some(action) => schedule::act(console, action, params).await,
+            None => change(console, params).await,
+        },
     }
 }
 

@@ -171,6 +171,7 @@ fn past_command(action: &Action) -> CommandLine {
     match ActionKind::of(action) {
         ActionKind::Change(change) => CommandLine::for_change(change).with_recorded(&action.filter),
         ActionKind::Pause | ActionKind::Resume | ActionKind::Forget => command.operand(&action.filter),
+        ActionKind::Schedule(what) => what.command(&action.filter),
         ActionKind::AdvanceSeq | ActionKind::Policy | ActionKind::Unknown => {
             command.with_recorded(&action.filter)
         }

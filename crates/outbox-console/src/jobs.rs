@@ -7,13 +7,13 @@ use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::{counted, number, sentence};
 use outbox_admin::status::job_queue::JobQueueView;
 use outbox_admin::status::job_tables::{self, COUNTS_NOTE, TYPE_HEADINGS, WORKER_HEADINGS};
-use outbox_admin::status::schedule_view::{SCHEDULE_HEADINGS, ScheduleView};
+use outbox_admin::status::schedule_view::SCHEDULE_HEADINGS;
 use outbox_admin::status::view::View;
-use outbox_admin::why::code::ReasonCode;
 use outbox_admin::why::job::work_command;
 use outbox_admin::why::limit::limited;
 use outbox_admin::why::reason::Severity;
 use outbox_admin::why::rules::reasons;
+use outbox_admin::why::schedule::reasons_of;
 
 use super::render::{Banner, PageResult};
 use super::request::ConsoleRequest;
@@ -37,7 +37,7 @@ pub(super) async fn page(console: ConsoleRequest) -> PageResult {
     let values = context! {
         queues,
         workers,
-        schedules => view.schedules.iter().map(ScheduleView::row).collect::<Vec<_>>(),
+        schedules => view.schedules.iter().map(|schedule| schedule.row(schedule.next_ticks(1).pop())).collect::<Vec<_>>(),
         schedule_headings => SCHEDULE_HEADINGS,
         worker_headings => WORKER_HEADINGS,
         type_headings => TYPE_HEADINGS,
@@ -47,11 +47,11 @@ pub(super) async fn page(console: ConsoleRequest) -> PageResult {
 }
 
 fn banner(view: &View, workers: u64) -> Banner {
-    let problem = reasons(view).into_iter().find(|reason| {
-        reason.severity != Severity::Notice
-            && (reason.code == ReasonCode::ScheduleLate
-                || reason.queue.as_ref().map_or(!view.jobs.is_empty(), |queue| view.jobs.contains_key(queue)))
+    let of_job_queues = reasons(view).into_iter().filter(|reason| {
+        reason.queue.as_ref().map_or(!view.jobs.is_empty(), |queue| view.jobs.contains_key(queue))
     });
+    let of_schedules = view.schedules.iter().flat_map(|schedule| reasons_of(view, schedule));
+    let problem = of_job_queues.chain(of_schedules).find(|reason| reason.severity != Severity::Notice);
     if let Some(problem) = problem {
         let icon = if problem.severity == Severity::Stopped { "bad" } else { "warn" };
         return Banner::new(icon, sentence(&problem.title), problem.text);

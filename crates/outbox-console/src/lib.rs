@@ -19,6 +19,7 @@ mod login;
 mod relays;
 mod render;
 mod request;
+mod schedule;
 mod search;
 mod settings;
 mod state;
@@ -77,6 +78,7 @@ fn pages(console: Arc<Console>) -> Router {
         .route("/failures", get(failures::page))
         .route("/relays", get(relays::page))
         .route("/jobs", get(jobs::page))
+        .route("/schedule", get(schedule::page))
         .route("/events", get(search::page))
         .route("/event/{id}", get(event::page))
         .route("/audit", get(audit::page))

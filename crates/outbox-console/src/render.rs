@@ -47,6 +47,7 @@ impl Pages {
             ("done.html", include_str!("pages/done.html")),
             ("audit.html", include_str!("pages/audit.html")),
             ("jobs.html", include_str!("pages/jobs.html")),
+            ("schedule.html", include_str!("pages/schedule.html")),
             ("relays.html", include_str!("pages/relays.html")),
         ] {
             if let Err(error) = templates.add_template(name, text) {

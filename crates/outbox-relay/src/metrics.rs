@@ -140,6 +140,11 @@ const METRICS: &[(Kind, &str, &str)] = &[
         "outbox_schedule_late_seconds",
         "How long the schedule's next tick has been due without being enqueued or skipped.",
     ),
+    (
+        Kind::Gauge,
+        "outbox_schedule_skipped_ticks",
+        "Ticks that the schedule has skipped because its latest run is still unfinished.",
+    ),
     (Kind::Histogram, "outbox_job_wait_seconds", "Time from when a job was due until it was claimed."),
     (
         Kind::Histogram,

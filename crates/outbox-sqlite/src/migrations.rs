@@ -71,6 +71,12 @@ const MIGRATIONS: &[Migration] = &[
         breaking: false,
         sql: include_str!("../migrations/0010_rate_burst.sql"),
     },
+    Migration {
+        version: 11,
+        name: "schedule_state",
+        breaking: false,
+        sql: include_str!("../migrations/0011_schedule_state.sql"),
+    },
 ];
 
 const TABLE: &str = include_str!("sql/migrations_table.sql");

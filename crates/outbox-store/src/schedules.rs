@@ -1,69 +1,87 @@
-//! The database side of cron schedules. See "Schedules" in `docs/internals/claim-protocol.md`.
-
-use std::collections::BTreeMap;
+//! The database side of cron schedules. See `docs/internals/schedules.md`.
+//!
+//! A store has no rules about ticks. Callers read a schedule, decide, and save it if nobody else has changed it.
 
 use async_trait::async_trait;
 use time::OffsetDateTime;
 use uuid::Uuid;
 
-use crate::StoreError;
+use crate::{EventState, StoreError};
 
 /// The database operations for schedules.
 #[async_trait]
 pub trait ScheduleStore: Send + Sync {
-    /// Starts a schedule at the current time, unless it exists already.
+    /// Creates a schedule that starts at the current time, unless it exists already.
     async fn register_schedule(&self, name: &str) -> Result<(), StoreError>;
 
-    /// Returns the progress of all schedules.
-    async fn cursors(&self) -> Result<Cursors, StoreError>;
+    /// Returns the database's current time, and all schedules.
+    async fn read_schedules(&self) -> Result<(OffsetDateTime, Vec<ScheduleRow>), StoreError>;
 
-    /// Advances a schedule to the time `tick` and enqueues `event`, in one transaction. Without an event, the tick is
-    /// skipped.
-    async fn fire(
+    /// Returns the definition that was last saved with a schedule. It contains the payload, so it can be large.
+    async fn schedule_definition(&self, name: &str) -> Result<Option<String>, StoreError>;
+
+    /// Writes `row` with the next revision, replaces the definition if one is given, and enqueues and records `run`,
+    /// in one transaction. Returns `false`, and changes nothing, if the stored revision is no longer that of `row`.
+    async fn save_schedule(
         &self,
-        name: &str,
-        tick: OffsetDateTime,
-        event: Option<&TickEvent>,
-    ) -> Result<Fired, StoreError>;
+        row: &ScheduleRow,
+        definition: Option<&str>,
+        run: Option<&NewRun>,
+    ) -> Result<bool, StoreError>;
+
+    /// Advances `checked_until` of the schedules that still have the given revisions, and records the results of their
+    /// runs.
+    async fn confirm_schedules(
+        &self,
+        revisions: &[(String, i64)],
+        until: OffsetDateTime,
+    ) -> Result<(), StoreError>;
+
+    /// Returns the latest runs of a schedule, newest first.
+    async fn schedule_runs(&self, name: &str, limit: u32) -> Result<Vec<Run>, StoreError>;
+
+    /// Returns the schedule's earliest unfinished run in `queue`, if it has failed and is waiting for its retry.
+    async fn waiting_retry(&self, name: &str, queue: &str) -> Result<Option<WaitingRetry>, StoreError>;
+
+    /// Makes a run due now, and lowers its `retry_count` by one unless the attempt `counts`. Does nothing if the run
+    /// is no longer waiting for that retry.
+    async fn retry_early(&self, retry: &WaitingRetry, counts: bool) -> Result<(), StoreError>;
 }
 
-/// The progress of all schedules at one moment.
+/// A row of `outbox_schedules`, with what its runs show.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct Cursors {
-    /// The database's current time.
-    pub now: OffsetDateTime,
-    /// The cursor of each registered schedule.
-    pub by_name: BTreeMap<String, Cursor>,
+#[allow(clippy::exhaustive_structs, reason = "this module is internal")]
+pub struct ScheduleRow {
+    /// The schedule's name.
+    pub name: String,
+    /// The number of changes to the row.
+    pub revision: i64,
+    /// When the schedule was registered.
+    pub created_at: OffsetDateTime,
+    /// The latest tick that was enqueued or skipped. It equals `created_at` until the first tick.
+    pub last_tick: OffsetDateTime,
+    /// No tick up to this time remains to be fired. It is `None` if an earlier release has set `last_tick` since.
+    pub checked_until: Option<OffsetDateTime>,
+    /// When an operator paused the schedule.
+    pub paused_at: Option<OffsetDateTime>,
+    /// The scheduler's other state, as a JSON object.
+    pub state: String,
+    /// The state of the latest run's event, if it still exists. It is not saved.
+    pub last_run: Option<EventState>,
+    /// The tick of the latest run that is recorded as completed. It is not saved.
+    pub last_completed: Option<OffsetDateTime>,
 }
 
-impl Cursors {
-    /// Collects rows of `outbox_schedules`, each given as its `name`, `created_at` and `last_tick`.
-    pub fn new(
-        now: OffsetDateTime,
-        rows: impl IntoIterator<Item = (String, OffsetDateTime, OffsetDateTime)>,
-    ) -> Self {
-        let cursor = |(name, created_at, at)| (name, Cursor { at, is_tick: at != created_at });
-        Self { now, by_name: rows.into_iter().map(cursor).collect() }
-    }
-}
-
-/// The time up to which all ticks of a schedule have been enqueued or skipped.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Cursor {
-    /// The latest tick, or the time at which the schedule was registered.
-    pub at: OffsetDateTime,
-    /// False until the schedule's first tick.
-    pub is_tick: bool,
-}
-
-/// The event of one tick. Its ordering key is `outbox-schedule` and the schedule's name.
-#[derive(Clone, Debug, Default)]
-#[non_exhaustive]
-pub struct TickEvent {
+/// The event for one run. Its ordering key is `outbox-schedule` and the schedule's name.
+#[derive(Clone, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "this module is internal")]
+pub struct NewRun {
     /// The event's id.
     pub id: Uuid,
+    /// The time of the tick, or of the operator's request.
+    pub scheduled_at: OffsetDateTime,
+    /// Whether an operator requested the run.
+    pub is_manual: bool,
     /// The event's queue.
     pub queue: String,
     /// The event's type.
@@ -72,18 +90,40 @@ pub struct TickEvent {
     pub payload: String,
     /// The headers, as a JSON object.
     pub headers: String,
-    /// Whether to skip the tick while the schedule's previous event is waiting or in flight.
-    pub skip_overlap: bool,
+    /// Overrides the queue's `max_retries`.
+    pub max_retries: Option<u32>,
 }
 
-/// The result of [`ScheduleStore::fire`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Fired {
-    /// The event was enqueued.
-    Enqueued,
-    /// The schedule advanced without an event.
-    Skipped,
-    /// Nothing changed, because another process had already reached the tick, or the schedule is not registered.
-    AlreadyDone,
+/// A recorded run of a schedule.
+#[derive(Clone, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "this module is internal")]
+pub struct Run {
+    /// The event's id.
+    pub id: Uuid,
+    /// The time of the tick, or of the operator's request.
+    pub scheduled_at: OffsetDateTime,
+    /// Whether an operator requested the run.
+    pub is_manual: bool,
+    /// The event's state, or `None` if the event was deleted before it had a result.
+    pub state: Option<EventState>,
+    /// When the run ended.
+    pub finished_at: Option<OffsetDateTime>,
+    /// The number of failed attempts.
+    pub retry_count: u32,
+    /// The last error, as long as the event exists.
+    pub last_error: Option<String>,
+}
+
+/// A run that waits for the end of its backoff.
+#[derive(Clone, Debug)]
+#[allow(clippy::exhaustive_structs, reason = "this module is internal")]
+pub struct WaitingRetry {
+    /// The event's id.
+    pub id: Uuid,
+    /// The number of failed attempts. It is at least 1.
+    pub retry_count: u32,
+    /// The end of the backoff.
+    pub due_at: OffsetDateTime,
+    /// Whether the queue is ordered, so that later runs wait for this one.
+    pub is_ordered: bool,
 }

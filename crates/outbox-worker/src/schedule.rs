@@ -79,6 +79,12 @@ impl Schedule {
         self
     }
 
+    /// Sets how often a failed job of this schedule is retried. The default is the queue's `max_retries`.
+    pub fn max_retries(mut self, retries: u32) -> Self {
+        self.options.max_retries = Some(retries);
+        self
+    }
+
     /// Checks the settings, and describes each invalid one.
     pub(crate) fn validate(self) -> Result<ValidSchedule, Vec<String>> {
         let Self { name, options, payload_error } = self;

@@ -24,6 +24,7 @@ begin
     set_config('synchronous_commit', 'off', true) || set_config('lock_timeout', '200ms', true)
   into last_seq, v_ignored from {schema}.outbox_tasks_seq_seq;
 
+  -- A running cancel sets held_until, to pause the queue for as long as it lasts.
   select paused or held_until > now(), ordered, limited into v_is_paused, v_is_ordered, is_limited
   from {schema}.outbox_queues where queue = p_queue for update skip locked;
   if not found then

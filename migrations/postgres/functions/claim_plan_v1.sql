@@ -31,7 +31,7 @@ create or replace function {schema}.outbox_claim_plan_v1(
 as $outbox$
 begin
   spreads := max_key_rows < batch_size;
-  -- The caller advances the turn after each claim, so that even claims of one row starve no kind of row.
+  -- The caller picks each token for the next turn, so that even claims of one row starve no kind of row.
   turn := case p_token % 3 when 0 then 'due' when 1 then 'follower' else 'ready' end;
   -- Distant due rows cannot be claimed yet, and could fill the window. Skipping them takes time, so it is done only in
   -- the turn of due rows.

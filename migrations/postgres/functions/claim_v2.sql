@@ -6,8 +6,11 @@
 --   due row         Its available_at has passed. It was delayed, or is to be retried. Due rows are scanned by that time.
 --   blocking event  An event that failed, or a running job. The later rows of its key have to wait for it.
 --   block           The key's row in outbox_blocked_keys, whose hold_after is the seq of the blocking event. When that
---                   event is resolved, the block is `released`, and the key is unblocked.
+--                   event is resolved, the block is `released`, and the key is unblocked. Its follow_from is the seq from which to search for
+--                   followers. Its `no` comes from a sequence, orders the blocks, and is renewed to move a block to the back.
 --   follower        A row that had to wait. A claim parks it by setting available_at to infinity, so that scans skip it.
+--   settle, sweep   A settle records the results of a claim. A sweep requeues the events of claims whose lease has expired, and
+--                   adds 1 to their lost_count.
 --   window          The maximum number of ready rows that one scan reads. It applies separately to due rows.
 --   cursor          The positions at which the next scans start, which lets them skip dead index entries.
 --
@@ -26,7 +29,8 @@
 --
 -- The first row of the result has the outcome:
 --   Rows     The claimed events follow, unsorted, because a sort would copy every payload. Of jobs, only event_ctid is
---            returned, which the caller passes to outbox_lease_jobs_v2 in the same transaction.
+--            returned, which the caller passes to outbox_lease_jobs_v2 in the same transaction. For a large claim, the
+--            outcome can be Locations instead: see the last stage.
 --   Empty    There is nothing to claim. next_due_us is the time until the next row is due.
 --   Held     The remaining rows wait for events in flight, or for next_due_us because of the queue's limits.
 --   Busy     Nothing was claimed, but another attempt may succeed at once.
@@ -102,6 +106,7 @@ begin
   next_due_from := v_selection.next_due_from;
   held_rows := v_selection.held_rows;
   if pg_snapshot_xmin(v_selection.scan_snapshot) = pg_current_xact_id() then
+    -- No older transaction was open during the scan, so none has to be watched.
     next_watch := '{}'; next_watch_from := '{}'; next_watch_due_from := '{}';
   else
     select * into next_watch, next_watch_from, next_watch_due_from from {schema}.outbox_claim_watch_list_v1(

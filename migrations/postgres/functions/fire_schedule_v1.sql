@@ -1,6 +1,9 @@
--- Advances the schedule p_name to p_tick and enqueues its event, which gets the id p_id. Relays and workers call this when a tick
--- is due. Returns NULL if another process has already reached that tick, and otherwise whether the event was enqueued. The event
--- is skipped if p_id is NULL, or if p_skip_overlap is true and the schedule's previous event is unsettled.
+-- Compatibility only: current relays do not call this function.
+--
+-- Advances the schedule p_name to p_tick and enqueues its event, which gets the id p_id. Processes of release 722e7b8 call this
+-- when a tick is due. Returns NULL if another process has already reached that tick or the trigger outbox_on_last_tick rejects it,
+-- and otherwise whether the event was enqueued. The event is skipped if p_id is NULL, or if p_skip_overlap is true and the
+-- schedule's previous event is unsettled.
 create or replace function {schema}.outbox_fire_schedule_v1(
     p_name text, p_tick timestamptz, p_skip_overlap boolean, p_id uuid, p_queue text, p_type text, p_payload json, p_headers json)
   returns boolean language plpgsql security definer

@@ -1,5 +1,6 @@
--- Returns the progress of all schedules, for the processes that fire them and for status reports. It runs as the owner, because
--- the documented roles have no privileges on the table.
+-- Compatibility only: current relays do not call this function.
+--
+-- Returns the progress of all schedules to processes of release 722e7b8.
 create or replace function {schema}.outbox_schedules_v1() returns setof {schema}.outbox_schedules
   language sql stable security definer
   set search_path = pg_catalog, pg_temp

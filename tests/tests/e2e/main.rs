@@ -28,6 +28,7 @@ mod released;
 mod repairs;
 mod restored;
 mod rollbacks;
+mod schedules;
 mod shells;
 mod sinks;
 mod tls;

@@ -54,7 +54,9 @@ async fn security_definer_functions_require_table_privileges() -> Result<()> {
                 "outbox_limits_v1",
                 "outbox_relays_v1",
                 "outbox_replayed_events_v1",
+                "outbox_schedule_runs_v1",
                 "outbox_schedules_v1",
+                "outbox_schedules_v2",
                 "outbox_selected_events_v1",
                 "outbox_tries_v1"
             ]

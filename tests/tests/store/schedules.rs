@@ -1,37 +1,129 @@
-//! Tests that the database lets only one process fire each tick of a schedule.
+//! Tests how the database guards a schedule against concurrent and outdated processes.
 
 use futures_util::future::join_all;
-use outbox_store::schedules::{Fired, TickEvent};
-use time::Duration;
+use outbox_store::EventState;
+use outbox_store::schedules::{NewRun, ScheduleRow, ScheduleStore};
+use outbox_tests::harness::SqlHarness;
+use time::{Duration, OffsetDateTime};
 use uuid::Uuid;
 
 use crate::engines::on_each_engine;
 
 /// Each event has a new id, as if the tick's earlier event had been delivered and deleted.
-fn event() -> TickEvent {
-    let mut event = TickEvent::default();
-    event.id = Uuid::now_v7();
-    (event.queue, event.event_type) = ("default".to_owned(), "report".to_owned());
-    (event.payload, event.headers) = ("{}".to_owned(), "{}".to_owned());
-    event
+fn run(scheduled_at: OffsetDateTime) -> NewRun {
+    NewRun {
+        id: Uuid::now_v7(),
+        scheduled_at,
+        is_manual: false,
+        queue: "default".to_owned(),
+        event_type: "report".to_owned(),
+        payload: "{}".to_owned(),
+        headers: "{}".to_owned(),
+        max_retries: None,
+    }
+}
+
+async fn read(store: &dyn ScheduleStore) -> (OffsetDateTime, ScheduleRow) {
+    store.register_schedule("report").await.unwrap();
+    let (now, mut rows) = store.read_schedules().await.unwrap();
+    (now, rows.remove(0))
 }
 
 #[tokio::test]
-async fn a_tick_fires_once_and_never_after_a_later_one() {
+async fn only_one_change_of_a_revision_is_saved() {
     on_each_engine(async |h| {
         let store = h.store().await;
         let schedules = store.schedules().unwrap();
-        schedules.register_schedule("report").await.unwrap();
-        let start = schedules.cursors().await.unwrap().now;
-        let fire = async |minutes| {
-            schedules.fire("report", start + Duration::minutes(minutes), Some(&event())).await.unwrap()
-        };
-        for minutes in [1, 3] {
-            let results = join_all([minutes; 4].map(&fire)).await;
-            assert_eq!(results.iter().filter(|fired| **fired == Fired::Enqueued).count(), 1, "{results:?}");
+        let (now, row) = read(schedules).await;
+        let save = async |()| schedules.save_schedule(&row, None, Some(&run(now))).await.unwrap();
+        assert_eq!(join_all([(); 4].map(save)).await.iter().filter(|saved| **saved).count(), 1);
+        schedules.confirm_schedules(&[(row.name.clone(), row.revision)], now).await.unwrap();
+        assert_eq!(read(schedules).await.1.checked_until, None);
+        assert_eq!(h.texts("SELECT CAST(count(*) AS TEXT) FROM outbox_tasks").await, ["1"]);
+    })
+    .await;
+}
+
+/// Advances the schedule to `tick` as release 722e7b8 does, and returns whether that succeeded.
+async fn fire_as_released(h: &dyn SqlHarness, schedules: &dyn ScheduleStore, tick: OffsetDateTime) -> bool {
+    let is_sqlite =
+        h.texts("SELECT CAST(created_at AS TEXT) FROM outbox_schedules").await[0].parse::<i64>().is_ok();
+    let seconds = tick.unix_timestamp();
+    h.sql(&match is_sqlite {
+        true => format!("UPDATE outbox_schedules SET last_tick = {seconds}000 WHERE last_tick < {seconds}000"),
+        false => format!("SELECT outbox_fire_schedule_v1('report', to_timestamp({seconds}), null, null, null, null, null, null)"),
+    })
+    .await;
+    read(schedules).await.1.last_tick.unix_timestamp() == seconds
+}
+
+#[tokio::test]
+async fn an_earlier_release_fires_only_what_no_current_process_covers() {
+    on_each_engine(async |h| {
+        let store = h.store().await;
+        let schedules = store.schedules().unwrap();
+        for (checked_minutes_ago, is_paused, tick_minutes_ago, fires) in [
+            (None, false, 1, true),
+            (None, true, 1, false),
+            (Some(0), false, 0, false),
+            (Some(10), false, 20, false),
+            (Some(10), false, 5, true),
+        ] {
+            let (now, mut row) = read(schedules).await;
+            row.last_tick = now - Duration::DAY;
+            row.checked_until =
+                checked_minutes_ago.map(|minutes| now - Duration::minutes(minutes) - Duration::SECOND * 2);
+            row.paused_at = is_paused.then_some(now);
+            assert!(schedules.save_schedule(&row, None, None).await.unwrap());
+            let fired = fire_as_released(h, schedules, now - Duration::minutes(tick_minutes_ago)).await;
+            assert_eq!(fired, fires, "{row:?}");
+            let after = read(schedules).await.1;
+            assert_eq!(after.revision, row.revision + 1 + i64::from(fires));
+            assert_eq!(after.checked_until, row.checked_until.filter(|_| !fires));
         }
-        assert_eq!(fire(2).await, Fired::AlreadyDone);
-        assert_eq!(h.texts("SELECT CAST(count(*) AS TEXT) FROM outbox_tasks").await, ["2"]);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn the_results_of_recent_runs_outlast_their_events() {
+    on_each_engine(async |h| {
+        let store = h.store().await;
+        let schedules = store.schedules().unwrap();
+        let enqueue = async |days_ago| {
+            let (now, row) = read(schedules).await;
+            let run = run(now - Duration::days(days_ago));
+            assert!(schedules.save_schedule(&row, None, Some(&run)).await.unwrap());
+            run
+        };
+        let confirm = async || {
+            let (now, row) = read(schedules).await;
+            schedules.confirm_schedules(&[(row.name, row.revision)], now).await.unwrap();
+        };
+        let (_, completed, failed) = (enqueue(302).await, enqueue(301).await, enqueue(300).await);
+        for (run, status) in [(&completed, "PUBLISHED"), (&failed, "FAILED")] {
+            h.sql(&format!("UPDATE outbox_tasks SET status = '{status}' WHERE id = '{}'", run.id)).await;
+        }
+        h.sql(&format!("DELETE FROM outbox_tasks WHERE id <> '{}'", completed.id)).await;
+        assert_eq!(read(schedules).await.1.last_completed, None);
+        confirm().await;
+        assert_eq!(read(schedules).await.1.last_completed, Some(completed.scheduled_at));
+        h.sql("DELETE FROM outbox_tasks").await;
+        let states: Vec<_> =
+            schedules.schedule_runs("report", 9).await.unwrap().iter().map(|run| run.state).collect();
+        assert_eq!(states, [Some(EventState::Failed), Some(EventState::Delivered), None]);
+
+        h.sql("UPDATE outbox_schedule_runs SET enqueued_at = scheduled_at").await;
+        for days_ago in (0..100).rev() {
+            enqueue(days_ago).await;
+        }
+        let runs = schedules.schedule_runs("report", 999).await.unwrap();
+        assert_eq!(
+            (runs.len(), runs[100].id),
+            (101, completed.id),
+            "only the last completed run is kept longer"
+        );
+        assert_eq!(read(schedules).await.1.last_completed, Some(completed.scheduled_at));
     })
     .await;
 }

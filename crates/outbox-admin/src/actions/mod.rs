@@ -6,4 +6,5 @@ pub mod outcome;
 pub mod queues;
 pub mod retention;
 pub mod runner;
+pub mod schedules;
 pub mod undo;

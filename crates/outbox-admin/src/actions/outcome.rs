@@ -2,7 +2,7 @@
 
 use outbox_store::{Action, ActionState, ChangeKind, EventFilter};
 
-use crate::action_kind::ActionKind;
+use crate::action_kind::{ActionKind, ScheduleAction};
 use crate::command_line::CommandLine;
 use crate::format::{capitalized, events, number};
 
@@ -57,6 +57,9 @@ pub fn summary(action: &Action) -> String {
         ActionKind::Pause => return format!("Paused {}", action.filter),
         ActionKind::Resume => return format!("Resumed {}", action.filter),
         ActionKind::Forget => return format!("Removed queue {}", action.filter),
+        ActionKind::Schedule(ScheduleAction::Run) => return format!("Ran schedule {}", action.filter),
+        ActionKind::Schedule(ScheduleAction::Pause) => return format!("Paused schedule {}", action.filter),
+        ActionKind::Schedule(ScheduleAction::Resume) => return format!("Resumed schedule {}", action.filter),
         ActionKind::AdvanceSeq => return "Advanced the seq counter".to_owned(),
         ActionKind::Policy | ActionKind::Unknown => return format!("{}: {count}", action.what),
     };

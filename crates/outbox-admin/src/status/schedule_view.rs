@@ -1,75 +1,195 @@
-//! Combines the definitions of schedules with their progress in the database.
+//! Combines the definitions of schedules with their state in the database.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use outbox_runtime::process::status::ScheduleReport;
-use outbox_runtime::schedule::{Calendar, LATE_THRESHOLD};
-use outbox_store::schedules::Cursors;
+use outbox_runtime::schedule::{Calendar, LATE_THRESHOLD, ScheduleSummary, Snapshot, StoredSchedule};
+use serde::Serialize;
 use time::OffsetDateTime;
 
 use super::relay_view::RelayView;
-use crate::format::{duration, timestamp};
+use crate::format::{counted, duration, timestamp};
 
-pub const SCHEDULE_HEADINGS: [&str; 6] = ["Schedule", "Cron", "Time zone", "Queue", "Last tick", "Next tick"];
+pub const SCHEDULE_HEADINGS: [&str; 8] =
+    ["Schedule", "Cron", "Time zone", "Queue", "Last run", "Last completed", "Next", "State"];
+
+/// Whether a schedule fires. Its serialized names are stable across releases.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum ScheduleState {
+    /// A running process fires it.
+    Active,
+    Paused,
+    /// No process has ever started it.
+    NotStarted,
+    /// No process that has it is running.
+    NoProcess,
+    /// Its configuration no longer has it.
+    Removed,
+}
+
+/// A running process that has a schedule.
+#[derive(Debug)]
+pub(crate) struct Process {
+    pub(crate) name: String,
+    pub(crate) started_at: OffsetDateTime,
+    pub(crate) definition: ScheduleSummary,
+}
 
 /// The status of one schedule.
 #[derive(Debug)]
 pub struct ScheduleView {
-    pub(crate) name: String,
-    pub(crate) definition: ScheduleReport,
-    last_tick: Option<OffsetDateTime>,
-    /// The first tick that has been neither enqueued nor skipped, or `None` if no process has started the schedule.
-    pub(crate) next_tick: Option<OffsetDateTime>,
-    pub(crate) late_by: Duration,
+    pub name: String,
+    pub state: ScheduleState,
+    /// The definition that decides the next ticks: that of the running processes, or else the one they would start with.
+    pub definition: ScheduleSummary,
+    pub stored: Option<StoredSchedule>,
+    /// The running processes that have the schedule, oldest first.
+    pub(crate) processes: Vec<Process>,
+    /// The first tick that is due, and has been neither enqueued nor skipped.
+    pub(crate) overdue_tick: Option<OffsetDateTime>,
+    pub(crate) now: OffsetDateTime,
+    is_in_use: bool,
 }
 
 impl ScheduleView {
-    /// Returns the schedules of this configuration, and those of the processes that have not been shut down. The
-    /// latter include the schedules of Rust workers, which are in no configuration file.
-    pub(crate) fn all(
-        configured: &BTreeMap<String, ScheduleReport>,
+    /// Returns the schedules of this configuration, of other processes, and of the database.
+    pub fn all(
+        configured: &BTreeMap<String, ScheduleSummary>,
         relays: &[RelayView],
-        cursors: &Cursors,
+        snapshot: &Snapshot,
     ) -> Vec<Self> {
-        let mut processes: Vec<_> = relays.iter().filter(|relay| !relay.heartbeat.has_stopped).collect();
-        // The last definition of a name wins.
-        processes.sort_by_key(|relay| (relay.is_alive(), relay.heartbeat.started_at));
-        let reported = processes.into_iter().flat_map(|relay| &relay.report.schedules);
-        let definitions: BTreeMap<_, _> = reported.chain(configured).collect();
-        let view = |(name, definition): (&String, &ScheduleReport)| {
-            let calendar = Calendar::new(&definition.cron, &definition.timezone).ok()?;
-            let cursor = cursors.by_name.get(name);
-            Some(Self {
-                name: name.clone(),
-                definition: definition.clone(),
-                last_tick: cursor.filter(|cursor| cursor.is_tick).map(|cursor| cursor.at),
-                next_tick: cursor.and_then(|cursor| calendar.next_after(cursor.at)),
-                late_by: cursor.map(|cursor| calendar.lateness(cursor.at, cursors.now)).unwrap_or_default(),
-            })
+        let mut relays: Vec<_> = relays.iter().filter(|relay| !relay.heartbeat.has_stopped).collect();
+        relays.sort_by_key(|relay| relay.heartbeat.started_at);
+        let reported = relays.iter().flat_map(|relay| relay.report.schedules.keys());
+        let names: BTreeSet<_> = reported.chain(configured.keys()).chain(snapshot.by_name.keys()).collect();
+        names
+            .into_iter()
+            .filter_map(|name| Self::new(name, configured.get(name), &relays, snapshot))
+            .collect()
+    }
+
+    /// Returns `None` if no definition is known.
+    fn new(
+        name: &str,
+        configured: Option<&ScheduleSummary>,
+        relays: &[&RelayView],
+        snapshot: &Snapshot,
+    ) -> Option<Self> {
+        let (stored, now) = (snapshot.by_name.get(name), snapshot.now);
+        let process = |relay: &&RelayView| {
+            let (heartbeat, definition) = (&relay.heartbeat, relay.report.schedules.get(name)?.clone());
+            Some(Process { name: heartbeat.relay.clone(), started_at: heartbeat.started_at, definition })
         };
-        definitions.into_iter().filter_map(view).collect()
+        let processes: Vec<_> = relays.iter().filter(|relay| relay.is_alive()).filter_map(process).collect();
+        let reported = relays.iter().rev().find_map(|relay| relay.report.schedules.get(name));
+        let in_force = stored.and_then(|stored| stored.state.definition.as_ref());
+        let definition = in_force
+            .filter(|in_force| processes.iter().any(|process| process.definition.agrees_with(in_force)))
+            .or(processes.last().map(|process| &process.definition))
+            .or(configured)
+            .or(in_force)
+            .or(reported)?
+            .clone();
+        let state = match stored {
+            None => ScheduleState::NotStarted,
+            Some(stored) if stored.is_removed() && processes.is_empty() && configured.is_none() => {
+                ScheduleState::Removed
+            }
+            Some(stored) if stored.row.paused_at.is_some() => ScheduleState::Paused,
+            Some(_) if processes.is_empty() => ScheduleState::NoProcess,
+            Some(_) => ScheduleState::Active,
+        };
+        // An edit that no process has started with has no missed ticks.
+        let due_by = in_force.filter(|_| processes.is_empty()).unwrap_or(&definition);
+        let overdue_tick = stored
+            .filter(|_| matches!(state, ScheduleState::Active | ScheduleState::NoProcess))
+            .and_then(|stored| stored.ticks_after(&calendar(due_by)?, stored.cursor()).next())
+            .filter(|tick| *tick <= now);
+        let is_in_use = state != ScheduleState::Removed && (configured.is_some() || reported.is_some());
+        Some(Self {
+            name: name.to_owned(),
+            state,
+            definition,
+            stored: stored.cloned(),
+            processes,
+            overdue_tick,
+            now,
+            is_in_use,
+        })
+    }
+
+    /// Returns whether this configuration has the schedule, or a process that has not been shut down.
+    pub fn is_in_use(&self) -> bool {
+        self.is_in_use
+    }
+
+    /// Returns the next ticks that will fire, provided that a process runs the schedule.
+    pub fn next_ticks(&self, count: usize) -> Vec<OffsetDateTime> {
+        let fires = !matches!(self.state, ScheduleState::Paused | ScheduleState::Removed);
+        let Some(calendar) = calendar(&self.definition).filter(|_| fires) else { return Vec::new() };
+        let Some(stored) = &self.stored else { return calendar.ticks_after(self.now).take(count).collect() };
+        // Release 722e7b8 waits for a cursor that is ahead of the clock. Later releases move it back.
+        let moves_back = self.processes.is_empty()
+            || self.processes.iter().any(|process| process.definition.version.is_some());
+        let start =
+            if stored.is_ahead_of(self.now) && moves_back { self.now } else { stored.cursor().max(self.now) };
+        stored.ticks_after(&calendar, start).take(count).collect()
+    }
+
+    /// Returns whether the next tick will not fire, because it was enqueued while the clock was ahead.
+    pub(crate) fn is_next_tick_enqueued(&self) -> bool {
+        let tick = calendar(&self.definition).and_then(|calendar| calendar.next_after(self.now));
+        tick.zip(self.stored.as_ref())
+            .is_some_and(|(tick, stored)| stored.state.enqueued_early.contains(tick))
+    }
+
+    pub fn late_by(&self) -> Duration {
+        self.overdue_tick.and_then(|tick| (self.now - tick).try_into().ok()).unwrap_or_default()
     }
 
     pub(crate) fn is_late(&self) -> bool {
-        self.late_by >= LATE_THRESHOLD
+        self.late_by() >= LATE_THRESHOLD
+    }
+
+    /// Returns the number of ticks that were skipped because of the run that is still unfinished.
+    pub fn skipped_ticks(&self) -> u64 {
+        self.stored
+            .as_ref()
+            .filter(|stored| stored.has_unfinished_run())
+            .map_or(0, |stored| stored.state.skipped_ticks)
+    }
+
+    /// Describes the state, and any delay.
+    pub fn state_label(&self) -> String {
+        let state = match self.state {
+            ScheduleState::Active => "active",
+            ScheduleState::Paused => "paused",
+            ScheduleState::NotStarted => "not started",
+            ScheduleState::NoProcess => "no process",
+            ScheduleState::Removed => "removed",
+        };
+        match self.skipped_ticks() {
+            _ if self.is_late() => format!("{state} ({} late)", duration(self.late_by())),
+            0 => state.to_owned(),
+            skipped => format!("{state} ({} skipped)", counted(skipped, "tick")),
+        }
     }
 
     /// Returns the cells for [`SCHEDULE_HEADINGS`].
-    pub fn row(&self) -> [String; 6] {
-        let ScheduleReport { cron, timezone, queue, .. } = self.definition.clone();
-        let next = match self.next_tick.map(timestamp) {
-            Some(tick) if self.is_late() => format!("{tick} ({} late)", duration(self.late_by)),
-            Some(tick) => tick,
-            None => "not started".to_owned(),
-        };
-        [
-            self.name.clone(),
-            cron,
-            timezone,
-            queue,
-            self.last_tick.map_or_else(|| "-".to_owned(), timestamp),
+    pub fn row(&self, next: Option<OffsetDateTime>) -> [String; 8] {
+        let ScheduleSummary { cron, timezone, queue, .. } = self.definition.clone();
+        let stored = self.stored.as_ref();
+        let [last_run, last_completed, next] = [
+            stored.and_then(|stored| stored.state.last_enqueued),
+            stored.and_then(StoredSchedule::last_completed),
             next,
         ]
+        .map(|time| time.map_or_else(|| "-".to_owned(), timestamp));
+        [self.name.clone(), cron, timezone, queue, last_run, last_completed, next, self.state_label()]
     }
+}
+
+fn calendar(definition: &ScheduleSummary) -> Option<Calendar> {
+    Calendar::new(&definition.cron, &definition.timezone).ok()
 }

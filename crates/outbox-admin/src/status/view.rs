@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use outbox_runtime::process::status::RelayReport;
-use outbox_runtime::process::status::ScheduleReport;
+use outbox_runtime::schedule::{ScheduleSummary, Snapshot};
 use outbox_schema::KEYLESS_JOB_TYPE;
 use outbox_store::limits::LimitedQueue;
 use outbox_store::{
@@ -53,7 +53,7 @@ pub struct Configured {
     pub job_queues: Vec<String>,
     /// The `destination` setting of each queue that has one. It may be a template.
     pub destinations: BTreeMap<String, String>,
-    pub schedules: BTreeMap<String, ScheduleReport>,
+    pub schedules: BTreeMap<String, ScheduleSummary>,
     pub sweep_interval: Duration,
 }
 
@@ -147,8 +147,9 @@ impl View {
         self.jobs = self.job_queues(admin).await?;
         self.limits = admin.limits().await?;
         if let Some(schedules) = store.schedules() {
-            self.schedules =
-                ScheduleView::all(&self.configured.schedules, &self.relays, &schedules.cursors().await?);
+            let snapshot = Snapshot::read(schedules).await?;
+            self.schedules = ScheduleView::all(&self.configured.schedules, &self.relays, &snapshot);
+            self.schedules.retain(ScheduleView::is_in_use);
         }
         self.blocked = admin.blocked_keys(MAX_BLOCKED_KEYS).await?;
         if self.queues.iter().any(|queue| queue.pending + queue.processing > 0) {

@@ -30,7 +30,11 @@ pub enum ReasonCode {
     Paused,
     PriorityIgnored,
     RetriedKey,
+    ScheduleAhead,
+    ScheduleConflict,
     ScheduleLate,
+    SchedulePaused,
+    ScheduleSkipping,
     SinkDown,
     SinkPartlyDown,
     SlowDatabase,
@@ -62,7 +66,8 @@ impl ReasonCode {
             | Misconfigured | MixedConsumers | NoProgress | OpenTransaction | RetriedKey | SinkPartlyDown
             | TableLock | UnresponsiveRelay => Impact::SomeEvents,
             WorkersIdle | WorkersBusy | LastAttempt | LongRunning | PriorityIgnored | Failed
-            | ScheduleLate | UnfinishedAction => Impact::Nothing,
+            | ScheduleAhead | ScheduleConflict | ScheduleLate | SchedulePaused | ScheduleSkipping
+            | UnfinishedAction => Impact::Nothing,
         }
     }
 
@@ -76,7 +81,7 @@ impl ReasonCode {
             ActionRunning | BlockedKey | Destination | Failed | HeadlessKey | LastAttempt | Limited
             | LongRunning | Misconfigured | MixedConsumers | Paused | PriorityIgnored | RetriedKey
             | SinkDown | SinkPartlyDown | SlowDatabase | TableLock | UnfinishedAction | UnknownQueue
-            | Unserved => false,
+            | Unserved | ScheduleAhead | ScheduleConflict | SchedulePaused | ScheduleSkipping => false,
         }
     }
 }

@@ -16,6 +16,6 @@ pub mod reason;
 mod relay;
 mod retry;
 pub mod rules;
-mod schedule;
+pub mod schedule;
 pub mod sink;
 pub mod verdict;

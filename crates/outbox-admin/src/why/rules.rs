@@ -17,7 +17,7 @@ use super::lock::{row_locks, table_locks};
 use super::reason::{Reason, Remedy, Severity};
 use super::relay::{CLAIM_THRESHOLD, database_errors, missing_relay, misspelt, stalled, stuck_claims};
 use super::retry::retry_reasons;
-use super::schedule::late_schedules;
+use super::schedule;
 use super::sink::sink_down;
 use crate::command_line::CommandLine;
 use crate::format::{counted, duration, events, events_waiting, since};
@@ -40,7 +40,7 @@ pub fn reasons(view: &View) -> Vec<Reason> {
         reasons.extend(failed(queue));
     }
     advise_move_before_resume(&mut reasons);
-    reasons.extend(late_schedules(view));
+    reasons.extend(view.schedules.iter().flat_map(|one| schedule::reasons_of(view, one)));
     reasons.extend(stalled(view));
     reasons.extend(unfinished_actions(view));
     reasons.sort_by_key(|reason| (reason.severity, std::cmp::Reverse(reason.waiting)));

@@ -1,31 +1,131 @@
-//! Diagnoses schedules that are late.
+//! Diagnoses schedules that do not produce their runs.
+
+use std::time::Duration;
+
+use outbox_runtime::schedule::{LATE_THRESHOLD, MAX_DEPLOYMENT_OVERLAP};
 
 use super::code::ReasonCode;
 use super::reason::{Reason, Severity};
 use crate::command_line::CommandLine;
-use crate::format::{duration, timestamp};
+use crate::format::{counted, duration, since, timestamp};
+use crate::status::schedule_view::{Process, ScheduleState, ScheduleView};
 use crate::status::view::View;
 
-/// Reports each schedule whose next tick is overdue.
-pub(super) fn late_schedules(view: &View) -> impl Iterator<Item = Reason> {
-    view.schedules.iter().filter(|schedule| schedule.is_late()).map(|schedule| {
-        let name = &schedule.name;
-        let processes = view.relays.iter().filter(|relay| !relay.heartbeat.has_stopped && relay.report.schedules.contains_key(name));
-        let advice = match processes.max_by_key(|relay| relay.is_alive()) {
-            Some(relay) if relay.is_alive() => format!(
-                "Process {} runs the schedule. Check its log for errors, and restart it if you have changed the schedule.",
-                relay.heartbeat.relay
-            ),
-            Some(relay) if !view.configured.schedules.contains_key(name) => format!(
-                "Process {} had the schedule, and has stopped responding. Start a relay or worker that has it. If you have removed the schedule, this report ends a day after that process's last heartbeat.",
-                relay.heartbeat.relay
-            ),
-            _ => "No running process has this schedule. Start a relay or worker that has it.".to_owned(),
-        };
-        let title = format!("Schedule {name:?} is {} late", duration(schedule.late_by));
-        let tick = schedule.next_tick.map(timestamp).unwrap_or_default();
-        let text = format!("The tick at {tick} has not been enqueued. {advice}");
-        let reason = Reason::new(ReasonCode::ScheduleLate, Severity::NeedsAttention, title, text);
-        reason.holding(&schedule.definition.queue, 0).command(&CommandLine::new("relays"))
-    })
+/// A run needs attention once this many ticks were skipped for it, or ticks were skipped for [`MAX_SKIPPING_TIME`].
+const MAX_SKIPPED_TICKS: u64 = 60;
+const MAX_SKIPPING_TIME: Duration = Duration::from_hours(1);
+
+/// How long a step of the clock is reported after a schedule has recovered from it.
+const REWIND_NOTICE_TIME: Duration = Duration::from_mins(10);
+
+/// Returns the problems of one schedule.
+pub fn reasons_of(view: &View, schedule: &ScheduleView) -> impl Iterator<Item = Reason> {
+    let found = [
+        late(view, schedule),
+        skipping(view, schedule),
+        conflict(schedule),
+        ahead(schedule),
+        paused(schedule),
+    ];
+    found.into_iter().flatten().map(|reason| reason.holding(&schedule.definition.queue, 0))
+}
+
+fn late(view: &View, schedule: &ScheduleView) -> Option<Reason> {
+    let (name, tick) = (&schedule.name, schedule.overdue_tick.filter(|_| schedule.is_late())?);
+    let crashed = view
+        .relays
+        .iter()
+        .find(|relay| !relay.heartbeat.has_stopped && relay.report.schedules.contains_key(name));
+    let advice = match (schedule.processes.last(), crashed) {
+        (Some(process), _) => {
+            format!("Process {} runs the schedule. Check its log for errors.", process.name)
+        }
+        (None, Some(relay)) if !view.configured.schedules.contains_key(name) => format!(
+            "Process {} had the schedule, and has stopped responding. Start a relay or worker that has it. If you have removed the schedule, this report ends a day after that process's last heartbeat.",
+            relay.heartbeat.relay
+        ),
+        _ => "No running process has this schedule. Start a relay or worker that has it.".to_owned(),
+    };
+    let title = format!("Schedule {name:?} is {} late", duration(schedule.late_by()));
+    let text = format!("The tick at {} has not been enqueued. {advice}", timestamp(tick));
+    let reason = Reason::new(ReasonCode::ScheduleLate, Severity::NeedsAttention, title, text);
+    Some(reason.command(&CommandLine::new("relays")))
+}
+
+fn skipping(view: &View, schedule: &ScheduleView) -> Option<Reason> {
+    let (state, skipped) = (&schedule.stored.as_ref()?.state, schedule.skipped_ticks());
+    let first = state.skipping_since?;
+    let elapsed = since(schedule.now, first);
+    if skipped == 0 || elapsed < LATE_THRESHOLD || schedule.state == ScheduleState::Paused {
+        return None;
+    }
+    let is_queue_paused = view.queue(&schedule.definition.queue).is_some_and(|queue| queue.paused);
+    let is_long = skipped >= MAX_SKIPPED_TICKS || elapsed >= MAX_SKIPPING_TIME;
+    let severity = if is_long && !is_queue_paused { Severity::NeedsAttention } else { Severity::Notice };
+    let title = format!("Schedule {:?} has skipped {}", schedule.name, counted(skipped, "tick"));
+    let text = format!(
+        "Its previous run is unfinished, and it has overlap = \"skip\", so every tick since {} was skipped. Find out why that run does not finish, or cancel it.",
+        timestamp(first)
+    );
+    let reason = Reason::new(ReasonCode::ScheduleSkipping, severity, title, text);
+    Some(reason.command(&CommandLine::new("schedules runs").operand(&schedule.name)))
+}
+
+fn conflict(schedule: &ScheduleView) -> Option<Reason> {
+    let (firing, ignored): (Vec<&Process>, Vec<&Process>) =
+        schedule.processes.iter().partition(|process| process.definition.agrees_with(&schedule.definition));
+    let other_queue = ignored.iter().find(|process| process.definition.queue != schedule.definition.queue);
+    let (firing, ignored) = (firing.first()?, other_queue.or(ignored.first())?);
+    let has_lasted = schedule.now - firing.started_at.max(ignored.started_at) >= MAX_DEPLOYMENT_OVERLAP;
+    // Two queues usually mean two services, one of which gets no ticks.
+    let severity =
+        if has_lasted || other_queue.is_some() { Severity::NeedsAttention } else { Severity::Notice };
+    let describe = |Process { definition, .. }: &Process| {
+        format!("{:?} in {} for queue {:?}", definition.cron, definition.timezone, definition.queue)
+    };
+    let other = Some(describe(ignored)).filter(|other| *other != describe(firing));
+    let text = format!(
+        "Process {} has {}, which is in force. Process {} has {}, which does not fire. Unless a deployment is in progress, give all processes the same definition, or rename one of the schedules.",
+        firing.name,
+        describe(firing),
+        ignored.name,
+        other.as_deref().unwrap_or("a definition with another payload, type or policy"),
+    );
+    let title = format!("Processes define schedule {:?} differently", schedule.name);
+    Some(
+        Reason::new(ReasonCode::ScheduleConflict, severity, title, text).command(&CommandLine::new("relays")),
+    )
+}
+
+fn ahead(schedule: &ScheduleView) -> Option<Reason> {
+    let stored = schedule.stored.as_ref().filter(|_| schedule.state != ScheduleState::Paused)?;
+    let (severity, text) = if since(stored.cursor(), schedule.now) >= LATE_THRESHOLD {
+        let text = format!(
+            "The schedule has run up to {}, and waits for that time. Start a relay or worker of this release that has the schedule, and it continues from now.",
+            timestamp(stored.cursor())
+        );
+        (Severity::NeedsAttention, text)
+    } else {
+        let rewound_at = stored.state.rewound_at?;
+        if since(schedule.now, rewound_at) >= REWIND_NOTICE_TIME && !schedule.is_next_tick_enqueued() {
+            return None;
+        }
+        let text = format!(
+            "It has continued since the clock was set back to {}. Ticks that were enqueued early do not fire again. The next run is at {}.",
+            timestamp(rewound_at),
+            timestamp(schedule.next_ticks(1).pop()?)
+        );
+        (Severity::Notice, text)
+    };
+    let title = format!("Schedule {:?} ran while the database's clock was ahead", schedule.name);
+    let reason = Reason::new(ReasonCode::ScheduleAhead, severity, title, text);
+    Some(reason.command(&CommandLine::new("schedules runs").operand(&schedule.name)))
+}
+
+fn paused(schedule: &ScheduleView) -> Option<Reason> {
+    let paused_at = schedule.stored.as_ref()?.row.paused_at?;
+    let title = format!("Schedule {:?} is paused", schedule.name);
+    let text = format!("It has not fired since {}.", timestamp(paused_at));
+    let reason = Reason::new(ReasonCode::SchedulePaused, Severity::Notice, title, text);
+    Some(reason.command(&CommandLine::new("schedules resume").operand(&schedule.name)))
 }

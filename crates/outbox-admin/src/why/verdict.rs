@@ -128,7 +128,8 @@ impl QueueState {
             BlockedKey | HeadlessKey => Self::KeysBlocked,
             RetriedKey => Self::Retrying,
             Limited => Self::Limited,
-            ScheduleLate | UnfinishedAction => Self::Enabled,
+            ScheduleAhead | ScheduleConflict | ScheduleLate | SchedulePaused | ScheduleSkipping
+            | UnfinishedAction => Self::Enabled,
             ActionRunning | Behind | ExpiredClaims | Failed | LastAttempt | LongRunning | MixedConsumers
             | NoProgress | NoWorker | Paused | PriorityIgnored | SinkDown | SinkPartlyDown | Stalled
             | UnknownQueue | UnresponsiveRelay | Unserved | WorkersBusy | WorkersIdle => Self::Delayed,

@@ -59,6 +59,8 @@ pub(super) const TABLES: &[&str] = &[
     "outbox_relays",
     "outbox_limits",
     "outbox_schedules",
+    "outbox_schedule_definitions",
+    "outbox_schedule_runs",
 ];
 
 /// Defines a [`Change::Sql`] migration from its file. It locks all [`TABLES`] unless `locks` lists fewer.
@@ -115,7 +117,8 @@ pub(super) const MIGRATIONS: &[Migration] = &[
     Migration { version: 31, name: "0031_functions", breaking: false, change: Change::Functions },
     Migration { version: 32, name: "0032_functions", breaking: false, change: Change::Functions },
     migration!(33, "0033_rate_burst", breaking: false, locks: &["outbox_limits"]),
-    Migration { version: 34, name: "0034_functions", breaking: false, change: Change::Functions },
+    migration!(34, "0034_schedule_state", breaking: false),
+    Migration { version: 35, name: "0035_functions", breaking: false, change: Change::Functions },
 ];
 
 /// The triggers on `outbox_tasks`. They must fire regardless of `session_replication_role`.
@@ -156,6 +159,7 @@ pub(super) const FUNCTIONS: &[&str] = functions![
     "claim_walk_v1",
     "claimed_rows_v1",
     "complete_jobs_v1",
+    "confirm_schedules_v1",
     "enqueue",
     "enqueue_job",
     "escape_text_v1",
@@ -178,6 +182,7 @@ pub(super) const FUNCTIONS: &[&str] = functions![
     "next_due_us_v1",
     "on_delete",
     "on_insert",
+    "on_last_tick",
     "on_update",
     "payload_size_v1",
     "purge_v1",
@@ -193,6 +198,8 @@ pub(super) const FUNCTIONS: &[&str] = functions![
     "require_flush_v1",
     "require_own_table",
     "require_privilege",
+    "retry_early_v1",
+    "save_schedule_v1",
     "set_action_state_v1",
     "set_limits_v1",
     "set_limits_v2",
@@ -234,7 +241,10 @@ pub(super) const FUNCTIONS: &[&str] = functions![
     "relays_v1",
     "replayed_events_v1",
     "retry_failed_v1",
+    "schedule_definition_v1",
+    "schedule_runs_v1",
     "schedules_v1",
+    "schedules_v2",
     "selected_events_v1",
     "selecting_actions_v1",
     "take_acked_v1",

@@ -1,3 +1,4 @@
 -- There is always a row with the time. Its other columns are NULL if no schedule exists.
-select now() as now, /*escape*/(name) as name, created_at, last_tick
-from (select) one left join {schema}.outbox_schedules_v1() on true
+select now() as now, /*escape*/(name) as name, revision, created_at, last_tick, checked_until, paused_at, /*escape*/(state) as state,
+  last_status, last_failed_at is not null as last_has_failed, last_completed
+from (select) one left join {schema}.outbox_schedules_v2() on true

@@ -5,12 +5,12 @@
 -- at least 2 seconds old. It is also listed if it has written or locked rows in one that is at least 5 seconds old.
 -- Without pg_read_all_stats, the age of another role's transaction is NULL. Then only table locks are listed.
 with tables as (
-  select c.oid, c.relname ~ '^outbox_(migrations|relays|action|schedules)' as is_auxiliary
+  select c.oid, c.relname ~ '^outbox_(migrations|relays|action|schedule)' as is_auxiliary
   from pg_catalog.pg_class c join pg_catalog.pg_namespace n on n.oid = c.relnamespace
   where n.nspname = $1 and c.relname in (
     'outbox_tasks', 'outbox_queues', 'outbox_claims', 'outbox_blocked_keys', 'outbox_changed_keys', 'outbox_acked',
     'outbox_tries', 'outbox_migrations', 'outbox_relays', 'outbox_actions', 'outbox_action_events',
-    'outbox_action_selection', 'outbox_limits', 'outbox_schedules')),
+    'outbox_action_selection', 'outbox_limits', 'outbox_schedules', 'outbox_schedule_definitions', 'outbox_schedule_runs')),
 held as (
   select l.pid, l.granted, t.is_auxiliary, l.mode = 'AccessExclusiveLock' as blocks_reads,
     l.mode in ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock') as strong

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, anyhow};
 use outbox_console::ConsoleSettings;
+use outbox_runtime::schedule::source_id;
 use outbox_sinks::Sink;
 use outbox_store::Store;
 use tokio::net::TcpListener;
@@ -46,7 +47,7 @@ pub(super) async fn run(
     };
     let listening =
         listener.as_ref().map(TcpListener::local_addr).transpose().map_err(anyhow::Error::from)?;
-    let relay = build_relay(&settings, store.clone(), sinks)?;
+    let relay = build_relay(&settings, store.clone(), sinks, args.once)?;
     let server = listener.map(|listener| serve(listener, relay.health(), &shutdown)).transpose()?;
     let console = console.map(|(listener, console)| {
         let stop = shutdown.clone();
@@ -148,10 +149,12 @@ fn build_relay(
     settings: &ResolvedConfig,
     store: Arc<dyn Store>,
     sinks: Vec<NamedSink>,
+    once: bool,
 ) -> Result<Relay, ConfigError> {
+    let source = settings.file.as_ref().map(|file| source_id(file, settings.queue_names(), once));
     let mut builder = Relay::builder(&settings.relay, store)
         .job_queues(settings.job_queues.clone())
-        .schedules(settings.schedules.clone())
+        .schedules(settings.schedules.clone(), source)
         .sweeper(settings.sweeper())
         .shutdown_grace(settings.shutdown_grace);
     for (name, sink, envelope) in sinks {

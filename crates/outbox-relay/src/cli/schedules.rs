@@ -1,43 +1,216 @@
-//! `outbox schedules`: lists the configured schedules with their last and next ticks.
+//! `outbox schedules`: lists, runs, pauses and resumes schedules, and shows their recent runs.
 
-use std::time::Duration;
-
-use clap::{Args, value_parser};
-use outbox_admin::access::unless_blocked;
-use outbox_admin::format::{duration, timestamp};
-use outbox_runtime::schedule::schedule_store;
+use anyhow::Context;
+use clap::{Args, Subcommand, value_parser};
+use outbox_admin::access::{admin, unless_blocked, unless_locked};
+use outbox_admin::actions::bulk::operator_name;
+use outbox_admin::actions::schedules::{run_now, set_paused};
+use outbox_admin::format::timestamp;
+use outbox_admin::status::schedule_runs::{RunView, recent_runs};
+use outbox_admin::status::schedule_view::{SCHEDULE_HEADINGS, ScheduleState, ScheduleView};
+use outbox_admin::status::view::View;
+use outbox_runtime::schedule::{Calendar, ScheduleSummary, Snapshot, StoredSchedule, schedule_store};
+use outbox_store::Store;
 use serde::Serialize;
+use serde_json::json;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use super::database;
 use super::failure::Failure;
 use super::out::{self, Format};
+use super::{announce, database};
 use crate::config::ResolvedConfig;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
 All times are printed in UTC.
 
-Example:
-  outbox schedules --next 5 --after 2027-03-27T00:00:00Z")]
+Examples:
+  outbox schedules --next 5 --after 2027-03-27T00:00:00Z
+  outbox schedules runs nightly")]
 pub(super) struct SchedulesArgs {
+    #[command(subcommand)]
+    command: Option<SchedulesCommand>,
+
     /// Number of upcoming ticks to show for each schedule
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = value_parser!(u16).range(1..=10_000))]
     next: u16,
 
-    /// Show the ticks after this time, such as 2027-03-28T00:00:00Z [default: now]
+    /// Preview the configured expressions after this time, such as 2027-03-28T00:00:00Z, whatever their state
     #[arg(long, value_name = "TIME", value_parser = rfc3339)]
     after: Option<OffsetDateTime>,
 
+    /// Also list the schedules that are not in this configuration, such as those of Rust workers
+    #[arg(long)]
+    all: bool,
+
     /// Output format
-    #[arg(long, value_name = "FORMAT", default_value = "table")]
+    #[arg(long, global = true, value_name = "FORMAT", default_value = "table")]
     pub(super) format: Format,
+}
+
+#[derive(Debug, Subcommand)]
+enum SchedulesCommand {
+    /// Enqueue an extra run of a schedule now, even if the schedule is paused
+    Run(Named),
+    /// Stop a schedule's ticks until it is resumed
+    Pause(Named),
+    /// Resume a paused schedule, without the ticks that passed in between
+    Resume(Named),
+    /// List the recent runs of a schedule with their results, newest first
+    Runs {
+        #[command(flatten)]
+        schedule: Named,
+
+        /// Maximum number of runs to show
+        #[arg(long, value_name = "N", default_value_t = 20, value_parser = value_parser!(u32).range(1..))]
+        limit: u32,
+    },
+}
+
+#[derive(Debug, Args)]
+struct Named {
+    /// The schedule's name
+    name: String,
 }
 
 fn rfc3339(text: &str) -> Result<OffsetDateTime, &'static str> {
     OffsetDateTime::parse(text.trim(), &Rfc3339)
         .map_err(|_| "expected an RFC 3339 time, such as 2027-03-28T00:00:00Z or 2027-03-28T00:00:00+01:00")
+}
+
+/// Runs `outbox schedules`.
+pub(super) async fn schedules(settings: &ResolvedConfig, args: &SchedulesArgs) -> Result<(), Failure> {
+    let store = database::migrated(settings).await?;
+    let result = match &args.command {
+        None => list(settings, &*store, args).await,
+        Some(SchedulesCommand::Runs { schedule, limit }) => {
+            runs(&*store, &schedule.name, *limit, args.format).await
+        }
+        Some(SchedulesCommand::Run(Named { name })) => run(settings, &*store, name, args.format).await,
+        Some(SchedulesCommand::Pause(Named { name })) => {
+            pause(settings, &*store, name, true, args.format).await
+        }
+        Some(SchedulesCommand::Resume(Named { name })) => {
+            pause(settings, &*store, name, false, args.format).await
+        }
+    };
+    store.close().await;
+    result
+}
+
+async fn run(
+    settings: &ResolvedConfig,
+    store: &dyn Store,
+    name: &str,
+    format: Format,
+) -> Result<(), Failure> {
+    announce::database(settings);
+    let (run, action) = run_now(store, name, &operator_name()).await?;
+    match format {
+        Format::Json => {
+            out::json(&json!({ "schedule": name, "id": run.id, "queue": run.queue, "action": action }))
+        }
+        Format::Table => {
+            out::single_line(format_args!("{name} enqueued as {} in queue {}", run.id, run.queue))
+        }
+    }
+}
+
+async fn pause(
+    settings: &ResolvedConfig,
+    store: &dyn Store,
+    name: &str,
+    paused: bool,
+    format: Format,
+) -> Result<(), Failure> {
+    announce::database(settings);
+    let action = set_paused(store, name, paused, &operator_name()).await?;
+    match format {
+        Format::Json => out::json(&json!({ "schedule": name, "paused": paused, "action": action })),
+        Format::Table => {
+            out::single_line(format_args!("{name} {}", if paused { "paused" } else { "resumed" }))
+        }
+    }
+}
+
+async fn runs(store: &dyn Store, name: &str, limit: u32, format: Format) -> Result<(), Failure> {
+    let read = async {
+        recent_runs(store, name, limit)
+            .await
+            .with_context(|| format!("cannot list the runs of schedule {name:?}"))
+    };
+    let runs = unless_locked(admin(store)?, read).await?;
+    let row = |run: RunView| {
+        let [finished_at, error] =
+            [run.finished_at, run.last_error].map(|text| text.unwrap_or_else(|| "-".to_owned()));
+        let scheduled_at = run.scheduled_at + if run.manual { " (manual)" } else { "" };
+        [scheduled_at, run.result.to_owned(), finished_at, run.retry_count.to_string(), run.id, error]
+    };
+    match format {
+        Format::Json => out::json(&runs),
+        Format::Table if runs.is_empty() => out::line("No run is recorded."),
+        Format::Table => out::table(
+            ["SCHEDULED AT", "RESULT", "FINISHED AT", "FAILURES", "ID", "LAST ERROR"],
+            &runs.into_iter().map(row).collect::<Vec<_>>(),
+        ),
+    }
+}
+
+async fn list(settings: &ResolvedConfig, store: &dyn Store, args: &SchedulesArgs) -> Result<(), Failure> {
+    let configured = ScheduleSummary::by_name(&settings.schedules);
+    let read = async {
+        let relays = View::relays(admin(store)?).await?;
+        Ok(ScheduleView::all(&configured, &relays, &Snapshot::read(schedule_store(store)?).await?))
+    };
+    let (mut shown, hidden): (Vec<_>, Vec<_>) = unless_blocked(store, read)
+        .await?
+        .into_iter()
+        .partition(|view| args.all || configured.contains_key(&view.name));
+    for view in &mut shown {
+        let Some(own) = configured.get(&view.name).filter(|own| !own.agrees_with(&view.definition)) else {
+            continue;
+        };
+        if args.after.is_some() {
+            view.definition.clone_from(own);
+        } else {
+            out::warning(format_args!(
+                "schedule {:?} is listed as its running processes have it, which differs from this configuration. Restart them to apply your changes, or preview the changes with --after.",
+                view.name
+            ));
+        }
+    }
+    let with_ticks = shown.iter().map(|view| (view, next_ticks(view, args)));
+    match args.format {
+        Format::Json => {
+            out::json(&with_ticks.map(|(view, next)| Listed::of(view, next)).collect::<Vec<_>>())?;
+        }
+        Format::Table if shown.is_empty() => out::line(
+            "No schedule is configured. To add one, write a [schedules.NAME] table with `cron` and `queue`.",
+        )?,
+        Format::Table => {
+            let headings = SCHEDULE_HEADINGS.map(str::to_uppercase);
+            let rows: Vec<_> = with_ticks.flat_map(|(view, next)| rows(view, &next)).collect();
+            out::table(headings.each_ref().map(String::as_str), &rows)?;
+        }
+    }
+    if args.format == Format::Table && hidden.iter().any(ScheduleView::is_in_use) {
+        out::note("Other processes have more schedules. To list them, add --all.");
+    }
+    Ok(())
+}
+
+fn next_ticks(view: &ScheduleView, args: &SchedulesArgs) -> Vec<OffsetDateTime> {
+    let Some(after) = args.after else { return view.next_ticks(args.next.into()) };
+    let calendar = Calendar::new(&view.definition.cron, &view.definition.timezone);
+    calendar.map(|calendar| calendar.ticks_after(after).take(args.next.into()).collect()).unwrap_or_default()
+}
+
+/// Returns one row per upcoming tick. Only the first row describes the schedule.
+fn rows(view: &ScheduleView, next: &[OffsetDateTime]) -> Vec<[String; 8]> {
+    let later =
+        next.iter().skip(1).map(|tick| ["", "", "", "", "", "", &timestamp(*tick), ""].map(str::to_owned));
+    [view.row(next.first().copied())].into_iter().chain(later).collect()
 }
 
 /// A schedule as `--format json` prints it.
@@ -50,57 +223,33 @@ struct Listed<'a> {
     last_tick: Option<String>,
     next: Vec<String>,
     late_seconds: u64,
+    state: ScheduleState,
+    in_force_since: Option<String>,
+    last_enqueued: Option<String>,
+    last_completed: Option<String>,
+    last_skipped: Option<String>,
+    skipped_ticks: u64,
 }
 
-/// Runs `outbox schedules`.
-pub(super) async fn schedules(settings: &ResolvedConfig, args: &SchedulesArgs) -> Result<(), Failure> {
-    let store = database::migrated(settings).await?;
-    let cursors = unless_blocked(&*store, schedule_store(&*store)?.cursors()).await?;
-    store.close().await;
-    let after = args.after.unwrap_or(cursors.now);
-    let listed = settings.schedules.iter().map(|schedule| Listed {
-        name: &schedule.name,
-        cron: &schedule.options.cron,
-        timezone: &schedule.options.timezone,
-        queue: &schedule.options.queue,
-        last_tick: cursors
-            .by_name
-            .get(&schedule.name)
-            .filter(|last| last.is_tick)
-            .map(|last| timestamp(last.at)),
-        next: schedule.calendar.ticks_after(after).take(args.next.into()).map(timestamp).collect(),
-        late_seconds: cursors
-            .by_name
-            .get(&schedule.name)
-            .map_or(0, |last| schedule.calendar.lateness(last.at, cursors.now).as_secs()),
-    });
-    match args.format {
-        Format::Json => out::json(&listed.collect::<Vec<_>>()),
-        Format::Table if settings.schedules.is_empty() => out::line(
-            "No schedule is configured. To add one, write a [schedules.NAME] table with `cron` and `queue`.",
-        ),
-        Format::Table => {
-            let rows: Vec<_> = listed.flat_map(rows).collect();
-            out::table(["SCHEDULE", "CRON", "TIME ZONE", "QUEUE", "LAST TICK", "NEXT", "LATE BY"], &rows)
+impl<'a> Listed<'a> {
+    fn of(view: &'a ScheduleView, next: Vec<OffsetDateTime>) -> Self {
+        let time = |read: fn(&StoredSchedule) -> Option<OffsetDateTime>| {
+            view.stored.as_ref().and_then(read).map(timestamp)
+        };
+        Self {
+            name: &view.name,
+            cron: &view.definition.cron,
+            timezone: &view.definition.timezone,
+            queue: &view.definition.queue,
+            last_tick: time(StoredSchedule::last_tick),
+            next: next.into_iter().map(timestamp).collect(),
+            late_seconds: view.late_by().as_secs(),
+            state: view.state,
+            in_force_since: time(|stored| stored.state.in_force_since),
+            last_enqueued: time(|stored| stored.state.last_enqueued),
+            last_completed: time(StoredSchedule::last_completed),
+            last_skipped: time(|stored| stored.state.last_skipped),
+            skipped_ticks: view.skipped_ticks(),
         }
     }
-}
-
-/// Returns one row per upcoming tick. Only the first row describes the schedule.
-fn rows(
-    Listed { name, cron, timezone, queue, last_tick, next, late_seconds }: Listed<'_>,
-) -> Vec<[String; 7]> {
-    let late_by =
-        if late_seconds == 0 { "-".to_owned() } else { duration(Duration::from_secs(late_seconds)) };
-    let first = [
-        name,
-        cron,
-        timezone,
-        queue,
-        last_tick.as_deref().unwrap_or("-"),
-        next.first().map_or("-", |at| at),
-        &late_by,
-    ];
-    let later = next.iter().skip(1).map(|tick| ["", "", "", "", "", tick, ""]);
-    [first].into_iter().chain(later).map(|row| row.map(str::to_owned)).collect()
 }

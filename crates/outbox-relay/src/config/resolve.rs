@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::mem;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,8 +10,7 @@ use figment::error::{Actual, Kind as ErrorKind};
 use figment::value::{Dict, Tag, Value};
 use outbox_admin::input::hints::{closest, quoted, suggestion};
 use outbox_admin::status::view::Configured;
-use outbox_runtime::process::status::ScheduleReport;
-use outbox_runtime::schedule::ValidSchedule;
+use outbox_runtime::schedule::{ScheduleSummary, ValidSchedule};
 use outbox_runtime::settings::{backoff_problems, burst_problem, host_and_pid};
 use outbox_sinks::SinkSpec;
 use outbox_sinks::secret::SecretUrl;
@@ -45,6 +45,8 @@ pub(crate) struct ResolvedConfig {
     pub(crate) job_queues: BTreeMap<String, JobPolicy>,
     /// The cron schedules, sorted by name.
     pub(crate) schedules: Vec<ValidSchedule>,
+    /// The absolute path of the configuration file, if there is one.
+    pub(crate) file: Option<PathBuf>,
     /// The HTTP API for workers.
     pub(crate) workers: WorkersConfig,
     /// The sinks by name.
@@ -76,7 +78,7 @@ impl ResolvedConfig {
             queues: self.queue_names().into_iter().map(str::to_owned).collect(),
             job_queues: self.job_queues.keys().cloned().collect(),
             destinations: self.queues.iter().filter_map(destination).collect(),
-            schedules: ScheduleReport::by_name(&self.schedules),
+            schedules: ScheduleSummary::by_name(&self.schedules),
             sweep_interval: self.sweep_interval,
         }
     }
@@ -133,7 +135,11 @@ impl LoadedConfig {
         let mut schedules = Vec::new();
         for (name, options) in &config.schedules {
             match ValidSchedule::new(name, options.clone()) {
-                Ok(schedule) => schedules.push(schedule),
+                Ok(schedule) => {
+                    let warnings = schedule.calendar.warnings().iter();
+                    self.warnings.extend(warnings.map(|warning| format!("schedules.{name}.{warning}")));
+                    schedules.push(schedule);
+                }
                 Err(found) => {
                     problems.extend(found.iter().map(|problem| format!("schedules.{name}.{problem}")));
                 }
@@ -156,6 +162,7 @@ impl LoadedConfig {
             queues,
             job_queues,
             schedules,
+            file: self.file.as_ref().and_then(|file| std::path::absolute(file).ok()),
             workers: config.workers.clone(),
             sinks,
             sweep_interval: config.sweeper.interval,

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use crate::console::Console;
-use crate::sandbox::Sandbox;
+use crate::sandbox::{Sandbox, wait_until};
 
 /// Starts the schedule `report`, which has these settings. No process serves its queue.
 fn started(settings: &str) -> Sandbox {
@@ -35,6 +35,7 @@ fn an_invalid_setting_is_named() {
         ("schedules.a.payload={a: 1}", &["schedules.a.payload", "not JSON"]),
         ("schedules.a.missed=never", &["schedules.a.missed", "\"latest\""]),
         ("schedules.a.time_zone=UTC", &["schedules.a.time_zone", "\"timezone\""]),
+        ("schedules.a.max_retries=3000000000", &["schedules.a.max_retries", "at most"]),
         ("schedules.b.queue=default", &["schedules.b.cron is missing"]),
         ("schedules.b.cron=@daily", &["schedules.b.queue is missing"]),
     ] {
@@ -47,11 +48,14 @@ fn an_invalid_setting_is_named() {
 fn the_next_ticks_are_listed() {
     let sandbox = started("cron = \"30 2 * * *\"\ntimezone = \"Europe/Berlin\"");
     let next = ["2027-03-28T01:00:00Z", "2027-03-29T00:30:00Z"];
+    let mut listed = sandbox.json(&["schedules", "--next", "2", "--after", "2027-03-27T02:30:00+01:00"]);
+    assert!(listed[0]["in_force_since"].take().is_string());
     assert_eq!(
-        sandbox.json(&["schedules", "--next", "2", "--after", "2027-03-27T02:30:00+01:00"]),
+        listed,
         json!([{
             "name": "report", "cron": "30 2 * * *", "timezone": "Europe/Berlin", "queue": "reports",
-            "last_tick": null, "next": next, "late_seconds": 0,
+            "last_tick": null, "next": next, "late_seconds": 0, "state": "no-process", "in_force_since": null,
+            "last_enqueued": null, "last_completed": null, "last_skipped": null, "skipped_ticks": 0,
         }])
     );
     sandbox.run(&["check"]).success();
@@ -80,6 +84,7 @@ fn a_drain_delivers_the_due_tick_with_the_same_id_each_time() {
          [queues.reports]\nsink = \"out\"\npublished = \"delete\"\n[sinks.out]\ntype = \"file\"\npath = \"out\"",
     );
     assert_eq!([run_after_downtime(&sandbox), run_after_downtime(&sandbox)], [0, 0]);
+    assert_eq!(sandbox.json(&["schedules", "runs", "report"])[0]["result"], "completed");
     let lines = sandbox.read("out");
     let ids: Vec<_> = lines.lines().map(|line| line.split('"').nth(3).unwrap()).collect();
     assert!(matches!(ids[..], [first, second] if first == second), "{lines}");
@@ -110,10 +115,117 @@ fn the_schedule_of_a_crashed_process_is_known_from_its_heartbeat() {
     let relay =
         sandbox.start(&["run", "--set=schedules.a.cron=0 0 29 2 *", "--set=schedules.a.queue=default"]);
     relay.wait_for_log("started a new schedule");
-    crate::sandbox::wait_until("a heartbeat", || sandbox.json(&["relays"]) != json!([]));
+    wait_until("a heartbeat", || sandbox.json(&["relays"]) != json!([]));
     drop(relay);
     sandbox.sql("UPDATE outbox_schedules SET last_tick = 0");
     assert_eq!(sandbox.json(&["why"])[0]["code"], "schedule-late");
     sandbox.sql("UPDATE outbox_relays SET seen_at = seen_at - 600000");
     assert!(sandbox.json(&["why"]).to_string().contains("If you have removed the schedule"));
+}
+
+fn codes(sandbox: &Sandbox) -> Vec<String> {
+    let reasons = sandbox.json(&["why"]);
+    let codes = reasons.as_array().unwrap().iter().map(|reason| reason["code"].as_str().unwrap().to_owned());
+    codes.filter(|code| code.starts_with("schedule-")).collect()
+}
+
+#[test]
+fn an_operator_runs_pauses_and_resumes_a_schedule() {
+    let sandbox =
+        started("cron = \"0 0 29 2 *\"\noverlap = \"skip\"\npayload = '{\"n\": 1}'\nmax_retries = 0");
+    sandbox.run(&["schedules", "pause", "report"]).success();
+    assert_eq!(codes(&sandbox), ["schedule-paused"]);
+    sandbox.run(&["check"]).success();
+
+    let id = sandbox.json(&["schedules", "run", "report"])["id"].clone();
+    assert_eq!(sandbox.column(id.as_str().unwrap(), "payload"), r#"{"n": 1}"#);
+    assert!(sandbox.run(&["schedules", "run", "report"]).error(1).contains("previous run is unfinished"));
+    sandbox.run(&["work", "reports", "--once", "--", "false"]);
+    let run = &sandbox.json(&["schedules", "runs", "report"])[0];
+    assert_eq!([&run["id"], &run["result"], &run["manual"]], [&id, &json!("failed"), &json!(true)]);
+
+    sandbox.run(&["schedules", "resume", "report"]).success();
+    assert_eq!(codes(&sandbox), [""; 0]);
+    let actions = sandbox.json(&["actions"]);
+    let actions: Vec<_> =
+        actions.as_array().unwrap().iter().filter(|action| action["filter"] == "report").collect();
+    let kinds: Vec<_> = actions.iter().map(|action| &action["what"]).collect();
+    assert_eq!(kinds, ["resume-schedule", "run-schedule", "pause-schedule"]);
+    for command in ["run", "pause", "resume", "runs"] {
+        let error = sandbox.run(&["schedules", command, "reprot"]).error(1);
+        assert!(error.contains("\"reprot\"") && error.contains("outbox schedules --all"), "{error}");
+    }
+}
+
+#[test]
+fn the_console_operates_a_schedule_and_keeps_its_name_as_text() {
+    let sandbox = Sandbox::new();
+    sandbox.write(
+        "outbox.toml",
+        "http.listen = \"off\"\nschedules.'a&<b>' = { cron = \"0 0 29 2 *\", queue = \"default\" }",
+    );
+    sandbox.run(&["migrate", "up"]).success();
+    sandbox.run(&["run", "--once"]).success();
+    let (console, name) = (Console::start(sandbox, &["--actions"]), "a%26%3Cb%3E");
+    assert!(console.get("/jobs").contains(&format!("/schedule?name={name}")));
+    for (what, shown) in [("run", "Started by an operator"), ("pause", "is paused"), ("resume", ">Pause<")] {
+        assert_eq!(console.submit("/do", &format!("what={what}-schedule&schedule={name}")).0, 303);
+        let page = console.get(&format!("/schedule?name={name}"));
+        assert!(page.contains(shown) && !page.contains("<b>"), "{page}");
+    }
+    assert!(console.get("/audit").contains("outbox schedules pause"));
+    assert_eq!(console.request("GET /schedule?name=other", &[], "").0, 404);
+}
+
+#[test]
+fn a_long_series_of_skipped_ticks_fails_the_check_until_the_run_ends() {
+    let sandbox = started("cron = \"* * * * *\"\nmissed = \"all\"\noverlap = \"skip\"");
+    sandbox.sql("UPDATE outbox_schedules SET last_tick = last_tick - 65 * 60000");
+    sandbox.run(&["run", "--once"]).success();
+    assert!(sandbox.json(&["schedules"])[0]["skipped_ticks"].as_u64().unwrap() >= 64);
+    let check = sandbox.run(&["check"]).stdout;
+    assert!(check.lines().any(|line| line.starts_with("FAIL") && line.contains("has skipped")), "{check}");
+    sandbox.run(&["cancel", "--queue", "reports", "--yes"]).success();
+    assert_eq!(codes(&sandbox), [""; 0]);
+}
+
+#[test]
+fn of_two_definitions_the_newer_is_in_force_until_its_processes_stop() {
+    let sandbox = started("cron = \"0 0 29 2 *\"");
+    let old = sandbox.start(&["run"]);
+    old.wait_for_log("relay started");
+    let new = sandbox.start(&["run", "--set=schedules.report.queue=other"]);
+    new.wait_for_log("changed the definition of a schedule");
+    // A restart with the replaced definition does not bring it back.
+    wait_until("the conflict to be reported", || codes(&sandbox) == ["schedule-conflict"]);
+    let restarted = sandbox.start(&["run"]);
+    restarted.wait_for_log("another process defines the schedule differently");
+    assert_eq!(sandbox.run(&["check"]).code, 1);
+    assert_eq!(sandbox.json(&["schedules"])[0]["queue"], "other");
+
+    new.signal(rustix::process::Signal::TERM);
+    wait_until("the old definition to return", || {
+        sandbox.json(&["schedules", "run", "report"])["queue"] == "reports"
+    });
+    assert_eq!(codes(&sandbox), [""; 0]);
+}
+
+#[test]
+fn an_edit_during_an_upgrade_is_known_from_the_earlier_heartbeat() {
+    let sandbox = started("cron = \"0 0 29 2 *\"\n[relay]\nname = \"fixed\"");
+    let old = sandbox.start(&["run"]);
+    wait_until("a heartbeat", || sandbox.json(&["relays"]) != json!([]));
+    drop(old);
+    sandbox.sql("UPDATE outbox_schedules SET state = '{}', definition = NULL, last_tick = 0");
+    sandbox.sql("UPDATE outbox_relays SET report = json_remove(report, '$.schedules.report.version')");
+    sandbox.start(&["run", "--set=schedules.report.cron=0 1 1 1 *"]).wait_for_log("changed the definition");
+    assert_eq!(sandbox.json(&["list"]), json!([]));
+}
+
+#[test]
+fn a_misleading_expression_loads_with_a_warning() {
+    let sandbox = started("cron = \"0 0 */90 * *\"");
+    for command in ["check", "schedules"] {
+        assert!(sandbox.run(&[command]).stderr.contains("warning: schedules.report.cron"), "{command}");
+    }
 }

@@ -1,10 +1,14 @@
 //! The settings of a schedule, and their validation.
 
+use std::collections::BTreeMap;
+
 use outbox_schema::{MAX_EVENT_TYPE_BYTES, MAX_PAYLOAD_BYTES, MAX_QUEUE_BYTES, idempotent_id};
-use outbox_store::schedules::TickEvent;
+use outbox_store::schedules::NewRun;
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
+use uuid::Uuid;
 
 use super::calendar::Calendar;
 use crate::settings::name_problem;
@@ -36,6 +40,8 @@ pub enum Overlap {
 }
 
 /// A `[schedules.NAME]` table.
+///
+/// Its JSON determines the version of a definition, so a new field must be left out while it has its default value.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
@@ -55,6 +61,15 @@ pub struct ScheduleOptions {
     pub missed: Missed,
     /// The policy for overlapping runs.
     pub overlap: Overlap,
+    /// Overrides the queue's `max_retries` for the schedule's events.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_retries: Option<u32>,
+}
+
+impl ScheduleOptions {
+    pub(super) fn to_json(&self) -> String {
+        serde_json::to_string(self).unwrap_or_default()
+    }
 }
 
 impl Default for ScheduleOptions {
@@ -67,12 +82,46 @@ impl Default for ScheduleOptions {
             payload: "{}".to_owned(),
             missed: Missed::default(),
             overlap: Overlap::default(),
+            max_retries: None,
         }
     }
 }
 
 pub(super) fn rfc3339(tick: OffsetDateTime) -> String {
     tick.format(&Rfc3339).unwrap_or_default()
+}
+
+/// What heartbeats and status reports show of a schedule's definition.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct ScheduleSummary {
+    /// The cron expression.
+    pub cron: String,
+    /// The name of the time zone.
+    pub timezone: String,
+    /// The queue that receives the events.
+    pub queue: String,
+    /// A hash of all settings. Release 722e7b8 reports none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
+}
+
+impl ScheduleSummary {
+    /// Describes each schedule.
+    #[must_use]
+    pub fn by_name(schedules: &[ValidSchedule]) -> BTreeMap<String, Self> {
+        schedules.iter().map(|schedule| (schedule.name.clone(), schedule.summary())).collect()
+    }
+
+    /// Returns whether the definitions agree, as far as both are known.
+    #[must_use]
+    pub fn agrees_with(&self, other: &Self) -> bool {
+        match (&self.version, &other.version) {
+            (Some(own), Some(other)) => own == other,
+            _ => (&self.cron, &self.timezone, &self.queue) == (&other.cron, &other.timezone, &other.queue),
+        }
+    }
 }
 
 /// A schedule whose settings have been checked.
@@ -85,6 +134,8 @@ pub struct ValidSchedule {
     pub options: ScheduleOptions,
     /// The parsed `cron` and `timezone`.
     pub calendar: Calendar,
+    /// A hash of the settings.
+    pub(super) version: String,
 }
 
 impl ValidSchedule {
@@ -108,28 +159,48 @@ impl ValidSchedule {
         } else if let Err(error) = serde_json::from_str::<serde::de::IgnoredAny>(payload) {
             problems.push(format!("payload is not JSON ({error}): write it like '{{\"full\": true}}'"));
         }
+        if options.max_retries.is_some_and(|retries| i32::try_from(retries).is_err()) {
+            problems.push(format!("max_retries is too large: it must be at most {}", i32::MAX));
+        }
         let calendar = match cron.as_str() {
             "" => Err(vec!["cron is missing: add an expression such as \"30 2 * * *\"".to_owned()]),
             cron => Calendar::new(cron, timezone),
         };
         match calendar {
-            Ok(calendar) if problems.is_empty() => Ok(Self { name: name.to_owned(), options, calendar }),
+            Ok(calendar) if problems.is_empty() => {
+                let version = idempotent_id(name, &options.to_json()).to_string();
+                Ok(Self { name: name.to_owned(), options, calendar, version })
+            }
             calendar => Err([calendar.err().unwrap_or_default(), problems].concat()),
         }
     }
 
-    /// Returns the event for a tick.
-    pub(super) fn event(&self, tick: OffsetDateTime) -> TickEvent {
-        let (name, options) = (&self.name, &self.options);
-        let at = rfc3339(tick);
-        let mut event = TickEvent::default();
-        // If a restored backup makes a tick fire again, consumers can recognise the duplicate.
-        event.id = idempotent_id(&options.queue, &format!("outbox-schedule/{name}/{at}"));
-        event.queue.clone_from(&options.queue);
-        event.event_type.clone_from(options.event_type.as_ref().unwrap_or(name));
-        event.payload.clone_from(&options.payload);
-        event.headers = serde_json::json!({ "scheduled-at": at }).to_string();
-        event.skip_overlap = options.overlap == Overlap::Skip;
-        event
+    pub(super) fn summary(&self) -> ScheduleSummary {
+        let ScheduleOptions { cron, timezone, queue, .. } = &self.options;
+        let (cron, timezone, queue) = (cron.clone(), timezone.clone(), queue.clone());
+        ScheduleSummary { cron, timezone, queue, version: Some(self.version.clone()) }
+    }
+
+    /// Returns the run for a tick.
+    pub(super) fn tick_run(&self, tick: OffsetDateTime) -> NewRun {
+        let (name, options, at) = (&self.name, &self.options, rfc3339(tick));
+        NewRun {
+            // If a restored backup makes a tick fire again, consumers can recognise the duplicate.
+            id: idempotent_id(&options.queue, &format!("outbox-schedule/{name}/{at}")),
+            scheduled_at: tick,
+            is_manual: false,
+            queue: options.queue.clone(),
+            event_type: options.event_type.as_ref().unwrap_or(name).clone(),
+            payload: options.payload.clone(),
+            headers: json!({ "scheduled-at": at }).to_string(),
+            max_retries: options.max_retries,
+        }
+    }
+
+    /// Returns the run that an operator requests at `now`.
+    pub(super) fn manual_run(&self, now: OffsetDateTime) -> NewRun {
+        let at = now.truncate_to_second();
+        let headers = json!({ "scheduled-at": rfc3339(at), "schedule-trigger": "manual" }).to_string();
+        NewRun { id: Uuid::now_v7(), is_manual: true, headers, ..self.tick_run(at) }
     }
 }

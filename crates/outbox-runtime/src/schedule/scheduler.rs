@@ -4,37 +4,35 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metrics::gauge;
-use outbox_store::schedules::{Cursors, Fired, ScheduleStore};
 use outbox_store::{ExponentialBackoff, Store, StoreError};
 use time::OffsetDateTime;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
-use super::definition::{Missed, ValidSchedule, rfc3339};
-
-/// A tick counts as missed, and its schedule as late, once it has been due for this long.
-pub const LATE_THRESHOLD: Duration = Duration::from_secs(60);
-
-/// The number of ticks that [`Missed::All`] catches up on.
-const MAX_MISSED_TICKS: usize = 1000;
+use super::definition::ValidSchedule;
+use super::entry::{Entry, Round};
+use super::peers::Peers;
+use super::removal;
+use super::stored::{MAX_DEPLOYMENT_OVERLAP, Snapshot, Unsaved, schedule_store};
 
 /// The longest sleep, after which the scheduler notices that the database clock was set or this machine was suspended.
-const MAX_SLEEP: Duration = Duration::from_secs(10);
+/// The cursor of a schedule also advances once per interval, which shows that its definition is in use.
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The longest sleep while another process's definition of a schedule is in force.
+const STANDBY_POLL_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The pause before a schedule that another process has just changed is read again.
+const CONFLICT_PAUSE: Duration = Duration::from_millis(50);
+
+/// How often [`Scheduler::fire_due`] starts again. A schedule that still keeps changing is being fired by another process.
+const MAX_ROUNDS: u32 = 20;
 
 const RETRY_BACKOFF: ExponentialBackoff =
     ExponentialBackoff { first: Duration::from_millis(100), longest: Duration::from_secs(1) };
 
 /// The minimum time between two warnings about failures.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
-
-/// Returns the store's interface for schedules.
-///
-/// # Errors
-///
-/// Returns [`StoreError::Unfit`] if the store has none.
-pub fn schedule_store(store: &dyn Store) -> Result<&dyn ScheduleStore, StoreError> {
-    store.schedules().ok_or_else(|| StoreError::Unfit("this store does not support schedules".to_owned()))
-}
 
 /// A failure to fire schedules.
 #[derive(Debug, thiserror::Error)]
@@ -44,54 +42,59 @@ pub struct ScheduleError {
     error: StoreError,
 }
 
-struct Entry {
-    schedule: ValidSchedule,
-    /// The last known cursor, or `None` before it was first read.
-    cursor: Option<OffsetDateTime>,
-}
-
 /// Fires a set of schedules.
 pub struct Scheduler {
     store: Arc<dyn Store>,
     entries: Vec<Entry>,
+    /// The result of [`super::source_id`], if this process can tell that a schedule was removed.
+    source: Option<String>,
+    peers_at_start: Peers,
+    /// When this process last looked for schedules that its source had and that it lacks.
+    reviewed_at: Option<Instant>,
     /// The last reading of the database clock, and when it arrived.
     clock: (OffsetDateTime, Instant),
 }
 
 impl Scheduler {
-    /// Creates a scheduler without accessing the database.
-    #[must_use]
-    pub fn new(store: Arc<dyn Store>, schedules: &[ValidSchedule]) -> Self {
-        let entry = |schedule: &ValidSchedule| Entry { schedule: schedule.clone(), cursor: None };
-        let clock = (OffsetDateTime::UNIX_EPOCH, Instant::now());
-        Self { store, entries: schedules.iter().map(entry).collect(), clock }
+    /// Creates a scheduler. Do this before the process writes its first heartbeat.
+    pub async fn new(store: Arc<dyn Store>, schedules: &[ValidSchedule], source: Option<String>) -> Self {
+        let mut peers_at_start = Peers::default();
+        if !schedules.is_empty() {
+            match Peers::read(store.as_ref()).await {
+                Ok(peers) => peers_at_start = peers,
+                Err(error) => debug!(%error, "cannot read the heartbeats of other processes"),
+            }
+        }
+        let (entries, clock) = (
+            schedules.iter().cloned().map(Entry::new).collect(),
+            (OffsetDateTime::UNIX_EPOCH, Instant::now()),
+        );
+        Self { store, entries, source, peers_at_start, reviewed_at: None, clock }
     }
 
     /// Fires ticks as they become due, until the future is dropped. Failures are logged and retried.
     pub async fn run(mut self) {
-        if self.entries.is_empty() {
-            return std::future::pending().await;
-        }
         let (mut failures, mut warned_at) = (0_u32, None::<Instant>);
         loop {
-            let mut pause = MAX_SLEEP;
-            match self.fire_due().await {
-                Ok(()) if warned_at.take().is_some() => {
+            let mut pause = match self.fire_due().await {
+                Ok(()) => {
                     failures = 0;
-                    info!("schedules are firing again");
+                    if warned_at.take().is_some() {
+                        info!("schedules are firing again");
+                    }
+                    self.poll_interval()
                 }
-                Ok(()) => {}
                 Err(ScheduleError { name, error }) => {
                     failures = failures.saturating_add(1);
-                    pause = RETRY_BACKOFF.pause(failures, rand::random());
                     if warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
                         warned_at = Some(Instant::now());
                         warn!(schedule = name, %error, "cannot fire a schedule; retrying with backoff");
                     }
+                    RETRY_BACKOFF.pause(failures, rand::random())
                 }
-            }
+            };
             let now = self.clock.0 + self.clock.1.elapsed();
-            for Entry { schedule, cursor } in &self.entries {
+            for Entry { schedule, cursor, .. } in &self.entries {
                 let Some(cursor) = *cursor else { continue };
                 let late = schedule.calendar.lateness(cursor, now);
                 gauge!("outbox_schedule_late_seconds", "schedule" => schedule.name.clone()).set(late);
@@ -106,65 +109,116 @@ impl Scheduler {
         }
     }
 
+    fn poll_interval(&self) -> Duration {
+        if self.entries.is_empty() {
+            MAX_DEPLOYMENT_OVERLAP.unsigned_abs()
+        } else if self.entries.iter().any(Entry::is_on_standby) {
+            STANDBY_POLL_INTERVAL
+        } else {
+            POLL_INTERVAL
+        }
+    }
+
     /// Fires the ticks that are due now, and starts any new schedules.
     ///
     /// # Errors
     ///
     /// Returns the first failure. If only one schedule fails, the others have still fired.
     pub async fn fire_due(&mut self) -> Result<(), ScheduleError> {
-        let Some(first) = self.entries.first() else { return Ok(()) };
-        let failed = |error| ScheduleError { name: first.schedule.name.clone(), error };
-        let store = schedule_store(self.store.as_ref()).map_err(failed)?;
-        let cursors = store.cursors().await.map_err(failed)?;
-        self.clock = (cursors.now, Instant::now());
-        let mut result = Ok(());
-        for entry in &mut self.entries {
-            if let Err(error) = entry.fire_due(store, &cursors).await {
-                result = result.and(Err(ScheduleError { name: entry.schedule.name.clone(), error }));
+        for _ in 1..MAX_ROUNDS {
+            if self.round().await? {
+                return Ok(());
+            }
+            sleep(CONFLICT_PAUSE).await;
+        }
+        self.round().await.map(drop)
+    }
+
+    /// Reads all schedules and advances each of them. Returns `false` if one of them has to be read again.
+    async fn round(&mut self) -> Result<bool, ScheduleError> {
+        if self.entries.is_empty() && self.source.is_none() {
+            return Ok(true);
+        }
+        let store = Arc::clone(&self.store);
+        let mut outcome = Outcome { is_complete: true, first_error: None };
+        if let Err(error) = self.advance_all(store.as_ref(), &mut outcome).await {
+            self.entries.iter_mut().for_each(Entry::note_outage);
+            match self.entries.first() {
+                Some(entry) => outcome.record(&entry.schedule.name, Err(error.into())),
+                None => debug!(%error, "cannot look for removed schedules"),
             }
         }
-        result
+        outcome.first_error.map_or(Ok(outcome.is_complete), Err)
     }
-}
 
-impl Entry {
-    async fn fire_due(&mut self, store: &dyn ScheduleStore, cursors: &Cursors) -> Result<(), StoreError> {
-        let (ValidSchedule { name, options, calendar, .. }, now) = (&self.schedule, cursors.now);
-        let Some(cursor) = cursors.by_name.get(name).map(|cursor| cursor.at) else {
-            store.register_schedule(name).await?;
-            info!(schedule = name, "started a new schedule");
-            self.cursor = Some(now);
-            return Ok(());
+    async fn advance_all(&mut self, store: &dyn Store, outcome: &mut Outcome) -> Result<(), StoreError> {
+        let schedules = schedule_store(store)?;
+        let Snapshot { now, mut by_name } = Snapshot::read(schedules).await?;
+        self.clock = (now, Instant::now());
+        let round = Round {
+            store,
+            schedules,
+            source: self.source.as_deref(),
+            now,
+            peers_at_start: &self.peers_at_start,
         };
-        self.cursor = Some(cursor);
-        let count = if options.missed == Missed::All { MAX_MISSED_TICKS } else { 1 };
-        let mut first_due = calendar.next_after(cursor);
-        for tick in calendar.last_ticks(cursor, now, count) {
-            let is_missed = options.missed == Missed::Skip && now - tick >= LATE_THRESHOLD;
-            let event = (!is_missed).then(|| self.schedule.event(tick));
-            let fired = store.fire(name, tick, event.as_ref()).await?;
-            self.cursor = Some(tick);
-            let dropped_from = first_due.take().filter(|first| *first < tick || is_missed);
-            match (fired, dropped_from) {
-                (Fired::AlreadyDone, _) | (_, None) => {}
-                (_, Some(since)) => {
-                    warn!(schedule = name, since = rfc3339(since), "skipped missed ticks of a schedule");
+        let mut to_confirm = Vec::new();
+        for entry in &mut self.entries {
+            let name = entry.schedule.name.clone();
+            let result = async {
+                let Some(mut stored) = by_name.remove(&name) else {
+                    schedules.register_schedule(&name).await?;
+                    info!(schedule = name, "started a new schedule");
+                    return Err(Unsaved::Outdated);
+                };
+                let was_confirmed = stored.row.checked_until.is_some_and(|at| interval(at) >= interval(now));
+                if entry.advance(&round, &mut stored).await? && !was_confirmed {
+                    to_confirm.push((name.clone(), stored.row.revision));
                 }
+                Ok(())
+            };
+            outcome.record(&name, result.await);
+        }
+        if !to_confirm.is_empty() {
+            schedules.confirm_schedules(&to_confirm, now).await?;
+        }
+        if self.source.is_some() && self.reviewed_at.is_none_or(|at| at.elapsed() >= MAX_DEPLOYMENT_OVERLAP) {
+            let mut is_reviewed = true;
+            for stored in by_name.values_mut().filter(|stored| stored.state.source == self.source) {
+                let result = match self.reviewed_at {
+                    None => removal::mark_removed(schedules, stored, now).await,
+                    Some(_) => removal::review(schedules, stored, now).await,
+                };
+                is_reviewed &= result.is_ok();
+                outcome.record(&stored.row.name, result);
             }
-            match (fired, event) {
-                (Fired::Enqueued, Some(event)) => {
-                    debug!(schedule = name, tick = rfc3339(tick), id = %event.id, "schedule fired");
-                }
-                (Fired::Skipped, Some(_)) => {
-                    info!(
-                        schedule = name,
-                        tick = rfc3339(tick),
-                        "skipped a tick, because the previous event is unfinished"
-                    );
-                }
-                _ => {}
+            if is_reviewed {
+                self.reviewed_at = Some(Instant::now());
             }
         }
         Ok(())
+    }
+}
+
+/// Numbers the intervals of [`POLL_INTERVAL`], so that only the first process in each of them confirms a schedule.
+fn interval(time: OffsetDateTime) -> i64 {
+    time.unix_timestamp() / POLL_INTERVAL.as_secs().cast_signed()
+}
+
+/// The result of a round.
+struct Outcome {
+    is_complete: bool,
+    first_error: Option<ScheduleError>,
+}
+
+impl Outcome {
+    fn record(&mut self, name: &str, result: Result<(), Unsaved>) {
+        match result {
+            Ok(()) => {}
+            Err(Unsaved::Outdated) => self.is_complete = false,
+            Err(Unsaved::Failed(error)) => {
+                self.first_error.get_or_insert(ScheduleError { name: name.to_owned(), error });
+            }
+        }
     }
 }

@@ -2,6 +2,7 @@
 
 mod adoption_store;
 mod maintenance;
+mod schedule_store;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use outbox_store::jobs::{
     FinishedJob, JobClaimer, JobQueue, JobStore, JobToken, PolicyChange, Reply, Report,
 };
 use outbox_store::limits::{LimitedQueue, QueueLimits};
-use outbox_store::schedules::{Cursors, Fired, ScheduleStore, TickEvent};
+use outbox_store::schedules::ScheduleStore;
 use outbox_store::{
     Action, ActionLease, ActionStore, ActionUpdate, AdminStore, BlockedKey, Change, Claim, Claimer,
     EventFilter, EventHistory, FailedEvent, FoundEvents, HEADLESS_KEYS, JobPolicy, JobQueueStats, NewAction,
@@ -22,7 +23,6 @@ use outbox_store::{
     WalCheckpoint, find_job_ids, find_jobs,
 };
 use rusqlite::{Connection, Transaction};
-use time::OffsetDateTime;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 use uuid::Uuid;
@@ -39,9 +39,7 @@ use crate::options::SqliteOptions;
 use crate::settle::RowVerdict;
 use crate::shared::{Shared, Signals};
 use crate::writer::{Writer, retry_while_busy, spawn};
-use crate::{
-    checkpoint, connection, diagnostics, jobs, limits, migrations, retention, schedules, settle, stats, sweep,
-};
+use crate::{checkpoint, connection, diagnostics, jobs, limits, migrations, retention, settle, stats, sweep};
 
 /// The maximum number of rows per transaction in operator changes, orphan recovery and retention. It limits
 /// how long an application waits for the write lock.
@@ -422,30 +420,6 @@ impl JobStore for SqliteStore {
             return Ok(Vec::new());
         }
         self.write(move |conn| jobs::report::take_sql_acks(conn, &queue, limit)).await
-    }
-}
-
-#[async_trait]
-impl ScheduleStore for SqliteStore {
-    async fn register_schedule(&self, name: &str) -> Result<(), StoreError> {
-        let name = name.to_owned();
-        self.write(move |conn| schedules::register(conn, &name)).await
-    }
-
-    async fn cursors(&self) -> Result<Cursors, StoreError> {
-        self.read(schedules::cursors).await
-    }
-
-    async fn fire(
-        &self,
-        name: &str,
-        tick: OffsetDateTime,
-        event: Option<&TickEvent>,
-    ) -> Result<Fired, StoreError> {
-        let (name, event) = (name.to_owned(), event.cloned());
-        let fired = self.write(move |conn| schedules::fire(conn, &name, tick, event.as_ref())).await?;
-        self.wake_claimers();
-        Ok(fired)
     }
 }
 

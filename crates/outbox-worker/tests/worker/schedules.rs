@@ -36,6 +36,7 @@ async fn a_schedule_enqueues_typed_jobs_unless_they_overlap(db: Db) {
     assert_eq!(run_once(Overlap::Skip).await, ["PUBLISHED 0"]);
     let headers = db.texts("SELECT CAST(headers AS TEXT) FROM outbox_tasks").await;
     assert_eq!(headers, [r#"{"scheduled-at":"2016-02-28T15:00:00Z"}"#]);
+    run_once(Overlap::Allow).await;
     go_back_to(2017).await;
     assert!(run_once(Overlap::Allow).await.len() >= 3);
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use outbox_tests::process::fake_clock;
 use tempfile::TempDir;
+use time::OffsetDateTime;
 
 use crate::fixture::Engine;
 
@@ -53,7 +54,17 @@ impl Clock {
 
     pub(crate) fn step(&self, direction: Direction, size: Duration) -> Result<()> {
         let secs = i64::try_from(size.as_secs())? * if direction == Direction::Back { -1 } else { 1 };
-        let offset = self.offset_secs.fetch_add(secs, Ordering::Relaxed) + secs;
+        self.write(self.offset_secs.fetch_add(secs, Ordering::Relaxed) + secs)
+    }
+
+    /// Sets the clock to within a second of `time`. It keeps running.
+    pub(crate) fn set(&self, time: OffsetDateTime) -> Result<()> {
+        let offset = (time - OffsetDateTime::now_utc()).whole_seconds();
+        self.offset_secs.store(offset, Ordering::Relaxed);
+        self.write(offset)
+    }
+
+    fn write(&self, offset: i64) -> Result<()> {
         let draft = self.directory.path().join("draft");
         fs::write(&draft, format!("{offset:+}\n"))?;
         Ok(fs::rename(draft, self.directory.path().join("offset"))?)

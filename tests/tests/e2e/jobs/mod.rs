@@ -8,7 +8,6 @@ mod operator;
 mod overlaps;
 mod poison;
 mod scenario;
-mod schedules;
 mod soak;
 mod system;
 
@@ -51,7 +50,7 @@ fn start_worker(fixture: &Fixture, name: &str, concurrency: usize, relays: &[Str
 }
 
 /// Stops a process with SIGTERM, checks that it exits successfully, and returns its log.
-fn stop(process: &mut Relay) -> Result<String> {
+pub(crate) fn stop(process: &mut Relay) -> Result<String> {
     process.terminate();
     ensure!(process.wait(TIMEOUT)?.success(), "unclean exit on SIGTERM: {}", process.log());
     Ok(process.log())

@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use outbox_store::contract::{NewRow, Relay, When, Writer, insert, row};
 use outbox_store::limits::QueueLimits;
+use outbox_store::schedules::WaitingRetry;
 use outbox_store::{Change, OnFailed, Ordering, Published, QueuePolicy, Selection, Store};
 use outbox_tests::harness::SqlHarness;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
+use time::OffsetDateTime;
 
 use super::limits::Limits;
 use super::manual::ManualChange;
@@ -172,6 +174,15 @@ impl<'a> Case<'a> {
         match &manual {
             ManualChange::SetStatus(status) => self.h.sql(&update("status", status)).await,
             ManualChange::SetQueue(queue) => self.h.sql(&update("queue", queue)).await,
+            ManualChange::RetryEarly { counts } => {
+                let schedules = self.relays[0].store.schedules().expect("schedules");
+                for row in &rows {
+                    let (retry_count, due_at) =
+                        (row.retry_count.try_into().expect("count"), OffsetDateTime::UNIX_EPOCH);
+                    let retry = WaitingRetry { id: row.id, retry_count, due_at, is_ordered: true };
+                    schedules.retry_early(&retry, *counts).await.expect("retry early");
+                }
+            }
             ManualChange::Command(change) if is_action => {
                 assert_eq!(self.run_action(change, &ids).await, rows.len() as u64);
             }

@@ -11,12 +11,16 @@ pub(super) enum ManualChange {
     Command(Change),
     SetStatus(&'static str),
     SetQueue(&'static str),
+    /// What a schedule's tick does to a failed run.
+    RetryEarly {
+        counts: bool,
+    },
 }
 
 impl ManualChange {
     pub(super) fn random(rng: &mut impl Rng) -> Self {
         let queue = QUEUES.choose(rng).expect("QUEUES is not empty");
-        match rng.random_range(0..19) {
+        match rng.random_range(0..20) {
             0 => Self::Command(Change::Retry),
             1 => Self::Command(Change::Discard),
             2 | 3 => Self::Command(Change::Cancel),
@@ -29,6 +33,7 @@ impl ManualChange {
             13 => Self::SetStatus("FAILED"),
             14 => Self::Command(Change::RetryNow),
             15 | 16 => Self::Command(Change::CancelRunning),
+            17 => Self::RetryEarly { counts: rng.random() },
             _ => Self::SetQueue(queue),
         }
     }
@@ -43,6 +48,10 @@ impl ManualChange {
             (Self::Command(Change::Copy), Published) => return true,
             (Self::Command(Change::RetryNow), Waiting) if !entry.delay_left => {
                 entry.state = Pending;
+                return true;
+            }
+            (Self::RetryEarly { counts }, Waiting) if !entry.delay_left && entry.retry_count > 0 => {
+                (entry.state, entry.retry_count) = (Pending, entry.retry_count - i64::from(!counts));
                 return true;
             }
             (Self::Command(Change::Retry), Failed)

@@ -142,6 +142,7 @@ fn runner(
     queue.timeout = args.timeout;
     let mut runner = Runner::new(process_name(&settings.relay), vec![queue]);
     runner.schedules.clone_from(&settings.schedules);
+    runner.schedule_file.clone_from(&settings.file);
     runner.grace = args.grace;
     runner.once = args.once;
     runner.sweeper = settings.sweeper();

@@ -26,6 +26,7 @@ pub struct RelayBuilder {
     queues: Vec<ResolvedQueue>,
     job_queues: BTreeMap<String, JobPolicy>,
     schedules: Vec<ValidSchedule>,
+    schedule_source: Option<String>,
     sinks: BTreeMap<String, Arc<BoundSink>>,
     sweeper: SweeperSettings,
     shutdown_grace: Duration,
@@ -62,9 +63,9 @@ impl RelayBuilder {
         Self { job_queues, ..self }
     }
 
-    /// Sets the schedules that the relay fires.
-    pub(crate) fn schedules(self, schedules: Vec<ValidSchedule>) -> Self {
-        Self { schedules, ..self }
+    /// Sets the schedules that the relay fires, and the id of the configuration that they come from.
+    pub(crate) fn schedules(self, schedules: Vec<ValidSchedule>, schedule_source: Option<String>) -> Self {
+        Self { schedules, schedule_source, ..self }
     }
 
     /// Sets how often the sweeper runs and how often it checkpoints the SQLite WAL.
@@ -82,7 +83,17 @@ impl RelayBuilder {
     /// # Errors
     /// Returns a one-line message if a queue names an undefined sink or has an invalid destination template.
     pub fn build(self) -> Result<Relay, String> {
-        let Self { name, store, queues, job_queues, schedules, sinks, sweeper, shutdown_grace } = self;
+        let Self {
+            name,
+            store,
+            queues,
+            job_queues,
+            schedules,
+            schedule_source,
+            sinks,
+            sweeper,
+            shutdown_grace,
+        } = self;
         let queues: Vec<_> =
             queues.into_iter().map(|queue| Queue::new(queue, &sinks)).collect::<Result<_, _>>()?;
         let mut destinations = BTreeMap::new();
@@ -107,6 +118,7 @@ impl RelayBuilder {
             queues,
             job_queues,
             schedules,
+            schedule_source,
             worker_requests: TaskTracker::new(),
             sweeper,
             shutdown_grace,
@@ -123,6 +135,7 @@ impl Relay {
             queues: Vec::new(),
             job_queues: BTreeMap::new(),
             schedules: Vec::new(),
+            schedule_source: None,
             sinks: BTreeMap::new(),
             sweeper: SweeperSettings::default(),
             shutdown_grace: DEFAULT_SHUTDOWN_GRACE,

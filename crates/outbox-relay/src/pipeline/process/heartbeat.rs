@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use outbox_runtime::process::status::{HEARTBEAT_INTERVAL, HeartbeatWriter, ScheduleReport};
+use outbox_runtime::process::status::{HEARTBEAT_INTERVAL, HeartbeatWriter};
 use outbox_runtime::process::status::{QueueReport, RelayReport, SinkReport};
-use outbox_runtime::schedule::ValidSchedule;
+use outbox_runtime::schedule::{ScheduleSummary, ValidSchedule};
 use outbox_sinks::error_kind_name;
 use outbox_store::QueueStats;
 use time::OffsetDateTime;
@@ -30,7 +30,7 @@ pub(super) struct Heartbeats {
     queues: Vec<Arc<Queue>>,
     writer: HeartbeatWriter,
     reports: BTreeMap<String, QueueReport>,
-    schedules: BTreeMap<String, ScheduleReport>,
+    schedules: BTreeMap<String, ScheduleSummary>,
     /// The current minute since the Unix epoch, and the number of events delivered during that minute.
     delivered: (i64, u64),
 }
@@ -49,7 +49,7 @@ impl Heartbeats {
             queues,
             writer,
             reports,
-            schedules: ScheduleReport::by_name(schedules),
+            schedules: ScheduleSummary::by_name(schedules),
             delivered: (0, 0),
         }
     }

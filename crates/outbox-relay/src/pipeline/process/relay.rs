@@ -43,6 +43,7 @@ pub struct Relay {
     pub(super) queues: Vec<Arc<Queue>>,
     pub(super) job_queues: BTreeMap<String, JobPolicy>,
     pub(super) schedules: Vec<ValidSchedule>,
+    pub(super) schedule_source: Option<String>,
     /// The worker API's requests in progress.
     pub(super) worker_requests: TaskTracker,
     pub(super) sweeper: SweeperSettings,

@@ -83,7 +83,9 @@ async fn supervise(relay: Relay, mode: Mode, shutdown: CancellationToken) -> any
         return Ok(DrainReport::default());
     };
     let dispatch = registered?;
-    let mut scheduler = Scheduler::new(Arc::clone(&relay.shared.store), &relay.schedules);
+    let mut scheduler =
+        Scheduler::new(Arc::clone(&relay.shared.store), &relay.schedules, relay.schedule_source.clone())
+            .await;
     // A drain must include the events of due ticks, but a schedule that fails must not hold up other events.
     let fired = match mode {
         Mode::Once => shutdown.run_until_cancelled(scheduler.fire_due()).await.transpose(),

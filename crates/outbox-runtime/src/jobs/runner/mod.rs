@@ -7,6 +7,7 @@ mod context;
 mod queue_loop;
 mod supervise;
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,7 +23,7 @@ use tracing::{info, warn};
 use self::context::{Context, RETRY_BACKOFF, STOP_TIMEOUT};
 use super::dispatch::{DispatchTasks, Dispatcher, SWEEP_DELAY};
 use crate::process::{database_replaced, status};
-use crate::schedule::{Scheduler, ValidSchedule};
+use crate::schedule::{Scheduler, ValidSchedule, source_id};
 pub use context::{Executor, JobControl, QueueRunner, RunError};
 
 /// The default for [`Runner::grace`].
@@ -40,6 +41,8 @@ pub struct Runner {
     pub queues: Vec<QueueRunner>,
     /// The schedules to fire. Their names must differ.
     pub schedules: Vec<ValidSchedule>,
+    /// The file that the schedules come from. Without it, the process cannot tell that one was removed.
+    pub schedule_file: Option<PathBuf>,
     /// How long running jobs may continue after a shutdown begins. They are then stopped and requeued.
     pub grace: Duration,
     /// Whether to exit as soon as no job is running or claimable.
@@ -56,6 +59,7 @@ impl Runner {
             name,
             queues,
             schedules: Vec::new(),
+            schedule_file: None,
             grace: DEFAULT_GRACE,
             once: false,
             sweeper: SweeperSettings::default(),
@@ -94,7 +98,8 @@ impl Runner {
     ) -> Result<(), RunError> {
         let Some(started) = shutdown.run_until_cancelled(self.start(store)).await else { return Ok(()) };
         let ((dispatcher, tasks), sweep_delay) = started?;
-        let mut scheduler = Scheduler::new(Arc::clone(store), &self.schedules);
+        let source = self.schedule_file.as_ref().map(|file| source_id(file, dispatcher.queues(), self.once));
+        let mut scheduler = Scheduler::new(Arc::clone(store), &self.schedules, source).await;
         if self.once {
             dispatcher.sweep_once(&self.sweeper).await?;
             scheduler.fire_due().await?;

@@ -17,6 +17,4 @@ pub use histogram::DurationHistogram;
 pub use jobs_report::{JobsReport, TypeReport, WORKERS_SINK};
 pub(crate) use publish::publish;
 pub(crate) use report::{Consumer, consumer};
-pub use report::{
-    DatabaseErrorReport, MINUTES, Minute, QueueReport, RelayReport, ScheduleReport, SinkReport,
-};
+pub use report::{DatabaseErrorReport, MINUTES, Minute, QueueReport, RelayReport, SinkReport};

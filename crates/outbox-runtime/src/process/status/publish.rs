@@ -11,8 +11,8 @@ use tracing::debug;
 use super::activity::Activity;
 use super::gauges::{Gauges, POLL_INTERVAL, store_up};
 use super::heartbeat::{HEARTBEAT_INTERVAL, HeartbeatWriter};
-use super::report::{RelayReport, ScheduleReport};
-use crate::schedule::ValidSchedule;
+use super::report::RelayReport;
+use crate::schedule::{ScheduleSummary, ValidSchedule};
 
 /// How long a heartbeat may delay shutdown. The final one holds all the statistics of a short run.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -34,7 +34,7 @@ pub(crate) async fn publish(
     let (mut writer, stats) = (HeartbeatWriter::new(name), Mutex::new(Vec::new()));
     let mut report = RelayReport {
         is_worker: true,
-        schedules: ScheduleReport::by_name(schedules),
+        schedules: ScheduleSummary::by_name(schedules),
         ..RelayReport::default()
     };
     let heartbeats = async {

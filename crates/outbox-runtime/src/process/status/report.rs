@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 
 use super::jobs_report::JobsReport;
-use crate::schedule::{ScheduleOptions, ValidSchedule};
+use crate::schedule::ScheduleSummary;
 
 /// The number of minutes of history in a report.
 pub const MINUTES: usize = 60;
@@ -35,32 +35,7 @@ pub struct RelayReport {
     pub database_errors: Vec<DatabaseErrorReport>,
     /// The schedules that the process fires, by name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub schedules: BTreeMap<String, ScheduleReport>,
-}
-
-/// The settings of a schedule that determine whether it is late.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
-#[serde(default)]
-#[non_exhaustive]
-pub struct ScheduleReport {
-    /// The cron expression.
-    pub cron: String,
-    /// The name of the time zone.
-    pub timezone: String,
-    /// The queue that receives the events.
-    pub queue: String,
-}
-
-impl ScheduleReport {
-    /// Describes each schedule.
-    #[must_use]
-    pub fn by_name(schedules: &[ValidSchedule]) -> BTreeMap<String, Self> {
-        let report = |schedule: &ValidSchedule| {
-            let ScheduleOptions { cron, timezone, queue, .. } = schedule.options.clone();
-            (schedule.name.clone(), Self { cron, timezone, queue })
-        };
-        schedules.iter().map(report).collect()
-    }
+    pub schedules: BTreeMap<String, ScheduleSummary>,
 }
 
 /// A database operation that keeps failing in the reporting process.

@@ -9,25 +9,20 @@ use outbox_tests::proxy::{Condition, Proxy};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 use tokio::time::sleep;
 
-use super::{TIMEOUT, on_both_engines, stop};
+use super::{TIMEOUT, tick_of};
 use crate::chaos::seed;
-use crate::fixture::{Engine, Fixture};
+use crate::fixture::{Engine, Fixture, on_both_engines};
 use crate::grants::documented_grants;
+use crate::jobs::stop;
 
 const EVERY_SECOND: &str = "[schedules.tick]\ncron = \"* * * * * *\"\nqueue = \"ticks\"\nmissed = \"all\"\n";
 
 /// Returns the Unix time of each enqueued tick, in the order of insertion.
 async fn ticks(fixture: &mut Fixture) -> Result<Vec<i64>> {
     let headers = fixture.texts("SELECT CAST(headers AS TEXT) FROM outbox_tasks ORDER BY seq").await?;
-    let time = |headers: &String| {
-        let headers: serde_json::Value = serde_json::from_str(headers)?;
-        let at = headers["scheduled-at"].as_str().context("the header is missing")?;
-        Ok(OffsetDateTime::parse(at, &Rfc3339)?.unix_timestamp())
-    };
-    headers.iter().map(time).collect()
+    headers.iter().map(|headers| Ok(tick_of(headers)?.unix_timestamp())).collect()
 }
 
 /// Waits for a tick that is not due yet, and then checks that no tick is missing, repeated, early or out of order.

@@ -1,0 +1,1 @@
+select {schema}.outbox_schedule_definition_v1($1)

@@ -1,0 +1,1 @@
+select {schema}.outbox_confirm_schedules_v1($1, $2, $3)

@@ -1,0 +1,76 @@
+//! Tells a schedule that was removed from one whose processes are down. Only the latter catches up on its ticks.
+
+use std::path::Path;
+
+use outbox_schema::idempotent_id;
+use outbox_store::schedules::ScheduleStore;
+use time::OffsetDateTime;
+use tracing::info;
+
+use super::peers::Peers;
+use super::stored::{StoredSchedule, Unsaved};
+
+/// How long a running process may take to fire a tick. Restoring a schedule must not take that tick away from it.
+const FIRING_DELAY: time::Duration = time::Duration::seconds(2);
+
+/// Identifies the configuration of a process across restarts and hosts, by its file and the queues that it serves.
+///
+/// Processes that run `once` also differ by host. They never run long enough to show that two configurations have one id.
+#[must_use]
+pub fn source_id<'a>(file: &Path, queues: impl IntoIterator<Item = &'a str>, once: bool) -> String {
+    let mut queues = Vec::from_iter(queues);
+    queues.sort_unstable();
+    let host = once.then(|| rustix::system::uname().nodename().to_string_lossy().into_owned());
+    idempotent_id(&file.to_string_lossy(), &serde_json::json!([queues, host]).to_string()).to_string()
+}
+
+/// Marks a schedule as removed, because its source has started without it.
+pub(super) async fn mark_removed(
+    store: &dyn ScheduleStore,
+    stored: &mut StoredSchedule,
+    now: OffsetDateTime,
+) -> Result<(), Unsaved> {
+    if !stored.state.is_source_ambiguous && !stored.is_removed() {
+        stored.state.removed_at = Some(now);
+        stored.save(store).await?;
+        info!(schedule = stored.row.name, "a schedule was removed from the configuration");
+    }
+    Ok(())
+}
+
+/// Stops detecting the removal of a schedule if it still runs, although its source has long been running without it.
+pub(super) async fn review(
+    store: &dyn ScheduleStore,
+    stored: &mut StoredSchedule,
+    now: OffsetDateTime,
+) -> Result<(), Unsaved> {
+    if !stored.state.is_source_ambiguous && stored.is_attended(now) {
+        (stored.state.is_source_ambiguous, stored.state.removed_at) = (true, None);
+        stored.save(store).await?;
+    }
+    Ok(())
+}
+
+/// Records that a process of `source` has started with the schedule. If it was removed, it starts again now.
+pub(super) async fn record_start(
+    store: &dyn ScheduleStore,
+    stored: &mut StoredSchedule,
+    source: Option<&str>,
+    peers: &Peers,
+    now: OffsetDateTime,
+) -> Result<(), Unsaved> {
+    if stored.state.removed_at.is_none() && stored.state.source.as_deref() == source {
+        return Ok(());
+    }
+    let was_removed = stored.is_removed();
+    if was_removed {
+        stored.advance_to(if peers.is_running(&stored.row.name) { now - FIRING_DELAY } else { now });
+        stored.state.in_force_since = Some(now);
+    }
+    (stored.state.source, stored.state.removed_at) = (source.map(str::to_owned), None);
+    stored.save(store).await?;
+    if was_removed {
+        info!(schedule = stored.row.name, "restored a removed schedule, without the ticks in between");
+    }
+    Ok(())
+}
