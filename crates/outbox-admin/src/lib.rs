@@ -19,3 +19,4 @@ pub mod input;
 pub mod status;
 pub mod terminal;
 pub mod why;
+pub mod wrap;

@@ -1,9 +1,11 @@
 //! Snapshots of the queues, processes, jobs, schedules and dead letters.
 
 pub mod groups;
+pub mod job_json;
 pub mod job_queue;
 pub mod job_tables;
 pub mod relay_view;
+pub mod schedule_list;
 pub mod schedule_runs;
 pub mod schedule_view;
 pub mod view;

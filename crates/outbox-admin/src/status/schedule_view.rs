@@ -137,6 +137,13 @@ impl ScheduleView {
         stored.ticks_after(&calendar, start).take(count).collect()
     }
 
+    /// Returns the ticks of the definition after `time`, whether or not they will fire.
+    pub fn preview(&self, time: OffsetDateTime, count: usize) -> Vec<OffsetDateTime> {
+        calendar(&self.definition)
+            .map(|calendar| calendar.ticks_after(time).take(count).collect())
+            .unwrap_or_default()
+    }
+
     /// Returns whether the next tick will not fire, because it was enqueued while the clock was ahead.
     pub(crate) fn is_next_tick_enqueued(&self) -> bool {
         let tick = calendar(&self.definition).and_then(|calendar| calendar.next_after(self.now));

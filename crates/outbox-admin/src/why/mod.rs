@@ -6,6 +6,7 @@
 mod action;
 mod causes;
 pub mod code;
+pub mod event_output;
 pub mod explain;
 pub mod job;
 pub mod job_details;

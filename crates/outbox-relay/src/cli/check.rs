@@ -7,13 +7,14 @@ use outbox_admin::access::{result_or_lock, unless_blocked};
 use outbox_admin::check::{self, Finding};
 use outbox_admin::format::sentence;
 use outbox_admin::status::view::{View, with_timeout};
+use outbox_admin::wrap;
 use outbox_sinks::Sink;
 use outbox_store::{Ordering, SchemaState, Store};
 use tokio::time::Instant;
 
 use super::failure::{Failure, one_line};
 use super::out::{self, Format};
-use super::{database, why, wrap};
+use super::{database, why};
 use crate::config::{ConfigError, ResolvedConfig};
 use crate::pipeline::review_queue;
 use crate::route::Mistake;
@@ -56,20 +57,11 @@ fn print(findings: &[Finding], format: Format) -> Result<(), Failure> {
             if !io::stdout().is_terminal() {
                 return out::table(["RESULT", "CHECK", "DETAILS"], &rows);
             }
-            rows.iter().flat_map(|row| wrapped(row, wrap::terminal_width())).try_for_each(out::single_line)
+            rows.iter()
+                .flat_map(|row| wrap::finding(row, wrap::terminal_width()))
+                .try_for_each(out::single_line)
         }
     }
-}
-
-/// Formats a finding for a terminal. Details that do not fit on its first line are wrapped below it.
-fn wrapped([state, what, detail]: &[String; 3], width: usize) -> Vec<String> {
-    const INDENT: usize = 6;
-    let (heading, detail) = (format!("{state:INDENT$}{what}:"), outbox_admin::terminal::escape(detail));
-    if heading.chars().count() + detail.chars().count() < width {
-        return vec![format!("{heading} {detail}")];
-    }
-    let lines = wrap::lines(&detail, width - INDENT).into_iter().map(|line| format!("{:INDENT$}{line}", ""));
-    [heading].into_iter().chain(lines).collect()
 }
 
 fn configuration(settings: &ResolvedConfig, view: Option<&View>) -> Finding {

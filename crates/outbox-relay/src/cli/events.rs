@@ -3,16 +3,15 @@
 use anyhow::anyhow;
 use outbox_admin::access::{admin, unless_locked};
 use outbox_admin::actions::queues::require_known_queue;
-use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::{counted, number, timestamp};
 use outbox_admin::input::filter::{state_label, state_name};
 use outbox_admin::status::groups;
 use outbox_admin::status::view::{SEARCH_WINDOW, View};
+use outbox_admin::why::event_output;
 use outbox_admin::why::explain::EventDetails;
 use outbox_admin::why::job_details::hide_markers;
 use outbox_store::{EventState, FoundEvents, Payload, Store, StoredEvent};
 use serde::Serialize;
-use serde_json::json;
 
 use super::args::{ListArgs, ShowArgs};
 use super::change::{job_queues, note_truncated};
@@ -116,7 +115,10 @@ pub(super) async fn show(settings: &ResolvedConfig, args: ShowArgs) -> Result<()
     };
     store.close().await;
     match args.format {
-        Format::Json => out::json(&as_json(&details, &view, args.payload)),
+        Format::Json => out::json(&ShownEvent {
+            details: event_output::json(&details, &view),
+            payload: args.payload.then(|| PayloadFields::of(&details.history.payload)),
+        }),
         Format::Table => print(&details, &view, args.payload),
     }
 }
@@ -130,27 +132,6 @@ struct ShownEvent {
     payload: Option<PayloadFields>,
 }
 
-fn as_json(found: &EventDetails, view: &View, with_payload: bool) -> ShownEvent {
-    let history = &found.history;
-    let mut value = json!({
-        "event": history.event,
-        "why": found.why(view),
-        "headers": history.headers.as_deref().map(|text| serde_json::from_str(text).unwrap_or_else(|_| json!(text))),
-        "content_type": history.content_type,
-        "destination": history.destination,
-        "payload_bytes": history.payload.len(),
-        "tries": history.tries,
-        "actions": history.actions,
-        "deliveries": history.deliveries,
-        "key": found.key,
-        "key_is_complete": found.is_key_complete,
-    });
-    if let Some(job) = found.job(view) {
-        value["job"] = job.as_json();
-    }
-    ShownEvent { details: value, payload: with_payload.then(|| PayloadFields::of(&history.payload)) }
-}
-
 fn print(found: &EventDetails, view: &View, with_payload: bool) -> Result<(), Failure> {
     let (history, event, why) = (&found.history, &found.history.event, found.why(view));
     out::single_line(&why.title)?;
@@ -159,36 +140,7 @@ fn print(found: &EventDetails, view: &View, with_payload: bool) -> Result<(), Fa
         out::line(format_args!("  {command}"))?;
     }
     out::line("")?;
-    let mut facts = vec![
-        ["id", &event.id.to_string()].map(str::to_owned),
-        ["queue", &event.queue].map(str::to_owned),
-        ["key", &event.key()].map(str::to_owned),
-        ["seq", &event.seq.to_string()].map(str::to_owned),
-        ["enqueued", &timestamp(event.created_at)].map(str::to_owned),
-    ];
-    let mut fact = |name: &str, value: Option<&str>| {
-        facts.extend(value.map(|value| [name.to_owned(), value.to_owned()]));
-    };
-    fact("type", event.event_type.as_deref());
-    fact("destination", history.destination.as_deref());
-    fact("receipt", event.receipt.as_deref());
-    fact("headers", history.headers.as_deref());
-    for (name, value) in found.job(view).map(|job| job.facts()).unwrap_or_default() {
-        fact(&name.to_lowercase(), Some(&value));
-    }
-    for one in &history.tries {
-        fact("error", Some(&format!("{}  {}", timestamp(one.at), one.error)));
-    }
-    for one in &history.deliveries {
-        fact(
-            "delivered before",
-            Some(&format!("{}  {}", timestamp(one.at), one.receipt.as_deref().unwrap_or_default())),
-        );
-    }
-    for action in &history.actions {
-        fact("action", Some(&format!("{action} (see `{}`)", CommandLine::new("actions"))));
-    }
-    out::table(["FIELD", "VALUE"], &facts)?;
+    out::table(["FIELD", "VALUE"], &event_output::facts(found, view))?;
     if found.key.len() > 1 {
         out::line("")?;
         let rows: Vec<[String; 4]> = found

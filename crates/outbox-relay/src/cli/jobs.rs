@@ -1,16 +1,13 @@
 //! `outbox workers` and `outbox jobs`: show the workers, policies and recent results of job queues.
 
-use std::time::Duration;
-
 use anyhow::anyhow;
-use outbox_admin::format::{counted, number, timestamp};
+use outbox_admin::format::{counted, number};
 use outbox_admin::input::hints::suggestion;
-use outbox_admin::status::job_queue::{JobQueueView, WorkerView};
+use outbox_admin::status::job_json::{queue_json, worker_json};
+use outbox_admin::status::job_queue::JobQueueView;
 use outbox_admin::status::job_tables::{self, COUNTS_NOTE, TYPE_HEADINGS, WORKER_HEADINGS};
 use outbox_admin::status::view::View;
 use outbox_admin::why::job::work_command;
-use serde_json::{Value, json};
-use time::OffsetDateTime;
 
 use super::database;
 use super::failure::Failure;
@@ -94,54 +91,4 @@ fn print_queue(view: &View, queue: &JobQueueView) -> Result<(), Failure> {
         [] => out::line("No results were reported in the last hour."),
         rows => table(TYPE_HEADINGS, rows),
     }
-}
-
-fn seconds(time: Option<Duration>) -> Option<f64> {
-    time.map(|time| time.as_secs_f64())
-}
-
-fn worker_json(worker: &WorkerView) -> Value {
-    json!({
-        "worker": worker.name,
-        "relay": worker.relay,
-        "queues": worker.queues,
-        "running": worker.running,
-        "longest_run_seconds": seconds(worker.longest_run),
-        "silent_for": worker.silent_for.as_secs_f64(),
-    })
-}
-
-/// Adds the keys that `outbox status` and `outbox jobs` both have for a job queue.
-pub(super) fn add_figures(object: &mut Value, queue: &JobQueueView) {
-    object["workers"] = json!(queue.workers.len());
-    object["expired_leases"] = json!(queue.stats.expired_leases);
-    object["last_attempt"] = json!(queue.stats.last_attempt);
-    object["wait_p50_seconds"] = json!(seconds(queue.report.waits.percentile(50)));
-    object["wait_p99_seconds"] = json!(seconds(queue.report.waits.percentile(99)));
-}
-
-fn queue_json(view: &View, queue: &JobQueueView) -> Value {
-    let types = queue.report.types.iter().map(|(name, figures)| {
-        let (at, error) = figures.last_error.clone().unzip();
-        json!({
-            "type": (!name.is_empty()).then_some(name),
-            "acks": figures.acks,
-            "nacks": figures.nacks,
-            "failed": figures.failed,
-            "snoozes": figures.snoozes,
-            "duration_p50_seconds": seconds(figures.durations.percentile(50)),
-            "duration_p99_seconds": seconds(figures.durations.percentile(99)),
-            "last_error": error,
-            "last_error_at": at.and_then(|at| OffsetDateTime::from_unix_timestamp(at).ok()).map(timestamp),
-        })
-    });
-    let mut object = json!({
-        "queue": queue.stats.queue,
-        "policy": queue.stats.policy,
-        "pending": view.queue(&queue.stats.queue).map_or(0, |stats| stats.pending),
-        "running": queue.stats.running,
-        "types": types.collect::<Vec<_>>(),
-    });
-    add_figures(&mut object, queue);
-    object
 }

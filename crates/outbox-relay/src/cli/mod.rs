@@ -35,7 +35,6 @@ mod status;
 mod sweep;
 mod why;
 mod work;
-mod wrap;
 
 use std::process::ExitCode;
 

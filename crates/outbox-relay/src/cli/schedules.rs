@@ -5,13 +5,12 @@ use clap::{Args, Subcommand, value_parser};
 use outbox_admin::access::{admin, unless_blocked, unless_locked};
 use outbox_admin::actions::bulk::operator_name;
 use outbox_admin::actions::schedules::{run_now, set_paused};
-use outbox_admin::format::timestamp;
+use outbox_admin::status::schedule_list::{Listed, rows};
 use outbox_admin::status::schedule_runs::{RunView, recent_runs};
-use outbox_admin::status::schedule_view::{SCHEDULE_HEADINGS, ScheduleState, ScheduleView};
+use outbox_admin::status::schedule_view::{SCHEDULE_HEADINGS, ScheduleView};
 use outbox_admin::status::view::View;
-use outbox_runtime::schedule::{Calendar, ScheduleSummary, Snapshot, StoredSchedule, schedule_store};
+use outbox_runtime::schedule::{ScheduleSummary, Snapshot, schedule_store};
 use outbox_store::Store;
-use serde::Serialize;
 use serde_json::json;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -180,7 +179,10 @@ async fn list(settings: &ResolvedConfig, store: &dyn Store, args: &SchedulesArgs
             ));
         }
     }
-    let with_ticks = shown.iter().map(|view| (view, next_ticks(view, args)));
+    let count = args.next.into();
+    let with_ticks = shown.iter().map(|view| {
+        (view, args.after.map_or_else(|| view.next_ticks(count), |after| view.preview(after, count)))
+    });
     match args.format {
         Format::Json => {
             out::json(&with_ticks.map(|(view, next)| Listed::of(view, next)).collect::<Vec<_>>())?;
@@ -198,58 +200,4 @@ async fn list(settings: &ResolvedConfig, store: &dyn Store, args: &SchedulesArgs
         out::note("Other processes have more schedules. To list them, add --all.");
     }
     Ok(())
-}
-
-fn next_ticks(view: &ScheduleView, args: &SchedulesArgs) -> Vec<OffsetDateTime> {
-    let Some(after) = args.after else { return view.next_ticks(args.next.into()) };
-    let calendar = Calendar::new(&view.definition.cron, &view.definition.timezone);
-    calendar.map(|calendar| calendar.ticks_after(after).take(args.next.into()).collect()).unwrap_or_default()
-}
-
-/// Returns one row per upcoming tick. Only the first row describes the schedule.
-fn rows(view: &ScheduleView, next: &[OffsetDateTime]) -> Vec<[String; 8]> {
-    let later =
-        next.iter().skip(1).map(|tick| ["", "", "", "", "", "", &timestamp(*tick), ""].map(str::to_owned));
-    [view.row(next.first().copied())].into_iter().chain(later).collect()
-}
-
-/// A schedule as `--format json` prints it.
-#[derive(Serialize)]
-struct Listed<'a> {
-    name: &'a str,
-    cron: &'a str,
-    timezone: &'a str,
-    queue: &'a str,
-    last_tick: Option<String>,
-    next: Vec<String>,
-    late_seconds: u64,
-    state: ScheduleState,
-    in_force_since: Option<String>,
-    last_enqueued: Option<String>,
-    last_completed: Option<String>,
-    last_skipped: Option<String>,
-    skipped_ticks: u64,
-}
-
-impl<'a> Listed<'a> {
-    fn of(view: &'a ScheduleView, next: Vec<OffsetDateTime>) -> Self {
-        let time = |read: fn(&StoredSchedule) -> Option<OffsetDateTime>| {
-            view.stored.as_ref().and_then(read).map(timestamp)
-        };
-        Self {
-            name: &view.name,
-            cron: &view.definition.cron,
-            timezone: &view.definition.timezone,
-            queue: &view.definition.queue,
-            last_tick: time(StoredSchedule::last_tick),
-            next: next.into_iter().map(timestamp).collect(),
-            late_seconds: view.late_by().as_secs(),
-            state: view.state,
-            in_force_since: time(|stored| stored.state.in_force_since),
-            last_enqueued: time(|stored| stored.state.last_enqueued),
-            last_completed: time(StoredSchedule::last_completed),
-            last_skipped: time(|stored| stored.state.last_skipped),
-            skipped_ticks: view.skipped_ticks(),
-        }
-    }
 }

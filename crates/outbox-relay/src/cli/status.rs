@@ -4,6 +4,7 @@ use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 use outbox_admin::format::{duration, number, timestamp};
+use outbox_admin::status::job_json::add_figures;
 use outbox_admin::status::job_tables::COUNTS_NOTE;
 use outbox_admin::status::view::View;
 use outbox_admin::why::rules::reasons;
@@ -14,9 +15,9 @@ use outbox_store::{QueueStats, Store};
 use serde_json::json;
 use time::OffsetDateTime;
 
+use super::database;
 use super::failure::{Failure, one_line};
 use super::out::{self, Format};
-use super::{database, jobs};
 use crate::config::ResolvedConfig;
 
 /// The refresh interval of `--watch`.
@@ -122,7 +123,7 @@ fn as_json(view: &View, stats: &QueueStats, state: QueueState) -> serde_json::Va
     value["sink_error"] = json!(sink_error(view, &stats.queue));
     value["state"] = json!(state.label());
     if let Some(queue) = view.jobs.get(&stats.queue) {
-        jobs::add_figures(&mut value, queue);
+        add_figures(&mut value, queue);
     }
     value
 }
