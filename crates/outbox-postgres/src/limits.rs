@@ -9,7 +9,7 @@ use crate::wire::read;
 
 /// Binds the four parameters that describe a queue's limits.
 pub(crate) fn bind(query: PgQuery, limits: QueueLimits) -> PgQuery {
-    limits.columns().into_iter().fold(query, PgQuery::bind)
+    limits.to_row().into_iter().fold(query, PgQuery::bind)
 }
 
 pub(crate) async fn set(inner: &Inner, queue: &str, limits: QueueLimits) -> Result<bool, StoreError> {
@@ -24,7 +24,7 @@ pub(crate) async fn return_tokens(inner: &Inner, queue: &str, unsent: u32) -> Re
 pub(crate) async fn list(inner: &Inner) -> Result<Vec<LimitedQueue>, StoreError> {
     read(&inner.rows(&inner.quick, inner.query(&inner.statements.limits)).await?, |row| {
         let limits =
-            QueueLimits::from_columns([row.try_get(1)?, row.try_get(2)?, row.try_get(3)?, row.try_get(4)?]);
+            QueueLimits::from_row([row.try_get(1)?, row.try_get(2)?, row.try_get(3)?, row.try_get(4)?]);
         Ok(LimitedQueue::new(row.try_get("queue")?, limits, row.try_get("full_in")?))
     })
 }

@@ -20,7 +20,7 @@ pub(crate) enum Admission {
 /// Returns the limits of one queue, or of all queues.
 pub(crate) fn list(conn: &Connection, queue: Option<&str>) -> Result<Vec<LimitedQueue>, Error> {
     rows::query_all(conn, include_str!("sql/limits.sql"), params![queue, rows::now(conn)?], |row| {
-        let limits = QueueLimits::from_columns([row.get(1)?, row.get(2)?, row.get(3)?, row.get(4)?]);
+        let limits = QueueLimits::from_row([row.get(1)?, row.get(2)?, row.get(3)?, row.get(4)?]);
         Ok(LimitedQueue::new(rows::text(row, 0)?, limits, row.get(5)?))
     })
 }
@@ -34,7 +34,7 @@ pub(crate) fn set(conn: &Connection, queue: &str, limits: QueueLimits) -> Result
     conn.execute("UPDATE outbox_queues SET limited = ?2 WHERE queue = ?1", params![queue, is_limited])?;
     conn.execute("DELETE FROM outbox_limits WHERE queue = ?1", [queue])?;
     if is_limited {
-        let [max_in_flight, count, seconds, burst] = limits.columns();
+        let [max_in_flight, count, seconds, burst] = limits.to_row();
         conn.execute(
             include_str!("sql/limits_insert.sql"),
             params![queue, max_in_flight, count, seconds, burst],

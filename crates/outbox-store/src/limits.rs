@@ -240,16 +240,16 @@ impl QueueLimits {
 
     /// Reads the columns `max_in_flight`, `rate_count`, `rate_seconds` and `rate_burst` of `outbox_limits`.
     #[must_use]
-    pub fn from_columns(columns: [Option<i64>; 4]) -> Self {
+    pub fn from_row(columns: [Option<i64>; 4]) -> Self {
         let [max_in_flight, count, seconds, burst] =
             columns.map(|column| column.map(|number| u32::try_from(number).unwrap_or(u32::MAX)));
         Self::new(max_in_flight, count.zip(seconds).map(|(count, seconds)| RateLimit { count, seconds }))
             .with_burst(burst)
     }
 
-    /// Returns the columns that [`Self::from_columns`] reads.
+    /// Returns the columns that [`Self::from_row`] reads.
     #[must_use]
-    pub fn columns(self) -> [Option<i64>; 4] {
+    pub fn to_row(self) -> [Option<i64>; 4] {
         let (count, seconds) = self.rate_limit.map(RateLimit::parts).unzip();
         [self.max_in_flight, count, seconds, self.rate_burst].map(|column| column.map(i64::from))
     }
@@ -324,7 +324,7 @@ mod tests {
             assert_eq!(RateLimit::parse(&limit.to_string()), Some(limit), "{text:?}");
             let burst = rng.random_bool(0.5).then(|| rng.random_range(1..=MAX_RATE_BURST));
             let limits = QueueLimits::new(None, Some(limit)).with_burst(burst);
-            assert_eq!(QueueLimits::from_columns(limits.columns()), limits, "{text:?}");
+            assert_eq!(QueueLimits::from_row(limits.to_row()), limits, "{text:?}");
         }
         assert!(accepted > 100);
     }
