@@ -37,13 +37,18 @@ pub(super) async fn page(console: ConsoleRequest) -> PageResult {
     let values = context! {
         queues,
         workers,
-        schedules => view.schedules.iter().map(|schedule| schedule.row(schedule.next_ticks(1).pop())).collect::<Vec<_>>(),
-        schedule_headings => SCHEDULE_HEADINGS,
+        schedules => view.schedules.iter().map(|schedule| without_last_run(schedule.row(schedule.next_ticks(1).pop()))).collect::<Vec<_>>(),
+        schedule_headings => without_last_run(SCHEDULE_HEADINGS),
         worker_headings => WORKER_HEADINGS,
         type_headings => TYPE_HEADINGS,
         counts_note => COUNTS_NOTE,
     };
     Ok(console.page("jobs.html", "jobs", &CommandLine::new("jobs"), &banner, failed, values))
+}
+
+/// The page is too narrow for every column. The schedule's own page has this one.
+fn without_last_run<T>([name, cron, timezone, queue, _, last_completed, next, state]: [T; 8]) -> [T; 7] {
+    [name, cron, timezone, queue, last_completed, next, state]
 }
 
 fn banner(view: &View, workers: u64) -> Banner {
