@@ -128,7 +128,8 @@ async fn outage_of_one_node_of_three() -> Result<()> {
 /// delivered, including those that share a key with an oversized message.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_oversized_messages_fail_and_errors_name_the_limit() -> Result<()> {
-    let cluster = Cluster::shared().await?;
+    // If a producer batch could exceed the topic's limit, later messages of the key could be written twice.
+    let cluster = Cluster { options: "batch_size = 50000", ..Cluster::shared().await? };
     let topic = topic("poison");
     cluster.create_with(&topic, &["max.message.bytes=100000"]).await?;
     let mut fixture = Fixture::new(Engine::Postgres, relay_config(&cluster, &topic, "")).await?;
