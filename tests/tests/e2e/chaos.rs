@@ -20,6 +20,12 @@ use crate::writers::{Load, write_postgres, write_sqlite};
 const LEASE: Duration = Duration::from_secs(3);
 const SWEEP_INTERVAL: Duration = Duration::from_millis(500);
 
+/// A run is inconclusive unless it commits more events than this.
+const MIN_EVENTS: usize = 1000;
+
+/// How much longer an inconclusive run continues before it fails.
+const MAX_EXTRA_TIME: Duration = Duration::from_secs(180);
+
 /// Extra time allowed for a sweep on a busy machine.
 const MARGIN: Duration = Duration::from_secs(3);
 
@@ -36,10 +42,10 @@ pub(crate) fn seed() -> u64 {
     std::env::var("OUTBOX_TEST_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(rand::random)
 }
 
-/// Returns the parameters of a chaos test. The test lasts 25 seconds, or 75 with `scripts/test --long`.
+/// Returns the parameters of a chaos test. The test lasts at least 10 seconds, or 75 with `scripts/test --long`.
 fn chaos_run(engine: Engine, relays: usize, load: Load) -> ChaosRun {
     let long = outbox_tests::is_long_run();
-    let (duration, kills) = if long { (Duration::from_secs(75), 40) } else { (Duration::from_secs(25), 10) };
+    let (duration, kills) = if long { (Duration::from_secs(75), 40) } else { (Duration::from_secs(10), 10) };
     ChaosRun { engine, relays, load, duration, kills }
 }
 
@@ -137,7 +143,7 @@ impl ChaosRun {
         let ids: HashSet<Uuid> = deliveries.into_iter().collect();
         ensure!(ids.len() == report.delivered, "the checker and the sink disagree on the delivery count");
         ensure!(fixture.count("FAILED").await? == 0, "a valid event became a dead letter");
-        ensure!(report.committed > 1000 && retried > 0, "inconclusive: too few events or no retries");
+        ensure!(report.committed > MIN_EVENTS && retried > 0, "inconclusive: too few events or no retries");
         ensure!(
             killed_holding >= self.kills,
             "only {killed_holding} relays were killed while holding a claim"
@@ -164,7 +170,10 @@ impl ChaosRun {
         ticks.tick().await;
         for turn in (0..self.relays).cycle() {
             ticks.tick().await;
-            if Instant::now() >= end {
+            // A slow machine needs longer to reach enough kills and events.
+            let is_conclusive = killed >= self.kills
+                && fixture.number("SELECT count(*) FROM outbox_tasks").await? > MIN_EVENTS as i64;
+            if Instant::now() >= if is_conclusive { end } else { end + MAX_EXTRA_TIME } {
                 break;
             }
             if holds_a_claim(fixture, &names[turn]).await? {

@@ -17,6 +17,8 @@ use crate::writers::{Load, write_postgres, write_sqlite};
 const UPTIME: Duration = Duration::from_secs(5);
 /// How long the broker stays down.
 const DOWNTIME: Duration = Duration::from_millis(500);
+/// The writers continue until they have committed this many events.
+const MIN_EVENTS: i64 = 500;
 
 /// Returns the number of kills and the minimum test duration. Both are higher with `scripts/test --long`.
 fn plan() -> (u32, Duration) {
@@ -33,7 +35,7 @@ pub(crate) async fn run(broker: &dyn Broker, engine: Engine) -> Result<()> {
     let load = Load {
         prefix: "k",
         keys: 200,
-        writers: if engine == Engine::Postgres { 8 } else { 2 },
+        writers: if engine == Engine::Postgres && outbox_tests::is_long_run() { 8 } else { 2 },
         rollbacks: 0.05,
         late: 0.0,
         max_commit_delay: Duration::from_millis(1),
@@ -59,6 +61,8 @@ pub(crate) async fn run(broker: &dyn Broker, engine: Engine) -> Result<()> {
         broker.restart().await?;
     }
     tokio::time::sleep_until(began + at_least).await;
+    let has_enough = format!("SELECT count(*) FROM (SELECT 1 FROM outbox_tasks LIMIT {MIN_EVENTS}) first");
+    fixture.until(&has_enough, MIN_EVENTS, Duration::from_secs(180)).await?;
     stop.cancel();
     let attempts = writers.await?;
     let unsettled = "SELECT count(*) FROM outbox_tasks WHERE settled_at IS NULL";
@@ -77,7 +81,6 @@ pub(crate) async fn run(broker: &dyn Broker, engine: Engine) -> Result<()> {
         report.duplicates
     );
     report.assert_clean();
-    ensure!(report.committed > 500, "too few events were committed for a meaningful test");
     let attempts = "SELECT 'event ' || seq || ': ' || last_error FROM outbox_tasks WHERE retry_count > 0";
     let attempts = fixture.texts(attempts).await?;
     ensure!(attempts.is_empty(), "failures counted as attempts: {attempts:?}\n{}", relay.log());
