@@ -61,12 +61,19 @@ pub const STARTUP_TIMEOUT: Duration = Duration::from_secs(300);
 /// # Errors
 /// Returns an error if the timeout expires. The error includes `what`, which describes the condition.
 pub fn wait_until(what: &str, timeout: Duration, mut ready: impl FnMut() -> bool) -> anyhow::Result<()> {
-    let deadline = Instant::now() + timeout;
+    let started = Instant::now();
     while !ready() {
-        ensure!(Instant::now() < deadline, "timed out after {timeout:?} waiting for: {what}");
-        std::thread::sleep(Duration::from_millis(5));
+        ensure!(started.elapsed() < timeout, "timed out after {timeout:?} waiting for: {what}");
+        std::thread::sleep(poll_interval(started.elapsed()));
     }
     Ok(())
+}
+
+/// Returns how long to sleep before checking a condition again. The interval grows with the time already `waited`, so
+/// that a long wait leaves the CPU to the processes that it waits for.
+#[must_use]
+pub fn poll_interval(waited: Duration) -> Duration {
+    (waited / 20).clamp(Duration::from_millis(5), Duration::from_millis(100))
 }
 
 /// Returns the path of the `outbox` binary, from `OUTBOX_BIN` or else the target directory.
@@ -241,14 +248,14 @@ impl Relay {
     /// # Errors
     /// Returns an error if the timeout expires. The error includes the log.
     pub async fn wait_for_log(&self, text: &str, timeout: Duration) -> anyhow::Result<String> {
-        let deadline = Instant::now() + timeout;
+        let started = Instant::now();
         loop {
             let log = self.log();
             if log.contains(text) {
                 return Ok(log);
             }
-            ensure!(Instant::now() < deadline, "{text:?} was not logged within {timeout:?}: {log}");
-            tokio::time::sleep(Duration::from_millis(20)).await;
+            ensure!(started.elapsed() < timeout, "{text:?} was not logged within {timeout:?}: {log}");
+            tokio::time::sleep(poll_interval(started.elapsed())).await;
         }
     }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use outbox_schema::NewEvent;
-use outbox_tests::process::Relay;
+use outbox_tests::process::{Relay, poll_interval};
 use outbox_tests::{invariants, postgres};
 use sqlx::{AssertSqlSafe, Connection, PgConnection, SqliteConnection};
 use tempfile::TempDir;
@@ -277,7 +277,7 @@ impl Fixture {
 
     /// Waits until a query returns `expected`.
     pub(crate) async fn until(&mut self, sql: &str, expected: i64, timeout: Duration) -> Result<()> {
-        let end = tokio::time::Instant::now() + timeout;
+        let began = tokio::time::Instant::now();
         loop {
             let started = tokio::time::Instant::now();
             let found = self.number(sql).await?;
@@ -285,12 +285,12 @@ impl Fixture {
                 return Ok(());
             }
             ensure!(
-                tokio::time::Instant::now() < end,
+                began.elapsed() < timeout,
                 "{sql} still returned {found} instead of {expected} after {timeout:?}"
             );
             // Poll less often when the query is slow, so that counting a large table does not starve the relay.
             let pause = (started.elapsed() * 4).clamp(Duration::from_millis(20), Duration::from_millis(200));
-            tokio::time::sleep(pause).await;
+            tokio::time::sleep(pause.max(poll_interval(began.elapsed()))).await;
         }
     }
 }
