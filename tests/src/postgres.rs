@@ -70,9 +70,16 @@ pub fn shared() -> &'static [Postgres] {
 /// # Panics
 /// Panics if a server cannot be started.
 pub fn start_each_version() -> Vec<Postgres> {
-    let mut bins = vec![installed_bin().expect("cannot find PostgreSQL")];
-    bins.extend(std::env::var_os("OUTBOX_TEST_POSTGRES18_BIN").map(PathBuf::from));
-    bins.into_iter().map(start_shared).collect()
+    let newest = std::env::var_os("OUTBOX_TEST_POSTGRES18_BIN").map(|bin| start_shared(bin.into()));
+    std::iter::once(start_installed()).chain(newest).collect()
+}
+
+/// Starts a new server of the installed version, with the same settings as [`shared`].
+///
+/// # Panics
+/// Panics if the server cannot be started.
+pub fn start_installed() -> Postgres {
+    start_shared(installed_bin().expect("cannot find PostgreSQL"))
 }
 
 /// Returns a server running the oldest supported version. It starts once per test binary.

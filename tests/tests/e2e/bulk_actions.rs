@@ -80,7 +80,7 @@ async fn start_until(fixture: &mut Fixture, command: &str, events: i64) -> Resul
 }
 
 async fn a_killed_action_changes_each_event_exactly_once(mut fixture: Fixture, engine: Engine) -> Result<()> {
-    let events = if outbox_tests::is_long_run() { 50_000 } else { 5_000 };
+    let events = if outbox_tests::is_long_run() { 50_000 } else { 3_000 };
     let seed = seed();
     let mut rng = StdRng::seed_from_u64(seed);
     insert(&mut fixture, "default", events).await?;

@@ -42,7 +42,9 @@ async fn memory_stays_bounded_with_a_large_backlog_on_sqlite() -> Result<()> {
 async fn run(engine: Engine) -> Result<()> {
     let _permit = outbox_tests::heavy_test_permit().await;
     let topic = format!("memory-{}", Uuid::now_v7().simple());
-    for sink in ["type = \"null\"".to_owned(), kafka(&topic).await?] {
+    // A relay needs less memory with the null sink, so the Kafka sink alone shows the same bound.
+    let null = outbox_tests::is_long_run().then(|| "type = \"null\"".to_owned());
+    for sink in null.into_iter().chain([kafka(&topic).await?]) {
         for backlog in backlogs() {
             drain(engine, &topic, &sink, backlog).await?;
         }

@@ -13,7 +13,6 @@ use uuid::Uuid;
 use crate::checker::{self, Attempt, Outcome};
 use crate::fixture::{Engine, Fixture};
 
-const TRANSACTIONS: u64 = 10_000;
 const WRITERS: u64 = 4;
 const KEYS_OF_A_WRITER: u64 = 50;
 pub(crate) const ORDERS: &str = include_str!("../../../examples/writers/orders.sql");
@@ -26,6 +25,10 @@ async fn rolled_back_events_are_never_delivered_on_postgres() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rolled_back_events_are_never_delivered_on_sqlite() -> Result<()> {
     run(Engine::Sqlite).await
+}
+
+fn transactions() -> u64 {
+    if outbox_tests::is_long_run() { 10_000 } else { 2_000 }
 }
 
 /// How a transaction ends.
@@ -49,7 +52,7 @@ struct Order {
 
 /// Returns one writer's orders, 30% of which are rolled back. Writers do not share keys.
 fn orders(writer: u64) -> impl Iterator<Item = Order> {
-    (0..TRANSACTIONS / WRITERS).map(move |n| Order {
+    (0..transactions() / WRITERS).map(move |n| Order {
         id: format!("{writer}-{n}"),
         event_id: Uuid::now_v7(),
         key: format!("{writer}/{}", n % KEYS_OF_A_WRITER),
@@ -102,7 +105,7 @@ async fn run(engine: Engine) -> Result<()> {
     );
     report.assert_clean();
     ensure!(
-        (attempts.len(), rolled_back) == (10_000, 3_000),
+        (attempts.len() as u64, rolled_back as u64) == (transactions(), transactions() * 3 / 10),
         "unexpected number of transactions or rollbacks"
     );
     let committed = report.committed as i64;

@@ -5,7 +5,8 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use outbox_tests::harness::PostgresHarness;
-use outbox_tests::postgres::{Postgres, start_each_version};
+use outbox_tests::is_long_run;
+use outbox_tests::postgres::{Postgres, start_each_version, start_installed};
 use sqlx::{Connection, PgConnection};
 use tokio::sync::{Mutex, MutexGuard};
 
@@ -19,8 +20,11 @@ const COUNT_OTHER_SESSIONS: &str = "SELECT count(*) FROM pg_stat_activity \
 ///
 /// When a long transaction ends, claims in every database on that server rescan older rows. Transactions of
 /// other tests would therefore distort the page counts.
+///
+/// Except in a long run, only the installed version of PostgreSQL is measured.
 pub(super) async fn exclusive_servers() -> (&'static [Postgres], MutexGuard<'static, ()>) {
-    static SERVERS: LazyLock<Vec<Postgres>> = LazyLock::new(start_each_version);
+    static SERVERS: LazyLock<Vec<Postgres>> =
+        LazyLock::new(|| if is_long_run() { start_each_version() } else { vec![start_installed()] });
     static IN_USE: Mutex<()> = Mutex::const_new(());
     (&SERVERS, IN_USE.lock().await)
 }

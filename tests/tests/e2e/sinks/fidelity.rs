@@ -29,11 +29,11 @@ struct Sent {
     body: Option<Vec<u8>>,
 }
 
-/// Delivers 20,000 events across 200 keys, and compares them with the messages that the broker received.
+/// Delivers thousands of events across 200 keys, and compares them with the messages that the broker received.
 pub(crate) async fn run(broker: &dyn Broker, engine: Engine, limits: Limits) -> Result<()> {
     let destination = format!("fidelity-{}", Uuid::now_v7().simple());
     broker.create(&destination).await?;
-    let events = if outbox_tests::is_long_run() { 20_000 } else { 4_000 };
+    let events = if outbox_tests::is_long_run() { 20_000 } else { 2_000 };
     run_with(broker, engine, &destination, events, limits).await
 }
 

@@ -82,14 +82,14 @@ async fn sqlite_behaves_as_the_model() {
     for _ in 0..WORKERS {
         databases.push(Arc::new(SqliteHarness::in_memory_if_possible().await));
     }
-    let (cases, elapsed) = run(databases, if is_long_run() { 1500 } else { 750 }).await;
+    let (cases, elapsed) = run(databases, if is_long_run() { 1500 } else { 400 }).await;
     report("sqlite", cases, elapsed);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn postgres_behaves_as_the_model() {
     // Except in a long run, the server versions share the cases.
-    let cases_per_server = if is_long_run() { 700 } else { 500 / shared().len() as u64 };
+    let cases_per_server = if is_long_run() { 700 } else { 300 / shared().len() as u64 };
     for server in shared() {
         let mut databases: Vec<Arc<dyn SqlHarness>> = Vec::new();
         for _ in 0..WORKERS {
