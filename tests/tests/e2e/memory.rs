@@ -66,8 +66,11 @@ async fn kafka(topic: &str) -> Result<String> {
 }
 
 async fn drain(engine: Engine, destination: &str, sink: &str, backlog: Backlog) -> Result<()> {
+    // The number of batches in flight depends on timing. Six batches of the default size, together with the Kafka
+    // client's copies, would exceed the bound.
     let config = format!(
-        "[queues.default]\nsink = \"measured\"\ndestination = \"{destination}\"\n[sinks.measured]\n{sink}\n"
+        "[queues.default]\nsink = \"measured\"\ndestination = \"{destination}\"\nbatch_bytes = \"4MiB\"\n\
+         [sinks.measured]\n{sink}\n"
     );
     let mut fixture = Fixture::new(engine, config).await?;
     fixture.execute(&insert(engine, backlog)).await?;
