@@ -308,7 +308,9 @@ fn is_locked(path: &Path) -> bool {
     use std::os::unix::fs::MetadataExt;
     let inode = std::fs::metadata(path).expect("read the file metadata").ino().to_string();
     let process = std::process::id().to_string();
-    let locks = std::fs::read_to_string("/proc/locks").expect("read /proc/locks");
+    // The file is not a snapshot: a read can skip a line if another lock is released meanwhile.
+    let read = |_| std::fs::read_to_string("/proc/locks").expect("read /proc/locks");
+    let locks: String = (0..10).map(read).collect();
     // Example line: `7: POSIX  ADVISORY  READ 4711 fe:00:305419 1073741826 1073742335`
     locks.lines().map(|line| line.split_whitespace().collect::<Vec<_>>()).any(|words| {
         words.iter().any(|word| *word == process)
