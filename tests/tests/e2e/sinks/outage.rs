@@ -18,7 +18,7 @@ const UPTIME: Duration = Duration::from_secs(5);
 /// How long the broker stays down.
 const DOWNTIME: Duration = Duration::from_millis(500);
 /// The writers continue until they have committed this many events.
-const MIN_EVENTS: i64 = 500;
+const MIN_EVENTS: i64 = 501;
 
 /// Returns the number of kills and the minimum test duration. Both are higher with `scripts/test --long`.
 fn plan() -> (u32, Duration) {
