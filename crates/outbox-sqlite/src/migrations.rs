@@ -77,6 +77,12 @@ const MIGRATIONS: &[Migration] = &[
         breaking: false,
         sql: include_str!("../migrations/0011_schedule_state.sql"),
     },
+    Migration {
+        version: 12,
+        name: "snooze_count",
+        breaking: false,
+        sql: include_str!("../migrations/0012_snooze_count.sql"),
+    },
 ];
 
 const TABLE: &str = include_str!("sql/migrations_table.sql");

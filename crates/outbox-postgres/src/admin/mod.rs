@@ -293,6 +293,7 @@ fn read_history(row: &PgRow) -> Result<EventHistory, sqlx::Error> {
         (Some(relay), Some(until)) => Some((relay, until)),
         _ => None,
     };
+    history.snooze_count = row.try_get::<i32, _>("snooze_count")?.max(0).cast_unsigned();
     history.locked_by = row.try_get::<Option<i32>, _>("locked_by")?.map(i64::from);
     Ok(history)
 }

@@ -119,6 +119,8 @@ pub(super) const MIGRATIONS: &[Migration] = &[
     migration!(33, "0033_rate_burst", breaking: false, locks: &["outbox_limits"]),
     migration!(34, "0034_schedule_state", breaking: false),
     Migration { version: 35, name: "0035_functions", breaking: false, change: Change::Functions },
+    migration!(36, "0036_snooze_count", breaking: false),
+    Migration { version: 37, name: "0037_functions", breaking: false, change: Change::Functions },
 ];
 
 /// The triggers on `outbox_tasks`. They must fire regardless of `session_replication_role`.

@@ -137,6 +137,7 @@ pub(crate) fn history(conn: &Connection, id: Uuid) -> Result<Option<EventHistory
     history.headers = rows::optional_text(row, 19)?;
     history.destination = rows::optional_text(row, 20)?;
     history.claim = rows::optional_text(row, 21)?.zip(optional_date(row, 22)?);
+    history.snooze_count = rows::count(row.get("snooze_count")?);
     if history.claim.is_some() {
         history.run = job_stats::runs(conn, &history.event.queue, Some(id))?.pop().map(|(.., run)| run);
     }

@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
+use outbox_store::Verdict;
 use outbox_store::jobs::{FinishedJob, JobQueue, JobStatus, JobToken, Reply, Report};
 use rusqlite::{Connection, Row, params};
 use serde_json::{Map, Value};
@@ -96,6 +97,7 @@ fn record_one(
             let (verdict, outcome) = report
                 .verdict(&policy, claim.job.attempt - 1, claim.max_retries)
                 .ok_or_else(|| Error::failed("unsupported kind of job report"))?;
+            let is_snooze = matches!(verdict, Verdict::Hold { .. });
             settle(
                 conn,
                 &policy.for_queue(queue),
@@ -103,12 +105,14 @@ fn record_one(
                 &[RowVerdict { seq: claim.seq, verdict }],
                 0,
             )?;
-            if report.resets_lost_count() {
-                conn.prepare_cached(
-                    "UPDATE outbox_tasks SET lost_count = 0 WHERE seq = ?1 AND lost_count > 0",
-                )?
-                .execute([claim.seq])?;
-            }
+            let error = report.text().unwrap_or_default();
+            let first_line = error.split_once('\n').map(|(first, _)| first);
+            conn.prepare_cached(include_str!("../sql/job_settled.sql"))?.execute(params![
+                claim.seq,
+                first_line,
+                is_snooze,
+                report.resets_lost_count()
+            ])?;
             claim.job.outcome = outcome;
         }
     }

@@ -27,6 +27,8 @@ pub struct EventHistory {
     pub locked_by: Option<i64>,
     /// The failed attempts that counted toward `max_retries`, oldest first.
     pub tries: Vec<EventTry>,
+    /// How often a worker has snoozed the job. This is 0 for an event that has never been a job.
+    pub snooze_count: u32,
     /// The audit log numbers of the operator actions that changed the event, oldest first.
     pub actions: Vec<i64>,
     /// The deliveries that the event had before it was replayed, oldest first.
@@ -66,6 +68,7 @@ impl EventHistory {
             run: None,
             locked_by: None,
             tries: Vec::new(),
+            snooze_count: 0,
             actions: Vec::new(),
             deliveries: Vec::new(),
         }
@@ -79,6 +82,6 @@ pub struct EventTry {
     /// When the attempt failed.
     #[serde(with = "time::serde::rfc3339")]
     pub at: OffsetDateTime,
-    /// The error that the sink reported.
+    /// The error that the sink or worker reported. For a job, any further lines are its output or stack trace.
     pub error: String,
 }

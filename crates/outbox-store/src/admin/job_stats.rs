@@ -33,6 +33,9 @@ pub struct JobQueueStats {
     /// The jobs counted in `expired_leases`.
     #[doc(hidden)]
     pub expired_ids: Vec<Uuid>,
+    /// The jobs counted in `running`, including cancelled jobs that their workers have not stopped yet.
+    #[doc(hidden)]
+    pub running_ids: Vec<Uuid>,
 }
 
 /// A worker's running jobs in one queue.
@@ -83,6 +86,7 @@ impl JobQueueStats {
                 continue;
             }
             stats.running += 1;
+            stats.running_ids.push(id);
             if stats.longest_run.is_none_or(|(_, longest)| run.running_for > longest) {
                 stats.longest_run = Some((id, run.running_for));
             }

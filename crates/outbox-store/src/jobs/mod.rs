@@ -4,6 +4,7 @@
 //! own, so [`Store::sweep`](crate::Store::sweep) recovers it like any other claim. See "Jobs" in
 //! `docs/internals/claim-protocol.md`.
 
+mod error_text;
 mod lease;
 pub mod poison;
 pub(crate) mod policy;
@@ -11,6 +12,7 @@ mod report;
 mod store;
 mod token;
 
+pub use error_text::{MAX_DETAIL_BYTES, summary};
 pub use lease::{JobsClaimed, LeaseRequest, LeasedJob};
 pub use policy::{JobQueue, PolicyChange};
 pub use report::{FinishedJob, JobOutcome, JobStatus, Reply, Report, SNOOZED};

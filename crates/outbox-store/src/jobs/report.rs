@@ -2,14 +2,12 @@
 
 use std::time::Duration;
 
+use super::error_text::{MAX_LINE_BYTES, bounded, summary};
 use super::policy::JobPolicy;
 use crate::{RetryPolicy, Verdict, storable};
 
-/// The `last_error` of a job that its worker has snoozed.
+/// The `last_error` of a job that its worker has snoozed. If the worker gave a reason, `: REASON` follows.
 pub const SNOOZED: &str = "snoozed by the worker";
-
-/// The maximum stored length of a result or an error message.
-const MAX_TEXT_BYTES: usize = 1000;
 
 /// A worker's report on a running job. Every report except a heartbeat ends the lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,7 +22,7 @@ pub enum Report {
     },
     /// The attempt has failed. The job is retried if it has attempts left.
     Nack {
-        /// The text to store in `last_error`.
+        /// The text to store in the attempt history. Its first line is also stored in `last_error`.
         error: String,
         /// Makes the job a dead letter even if it has attempts left.
         permanent: bool,
@@ -42,6 +40,15 @@ pub enum Report {
         /// The same as for [`Report::Snooze`].
         delay: Option<Duration>,
     },
+    /// A snooze with a reason. Create it with [`Report::snooze`].
+    SnoozeWithReason {
+        /// The same as for [`Report::Snooze`].
+        delay: Option<Duration>,
+        /// One line of text to store in `last_error`, after [`SNOOZED`].
+        reason: String,
+        /// Whether this is a [`Report::RequestedSnooze`] in other respects.
+        is_requested: bool,
+    },
 }
 
 impl Report {
@@ -54,19 +61,29 @@ impl Report {
         Self::Nack { error, permanent, delay: None }
     }
 
+    /// Creates a snooze. Only the first line of `reason` is kept, and a blank reason counts as none.
+    #[must_use]
+    pub fn snooze(delay: Option<Duration>, reason: &str, is_requested: bool) -> Self {
+        match storable(summary(reason), MAX_LINE_BYTES).into_owned() {
+            reason if !reason.is_empty() => Self::SnoozeWithReason { delay, reason, is_requested },
+            _ if is_requested => Self::RequestedSnooze { delay },
+            _ => Self::Snooze { delay },
+        }
+    }
+
     /// Returns whether recording this report sets the job's `lost_count` to 0.
     #[must_use]
     pub fn resets_lost_count(&self) -> bool {
-        matches!(self, Self::RequestedSnooze { .. })
+        matches!(self, Self::RequestedSnooze { .. } | Self::SnoozeWithReason { is_requested: true, .. })
     }
 
-    /// Returns the report's result or error message, shortened and safe to store.
+    /// Returns the report's result, error or reason, shortened and safe to store.
     #[must_use]
     pub fn text(&self) -> Option<String> {
         match self {
-            Self::Ack { result: Some(text) } | Self::Nack { error: text, .. } => {
-                Some(storable(text, MAX_TEXT_BYTES).into_owned())
-            }
+            Self::Ack { result: Some(result) } => Some(storable(result, MAX_LINE_BYTES).into_owned()),
+            Self::Nack { error, .. } => Some(bounded(error)),
+            Self::SnoozeWithReason { reason, .. } => Some(reason.clone()),
             _ => None,
         }
     }
@@ -90,12 +107,16 @@ impl Report {
                 let after = delay.unwrap_or_else(|| policy.retry.delay(retry_count, rand::random()));
                 (Verdict::Retry { after: after.min(RetryPolicy::MAX_DELAY), error }, JobOutcome::Nack)
             }
-            Self::Snooze { delay } | Self::RequestedSnooze { delay } if delay == Some(Duration::ZERO) => {
-                (Verdict::Release, JobOutcome::Snooze)
-            }
-            Self::Snooze { delay } | Self::RequestedSnooze { delay } => {
+            Self::Snooze { delay }
+            | Self::RequestedSnooze { delay }
+            | Self::SnoozeWithReason { delay, .. } => {
+                if delay == Some(Duration::ZERO) {
+                    return Some((Verdict::Release, JobOutcome::Snooze));
+                }
+                let error =
+                    self.text().map_or_else(|| SNOOZED.to_owned(), |reason| format!("{SNOOZED}: {reason}"));
                 let after = delay.unwrap_or(policy.retry.initial).min(RetryPolicy::MAX_DELAY);
-                (Verdict::Hold { after, error: SNOOZED.to_owned() }, JobOutcome::Snooze)
+                (Verdict::Hold { after, error }, JobOutcome::Snooze)
             }
         })
     }

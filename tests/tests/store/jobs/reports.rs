@@ -51,6 +51,36 @@ async fn only_a_requested_snooze_resets_lost_count_and_it_keeps_the_attempts() {
 }
 
 #[tokio::test]
+async fn only_the_history_keeps_a_stack_trace_and_snoozes_are_only_counted() {
+    on_each_engine(async |h| {
+        insert(h, &[row("A", "A1")]).await;
+        let (mut worker, trace) = (Worker::new(h).await, "mailbox is full\n  at send");
+        for (report, last_error, snoozes) in [
+            (Report::nack(trace.to_owned(), false), "mailbox is full", 0),
+            (SNOOZE, "snoozed by the worker", 1),
+            (
+                Report::snooze(None, "server is down\n  at send", false),
+                "snoozed by the worker: server is down",
+                2,
+            ),
+            (REQUEUE, "snoozed by the worker: server is down", 2),
+        ] {
+            let [token] = worker.expect(["A1"]).await;
+            worker.report(token, report).await;
+            let history = worker.store.operate().unwrap().story(token.id).await.unwrap().unwrap();
+            assert_eq!(
+                (history.event.last_error.as_deref(), history.snooze_count),
+                (Some(last_error), snoozes)
+            );
+            assert_eq!(history.tries.iter().map(|one| &one.error).collect::<Vec<_>>(), [trace]);
+            assert!(worker.store.alarms(Duration::ZERO).await.unwrap().is_empty());
+            h.make_due(&[]).await;
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_deleted_job_blocks_its_key_until_the_worker_reports() {
     on_each_engine(async |h| {
         let mut worker = Worker::new(h).await;
