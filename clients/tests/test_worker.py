@@ -35,7 +35,10 @@ def test_each_way_to_end_a_handler_has_its_outcome(outbox, start_worker):
         assert outbox.row(jobs[job_type], "status")[0] != "FAILED"
     assert wait_for_error(worker, outbox, jobs["permanent"]) == "no such user"
     assert outbox.row(jobs["permanent"], "status") == ("FAILED",)
-    wait_for_error(worker, outbox, jobs["snooze"])
+    assert wait_for_error(worker, outbox, jobs["snooze"]) == "snoozed by the worker: the mail server is down"
+    traces = [error for (error,) in outbox.query("SELECT error FROM outbox_tries") if "no handler" in error]
+    assert "execution." in traces[0]
+    assert "\n" not in wait_for_error(worker, outbox, jobs["unknown"])
     assert outbox.row(jobs["snooze"], "status, retry_count, lost_count") == ("PENDING", 0, 0)
     assert worker.stop() == 0
 

@@ -79,11 +79,11 @@ def test_a_job_that_ignores_its_timeout_fails_but_keeps_its_slot(mock, start_wor
     wait_for_requests(worker, mock, "claim", 2)
 
 
-def test_a_snooze_is_repeated_without_the_field_that_an_older_relay_rejects(mock, start_worker):
+def test_a_snooze_is_repeated_without_the_fields_that_an_older_relay_rejects(mock, start_worker):
     mock.responses["snooze"] = [503, 400, "ok"]
     plain = {"token": f"{mock.add_job('snooze', lost_count=1)}.1", "delay_seconds": 3600}
     worker = start_worker(mock.url)
-    resetting = plain | {"reset_lost_count": True}
+    resetting = plain | {"reset_lost_count": True, "reason": "the mail server is down"}
     assert wait_for_requests(worker, mock, "snooze", 3) == [resetting, resetting, plain]
     assert worker.stop() == 0
 

@@ -42,7 +42,7 @@ async def permanent(job):
 
 @worker.handler("snooze")
 def snooze(job):
-    raise Snooze(3600)
+    raise Snooze(3600, "the mail server is down")
 
 
 @worker.handler("generator")

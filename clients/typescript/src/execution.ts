@@ -11,6 +11,9 @@ import * as validate from "./validate.js";
 
 export type Handler = (job: Job<never>) => unknown;
 
+/** An error can be its own cause. */
+const MAX_CAUSES = 10;
+
 const ACK_NOT_COMMITTED = "the handler returned, but its ack was not committed; commit after acking the job";
 
 export async function runHandler(
@@ -34,11 +37,21 @@ export async function runHandler(
     // Only the database knows whether the ack was committed. If it was, the nack has no effect.
     return ackAttempted ? nack(ACK_NOT_COMMITTED) : { action: "ack" };
   } catch (error) {
-    if (error instanceof Snooze) return { ...snooze(error.seconds), resetsLostCount: true };
+    if (error instanceof Snooze) return { ...snooze(error.seconds, error.reason), resetsLostCount: true };
     if (!job.cancelled) warn("job failed", { id: job.id, type: job.eventType, cause: error });
-    if (error instanceof Permanent) return nack(error.message || error.name, true);
-    return nack(error instanceof Error ? `${error.name}: ${error.message}` : inspect(error));
+    if (error instanceof Permanent) return nack((error.message || error.name) + stacks(error.cause), true);
+    if (!(error instanceof Error)) return nack(inspect(error, { breakLength: Infinity }));
+    return nack(`${error.name}: ${error.message}`.trim().split("\n", 1).join().slice(0, 1000) + stacks(error));
   }
+}
+
+/** Returns the stack traces of an error and its causes. Other properties are left out, because they may hold secrets. */
+function stacks(error: unknown): string {
+  let text = "";
+  for (let depth = 0; error instanceof Error && depth < MAX_CAUSES; depth++, error = error.cause) {
+    text += `\n${depth ? "Caused by: " : ""}${error.stack ?? error.message}`;
+  }
+  return text;
 }
 
 function createJob(claimed: ClaimedJob, flags: Int32Array, signal: AbortSignal, onAck: () => void): Job<never> {

@@ -45,6 +45,7 @@ export interface Outcome {
   fields?: object;
   /** True for a snooze that the handler has requested, which shows that the job did not crash this process. */
   resetsLostCount?: boolean;
+  reason?: string;
 }
 
 export type Warn = (message: string, fields: Record<string, unknown>) => void;
@@ -58,13 +59,21 @@ export type FromThread =
   | { type: "warn"; message: string; fields: Record<string, unknown> }
   | { type: "stopped"; error: string | undefined };
 
-export function snooze(seconds: number): Outcome {
-  return { action: "snooze", fields: { delay_seconds: seconds } };
+/** The relay keeps less than this from each end of a text. */
+const MAX_END_CHARS = 5000;
+
+export function snooze(seconds: number, reason = ""): Outcome {
+  return { action: "snooze", fields: { delay_seconds: seconds }, reason: sendable(reason) };
 }
 
 export function nack(error: string, permanent = false): Outcome {
-  // The relay keeps 1,000 bytes, and rejects a request that is too large or has an unpaired surrogate.
-  return { action: "nack", fields: { error: Buffer.from(error.slice(0, 1000)).toString(), permanent } };
+  return { action: "nack", fields: { error: sendable(error), permanent } };
+}
+
+/** The relay rejects a request that is too large or has an unpaired surrogate. */
+function sendable(text: string): string {
+  const isLong = text.length > 2 * MAX_END_CHARS;
+  return Buffer.from(isLong ? `${text.slice(0, MAX_END_CHARS)}\n${text.slice(-MAX_END_CHARS)}` : text).toString();
 }
 
 export const REQUEUE = snooze(0);

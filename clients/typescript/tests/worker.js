@@ -46,7 +46,7 @@ worker
   })
   .handler("permanent", () => Promise.reject(new Permanent("no such user")))
   .handler("snooze", () => {
-    throw new Snooze(3600);
+    throw new Snooze(3600, "the mail server is down");
   })
   .handler("generator", function* () {})
   .handler("block", block)

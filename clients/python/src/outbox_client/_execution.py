@@ -11,7 +11,7 @@ from contextlib import suppress
 from typing import Any
 
 from ._job import Job, JobControl, Permanent, Snooze
-from ._outcome import ACK, Outcome, describe, nack, snooze
+from ._outcome import ACK, Outcome, describe, nack, snooze, with_traceback
 
 Handler = Callable[[Job], object]
 
@@ -90,12 +90,15 @@ class Execution:
 
     def _fail(self, error: BaseException) -> None:
         if isinstance(error, Snooze):
-            self.end(snooze(error.seconds, resets_lost_count=True))
+            self.end(snooze(error.seconds, resets_lost_count=True, reason=error.reason))
             return
         text, is_permanent = describe(error), isinstance(error, Permanent)
         if not self.control.cancelled:
             self.warn("job failed", text[:1000], None if is_permanent else error)
-        self.end(nack(text.removeprefix(f"{Permanent.__module__}.Permanent: "), permanent=is_permanent))
+        text = text.removeprefix(f"{Permanent.__module__}.Permanent: ")
+        if not is_permanent or error.__cause__:
+            text = with_traceback(text, error)
+        self.end(nack(text, permanent=is_permanent))
 
     def end(self, outcome: Outcome) -> None:
         with self._lock:

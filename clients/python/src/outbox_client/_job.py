@@ -18,10 +18,14 @@ class Permanent(Exception):
 
 
 class Snooze(Exception):
-    """Raise this in a handler to run the job again after `seconds`, without using up an attempt."""
+    """Raise this in a handler to run the job again after `seconds`, without using up an attempt.
 
-    def __init__(self, seconds: float | timedelta) -> None:
+    The first line of `reason` is stored with the job, and `outbox show` displays it.
+    """
+
+    def __init__(self, seconds: float | timedelta, reason: str | None = None) -> None:
         self.seconds = validate.seconds("seconds", seconds, 0, 365 * validate.DAY)
+        self.reason = None if reason is None else str(reason)
         super().__init__(self.seconds)
 
 

@@ -61,10 +61,13 @@ class Lease:
     def _report(self, outcome: Outcome) -> str:
         job = self._execution.fields
         item = {"token": job["token"], **outcome.fields}
+        extras: dict[str, object] = {"reason": outcome.reason} if outcome.reason else {}
         if outcome.resets_lost_count and job["lost_count"] > 0:
-            # An older relay rejects this field. Any other cause of a rejection also fails the next request.
+            extras["reset_lost_count"] = True
+        if extras:
+            # An older relay rejects these fields. Any other cause of a rejection also fails the next request.
             with suppress(WorkerError):
-                return self._api.report(outcome.action, {**item, "reset_lost_count": True})
+                return self._api.report(outcome.action, item | extras)
         return self._api.report(outcome.action, item)
 
     def _renew_until(self, event: threading.Event, timeout: float) -> bool:

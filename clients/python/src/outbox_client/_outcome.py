@@ -3,22 +3,39 @@
 import traceback
 from typing import NamedTuple
 
+# The relay keeps less than this from each end of a text.
+_MAX_END_CHARS = 5000
+
 
 class Outcome(NamedTuple):
     action: str
     fields: dict[str, object]
     # True for a snooze that the handler has requested, which shows that the job did not crash this process.
     resets_lost_count: bool = False
+    reason: str = ""
 
 
-def snooze(seconds: float, *, resets_lost_count: bool = False) -> Outcome:
-    return Outcome("snooze", {"delay_seconds": seconds}, resets_lost_count)
+def snooze(seconds: float, *, resets_lost_count: bool = False, reason: str | None = None) -> Outcome:
+    return Outcome("snooze", {"delay_seconds": seconds}, resets_lost_count, _sendable(reason or ""))
 
 
 def nack(error: str, *, permanent: bool = False) -> Outcome:
-    # The relay keeps 1,000 bytes, and rejects a request that is too large or has an unpaired surrogate.
-    text = error[:1000].encode(errors="backslashreplace").decode()
-    return Outcome("nack", {"error": text, "permanent": permanent})
+    return Outcome("nack", {"error": _sendable(error), "permanent": permanent})
+
+
+def _sendable(text: str) -> str:
+    # The relay rejects a request that is too large or has an unpaired surrogate.
+    if len(text) > 2 * _MAX_END_CHARS:
+        text = f"{text[:_MAX_END_CHARS]}\n{text[-_MAX_END_CHARS:]}"
+    return text.encode(errors="backslashreplace").decode()
+
+
+def with_traceback(text: str, error: BaseException) -> str:
+    """Returns the line of `text` that names the error, followed by the traceback."""
+    # A SyntaxError begins with the location and the source code.
+    lines = text.splitlines()[1:] if text.startswith('File "') else text.splitlines()
+    summary = next((line for line in lines if not line.startswith(" ")), text)
+    return f"{summary[:1000]}\n{''.join(traceback.format_exception(error))}"
 
 
 def describe(error: BaseException) -> str:

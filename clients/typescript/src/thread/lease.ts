@@ -120,13 +120,15 @@ export class Lease {
     }
   }
 
-  async #report({ action, fields, resetsLostCount }: Outcome): Promise<string> {
+  async #report({ action, fields, resetsLostCount, reason }: Outcome): Promise<string> {
     const item = { token: this.job.token, ...fields };
-    if (resetsLostCount && this.job.lost_count > 0) {
+    const resets = resetsLostCount && this.job.lost_count > 0;
+    if (resets || reason) {
+      const extras = { ...(resets && { reset_lost_count: true }), ...(reason && { reason }) };
       try {
-        return await this.context.api.report(action, { ...item, reset_lost_count: true });
+        return await this.context.api.report(action, { ...item, ...extras });
       } catch (error) {
-        // An older relay rejects this field. Any other cause of a rejection also fails the next request.
+        // An older relay rejects these fields. Any other cause of a rejection also fails the next request.
         if (error instanceof Unavailable) throw error;
       }
     }
