@@ -19,4 +19,5 @@ pub mod input;
 pub mod status;
 pub mod terminal;
 pub mod why;
+pub mod work;
 pub mod wrap;

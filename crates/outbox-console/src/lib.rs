@@ -27,12 +27,12 @@ mod throttle;
 
 use std::sync::Arc;
 
-use anyhow::Context;
 use axum::Router;
 use axum::http::header;
 use axum::middleware;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
+use outbox_runtime::http_server::{self, Limits};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
@@ -42,22 +42,12 @@ pub use settings::{ConsoleSettings, is_loopback_host, parse_base_path};
 pub use state::Console;
 
 /// Serves the console until `shutdown` is cancelled.
-///
-/// # Errors
-/// Returns an error if the listener fails.
-pub async fn serve(
-    listener: TcpListener,
-    console: Arc<Console>,
-    shutdown: CancellationToken,
-) -> anyhow::Result<()> {
+pub async fn serve(listener: TcpListener, console: Arc<Console>, shutdown: CancellationToken) {
     let store = Arc::clone(&console.store);
-    let server = axum::serve(listener, router(console));
-    let ended = tokio::select! {
-        () = shutdown.cancelled() => Ok(()),
-        ended = server => ended.context("the web console's listener failed"),
-    };
+    // Do not wait for requests in progress, because a slow page could otherwise delay shutdown.
+    let server = http_server::serve(listener, router(console), Limits::console(), CancellationToken::new());
+    shutdown.run_until_cancelled(server).await;
     store.close().await;
-    ended
 }
 
 /// Serves the pages at the root, and also under `console.base_path` if that is set.

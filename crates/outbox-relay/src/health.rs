@@ -5,6 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use outbox_runtime::process::database_errors::DatabaseErrors;
+use outbox_runtime::process::rejected_tokens::RejectedTokens;
 use outbox_runtime::process::status::DatabaseErrorReport;
 use outbox_sinks::ErrorKind;
 use outbox_store::StoreError;
@@ -21,6 +22,7 @@ pub struct Health {
     state: Mutex<State>,
     /// Notified when a sink's availability or the list of failing database operations changes.
     changed: Notify,
+    pub(crate) rejected_tokens: RejectedTokens,
 }
 
 #[derive(Debug, Default)]
@@ -33,6 +35,8 @@ struct State {
     rejection_logged_at: Option<Instant>,
     database_errors: DatabaseErrors,
     sinks: BTreeMap<String, SinkState>,
+    /// Whether the worker API's token file is usable, if there is one.
+    worker_api: Option<ComponentHealth>,
 }
 
 #[derive(Debug)]
@@ -102,7 +106,7 @@ impl Snapshot {
         self.loops.values().all(|one| one.alive)
     }
 
-    /// Returns whether the database and all sinks are available. This determines the status of `/readyz`.
+    /// Returns whether the database and all sinks are available, which `/readyz` requires.
     #[must_use]
     pub fn is_ready(&self) -> bool {
         self.store.up && self.sinks.values().all(|sink| sink.up)
@@ -191,6 +195,14 @@ impl Health {
     /// Returns the database operations that keep failing.
     pub(crate) fn database_errors(&self) -> Vec<DatabaseErrorReport> {
         self.lock().database_errors.report()
+    }
+
+    pub(crate) fn set_worker_api(&self, health: ComponentHealth) {
+        self.lock().worker_api = Some(health);
+    }
+
+    pub(crate) fn worker_api(&self) -> Option<ComponentHealth> {
+        self.lock().worker_api.clone()
     }
 
     pub(crate) fn sink_breaker(&self, name: &str, breaker_error: Option<SinkError>) {

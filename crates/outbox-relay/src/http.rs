@@ -2,7 +2,6 @@
 //!
 //! The handlers return the state that the relay last recorded. They never contact the database or a sink.
 
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,8 +12,8 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
+use outbox_runtime::http_server::{self, Limits};
 use outbox_runtime::process::status::without_removed_series;
-use rustix::io::Errno;
 use serde::Serialize;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -61,63 +60,33 @@ pub async fn bind(address: &str) -> anyhow::Result<TcpListener> {
 
 /// Like [`bind`], but errors refer to the setting named by `key` instead of `http.listen`.
 pub(crate) async fn bind_as(key: &str, address: &str) -> anyhow::Result<TcpListener> {
-    let bound = match TcpListener::bind(address).await {
-        Err(error) => match ipv4_fallback(address, &error) {
-            Some(address) => TcpListener::bind(address).await,
-            None => Err(error),
-        },
-        bound => bound,
-    };
+    let bound = http_server::bind(address).await;
     bound.with_context(|| format!("cannot listen on {key} = {address:?}: choose another address, or \"off\""))
-}
-
-/// Returns the IPv4 wildcard address if binding `[::]` failed because the system does not support IPv6.
-fn ipv4_fallback(address: &str, error: &io::Error) -> Option<String> {
-    let port = address.strip_prefix("[::]:")?;
-    let unknown = error.raw_os_error() == Some(Errno::AFNOSUPPORT.raw_os_error());
-    unknown.then(|| format!("0.0.0.0:{port}"))
 }
 
 /// Serves the health and metrics endpoints until `shutdown` is cancelled.
 ///
 /// # Errors
-/// Returns an error if the listener fails.
+/// Currently never fails. If a connection cannot be accepted, the error is logged and the server tries again.
 pub async fn serve(
     listener: TcpListener,
     health: Arc<Health>,
     metrics: PrometheusHandle,
     shutdown: CancellationToken,
 ) -> anyhow::Result<()> {
+    let render = get(async |State(metrics): State<PrometheusHandle>| exposition(&metrics));
     let routes = Router::new()
         .route("/livez", get(async |State(health): State<Arc<Health>>| livez(&health.snapshot())))
-        .route("/readyz", get(async |State(health): State<Arc<Health>>| readyz(&health.snapshot())))
+        .route("/readyz", get(async |State(health): State<Arc<Health>>| readyz(&health)))
+        .route("/metrics", render.with_state(metrics.clone()))
         .with_state(health);
-    serve_with_metrics(listener, routes, metrics, shutdown).await
-}
-
-/// Like [`serve`], but serves only `/metrics`.
-pub(crate) async fn serve_metrics(
-    listener: TcpListener,
-    metrics: PrometheusHandle,
-    shutdown: CancellationToken,
-) -> anyhow::Result<()> {
-    serve_with_metrics(listener, Router::new(), metrics, shutdown).await
-}
-
-async fn serve_with_metrics(
-    listener: TcpListener,
-    routes: Router,
-    metrics: PrometheusHandle,
-    shutdown: CancellationToken,
-) -> anyhow::Result<()> {
-    let render = get(async |State(metrics): State<PrometheusHandle>| exposition(&metrics));
-    let server = axum::serve(listener, routes.route("/metrics", render.with_state(metrics.clone())));
     tokio::select! {
         // Do not wait for open connections, because a health checker could otherwise delay shutdown.
-        () = shutdown.cancelled() => Ok(()),
-        () = upkeep(&metrics) => Ok(()),
-        ended = server => ended.context("the HTTP listener failed"),
+        () = shutdown.cancelled() => {}
+        () = upkeep(&metrics) => {}
+        () = http_server::serve(listener, routes, Limits::health(), CancellationToken::new()) => {}
     }
+    Ok(())
 }
 
 async fn upkeep(metrics: &PrometheusHandle) {
@@ -135,13 +104,14 @@ fn livez(snapshot: &Snapshot) -> Response {
     json(snapshot.is_live(), &serde_json::json!({ "live": snapshot.is_live(), "loops": snapshot.loops }))
 }
 
-fn readyz(snapshot: &Snapshot) -> Response {
-    let body = serde_json::json!({
-        "ready": snapshot.is_ready(),
-        "store": snapshot.store,
-        "sinks": snapshot.sinks,
-    });
-    json(snapshot.is_ready(), &body)
+fn readyz(health: &Health) -> Response {
+    let (snapshot, worker_api) = (health.snapshot(), health.worker_api());
+    let is_ready = snapshot.is_ready() && worker_api.as_ref().is_none_or(|api| api.up);
+    let mut body = serde_json::json!({ "ready": is_ready, "store": snapshot.store, "sinks": snapshot.sinks });
+    if let Some(worker_api) = worker_api {
+        body["worker_api"] = serde_json::json!(worker_api);
+    }
+    json(is_ready, &body)
 }
 
 fn json(is_healthy: bool, body: &impl Serialize) -> Response {
@@ -172,13 +142,5 @@ mod tests {
             axum::body::to_bytes(exposition(&recorder.handle()).into_body(), usize::MAX).await.unwrap();
         let text = String::from_utf8_lossy(&body);
         assert!(text.contains("outbox_unserved{queue=\"empty\"} 0\n") && !text.contains("gone"), "{text}");
-    }
-
-    #[test]
-    fn the_ipv6_wildcard_falls_back_to_ipv4() {
-        let unknown = io::Error::from(Errno::AFNOSUPPORT);
-        assert_eq!(ipv4_fallback("[::]:9464", &unknown).as_deref(), Some("0.0.0.0:9464"));
-        assert_eq!(ipv4_fallback("[::1]:9464", &unknown), None);
-        assert_eq!(ipv4_fallback("[::]:9464", &io::Error::from(Errno::ADDRINUSE)), None);
     }
 }

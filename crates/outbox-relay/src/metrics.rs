@@ -82,6 +82,7 @@ const METRICS: &[(Kind, &str, &str)] = &[
         "Batches that this relay could not settle because the sweeper had recovered their expired claim.",
     ),
     (Kind::Counter, "outbox_claims_expired_total", "Expired claims recovered by this relay's sweeper."),
+    (Kind::Counter, "outbox_rejected_tokens_total", "Worker API requests without a valid bearer token."),
     (Kind::Counter, "outbox_sweep_errors_total", "Failed sweeps and WAL checkpoints."),
     (
         Kind::Counter,

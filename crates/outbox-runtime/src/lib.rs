@@ -2,6 +2,8 @@
 //!
 //! This crate is internal and has no stable API. Applications use `outbox-relay` or `outbox-worker`.
 
+#[cfg(feature = "http-server")]
+pub mod http_server;
 pub mod jobs;
 pub mod process;
 pub mod schedule;

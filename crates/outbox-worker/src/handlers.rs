@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use outbox_runtime::jobs::dispatch::ClaimedJob;
-use outbox_runtime::jobs::runner::Executor;
+use outbox_runtime::jobs::runner::{ACK_NOT_COMMITTED, Executor};
 use outbox_schema::JobArgs;
 use outbox_store::jobs::Report;
 use serde::de::DeserializeOwned;
@@ -14,9 +14,6 @@ use tracing::{Instrument, info_span};
 use crate::decode::decode;
 use crate::job::{Job, Run};
 use crate::job_error::JobError;
-
-const ACK_NOT_COMMITTED: &str =
-    "the handler returned Ok, but its ack was not committed; commit the transaction after acking the job";
 
 type HandlerFuture = BoxFuture<'static, Result<(), JobError>>;
 

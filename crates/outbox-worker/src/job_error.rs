@@ -4,7 +4,10 @@ use std::error::Error;
 use std::fmt;
 use std::time::Duration;
 
-use outbox_store::jobs::{Report, SNOOZED};
+use outbox_store::jobs::{Report, SNOOZED, summary};
+
+/// The line with which `anyhow` introduces a backtrace.
+const BACKTRACE_HEADING: &str = "\nStack backtrace:\n";
 
 /// The reason why a handler has not completed its job.
 ///
@@ -12,8 +15,9 @@ use outbox_store::jobs::{Report, SNOOZED};
 /// the queue's backoff, and becomes a dead letter after its last attempt. The constructors choose other
 /// outcomes.
 ///
-/// The first 1,000 bytes of the error's message and its causes are logged and stored in the job's
-/// `last_error`, so keep secrets out of them.
+/// The error's message and its causes are logged and stored with the job, so keep secrets out of them. `last_error` gets
+/// up to 1,000 bytes on one line. The attempt history also gets any further lines, and the backtrace of an
+/// `anyhow::Error`.
 ///
 /// Like `anyhow::Error`, this type cannot implement [`Error`], because that would conflict with the
 /// conversion.
@@ -51,6 +55,13 @@ impl JobError {
         Self { outcome: Outcome::Snooze(delay), cause: None }
     }
 
+    /// Like [`snooze`](Self::snooze), and stores a reason that `outbox show` displays, such as the error of a service
+    /// that is down.
+    #[must_use]
+    pub fn snooze_with_reason(delay: Duration, reason: impl Into<Self>) -> Self {
+        Self { outcome: Outcome::Snooze(delay), ..reason.into() }
+    }
+
     /// Returns whether this value was created by [`permanent`](Self::permanent).
     #[must_use]
     pub fn is_permanent(&self) -> bool {
@@ -72,17 +83,27 @@ impl JobError {
         }
     }
 
-    /// Returns the original error, or `None` for a snooze.
+    /// Returns the original error, or `None` for a snooze without a reason.
     #[must_use]
     pub fn source(&self) -> Option<&(dyn Error + 'static)> {
         Some(self.cause.as_deref()?)
     }
 
     pub(crate) fn report(&self) -> Report {
+        let Some(cause) = self.source() else { return Report::RequestedSnooze { delay: self.delay() } };
+        let messages = messages(cause);
+        let mut error = messages.iter().map(|message| summary(message)).collect::<Vec<_>>().join(": ");
         if self.is_snooze() {
-            return Report::RequestedSnooze { delay: self.delay() };
+            return Report::snooze(self.delay(), &error, true);
         }
-        Report::Nack { error: self.to_string(), permanent: self.is_permanent(), delay: self.delay() }
+        if messages.iter().any(|message| message.trim().contains('\n')) {
+            error = format!("{error}\n{}", messages.join("\nCaused by: "));
+        }
+        // Only `Debug` exposes a backtrace on stable Rust. The rest of that text is left out, because it may contain data.
+        if let Some((_, backtrace)) = format!("{cause:?}").split_once(BACKTRACE_HEADING) {
+            error = format!("{error}{BACKTRACE_HEADING}{backtrace}");
+        }
+        Report::Nack { error, permanent: self.is_permanent(), delay: self.delay() }
     }
 }
 
@@ -95,16 +116,19 @@ impl<E: Into<Box<dyn Error + Send + Sync>>> From<E> for JobError {
 /// Shows the error followed by its causes.
 impl fmt::Display for JobError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Some(mut error) = self.source() else { return f.write_str(SNOOZED) };
-        let mut message = error.to_string();
-        while let Some(cause) = error.source() {
-            // Many errors already include their cause in their own message.
-            let text = cause.to_string();
-            if !message.contains(&text) {
-                message = format!("{message}: {text}");
-            }
-            error = cause;
-        }
-        f.write_str(&message)
+        let Some(error) = self.source() else { return f.write_str(SNOOZED) };
+        f.write_str(&messages(error).join(": "))
     }
+}
+
+/// Returns the messages of an error and its causes.
+fn messages(error: &(dyn Error + 'static)) -> Vec<String> {
+    let mut messages: Vec<String> = Vec::new();
+    for text in std::iter::successors(Some(error), |&error| error.source()).map(ToString::to_string) {
+        // Many errors already include their cause in their own message.
+        if !messages.iter().any(|message| message.contains(&text)) {
+            messages.push(text);
+        }
+    }
+    messages
 }

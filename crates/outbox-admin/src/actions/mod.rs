@@ -4,6 +4,7 @@ pub mod bulk;
 pub mod moves;
 pub mod outcome;
 pub mod queues;
+pub mod restore;
 pub mod retention;
 pub mod runner;
 pub mod schedules;

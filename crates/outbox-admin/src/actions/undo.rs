@@ -7,15 +7,15 @@ use outbox_store::{Action, AdminStore, Change, ChangeKind, EventFilter, EventSta
 use uuid::Uuid;
 
 use super::bulk::{self, BulkOptions};
-use super::moves;
 use super::outcome::undo_filter;
 use super::runner::{Runner, action_store};
+use super::{moves, restore};
 use crate::action_kind::ActionKind;
 use crate::status::view::View;
 
 /// Starts to undo the action whose id is `no`, or resumes an unfinished undo of it. If that action is itself unfinished,
 /// it is aborted first. Events that a later action has changed are skipped. `warn` is called if the events could be
-/// delivered out of order.
+/// delivered out of order, or if a job could run twice at once.
 ///
 /// The action is marked as undone only if no event is skipped, so that an incomplete undo can be run again.
 pub async fn start(
@@ -63,7 +63,10 @@ pub async fn start(
                 moves::check_order(admin, view, &ids, &to).await?.into_iter().for_each(&warn);
                 changes.push((Change::Move { to }, ids));
             }
-            None => changes.extend(restore_or_replay(admin, &action, ids).await?),
+            None => {
+                restore::check_running(admin, &ids).await?.into_iter().for_each(&warn);
+                changes.extend(restore_or_replay(admin, &action, ids).await?);
+            }
         }
     }
     Runner::open(action_store(admin)?, undo, &changes).await

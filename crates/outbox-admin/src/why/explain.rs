@@ -12,7 +12,7 @@ use super::lock::unlock_advice;
 use super::reason::{Explanation, Reason, Severity};
 use super::rules::reasons;
 use crate::command_line::CommandLine;
-use crate::format::{counted, duration, events_waiting, number, sentence, since, timestamp};
+use crate::format::{capitalized, counted, duration, events_waiting, number, sentence, since, timestamp};
 use crate::input::filter::{key_text, resolve_key, state_label};
 use crate::status::view::{SEARCH_WINDOW, View, with_timeout};
 
@@ -20,6 +20,27 @@ use crate::status::view::{SEARCH_WINDOW, View, with_timeout};
 const KEY_SEARCH_WINDOW: u32 = 5_000;
 /// Maximum number of events shown for one key.
 const MAX_KEY_EVENTS: u32 = 200;
+
+/// The words that differ between queues with a sink and job queues.
+pub(super) struct Terms {
+    pub(super) noun: &'static str,
+    with_article: &'static str,
+    /// Completes "The event will not".
+    be_handled: &'static str,
+    /// Completes "Events with the same key".
+    are_handled: &'static str,
+    in_flight: &'static str,
+}
+
+const EVENT_TERMS: Terms = Terms {
+    noun: "event",
+    with_article: "an event",
+    be_handled: "be delivered",
+    are_handled: "are delivered",
+    in_flight: "in flight",
+};
+const JOB_TERMS: Terms =
+    Terms { noun: "job", with_article: "a job", be_handled: "run", are_handled: "run", in_flight: "running" };
 
 /// An event's history and the other events with the same key.
 #[derive(Debug)]
@@ -98,6 +119,11 @@ impl EventDetails {
         view.jobs.get(&self.history.event.queue).map(|queue| JobDetails { history: &self.history, queue })
     }
 
+    /// Returns the words for an event of this queue.
+    pub(super) fn terms(&self, view: &View) -> &'static Terms {
+        if self.job(view).is_some() { &JOB_TERMS } else { &EVENT_TERMS }
+    }
+
     /// Returns the oldest unfinished event that precedes this one and has the same key. Unfinished means
     /// waiting, in flight or failed.
     fn head(&self) -> Option<&StoredEvent> {
@@ -111,7 +137,9 @@ impl EventDetails {
     /// Explains why the event is in its current state.
     pub fn why(&self, view: &View) -> Explanation {
         let event = &self.history.event;
-        let name = event.event_type.as_deref().unwrap_or("The event");
+        let Terms { noun, be_handled, in_flight, .. } = self.terms(view);
+        let unnamed = format!("The {noun}");
+        let name = event.event_type.as_deref().unwrap_or(&unnamed);
         if let Some(explanation) = self.job(view).and_then(|job| job.why(name, view.now)) {
             return explanation;
         }
@@ -135,7 +163,7 @@ impl EventDetails {
             }
             EventState::Failed => {
                 let text = format!(
-                    "Last error: {} Fix the cause and retry the event, or discard it.",
+                    "Last error: {} Fix the cause and retry the {noun}, or discard it.",
                     sentence(error)
                 );
                 let retry = CommandLine::new("failed retry").option("id", event.id).to_string();
@@ -144,7 +172,7 @@ impl EventDetails {
             EventState::Discarded => {
                 let state = state_label(event);
                 let restore = CommandLine::new("failed restore").option("id", event.id).to_string();
-                let mut text = "The event will not be delivered unless you restore it.".to_owned();
+                let mut text = format!("The {noun} will not {be_handled} unless you restore it.");
                 if self.job(view).is_some() && state == "cancelled" {
                     text += " If the job was running, first check that its worker has stopped it, or it may run twice at once.";
                 }
@@ -152,7 +180,7 @@ impl EventDetails {
             }
             EventState::InFlight => {
                 let text = self.history.claim.as_ref().map_or_else(
-                    || "The event's claim no longer exists. A sweep will requeue the event.".to_owned(),
+                    || format!("The {noun}'s claim no longer exists. A sweep will requeue the {noun}."),
                     |(relay, until)| {
                         if *until < view.now {
                             return format!(
@@ -165,7 +193,7 @@ impl EventDetails {
                         )
                     },
                 );
-                explanation(format!("{name} is in flight"), text, None)
+                explanation(format!("{name} is {in_flight}"), text, None)
             }
             _ => self.why_waiting(view, name),
         }
@@ -200,8 +228,9 @@ impl EventDetails {
                 let error =
                     event.last_error.as_deref().filter(|error| !reason.text.contains(bare_error(error)));
                 let error = error.filter(|error| *error != SINK_IS_DOWN);
+                let noun = self.terms(view).noun;
                 let error =
-                    error.map(|error| format!(" This event's last error: {}", sentence(bare_error(error))));
+                    error.map(|error| format!(" This {noun}'s last error: {}", sentence(bare_error(error))));
                 let text = reason.text + &error.unwrap_or_default();
                 Explanation {
                     title: format!("{name} is waiting. {}", reason.title),
@@ -222,6 +251,7 @@ impl EventDetails {
     /// Explains what would keep the event waiting even if its queue had no problem.
     fn own_cause(&self, view: &View, name: &str) -> Option<Explanation> {
         let event = &self.history.event;
+        let Terms { noun, be_handled, .. } = self.terms(view);
         let due = event.due_at.filter(|due| *due > view.now);
         let due = due.map(|due| format!("{} (in {})", timestamp(due), duration(since(due, view.now))));
         if let (Some(due), Some(error)) = (&due, &event.last_error) {
@@ -248,7 +278,7 @@ impl EventDetails {
             return Some(self.why_behind(view, name));
         }
         if let Some(due) = due {
-            let text = "The event was scheduled for delivery at that time.".to_owned();
+            let text = format!("The {noun} was scheduled to {be_handled} at that time.");
             return Some(Explanation {
                 title: format!("{name} is delayed until {due}"),
                 text,
@@ -257,7 +287,7 @@ impl EventDetails {
         }
         let pid = self.history.locked_by?;
         let text = format!(
-            "The event cannot be delivered because a database session has locked its row. {}",
+            "The {noun} cannot {be_handled} because a database session has locked its row. {}",
             unlock_advice(pid)
         );
         Some(Explanation { title: format!("{name} is locked by pid {pid}"), text, command: None })
@@ -291,27 +321,22 @@ impl EventDetails {
     /// Explains an event that is waiting behind an earlier event with the same key.
     fn why_behind(&self, view: &View, name: &str) -> Explanation {
         let event = &self.history.event;
+        let Terms { noun, with_article, are_handled, in_flight, .. } = self.terms(view);
+        let rule = format!("{}s with key {} {are_handled} in order", capitalized(noun), event.key());
         let key = (event.aggregate_type.clone(), event.aggregate_id.clone());
         let blocked = view.blocked.iter().find(|blocked| blocked.queue == event.queue && blocked.key == key);
         let known = blocked.and_then(|blocked| blocked.head.clone());
         let known = known.or_else(|| self.head().map(|head| (head.id, head.event_type.clone(), head.state)));
         let Some((id, event_type, state)) = known else {
-            let text = format!(
-                "Events with key {} are delivered in order. This event follows any earlier events that are still waiting.",
-                event.key()
-            );
+            let text = format!("{rule}. This {noun} follows any earlier {noun}s that are still waiting.");
             return Explanation { title: format!("{name} is waiting for its turn"), text, command: None };
         };
-        let text = format!(
-            "Events with key {} are delivered in order, and the earlier event {}.",
-            event.key(),
-            match state {
-                EventState::Failed => "has failed",
-                EventState::InFlight => "is in flight",
-                _ => "is still waiting",
-            }
-        );
-        let other = event_type.as_deref().unwrap_or("an event");
+        let text = match state {
+            EventState::Failed => format!("{rule}, and the earlier {noun} has failed."),
+            EventState::InFlight => format!("{rule}, and the earlier {noun} is {in_flight}."),
+            _ => format!("{rule}, and the earlier {noun} is still waiting."),
+        };
+        let other = event_type.as_deref().unwrap_or(with_article);
         let title = format!("{name} is waiting behind {other} ({id})");
         Explanation { title, text, command: Some(CommandLine::new("why").operand(id).to_string()) }
     }

@@ -7,7 +7,7 @@ use outbox_admin::access::{admin, unless_locked};
 use outbox_admin::actions::bulk::{self, BulkOptions};
 use outbox_admin::actions::outcome::{missing_ids, proposed_change};
 use outbox_admin::actions::queues::require_known_queue;
-use outbox_admin::actions::{moves, retention};
+use outbox_admin::actions::{moves, restore, retention};
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::{events, number, timestamp};
 use outbox_admin::status::view::View;
@@ -109,6 +109,9 @@ async fn select(
         let view = View::of(store, settings.configured()).await?;
         moves::require_known_target(&view, to)?;
         moves::check_order(admin(store)?, &view, &ids, to).await?.into_iter().for_each(out::note);
+    }
+    if *kind == Change::Restore {
+        restore::check_running(admin(store)?, &ids).await?.into_iter().for_each(out::note);
     }
     Ok(ids)
 }

@@ -28,7 +28,8 @@ pub(super) async fn console(
     let shutdown = signals::shutdown()?;
     let address = listener.local_addr().map_err(anyhow::Error::from)?;
     out::line(format_args!("http://{address}"))?;
-    Ok(outbox_console::serve(listener, console, shutdown).await?)
+    outbox_console::serve(listener, console, shutdown).await;
+    Ok(())
 }
 
 /// Checks the token file, binds the console's address and creates its shared state.

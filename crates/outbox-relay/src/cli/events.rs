@@ -133,7 +133,7 @@ struct ShownEvent {
 }
 
 fn print(found: &EventDetails, view: &View, with_payload: bool) -> Result<(), Failure> {
-    let (history, event, why) = (&found.history, &found.history.event, found.why(view));
+    let (history, why) = (&found.history, found.why(view));
     out::single_line(&why.title)?;
     out::single_line(&why.text)?;
     if let Some(command) = &why.command {
@@ -143,16 +143,8 @@ fn print(found: &EventDetails, view: &View, with_payload: bool) -> Result<(), Fa
     out::table(["FIELD", "VALUE"], &event_output::facts(found, view))?;
     if found.key.len() > 1 {
         out::line("")?;
-        let rows: Vec<[String; 4]> = found
-            .key
-            .iter()
-            .map(|other| {
-                let this = if other.id == event.id { "this event" } else { "" };
-                let name = other.event_type.clone().unwrap_or_else(|| "-".to_owned());
-                [name, state_label(other).to_owned(), timestamp(other.at()), format!("{} {this}", other.id)]
-            })
-            .collect();
-        out::table(["EVENTS WITH THIS KEY", "STATE", "TIME", "ID"], &rows)?;
+        let (headings, rows) = event_output::key_table(found, view);
+        out::table(headings, &rows)?;
     }
     if let Some(note) = found.key_note() {
         out::note(note);

@@ -54,9 +54,7 @@ pub(super) async fn run(
         tokio::spawn(async move { outbox_console::serve(listener, console, stop).await })
     });
     let worker_api = worker_api
-        .map(|(listener, tokens)| {
-            WorkerApi::start(listener, tokens, relay.dispatcher_handle(), shutdown.clone())
-        })
+        .map(|bound| WorkerApi::start(bound, &relay, settings.job_queues.keys(), shutdown.clone()))
         .transpose()?;
     let ended = match database::wait_until_ready(&settings, &store, args.once, &shutdown).await {
         Ok(true) => {
@@ -72,7 +70,7 @@ pub(super) async fn run(
         server.await.context("the HTTP server task failed")??;
     }
     if let Some(console) = console {
-        console.await.context("the web console task failed")??;
+        console.await.context("the web console task failed")?;
     }
     if let Some(worker_api) = worker_api {
         worker_api.finish().await?;
@@ -88,12 +86,13 @@ async fn bind_worker_api(
         return Ok(None);
     }
     let Some(api) = settings.workers.settings()? else { return Ok(None) };
+    outbox_runtime::http_server::raise_open_file_limit();
     let tokens = api.token_file.as_deref().map(BearerTokens::open).transpose()?;
     Ok(Some((http::bind_as("workers.listen", &api.listen).await?, tokens)))
 }
 
-/// Starts serving health checks and metrics. If the server fails, the relay shuts down.
-fn serve(
+/// Starts serving health checks and metrics. If the server fails, it cancels `shutdown`.
+pub(super) fn serve(
     listener: TcpListener,
     health: Arc<Health>,
     shutdown: &CancellationToken,

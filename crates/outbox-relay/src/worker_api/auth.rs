@@ -4,12 +4,13 @@ use std::path::{Path, PathBuf};
 
 use axum::http::{HeaderMap, header};
 use outbox_sinks::secret;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use sha2::{Digest, Sha256};
 use subtle::{Choice, ConstantTimeEq};
 use tracing::{info, warn};
 
 use crate::config::ConfigError;
+use crate::health::ComponentHealth;
 
 /// The tokens that grant access. While the file is empty or unreadable, every request is rejected.
 pub(crate) struct BearerTokens {
@@ -40,10 +41,23 @@ impl BearerTokens {
         Ok(Self { file: file.to_owned(), cache: Mutex::new(Cache::new(Ok(read(file)?))) })
     }
 
-    /// Returns whether the request has a valid token. The file is read every time, which takes microseconds
-    /// and revokes a removed token immediately.
-    pub(super) fn authorize(&self, headers: &HeaderMap) -> bool {
-        let Some(given) = bearer_token(headers).map(Sha256::digest) else { return false };
+    /// Returns the cause if the request has no valid token.
+    pub(super) fn authorize(&self, headers: &HeaderMap) -> Result<(), &'static str> {
+        let given = Sha256::digest(bearer_token(headers).ok_or("the request has no bearer token")?);
+        let found = self
+            .reload()
+            .hashes
+            .iter()
+            .fold(Choice::from(0), |found, hash| found | hash[..].ct_eq(&given[..]));
+        bool::from(found).then_some(()).ok_or("the token is not in workers.token_file")
+    }
+
+    pub(super) fn health(&self) -> ComponentHealth {
+        self.reload().text.as_ref().map_or_else(ComponentHealth::down, |_| ComponentHealth::up("available"))
+    }
+
+    /// The file is read every time, which takes microseconds and revokes a removed token immediately.
+    fn reload(&self) -> MutexGuard<'_, Cache> {
         let mut cache = self.cache.lock();
         let text = read(&self.file);
         if text != cache.text {
@@ -53,7 +67,7 @@ impl BearerTokens {
             }
             *cache = Cache::new(text);
         }
-        cache.hashes.iter().fold(Choice::from(0), |found, hash| found | hash[..].ct_eq(&given[..])).into()
+        cache
     }
 }
 

@@ -2,6 +2,7 @@
 
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use outbox_runtime::http_server::body::BodyError;
 use outbox_runtime::jobs::dispatch::DispatchError;
 
 #[derive(Debug, thiserror::Error)]
@@ -34,6 +35,15 @@ pub(super) enum ApiError {
 impl From<DispatchError> for ApiError {
     fn from(error: DispatchError) -> Self {
         Self::Unavailable(error.to_string())
+    }
+}
+
+impl From<BodyError> for ApiError {
+    fn from(error: BodyError) -> Self {
+        match error {
+            BodyError::TooLarge => Self::TooLarge,
+            BodyError::Unreadable(_) => Self::InvalidRequest(error.to_string()),
+        }
     }
 }
 

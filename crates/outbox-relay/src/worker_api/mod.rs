@@ -3,7 +3,6 @@
 //! This module only translates between HTTP and the dispatcher of `outbox-runtime`.
 
 mod auth;
-mod body;
 mod error;
 mod fields;
 mod request;

@@ -78,12 +78,9 @@ pub(super) fn nack(fields: &mut Fields) -> Result<Report, ApiError> {
 }
 
 pub(super) fn snooze(fields: &mut Fields) -> Result<Report, ApiError> {
-    let delay = delay(fields)?;
+    let (delay, reason) = (delay(fields)?, fields.optional("reason", "a string", string)?);
     // The default must stay false, because released clients send a plain snooze for suspected poison jobs.
-    Ok(match flag(fields, "reset_lost_count")? {
-        true => Report::RequestedSnooze { delay },
-        false => Report::Snooze { delay },
-    })
+    Ok(Report::snooze(delay, &reason.unwrap_or_default(), flag(fields, "reset_lost_count")?))
 }
 
 pub(super) fn heartbeat(_: &mut Fields) -> Result<Report, ApiError> {

@@ -1,15 +1,17 @@
 //! Checks each request's access, and passes the request to the dispatcher.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::{ConnectInfo, Request, State};
 use axum::http::request::Parts;
-use axum::http::{Method, header};
+use axum::http::{HeaderMap, Method, header};
 use axum::response::{IntoResponse, Response};
 use outbox_admin::input::hints::quoted;
+use outbox_runtime::http_server::{ClaimSlots, body};
 use outbox_runtime::jobs::dispatch::{DispatchError, Dispatcher};
+use outbox_store::jobs::Report;
 use outbox_store::percent_decoded;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
@@ -17,19 +19,21 @@ use tokio::time::Instant;
 use super::auth::BearerTokens;
 use super::error::ApiError;
 use super::request::{self, ReportParser};
-use super::{body, response};
-use crate::pipeline::DispatcherHandle;
+use super::response;
+use crate::health::Health;
+use crate::pipeline::{DispatcherHandle, Relay};
 
 const OPENAPI: &str = include_str!("../../openapi.json");
 
-/// The maximum number of claims in progress. Other requests have a separate limit of the same size, so that
-/// idle workers cannot keep busy workers from renewing their leases.
-const MAX_WAITING_REQUESTS: usize = 1000;
+/// The maximum number of requests in progress other than claims. Claims have their own slots, so that idle workers cannot
+/// keep busy workers from renewing their leases.
+const MAX_OTHER_REQUESTS: usize = 1000;
 
-struct Api {
-    tokens: Option<BearerTokens>,
+pub(super) struct Api {
+    pub(super) tokens: Option<BearerTokens>,
+    pub(super) health: Arc<Health>,
     relay: DispatcherHandle,
-    claim_slots: Semaphore,
+    claim_slots: ClaimSlots,
     other_slots: Semaphore,
 }
 
@@ -40,9 +44,8 @@ enum Route {
 }
 
 /// One handler serves every path, so that all errors have the API's format.
-pub(super) fn router(tokens: Option<BearerTokens>, relay: DispatcherHandle) -> Router {
-    let [claim_slots, other_slots] = [MAX_WAITING_REQUESTS; 2].map(Semaphore::new);
-    Router::new().fallback(handle).with_state(Arc::new(Api { tokens, relay, claim_slots, other_slots }))
+pub(super) fn router(api: Arc<Api>) -> Router {
+    Router::new().fallback(handle).with_state(api)
 }
 
 /// The server drops this future when the client disconnects, which withdraws a waiting claim.
@@ -53,7 +56,7 @@ async fn handle(
 ) -> Result<Response, ApiError> {
     let received_at = Instant::now();
     let (head, body) = request.into_parts();
-    let (route, _slot) = match api.admit(&head) {
+    let (route, _slot) = match api.admit(&head, peer.ip()) {
         Ok(admitted) => admitted,
         Err(error) => {
             body::discard(body).await;
@@ -66,10 +69,17 @@ async fn handle(
         Route::Claim { queue } => {
             let claim = request::claim(&body::read(body).await?, peer.ip())?;
             let dispatcher = api.dispatcher()?;
-            match dispatcher.claim(&queue, claim).await {
+            let jobs = match dispatcher.claim(&queue, claim).await {
                 Err(DispatchError::UnknownQueue) => return Err(unknown_queue(&queue, dispatcher)),
-                jobs => response::jobs(&jobs?, received_at),
+                jobs => jobs?,
+            };
+            // The token may have been removed while the claim was waiting. If the requeue fails, the leases expire.
+            if let Err(error) = api.authorize(&head.headers, peer.ip()) {
+                let _ =
+                    dispatcher.report(jobs.iter().map(|job| (job.token, Report::REQUEUE)).collect()).await;
+                return Err(error);
             }
+            response::jobs(&jobs, received_at)
         }
         Route::Report(parser) => {
             let (tokens, reports) = request::reports(&body::read(body).await?, parser)?;
@@ -80,24 +90,36 @@ async fn handle(
 }
 
 impl Api {
+    pub(super) fn new(tokens: Option<BearerTokens>, relay: &Relay, claim_slots: ClaimSlots) -> Self {
+        let other_slots = Semaphore::new(MAX_OTHER_REQUESTS);
+        Self { tokens, health: relay.health(), relay: relay.dispatcher_handle(), claim_slots, other_slots }
+    }
+
     /// Runs the checks that do not need the request's body.
-    fn admit(&self, head: &Parts) -> Result<(Route, SemaphorePermit<'_>), ApiError> {
+    fn admit(&self, head: &Parts, peer: IpAddr) -> Result<(Route, SemaphorePermit<'_>), ApiError> {
         // Browsers send this header with every POST. Without this check, any web page could claim jobs from
         // a loopback address that requires no token.
         if head.headers.contains_key(header::ORIGIN) {
             return Err(ApiError::Forbidden);
         }
-        if self.tokens.as_ref().is_some_and(|tokens| !tokens.authorize(&head.headers)) {
-            return Err(ApiError::Unauthorized);
-        }
+        self.authorize(&head.headers, peer)?;
         let route = route(&head.method, head.uri.path()).ok_or(ApiError::NotFound)?;
-        let slots = if matches!(route, Route::Claim { .. }) { &self.claim_slots } else { &self.other_slots };
-        let slot = slots.try_acquire().map_err(|_| {
-            ApiError::Unavailable(format!(
-                "{MAX_WAITING_REQUESTS} requests are already waiting at this relay"
-            ))
-        })?;
-        Ok((route, slot))
+        let slot = match &route {
+            Route::Claim { queue } => self.claim_slots.try_take(queue).ok_or("claims for this queue"),
+            _ => self.other_slots.try_acquire().map_err(|_| "reports"),
+        };
+        let full = |requests| {
+            ApiError::Unavailable(format!("too many {requests} are already waiting at this relay"))
+        };
+        Ok((route, slot.map_err(full)?))
+    }
+
+    fn authorize(&self, headers: &HeaderMap, peer: IpAddr) -> Result<(), ApiError> {
+        let Some(Err(cause)) = self.tokens.as_ref().map(|tokens| tokens.authorize(headers)) else {
+            return Ok(());
+        };
+        self.health.rejected_tokens.record(peer, cause);
+        Err(ApiError::Unauthorized)
     }
 
     fn dispatcher(&self) -> Result<&Arc<Dispatcher>, ApiError> {
@@ -128,18 +150,24 @@ fn unknown_queue(queue: &str, dispatcher: &Dispatcher) -> ApiError {
 
 #[cfg(test)]
 mod tests {
+    use outbox_runtime::http_server::Limits;
+
     use super::*;
 
     #[test]
-    fn waiting_claims_are_limited_and_do_not_block_reports() {
+    fn waiting_claims_are_limited_and_block_neither_reports_nor_other_queues() {
         let relay = DispatcherHandle { dispatcher: Arc::default(), requests: Default::default() };
-        let api = Api { tokens: None, relay, claim_slots: Semaphore::new(1), other_slots: Semaphore::new(1) };
-        let admit = |path| api.admit(&Request::post(path).body(()).unwrap().into_parts().0);
-        let waiting = admit("/v1/queues/a%2F%C3%A4/claim").unwrap();
-        assert!(matches!(&waiting.0, Route::Claim { queue } if queue == "a/ä"));
-        assert!(matches!(admit("/v1/queues/mail/claim"), Err(ApiError::Unavailable(_))));
-        assert!(admit("/v1/jobs/heartbeat").is_ok());
+        let claim_slots = ClaimSlots::new(&Limits::worker_api(), ["a/ä", "mail"].map(str::to_owned).iter());
+        let api =
+            Api { tokens: None, health: Arc::default(), relay, claim_slots, other_slots: Semaphore::new(1) };
+        let admit =
+            |path| api.admit(&Request::post(path).body(()).unwrap().into_parts().0, [127, 0, 0, 1].into());
+        let busy = "/v1/queues/a%2F%C3%A4/claim";
+        let waiting: Vec<_> = std::iter::from_fn(|| admit(busy).ok()).collect();
+        assert!(matches!(&waiting[0].0, Route::Claim { queue } if queue == "a/ä"));
+        assert!(matches!(admit(busy), Err(ApiError::Unavailable(_))));
+        assert!(admit("/v1/queues/mail/claim").is_ok() && admit("/v1/jobs/heartbeat").is_ok());
         drop(waiting);
-        assert!(admit("/v1/queues/mail/claim").is_ok());
+        assert!(admit(busy).is_ok());
     }
 }

@@ -38,6 +38,23 @@ fn only_the_flag_cancels_a_running_job() {
 }
 
 #[test]
+fn restoring_a_job_that_is_still_running_warns_unless_its_key_delays_it() {
+    let sandbox = Sandbox::migrated();
+    let keyless = sandbox.enqueue_job("mail", "keyless", &[]);
+    sandbox.enqueue_job("mail", "keyed", &["--aggregate-type", "User", "--aggregate-id", "1"]);
+    let script = "echo started; while [ -e outbox.db ]; do sleep 0.2; done";
+    let worker = sandbox.start(&["work", "mail", "--lease=1h", "--concurrency=2", "--", "sh", "-c", script]);
+    worker.wait_for_output("started");
+    worker.wait_for_output("started");
+    sandbox.run(&["cancel", "--running", "--queue", "mail"]).success();
+    let action = sandbox.json(&["actions"])[0]["no"].to_string();
+    for command in [&["failed", "restore", "--all", "--dry-run"][..], &["actions", "undo", &action]] {
+        let outcome = sandbox.run(command);
+        assert!(outcome.stderr.contains(&format!("1 cancelled job yet, such as {keyless}")), "{outcome:?}");
+    }
+}
+
+#[test]
 fn the_console_cancels_a_running_job_after_a_confirmation() {
     let console = Console::start(Sandbox::migrated(), &["--actions"]);
     let (id, worker) = runaway_job(&console.sandbox);

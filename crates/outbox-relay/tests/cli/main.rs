@@ -8,8 +8,10 @@ mod console_proxy;
 mod events;
 mod file_sink;
 mod files;
+mod health;
 mod idempotency;
 mod init;
+mod job_errors;
 mod jobs;
 mod limits;
 #[cfg(feature = "http")]

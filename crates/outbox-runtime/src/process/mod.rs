@@ -3,6 +3,8 @@
 pub mod claim_pacing;
 pub mod database_errors;
 mod database_file;
+pub(crate) mod log_limit;
+pub mod rejected_tokens;
 pub mod status;
 
 pub use database_file::database_replaced;

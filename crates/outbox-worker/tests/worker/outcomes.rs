@@ -19,6 +19,8 @@ async fn obey<S>(job: Job<Step>, _: S) -> Result<(), JobError> {
         "retry now" => Err(JobError::retry_after(Duration::ZERO, format!("attempt {}", job.attempt))),
         "retry later" => Err(JobError::retry_after(Duration::MAX, "rate limited")),
         "snooze" => Err(JobError::snooze(HOUR)),
+        "reason" => Err(JobError::snooze_with_reason(HOUR, "the server is down")),
+        "lines" => Err(anyhow::anyhow!("inner").context("outer\ndetail").into()),
         "panic" => panic!("on purpose"),
         _ => Ok(()),
     }
@@ -32,6 +34,8 @@ async fn each_result_is_recorded(db: Db) {
         (step("retry now").max_retries(2), "FAILED 3 attempt 3"),
         (step("retry later"), "PENDING 1 rate limited"),
         (step("snooze"), "PENDING 0 snoozed by the worker"),
+        (step("reason"), "PENDING 0 snoozed by the worker: the server is down"),
+        (step("lines"), "PENDING 1 outer: inner"),
         (step("panic"), "PENDING 1 the handler panicked: on purpose"),
         (
             step("ok").event_type("new"),
@@ -46,8 +50,10 @@ async fn each_result_is_recorded(db: Db) {
     db.texts("UPDATE outbox_tasks SET lost_count = 1 RETURNING aggregate_id").await;
     db.worker().await.queue(queue().concurrency(3).handle(obey)).run_once().await.unwrap();
     assert_eq!(db.jobs().await, expected);
-    let reset = db.texts("SELECT last_error FROM outbox_tasks WHERE lost_count = 0").await;
-    assert_eq!(reset, ["snoozed by the worker"]);
+    let reset = db.texts("SELECT last_error FROM outbox_tasks WHERE lost_count = 0 ORDER BY seq").await;
+    assert_eq!(reset, ["snoozed by the worker", "snoozed by the worker: the server is down"]);
+    let attempts = db.texts("SELECT error FROM outbox_tries WHERE error LIKE 'outer%'").await;
+    assert!(attempts[0].starts_with("outer: inner\nouter\ndetail\nCaused by: inner"), "{attempts:?}");
 }
 
 async fn a_handler_receives_the_row(db: Db) {

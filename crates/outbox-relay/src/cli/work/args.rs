@@ -49,7 +49,11 @@ pub(in crate::cli) struct WorkArgs {
     #[arg(long)]
     pub(super) once: bool,
 
-    /// Serve Prometheus metrics at /metrics on this address, such as 127.0.0.1:9467
+    /// Remove the worker's database and sink settings, and PGPASSWORD, from the command's environment
+    #[arg(long)]
+    pub(super) hide_secrets: bool,
+
+    /// Serve /livez, /readyz and Prometheus /metrics on this address, such as 127.0.0.1:9467
     #[arg(long, value_name = "ADDRESS")]
     pub(super) metrics: Option<String>,
 

@@ -8,18 +8,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use outbox_admin::work::secrets;
+use outbox_admin::work::warnings::{self, QueueWarning};
 use outbox_runtime::jobs::command::{CommandExecutor, Program};
 use outbox_runtime::jobs::runner::{Executor, QueueRunner, RunError, Runner};
 use outbox_store::{Store, StoreError};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
+use tracing::{info, warn};
 
 pub(super) use self::args::WorkArgs;
 use super::failure::Failure;
-use super::{database, signals};
+use super::{database, run, signals};
 use crate::config::{ConfigError, ResolvedConfig, host_and_pid};
-use crate::{http, logging, metrics};
+use crate::health::Health;
+use crate::{http, logging};
 
 /// How long a shutdown waits for the reader of the worker's output.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
@@ -40,7 +44,8 @@ pub(super) async fn work(settings: &ResolvedConfig, args: WorkArgs) -> Result<()
     database::check_files(&settings.store)?;
     let program = Program::new(&args.command).map_err(ConfigError::from)?;
     let outage_timeout = if args.once { ONCE_OUTAGE_TIMEOUT } else { OUTAGE_TIMEOUT };
-    let executor = CommandExecutor::new(program, args.timeout, outage_timeout);
+    let secrets = secrets::collect(settings.store.url.expose(), std::env::vars_os(), args.hide_secrets);
+    let executor = CommandExecutor::new(program, secrets, args.timeout, outage_timeout);
     let executor = Arc::new(executor.context("cannot start the threads that serve commands")?);
     // Commands can fill standard error. Logging to it directly would then block the thread that sends heartbeats.
     let logger = Arc::clone(&executor);
@@ -81,12 +86,14 @@ async fn serve(
     executor: &Arc<CommandExecutor>,
     shutdown: &CancellationToken,
 ) -> Result<(), Failure> {
-    let _metrics = match args.metrics.as_deref() {
+    let health = Arc::new(Health::default());
+    let _server = match args.metrics.as_deref() {
         None | Some("off") => None,
-        Some(address) => Some(serve_metrics(address).await?),
+        Some(address) => Some(serve_health(address, Arc::clone(&health)).await?),
     };
     let store = database::open_lazily(settings).await?;
-    let result = run_jobs(settings, args, &store, executor, shutdown).await;
+    let runner = runner(settings, args, Arc::clone(executor), health, shutdown.clone());
+    let result = run_jobs(settings, args, &store, runner, shutdown).await;
     store.close().await;
     result
 }
@@ -95,13 +102,24 @@ async fn run_jobs(
     settings: &ResolvedConfig,
     args: &WorkArgs,
     store: &Arc<dyn Store>,
-    executor: &Arc<CommandExecutor>,
+    runner: Runner,
     shutdown: &CancellationToken,
 ) -> Result<(), Failure> {
     if !database::wait_until_ready(settings, store, args.once, shutdown).await? {
         return Ok(());
     }
-    let runner = runner(settings, args, Arc::clone(executor), shutdown.clone());
+    let queue = args.queue.as_str();
+    match shutdown
+        .run_until_cancelled(warnings::check(&**store, &settings.configured(), queue))
+        .await
+        .flatten()
+    {
+        Some(QueueWarning::Paused { fix }) => warn!(queue, fix, "the queue is paused, so no job will start"),
+        Some(QueueWarning::SimilarName { similar }) => {
+            warn!(queue, similar, "creating a job queue, although one with a similar name exists");
+        }
+        None => {}
+    }
     match runner.run(Arc::clone(store), shutdown.clone()).await {
         // A restart fixes a replaced database file, but not a conflict over the queue's policy.
         Err(RunError::Store(StoreError::Unfit(conflict))) if store.in_place().is_ok() => {
@@ -111,24 +129,21 @@ async fn run_jobs(
     }
 }
 
-/// Serves metrics until the handle is dropped, so that they stay available during a shutdown.
-async fn serve_metrics(address: &str) -> anyhow::Result<AbortOnDropHandle<anyhow::Result<()>>> {
+/// Serves health checks and metrics until the handle is dropped, so that they stay available during a shutdown.
+async fn serve_health(
+    address: &str,
+    health: Arc<Health>,
+) -> anyhow::Result<AbortOnDropHandle<anyhow::Result<()>>> {
     let listener = http::bind_as("--metrics", address).await?;
-    let recorder = http::install_recorder()?;
-    metrics::describe();
-    metrics::store_up(false);
-    tracing::info!(address = %listener.local_addr()?, "listening: /metrics");
-    Ok(AbortOnDropHandle::new(tokio::spawn(http::serve_metrics(
-        listener,
-        recorder,
-        CancellationToken::new(),
-    ))))
+    info!(address = %listener.local_addr()?, "listening: /livez /readyz /metrics");
+    run::serve(listener, health, &CancellationToken::new()).map(AbortOnDropHandle::new)
 }
 
 fn runner(
     settings: &ResolvedConfig,
     args: &WorkArgs,
     executor: Arc<CommandExecutor>,
+    health: Arc<Health>,
     shutdown: CancellationToken,
 ) -> Runner {
     let run_job: Executor = Arc::new(move |job, control| {
@@ -146,6 +161,11 @@ fn runner(
     runner.grace = args.grace;
     runner.once = args.once;
     runner.sweeper = settings.sweeper();
+    runner.on_heartbeat = Box::new(move |allowance, error| {
+        // The loop has the same name as in a relay's `/livez`.
+        health.record_progress("signs", allowance);
+        error.map_or_else(|| health.store_up(), |error| health.store_down(error));
+    });
     runner
 }
 

@@ -52,7 +52,7 @@ impl Api {
         stream
     }
 
-    fn send_head(&self, request: &str, headers: &[&str], length: usize) -> TcpStream {
+    pub(super) fn send_head(&self, request: &str, headers: &[&str], length: usize) -> TcpStream {
         let mut stream = TcpStream::connect(&self.address).unwrap();
         stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         let start =

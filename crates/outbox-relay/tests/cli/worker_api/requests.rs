@@ -9,6 +9,7 @@ use serde_json::json;
 
 use super::client::{ACK, Api, CLAIM, HEARTBEAT, NACK, Reply, SNOOZE, sandbox};
 use super::openapi;
+use crate::sandbox::wait_until;
 
 const LONG_POLL: &str = r#"{"wait_seconds": 60, "lease_seconds": 3600}"#;
 
@@ -82,6 +83,7 @@ fn bad_requests_are_explained_and_change_nothing() {
         (NACK, json!({"jobs": [{"token": token, "error": "a", "permanent": 1}]}), "true or false"),
         (SNOOZE, json!({"jobs": [{"token": token, "delay_seconds": 31_536_001}]}), "0 to 31536000"),
         (SNOOZE, json!({"jobs": [{"token": token, "reset_lost_count": 1}]}), "true or false"),
+        (SNOOZE, json!({"jobs": [{"token": token, "reason": 1}]}), "jobs[0].reason must be a string"),
     ] {
         assert!(
             openapi::check(&openapi::operation(request).unwrap()["requestBody"], &body).is_err(),
@@ -108,6 +110,21 @@ fn bad_requests_are_explained_and_change_nothing() {
         api.send(request, &[], "{}").assert_error(404, "not-found", "use POST");
     }
     assert_eq!(api.call(HEARTBEAT, &json!({"jobs": vec![&item; 1000]})).json["results"][999]["status"], "ok");
+}
+
+#[test]
+fn a_waiting_claim_gets_no_job_after_its_token_is_removed() {
+    let sandbox = sandbox();
+    sandbox.write("tokens", "old");
+    let api = Api::start(&sandbox, &["--set", "workers.token_file=tokens"]);
+    let (body, old) = (r#"{"wait_seconds": 60, "worker": "revoked"}"#, ["Authorization: Bearer old"]);
+    let mut waiting = api.send_head(CLAIM, &old, body.len());
+    waiting.write_all(body.as_bytes()).unwrap();
+    wait_until("the claim is waiting", || sandbox.run(&["workers"]).stdout.contains("revoked"));
+    sandbox.write("tokens", "new");
+    let id = sandbox.enqueue_job("mail", "welcome", &[]);
+    Reply::read(CLAIM, waiting).assert_error(401, "unauthorized", "workers.token_file");
+    assert_eq!(sandbox.column(&id, "status || ' ' || retry_count || ' ' || lost_count"), "PENDING 0 0");
 }
 
 #[test]

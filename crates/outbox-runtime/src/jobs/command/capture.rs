@@ -1,10 +1,12 @@
-//! Passes one output stream of a command through, and remembers its last non-empty line.
+//! Passes one output stream of a command through, and remembers its end.
 
+use std::collections::VecDeque;
 use std::os::fd::AsFd;
 
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 use super::output::Output;
+use super::secrets::Secrets;
 
 /// The default capacity of a pipe on Linux. Reading that much at once keeps short writes in one piece.
 const READ_BYTES: usize = 64 * 1024;
@@ -12,15 +14,23 @@ const READ_BYTES: usize = 64 * 1024;
 /// How much of a line is remembered. The store keeps slightly less, and cuts at a character boundary.
 const MAX_LINE_BYTES: usize = 1024;
 
-pub(super) struct Capture<'a, P> {
-    pipe: P,
-    output: &'a Output,
-    last_line: LastLine,
+/// How much of standard error is searched for the cause of a failure, which can precede a long stack trace.
+const MAX_TAIL_BYTES: usize = 64 * 1024;
+
+/// Keeps a bounded part of a stream.
+pub(super) trait Recorder: Default {
+    fn push(&mut self, chunk: &[u8]);
 }
 
-impl<'a, P: AsyncRead + AsFd + Unpin> Capture<'a, P> {
+pub(super) struct Capture<'a, P, R> {
+    pipe: P,
+    output: &'a Output,
+    recorder: R,
+}
+
+impl<'a, P: AsyncRead + AsFd + Unpin, R: Recorder> Capture<'a, P, R> {
     pub(super) fn new(pipe: P, output: &'a Output) -> Self {
-        Self { pipe, output, last_line: LastLine::default() }
+        Self { pipe, output, recorder: R::default() }
     }
 
     /// Forwards output until the pipe is closed. Dropping the future loses nothing.
@@ -33,33 +43,33 @@ impl<'a, P: AsyncRead + AsFd + Unpin> Capture<'a, P> {
         }
     }
 
-    /// Forwards the bytes that are in the pipe now, and returns the last non-empty line.
+    /// Forwards the bytes that are in the pipe now, and returns what was recorded.
     ///
     /// This does not wait for the pipe to be closed, because a daemon may have inherited it.
-    pub(super) async fn finish(mut self) -> Option<String> {
+    pub(super) async fn finish(mut self) -> R {
         let unread = rustix::io::ioctl_fionread(&self.pipe).unwrap_or_default();
         let mut rest = Vec::new();
         if let Ok(1..) = (&mut self.pipe).take(unread).read_to_end(&mut rest).await {
             self.push(&rest);
         }
-        self.last_line.text()
+        self.recorder
     }
 
     fn push(&mut self, chunk: &[u8]) {
-        self.last_line.push(chunk);
+        self.recorder.push(chunk);
         self.output.push(chunk.to_vec());
     }
 }
 
 /// The start of the last line that has more than whitespace.
 #[derive(Default)]
-struct LastLine {
+pub(super) struct LastLine {
     bytes: Vec<u8>,
     /// Whether the next chunk continues that line.
     is_open: bool,
 }
 
-impl LastLine {
+impl Recorder for LastLine {
     fn push(&mut self, chunk: &[u8]) {
         for mut part in chunk.split_inclusive(|byte| *byte == b'\n') {
             if !self.is_open {
@@ -73,8 +83,36 @@ impl LastLine {
             self.is_open = !part.ends_with(b"\n");
         }
     }
+}
 
-    fn text(&self) -> Option<String> {
+impl LastLine {
+    pub(super) fn text(&self) -> Option<String> {
         (!self.bytes.is_empty()).then(|| String::from_utf8_lossy(self.bytes.trim_ascii_end()).into_owned())
+    }
+}
+
+/// The last bytes of a stream.
+#[derive(Default)]
+pub(super) struct Tail {
+    bytes: VecDeque<u8>,
+    is_truncated: bool,
+}
+
+impl Recorder for Tail {
+    fn push(&mut self, chunk: &[u8]) {
+        self.bytes.extend(chunk);
+        let excess = self.bytes.len().saturating_sub(MAX_TAIL_BYTES);
+        self.bytes.drain(..excess);
+        self.is_truncated |= excess > 0;
+    }
+}
+
+impl Tail {
+    /// Returns the text without secrets. A carriage return, as in a progress bar, counts as a line break.
+    pub(super) fn text(mut self, secrets: &Secrets) -> String {
+        let text = secrets.redact(&String::from_utf8_lossy(self.bytes.make_contiguous()));
+        // The start may be the rest of a secret, which can no longer be recognised.
+        let start = if self.is_truncated { text.ceil_char_boundary(text.len() / 16) } else { 0 };
+        text[start..].trim_end().replace("\r\n", "\n").replace('\r', "\n")
     }
 }

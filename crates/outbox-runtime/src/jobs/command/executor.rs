@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join;
-use outbox_store::jobs::Report;
+use outbox_store::jobs::{MAX_DETAIL_BYTES, Report};
 use parking_lot::Mutex;
 use rustix::io::Errno;
 use tokio::io::AsyncWriteExt;
@@ -19,11 +19,13 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::warn;
 
-use super::capture::Capture;
+use super::capture::{Capture, LastLine, Tail};
+use super::cause::{cause, traced_cause};
 use super::outage::{Outage, ProgramFailure};
 use super::output::Output;
 use super::process_table;
 use super::program::{Program, Version};
+use super::secrets::Secrets;
 use super::session::{Pipes, Session, Sessions};
 use crate::jobs::dispatch::ClaimedJob;
 use crate::jobs::runner::JobControl;
@@ -49,6 +51,7 @@ const MAX_OUTPUT_WAIT: Duration = Duration::from_secs(10);
 /// The state that all jobs of a worker share.
 pub struct CommandExecutor {
     program: Program,
+    secrets: Secrets,
     /// How long a job waits for full output. The wait must end before the job times out.
     output_wait: Duration,
     sessions: Arc<Sessions>,
@@ -65,6 +68,7 @@ impl CommandExecutor {
     /// multi-threaded runtime. If the program cannot be started for `outage_timeout`, the worker shuts down.
     pub fn new(
         program: Program,
+        secrets: Secrets,
         job_timeout: Option<Duration>,
         outage_timeout: Duration,
     ) -> io::Result<Self> {
@@ -78,6 +82,7 @@ impl CommandExecutor {
         let reaper = tokio::spawn(async move { reaper.reap_orphans(child_signals).await });
         Ok(Self {
             program,
+            secrets,
             output_wait: job_timeout.map_or(MAX_OUTPUT_WAIT, |limit| MAX_OUTPUT_WAIT.min(limit / 2)),
             sessions,
             _reaper: AbortOnDropHandle::new(reaper),
@@ -103,14 +108,15 @@ impl CommandExecutor {
             Ok(version) => version,
             Err(error) => return self.wait_for_program(error, false, control, shutdown).await,
         };
-        let error =
-            match environment(job).and_then(|variables| self.sessions.spawn(&self.program, &variables)) {
-                Ok((session, pipes)) => {
-                    self.outage.lock().record_start();
-                    return self.communicate(job, control, session, pipes, version).await;
-                }
-                Err(error) => error,
-            };
+        let error = match environment(job, &self.secrets)
+            .and_then(|variables| self.sessions.spawn(&self.program, &variables))
+        {
+            Ok((session, pipes)) => {
+                self.outage.lock().record_start();
+                return self.communicate(job, control, session, pipes, version).await;
+            }
+            Err(error) => error,
+        };
         if let Some(report) = spawn_report(job, &error) {
             return report;
         }
@@ -186,14 +192,14 @@ impl CommandExecutor {
             status = wait(job, control, session) => status,
             never = streams => never,
         };
-        let (result, error) = (stdout.finish().await, stderr.finish().await);
+        let (result, errors): (LastLine, Tail) = (stdout.finish().await, stderr.finish().await);
         match status {
             Ok(status) if self.was_interrupted(job, status, version) => {
                 let (queue, id) = (&*job.queue, job.event.id);
                 warn!(queue, %id, "a command failed while being replaced; requeuing the job");
                 Report::REQUEUE
             }
-            Ok(status) => exit_report(status, result, error),
+            Ok(status) => exit_report(status, result.text(), &errors.text(&self.secrets)),
             Err(error) => Report::nack(format!("cannot read the command's exit status: {error}"), false),
         }
     }
@@ -207,7 +213,7 @@ impl CommandExecutor {
 }
 
 /// No setting is exported, so a password from a file or `--set` stays out of the command's environment.
-fn environment(job: &ClaimedJob) -> io::Result<Vec<CString>> {
+fn environment(job: &ClaimedJob, secrets: &Secrets) -> io::Result<Vec<CString>> {
     let additions = [
         ("JOB_ID", job.event.id.to_string()),
         ("JOB_TOKEN", job.token.to_string()),
@@ -220,6 +226,7 @@ fn environment(job: &ClaimedJob) -> io::Result<Vec<CString>> {
         ("JOB_HEADERS", serde_json::json!(job.headers).to_string()),
     ];
     let mut variables: BTreeMap<_, _> = std::env::vars_os().collect();
+    variables.retain(|name, _| !secrets.hidden_variables.contains(name));
     variables.extend(additions.map(|(name, value)| (name.into(), value.into())));
     let entry = |(name, value): (OsString, OsString)| {
         Ok(CString::new([name.as_encoded_bytes(), b"=", value.as_encoded_bytes()].concat())?)
@@ -263,14 +270,25 @@ fn spawn_report(job: &ClaimedJob, error: &io::Error) -> Option<Report> {
     Some(Report::nack(format!("cannot start the command: {cause}; move that data to the payload"), true))
 }
 
-fn exit_report(status: ExitStatus, result: Option<String>, error: Option<String>) -> Report {
-    match status.code() {
-        Some(0) => Report::Ack { result },
-        Some(EXIT_SNOOZE) => Report::RequestedSnooze { delay: None },
-        Some(code) => {
-            let detail = error.map(|line| format!(": {line}")).unwrap_or_default();
-            Report::nack(format!("exit status {code}{detail}"), code == EXIT_PERMANENT)
-        }
-        None => Report::nack(format!("killed by signal {}", status.signal().unwrap_or_default()), false),
+fn exit_report(status: ExitStatus, result: Option<String>, stderr: &str) -> Report {
+    let (ending, cause) = match status.code() {
+        Some(0) => return Report::Ack { result },
+        Some(EXIT_SNOOZE) => return Report::snooze(None, &cause(stderr).unwrap_or_default(), true),
+        Some(code) => (format!("exit status {code}"), cause(stderr)),
+        // The last line before a signal is usually unrelated to it.
+        None => (format!("killed by signal {}", status.signal().unwrap_or_default()), traced_cause(stderr)),
+    };
+    let mut error = cause.as_ref().map_or_else(|| ending.clone(), |cause| format!("{ending}: {cause}"));
+    if cause.unwrap_or_default() != stderr.trim() {
+        error = format!("{error}\n{}", last_lines(stderr));
+    }
+    Report::nack(error, status.code() == Some(EXIT_PERMANENT))
+}
+
+/// Returns as many lines from the end as the store keeps.
+fn last_lines(text: &str) -> &str {
+    match text.ceil_char_boundary(text.len().saturating_sub(MAX_DETAIL_BYTES)) {
+        0 => text,
+        start => text[start..].split_once('\n').map_or(&text[start..], |(_, whole_lines)| whole_lines),
     }
 }

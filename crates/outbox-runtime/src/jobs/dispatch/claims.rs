@@ -16,6 +16,7 @@ use super::job::{ClaimedJob, read_headers, unset_empty};
 use super::reports::Reporter;
 use super::state::{DispatchError, Queue, State};
 use crate::process::claim_pacing::{ClaimPacing, MIN_DELAY, PAUSED_POLL_INTERVAL};
+use crate::process::database_errors::CLAIMING;
 
 /// The maximum number of jobs in one claim.
 const MAX_JOBS_PER_CLAIM: usize = 500;
@@ -172,6 +173,7 @@ impl ClaimLoop {
             Ok(pause) => (pause, None),
             Err(error) => (Pause::Busy, Some(error)),
         };
+        self.state.record_result(CLAIMING, &self.queue.name, error.as_ref());
         let can_retry = matches!(error, None | Some(StoreError::Conflict(_)));
         for mut waiter in std::mem::take(&mut self.waiters) {
             if waiter.request.waits_for_limits && matches!(pause, Pause::Limited(_)) {

@@ -7,7 +7,6 @@ use outbox_store::StoreError;
 use outbox_sweeper::{Sweeper, SweeperSettings};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
-use tracing::info;
 
 use super::state::{Queue, State};
 
@@ -66,9 +65,8 @@ async fn poll(state: &State, interval: Duration) {
                 state.failed("read a job queue's policy", &error);
                 continue;
             }
-            if state.store_is_up.send_if_modified(|is_up| !std::mem::replace(is_up, true)) {
-                info!("database is available again for job queues");
-            }
+            // Sweeps must resume even if this process has nothing to write.
+            state.store_is_up.send_if_modified(|is_up| !std::mem::replace(is_up, true));
             if let Err(error) = count_sql_acks(state, queue).await {
                 state.failed("count acked jobs", &error);
             }

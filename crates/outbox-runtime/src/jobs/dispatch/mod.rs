@@ -130,6 +130,17 @@ impl Dispatcher {
         self.stop_claims.cancel();
     }
 
+    /// Takes note of a write that the process has made without the dispatcher, which can show that an outage has ended.
+    pub(super) fn write_succeeded(&self) {
+        self.state.write_succeeded();
+    }
+
+    /// Describes a claim or report that keeps failing, if there is one.
+    pub(super) fn database_error(&self) -> Option<String> {
+        let failing = self.state.errors.lock().report().pop()?;
+        Some(format!("{} jobs fails: {}", failing.operation, failing.error))
+    }
+
     /// Returns the names of the served queues, sorted.
     pub fn queues(&self) -> impl Iterator<Item = &str> {
         self.waiters.keys().map(String::as_str)

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use outbox_store::StoreError;
-use outbox_store::jobs::{FinishedJob, JobOutcome, JobStatus, JobToken, Reply, Report};
+use outbox_store::jobs::{FinishedJob, JobOutcome, JobStatus, JobToken, Reply, Report, summary};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
 use super::state::{DispatchError, State};
+use crate::process::database_errors::SETTLING;
 
 /// No further submissions are added to a write once it has this many reports.
 const BATCH_SIZE: usize = 500;
@@ -67,6 +68,10 @@ async fn write(state: &State, doing: &'static str, batch: Vec<Submission>) {
     while let Some(part) = parts.pop().filter(|part| !part.is_empty()) {
         match async { state.jobs()?.report(part).await }.await {
             Ok(replies) => {
+                state.record_result(SETTLING, "", None);
+                if replies.iter().any(|reply| reply.status == JobStatus::Ok) {
+                    state.write_succeeded();
+                }
                 results.extend(
                     part.iter().zip(replies).map(|(report, reply)| Ok(observe(state, report, reply))),
                 );
@@ -77,6 +82,7 @@ async fn write(state: &State, doing: &'static str, batch: Vec<Submission>) {
                 parts.extend([second, first]);
             }
             Err(error) => {
+                state.record_result(SETTLING, "", Some(&error));
                 // A locked SQLite file keeps workers from renewing their leases, just as an outage does.
                 if matches!((&error, &part[0].1), (StoreError::Conflict(_), Report::Heartbeat)) {
                     state.store_is_up.send_replace(false);
@@ -95,9 +101,10 @@ async fn write(state: &State, doing: &'static str, batch: Vec<Submission>) {
 /// Updates the log and the statistics for a reply, and wakes the claim loops that it may concern.
 fn observe(state: &State, (token, report): &(JobToken, Report), reply: Reply) -> JobStatus {
     if let Some(job) = &reply.finished {
-        let error = report.text().filter(|_| job.outcome != JobOutcome::Ack);
-        log(*token, job, error.as_deref());
-        state.activity.finished(job, error.as_deref());
+        let text = report.text().filter(|_| job.outcome != JobOutcome::Ack);
+        let error = text.as_deref().map(summary);
+        log(*token, job, error);
+        state.activity.finished(job, error);
         if let Some(queue) = state.queues.get(&job.queue) {
             queue.run_ended.notify_one();
         }
@@ -119,6 +126,6 @@ fn log(JobToken { id, .. }: JobToken, job: &FinishedJob, error: Option<&str>) {
         JobOutcome::Failed => {
             warn!(queue, %id, job_type, attempt, ?duration, error, "job moved to dead letters");
         }
-        _ => debug!(queue, %id, job_type, attempt, ?duration, "job snoozed"),
+        _ => debug!(queue, %id, job_type, attempt, ?duration, reason = error, "job snoozed"),
     }
 }

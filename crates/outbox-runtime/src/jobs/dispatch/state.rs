@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use outbox_store::jobs::{JobQueue, JobStore};
@@ -12,6 +13,7 @@ use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
 use crate::jobs::policy::{Policies, job_store};
+use crate::process::database_errors::DatabaseErrors;
 use crate::process::status::Activity;
 
 /// The minimum time between two warnings about the same failing operation.
@@ -40,6 +42,10 @@ pub(super) struct State {
     pub(super) policy_changed: Notify,
     /// False while workers cannot renew their leases because of the database.
     pub(super) store_is_up: watch::Sender<bool>,
+    /// The claims and reports that keep failing.
+    pub(super) errors: Mutex<DatabaseErrors>,
+    /// Whether a warning about an outage has been logged, and no recovery since.
+    is_outage_logged: AtomicBool,
     warned_at: Mutex<HashMap<&'static str, Instant>>,
 }
 
@@ -74,6 +80,8 @@ impl State {
             queues,
             policy_changed: Notify::new(),
             store_is_up: watch::Sender::new(true),
+            errors: Mutex::default(),
+            is_outage_logged: AtomicBool::new(false),
             warned_at: Mutex::default(),
         })
     }
@@ -95,6 +103,25 @@ impl State {
         Ok(())
     }
 
+    /// Records the result of a claim or of a batch of reports. `queue` is empty for reports.
+    pub(super) fn record_result(&self, operation: &str, queue: &str, error: Option<&StoreError>) {
+        let mut errors = self.errors.lock();
+        match error {
+            Some(error) => errors.failed(operation, queue, error),
+            None => errors.succeeded(operation, queue),
+        };
+    }
+
+    /// Logs the end of an outage. A successful read would not show it, because reads work on a full disk.
+    pub(super) fn write_succeeded(&self) {
+        if self.is_outage_logged.load(Ordering::Relaxed)
+            && self.errors.lock().report().is_empty()
+            && self.is_outage_logged.swap(false, Ordering::Relaxed)
+        {
+            info!("database is available again for job queues");
+        }
+    }
+
     /// Logs a failed database call, and converts the error for the caller.
     pub(super) fn failed(&self, doing: &'static str, error: &StoreError) -> DispatchError {
         if matches!(error, StoreError::Unavailable(_)) {
@@ -103,6 +130,7 @@ impl State {
         let mut warned_at = self.warned_at.lock();
         if warned_at.get(doing).is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
             warned_at.insert(doing, Instant::now());
+            self.is_outage_logged.fetch_or(!*self.store_is_up.borrow(), Ordering::Relaxed);
             warn!(doing, %error, "database call for job queues failed");
         } else {
             debug!(doing, %error, "database call for job queues failed again");

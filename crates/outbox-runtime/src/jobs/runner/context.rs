@@ -24,6 +24,15 @@ pub(super) const RETRY_BACKOFF: ExponentialBackoff =
 /// Runs one job and returns its ack, nack or snooze. A panic counts as a nack.
 pub type Executor = Arc<dyn Fn(ClaimedJob, Arc<JobControl>) -> BoxFuture<'static, Report> + Send + Sync>;
 
+/// Called on the runner's thread after each of the process's heartbeats. It gets the longest time until the next call,
+/// and the database's error if the heartbeat has failed, or if claims or reports keep failing.
+pub type HealthObserver = Box<dyn Fn(Duration, Option<String>) + Send + Sync>;
+
+/// The nack of a handler that has returned after an ack in its own transaction. If that ack was committed, the nack has
+/// no effect.
+pub const ACK_NOT_COMMITTED: &str =
+    "the handler returned Ok, but its ack was not committed; commit the transaction after acking the job";
+
 /// The signals between the runner and the executor of one job.
 #[derive(Debug, Default)]
 pub struct JobControl {
@@ -34,7 +43,7 @@ pub struct JobControl {
 
 impl JobControl {
     /// Waits until the job must stop, because of a timeout, a shutdown or a lost lease. From then on, the
-    /// executor's report is ignored, and its future is dropped after 10 seconds.
+    /// executor's report no longer decides the outcome, and its future is dropped after 10 seconds.
     pub async fn cancelled(&self) {
         self.cancel.cancelled().await;
     }

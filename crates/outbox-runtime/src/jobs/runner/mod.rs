@@ -24,7 +24,7 @@ use self::context::{Context, RETRY_BACKOFF, STOP_TIMEOUT};
 use super::dispatch::{DispatchTasks, Dispatcher, SWEEP_DELAY};
 use crate::process::{database_replaced, status};
 use crate::schedule::{Scheduler, ValidSchedule, source_id};
-pub use context::{Executor, JobControl, QueueRunner, RunError};
+pub use context::{ACK_NOT_COMMITTED, Executor, HealthObserver, JobControl, QueueRunner, RunError};
 
 /// The default for [`Runner::grace`].
 pub const DEFAULT_GRACE: Duration = Duration::from_secs(10);
@@ -49,6 +49,8 @@ pub struct Runner {
     pub once: bool,
     /// The schedule of sweeps and WAL checkpoints.
     pub sweeper: SweeperSettings,
+    /// Receives the worker's health.
+    pub on_heartbeat: HealthObserver,
 }
 
 impl Runner {
@@ -63,6 +65,7 @@ impl Runner {
             grace: DEFAULT_GRACE,
             once: false,
             sweeper: SweeperSettings::default(),
+            on_heartbeat: Box::new(|_, _| {}),
         }
     }
 
@@ -136,8 +139,16 @@ impl Runner {
             tasks.run(self.sweeper, sweep_delay, jobs_ended.clone()).await;
             tasks_ended.cancel();
         };
+        let on_heartbeat = |error: Option<&str>| {
+            if error.is_none() {
+                dispatcher.write_succeeded();
+            }
+            let allowance = (status::HEARTBEAT_INTERVAL + store.longest_call()) * 2;
+            (self.on_heartbeat)(allowance, error.map(str::to_owned).or_else(|| dispatcher.database_error()));
+        };
+        let (activity, schedules) = (dispatcher.activity(), &self.schedules);
         let status =
-            status::publish(store.as_ref(), &self.name, dispatcher.activity(), &self.schedules, &tasks_ended);
+            status::publish(store.as_ref(), &self.name, activity, schedules, on_heartbeat, &tasks_ended);
         let result = tokio::select! {
             (result, (), ()) = async { tokio::join!(jobs, tasks, status) } => result,
             () = enforce_shutdown(&context, store.as_ref(), self.grace) => Err(RunError::OutcomesNotRecorded),

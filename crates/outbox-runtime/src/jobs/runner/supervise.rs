@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_store::ExponentialBackoff;
-use outbox_store::jobs::{JobStatus, JobToken, Report};
+use outbox_store::jobs::{JobStatus, JobToken, Report, summary};
 use tokio::task::JoinError;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{info, warn};
 
-use super::context::{Context, JobControl, QueueRunner, RunError, STOP_TIMEOUT};
+use super::context::{ACK_NOT_COMMITTED, Context, JobControl, QueueRunner, RunError, STOP_TIMEOUT};
 use crate::jobs::dispatch::{ClaimedJob, HEARTBEATS_PER_LEASE};
 
 /// The delay before a failed heartbeat is repeated.
@@ -44,7 +44,7 @@ pub(super) async fn supervise(
         AbortOnDropHandle::new(context.executors.spawn(async move { executor(job, signals).await }));
     let time_limit = queue.timeout.unwrap_or(Duration::MAX);
     let execution = async {
-        let report = tokio::select! {
+        let mut report = tokio::select! {
             biased;
             () = control.cancelled() => Report::REQUEUE,
             joined = &mut task => return joined.unwrap_or_else(interrupted),
@@ -60,7 +60,13 @@ pub(super) async fn supervise(
             return task.await.unwrap_or_else(interrupted);
         }
         control.cancel.cancel();
-        if timeout(STOP_TIMEOUT, &mut task).await.is_err() {
+        let stopped = timeout(STOP_TIMEOUT, &mut task).await;
+        // The output of a job that has timed out often shows where it was stuck.
+        if let (Report::Nack { error, .. }, Ok(Ok(Report::Nack { error: own, .. }))) = (&mut report, &stopped)
+        {
+            *error = format!("{error}\n{own}");
+        }
+        if stopped.is_err() {
             task.abort();
             if timeout(ABORT_TIMEOUT, &mut task).await.is_err() {
                 warn!(queue = name, %id, "cannot stop a job, because its handler is blocking its thread");
@@ -85,7 +91,7 @@ pub(super) async fn supervise(
         std::future::pending().await
     };
     let status = tokio::select! {
-        status = record(context, token, report) => status?,
+        status = record(context, token, report.clone()) => status?,
         never = heartbeats => never,
     };
     let is_discarded = match status {
@@ -96,6 +102,11 @@ pub(super) async fn supervise(
     };
     if is_discarded && !control.is_cancelled() {
         warn!(queue = name, %id, "job finished after losing its lease; its outcome was not recorded");
+    }
+    if let (JobStatus::Lost, false, Report::Nack { error, .. }) = (status, is_discarded, &report)
+        && error != ACK_NOT_COMMITTED
+    {
+        warn!(queue = name, %id, error = summary(error), "job failed after its ack was committed; it stays completed");
     }
     Ok(())
 }

@@ -5,21 +5,27 @@ use std::time::Duration;
 use outbox_store::{RelayHeartbeat, Store, StoreError};
 use time::OffsetDateTime;
 use tokio::time::{Instant, timeout};
-use tracing::{debug, warn};
+use tracing::{debug, info, warn};
 
 use super::report::RelayReport;
+use crate::process::log_limit::LogLimit;
 
 /// The time between regular heartbeats.
 pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
 
+/// A transient error, such as a lost connection, is logged once heartbeats have failed for this long.
+const TRANSIENT_ERROR_THRESHOLD: Duration = Duration::from_secs(5);
+
 const PURGE_INTERVAL: Duration = Duration::from_mins(10);
 const MAX_PURGE_BATCHES: u32 = 20;
 
-/// Sends the heartbeats of one relay or worker process. Failures are only logged.
+/// Sends the heartbeats of one relay or worker process. Failures are logged, and do not stop the process.
 pub struct HeartbeatWriter {
     heartbeat: RelayHeartbeat,
     purged_at: Option<Instant>,
-    rejection_logged: bool,
+    /// When heartbeats began to fail, and the latest error.
+    failure: Option<(Instant, String)>,
+    log: LogLimit,
 }
 
 impl HeartbeatWriter {
@@ -29,7 +35,7 @@ impl HeartbeatWriter {
         let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
         let mut heartbeat = RelayHeartbeat::new(name.to_owned(), host, OffsetDateTime::now_utc());
         heartbeat.version = Some(env!("CARGO_PKG_VERSION").to_owned());
-        Self { heartbeat, purged_at: None, rejection_logged: false }
+        Self { heartbeat, purged_at: None, failure: None, log: LogLimit::default() }
     }
 
     /// Sends a heartbeat.
@@ -37,14 +43,32 @@ impl HeartbeatWriter {
         let Some(admin) = store.operate() else { return };
         self.heartbeat.report = serde_json::to_string(report).unwrap_or_default();
         match admin.tell(&self.heartbeat).await {
-            Ok(()) => self.rejection_logged = false,
-            // Warn only once, because delivery works without heartbeats. A database outage needs no warning
-            // here, because the other loops already log one.
-            Err(error @ (StoreError::Unfit(_) | StoreError::Failed(_))) if !self.rejection_logged => {
-                self.rejection_logged = true;
-                warn!(%error, "cannot write the relay heartbeat; `outbox status` and `outbox why` will not see this relay");
+            Ok(()) => {
+                self.failure = None;
+                if self.log.reset() {
+                    info!("the relay heartbeat is being written again");
+                }
             }
-            Err(error) => debug!(%error, "cannot write the relay heartbeat"),
+            Err(error) => self.failed(&error),
+        }
+    }
+
+    /// Returns the error of the latest heartbeat, if it failed.
+    #[must_use]
+    pub fn error(&self) -> Option<&str> {
+        self.failure.as_ref().map(|(_, error)| error.as_str())
+    }
+
+    /// No other loop can be relied on to log the error, because an idle process writes nothing but heartbeats.
+    fn failed(&mut self, error: &StoreError) {
+        let since = self.failure.take().map_or_else(Instant::now, |(since, _)| since);
+        self.failure = Some((since, error.to_string()));
+        let is_transient = matches!(error, StoreError::Unavailable(_) | StoreError::Conflict(_));
+        if (!is_transient || since.elapsed() >= TRANSIENT_ERROR_THRESHOLD) && self.log.is_due() {
+            let failing_seconds = since.elapsed().as_secs();
+            warn!(%error, failing_seconds, "cannot write the relay heartbeat; `outbox status` and `outbox why` will not see this relay");
+        } else {
+            debug!(%error, "cannot write the relay heartbeat");
         }
     }
 

@@ -23,12 +23,14 @@ const FIRST_POLL_DELAY: Duration = Duration::from_millis(500);
 /// The delay of an early heartbeat, which lets it report a short burst of jobs at once.
 const DEBOUNCE_DELAY: Duration = Duration::from_secs(1);
 
-/// Writes this process's heartbeats to `outbox_relays` until `stop`, and then a final one.
+/// Writes this process's heartbeats to `outbox_relays` until `stop`, and then a final one. `on_heartbeat` gets the error
+/// of each regular heartbeat, or `None` if it was written.
 pub(crate) async fn publish(
     store: &dyn Store,
     name: &str,
     activity: &Activity,
     schedules: &[ValidSchedule],
+    on_heartbeat: impl Fn(Option<&str>),
     stop: &CancellationToken,
 ) {
     let (mut writer, stats) = (HeartbeatWriter::new(name), Mutex::new(Vec::new()));
@@ -43,6 +45,7 @@ pub(crate) async fn publish(
             activity.queues().for_each(|queue| activity.worker_seen(queue, name));
             activity.report(&mut report.queues, &stats.lock());
             writer.send(store, &report).await;
+            on_heartbeat(writer.error());
             writer.purge_history_if_due(store).await;
             let early = async {
                 activity.changed().await;

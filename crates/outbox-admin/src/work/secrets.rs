@@ -1,0 +1,88 @@
+//! Finds the secrets that a worker has from its environment and its database URL.
+
+use std::ffi::OsString;
+
+use outbox_runtime::jobs::command::Secrets;
+use outbox_sinks::secret::{HIDDEN, is_secret_key, redact_url};
+use outbox_store::percent_decoded;
+
+/// The variables that `--hide-secrets` removes, whatever their values. Even the path of a webhook's URL can be a secret.
+const PRIVATE_PREFIXES: [&str; 2] = ["OUTBOX_STORE__", "OUTBOX_SINKS__"];
+
+/// A shorter secret is redacted only as part of its URL. Elsewhere, it would match ordinary words and numbers.
+const MIN_SECRET_BYTES: usize = 6;
+
+/// Collects the secrets to redact and, if `hides_variables` is set, the variables to keep from commands.
+pub fn collect(
+    store_url: &str,
+    environment: impl Iterator<Item = (OsString, OsString)>,
+    hides_variables: bool,
+) -> Secrets {
+    let mut secrets = Secrets::default();
+    add_url(&mut secrets, store_url);
+    for (variable, value) in environment {
+        let (name, value) = (variable.to_string_lossy(), value.to_string_lossy());
+        if !name.starts_with("OUTBOX_") && name != "PGPASSWORD" {
+            continue;
+        }
+        let key = name.rsplit("__").next().unwrap_or_default().to_lowercase();
+        let is_secret = is_secret_key(&key) || name.contains("__HEADERS__");
+        if is_secret {
+            add_value(&mut secrets, &value)
+        } else {
+            add_url(&mut secrets, &value)
+        }
+        if hides_variables && (is_secret || PRIVATE_PREFIXES.iter().any(|prefix| name.starts_with(prefix))) {
+            secrets.hide_variable(variable);
+        }
+    }
+    secrets
+}
+
+fn add_value(secrets: &mut Secrets, value: &str) {
+    if value.trim().len() >= MIN_SECRET_BYTES {
+        secrets.replace(value.trim().to_owned(), HIDDEN.to_owned());
+    }
+}
+
+/// Adds a URL, and each part of it that [`redact_url`] hides, because a program may print the password alone.
+fn add_url(secrets: &mut Secrets, url: &str) {
+    let shown = redact_url(url);
+    if shown == url {
+        return;
+    }
+    let mut visible = shown.split(HIDDEN);
+    let mut rest = url.strip_prefix(visible.next().unwrap_or_default()).unwrap_or_default();
+    for part in visible {
+        let (secret, after) = rest.split_once(part).filter(|_| !part.is_empty()).unwrap_or((rest, ""));
+        add_value(secrets, secret);
+        add_value(secrets, &percent_decoded(secret).unwrap_or_default());
+        rest = after;
+    }
+    secrets.replace(url.to_owned(), shown);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn secrets_are_redacted_alone_and_in_their_urls() {
+        let environment = [
+            ("OUTBOX_SINKS__A__URL", "redis://u:ab@h"),
+            ("OUTBOX_SINKS__A__HEADERS__AUTHORIZATION", "Bearer abc"),
+            ("OUTBOX_SINKS__A__TOKEN_FILE", "/run/token"),
+            ("OUTBOX_SINKS__TOKENS__TYPE", "stdout"),
+            ("PGPASSWORD", "from-libpq"),
+            ("APP_SECRET", "not the worker's"),
+        ];
+        let environment = environment.into_iter().map(|(name, value)| (name.into(), value.into()));
+        let secrets = collect("postgres://u:hun%40ter@h/db?password=second&a=b", environment, false);
+        assert_eq!(
+            secrets.redact("hun@ter hun%40ter second from-libpq Bearer abc redis://u:ab@h"),
+            "*** *** *** *** *** redis://u:***@h"
+        );
+        let harmless = "about /run/token stdout not the worker's";
+        assert_eq!(secrets.redact(harmless), harmless);
+    }
+}
