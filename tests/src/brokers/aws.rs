@@ -9,6 +9,15 @@ use anyhow::{Context, Result, bail};
 use super::{Directory, free_port, kill};
 use crate::process::{STARTUP_TIMEOUT, child_command, python, spawn, wait_until};
 
+/// Runs moto's server with two pure functions cached. Every request calls them so often that they take half of its time.
+const MOTO_SERVER: &str = "
+import functools, moto.backends, moto.core.utils
+moto.core.utils.camelcase_to_underscores = functools.cache(moto.core.utils.camelcase_to_underscores)
+modules = tuple(moto.backends.list_of_moto_modules())
+moto.backends.list_of_moto_modules = lambda: modules
+import moto.server
+moto.server.main()";
+
 /// The region in which the tests create queues and topics.
 pub const REGION: &str = "eu-west-1";
 
@@ -48,7 +57,7 @@ impl Emulator {
     /// Returns an error if moto is not installed or does not start.
     pub fn moto(certificates: Option<&Path>) -> Result<Self> {
         let (mut command, port) = (child_command(python()), free_port()?);
-        command.args(["-m", "moto.server", "-H", "127.0.0.1", "-p", &port.to_string()]);
+        command.args(["-c", MOTO_SERVER, "-H", "127.0.0.1", "-p", &port.to_string()]);
         if let Some(files) = certificates {
             command.arg("-c").arg(files.join("server.crt")).arg("-k").arg(files.join("server.key"));
         }
