@@ -68,6 +68,15 @@ impl ScanStarts {
         starts.retain(|_, start| start.recorded_at.elapsed() < MAX_SCAN_START_AGE);
         starts.iter().map(|(queue, start)| (queue.clone(), start.seq)).unzip()
     }
+
+    /// Returns the recent scan start of one queue, or 0.
+    pub(crate) fn of(&self, queue: &str) -> i64 {
+        let starts = self.0.lock();
+        starts
+            .get(queue)
+            .filter(|start| start.recorded_at.elapsed() < MAX_SCAN_START_AGE)
+            .map_or(0, |start| start.seq)
+    }
 }
 
 impl Inner {

@@ -123,6 +123,7 @@ statements!(
     look_back,
     missing_privileges,
     open_claims,
+    outstanding,
     postponed,
     purge,
     purge_batch,

@@ -51,6 +51,8 @@ pub use admin::history::{Delivery, EventHistory, EventTry};
 #[doc(hidden)]
 pub use admin::job_search::{find_job_ids, find_jobs};
 pub use admin::job_stats::{BusyWorker, JobQueueStats, JobRun};
+#[doc(hidden)]
+pub use admin::outstanding::{OutstandingRow, OutstandingWork};
 pub use admin::search::{EventFilter, EventState, FoundEvents, RowKind, StoredEvent};
 #[doc(hidden)]
 pub use admin::seq_advance::SeqAdvance;

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
+use crate::duration;
+
 /// The units of a rate limit, each with its length in seconds. The first name of a unit is the one that is printed.
 const UNITS: [(&[&str], u32); 3] =
     [(&["s", "sec", "second"], 1), (&["m", "min", "minute"], 60), (&["h", "hour"], 3600)];
@@ -164,6 +166,23 @@ impl LimitSetting for RateBurst {
     }
 }
 
+/// The time in an `alert_after_waiting` or `alert_after_running` setting.
+#[derive(Clone, Copy, Debug, Serialize)]
+#[serde(transparent)]
+#[non_exhaustive]
+pub struct AlertTime(#[serde(with = "duration::or_forever")] pub Duration);
+
+impl LimitSetting for AlertTime {
+    const EXPECTED: &str = r#"a duration above zero, such as "15m", or "forever" or "auto""#;
+    const UNSET: &str = "auto";
+
+    fn parse(text: &str) -> Option<Self> {
+        let time =
+            duration::or_forever::deserialize(de::value::StrDeserializer::<de::value::Error>::new(text));
+        time.ok().filter(|time| !time.is_zero()).map(Self)
+    }
+}
+
 /// Serde support for a setting that is either a limit or [`LimitSetting::UNSET`].
 pub mod or_off {
     use std::fmt;
@@ -281,6 +300,15 @@ pub struct LimitedQueue {
 }
 
 impl LimitedQueue {
+    /// Returns whether the token bucket is nearly empty. Under load, it refills a little between two claims.
+    #[must_use]
+    pub fn is_out_of_tokens(&self) -> bool {
+        self.limits.rate_limit.is_some_and(|limit| {
+            let bucket = TokenBucket::new(limit, self.limits.rate_burst);
+            bucket.tokens(self.bucket_full_in) < (bucket.rate.min(bucket.capacity) / 2.0).max(1.0)
+        })
+    }
+
     /// Wraps a row of `outbox_limits`. A bucket that is already full has a negative `full_in_seconds`.
     #[must_use]
     pub fn new(queue: String, limits: QueueLimits, full_in_seconds: f64) -> Self {

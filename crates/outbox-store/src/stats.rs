@@ -24,7 +24,7 @@ pub struct QueueStats {
     /// How long the oldest event has been waiting, by the database clock.
     ///
     /// This covers events that are deliverable now, postponed after a failure, or waiting behind an earlier
-    /// event. The value is `None` if the queue has only delayed or in-flight events, or snoozed jobs.
+    /// event or job. The value is `None` if the queue has only delayed or in-flight events, or snoozed jobs.
     #[serde(with = "optional_seconds")]
     pub oldest_pending_age: Option<Duration>,
     /// The highest `seq` ever assigned in this database, which approximates the number of events enqueued

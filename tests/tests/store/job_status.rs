@@ -6,7 +6,8 @@ use std::time::Duration;
 use outbox_store::contract::{NewRow, When, insert, row};
 use outbox_store::jobs::{JobStatus, JobsClaimed, LeaseRequest, LeasedJob, Report};
 use outbox_store::{
-    AdminStore, EventFilter, EventState, JobPolicy, JobQueueStats, OnFailed, RelayHeartbeat, Store,
+    AdminStore, EventFilter, EventState, JobPolicy, JobQueueStats, OnFailed, OutstandingRow, OutstandingWork,
+    RelayHeartbeat, Store,
 };
 use outbox_tests::harness::{SqlHarness, each_engine};
 
@@ -163,5 +164,51 @@ async fn workers_that_stopped_over_an_hour_ago_are_not_listed() {
         harness.sql(&format!("update outbox_relays set seen_at = seen_at - {two_hours}")).await;
         let listed = queue.admin().relays().await.unwrap();
         assert_eq!(listed.iter().map(|process| &process.relay).collect::<Vec<_>>(), ["crashed", "relay"]);
+    }
+}
+
+#[tokio::test]
+async fn the_oldest_work_of_each_kind_is_found() {
+    for harness in each_engine().await {
+        let heads = ["running", "failed", "retried", "snoozed", "done"];
+        let mut rows: Vec<_> = heads.iter().chain(&heads).map(|key| row(key, key)).collect();
+        rows.push(row("later", "later").when(When::In(HOUR)));
+        let queue = Queue::new(&*harness, &rows).await;
+        let work = async || queue.admin().outstanding("default").await.unwrap();
+        let key = |row: Option<OutstandingRow>| row.map(|row| row.key.1).unwrap_or_default();
+        let mut expected = OutstandingWork::default();
+        expected.ready = work().await.ready;
+        assert_eq!((key(expected.ready.clone()), work().await), ("running".to_owned(), expected));
+
+        let mut jobs = Vec::new();
+        for _ in heads {
+            jobs.push(queue.claim("one").await);
+        }
+        // This claim parks the waiting jobs.
+        insert(&*harness, &[row("last", "last")]).await;
+        let last = queue.claim("one").await;
+        let age = queue.0.stats().await.unwrap()[0].oldest_pending_age;
+        assert!(age.is_some(), "the jobs behind a running job are not waiting");
+        queue.report(&jobs[1], nack(true)).await;
+        queue.report(&jobs[2], nack(false)).await;
+        queue.report(&jobs[3], Report::Snooze { delay: Some(HOUR) }).await;
+        let found = work().await;
+        assert_eq!((found.since_delivery, found.two_failures_within), (None, None));
+        assert_eq!(
+            [found.ready, found.due, found.unblocked, found.stranded, found.snoozed].map(key),
+            [""; 5]
+        );
+        let blockers = [found.running_blocker, found.failed_blocker, found.other_blocker, found.retried];
+        assert_eq!(blockers[0].as_ref().map(|row| row.count), Some(2));
+        assert_eq!(blockers.map(key), ["running", "failed", "retried", "retried"]);
+
+        queue.report(&jobs[4], Report::Ack { result: None }).await;
+        queue.report(&last, nack(false)).await;
+        harness.sql("update outbox_tasks set snooze_count = 2 where held_since is not null").await;
+        harness.forget_claims().await;
+        let found = work().await;
+        assert!(found.since_delivery.is_some() && found.two_failures_within.is_some(), "{found:?}");
+        let kinds = [found.unblocked, found.stranded, found.snoozed, found.snoozed_again];
+        assert_eq!(kinds.map(key), ["done", "running", "snoozed", "snoozed"]);
     }
 }

@@ -1,8 +1,11 @@
-//! Reads the evidence for `outbox why`: blocked keys, postponed events, open claims and locks.
+//! Reads the evidence for `outbox why`: outstanding work, blocked keys, postponed events, open claims and locks.
 
 use std::time::Duration;
 
-use outbox_store::{BlockedKey, EventState, OpenClaims, PostponedEvents, RowLock, Session, StoreError};
+use outbox_store::{
+    BlockedKey, EventState, OpenClaims, OutstandingRow, OutstandingWork, PostponedEvents, RowLock, Session,
+    StoreError,
+};
 use sqlx::Row;
 use sqlx::postgres::PgRow;
 
@@ -16,6 +19,19 @@ const ROW_LOCK_WINDOW: i64 = 1000;
 /// A transaction of unknown age is reported only if it still holds its row locks after this delay. Otherwise
 /// it could be a relay's claim.
 const HIDDEN_LOCK_DELAY: Duration = Duration::from_millis(500);
+
+pub(super) async fn outstanding(inner: &Inner, queue: &str) -> Result<OutstandingWork, StoreError> {
+    let query = inner.query(&inner.statements.outstanding).bind(queue).bind(OutstandingWork::MAX_ROWS);
+    let rows = inner.rows(&inner.slow, query.bind(inner.scan_starts.of(queue))).await?;
+    let rows = read(&rows, |row| {
+        let mut found = OutstandingRow::default();
+        (found.id, found.seq) = (row.try_get("id")?, row.try_get("seq")?);
+        found.key = (row.try_get("aggregate_type")?, row.try_get("aggregate_id")?);
+        (found.age, found.count) = (seconds(row, "age")?, big_count(row, "count")?);
+        Ok((row.try_get("kind")?, found))
+    })?;
+    Ok(OutstandingWork::from_rows(rows))
+}
 
 pub(super) async fn blocked_keys(inner: &Inner, limit: u32) -> Result<Vec<BlockedKey>, StoreError> {
     let query = inner.query(&inner.statements.blocked_keys).bind(i64::from(limit));

@@ -14,15 +14,13 @@ use crate::wire::{big_count, read};
 pub(super) async fn of_queue(inner: &Inner, queue: &JobQueue) -> Result<JobQueueStats, StoreError> {
     let runs = runs(inner, &queue.name, None).await?;
     let mut stats = JobQueueStats::new(queue.name.clone(), queue.policy().ok(), runs);
-    let (queues, starts) = inner.scan_starts.recent();
-    let start = queues.iter().position(|name| *name == queue.name).map_or(0, |index| starts[index]);
     let query = inner
         .query(&inner.statements.job_stats)
         .bind(&queue.name)
         .bind(JobQueueStats::MAX_ROWS)
         .bind(stats.is_ordered())
         .bind(stats.max_retries().map(i64::from))
-        .bind(start);
+        .bind(inner.scan_starts.of(&queue.name));
     let mut figures = read(&inner.rows(&inner.slow, query).await?, |row| {
         let due_for: Option<f64> = row.try_get("due_for")?;
         let due_for = due_for.map(|seconds| Duration::try_from_secs_f64(seconds).unwrap_or_default());

@@ -13,8 +13,8 @@ use bytes::Bytes;
 use outbox_store::limits::LimitedQueue;
 use outbox_store::{
     Action, ActionStore, AdminStore, BlockedKey, Change, Delivery, EventFilter, EventHistory, EventState,
-    EventTry, FoundEvents, JobQueueStats, OpenClaims, Payload, PostponedEvents, RelayHeartbeat, RowLock,
-    SeqAdvance, Session, Store, StoreError, StoredEvent, find_job_ids, find_jobs,
+    EventTry, FoundEvents, JobQueueStats, OpenClaims, OutstandingWork, Payload, PostponedEvents,
+    RelayHeartbeat, RowLock, SeqAdvance, Session, Store, StoreError, StoredEvent, find_job_ids, find_jobs,
 };
 use sqlx::postgres::{PgArguments, PgRow};
 use sqlx::query::Query;
@@ -192,6 +192,10 @@ impl AdminStore for PostgresStore {
 
     async fn postponed(&self, window: u32) -> Result<Vec<PostponedEvents>, StoreError> {
         diagnosis::postponed(&self.inner, window).await
+    }
+
+    async fn outstanding(&self, queue: &str) -> Result<OutstandingWork, StoreError> {
+        diagnosis::outstanding(&self.inner, queue).await
     }
 
     async fn open_claims(&self, overdue: Duration) -> Result<Vec<OpenClaims>, StoreError> {

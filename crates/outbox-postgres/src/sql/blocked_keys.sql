@@ -24,7 +24,7 @@ with blocked as materialized (
 cap as materialized (select least(1000, 100000 / greatest(count(*), 1)) as cap from blocked)
 select /*escape*/(b.queue) as queue, /*escape*/(b.aggregate_type) as aggregate_type, /*escape*/(b.aggregate_id) as aggregate_id,
   extract(epoch from clock_timestamp() - b.since)::float8 as held_for,
-  /*escape*/(coalesce(b.last_error, b.reason)) as reason, cap.cap,
+  /*escape*/(split_part(coalesce(b.last_error, b.reason), chr(10), 1)) as reason, cap.cap,
   b.id, /*escape*/(b.event_type) as event_type, b.status, b.is_failed, (
     select count(*) from (
       select from {schema}.outbox_tasks t

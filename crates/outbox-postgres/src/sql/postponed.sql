@@ -1,11 +1,12 @@
--- Returns the events that wait for another attempt, grouped by queue, error and destination. Scans at most $1 snoozed
--- rows and $1 rows with a due time per queue. An event stays in its group during an attempt, but a running job does not.
+-- Returns the events that wait for another attempt, grouped by queue, the error's first line and destination. Scans at
+-- most $1 snoozed rows and $1 rows with a due time per queue. An event stays in its group during an attempt, but a running job
+-- does not.
 select /*escape*/(q.queue) as queue, g.is_snoozed, /*escape*/(g.last_error) as error, /*escape*/(g.destination) as destination,
   g.events, g.attempts, g.scanned >= $1 as is_capped,
   (extract(epoch from now()) - extract(epoch from g.attempted_at))::float8 as waited,
   (extract(epoch from g.due_at) - extract(epoch from now()))::float8 as due_in
 from {schema}.outbox_queues q cross join lateral (
-  select is_snoozed, case when is_postponed then last_error end as last_error,
+  select is_snoozed, case when is_postponed then split_part(last_error, chr(10), 1) end as last_error,
     case when is_postponed then destination end as destination, count(*) as events, max(retry_count) as attempts,
     min(updated_at) as attempted_at, coalesce(min(available_at), now()) as due_at,
     sum(count(*)) over (partition by is_snoozed) as scanned

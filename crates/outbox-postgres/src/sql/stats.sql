@@ -26,7 +26,7 @@ select /*escape*/(n.queue) as queue,
     where not n.has_jobs or {job_blocks_key}) as blocked_keys,
   -- The age of the oldest waiting event: ready, due, snoozed, or first in line for a blocked key. A delayed
   -- event's age is measured from its due time. If its key is blocked, the age may be measured from when the
-  -- key became blocked. Running and snoozed jobs are not waiting.
+  -- key became blocked. Running and snoozed jobs are not waiting, but the jobs behind them are.
   -- Epoch values are subtracted because subtracting an infinite timestamp is an error.
   (select (extract(epoch from clock_timestamp()) - extract(epoch from min(since)))::float8 from (
     (select created_at since from {schema}.outbox_tasks t
@@ -46,12 +46,12 @@ select /*escape*/(n.queue) as queue,
     select greatest(b.since, first.created_at)
     from (select * from {schema}.outbox_blocked_keys b where b.queue = n.queue limit $1) b
     cross join lateral (
-      select created_at, status, held_since from {schema}.outbox_tasks t
+      select created_at from {schema}.outbox_tasks t
       where t.queue = b.queue and t.aggregate_type = b.aggregate_type and t.aggregate_id = b.aggregate_id
         and seq >= b.follow_from and settled_at is null and available_at is not null
         and (available_at = 'infinity' or last_error is not null)
-      order by seq limit 1) first
-    where not n.has_jobs or first.status = 'PENDING' and first.held_since is null) x) as oldest,
+        and (not n.has_jobs or status = 'PENDING' and held_since is null)
+      order by seq limit 1) first) x) as oldest,
   s.last_seq,
   coalesce((select paused from {schema}.outbox_queues q where q.queue = n.queue), false) as paused
 from names n

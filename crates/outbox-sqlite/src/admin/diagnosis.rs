@@ -1,8 +1,8 @@
-//! Reads the evidence for `outbox why`: blocked keys, postponed events and open claims.
+//! Reads the evidence for `outbox why`: outstanding work, blocked keys, postponed events and open claims.
 
 use std::time::Duration;
 
-use outbox_store::{BlockedKey, EventState, OpenClaims, PostponedEvents};
+use outbox_store::{BlockedKey, EventState, OpenClaims, OutstandingRow, OutstandingWork, PostponedEvents};
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, Row, params};
 
@@ -15,13 +15,26 @@ use crate::stats::queues;
 const MAX_WAITING_PER_KEY: u64 = 1000;
 const MAX_WAITING: u64 = 100_000;
 
+/// Returns the oldest unfinished work of a queue.
+pub(crate) fn outstanding(conn: &Connection, queue: &str) -> Result<OutstandingWork, Error> {
+    let arguments = params![queue, OutstandingWork::MAX_ROWS, rows::now(conn)?];
+    let rows = query_all(conn, include_str!("../sql/outstanding.sql"), arguments, |row| {
+        let mut found = OutstandingRow::default();
+        (found.age, found.count) = (duration(row, 1)?, row.get(2)?);
+        (found.id, found.seq) = (rows::id(row, 3).ok(), row.get(4)?);
+        found.key = (rows::text(row, 5)?, rows::text(row, 6)?);
+        Ok((rows::text(row, 0)?, found))
+    })?;
+    Ok(OutstandingWork::from_rows(rows))
+}
+
 /// Returns up to `limit` blocked keys, starting with those that need operator action.
 pub(crate) fn blocked_keys(conn: &Connection, limit: u32) -> Result<Vec<BlockedKey>, Error> {
     let arguments = [i64::from(limit), rows::now(conn)?];
     let found = query_all(conn, include_str!("../sql/blocked_keys.sql"), arguments, |row| {
         let key = (rows::text(row, 1)?, rows::text(row, 2)?);
         let mut blocked = BlockedKey::new(rows::text(row, 0)?, key, duration(row, 3)?);
-        blocked.reason = rows::optional_text(row, 4)?;
+        blocked.reason = rows::optional_text(row, 4)?.map(|error| error.lines().take(1).collect());
         if row.get_ref(5)? != ValueRef::Null {
             let state = EventState::of(&rows::text(row, 7)?, row.get(8)?);
             blocked.head = Some((rows::id(row, 5)?, rows::optional_text(row, 6)?, state));

@@ -1,8 +1,9 @@
--- Returns the events of queue ?1 that wait for another attempt, grouped by error and destination. Scans at most ?2
--- snoozed rows and ?2 rows with a due time. ?3 is the current time.
+-- Returns the events of queue ?1 that wait for another attempt, grouped by the error's first line and destination. Scans
+-- at most ?2 snoozed rows and ?2 rows with a due time. ?3 is the current time.
 -- An event stays in its group during an attempt, but a running job does not.
 SELECT * FROM (
-    SELECT is_snoozed, CASE WHEN is_postponed THEN last_error END AS error, CASE WHEN is_postponed THEN destination END,
+    SELECT is_snoozed, CASE WHEN is_postponed THEN substr(last_error, 1, instr(last_error || char(10), char(10)) - 1) END AS error,
+        CASE WHEN is_postponed THEN destination END,
         count(*), max(retry_count), ?3 - min(updated_at), coalesce(min(available_at), ?3) - ?3,
         sum(count(*)) OVER (PARTITION BY is_snoozed) >= ?2
     FROM (

@@ -2,7 +2,7 @@
 -- The sixth column is the time when the oldest pending event started waiting. It considers ready, due and
 -- snoozed events, and the first event of each blocked key. A delayed event counts as waiting from its due
 -- time. If its key is blocked, the wait may be measured from when the key became blocked.
--- Running and snoozed jobs are not waiting.
+-- Running and snoozed jobs are not waiting, but the jobs behind them are.
 SELECT
     (SELECT count(*) FROM (
         SELECT 1 FROM outbox_tasks INDEXED BY outbox_ready
@@ -34,11 +34,11 @@ SELECT
             WHERE queue = ?1 AND settled_at IS NULL AND held_since IS NOT NULL AND NOT has_jobs
             ORDER BY held_since LIMIT 1)
         UNION ALL SELECT max(b.since, (
-            SELECT CASE WHEN NOT has_jobs OR status = 'PENDING' AND held_since IS NULL THEN created_at END
-            FROM outbox_tasks AS t INDEXED BY outbox_parked
+            SELECT created_at FROM outbox_tasks AS t INDEXED BY outbox_parked
             WHERE t.queue = b.queue AND t.aggregate_type = b.aggregate_type AND t.aggregate_id = b.aggregate_id
               AND t.seq >= b.follow_from AND t.settled_at IS NULL AND t.available_at IS NOT NULL
               AND (t.available_at = 9223372036854775807 OR t.last_error IS NOT NULL)
+              AND (NOT has_jobs OR t.status = 'PENDING' AND t.held_since IS NULL)
             ORDER BY t.seq LIMIT 1))
         FROM (SELECT * FROM outbox_blocked_keys WHERE queue = ?1 LIMIT ?3) AS b)),
     coalesce((SELECT seq FROM sqlite_sequence WHERE name = 'outbox_tasks'), 0),

@@ -18,9 +18,9 @@ use outbox_store::schedules::ScheduleStore;
 use outbox_store::{
     Action, ActionLease, ActionStore, ActionUpdate, AdminStore, BlockedKey, Change, Claim, Claimer,
     EventFilter, EventHistory, FailedEvent, FoundEvents, HEADLESS_KEYS, JobPolicy, JobQueueStats, NewAction,
-    OpenClaims, OrphansFrom, PostponedEvents, PurgeBatch, PurgeCursor, QueueAlarm, QueuePolicy, QueueStats,
-    RelayHeartbeat, SchemaState, Selection, SeqAdvance, Session, Settled, Store, StoreError, Swept, Verdict,
-    WalCheckpoint, find_job_ids, find_jobs,
+    OpenClaims, OrphansFrom, OutstandingWork, PostponedEvents, PurgeBatch, PurgeCursor, QueueAlarm,
+    QueuePolicy, QueueStats, RelayHeartbeat, SchemaState, Selection, SeqAdvance, Session, Settled, Store,
+    StoreError, Swept, Verdict, WalCheckpoint, find_job_ids, find_jobs,
 };
 use rusqlite::{Connection, Transaction};
 use tokio::sync::Mutex;
@@ -493,6 +493,11 @@ impl AdminStore for SqliteStore {
 
     async fn postponed(&self, window: u32) -> Result<Vec<PostponedEvents>, StoreError> {
         self.read(move |conn| diagnosis::postponed(conn, window)).await
+    }
+
+    async fn outstanding(&self, queue: &str) -> Result<OutstandingWork, StoreError> {
+        let queue = queue.to_owned();
+        self.read(move |conn| diagnosis::outstanding(conn, &queue)).await
     }
 
     async fn held_queues(&self) -> Result<Vec<String>, StoreError> {

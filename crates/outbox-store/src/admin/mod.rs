@@ -9,6 +9,7 @@ pub(crate) mod heartbeat;
 pub(crate) mod history;
 pub(crate) mod job_search;
 pub(crate) mod job_stats;
+pub(crate) mod outstanding;
 pub(crate) mod search;
 pub(crate) mod seq_advance;
 pub(crate) mod store;

@@ -8,7 +8,7 @@ use uuid::Uuid;
 use crate::limits::LimitedQueue;
 use crate::{
     Action, ActionStore, BlockedKey, Change, EventFilter, EventHistory, FoundEvents, JobQueueStats,
-    OpenClaims, PostponedEvents, RelayHeartbeat, RowLock, SeqAdvance, Session, StoreError,
+    OpenClaims, OutstandingWork, PostponedEvents, RelayHeartbeat, RowLock, SeqAdvance, Session, StoreError,
 };
 
 /// The administrative operations of a store. Event delivery does not depend on any of them.
@@ -98,6 +98,12 @@ pub trait AdminStore: Send + Sync {
     /// returns an empty list.
     async fn postponed(&self, _window: u32) -> Result<Vec<PostponedEvents>, StoreError> {
         Ok(Vec::new())
+    }
+
+    /// Returns the oldest unfinished work of a queue. The default implementation finds none.
+    #[doc(hidden)]
+    async fn outstanding(&self, _queue: &str) -> Result<OutstandingWork, StoreError> {
+        Ok(OutstandingWork::default())
     }
 
     /// Returns the open claims, grouped by queue and relay. A claim is overdue if it expired more than

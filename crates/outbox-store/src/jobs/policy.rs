@@ -43,6 +43,13 @@ pub struct JobPolicy {
     /// as many as `rate_limit` does in one second. A small burst can be exceeded by 50 ms worth of jobs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rate_burst: Option<u32>,
+    /// How long jobs may wait before the queue is reported as stalled. With `None`, jobs may wait for as long as
+    /// other jobs complete, and otherwise for 5 minutes or a longer `alert_after_running`.
+    #[serde(with = "crate::duration::optional", skip_serializing_if = "Option::is_none")]
+    pub alert_after_waiting: Option<Duration>,
+    /// How long a job may run before it is reported as stalled. The job is not stopped. `None` stands for 6 hours.
+    #[serde(with = "crate::duration::optional", skip_serializing_if = "Option::is_none")]
+    pub alert_after_running: Option<Duration>,
 }
 
 impl Default for JobPolicy {
@@ -84,6 +91,8 @@ impl JobPolicy {
             max_in_flight: None,
             rate_limit: None,
             rate_burst: None,
+            alert_after_waiting: None,
+            alert_after_running: None,
         }
     }
 
