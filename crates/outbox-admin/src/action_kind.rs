@@ -3,6 +3,7 @@
 //! The matches here have no wildcard, so that a new kind does not compile until it is classified.
 
 use outbox_runtime::jobs::policy::POLICY_ACTION;
+use outbox_runtime::process::status::stalls::Survey;
 use outbox_store::{Action, Change, ChangeKind, EventState};
 
 use crate::command_line::CommandLine;
@@ -40,7 +41,7 @@ impl ActionKind {
         match self {
             Self::Change(change) => change.recorded().name(),
             Self::Pause => "pause",
-            Self::Resume => "resume",
+            Self::Resume => Survey::RESUME_ACTION,
             Self::Forget => "forget",
             Self::AdvanceSeq => "advance-seq",
             Self::Policy => POLICY_ACTION,

@@ -88,7 +88,9 @@ pub fn queues(view: &View, reasons: &[Reason]) -> Vec<Finding> {
             _ => Finding::passed(what, detail),
         }
     });
-    passed.chain(reasons.iter().map(Finding::of)).collect()
+    // `application_tables` reports these, after a more thorough inspection.
+    let problems = reasons.iter().filter(|reason| reason.code != ReasonCode::BrokenAdoption);
+    passed.chain(problems.map(Finding::of)).collect()
 }
 
 /// Returns one finding for each table that is adopted or looks as if it should be.

@@ -28,14 +28,29 @@ pub fn events(count: u64) -> String {
     counted(count, "event")
 }
 
+/// Formats a count as `1 job is` or `2,000 jobs are`.
+pub fn counted_are(count: u64, noun: &str) -> String {
+    format!("{} {}", counted(count, noun), if count == 1 { "is" } else { "are" })
+}
+
 /// Formats a count as `1 event is` or `2,000 events are`.
 pub fn events_are(count: u64) -> String {
-    format!("{} {}", events(count), if count == 1 { "is" } else { "are" })
+    counted_are(count, "event")
+}
+
+/// Formats a count as `1 job is waiting` or `2,000 jobs are waiting`.
+pub fn counted_waiting(count: u64, noun: &str) -> String {
+    format!("{} waiting", counted_are(count, noun))
 }
 
 /// Formats a count as `1 event is waiting` or `2,000 events are waiting`.
 pub fn events_waiting(count: u64) -> String {
-    format!("{} waiting", events_are(count))
+    counted_waiting(count, "event")
+}
+
+/// Adds the indefinite article to `job` or `event`.
+pub fn one(noun: &str) -> &'static str {
+    if noun == "job" { "a job" } else { "an event" }
 }
 
 /// Converts the first letter to upper case.

@@ -16,6 +16,7 @@ pub mod check;
 pub mod command_line;
 pub mod format;
 pub mod input;
+pub mod queue_list;
 pub mod status;
 pub mod terminal;
 pub mod why;

@@ -6,7 +6,7 @@ use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::{duration, events};
 use outbox_admin::status::view::View;
 use outbox_admin::why::code::ReasonCode;
-use outbox_admin::why::reason::{Reason, Remedy, Severity};
+use outbox_admin::why::reason::{Reason, Remedy, Severity, merge_repeated};
 use outbox_admin::why::rules::reasons;
 use outbox_admin::why::verdict::{QueueState, Verdict};
 use outbox_runtime::process::status::{MINUTES, WORKERS_SINK};
@@ -29,7 +29,8 @@ pub(super) async fn page(console: ConsoleRequest) -> PageResult {
         .collect();
     let failed = view.queues.iter().map(|queue| queue.failed).sum();
     let banner = banner(&view, &active, &queues);
-    let reasons: Vec<ReasonRow<'_>> = active.iter().map(ReasonRow::of).collect();
+    let merged = merge_repeated(&active);
+    let reasons: Vec<ReasonRow<'_>> = merged.iter().map(ReasonRow::of).collect();
     let values = context! { reasons, rest, queues };
     Ok(console.page("home.html", "now", &CommandLine::new("why"), &banner, failed, values))
 }
@@ -226,9 +227,10 @@ fn flow(state: QueueState) -> (&'static str, &'static str, &'static str, &'stati
         QueueState::NoWorker => ("nobody", "is waiting for", "no worker is running", "warn"),
         QueueState::NoRelay => ("nobody", "is served by", "no relay serves this queue", "warn"),
         QueueState::Limited => ("blocked", "delivers within its limits to", "waiting for its limit", "warn"),
-        QueueState::SinkUnavailable | QueueState::Locked | QueueState::DatabaseError => {
-            ("refused", "cannot deliver to", state.label(), "bad")
-        }
+        QueueState::SinkUnavailable
+        | QueueState::Locked
+        | QueueState::DatabaseError
+        | QueueState::Stalled => ("refused", "cannot deliver to", state.label(), "bad"),
         _ => ("blocked", "partly blocked, delivers to", state.label(), "warn"),
     }
 }

@@ -7,7 +7,7 @@ use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::{counted, number, sentence};
 use outbox_admin::status::job_queue::JobQueueView;
 use outbox_admin::status::job_tables::{self, COUNTS_NOTE, TYPE_HEADINGS, WORKER_HEADINGS};
-use outbox_admin::status::schedule_view::SCHEDULE_HEADINGS;
+use outbox_admin::status::schedule_list::{self, SCHEDULE_HEADINGS};
 use outbox_admin::status::view::View;
 use outbox_admin::why::job::work_command;
 use outbox_admin::why::limit::limited;
@@ -37,7 +37,7 @@ pub(super) async fn page(console: ConsoleRequest) -> PageResult {
     let values = context! {
         queues,
         workers,
-        schedules => view.schedules.iter().map(|schedule| without_last_run(schedule.row(schedule.next_ticks(1).pop()))).collect::<Vec<_>>(),
+        schedules => view.survey.schedules.iter().map(|schedule| without_last_run(schedule_list::row(schedule, schedule.next_ticks(1).pop()))).collect::<Vec<_>>(),
         schedule_headings => without_last_run(SCHEDULE_HEADINGS),
         worker_headings => WORKER_HEADINGS,
         type_headings => TYPE_HEADINGS,
@@ -55,7 +55,7 @@ fn banner(view: &View, workers: u64) -> Banner {
     let of_job_queues = reasons(view).into_iter().filter(|reason| {
         reason.queue.as_ref().map_or(!view.jobs.is_empty(), |queue| view.jobs.contains_key(queue))
     });
-    let of_schedules = view.schedules.iter().flat_map(|schedule| reasons_of(view, schedule));
+    let of_schedules = view.survey.schedules.iter().flat_map(|schedule| reasons_of(view, schedule));
     let problem = of_job_queues.chain(of_schedules).find(|reason| reason.severity != Severity::Notice);
     if let Some(problem) = problem {
         let icon = if problem.severity == Severity::Stopped { "bad" } else { "warn" };

@@ -5,8 +5,8 @@ use std::time::Duration;
 use minijinja::context;
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::{duration, latency};
-use outbox_admin::status::relay_view::{RelayState, RelayView};
 use outbox_admin::status::view::View;
+use outbox_runtime::process::status::{RelayState, RelayView};
 use serde::Serialize;
 use time::OffsetDateTime;
 

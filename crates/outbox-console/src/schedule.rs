@@ -7,11 +7,12 @@ use outbox_admin::action_kind::ScheduleAction;
 use outbox_admin::actions::schedules::{run_now, set_paused};
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::{capitalized, sentence, timestamp};
+use outbox_admin::status::schedule_list::state_label;
 use outbox_admin::status::schedule_runs::recent_runs;
-use outbox_admin::status::schedule_view::{ScheduleState, ScheduleView};
 use outbox_admin::status::view::View;
 use outbox_admin::why::reason::Severity;
 use outbox_admin::why::schedule::reasons_of;
+use outbox_runtime::process::status::{ScheduleState, ScheduleView};
 use outbox_runtime::schedule::StoredSchedule;
 use outbox_runtime::schedule::control::ControlError;
 
@@ -24,7 +25,8 @@ const MAX_RUNS: u32 = 50;
 
 pub(super) async fn page(console: ConsoleRequest, Query(params): Query<Params>) -> PageResult {
     let view = console.unlocked_view().await?;
-    let Some(schedule) = view.schedules.iter().find(|schedule| params.get("name") == Some(&schedule.name))
+    let Some(schedule) =
+        view.survey.schedules.iter().find(|schedule| params.get("name") == Some(&schedule.name))
     else {
         return Err(console.not_found());
     };
@@ -68,7 +70,7 @@ fn facts(schedule: &ScheduleView) -> Vec<(&'static str, String)> {
         ("Last skipped", stored.and_then(|stored| stored.state.last_skipped)),
     ];
     let texts = [
-        ("State", schedule.state_label()),
+        ("State", state_label(schedule)),
         ("Cron", definition.cron),
         ("Time zone", definition.timezone),
         ("Queue", definition.queue),

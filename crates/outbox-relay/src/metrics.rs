@@ -28,6 +28,17 @@ const METRICS: &[(Kind, &str, &str)] = &[
         "outbox_oldest_pending_age_seconds",
         "Age of the oldest pending event, excluding delayed events that are not due yet.",
     ),
+    (
+        Kind::Gauge,
+        "outbox_stalled_seconds",
+        "Duration of the longest stall of the queue, its keys or its schedules, or 0.",
+    ),
+    (Kind::Gauge, "outbox_stalled_tables", "Adopted tables whose rows do not reach the outbox."),
+    (
+        Kind::Gauge,
+        "outbox_backlog_expected",
+        "1 if the queue is at its rate limit or sets its own time for alerts, otherwise 0.",
+    ),
     (Kind::Gauge, "outbox_processing", "Events in flight (claimed but not yet settled)."),
     (Kind::Gauge, "outbox_failed", "Dead letters that have not been discarded."),
     (
@@ -126,6 +137,7 @@ const METRICS: &[(Kind, &str, &str)] = &[
         "outbox_jobs_due_age_seconds",
         "How long the oldest claimable job has been due. Jobs that wait for a retry or their key are ignored.",
     ),
+    (Kind::Gauge, "outbox_jobs_longest_run_seconds", "Running time of the oldest running job."),
     (
         Kind::Gauge,
         "outbox_jobs_last_attempt",

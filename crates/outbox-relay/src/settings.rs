@@ -101,11 +101,12 @@ pub(crate) struct ResolvedQueue {
     pub(crate) retry: Backoff,
     /// The limits to store at startup. With `None`, the relay obeys any stored limits and leaves them unchanged.
     pub(crate) limits: Option<QueueLimits>,
+    pub(crate) alert_after_waiting: Option<Duration>,
 }
 
 impl From<QueueSettings> for ResolvedQueue {
     fn from(QueueSettings { policy, sink, destination, publish_timeout, retry }: QueueSettings) -> Self {
-        Self { policy, sink, destination, publish_timeout, retry, limits: None }
+        Self { policy, sink, destination, publish_timeout, retry, limits: None, alert_after_waiting: None }
     }
 }
 

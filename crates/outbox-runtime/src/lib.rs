@@ -1,6 +1,12 @@
 //! The parts of a running process that the relay and the Rust worker share.
 //!
 //! This crate is internal and has no stable API. Applications use `outbox-relay` or `outbox-worker`.
+#![allow(
+    missing_docs,
+    clippy::exhaustive_enums,
+    clippy::exhaustive_structs,
+    reason = "this crate is internal"
+)]
 
 #[cfg(feature = "http-server")]
 pub mod http_server;

@@ -49,6 +49,14 @@ pub fn policy_problems(policy: &JobPolicy) -> Vec<String> {
     if let Some(limit) = policy.rate_limit.filter(|limit| limit.parts().0 == 0) {
         problems.push(format!("rate_limit = \"{limit}\": it must be at least 1, or `None` for no limit"));
     }
+    for (setting, time) in [
+        ("alert_after_waiting", policy.alert_after_waiting),
+        ("alert_after_running", policy.alert_after_running),
+    ] {
+        if time == Some(Duration::ZERO) {
+            problems.push(format!("{setting} is 0: it must be longer, or `None` for the default"));
+        }
+    }
     problems.extend(burst_problem(policy.rate_limit.is_some(), policy.rate_burst));
     problems
 }

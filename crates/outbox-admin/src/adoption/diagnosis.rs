@@ -50,44 +50,50 @@ pub(crate) async fn diagnose(
     Ok(found)
 }
 
+/// Describes why rows do not reach the outbox, with the command that fixes it. Returns `None` if the table has its
+/// trigger and no pending rows.
+pub(crate) fn interruption(adoption: &Adoption, pending_rows: u64) -> Option<(String, CommandLine)> {
+    let command = CommandLine::new("adopt").operand(&adoption.table);
+    if !adoption.has_table {
+        return Some(("This adopted table was dropped or renamed.".to_owned(), command.flag("undo", true)));
+    }
+    let no_trigger = "The adoption's trigger is missing or disabled, so new rows are not delivered.";
+    let problem = match (adoption.has_trigger, &adoption.pending) {
+        (false, Some(_)) => no_trigger.to_owned(),
+        (false, None) => format!("{no_trigger} {MISSED_ROWS}"),
+        (true, _) if pending_rows == 0 => return None,
+        (true, _) => format!(
+            "This adopted table has {}. Only new rows are forwarded, so check whether something makes committed rows pending again.",
+            counted(pending_rows, "pending row")
+        ),
+    };
+    Some((problem, command.with_recorded(&adoption.options)))
+}
+
 async fn inspect(store: &dyn AdoptionStore, adoption: &Adoption) -> (TableState, Option<CommandLine>) {
     let Adoption { table, pending, .. } = adoption;
-    let command = CommandLine::new("adopt").operand(table);
-    let undo = |problem: String| (TableState::Broken(problem), Some(command.clone().flag("undo", true)));
-    let repeat = |problem: String| {
-        (TableState::Broken(problem), Some(command.clone().with_recorded(&adoption.options)))
-    };
-    if !adoption.has_table {
-        return undo("This adopted table was dropped or renamed.".to_owned());
-    }
-    if !adoption.has_trigger {
-        let problem = "The adoption's trigger is missing or disabled, so new rows are not delivered.";
-        return repeat(if pending.is_some() {
-            problem.to_owned()
-        } else {
-            format!("{problem} {MISSED_ROWS}")
-        });
+    if let Some((problem, command)) = interruption(adoption, 0) {
+        return (TableState::Broken(problem), Some(command));
     }
     if let Some(expressions) = &adoption.expressions
         && let Err(StoreError::Unfit(error)) =
             with_timeout(store.count_rows(table, &format!("false and row({expressions}) is null"))).await
     {
-        return undo(format!(
+        let problem = format!(
             "The mapping no longer fits the table, so inserts fail: {error}. Adopt it with a new mapping."
-        ));
+        );
+        return (
+            TableState::Broken(problem),
+            Some(CommandLine::new("adopt").operand(table).flag("undo", true)),
+        );
     }
     let count = match pending {
         Some(pending) => with_timeout(store.count_rows(table, pending)).await,
         None => Ok(0),
     };
-    match count {
-        Ok(0) => {}
-        Ok(rows) => {
-            return repeat(format!(
-                "This adopted table has {}. Only new rows are forwarded, so check whether something makes committed rows pending again.",
-                counted(rows, "pending row")
-            ));
-        }
+    match count.map(|rows| interruption(adoption, rows)) {
+        Ok(None) => {}
+        Ok(Some((problem, command))) => return (TableState::Broken(problem), Some(command)),
         Err(error) => {
             let notice = format!("The trigger is in place, but pending rows could not be counted: {error}.");
             return outdated(adoption).unwrap_or((TableState::Notice(notice), None));

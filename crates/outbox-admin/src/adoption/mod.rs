@@ -9,7 +9,7 @@ mod sql;
 mod statuses;
 
 pub use diagnosis::{MISSED_ROWS, forwarded_rows};
-pub(crate) use diagnosis::{TableState, diagnose};
+pub(crate) use diagnosis::{TableState, diagnose, interruption};
 pub use options::MappingOptions;
 pub use presets::Preset;
 pub use proposal::Proposal;

@@ -7,8 +7,8 @@ use outbox_runtime::process::status::JobsReport;
 use outbox_store::JobQueueStats;
 use time::OffsetDateTime;
 
-use super::relay_view::RelayView;
 use crate::format::since;
+use outbox_runtime::process::status::RelayView;
 
 /// The status of one job queue.
 #[derive(Debug)]

@@ -4,8 +4,6 @@ pub mod groups;
 pub mod job_json;
 pub mod job_queue;
 pub mod job_tables;
-pub mod relay_view;
 pub mod schedule_list;
 pub mod schedule_runs;
-pub mod schedule_view;
 pub mod view;

@@ -3,22 +3,20 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use outbox_runtime::process::status::RelayReport;
-use outbox_runtime::schedule::{ScheduleSummary, Snapshot};
+use outbox_runtime::process::status::stalls::{Caller, Subjects, Survey};
+use outbox_runtime::schedule::ScheduleSummary;
 use outbox_schema::KEYLESS_JOB_TYPE;
-use outbox_store::limits::LimitedQueue;
 use outbox_store::{
-    Action, ActionState, AdminStore, BlockedKey, EventFilter, EventState, OpenClaims, PostponedEvents,
-    QueueStats, RelayHeartbeat, RowLock, Session, Store, StoreError,
+    Action, ActionState, AdminStore, BlockedKey, EventFilter, EventState, JobQueueStats, OpenClaims,
+    PostponedEvents, QueueStats, RowLock, Session, Store, StoreError,
 };
 use time::OffsetDateTime;
 use tokio::time::timeout;
 
 use super::job_queue::{JobQueueView, WorkerView, merge_workers};
-use super::relay_view::RelayView;
-use super::schedule_view::ScheduleView;
 use crate::action_kind::ActionKind;
 use crate::format::since;
+use outbox_runtime::process::status::RelayView;
 
 /// Maximum number of events scanned per queue when a search cannot use an index.
 pub const SEARCH_WINDOW: u32 = 100_000;
@@ -65,8 +63,8 @@ pub struct View {
     /// The job queues, by name.
     pub jobs: BTreeMap<String, JobQueueView>,
     pub relays: Vec<RelayView>,
-    pub limits: Vec<LimitedQueue>,
-    pub schedules: Vec<ScheduleView>,
+    /// The limits, schedules and progress of the queues, and the work that has stalled.
+    pub survey: Survey,
     pub claims: Vec<OpenClaims>,
     pub postponed: Vec<PostponedEvents>,
     pub blocked: Vec<BlockedKey>,
@@ -98,8 +96,7 @@ impl View {
             queues: Vec::new(),
             jobs: BTreeMap::new(),
             relays: Vec::new(),
-            limits: Vec::new(),
-            schedules: Vec::new(),
+            survey: Survey::default(),
             claims: Vec::new(),
             postponed: Vec::new(),
             blocked: Vec::new(),
@@ -141,16 +138,18 @@ impl View {
     }
 
     async fn load(&mut self, store: &dyn Store, admin: &dyn AdminStore) -> Result<(), StoreError> {
-        self.relays = Self::relays(admin).await?;
+        self.relays = RelayView::all(admin).await?;
         self.queues = store.stats().await?;
         self.claims = admin.open_claims(self.configured.sweep_interval * OVERDUE_SWEEPS).await?;
-        self.jobs = self.job_queues(admin).await?;
-        self.limits = admin.limits().await?;
-        if let Some(schedules) = store.schedules() {
-            let snapshot = Snapshot::read(schedules).await?;
-            self.schedules = ScheduleView::all(&self.configured.schedules, &self.relays, &snapshot);
-            self.schedules.retain(ScheduleView::is_in_use);
-        }
+        let jobs = admin.job_stats().await?;
+        let subjects = Subjects {
+            queues: &self.queues,
+            jobs: &jobs,
+            processes: &self.relays,
+            schedules: &self.configured.schedules,
+        };
+        self.survey = Survey::take(store, subjects, Caller::Operator).await?;
+        self.jobs = self.job_queues(admin, jobs).await?;
         self.blocked = admin.blocked_keys(MAX_BLOCKED_KEYS).await?;
         if self.queues.iter().any(|queue| queue.pending + queue.processing > 0) {
             self.postponed = admin.postponed(POSTPONED_WINDOW).await?;
@@ -201,9 +200,13 @@ impl View {
     }
 
     /// Loads the queues that have a stored policy, and those that are waiting for their first worker.
-    async fn job_queues(&self, admin: &dyn AdminStore) -> Result<BTreeMap<String, JobQueueView>, StoreError> {
-        let stored = admin.job_stats().await?.into_iter();
+    async fn job_queues(
+        &self,
+        admin: &dyn AdminStore,
+        stored: Vec<JobQueueStats>,
+    ) -> Result<BTreeMap<String, JobQueueView>, StoreError> {
         let mut jobs: BTreeMap<_, _> = stored
+            .into_iter()
             .map(|stats| (stats.queue.clone(), JobQueueView::new(stats, &self.relays, self.now)))
             .collect();
         for name in self.queues.iter().map(|queue| &queue.queue).chain(&self.configured.job_queues) {
@@ -242,13 +245,21 @@ impl View {
             || self.relays.iter().any(|relay| !relay.report.sinks.is_empty())
     }
 
-    /// Loads the relays and worker processes that were seen recently.
-    pub async fn relays(admin: &dyn AdminStore) -> Result<Vec<RelayView>, StoreError> {
-        let read = |heartbeat: RelayHeartbeat| {
-            let report = RelayReport::of(&heartbeat);
-            RelayView { heartbeat, report }
-        };
-        Ok(admin.relays().await?.into_iter().map(read).collect())
+    /// Returns the queues that are configured, have a job policy, or were served recently. Names can repeat.
+    pub(crate) fn known_queues(&self) -> Vec<&str> {
+        let reported = self.relays.iter().flat_map(|relay| relay.report.queues.keys());
+        let stored = self.jobs.values().filter(|jobs| jobs.is_stored).map(|jobs| &jobs.stats.queue);
+        reported.chain(&self.configured.queues).chain(stored).map(String::as_str).collect()
+    }
+
+    /// Returns the word for a row of the queue: `job` or `event`.
+    pub fn noun(&self, queue: &str) -> &'static str {
+        if self.jobs.contains_key(queue) { "job" } else { "event" }
+    }
+
+    /// Returns the queue's own limit on waiting if it has set one, and otherwise `default`.
+    pub(crate) fn wait_threshold(&self, queue: &str, default: Duration) -> Duration {
+        self.survey.alert_limits(queue).waiting.unwrap_or(default)
     }
 
     /// Returns the running relays that serve a queue.

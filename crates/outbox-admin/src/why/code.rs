@@ -2,6 +2,7 @@
 //!
 //! The matches on [`ReasonCode`] have no wildcard, so that a new code does not compile until it is classified.
 
+use outbox_runtime::process::status::stalls::Symptom;
 use serde::Serialize;
 
 /// The kind of a problem. Its serialized name is stable across releases, and has a section in
@@ -13,6 +14,7 @@ pub enum ReasonCode {
     ActionRunning,
     Behind,
     BlockedKey,
+    BrokenAdoption,
     DatabaseError,
     Destination,
     ExpiredClaims,
@@ -33,11 +35,14 @@ pub enum ReasonCode {
     ScheduleAhead,
     ScheduleConflict,
     ScheduleLate,
+    ScheduleNotStarted,
     SchedulePaused,
     ScheduleSkipping,
+    ScheduleUnserved,
     SinkDown,
     SinkPartlyDown,
     SlowDatabase,
+    Snoozed,
     Stalled,
     TableLock,
     UnfinishedAction,
@@ -67,7 +72,35 @@ impl ReasonCode {
             | TableLock | UnresponsiveRelay => Impact::SomeEvents,
             WorkersIdle | WorkersBusy | LastAttempt | LongRunning | PriorityIgnored | Failed
             | ScheduleAhead | ScheduleConflict | ScheduleLate | SchedulePaused | ScheduleSkipping
-            | UnfinishedAction => Impact::Nothing,
+            | ScheduleNotStarted | ScheduleUnserved | Snoozed | BrokenAdoption | UnfinishedAction => {
+                Impact::Nothing
+            }
+        }
+    }
+
+    /// Returns whether the problem accounts for a stall in its queue, which then needs no report of its own.
+    pub(super) fn explains(self, symptom: Symptom) -> bool {
+        use ReasonCode::*;
+        let is_unclaimed = matches!(symptom, Symptom::Waiting | Symptom::Skipped | Symptom::Behind);
+        let is_postponed = matches!(symptom, Symptom::KeyBlocked | Symptom::Snoozing);
+        match self {
+            UnknownQueue | Unserved | NoRelay | NoWorker | SinkDown | Stalled | SlowDatabase | TableLock
+            | DatabaseError | Destination | Misconfigured => is_unclaimed || is_postponed,
+            ExpiredClaims | OpenTransaction | UnresponsiveRelay => {
+                is_unclaimed || matches!(symptom, Symptom::KeyBlocked | Symptom::KeyBehindRun)
+            }
+            Snoozed => is_postponed,
+            RetriedKey => matches!(symptom, Symptom::KeyBlocked | Symptom::Failing),
+            BlockedKey => symptom == Symptom::KeyBehindFailure,
+            HeadlessKey => symptom == Symptom::KeyBlocked,
+            ScheduleLate => symptom == Symptom::ScheduleLate,
+            ScheduleSkipping => symptom == Symptom::ScheduleSkipping,
+            Behind | Limited | WorkersBusy => symptom == Symptom::Behind,
+            // These describe a stall without giving its cause.
+            LongRunning | NoProgress | WorkersIdle => false,
+            ActionRunning | BrokenAdoption | Failed | LastAttempt | MixedConsumers | Paused
+            | PriorityIgnored | ScheduleAhead | ScheduleConflict | ScheduleNotStarted | SchedulePaused
+            | ScheduleUnserved | SinkPartlyDown | UnfinishedAction => false,
         }
     }
 
@@ -81,7 +114,8 @@ impl ReasonCode {
             ActionRunning | BlockedKey | Destination | Failed | HeadlessKey | LastAttempt | Limited
             | LongRunning | Misconfigured | MixedConsumers | Paused | PriorityIgnored | RetriedKey
             | SinkDown | SinkPartlyDown | SlowDatabase | TableLock | UnfinishedAction | UnknownQueue
-            | Unserved | ScheduleAhead | ScheduleConflict | SchedulePaused | ScheduleSkipping => false,
+            | Unserved | ScheduleAhead | ScheduleConflict | SchedulePaused | ScheduleSkipping
+            | ScheduleNotStarted | ScheduleUnserved | Snoozed | BrokenAdoption => false,
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use outbox_store::QueueStats;
+use uuid::Uuid;
 
 use super::code::ReasonCode;
 use super::limit::mention_limits;
@@ -15,7 +16,7 @@ use crate::status::view::View;
 /// How long a job must be due before missing or busy workers are reported. This allows time for a restart.
 const DUE_THRESHOLD: Duration = Duration::from_secs(30);
 
-/// A job that has been running for this long is reported, because its handler may have hung.
+/// By default, a job that has been running for this long gets a notice, because its handler may have hung.
 const LONG_RUN_THRESHOLD: Duration = Duration::from_hours(1);
 
 /// Returns the command that starts a worker, with a placeholder for the user's program.
@@ -24,23 +25,25 @@ pub fn work_command(queue: &str) -> String {
 }
 
 /// Returns how long the oldest claimable job has been due, if that is long enough to report.
-fn overdue(queue: &QueueStats, jobs: &JobQueueView) -> Option<Duration> {
-    jobs.stats.due_for.filter(|due_for| *due_for >= DUE_THRESHOLD && !queue.paused)
+fn overdue(view: &View, queue: &QueueStats, jobs: &JobQueueView) -> Option<Duration> {
+    jobs.stats
+        .due_for
+        .filter(|due_for| *due_for >= view.wait_threshold(&queue.queue, DUE_THRESHOLD) && !queue.paused)
 }
 
 /// Returns the queue's problems with workers, leases and attempts.
 pub(super) fn job_reasons(view: &View, queue: &QueueStats, jobs: &JobQueueView) -> Vec<Reason> {
     let consumers = mixed_consumers(view, queue).or_else(|| {
-        let due_for = overdue(queue, jobs)?;
+        let due_for = overdue(view, queue, jobs)?;
         Some(if jobs.workers.is_empty() {
             no_worker(view, queue, due_for)
         } else if jobs.stats.running == 0 {
-            mention_limits(view, queue, workers_idle(queue, due_for))
+            mention_limits(view, &queue.queue, workers_idle(queue, due_for))
         } else {
-            mention_limits(view, queue, workers_busy(queue, jobs, due_for))
+            mention_limits(view, &queue.queue, workers_busy(queue, jobs, due_for))
         })
     });
-    let notices = [last_attempt(jobs), long_running(jobs), priority_ignored(jobs)];
+    let notices = [last_attempt(jobs), long_running(view, jobs), priority_ignored(jobs)];
     let notices = notices.into_iter().flatten().map(|notice| Reason { waiting: 0, ..notice.of(queue) });
     consumers.into_iter().chain(expired_leases(view, queue)).chain(notices).collect()
 }
@@ -152,12 +155,20 @@ fn last_attempt(JobQueueView { stats, .. }: &JobQueueView) -> Option<Reason> {
     })
 }
 
-fn long_running(JobQueueView { stats, .. }: &JobQueueView) -> Option<Reason> {
-    let (id, time) = stats.longest_run.filter(|(_, time)| *time >= LONG_RUN_THRESHOLD)?;
+fn long_running(view: &View, JobQueueView { stats, .. }: &JobQueueView) -> Option<Reason> {
+    let threshold = view.survey.alert_limits(&stats.queue).running.unwrap_or(LONG_RUN_THRESHOLD);
+    let (id, time) = stats.longest_run.filter(|(_, time)| *time >= threshold)?;
     let title = format!("Queue {:?}: a job has been running for {}", stats.queue, duration(time));
-    let text = "Its lease has not expired. If the job should not take this long, stop it with `outbox cancel --running` and set a timeout.";
-    let reason = Reason::new(ReasonCode::LongRunning, Severity::Notice, title, text.to_owned());
+    let text = format!("Its lease has not expired. {}", long_run_advice(id));
+    let reason = Reason::new(ReasonCode::LongRunning, Severity::Notice, title, text);
     Some(reason.command(&CommandLine::new("show").operand(id)))
+}
+
+pub(super) fn long_run_advice(job: Uuid) -> String {
+    let cancel = CommandLine::new("cancel").flag("running", true).option("id", job);
+    format!(
+        "If the job should not take this long, stop it with `{cancel}` and set a timeout. Otherwise raise the queue's alert_after_running."
+    )
 }
 
 fn priority_ignored(JobQueueView { stats, .. }: &JobQueueView) -> Option<Reason> {

@@ -3,25 +3,21 @@
 use std::time::Duration;
 
 use outbox_store::QueueStats;
-use outbox_store::limits::{LimitedQueue, TokenBucket};
+use outbox_store::limits::LimitedQueue;
 
 use super::code::ReasonCode;
 use super::reason::{Reason, Severity};
-use crate::format::{events_waiting, number};
+use crate::format::{counted_waiting, duration, number};
 use crate::status::view::View;
 
-fn limits<'v>(view: &'v View, queue: &QueueStats) -> Option<&'v LimitedQueue> {
-    view.limits.iter().find(|limited| limited.queue == queue.queue)
-}
-
-/// Returns whether the bucket is nearly empty. Under load, it refills a little between two claims.
-fn is_drained(bucket: TokenBucket, full_in: Duration) -> bool {
-    bucket.tokens(full_in) < (bucket.rate.min(bucket.capacity) / 2.0).max(1.0)
+fn limits<'v>(view: &'v View, queue: &str) -> Option<&'v LimitedQueue> {
+    view.survey.limits.iter().find(|limited| limited.queue == queue)
 }
 
 /// Reports a queue that has due events and has reached one of its limits.
 pub fn limited(view: &View, queue: &QueueStats) -> Option<Reason> {
-    let (name, LimitedQueue { limits, bucket_full_in, .. }) = (&queue.queue, limits(view, queue)?);
+    let (name, LimitedQueue { limits, .. }) = (&queue.queue, limits(view, &queue.queue)?);
+    let is_at_rate_limit = view.survey.queues.get(name).is_some_and(|progress| progress.is_at_rate_limit);
     let due_for = view.jobs.get(name).map_or(queue.oldest_pending_age, |jobs| jobs.stats.due_for);
     if queue.paused || queue.pending == 0 || due_for.is_none() {
         return None;
@@ -38,10 +34,17 @@ pub fn limited(view: &View, queue: &QueueStats) -> Option<Reason> {
                 view.relays.iter().filter(|relay| !relay.is_alive()).map(|relay| &relay.heartbeat.relay);
             ("max_in_flight", cause, silent.find(|relay| claims().any(|claims| claims.relay == **relay)))
         }
-        (_, Some(limit)) if is_drained(TokenBucket::new(limit, limits.rate_burst), *bucket_full_in) => {
+        (_, Some(limit)) if is_at_rate_limit => {
             let burst =
                 limits.rate_burst.map(|burst| format!(", with a rate_burst of {}", number(burst.into())));
-            ("rate_limit", format!("They are claimed at {limit}{}.", burst.unwrap_or_default()), None)
+            let time = duration(
+                Duration::try_from_secs_f64(queue.pending as f64 / limit.rate()).unwrap_or_default(),
+            );
+            let cause = format!(
+                "They are claimed at {limit}{}, which takes about {time}.",
+                burst.unwrap_or_default()
+            );
+            ("rate_limit", cause, None)
         }
         _ => return None,
     };
@@ -49,16 +52,18 @@ pub fn limited(view: &View, queue: &QueueStats) -> Option<Reason> {
         Some(relay) => {
             format!("Process {relay} is not responding, and keeps its slots until their leases expire.")
         }
-        None => format!("To go faster, raise the queue's {setting}. More workers or relays do not help."),
+        None => format!(
+            "To go faster, raise the queue's {setting}, and restart a process that configures the queue. More workers or relays do not help."
+        ),
     };
     let title = format!("Queue {name:?} is waiting for its {setting}");
-    let text = format!("{}. {cause} {advice}", events_waiting(queue.pending));
+    let text = format!("{}. {cause} {advice}", counted_waiting(queue.pending, view.noun(name)));
     Some(Reason::new(ReasonCode::Limited, Severity::Notice, title, text).holding(name, queue.pending))
 }
 
 /// Adds the queue's limits to a reason for a backlog. They may be its cause even if the snapshot was taken at a moment
 /// when they were not reached.
-pub(super) fn mention_limits(view: &View, queue: &QueueStats, mut reason: Reason) -> Reason {
+pub(super) fn mention_limits(view: &View, queue: &str, mut reason: Reason) -> Reason {
     if let Some(LimitedQueue { limits, .. }) = limits(view, queue) {
         reason.text += &format!(" The queue also has {limits}, which may be the cause.");
     }

@@ -4,7 +4,7 @@ use outbox_store::{QueueStats, RowLock, Session};
 
 use super::code::ReasonCode;
 use super::reason::{Reason, Severity};
-use crate::format::{duration, events};
+use crate::format::{counted, duration};
 use crate::status::view::{QUERY_TIMEOUT, View};
 
 /// Maximum number of characters shown of a session's last statement.
@@ -46,16 +46,16 @@ pub fn table_lock(session: &Session) -> Option<Reason> {
 
 /// Reports the transactions that have locked the queue or some of its next events.
 pub(crate) fn row_locks(view: &View, queue: &QueueStats) -> Vec<Reason> {
-    let name = queue.queue.as_str();
+    let (name, noun) = (queue.queue.as_str(), view.noun(&queue.queue));
     let reason = |lock: &RowLock| {
         let holder = describe_holder(&lock.session);
         let Some(count) = lock.events else {
             let title = format!("Queue {name:?} is locked by an open transaction");
             return Reason::new(ReasonCode::OpenTransaction, Severity::Stopped, title, holder).of(queue);
         };
-        let title = format!("Queue {name:?}: an open transaction has locked {}", events(count));
+        let title = format!("Queue {name:?}: an open transaction has locked {}", counted(count, noun));
         let text = format!(
-            "Locked events cannot be delivered, and neither can later events with the same key. {holder}"
+            "Locked {noun}s cannot be claimed or recovered, and later {noun}s with the same key wait too. {holder}"
         );
         Reason::new(ReasonCode::OpenTransaction, Severity::NeedsAttention, title, text).holding(name, count)
     };

@@ -1,6 +1,7 @@
 //! Diagnoses why events are not being delivered.
 //!
-//! [`rules`] combines the rules of one module per subject, [`verdict`] summarizes them, and [`explain`] applies them to
+//! `outbox-runtime` finds the work that has stalled, and every stall is reported. [`rules`] looks for causes with one
+//! module per subject, [`verdict`] summarizes them, and [`explain`] applies them to
 //! a single event.
 
 mod action;
@@ -19,4 +20,6 @@ mod retry;
 pub mod rules;
 pub mod schedule;
 pub mod sink;
+mod stall;
+mod table;
 pub mod verdict;

@@ -5,7 +5,7 @@ use serde::Serialize;
 
 use super::code::{Impact, ReasonCode};
 use crate::command_line::CommandLine;
-use crate::format::sentence;
+use crate::format::{events_waiting, sentence};
 
 /// How serious a problem is, most severe first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -49,6 +49,9 @@ pub struct Reason {
     /// The relay that the problem is about, if it affects that relay's queues rather than one queue.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub relay: Option<String>,
+    /// The title and text of a cause that other queues can have too. See [`merge_repeated`].
+    #[serde(skip)]
+    pub(super) shared_cause: Option<(String, String)>,
 }
 
 impl Reason {
@@ -63,6 +66,7 @@ impl Reason {
             command: None,
             remedy: None,
             relay: None,
+            shared_cause: None,
         }
     }
 
@@ -100,6 +104,30 @@ impl Reason {
         };
         Self { remedy: Some(remedy), ..self.command(&command) }
     }
+}
+
+/// Combines the problems of several queues that have one cause, such as a dead relay, for people to read.
+pub fn merge_repeated<'r>(reasons: impl IntoIterator<Item = &'r Reason>) -> Vec<Reason> {
+    let mut groups: Vec<Vec<&Reason>> = Vec::new();
+    for reason in reasons {
+        let is_repeated =
+            |first: &Reason| first.shared_cause.is_some() && first.shared_cause == reason.shared_cause;
+        match groups.iter_mut().find(|group| is_repeated(group[0])) {
+            Some(group) => group.push(reason),
+            None => groups.push(vec![reason]),
+        }
+    }
+    let merge = |group: Vec<&Reason>| {
+        let Some((title, text)) = group[0].shared_cause.clone().filter(|_| group.len() > 1) else {
+            return group[0].clone();
+        };
+        let queues: Vec<_> =
+            group.iter().flat_map(|reason| &reason.queue).map(|queue| format!("{queue:?}")).collect();
+        let waiting = group.iter().map(|reason| reason.waiting).sum();
+        let text = format!("{text} {} in queues {}.", events_waiting(waiting), queues.join(", "));
+        Reason { queue: None, title, text, waiting, ..group[0].clone() }
+    };
+    groups.into_iter().map(merge).collect()
 }
 
 /// A summary of an event's state, the reason for it, and a suggested command.

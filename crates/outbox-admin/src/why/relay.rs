@@ -11,9 +11,9 @@ use super::code::ReasonCode;
 use super::job::work_command;
 use super::reason::{Reason, Remedy, Severity};
 use crate::command_line::CommandLine;
-use crate::format::{counted, duration, events, events_waiting, sentence};
-use crate::status::relay_view::{RelayState, RelayView};
+use crate::format::{counted, counted_waiting, duration, events, events_waiting, sentence};
 use crate::status::view::View;
+use outbox_runtime::process::status::{RelayState, RelayView};
 
 /// A relay that was shut down or never started is only a notice until events have waited for this long. This
 /// allows time for a restart.
@@ -35,9 +35,10 @@ pub(super) fn missing_relay(view: &View, queue: &QueueStats) -> Option<Reason> {
     let is_configured = view.configured.queues.iter().any(|one| one == name);
     let relays = view.relays.iter().filter(|relay| relay.serves(name));
     let last = relays.min_by_key(|relay| (!relay.is_alive(), relay.heartbeat.silent_for));
-    let (title, text) = match last {
+    let (title, shared_title, advice) = match last {
         Some(relay) if !relay.heartbeat.has_stopped => {
-            let is_missed = relay.heartbeat.silent_for >= MISSED_HEARTBEAT_THRESHOLD && age >= CLAIM_THRESHOLD;
+            let is_missed =
+                relay.heartbeat.silent_for >= MISSED_HEARTBEAT_THRESHOLD && age >= CLAIM_THRESHOLD;
             // An empty queue that was removed from the configuration no longer needs a relay.
             let is_needed = count > 0 || is_configured || view.configured.queues.is_empty();
             return (is_needed && (is_missed || !relay.is_alive())).then(|| unresponsive(queue, relay));
@@ -48,6 +49,7 @@ pub(super) fn missing_relay(view: &View, queue: &QueueStats) -> Option<Reason> {
         _ if queue.oldest_pending_age.is_none() => return None,
         Some(relay) => (
             format!("Queue {name:?}: its relay was shut down"),
+            format!("Relay {} was shut down", relay.heartbeat.relay),
             format!(
                 "Relay {} shut down normally {} ago. Start the relay again.",
                 relay.heartbeat.relay,
@@ -56,14 +58,21 @@ pub(super) fn missing_relay(view: &View, queue: &QueueStats) -> Option<Reason> {
         ),
         None if view.relays.iter().any(|relay| relay.is_alive() && !relay.report.is_worker) => (
             format!("No relay serves queue {name:?}"),
-            "The running relays are not configured for this queue. Restart a relay with the current configuration."
-                .to_owned(),
+            "No relay serves some of the queues".to_owned(),
+            "The running relays have another configuration. Restart a relay with the current one.".to_owned(),
         ),
-        None => (format!("Queue {name:?}: no relay is running"), "Start a relay.".to_owned()),
+        None => (
+            format!("Queue {name:?}: no relay is running"),
+            "No relay is running".to_owned(),
+            "Start a relay.".to_owned(),
+        ),
     };
-    let severity = if age >= NO_RELAY_THRESHOLD { Severity::Stopped } else { Severity::Notice };
-    let text = format!("{} (oldest: {}). {text}", events_waiting(count), duration(age));
-    Some(Reason::new(ReasonCode::NoRelay, severity, title, text).of(queue).command(&CommandLine::new("run")))
+    let is_overdue = age >= view.wait_threshold(name, NO_RELAY_THRESHOLD);
+    let severity = if is_overdue { Severity::Stopped } else { Severity::Notice };
+    let text = format!("{} (oldest: {}). {advice}", events_waiting(count), duration(age));
+    let reason =
+        Reason::new(ReasonCode::NoRelay, severity, title, text).of(queue).command(&CommandLine::new("run"));
+    Some(Reason { shared_cause: Some((shared_title, advice)), ..reason })
 }
 
 fn describe_silence(relay: &RelayView) -> String {
@@ -81,10 +90,12 @@ fn unresponsive(queue: &QueueStats, relay: &RelayView) -> Reason {
         0 => "No events are waiting yet".to_owned(),
         count => events_waiting(count),
     };
-    let text = format!("{} {waiting}. If the relay has exited, start it again.", describe_silence(relay));
-    Reason::new(ReasonCode::NoRelay, Severity::Stopped, title, text)
-        .of(queue)
-        .command(&CommandLine::new("run"))
+    let (silence, advice) = (describe_silence(relay), "If the relay has exited, start it again.");
+    let shared_cause =
+        (format!("Relay {} is unresponsive", relay.heartbeat.relay), format!("{silence} {advice}"));
+    let reason =
+        Reason::new(ReasonCode::NoRelay, Severity::Stopped, title, format!("{silence} {waiting}. {advice}"));
+    Reason { shared_cause: Some(shared_cause), ..reason.of(queue).command(&CommandLine::new("run")) }
 }
 
 /// Reports a queue that is in no known configuration.
@@ -114,16 +125,15 @@ pub(super) fn similar_queue<'n>(name: &str, served: &[&'n str]) -> Option<&'n st
 
 /// Reports an unknown queue whose name is almost that of a known queue.
 pub(super) fn misspelt(view: &View, queue: &QueueStats) -> Option<Reason> {
-    let (name, waiting) = (queue.queue.as_str(), events_waiting(queue.pending + queue.processing));
-    let reported = view.relays.iter().flat_map(|relay| relay.report.queues.keys());
-    let stored = view.jobs.values().filter(|jobs| jobs.is_stored).map(|jobs| &jobs.stats.queue);
-    let known = reported.chain(&view.configured.queues).chain(stored).map(String::as_str);
-    let intended = similar_queue(name, &known.collect::<Vec<_>>()).filter(|intended| *intended != name)?;
+    let name = queue.queue.as_str();
+    let intended = similar_queue(name, &view.known_queues()).filter(|intended| *intended != name)?;
     let consumer = if view.jobs.contains_key(intended) { "worker" } else { "relay" };
+    let (noun, count) = (view.noun(intended), queue.pending + queue.processing);
     let title = format!("No {consumer} serves queue {name:?}. Did you mean {intended:?}?");
     let text = format!(
-        "{waiting}. To keep each key's events in order: (1) pause the target queue with `{}`, (2) correct the queue name in \
-         the application, (3) move the events with the command shown, (4) resume the target queue with `{}`.",
+        "{}. To keep each key's {noun}s in order: (1) pause the target queue with `{}`, (2) correct the queue name in \
+         the application, (3) move the {noun}s with the command shown, (4) resume the target queue with `{}`.",
+        counted_waiting(count, noun),
         CommandLine::new("pause").operand(intended),
         CommandLine::new("resume").operand(intended)
     );

@@ -1,10 +1,12 @@
-//! Diagnoses events that wait for another attempt, because they were rejected, their destination is unavailable or
-//! their queue is misconfigured.
+//! Diagnoses events and jobs that wait for another attempt, because they failed, they snoozed themselves, their
+//! destination is unavailable or their queue is misconfigured.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use outbox_runtime::process::status::stalls::Symptom;
 use outbox_store::INVALID_CONFIGURATION;
+use outbox_store::jobs::SNOOZED;
 use outbox_store::{BlockedKey, ChangeKind, EventState, PostponedEvents, QueueStats, SINK_IS_DOWN};
 
 use super::causes::{Cause, at_least, by_error};
@@ -12,7 +14,7 @@ use super::code::ReasonCode;
 use super::job_details::is_error;
 use super::reason::{Reason, Severity};
 use crate::command_line::CommandLine;
-use crate::format::{capitalized, duration, events_are, events_waiting, number, sentence};
+use crate::format::{capitalized, counted_are, counted_waiting, duration, events_are, number, one, sentence};
 use crate::status::groups::without_numbers;
 use crate::status::view::View;
 
@@ -75,11 +77,11 @@ impl<'a> Totals<'a> {
     }
 
     /// Returns a sentence about the later events, with a leading space, if there are any.
-    fn describe_behind(&self) -> String {
+    fn describe_behind(&self, noun: &str) -> String {
         match self.behind {
             0 => String::new(),
             count => {
-                let waiting = format!("{}{}", at_least(self.is_capped), events_waiting(count));
+                let waiting = format!("{}{}", at_least(self.is_capped), counted_waiting(count, noun));
                 format!(" {} behind {}.", capitalized(&waiting), if self.events == 1 { "it" } else { "them" })
             }
         }
@@ -131,37 +133,48 @@ pub(super) fn retry_reasons(view: &View, queue: &QueueStats) -> Vec<Reason> {
         snoozed.extract_if(.., is_misconfigured).chain(retried.extract_if(.., is_misconfigured)).collect();
     let mut reasons = Vec::from_iter(misconfigured(view, name, &waiting));
     reasons.extend(by_error(retried, weight).iter().filter_map(|cause| rejected(view, name, cause)));
-    if !is_jobs {
-        reasons.extend(by_error(snoozed, weight).iter().map(|cause| unavailable(view, name, cause)));
+    match is_jobs {
+        true => reasons.extend(snoozed_jobs(view, name)),
+        false => reasons.extend(by_error(snoozed, weight).iter().map(|cause| unavailable(view, name, cause))),
     }
     reasons
 }
 
+fn has_symptom(view: &View, queue: &str, symptom: Symptom) -> bool {
+    view.survey.stalls_of(queue).any(|stall| stall.symptom == symptom)
+}
+
 /// Returns how serious the retries are, or `None` if they are not worth reporting.
 fn severity(view: &View, queue: &str, totals: &Totals<'_>) -> Option<Severity> {
-    let is_held_long = totals.key.is_some_and(|key| key.held_for >= RETRY_THRESHOLD);
+    let own_limit = view.survey.alert_limits(queue).waiting;
+    let threshold = own_limit.unwrap_or(RETRY_THRESHOLD);
+    let is_persistent = totals.waited >= threshold || own_limit.is_none() && totals.attempts >= MANY_ATTEMPTS;
+    if is_persistent || has_symptom(view, queue, Symptom::Failing) {
+        return Some(Severity::NeedsAttention);
+    }
     // Retries are routine for jobs. And a key is the only evidence if its event lies beyond the scanned rows, or
     // has just been requeued.
     if view.jobs.contains_key(queue) || totals.due_in.is_none() {
-        return (is_held_long || totals.waited >= RETRY_THRESHOLD).then_some(Severity::NeedsAttention);
+        let is_held_long = totals.key.is_some_and(|key| key.held_for >= threshold);
+        return is_held_long.then_some(Severity::NeedsAttention);
     }
-    let is_persistent = totals.waited >= RETRY_THRESHOLD || totals.attempts >= MANY_ATTEMPTS;
     let is_total =
         view.recent_deliveries(queue) == 0 && (totals.attempts > 1 || totals.waited >= NO_DELIVERY_THRESHOLD);
-    Some(if is_persistent || is_total { Severity::NeedsAttention } else { Severity::Notice })
+    Some(if is_total { Severity::NeedsAttention } else { Severity::Notice })
 }
 
 fn rejected(view: &View, queue: &str, cause: &Cause<'_, Evidence<'_>>) -> Option<Reason> {
     let totals = Totals::of(view, &cause.items);
     let severity = severity(view, queue, &totals)?;
+    let noun = view.noun(queue);
     let retry_now = CommandLine::for_change(ChangeKind::RetryNow);
     let (title, command) = match totals.key.and_then(|key| Some((&key.key, key.head.as_ref()?.0))) {
         Some(((kind, key), id)) if totals.events == 1 => (
-            format!("Key {kind}/{key}: an event in queue {queue:?} is being retried"),
+            format!("Key {kind}/{key}: {} in queue {queue:?} is being retried", one(noun)),
             retry_now.option("id", id),
         ),
         _ => {
-            let count = format!("{}{}", at_least(totals.is_capped), events_are(totals.events));
+            let count = format!("{}{}", at_least(totals.is_capped), counted_are(totals.events, noun));
             (format!("Queue {queue:?}: {count} being retried"), cause.select(retry_now, queue))
         }
     };
@@ -177,10 +190,35 @@ fn rejected(view: &View, queue: &str, cause: &Cause<'_, Evidence<'_>>) -> Option
             number(totals.attempts.into())
         );
     }
-    text += &totals.describe_behind();
+    text += &totals.describe_behind(noun);
+    if has_symptom(view, queue, Symptom::Failing) {
+        text += &format!(" {}", failing_advice(queue));
+    }
     text += " Once you have fixed the cause, you can end the backoff and retry now.";
     let reason = Reason::new(ReasonCode::RetriedKey, severity, title, text);
     Some(reason.holding(queue, totals.events + totals.behind).command(&command))
+}
+
+pub(super) fn failing_advice(queue: &str) -> String {
+    let pause = CommandLine::new("pause").operand(queue);
+    format!("No attempt in this queue has succeeded since. To save the remaining attempts, run `{pause}`.")
+}
+
+/// Reports the snoozed jobs if they have stalled. Otherwise snoozing is routine.
+fn snoozed_jobs(view: &View, queue: &str) -> Option<Reason> {
+    let stall = view.survey.stalls_of(queue).find(|stall| stall.symptom == Symptom::Snoozing)?;
+    let groups = view.postponed.iter().filter(|group| group.queue == queue && group.is_snoozed);
+    let causes = by_error(groups.map(|group| (group.error.as_str(), group.events)), |jobs| *jobs);
+    let cause = causes.first().and_then(|cause| cause.error.strip_prefix(SNOOZED)?.strip_prefix(": "));
+    let title = format!("Queue {queue:?}: jobs keep being snoozed");
+    let text = format!(
+        "{} snoozed, and the oldest has not completed in {}.{} A snooze uses no attempt, so these jobs never become dead letters. Fix what they wait for. If such waits are normal, raise the queue's alert_after_waiting.",
+        counted_are(stall.row.count, "job"),
+        duration(stall.duration),
+        cause.map(|cause| format!(" Reason: {}", sentence(cause))).unwrap_or_default()
+    );
+    let reason = Reason::new(ReasonCode::Snoozed, Severity::NeedsAttention, title, text);
+    Some(reason.holding(queue, stall.row.count).command(&CommandLine::new("show").operand(stall.row.id?)))
 }
 
 fn unavailable(view: &View, queue: &str, cause: &Cause<'_, Evidence<'_>>) -> Reason {
@@ -194,7 +232,7 @@ fn unavailable(view: &View, queue: &str, cause: &Cause<'_, Evidence<'_>>) -> Rea
         "{} snoozed. {}{} The relay keeps retrying, and delivery resumes automatically once the destination is available.",
         capitalized(&format!("{}{}", at_least(totals.is_capped), events_are(totals.events))),
         cause.describe(),
-        totals.describe_behind()
+        totals.describe_behind("event")
     );
     let command = CommandLine::new("list").option("queue", queue).option("status", "waiting");
     let reason = Reason::new(ReasonCode::Destination, Severity::NeedsAttention, title, text);
@@ -212,7 +250,7 @@ fn misconfigured(view: &View, queue: &str, waiting: &[(&str, Evidence<'_>)]) -> 
         "{} snoozed without using up retries. Last error: {}{} Correct the configuration and restart the relay. Delivery then resumes within about a minute.",
         capitalized(&format!("{}{}", at_least(totals.is_capped), events_are(totals.events))),
         sentence(error),
-        totals.describe_behind()
+        totals.describe_behind("event")
     );
     let reason = Reason::new(ReasonCode::Misconfigured, Severity::NeedsAttention, title, text);
     Some(reason.holding(queue, totals.events + totals.behind).command(&CommandLine::new("check")))

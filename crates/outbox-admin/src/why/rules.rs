@@ -1,7 +1,7 @@
 //! Diagnoses why events are not being delivered, for `outbox why`, `outbox check` and the web console.
 //!
 //! The diagnosis is a pure function of a [`View`]. It combines the rules in the sibling modules, and gives one
-//! reason per queue and cause.
+//! reason per queue and cause. A stall that none of them explains gets a reason of its own.
 
 use std::time::Duration;
 
@@ -19,8 +19,10 @@ use super::relay::{CLAIM_THRESHOLD, database_errors, missing_relay, misspelt, st
 use super::retry::retry_reasons;
 use super::schedule;
 use super::sink::sink_down;
+use super::stall::report_stalls;
+use super::table::broken_adoptions;
 use crate::command_line::CommandLine;
-use crate::format::{counted, duration, events, events_waiting, since};
+use crate::format::{counted, counted_waiting, duration, events, events_waiting, since};
 use crate::status::job_queue::JobQueueView;
 use crate::status::view::View;
 
@@ -30,18 +32,21 @@ const BACKLOG_THRESHOLD: Duration = Duration::from_secs(60);
 /// Returns all problems that affect delivery. Table locks come first, and then the most severe problems.
 pub fn reasons(view: &View) -> Vec<Reason> {
     let mut reasons = database_errors(view);
+    reasons.extend(view.queues.iter().flat_map(|queue| queue_reasons(view, queue)));
+    reasons.extend(view.survey.schedules.iter().flat_map(|one| schedule::reasons_of(view, one)));
+    reasons.extend(stalled(view));
+    report_stalls(view, &mut reasons);
     for queue in &view.queues {
-        reasons.extend(queue_reasons(view, queue));
         let is_explained =
             reasons.iter().any(|reason| reason.is_delay() && reason.queue.as_ref() == Some(&queue.queue));
         if !is_explained && !view.jobs.contains_key(&queue.queue) {
-            reasons.extend(unexplained_delay(view, queue).map(|reason| mention_limits(view, queue, reason)));
+            reasons
+                .extend(early_warning(view, queue).map(|reason| mention_limits(view, &queue.queue, reason)));
         }
-        reasons.extend(failed(queue));
+        reasons.extend(failed(view, queue));
     }
     advise_move_before_resume(&mut reasons);
-    reasons.extend(view.schedules.iter().flat_map(|one| schedule::reasons_of(view, one)));
-    reasons.extend(stalled(view));
+    reasons.extend(broken_adoptions(view));
     reasons.extend(unfinished_actions(view));
     reasons.sort_by_key(|reason| (reason.severity, std::cmp::Reverse(reason.waiting)));
     let mut locks = table_locks(view);
@@ -108,6 +113,10 @@ fn queue_reasons(view: &View, queue: &QueueStats) -> Vec<Reason> {
     if !locks.is_empty() || cancel.is_some() || limit.is_some() {
         reasons.retain(|reason| !matches!(reason.code, ReasonCode::WorkersIdle | ReasonCode::WorkersBusy));
     }
+    // A sweep cannot recover locked rows, so it is the wrong advice until the transaction has ended.
+    if locks.iter().map(|lock| lock.waiting).sum::<u64>() >= view.overdue_claims(&queue.queue) {
+        reasons.retain(|reason| reason.code != ReasonCode::ExpiredClaims);
+    }
     reasons.extend(cancel);
     reasons.extend(limit);
     reasons.extend(locks);
@@ -122,8 +131,10 @@ fn paused(view: &View, queue: &QueueStats) -> Option<Reason> {
         let by = view.pauses.get(name).map_or_else(String::new, |(who, at)| {
             format!("Paused {} ago by {who}. ", duration(since(view.now, *at)))
         });
-        let waiting = events_waiting(queue.pending + queue.processing);
-        let text = format!("{by}{waiting}. Resume the queue to continue delivery.");
+        let waiting = counted_waiting(queue.pending + queue.processing, view.noun(name));
+        let effect =
+            if view.jobs.contains_key(name) { "let workers start jobs again" } else { "continue delivery" };
+        let text = format!("{by}{waiting}. Resume the queue to {effect}.");
         let reason = Reason::new(
             ReasonCode::Paused,
             Severity::NeedsAttention,
@@ -145,10 +156,12 @@ fn job_queue_reasons(view: &View, queue: &QueueStats, jobs: &JobQueueView) -> Ve
     job_reasons(view, queue, jobs)
 }
 
-/// Reports waiting events for which no cause was found, unless there is evidence that they are moving.
-fn unexplained_delay(view: &View, queue: &QueueStats) -> Option<Reason> {
+/// Reports waiting events before they count as stalled, because a sink normally gets them within a second. A queue that
+/// sets `alert_after_waiting` has no such warning.
+fn early_warning(view: &View, queue: &QueueStats) -> Option<Reason> {
     let name = queue.queue.as_str();
-    let age = queue.oldest_pending_age.filter(|age| *age >= CLAIM_THRESHOLD)?;
+    let is_wanted = view.survey.alert_limits(name).waiting.is_none();
+    let age = queue.oldest_pending_age.filter(|age| is_wanted && *age >= CLAIM_THRESHOLD)?;
     let waiting = format!("{} (oldest: {})", events_waiting(queue.pending + queue.processing), duration(age));
     let delivered = view.recent_deliveries(name);
     let watch = CommandLine::new("status --watch");
@@ -182,11 +195,11 @@ fn unexplained_delay(view: &View, queue: &QueueStats) -> Option<Reason> {
 }
 
 /// Reports the number of dead letters. Events that wait behind a dead letter are reported separately.
-fn failed(queue: &QueueStats) -> Option<Reason> {
+fn failed(view: &View, queue: &QueueStats) -> Option<Reason> {
     (queue.failed > 0).then(|| {
-        let name = queue.queue.as_str();
-        let title = format!("{} in queue {name:?}", counted(queue.failed, "failed event"));
-        let text = "Review the errors, then retry or discard the events.".to_owned();
+        let (name, noun) = (queue.queue.as_str(), view.noun(&queue.queue));
+        let title = format!("{} in queue {name:?}", counted(queue.failed, &format!("failed {noun}")));
+        let text = format!("Review the errors, then retry or discard the {noun}s.");
         let command = CommandLine::new("failed groups").option("queue", name);
         Reason::new(ReasonCode::Failed, Severity::Notice, title, text).holding(name, 0).command(&command)
     })

@@ -2,21 +2,23 @@
 
 use std::collections::BTreeMap;
 
+use outbox_runtime::process::status::stalls::{Stall, Symptom};
 use outbox_runtime::process::status::{DatabaseErrorReport, JobsReport, RelayReport};
 use outbox_store::{
-    Action, ActionState, BlockedKey, BusyWorker, EventState, JobQueueStats, OpenClaims, PostponedEvents,
-    RelayHeartbeat, RowLock, SINK_IS_DOWN, Session,
+    Action, ActionState, BlockedKey, BusyWorker, EventState, JobQueueStats, OpenClaims, OutstandingRow,
+    PostponedEvents, RelayHeartbeat, RowLock, SINK_IS_DOWN, Session,
 };
 use time::OffsetDateTime;
 use uuid::Uuid;
 
 use super::*;
-use crate::status::relay_view::RelayView;
 use crate::status::view::Configured;
 use crate::why::lock::describe_session;
+use crate::why::reason::merge_repeated;
 use crate::why::relay::similar_queue;
 use crate::why::retry::RETRY_THRESHOLD;
 use crate::why::verdict::{QueueState, Verdict};
+use outbox_runtime::process::status::RelayView;
 
 fn queue(name: &str, pending: u64, age: u64) -> QueueStats {
     let oldest_pending_age = (age > 0).then(|| Duration::from_secs(age));
@@ -352,6 +354,98 @@ fn only_a_failing_job_is_reported_for_holding_its_key() {
         view.blocked = vec![key];
         assert_eq!(codes(&view), expected, "{state:?}, {reason}");
     }
+}
+
+fn stall(symptom: Symptom) -> Stall {
+    let mut row = OutstandingRow::default();
+    (row.id, row.count) = (Some(Uuid::now_v7()), 1);
+    Stall { queue: "orders".to_owned(), symptom, duration: Duration::from_mins(9), row, schedule: None }
+}
+
+#[test]
+fn every_stall_needs_attention_whatever_else_is_found() {
+    use Symptom::*;
+    let symptoms = [
+        Stranded,
+        KeyBehindRun,
+        KeyBehindFailure,
+        KeyBlocked,
+        Failing,
+        Snoozing,
+        Waiting,
+        Skipped,
+        Behind,
+        Running,
+        ScheduleLate,
+        ScheduleSkipping,
+    ];
+    for (first, second) in symptoms.into_iter().flat_map(|first| symptoms.map(|second| (first, second))) {
+        let mut retried = view(vec![queue("orders", 5, 1)], vec![busy_relay(3)]);
+        retried.postponed = vec![postponed("HTTP 409", 1, false)];
+        let events = view(vec![queue("orders", 5, 1)], vec![busy_relay(3)]);
+        for mut view in [events, retried, job_view(vec![worker(3)], make_overdue)] {
+            assert!(reasons(&view).iter().all(|reason| reason.severity == Severity::Notice));
+            view.survey.stalls = vec![stall(first), stall(second)];
+            view.survey.stalls.dedup_by_key(|stall| stall.symptom);
+            let is_reported =
+                matches!(verdict(&view), Verdict::Problems { severity, .. } if severity != Severity::Notice);
+            assert!(
+                is_reported && states(&view) != ["enabled"],
+                "{first:?}, {second:?}: {:?}",
+                reasons(&view)
+            );
+        }
+    }
+}
+
+#[test]
+fn a_stall_is_described_only_if_no_cause_explains_it() {
+    let busy = || {
+        job_view(vec![worker(3)], |stats| {
+            make_overdue(stats);
+            stats.running = 1;
+        })
+    };
+    let mut hung = busy();
+    let mut job = stall(Symptom::Running).row;
+    job.age = Duration::from_mins(9);
+    hung.survey.queues.entry("orders".to_owned()).or_default().longest_run = Some(job);
+    for (mut view, expected) in [
+        (view(vec![queue("orders", 5, 900)], vec![relay(3, Some("no route"))]), "sink-down"),
+        (view(vec![queue("orders", 5, 900)], vec![relay(3, None)]), "no-progress"),
+        (job_view(vec![], make_overdue), "no-worker"),
+        (busy(), "no-progress"),
+        (hung, "long-running"),
+    ] {
+        view.survey.stalls = vec![stall(Symptom::Waiting)];
+        assert_eq!(codes(&view), [expected]);
+        assert_eq!(reasons(&view)[0].severity, Severity::Stopped, "{expected}");
+    }
+}
+
+#[test]
+fn a_queues_own_limit_postpones_the_report_of_a_missing_worker() {
+    let mut view = job_view(vec![], make_overdue);
+    view.survey.queues.entry("orders".to_owned()).or_default().limits.waiting = Some(Duration::from_hours(1));
+    assert_eq!(verdict(&view), Verdict::Healthy);
+}
+
+#[test]
+fn a_sweep_is_not_suggested_for_rows_that_a_transaction_has_locked() {
+    let mut view = job_view(vec![worker(3)], |_| {});
+    (view.claims, view.row_locks) = (vec![claims(1)], vec![row_lock()]);
+    assert_eq!(codes(&view), ["open-transaction"]);
+}
+
+#[test]
+fn one_dead_relay_is_one_paragraph() {
+    let mut dead = relay(60, None);
+    dead.report.queues.entry("billing".to_owned()).or_default();
+    let view = view(vec![queue("orders", 5, 100), queue("billing", 2, 100)], vec![dead]);
+    assert_eq!(codes(&view), ["no-relay", "no-relay"]);
+    let [merged] = &merge_repeated(&reasons(&view))[..] else { panic!("{view:?}") };
+    assert!(merged.text.ends_with(r#"7 events are waiting in queues "orders", "billing"."#), "{merged:?}");
+    assert_eq!(verdict(&view).headline(), "7 events are waiting. 1 problem found.");
 }
 
 #[track_caller]

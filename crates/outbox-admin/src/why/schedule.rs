@@ -6,14 +6,12 @@ use outbox_runtime::schedule::{LATE_THRESHOLD, MAX_DEPLOYMENT_OVERLAP};
 
 use super::code::ReasonCode;
 use super::reason::{Reason, Severity};
+use super::relay::similar_queue;
 use crate::command_line::CommandLine;
 use crate::format::{counted, duration, since, timestamp};
-use crate::status::schedule_view::{Process, ScheduleState, ScheduleView};
 use crate::status::view::View;
-
-/// A run needs attention once this many ticks were skipped for it, or ticks were skipped for [`MAX_SKIPPING_TIME`].
-const MAX_SKIPPED_TICKS: u64 = 60;
-const MAX_SKIPPING_TIME: Duration = Duration::from_hours(1);
+use outbox_runtime::process::status::stalls::Symptom;
+use outbox_runtime::process::status::{ScheduleProcess, ScheduleState, ScheduleView};
 
 /// How long a step of the clock is reported after a schedule has recovered from it.
 const REWIND_NOTICE_TIME: Duration = Duration::from_mins(10);
@@ -26,6 +24,8 @@ pub fn reasons_of(view: &View, schedule: &ScheduleView) -> impl Iterator<Item = 
         conflict(schedule),
         ahead(schedule),
         paused(schedule),
+        not_started(schedule),
+        unserved(view, schedule),
     ];
     found.into_iter().flatten().map(|reason| reason.holding(&schedule.definition.queue, 0))
 }
@@ -53,26 +53,24 @@ fn late(view: &View, schedule: &ScheduleView) -> Option<Reason> {
 }
 
 fn skipping(view: &View, schedule: &ScheduleView) -> Option<Reason> {
-    let (state, skipped) = (&schedule.stored.as_ref()?.state, schedule.skipped_ticks());
-    let first = state.skipping_since?;
-    let elapsed = since(schedule.now, first);
-    if skipped == 0 || elapsed < LATE_THRESHOLD || schedule.state == ScheduleState::Paused {
-        return None;
-    }
-    let is_queue_paused = view.queue(&schedule.definition.queue).is_some_and(|queue| queue.paused);
-    let is_long = skipped >= MAX_SKIPPED_TICKS || elapsed >= MAX_SKIPPING_TIME;
-    let severity = if is_long && !is_queue_paused { Severity::NeedsAttention } else { Severity::Notice };
+    let (elapsed, skipped) = (schedule.skipping_for()?, schedule.skipped_ticks());
+    let mut stalls = view.survey.stalls.iter().filter(|stall| stall.symptom == Symptom::ScheduleSkipping);
+    let severity = match stalls.any(|stall| stall.schedule.as_ref() == Some(&schedule.name)) {
+        true => Severity::NeedsAttention,
+        false if elapsed >= LATE_THRESHOLD => Severity::Notice,
+        false => return None,
+    };
     let title = format!("Schedule {:?} has skipped {}", schedule.name, counted(skipped, "tick"));
     let text = format!(
         "Its previous run is unfinished, and it has overlap = \"skip\", so every tick since {} was skipped. Find out why that run does not finish, or cancel it.",
-        timestamp(first)
+        timestamp(schedule.now - elapsed)
     );
     let reason = Reason::new(ReasonCode::ScheduleSkipping, severity, title, text);
     Some(reason.command(&CommandLine::new("schedules runs").operand(&schedule.name)))
 }
 
 fn conflict(schedule: &ScheduleView) -> Option<Reason> {
-    let (firing, ignored): (Vec<&Process>, Vec<&Process>) =
+    let (firing, ignored): (Vec<&ScheduleProcess>, Vec<&ScheduleProcess>) =
         schedule.processes.iter().partition(|process| process.definition.agrees_with(&schedule.definition));
     let other_queue = ignored.iter().find(|process| process.definition.queue != schedule.definition.queue);
     let (firing, ignored) = (firing.first()?, other_queue.or(ignored.first())?);
@@ -80,7 +78,7 @@ fn conflict(schedule: &ScheduleView) -> Option<Reason> {
     // Two queues usually mean two services, one of which gets no ticks.
     let severity =
         if has_lasted || other_queue.is_some() { Severity::NeedsAttention } else { Severity::Notice };
-    let describe = |Process { definition, .. }: &Process| {
+    let describe = |ScheduleProcess { definition, .. }: &ScheduleProcess| {
         format!("{:?} in {} for queue {:?}", definition.cron, definition.timezone, definition.queue)
     };
     let other = Some(describe(ignored)).filter(|other| *other != describe(firing));
@@ -128,4 +126,36 @@ fn paused(schedule: &ScheduleView) -> Option<Reason> {
     let text = format!("It has not fired since {}.", timestamp(paused_at));
     let reason = Reason::new(ReasonCode::SchedulePaused, Severity::Notice, title, text);
     Some(reason.command(&CommandLine::new("schedules resume").operand(&schedule.name)))
+}
+
+/// This is only a notice, because a process may be about to start, or cron may run one with `--once`.
+fn not_started(schedule: &ScheduleView) -> Option<Reason> {
+    let advice = match schedule.state {
+        ScheduleState::Active | ScheduleState::Paused | ScheduleState::Removed => return None,
+        _ if schedule.is_late() || !schedule.processes.is_empty() => return None,
+        ScheduleState::NotStarted => "No process has ever started it, so it will not fire. Start or restart",
+        ScheduleState::NoProcess => "It will not fire until you start",
+    };
+    let title = format!("No running process has schedule {:?}", schedule.name);
+    let text = format!("{advice} a relay or worker with this configuration.");
+    let reason = Reason::new(ReasonCode::ScheduleNotStarted, Severity::Notice, title, text);
+    Some(reason.command(&CommandLine::new("schedules")))
+}
+
+/// Warns before the first run gets stuck in a queue that nothing serves.
+fn unserved(view: &View, schedule: &ScheduleView) -> Option<Reason> {
+    let (queue, known) = (schedule.definition.queue.as_str(), view.known_queues());
+    if known.contains(&queue) || view.has_legacy_relay() {
+        return None;
+    }
+    let same_letters = known.iter().copied().find(|other| other.eq_ignore_ascii_case(queue));
+    let advice = match same_letters.or_else(|| similar_queue(queue, &known)) {
+        Some(intended) => {
+            format!("Did you mean {intended:?}? Correct the schedule's `queue`, and restart its processes.")
+        }
+        None => "Start a worker for the queue, or give it a sink.".to_owned(),
+    };
+    let title = format!("Schedule {:?} writes to queue {queue:?}, which nothing serves", schedule.name);
+    let text = format!("Its runs would wait there. {advice}");
+    Some(Reason::new(ReasonCode::ScheduleUnserved, Severity::Notice, title, text))
 }

@@ -9,8 +9,8 @@ use super::code::ReasonCode;
 use super::reason::{Reason, Severity};
 use crate::command_line::CommandLine;
 use crate::format::{duration, events_waiting, sentence};
-use crate::status::relay_view::RelayView;
 use crate::status::view::View;
+use outbox_runtime::process::status::RelayView;
 
 /// Lowercase fragments of sink errors that indicate an authentication failure. They apply only to the
 /// heartbeats of older relays, which have no error kind.

@@ -3,9 +3,9 @@
 use outbox_store::QueueStats;
 
 use super::code::ReasonCode;
-use super::reason::{Reason, Severity};
+use super::reason::{Reason, Severity, merge_repeated};
 use super::sink::sink_error;
-use crate::format::{counted, events_waiting, sentence};
+use crate::format::{counted, counted_waiting, sentence};
 use crate::status::view::View;
 
 /// PostgreSQL's statistics are estimates above this number of events.
@@ -44,12 +44,15 @@ impl Verdict {
             own.map(|reason| reason.waiting).sum::<u64>().min(queue.pending + queue.processing)
         };
         let waiting: u64 = view.queues.iter().filter(|queue| in_scope(&queue.queue)).map(delayed).sum();
+        let mut affected = view.queues.iter().filter(|queue| in_scope(&queue.queue) && delayed(queue) > 0);
+        let noun = if affected.all(|queue| view.jobs.contains_key(&queue.queue)) { "job" } else { "event" };
+        let delays = merge_repeated(delays);
         let problems = counted(delays.len() as u64, "problem");
         let headline = match (waiting, &delays[..]) {
             (0, [one]) => sentence(&one.title),
             (0, _) => format!("{problems} found."),
-            (..MAX_EXACT_COUNT, _) => format!("{}. {problems} found.", events_waiting(waiting)),
-            _ => format!("About {}. {problems} found.", events_waiting(waiting)),
+            (..MAX_EXACT_COUNT, _) => format!("{}. {problems} found.", counted_waiting(waiting, noun)),
+            _ => format!("About {}. {problems} found.", counted_waiting(waiting, noun)),
         };
         Self::Problems { severity, headline }
     }
@@ -86,6 +89,8 @@ pub enum QueueState {
     DestinationUnavailable,
     KeysBlocked,
     Retrying,
+    /// Work does not finish, and none of the states above is the cause.
+    Stalled,
     Limited,
     Delayed,
     /// The queue is being served, and nothing delays its events.
@@ -113,7 +118,10 @@ impl QueueState {
             () if lacks_relay(view, name) || has(Self::NoRelay) => Self::NoRelay,
             () if view.jobs.get(name).is_some_and(|jobs| jobs.workers.is_empty()) => Self::NoWorker,
             () if sink_error(view, name).is_some() => Self::SinkUnavailable,
-            () => own().map(|reason| Self::implied_by(reason.code)).min().unwrap_or(Self::Enabled),
+            () => {
+                let stall = view.survey.stalled_for(name).map(|_| Self::Stalled);
+                own().map(|reason| Self::implied_by(reason.code)).chain(stall).min().unwrap_or(Self::Enabled)
+            }
         }
     }
 
@@ -129,10 +137,12 @@ impl QueueState {
             RetriedKey => Self::Retrying,
             Limited => Self::Limited,
             ScheduleAhead | ScheduleConflict | ScheduleLate | SchedulePaused | ScheduleSkipping
-            | UnfinishedAction => Self::Enabled,
+            | ScheduleNotStarted | ScheduleUnserved | BrokenAdoption | UnfinishedAction => Self::Enabled,
             ActionRunning | Behind | ExpiredClaims | Failed | LastAttempt | LongRunning | MixedConsumers
             | NoProgress | NoWorker | Paused | PriorityIgnored | SinkDown | SinkPartlyDown | Stalled
-            | UnknownQueue | UnresponsiveRelay | Unserved | WorkersBusy | WorkersIdle => Self::Delayed,
+            | UnknownQueue | UnresponsiveRelay | Unserved | WorkersBusy | WorkersIdle | Snoozed => {
+                Self::Delayed
+            }
         }
     }
 
@@ -148,6 +158,7 @@ impl QueueState {
             Self::DestinationUnavailable => "destination unavailable",
             Self::KeysBlocked => "keys blocked",
             Self::Retrying => "retrying",
+            Self::Stalled => "stalled",
             Self::Limited => "limited",
             Self::Delayed => "delayed",
             Self::Enabled => "enabled",

@@ -2,9 +2,8 @@
 
 use outbox_admin::access::{admin, unless_blocked};
 use outbox_admin::format::{duration, number, timestamp};
-use outbox_admin::status::relay_view::{RelayState, RelayView};
-use outbox_admin::status::view::View;
 use outbox_runtime::process::status::WORKERS_SINK;
+use outbox_runtime::process::status::{RelayState, RelayView};
 use serde_json::json;
 
 use super::database;
@@ -15,7 +14,7 @@ use crate::config::ResolvedConfig;
 /// Runs `outbox relays`.
 pub(super) async fn relays(settings: &ResolvedConfig, format: Format) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
-    let mut relays = unless_blocked(&*store, View::relays(admin(&*store)?)).await?;
+    let mut relays = unless_blocked(&*store, RelayView::all(admin(&*store)?)).await?;
     relays.retain(|relay| !relay.is_finished_worker());
     store.close().await;
     match format {

@@ -5,10 +5,10 @@ use clap::{Args, Subcommand, value_parser};
 use outbox_admin::access::{admin, unless_blocked, unless_locked};
 use outbox_admin::actions::bulk::operator_name;
 use outbox_admin::actions::schedules::{run_now, set_paused};
+use outbox_admin::status::schedule_list::SCHEDULE_HEADINGS;
 use outbox_admin::status::schedule_list::{Listed, rows};
 use outbox_admin::status::schedule_runs::{RunView, recent_runs};
-use outbox_admin::status::schedule_view::{SCHEDULE_HEADINGS, ScheduleView};
-use outbox_admin::status::view::View;
+use outbox_runtime::process::status::{RelayView, ScheduleView};
 use outbox_runtime::schedule::{ScheduleSummary, Snapshot, schedule_store};
 use outbox_store::Store;
 use serde_json::json;
@@ -159,7 +159,7 @@ async fn runs(store: &dyn Store, name: &str, limit: u32, format: Format) -> Resu
 async fn list(settings: &ResolvedConfig, store: &dyn Store, args: &SchedulesArgs) -> Result<(), Failure> {
     let configured = ScheduleSummary::by_name(&settings.schedules);
     let read = async {
-        let relays = View::relays(admin(store)?).await?;
+        let relays = RelayView::all(admin(store)?).await?;
         Ok(ScheduleView::all(&configured, &relays, &Snapshot::read(schedule_store(store)?).await?))
     };
     let (mut shown, hidden): (Vec<_>, Vec<_>) = unless_blocked(store, read)

@@ -3,16 +3,14 @@
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
-use outbox_admin::format::{duration, number, timestamp};
-use outbox_admin::status::job_json::add_figures;
+use outbox_admin::format::timestamp;
+use outbox_admin::queue_list::{as_json, headings, row};
 use outbox_admin::status::job_tables::COUNTS_NOTE;
 use outbox_admin::status::view::View;
+use outbox_admin::why::code::ReasonCode;
 use outbox_admin::why::rules::reasons;
-use outbox_admin::why::sink::sink_error;
 use outbox_admin::why::verdict::QueueState;
-use outbox_runtime::process::status::WORKERS_SINK;
-use outbox_store::{QueueStats, Store};
-use serde_json::json;
+use outbox_store::Store;
 use time::OffsetDateTime;
 
 use super::database;
@@ -60,87 +58,22 @@ fn show(view: &View, format: Format, watch: bool) -> Result<(), Failure> {
         out::clear_screen()?;
         out::line(timestamp(view.now))?;
     }
+    for table in found.iter().filter(|reason| reason.code == ReasonCode::BrokenAdoption) {
+        out::warning(format_args!("{}. Run `outbox why`.", table.title));
+    }
     match format {
         Format::Json => {
             out::json(&queues.map(|(stats, state)| as_json(view, stats, state)).collect::<Vec<_>>())
         }
         Format::Table => {
-            let headings = [
-                "QUEUE",
-                "WAITING",
-                "IN FLIGHT",
-                "DELIVERED",
-                "FAILED",
-                "BLOCKED KEYS",
-                "OLDEST",
-                "RATE/MIN",
-                "RELAYS",
-                "SINK",
-                "STATE",
-            ];
-            out::table(headings, &queues.map(|(stats, state)| row(view, stats, state)).collect::<Vec<_>>())?;
+            out::table(
+                headings(view),
+                &queues.map(|(stats, state)| row(view, stats, state)).collect::<Vec<_>>(),
+            )?;
             if !view.jobs.is_empty() {
                 out::note(format_args!("DELIVERED: {COUNTS_NOTE}"));
             }
             Ok(())
         }
     }
-}
-
-/// A queue's delivery status, aggregated from relay heartbeats.
-struct DeliveryStatus {
-    delivered: u64,
-    /// The number of events delivered in the last complete minute.
-    rate: u64,
-    relays: usize,
-    sink: Option<String>,
-}
-
-fn served(view: &View, queue: &str) -> DeliveryStatus {
-    let minute = OffsetDateTime::now_utc().unix_timestamp() / 60;
-    let reports = || view.relays.iter().filter_map(|relay| relay.report.queues.get(queue));
-    let sinks: Vec<_> = view.serving(queue).filter_map(|relay| relay.sink_of(queue)).collect();
-    DeliveryStatus {
-        delivered: reports().map(|report| report.delivered).sum(),
-        rate: reports()
-            .map(|report| report.hour(minute - 1)[outbox_runtime::process::status::MINUTES - 1].0)
-            .sum(),
-        relays: view.serving(queue).count(),
-        sink: match view.jobs.contains_key(queue) {
-            true => Some(WORKERS_SINK.to_owned()),
-            false => sinks.first().map(|(name, _)| (*name).to_owned()),
-        },
-    }
-}
-
-fn as_json(view: &View, stats: &QueueStats, state: QueueState) -> serde_json::Value {
-    let served = served(view, &stats.queue);
-    let mut value = json!(stats);
-    value["delivered"] = json!(served.delivered);
-    value["delivered_last_minute"] = json!(served.rate);
-    value["relays"] = json!(served.relays);
-    value["sink"] = json!(served.sink);
-    value["sink_error"] = json!(sink_error(view, &stats.queue));
-    value["state"] = json!(state.label());
-    if let Some(queue) = view.jobs.get(&stats.queue) {
-        add_figures(&mut value, queue);
-    }
-    value
-}
-
-fn row(view: &View, stats: &QueueStats, state: QueueState) -> [String; 11] {
-    let served = served(view, &stats.queue);
-    [
-        stats.queue.clone(),
-        number(stats.pending),
-        number(stats.processing),
-        number(served.delivered),
-        number(stats.failed),
-        number(stats.blocked_keys),
-        stats.oldest_pending_age.map_or_else(|| "-".to_owned(), duration),
-        number(served.rate),
-        served.relays.to_string(),
-        served.sink.unwrap_or_else(|| "-".to_owned()),
-        state.label().to_owned(),
-    ]
 }

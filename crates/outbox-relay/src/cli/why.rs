@@ -7,7 +7,7 @@ use outbox_admin::format::number;
 use outbox_admin::input::filter;
 use outbox_admin::status::view::{SEARCH_WINDOW, View};
 use outbox_admin::why::explain::EventDetails;
-use outbox_admin::why::reason::Reason;
+use outbox_admin::why::reason::{Reason, merge_repeated};
 use outbox_admin::why::rules::reasons;
 use outbox_admin::why::verdict::Verdict;
 use outbox_store::{Store, StoreError};
@@ -109,7 +109,7 @@ fn print_reasons(
     if format == Format::Json {
         return out::json(&found);
     }
-    found.iter().try_for_each(print_reason)?;
+    merge_repeated(&found).iter().try_for_each(print_reason)?;
     match Verdict::of(view, &found, only) {
         Verdict::Problems { .. } => Ok(()),
         Verdict::Healthy if !found.is_empty() => out::line("No other delivery problems found."),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytesize::ByteSize;
 use figment::value::Dict;
 use outbox_runtime::schedule::ScheduleOptions;
-use outbox_store::limits::RateBurst;
+use outbox_store::limits::{AlertTime, RateBurst};
 use outbox_store::{OnFailed, Ordering, Published, RateLimit};
 use serde::{Deserialize, Serialize};
 
@@ -90,6 +90,12 @@ pub(crate) struct QueueOptions {
     /// How many events or jobs the rate limit allows at once after an idle time.
     #[serde(with = "outbox_store::limits::or_off")]
     pub(crate) rate_burst: Option<RateBurst>,
+    /// How long events or jobs may wait before they are reported as stalled.
+    #[serde(with = "outbox_store::limits::or_off")]
+    pub(crate) alert_after_waiting: Option<AlertTime>,
+    /// How long a job may run before it is reported as stalled.
+    #[serde(with = "outbox_store::limits::or_off")]
+    pub(crate) alert_after_running: Option<AlertTime>,
 }
 
 impl QueueOptions {
@@ -119,6 +125,8 @@ impl Default for QueueOptions {
             max_in_flight: None,
             rate_limit: None,
             rate_burst: None,
+            alert_after_waiting: None,
+            alert_after_running: None,
         }
     }
 }

@@ -386,6 +386,8 @@ fn job_policy(
     let mut policy = JobPolicy::from_parts(&policy(name, queue), queue.retry.policy());
     (policy.max_in_flight, policy.rate_limit) = (queue.max_in_flight, queue.rate_limit);
     policy.rate_burst = queue.burst();
+    policy.alert_after_waiting = queue.alert_after_waiting.map(|time| time.0);
+    policy.alert_after_running = queue.alert_after_running.map(|time| time.0);
     policy
 }
 
@@ -402,6 +404,9 @@ fn push_queue(
     };
     check_limits(name, queue, problems);
     check_backoff(name, &queue.retry, problems);
+    if queue.alert_after_running.is_some() {
+        problems.push(format!("queues.{name}.alert_after_running applies only to a job queue: remove it"));
+    }
     if let Some(template) = &queue.destination
         && let Err(problem) = DestinationTemplate::parse(template)
     {
@@ -414,6 +419,7 @@ fn push_queue(
         publish_timeout: queue.publish_timeout,
         retry: queue.retry.clone(),
         limits: Some(QueueLimits::new(queue.max_in_flight, queue.rate_limit).with_burst(queue.burst())),
+        alert_after_waiting: queue.alert_after_waiting.map(|time| time.0),
     };
     check_lease(name, &settings, problems);
     (problems.len() == before).then_some(settings)

@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use outbox_runtime::jobs::dispatch::Dispatcher;
-use outbox_store::{QueueStats, Store};
+use outbox_runtime::process::status::Polled;
+use outbox_store::Store;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -24,8 +25,8 @@ pub(crate) struct Shared {
     pub(crate) health: Arc<Health>,
     /// The dispatcher, if the relay has job queues. It is set before the relay's tasks start.
     pub(crate) dispatcher: Arc<OnceLock<Arc<Dispatcher>>>,
-    /// The queue statistics from the monitor's last poll.
-    pub(crate) stats: Mutex<Vec<QueueStats>>,
+    /// The results of the monitor's last poll.
+    pub(crate) polled: Mutex<Polled>,
     /// Cancelled when shutdown begins. No new claims start after that.
     pub(crate) stop: CancellationToken,
     /// Cancelled near the end of the grace period. Unfinished sends are abandoned to leave time for settling.

@@ -160,6 +160,7 @@ mod tests {
             publish_timeout: Duration::from_secs(20),
             retry: Backoff::default(),
             limits: None,
+            alert_after_waiting: None,
         };
         SinkCall::new(&queue, mode, claimed_at)
     }

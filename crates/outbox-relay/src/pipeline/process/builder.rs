@@ -109,7 +109,7 @@ impl RelayBuilder {
             sinks,
             health: Arc::new(Health::default()),
             dispatcher: Arc::default(),
-            stats: Mutex::default(),
+            polled: Mutex::default(),
             stop: CancellationToken::new(),
             abort: CancellationToken::new(),
         };

@@ -41,6 +41,8 @@ impl Heartbeats {
         let report = |queue: &Arc<Queue>| {
             let mut report = QueueReport::default();
             report.sink.clone_from(&queue.sink.name);
+            report.published = Some(queue.settings.policy.published);
+            report.alert_after_waiting = queue.settings.alert_after_waiting;
             (queue.name().to_owned(), report)
         };
         let reports = queues.iter().map(report).collect();
@@ -87,9 +89,10 @@ impl Heartbeats {
 
     fn report(&mut self) -> RelayReport {
         let minute = OffsetDateTime::now_utc().unix_timestamp() / 60;
-        let stats = self.shared.stats.lock();
+        let (polled, mut report) = (self.shared.polled.lock(), RelayReport::default());
+        report.observations.clone_from(&polled.observations);
         let stats_of: HashMap<&str, &QueueStats> =
-            stats.iter().map(|stats| (stats.queue.as_str(), stats)).collect();
+            polled.stats.iter().map(|stats| (stats.queue.as_str(), stats)).collect();
         let (mut delivered_now, mut working) = (0, HashSet::<String>::new());
         for queue in &self.queues {
             let (delivered, failed) = queue.counts.take();
@@ -102,9 +105,9 @@ impl Heartbeats {
             }
         }
         if let Some(dispatcher) = self.shared.dispatcher.get() {
-            delivered_now += dispatcher.activity().report(&mut self.reports, &stats);
+            delivered_now += dispatcher.activity().report(&mut self.reports, &polled.stats);
         }
-        drop(stats);
+        drop(polled);
         self.log(minute, delivered_now);
         let health = self.shared.health.snapshot();
         let sinks = self.shared.sinks.iter().map(|(name, sink)| {
@@ -123,7 +126,6 @@ impl Heartbeats {
                 sink.latency.lock().percentiles().map(|(p50, p99)| (p50.as_secs_f64(), p99.as_secs_f64()));
             (name.clone(), report)
         });
-        let mut report = RelayReport::default();
         report.queues.clone_from(&self.reports);
         report.schedules.clone_from(&self.schedules);
         report.sinks = sinks.collect();

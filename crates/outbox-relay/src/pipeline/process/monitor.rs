@@ -33,10 +33,10 @@ pub(super) async fn run(shared: Arc<Shared>, served: BTreeSet<String>) {
     while !shared.stop.is_cancelled() {
         shared.health.record_progress(NAME, allowance);
         let pause = match gauges.poll(shared.store.as_ref()).await {
-            Ok(stats) => {
+            Ok(polled) => {
                 backoff.succeeded(&shared.health);
                 unserved.record(&gauges);
-                *shared.stats.lock() = stats;
+                *shared.polled.lock() = polled;
                 POLL_INTERVAL
             }
             Err(error) => backoff.failed(&shared.health, "", "counting rows", &error),

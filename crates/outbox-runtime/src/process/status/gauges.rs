@@ -4,29 +4,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use metrics::{counter, gauge};
-use outbox_store::{JobQueueStats, QueueStats, RelayHeartbeat, Store, StoreError};
-use tokio::time::Instant;
-use tracing::debug;
+use outbox_store::{JobQueueStats, QueueStats, Store, StoreError};
+use tokio::time::{Instant, timeout};
+use tracing::warn;
 
-use super::queue_labels::QueueLabels;
-use super::report::RelayReport;
+use super::observations::Observations;
+use super::queue_labels::{QueueLabels, REMOVED};
+use super::relay_view::RelayView;
+use super::stall_gauges::StallGauges;
+use super::stalls::{Caller, Subjects, Survey};
 
 /// The time between polls. A metrics scrape returns the results of the last poll.
 pub const POLL_INTERVAL: Duration = Duration::from_secs(15);
 
-/// The last value of a gauge whose queue no longer exists.
-///
-/// The `metrics` crate cannot remove a series. Negative zero is zero to an application's own recorder, and lets
-/// [`without_removed_series`] recognise the series.
-pub const REMOVED: f64 = -0.0;
-
-/// Drops the series of queues that no longer exist from text in the Prometheus exposition format.
-#[must_use]
-pub fn without_removed_series(exposition: &str) -> String {
-    let is_removed =
-        |line: &str| line.starts_with("outbox_") && (line.ends_with("} -0\n") || line.ends_with("} NaN\n"));
-    exposition.split_inclusive('\n').filter(|line| !is_removed(line)).collect()
-}
+/// The time limit for a survey. It keeps a slow database from delaying the loop that a liveness probe watches.
+const SURVEY_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// Records whether this process can use the database.
 pub fn store_up(is_up: bool) {
@@ -46,6 +38,15 @@ pub struct Gauges {
     /// The queues that any process reports in its heartbeat.
     reported_queues: BTreeSet<String>,
     job_queues: BTreeSet<String>,
+    stalls: StallGauges,
+    is_survey_failing: bool,
+}
+
+/// The results of a poll that a heartbeat includes.
+#[derive(Debug, Default)]
+pub struct Polled {
+    pub stats: Vec<QueueStats>,
+    pub observations: Observations,
 }
 
 impl Gauges {
@@ -60,13 +61,17 @@ impl Gauges {
     /// # Errors
     ///
     /// Returns the error of [`Store::stats`]. The ages of the oldest events then advance by the local clock.
-    pub async fn poll(&mut self, store: &dyn Store) -> Result<Vec<QueueStats>, StoreError> {
+    pub async fn poll(&mut self, store: &dyn Store) -> Result<Polled, StoreError> {
         let stats = store.stats().await.inspect_err(|_| self.advance_ages())?;
-        if let Err(error) = self.poll_processes(store).await {
-            debug!(%error, "cannot read the status of relays and job queues");
-        }
+        let survey = self.survey(store, &stats).await;
         self.record(&stats);
-        Ok(stats)
+        match &survey {
+            Ok(survey) => self.stalls.record(survey, &self.exported),
+            Err(error) if !self.is_survey_failing => warn!(%error, "cannot check for stalled work"),
+            Err(_) => {}
+        }
+        self.is_survey_failing = survey.is_err();
+        Ok(Polled { stats, observations: survey.unwrap_or_default().observations })
     }
 
     /// Returns the statistics that the last poll exported. If there are many unconfigured queues, some of them
@@ -98,18 +103,24 @@ impl Gauges {
         counter!("outbox_enqueued_total").absolute(u64::try_from(last_seq).unwrap_or_default());
     }
 
-    async fn poll_processes(&mut self, store: &dyn Store) -> Result<(), StoreError> {
-        let Some(admin) = store.operate() else { return Ok(()) };
-        let (queues, mut processes) = (admin.job_stats().await?, admin.relays().await?);
+    async fn survey(&mut self, store: &dyn Store, queues: &[QueueStats]) -> Result<Survey, StoreError> {
+        let Some(admin) = store.operate() else { return Ok(Survey::default()) };
+        let (jobs, processes) = (admin.job_stats().await?, RelayView::all(admin).await?);
+        self.record_processes(&jobs, &processes);
+        let subjects = Subjects { queues, jobs: &jobs, processes: &processes, schedules: &BTreeMap::new() };
+        let survey = timeout(SURVEY_TIMEOUT, Survey::take(store, subjects, Caller::Process)).await;
+        survey.map_err(|elapsed| StoreError::Unavailable(elapsed.into()))?
+    }
+
+    fn record_processes(&mut self, queues: &[JobQueueStats], processes: &[RelayView]) {
         self.reported_queues =
-            processes.iter().flat_map(|process| RelayReport::of(process).queues.into_keys()).collect();
-        processes.retain(RelayHeartbeat::is_alive);
-        let reports: Vec<_> = processes.iter().map(RelayReport::of).collect();
+            processes.iter().flat_map(|process| process.report.queues.keys()).cloned().collect();
+        let processes: Vec<_> = processes.iter().filter(|process| process.is_alive()).collect();
         let mut gone = std::mem::take(&mut self.job_queues);
         for stats in queues {
-            record_job_queue(&stats.queue, &stats, count_workers(&stats, &reports) as f64);
+            record_job_queue(&stats.queue, stats, count_workers(stats, &processes) as f64);
             gone.remove(&stats.queue);
-            self.job_queues.insert(stats.queue);
+            self.job_queues.insert(stats.queue.clone());
         }
         for queue in gone {
             remove(&JOB_QUEUE_GAUGES, &queue);
@@ -118,7 +129,6 @@ impl Gauges {
             gauge!("outbox_workers", "queue" => queue).set(f64::NAN);
         }
         gauge!("outbox_relays").set(processes.len() as f64);
-        Ok(())
     }
 
     fn advance_ages(&self) {
@@ -129,8 +139,8 @@ impl Gauges {
 }
 
 /// Counts the distinct names of the workers that are running jobs or have been seen recently.
-fn count_workers(stats: &JobQueueStats, reports: &[RelayReport]) -> usize {
-    let jobs = reports.iter().filter_map(|report| report.queues.get(&stats.queue)?.jobs.as_ref());
+fn count_workers(stats: &JobQueueStats, processes: &[&RelayView]) -> usize {
+    let jobs = processes.iter().filter_map(|process| process.jobs_of(&stats.queue));
     let busy = stats.workers.iter().map(|worker| &worker.name);
     jobs.flat_map(|jobs| jobs.workers.keys()).chain(busy).collect::<BTreeSet<_>>().len()
 }
@@ -166,12 +176,18 @@ fn record_age(queue: &str, age: Option<Duration>) {
 }
 
 /// The gauges that [`record_job_queue`] sets, except for `outbox_workers`.
-const JOB_QUEUE_GAUGES: [&str; 3] =
-    ["outbox_jobs_due_age_seconds", "outbox_jobs_last_attempt", "outbox_leases_expired"];
+const JOB_QUEUE_GAUGES: [&str; 4] = [
+    "outbox_jobs_due_age_seconds",
+    "outbox_jobs_longest_run_seconds",
+    "outbox_jobs_last_attempt",
+    "outbox_leases_expired",
+];
 
 fn record_job_queue(queue: &str, stats: &JobQueueStats, workers: f64) {
     gauge!("outbox_workers", "queue" => queue.to_owned()).set(workers);
     gauge!("outbox_jobs_due_age_seconds", "queue" => queue.to_owned()).set(stats.due_for.unwrap_or_default());
+    let longest_run = stats.longest_run.map(|(_, time)| time).unwrap_or_default();
+    gauge!("outbox_jobs_longest_run_seconds", "queue" => queue.to_owned()).set(longest_run);
     gauge!("outbox_jobs_last_attempt", "queue" => queue.to_owned()).set(stats.last_attempt as f64);
     gauge!("outbox_leases_expired", "queue" => queue.to_owned()).set(stats.expired_leases as f64);
 }

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use outbox_store::{QueueStats, Store};
+use outbox_store::Store;
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
 use super::activity::Activity;
-use super::gauges::{Gauges, POLL_INTERVAL, store_up};
+use super::gauges::{Gauges, POLL_INTERVAL, Polled, store_up};
 use super::heartbeat::{HEARTBEAT_INTERVAL, HeartbeatWriter};
 use super::report::RelayReport;
 use crate::schedule::{ScheduleSummary, ValidSchedule};
@@ -33,17 +33,22 @@ pub(crate) async fn publish(
     on_heartbeat: impl Fn(Option<&str>),
     stop: &CancellationToken,
 ) {
-    let (mut writer, stats) = (HeartbeatWriter::new(name), Mutex::new(Vec::new()));
+    let (mut writer, polled) = (HeartbeatWriter::new(name), Mutex::new(Polled::default()));
     let mut report = RelayReport {
         is_worker: true,
         schedules: ScheduleSummary::by_name(schedules),
         ..RelayReport::default()
     };
+    let update = |report: &mut RelayReport| {
+        let polled = polled.lock();
+        activity.report(&mut report.queues, &polled.stats);
+        report.observations.clone_from(&polled.observations);
+    };
     let heartbeats = async {
         loop {
             // The process is itself the worker, so it is listed even while it requests no jobs.
             activity.queues().for_each(|queue| activity.worker_seen(queue, name));
-            activity.report(&mut report.queues, &stats.lock());
+            update(&mut report);
             writer.send(store, &report).await;
             on_heartbeat(writer.error());
             writer.purge_history_if_due(store).await;
@@ -57,7 +62,7 @@ pub(crate) async fn publish(
         }
     };
     let gauges = async {
-        stop.run_until_cancelled(poll(store, &stats)).await;
+        stop.run_until_cancelled(poll(store, &polled)).await;
         // Let a heartbeat in progress finish, because it could otherwise overwrite the final one.
         sleep(SHUTDOWN_TIMEOUT).await;
     };
@@ -65,19 +70,19 @@ pub(crate) async fn publish(
         () = heartbeats => {}
         () = gauges => {}
     }
-    activity.report(&mut report.queues, &stats.lock());
+    update(&mut report);
     writer.send_final(store, &report, SHUTDOWN_TIMEOUT).await;
 }
 
 /// Updates the gauges and `latest` until the future is dropped.
-async fn poll(store: &dyn Store, latest: &Mutex<Vec<QueueStats>>) {
+async fn poll(store: &dyn Store, latest: &Mutex<Polled>) {
     let mut gauges = Gauges::default();
     sleep(FIRST_POLL_DELAY).await;
     loop {
         let polled = gauges.poll(store).await;
         store_up(polled.is_ok());
         match polled {
-            Ok(stats) => *latest.lock() = stats,
+            Ok(polled) => *latest.lock() = polled,
             Err(error) => debug!(%error, "cannot read queue statistics"),
         }
         sleep(POLL_INTERVAL).await;

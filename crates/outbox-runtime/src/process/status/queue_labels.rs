@@ -13,7 +13,21 @@ const MAX_CURRENT_NAMES: usize = 100;
 const MAX_TOTAL_NAMES: usize = 1000;
 
 /// The label for the sum of the remaining queues.
-const OTHER: &str = "(other)";
+pub(super) const OTHER: &str = "(other)";
+
+/// The last value of a gauge whose queue no longer exists.
+///
+/// The `metrics` crate cannot remove a series. Negative zero is zero to an application's own recorder, and lets
+/// [`without_removed_series`] recognise the series.
+pub const REMOVED: f64 = -0.0;
+
+/// Drops the series of queues that no longer exist from text in the Prometheus exposition format.
+#[must_use]
+pub fn without_removed_series(exposition: &str) -> String {
+    let is_removed =
+        |line: &str| line.starts_with("outbox_") && (line.ends_with("} -0\n") || line.ends_with("} NaN\n"));
+    exposition.split_inclusive('\n').filter(|line| !is_removed(line)).collect()
+}
 
 /// Chooses the unconfigured queues that are exported by name.
 #[derive(Default)]

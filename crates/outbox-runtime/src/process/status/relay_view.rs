@@ -1,8 +1,10 @@
 //! The status of one relay or worker process, according to its latest heartbeat.
 
-use outbox_runtime::process::status::{JobsReport, RelayReport, SinkReport};
-use outbox_store::RelayHeartbeat;
+use outbox_store::{AdminStore, RelayHeartbeat, StoreError};
 use serde::Serialize;
+
+use super::jobs_report::JobsReport;
+use super::report::{RelayReport, SinkReport};
 
 /// The state of a process. Its serialized names are stable across releases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -25,6 +27,12 @@ pub struct RelayView {
 }
 
 impl RelayView {
+    /// Loads the relays and worker processes that were seen recently.
+    pub async fn all(admin: &dyn AdminStore) -> Result<Vec<Self>, StoreError> {
+        let read = |heartbeat: RelayHeartbeat| Self { report: RelayReport::of(&heartbeat), heartbeat };
+        Ok(admin.relays().await?.into_iter().map(read).collect())
+    }
+
     pub fn is_alive(&self) -> bool {
         self.heartbeat.is_alive()
     }
@@ -58,7 +66,7 @@ impl RelayView {
     }
 
     /// Returns the figures of a queue that this process serves to workers.
-    pub(crate) fn jobs_of(&self, queue: &str) -> Option<&JobsReport> {
+    pub fn jobs_of(&self, queue: &str) -> Option<&JobsReport> {
         self.report.queues.get(queue)?.jobs.as_ref()
     }
 

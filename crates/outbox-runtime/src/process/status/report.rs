@@ -4,11 +4,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use outbox_store::{QueueStats, RelayHeartbeat};
+use outbox_store::{Published, QueueStats, RelayHeartbeat};
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
+use tokio::time::Instant;
 
 use super::jobs_report::JobsReport;
+use super::observations::Observations;
 use crate::schedule::ScheduleSummary;
 
 /// The number of minutes of history in a report.
@@ -36,6 +38,8 @@ pub struct RelayReport {
     /// The schedules that the process fires, by name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub schedules: BTreeMap<String, ScheduleSummary>,
+    /// What the process has observed about queues and adopted tables.
+    pub observations: Observations,
 }
 
 /// A database operation that keeps failing in the reporting process.
@@ -69,6 +73,17 @@ pub struct QueueReport {
     /// The workers and job statistics. Only a job queue has them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub jobs: Option<JobsReport>,
+    /// The `published` setting of a queue that has a sink. Older relays omit it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub published: Option<Published>,
+    /// The `alert_after_waiting` setting of a queue that has a sink.
+    #[serde(with = "outbox_store::duration::optional", skip_serializing_if = "Option::is_none")]
+    pub alert_after_waiting: Option<Duration>,
+    /// The seconds since the first report of the latest delivery. Older processes omit it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    idle_seconds: Option<u64>,
+    #[serde(skip)]
+    delivered_at: Option<Instant>,
 }
 
 /// A queue's statistics for one minute. The fields are the delivered count, the failed count, the backlog at
@@ -133,6 +148,10 @@ impl QueueReport {
     /// Adds the delivered and failed counts to `minute`, and updates its backlog from `stats`.
     pub fn record(&mut self, minute: i64, delivered: u64, failed: u64, stats: Option<&QueueStats>) {
         self.delivered += delivered;
+        if delivered > 0 {
+            self.delivered_at = Some(Instant::now());
+        }
+        self.idle_seconds = self.delivered_at.map(|at| at.elapsed().as_secs());
         let passed = usize::try_from(minute - self.until).unwrap_or(0);
         if self.minutes.is_empty() {
             self.minutes.push(Minute::default());
@@ -152,6 +171,15 @@ impl QueueReport {
                 *age = stats.oldest_pending_age.map_or(0, |age| age.as_secs());
             }
         }
+    }
+
+    /// Returns the least time that can have passed between the latest delivery and this report.
+    pub(super) fn idle_for(&self) -> Option<Duration> {
+        let by_minute = || {
+            let idle_minutes = self.minutes.iter().rev().take_while(|minute| minute.0 == 0).count();
+            (self.delivered > 0).then(|| 60 * idle_minutes.saturating_sub(1) as u64)
+        };
+        self.idle_seconds.or_else(by_minute).map(Duration::from_secs)
     }
 
     /// Returns the per-minute statistics for the hour that ends at `now`, oldest first. Minutes without data

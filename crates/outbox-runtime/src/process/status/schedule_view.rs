@@ -3,15 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use outbox_runtime::schedule::{Calendar, LATE_THRESHOLD, ScheduleSummary, Snapshot, StoredSchedule};
 use serde::Serialize;
 use time::OffsetDateTime;
 
 use super::relay_view::RelayView;
-use crate::format::{counted, duration, timestamp};
-
-pub const SCHEDULE_HEADINGS: [&str; 8] =
-    ["Schedule", "Cron", "Time zone", "Queue", "Last run", "Last completed", "Next", "State"];
+use crate::schedule::{Calendar, LATE_THRESHOLD, ScheduleSummary, Snapshot, StoredSchedule};
 
 /// Whether a schedule fires. Its serialized names are stable across releases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -30,10 +26,10 @@ pub enum ScheduleState {
 
 /// A running process that has a schedule.
 #[derive(Debug)]
-pub(crate) struct Process {
-    pub(crate) name: String,
-    pub(crate) started_at: OffsetDateTime,
-    pub(crate) definition: ScheduleSummary,
+pub struct ScheduleProcess {
+    pub name: String,
+    pub started_at: OffsetDateTime,
+    pub definition: ScheduleSummary,
 }
 
 /// The status of one schedule.
@@ -45,10 +41,10 @@ pub struct ScheduleView {
     pub definition: ScheduleSummary,
     pub stored: Option<StoredSchedule>,
     /// The running processes that have the schedule, oldest first.
-    pub(crate) processes: Vec<Process>,
+    pub processes: Vec<ScheduleProcess>,
     /// The first tick that is due, and has been neither enqueued nor skipped.
-    pub(crate) overdue_tick: Option<OffsetDateTime>,
-    pub(crate) now: OffsetDateTime,
+    pub overdue_tick: Option<OffsetDateTime>,
+    pub now: OffsetDateTime,
     is_in_use: bool,
 }
 
@@ -79,7 +75,11 @@ impl ScheduleView {
         let (stored, now) = (snapshot.by_name.get(name), snapshot.now);
         let process = |relay: &&RelayView| {
             let (heartbeat, definition) = (&relay.heartbeat, relay.report.schedules.get(name)?.clone());
-            Some(Process { name: heartbeat.relay.clone(), started_at: heartbeat.started_at, definition })
+            Some(ScheduleProcess {
+                name: heartbeat.relay.clone(),
+                started_at: heartbeat.started_at,
+                definition,
+            })
         };
         let processes: Vec<_> = relays.iter().filter(|relay| relay.is_alive()).filter_map(process).collect();
         let reported = relays.iter().rev().find_map(|relay| relay.report.schedules.get(name));
@@ -145,7 +145,7 @@ impl ScheduleView {
     }
 
     /// Returns whether the next tick will not fire, because it was enqueued while the clock was ahead.
-    pub(crate) fn is_next_tick_enqueued(&self) -> bool {
+    pub fn is_next_tick_enqueued(&self) -> bool {
         let tick = calendar(&self.definition).and_then(|calendar| calendar.next_after(self.now));
         tick.zip(self.stored.as_ref())
             .is_some_and(|(tick, stored)| stored.state.enqueued_early.contains(tick))
@@ -155,8 +155,15 @@ impl ScheduleView {
         self.overdue_tick.and_then(|tick| (self.now - tick).try_into().ok()).unwrap_or_default()
     }
 
-    pub(crate) fn is_late(&self) -> bool {
+    pub fn is_late(&self) -> bool {
         self.late_by() >= LATE_THRESHOLD
+    }
+
+    /// Returns how long the run that is still unfinished has made the schedule skip ticks.
+    pub fn skipping_for(&self) -> Option<Duration> {
+        let first = self.stored.as_ref()?.state.skipping_since?;
+        (self.skipped_ticks() > 0 && self.state != ScheduleState::Paused)
+            .then(|| (self.now - first).try_into().unwrap_or_default())
     }
 
     /// Returns the number of ticks that were skipped because of the run that is still unfinished.
@@ -165,35 +172,6 @@ impl ScheduleView {
             .as_ref()
             .filter(|stored| stored.has_unfinished_run())
             .map_or(0, |stored| stored.state.skipped_ticks)
-    }
-
-    /// Describes the state, and any delay.
-    pub fn state_label(&self) -> String {
-        let state = match self.state {
-            ScheduleState::Active => "active",
-            ScheduleState::Paused => "paused",
-            ScheduleState::NotStarted => "not started",
-            ScheduleState::NoProcess => "no process",
-            ScheduleState::Removed => "removed",
-        };
-        match self.skipped_ticks() {
-            _ if self.is_late() => format!("{state} ({} late)", duration(self.late_by())),
-            0 => state.to_owned(),
-            skipped => format!("{state} ({} skipped)", counted(skipped, "tick")),
-        }
-    }
-
-    /// Returns the cells for [`SCHEDULE_HEADINGS`].
-    pub fn row(&self, next: Option<OffsetDateTime>) -> [String; 8] {
-        let ScheduleSummary { cron, timezone, queue, .. } = self.definition.clone();
-        let stored = self.stored.as_ref();
-        let [last_run, last_completed, next] = [
-            stored.and_then(|stored| stored.state.last_enqueued),
-            stored.and_then(StoredSchedule::last_completed),
-            next,
-        ]
-        .map(|time| time.map_or_else(|| "-".to_owned(), timestamp));
-        [self.name.clone(), cron, timezone, queue, last_run, last_completed, next, self.state_label()]
     }
 }
 

@@ -179,6 +179,7 @@ mod tests {
             publish_timeout: Duration::from_secs(20),
             retry: Backoff::default(),
             limits: None,
+            alert_after_waiting: None,
         };
         let mut budget = Budget::new(&queue, mode);
         budget.record_latency(Duration::from_millis(latency_ms));

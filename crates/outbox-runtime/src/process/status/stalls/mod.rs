@@ -1,0 +1,15 @@
+//! Finds work that is outstanding but does not finish, without asking why.
+//!
+//! The gauges export this result, and `outbox-admin` explains it. `docs/internals/diagnostics.md` lists the evidence.
+
+mod progress;
+mod rules;
+#[cfg(test)]
+mod rules_tests;
+mod survey;
+mod tables;
+
+pub use progress::{AlertLimits, QueueProgress};
+pub use rules::{Stall, Symptom};
+pub use survey::{Subjects, Survey};
+pub use tables::{Caller, StalledTable};

@@ -1,0 +1,128 @@
+//! Loads the evidence about all queues, schedules and adopted tables, and applies the rules to it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use outbox_store::limits::LimitedQueue;
+use outbox_store::{AdminStore, JobQueueStats, OutstandingWork, QueueStats, Store, StoreError};
+use time::OffsetDateTime;
+
+use super::progress::{AlertLimits, QueueProgress};
+use super::rules::{self, Stall};
+use super::tables::{self, Caller, StalledTable};
+use crate::process::status::observations::Observations;
+use crate::process::status::relay_view::RelayView;
+use crate::process::status::schedule_view::ScheduleView;
+use crate::schedule::{ScheduleSummary, Snapshot};
+
+/// The number of audit log entries that are searched for the end of a pause.
+const MAX_SEARCHED_ACTIONS: u32 = 1000;
+
+/// What the caller has already read.
+pub struct Subjects<'a> {
+    pub queues: &'a [QueueStats],
+    pub jobs: &'a [JobQueueStats],
+    pub processes: &'a [RelayView],
+    /// The schedules of the caller's configuration. Those of running processes are always included.
+    pub schedules: &'a BTreeMap<String, ScheduleSummary>,
+}
+
+/// The progress of the whole outbox, and the work that has stalled.
+#[derive(Debug, Default)]
+pub struct Survey {
+    pub queues: BTreeMap<String, QueueProgress>,
+    pub limits: Vec<LimitedQueue>,
+    /// The schedules that are in use.
+    pub schedules: Vec<ScheduleView>,
+    pub stalls: Vec<Stall>,
+    pub tables: Vec<StalledTable>,
+    /// The part of the next heartbeat that later surveys build on.
+    pub observations: Observations,
+}
+
+impl Survey {
+    /// The name that the audit log uses for the end of a pause.
+    pub const RESUME_ACTION: &str = "resume";
+
+    /// Reads the evidence, and finds the stalls.
+    pub async fn take(store: &dyn Store, subjects: Subjects<'_>, caller: Caller) -> Result<Self, StoreError> {
+        let (mut survey, mut now) = (Self::default(), OffsetDateTime::now_utc());
+        let Some(admin) = store.operate() else { return Ok(survey) };
+        let Subjects { queues, jobs, processes, schedules } = subjects;
+        survey.limits = admin.limits().await?;
+        if let Some(stored) = store.schedules() {
+            let snapshot = Snapshot::read(stored).await?;
+            (now, survey.schedules) = (snapshot.now, ScheduleView::all(schedules, processes, &snapshot));
+            survey.schedules.retain(ScheduleView::is_in_use);
+        }
+        for QueueStats { queue, pending, processing, paused, .. } in queues {
+            let has_work = pending + processing > 0 && !paused;
+            let work = if has_work { admin.outstanding(queue).await? } else { OutstandingWork::default() };
+            let jobs = jobs.iter().find(|jobs| jobs.queue == *queue);
+            let limited = survey.limits.iter().find(|limited| limited.queue == *queue);
+            let mut progress = QueueProgress::new(queue, work, jobs, limited, processes);
+            let first_row = progress.watch_first_row(queue, processes, now);
+            survey.observations.first_rows.extend(first_row.map(|row| (queue.clone(), row)));
+            survey.queues.insert(queue.clone(), progress);
+        }
+        let paused = queues.iter().filter(|queue| queue.paused);
+        let mut enabled_for = paused.map(|queue| (queue.queue.clone(), Duration::ZERO)).collect();
+        survey.find_stalls(&enabled_for);
+        // Most surveys find nothing, and can do without these queries.
+        if !survey.stalls.is_empty() {
+            add_operator_delays(admin, now, &mut enabled_for).await?;
+            survey.find_stalls(&enabled_for);
+        }
+        if let Some(adoptions) = store.adoptions() {
+            (survey.tables, survey.observations.tables) =
+                tables::inspect(adoptions, processes, now, caller).await?;
+        }
+        Ok(survey)
+    }
+
+    /// `enabled_for` has the time since an operator last held up each queue, if that is known.
+    fn find_stalls(&mut self, enabled_for: &BTreeMap<String, Duration>) {
+        let enabled_for = |queue: &str| enabled_for.get(queue).copied().unwrap_or(Duration::MAX);
+        let of_queues = self
+            .queues
+            .iter()
+            .flat_map(|(queue, progress)| rules::of_queue(queue, progress, enabled_for(queue)));
+        let of_schedules = self.schedules.iter().flat_map(|schedule| {
+            let queue = &schedule.definition.queue;
+            rules::of_schedule(schedule, self.alert_limits(queue), enabled_for(queue))
+        });
+        self.stalls = of_queues.chain(of_schedules).collect();
+    }
+
+    pub fn alert_limits(&self, queue: &str) -> AlertLimits {
+        self.queues.get(queue).map(|progress| progress.limits).unwrap_or_default()
+    }
+
+    /// Returns the stalls of a queue, of its keys, and of the schedules that write to it.
+    pub fn stalls_of<'s>(&'s self, queue: &'s str) -> impl Iterator<Item = &'s Stall> {
+        self.stalls.iter().filter(move |stall| stall.queue == queue)
+    }
+
+    /// Returns the duration of the queue's longest stall.
+    pub fn stalled_for(&self, queue: &str) -> Option<Duration> {
+        self.stalls_of(queue).map(|stall| stall.duration).max()
+    }
+}
+
+/// Adds the queues that a cancel holds or that were resumed. Work does not stall while an operator holds it back.
+async fn add_operator_delays(
+    admin: &dyn AdminStore,
+    now: OffsetDateTime,
+    enabled_for: &mut BTreeMap<String, Duration>,
+) -> Result<(), StoreError> {
+    enabled_for.extend(admin.held_queues().await?.into_iter().map(|queue| (queue, Duration::ZERO)));
+    for action in admin.actions(MAX_SEARCHED_ACTIONS).await? {
+        // An entry from a clock that was ahead must not hide stalls until the clock has caught up.
+        if let Ok(since) = Duration::try_from(now - action.at)
+            && action.what == Survey::RESUME_ACTION
+        {
+            enabled_for.entry(action.filter).or_insert(since);
+        }
+    }
+    Ok(())
+}
