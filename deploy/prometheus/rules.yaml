@@ -3,8 +3,29 @@
 groups:
   - name: outbox
     rules:
+      - alert: OutboxStalled
+        # The gauge is 0 until a stall has exceeded the queue's own alert time.
+        expr: max by (queue) (outbox_stalled_seconds) > 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: 'Work in queue {{ reReplaceAll "\\pC" "?" $labels.queue }} has been stalled for {{ $value | humanizeDuration }}'
+          description: >-
+            outbox why {{ if match "^\\w[\\w.-]*$" $labels.queue }}{{ $labels.queue }}{{ else -}}
+            --percent-encoded -- '{{ urlquery $labels.queue | reReplaceAll "[+]" "%20" }}'{{ end }}
+
+      - alert: OutboxTableStalled
+        expr: max(outbox_stalled_tables) > 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: 'Adopted tables whose rows do not reach the outbox: {{ $value }}'
+          description: 'outbox why'
+
       - alert: OutboxBehind
-        expr: max by (queue) (outbox_oldest_pending_age_seconds) > 300 unless on (queue) max by (queue) (outbox_queue_paused) == 1
+        expr: >-
+          max by (queue) (outbox_oldest_pending_age_seconds) > 300
+          unless max by (queue) (outbox_queue_paused) == 1 unless max by (queue) (outbox_backlog_expected) == 1
         for: 2m
         labels: { severity: page }
         annotations:

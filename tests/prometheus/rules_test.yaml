@@ -187,3 +187,28 @@ tests:
             exp_annotations: { summary: 'Schedule frequent keeps skipping its ticks', description: 'outbox why' }
           - exp_labels: { schedule: daily, severity: ticket }
             exp_annotations: { summary: 'Schedule daily keeps skipping its ticks', description: 'outbox why' }
+
+  # One process is enough to report a stall. A brief stall and an expected backlog raise no alert.
+  - interval: 15s
+    input_series:
+      - { series: 'outbox_stalled_seconds{queue="hung",instance="a"}', values: '0x3 300+15x20 0x20' }
+      - { series: 'outbox_stalled_seconds{queue="hung",instance="b"}', values: '0x45' }
+      - { series: 'outbox_stalled_seconds{queue="brief",instance="a"}', values: '0x5 15 30 45 0x36' }
+      - { series: 'outbox_stalled_tables{instance="a"}', values: '0x3 1x20 0x20' }
+      - { series: 'outbox_oldest_pending_age_seconds{queue="limited"}', values: '9000x45' }
+      - { series: 'outbox_backlog_expected{queue="limited"}', values: '1x45' }
+    alert_rule_test:
+      - { eval_time: 1m, alertname: OutboxStalled, exp_alerts: [] }
+      - eval_time: 3m
+        alertname: OutboxStalled
+        exp_alerts:
+          - exp_labels: { queue: hung, severity: page }
+            exp_annotations: { summary: 'Work in queue hung has been stalled for 7m 0s', description: 'outbox why hung' }
+      - { eval_time: 8m, alertname: OutboxStalled, exp_alerts: [] }
+      - eval_time: 3m
+        alertname: OutboxTableStalled
+        exp_alerts:
+          - exp_labels: { severity: page }
+            exp_annotations: { summary: 'Adopted tables whose rows do not reach the outbox: 1', description: 'outbox why' }
+      - { eval_time: 8m, alertname: OutboxTableStalled, exp_alerts: [] }
+      - { eval_time: 8m, alertname: OutboxBehind, exp_alerts: [] }

@@ -31,6 +31,7 @@ mod rollbacks;
 mod schedules;
 mod shells;
 mod sinks;
+mod stalls;
 mod tls;
 mod triggers;
 mod typed_input;

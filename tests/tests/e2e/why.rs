@@ -53,7 +53,7 @@ pub(crate) async fn wait_for_authentication_failure(fixture: &Fixture) -> Result
     }
 }
 
-fn why(fixture: &Fixture, arguments: &[&str]) -> Result<Value> {
+pub(crate) fn why(fixture: &Fixture, arguments: &[&str]) -> Result<Value> {
     let output = fixture.outbox(&[&["why", "--format", "json"], arguments].concat())?;
     serde_json::from_str(&output).with_context(|| output.clone())
 }
@@ -74,7 +74,7 @@ fn command(reason: &Value) -> Result<&str> {
 }
 
 /// Runs the command that `outbox why` suggests as the fix for `reason`.
-fn apply_fix(fixture: &Fixture, reason: &Value) -> Result<()> {
+pub(crate) fn apply_fix(fixture: &Fixture, reason: &Value) -> Result<()> {
     run(fixture, command(reason)?).map(drop)
 }
 
