@@ -41,15 +41,18 @@ export async function runHandler(
     if (!job.cancelled) warn("job failed", { id: job.id, type: job.eventType, cause: error });
     if (error instanceof Permanent) return nack((error.message || error.name) + stacks(error.cause), true);
     if (!(error instanceof Error)) return nack(inspect(error, { breakLength: Infinity }));
-    return nack(`${error.name}: ${error.message}`.trim().split("\n", 1).join().slice(0, 1000) + stacks(error));
+    return nack(`${error.name}: ${error.message}`.slice(0, 1000) + stacks(error));
   }
 }
 
-/** Returns the stack traces of an error and its causes. Other properties are left out, because they may hold secrets. */
+/**
+ * Returns the stack traces of an error and its causes, after a form feed that keeps them out of the job's `last_error`.
+ * Other properties are left out, because they may hold secrets.
+ */
 function stacks(error: unknown): string {
   let text = "";
   for (let depth = 0; error instanceof Error && depth < MAX_CAUSES; depth++, error = error.cause) {
-    text += `\n${depth ? "Caused by: " : ""}${error.stack ?? error.message}`;
+    text += `${depth ? "\nCaused by: " : "\f"}${error.stack ?? error.message}`;
   }
   return text;
 }

@@ -28,7 +28,7 @@ pub(crate) const MARKERS: &[(i64, &str)] = &[
     (30, "column outbox_action_selection.max_seq"),
     (33, "column outbox_limits.rate_burst"),
     (34, "table outbox_schedule_runs"),
-    (36, "column outbox_tasks.snooze_count"),
+    (36, "table outbox_snoozes"),
 ];
 
 /// The last migration of the first release. A complete copy of a schema contains at least the objects that

@@ -99,6 +99,7 @@ statements!(
     event_attempts,
     event_deliveries,
     event_history,
+    event_snoozes,
     events_by_id,
     failed,
     failed_ids,

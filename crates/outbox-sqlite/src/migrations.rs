@@ -79,9 +79,9 @@ const MIGRATIONS: &[Migration] = &[
     },
     Migration {
         version: 12,
-        name: "snooze_count",
+        name: "snoozes",
         breaking: false,
-        sql: include_str!("../migrations/0012_snooze_count.sql"),
+        sql: include_str!("../migrations/0012_snoozes.sql"),
     },
 ];
 

@@ -112,6 +112,7 @@ pub(crate) fn purge_history(conn: &Connection, actions: &OldActions) -> Result<b
     let attempts = conn
         .prepare_cached(include_str!("sql/tidy_attempts.sql"))?
         .execute(params![now, MAX_HISTORY_ROWS])?;
+    conn.prepare_cached(include_str!("sql/tidy_snoozes.sql"))?.execute(params![now, MAX_HISTORY_ROWS])?;
     let has_events = delete_details(conn, include_str!("sql/tidy_actions.sql"), &actions.with_events)?;
     let has_selection = purge_selection(conn, &ended)?;
     Ok(has_events || has_selection || attempts == MAX_HISTORY_ROWS)

@@ -4,7 +4,7 @@ use std::error::Error;
 use std::fmt;
 use std::time::Duration;
 
-use outbox_store::jobs::{Report, SNOOZED, summary};
+use outbox_store::jobs::{DETAILS_SEPARATOR, Report, SNOOZED};
 
 /// The line with which `anyhow` introduces a backtrace.
 const BACKTRACE_HEADING: &str = "\nStack backtrace:\n";
@@ -16,8 +16,7 @@ const BACKTRACE_HEADING: &str = "\nStack backtrace:\n";
 /// outcomes.
 ///
 /// The error's message and its causes are logged and stored with the job, so keep secrets out of them. `last_error` gets
-/// up to 1,000 bytes on one line. The attempt history also gets any further lines, and the backtrace of an
-/// `anyhow::Error`.
+/// the first 1,000 bytes. The attempt history also gets the rest, and the backtrace of an `anyhow::Error`.
 ///
 /// Like `anyhow::Error`, this type cannot implement [`Error`], because that would conflict with the
 /// conversion.
@@ -91,17 +90,13 @@ impl JobError {
 
     pub(crate) fn report(&self) -> Report {
         let Some(cause) = self.source() else { return Report::RequestedSnooze { delay: self.delay() } };
-        let messages = messages(cause);
-        let mut error = messages.iter().map(|message| summary(message)).collect::<Vec<_>>().join(": ");
+        let mut error = self.to_string();
         if self.is_snooze() {
             return Report::snooze(self.delay(), &error, true);
         }
-        if messages.iter().any(|message| message.trim().contains('\n')) {
-            error = format!("{error}\n{}", messages.join("\nCaused by: "));
-        }
         // Only `Debug` exposes a backtrace on stable Rust. The rest of that text is left out, because it may contain data.
         if let Some((_, backtrace)) = format!("{cause:?}").split_once(BACKTRACE_HEADING) {
-            error = format!("{error}{BACKTRACE_HEADING}{backtrace}");
+            error = format!("{error}{DETAILS_SEPARATOR}{BACKTRACE_HEADING}{backtrace}");
         }
         Report::Nack { error, permanent: self.is_permanent(), delay: self.delay() }
     }
@@ -116,19 +111,16 @@ impl<E: Into<Box<dyn Error + Send + Sync>>> From<E> for JobError {
 /// Shows the error followed by its causes.
 impl fmt::Display for JobError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Some(error) = self.source() else { return f.write_str(SNOOZED) };
-        f.write_str(&messages(error).join(": "))
-    }
-}
-
-/// Returns the messages of an error and its causes.
-fn messages(error: &(dyn Error + 'static)) -> Vec<String> {
-    let mut messages: Vec<String> = Vec::new();
-    for text in std::iter::successors(Some(error), |&error| error.source()).map(ToString::to_string) {
-        // Many errors already include their cause in their own message.
-        if !messages.iter().any(|message| message.contains(&text)) {
-            messages.push(text);
+        let Some(mut error) = self.source() else { return f.write_str(SNOOZED) };
+        let mut message = error.to_string();
+        while let Some(cause) = error.source() {
+            // Many errors already include their cause in their own message.
+            let text = cause.to_string();
+            if !message.contains(&text) {
+                message = format!("{message}: {text}");
+            }
+            error = cause;
         }
+        f.write_str(&message)
     }
-    messages
 }

@@ -1,4 +1,4 @@
--- Deletes the attempt history of a deleted event, and records its result if it is the run of a schedule. The trigger
+-- Deletes the attempts and snoozes of a deleted event, and records its result if it is the run of a schedule. The trigger
 -- outbox_on_delete calls this for rows of outbox_tasks that have a last_error or belong to a schedule. It runs with the owner's
 -- privileges, because relays need none for those tables.
 create or replace function {schema}.outbox_on_delete() returns trigger language plpgsql security definer
@@ -9,6 +9,7 @@ begin
     perform {schema}.outbox_require_own_table(tg_relid);
   end if;
   delete from {schema}.outbox_tries where seq = old.seq;
+  delete from {schema}.outbox_snoozes where seq = old.seq;
   if old.aggregate_type = 'outbox-schedule' and old.status <> 'PENDING' then
     -- An event in flight is deleted when it succeeds. A locked run is being updated or deleted already.
     update {schema}.outbox_schedule_runs

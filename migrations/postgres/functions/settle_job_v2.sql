@@ -1,7 +1,8 @@
--- Settles the claim of one job, like outbox_settle_job_v1. If that succeeds, it also makes these changes to the job's row:
+-- Settles the claim of one job, like outbox_settle_job_v1, with these additions:
 --
--- - It cuts last_error to its first line. The attempt history keeps the other lines, such as a stack trace.
--- - It counts a snooze.
+-- - A form feed in p_error ends the text for last_error. The rest is the reason for a snooze, or details such as a stack trace,
+--   which only the attempt history keeps.
+-- - It records a snooze in outbox_snoozes.
 -- - It sets lost_count to 0 if p_reset_lost_count is true, which it is for a snooze that the job itself has requested.
 create or replace function {schema}.outbox_settle_job_v2(
     p_id uuid, p_token bigint, p_ordered boolean, p_failed_blocks boolean, p_kind text, p_delay_ms bigint, p_error text,
@@ -11,15 +12,29 @@ create or replace function {schema}.outbox_settle_job_v2(
   set plan_cache_mode = force_generic_plan set enable_seqscan = off set enable_bitmapscan = off set jit = off
 as $outbox$
 declare
-  v_job_status text := {schema}.outbox_settle_job_v1(p_id, p_token, p_ordered, p_failed_blocks, p_kind, p_delay_ms, p_error);
+  v_message text := split_part(p_error, chr(12), 1);
+  v_details text := nullif(substr(p_error, length(v_message) + 2), '');
+  v_job_status text; v_seq bigint; v_was_snoozed boolean;
 begin
-  if v_job_status = 'ok' and p_kind <> 'A' then
-    -- This transaction has locked the row, so the update cannot wait.
-    update {schema}.outbox_tasks set
-      last_error = case when p_error is null then last_error else split_part(p_error, chr(10), 1) end,
-      snooze_count = snooze_count + (p_kind = 'H' and snooze_count < 2147483647)::int,
-      lost_count = case when p_reset_lost_count then 0 else lost_count end
-    where id = p_id and (strpos(p_error, chr(10)) > 0 or p_kind = 'H' or p_reset_lost_count and lost_count > 0);
+  if p_kind = 'H' then
+    select seq, last_error = v_message into v_seq, v_was_snoozed from {schema}.outbox_tasks where id = p_id;
+  end if;
+  v_job_status := {schema}.outbox_settle_job_v1(p_id, p_token, p_ordered, p_failed_blocks, p_kind, p_delay_ms,
+    case when p_kind = 'H' then v_message else replace(p_error, chr(12), chr(10)) end);
+  if v_job_status <> 'ok' or p_kind = 'A' then return v_job_status; end if;
+
+  -- This transaction has locked the row, so the updates cannot wait.
+  if p_reset_lost_count then
+    update {schema}.outbox_tasks set lost_count = 0 where id = p_id and lost_count > 0;
+  end if;
+  if p_kind = 'H' then
+    begin
+      perform {schema}.outbox_note_snooze_v1(v_seq, v_was_snoozed, v_details);
+    -- A failure to record the history must not cause another run.
+    exception when others then null;
+    end;
+  elsif v_details is not null then
+    update {schema}.outbox_tasks set last_error = v_message where id = p_id;
   end if;
   return v_job_status;
 end $outbox$;

@@ -1,6 +1,6 @@
 -- Deletes one batch of old history, and returns whether more may remain. Relays and workers call this periodically. It deletes
--- old heartbeats, old delivery attempts, the lists of events that old actions changed, and the selections of abandoned actions.
--- The entries of the audit log itself are kept. It also processes manual changes that no claim has picked up.
+-- old heartbeats, old attempts and snoozes, the lists of events that old actions changed, and the selections of abandoned
+-- actions. The entries of the audit log itself are kept. It also processes manual changes that no claim has picked up.
 create or replace function {schema}.outbox_tidy_v1() returns boolean language plpgsql security definer
   set search_path = pg_catalog, pg_temp set enable_seqscan = off set enable_bitmapscan = off set jit = off
 as $outbox$
@@ -11,6 +11,8 @@ begin
   delete from {schema}.outbox_tries where ctid = any(array(
     select ctid from {schema}.outbox_tries where at < now() - interval '30 days' order by at limit 10000));
   get diagnostics v_deleted_tries = row_count;
+  delete from {schema}.outbox_snoozes where ctid = any(array(
+    select ctid from {schema}.outbox_snoozes where first_at < now() - interval '30 days' order by first_at limit 10000));
   delete from {schema}.outbox_action_events where ctid = any(array(
     select e.row_location from {schema}.outbox_actions a, lateral (
       select ctid as row_location from {schema}.outbox_action_events where action = a.no order by id limit 10000) e

@@ -58,6 +58,7 @@ async fn security_definer_functions_require_table_privileges() -> Result<()> {
                 "outbox_schedules_v1",
                 "outbox_schedules_v2",
                 "outbox_selected_events_v1",
+                "outbox_snoozes_v1",
                 "outbox_tries_v1"
             ]
         );

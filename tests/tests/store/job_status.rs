@@ -204,7 +204,7 @@ async fn the_oldest_work_of_each_kind_is_found() {
 
         queue.report(&jobs[4], Report::Ack { result: None }).await;
         queue.report(&last, nack(false)).await;
-        harness.sql("update outbox_tasks set snooze_count = 2 where held_since is not null").await;
+        harness.sql("update outbox_snoozes set count = 2").await;
         harness.forget_claims().await;
         let found = work().await;
         assert!(found.since_delivery.is_some() && found.two_failures_within.is_some(), "{found:?}");

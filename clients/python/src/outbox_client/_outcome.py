@@ -31,11 +31,8 @@ def _sendable(text: str) -> str:
 
 
 def with_traceback(text: str, error: BaseException) -> str:
-    """Returns the line of `text` that names the error, followed by the traceback."""
-    # A SyntaxError begins with the location and the source code.
-    lines = text.splitlines()[1:] if text.startswith('File "') else text.splitlines()
-    summary = next((line for line in lines if not line.startswith(" ")), text)
-    return f"{summary[:1000]}\n{''.join(traceback.format_exception(error))}"
+    """Appends the traceback after a form feed, which keeps it out of the job's `last_error`."""
+    return f"{text[:1000]}\f{''.join(traceback.format_exception(error))}"
 
 
 def describe(error: BaseException) -> str:

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use outbox_runtime::process::status::stalls::{Caller, Subjects, Survey};
+use outbox_runtime::process::status::stalls::{Caller, Subjects, Survey, Symptom};
 use outbox_runtime::schedule::ScheduleSummary;
 use outbox_schema::KEYLESS_JOB_TYPE;
 use outbox_store::{
@@ -75,6 +75,8 @@ pub struct View {
     pub configured: Configured,
     /// Who last paused each queue, and when.
     pub(crate) pauses: BTreeMap<String, (String, OffsetDateTime)>,
+    /// The reason that the oldest job gave for its snooze, for each queue whose jobs keep being snoozed.
+    pub(crate) snooze_reasons: BTreeMap<String, String>,
     /// The operator actions that are running or can be resumed.
     pub unfinished: Vec<Action>,
     /// The queues that a running cancel holds.
@@ -105,6 +107,7 @@ impl View {
             is_locked: false,
             configured,
             pauses: BTreeMap::new(),
+            snooze_reasons: BTreeMap::new(),
             unfinished: Vec::new(),
             held: Vec::new(),
         }
@@ -150,6 +153,13 @@ impl View {
         };
         self.survey = Survey::take(store, subjects, Caller::Operator).await?;
         self.jobs = self.job_queues(admin, jobs).await?;
+        for stall in self.survey.stalls.iter().filter(|stall| stall.symptom == Symptom::Snoozing) {
+            if let Some(id) = stall.row.id
+                && let Some(reason) = admin.story(id).await?.and_then(|job| job.snooze_reason)
+            {
+                self.snooze_reasons.insert(stall.queue.clone(), reason);
+            }
+        }
         self.blocked = admin.blocked_keys(MAX_BLOCKED_KEYS).await?;
         if self.queues.iter().any(|queue| queue.pending + queue.processing > 0) {
             self.postponed = admin.postponed(POSTPONED_WINDOW).await?;

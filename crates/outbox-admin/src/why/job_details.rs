@@ -21,18 +21,12 @@ const SWEEP_OVERDUE_THRESHOLD: Duration = Duration::from_secs(15);
 
 /// Returns whether a job's `last_error` is a real error, and not a marker of its state.
 pub(super) fn is_error(text: &str) -> bool {
-    text != STARTED && !text.starts_with(SNOOZED)
+    text != STARTED && text != SNOOZED
 }
 
 /// Returns whether the job is waiting because its worker snoozed it.
 pub fn is_snoozed(job: &StoredEvent) -> bool {
-    job.state == EventState::Waiting
-        && job.last_error.as_deref().is_some_and(|text| text.starts_with(SNOOZED))
-}
-
-/// Returns the reason that the worker gave for snoozing the job, if it gave one.
-pub fn snooze_reason(job: &StoredEvent) -> Option<&str> {
-    job.last_error.as_deref()?.strip_prefix(SNOOZED)?.strip_prefix(": ")
+    job.state == EventState::Waiting && job.last_error.as_deref() == Some(SNOOZED)
 }
 
 /// Prepares a job's row for display. The stores record a running job like a failed event that is due when its
@@ -84,10 +78,8 @@ impl JobDetails<'_> {
         let job = &self.history.event;
         let label = if job.state == EventState::Waiting { "Next attempt" } else { "Attempt" };
         let mut facts = vec![(label, self.progress()), ("Lost leases", job.lost_count.to_string())];
-        facts.extend(
-            (self.history.snooze_count > 0).then(|| ("Snoozes", number(self.history.snooze_count.into()))),
-        );
-        facts.extend(snooze_reason(job).map(|reason| ("Snooze reason", reason.to_owned())));
+        facts.extend((self.history.snooze_count > 0).then(|| ("Snoozes", number(self.history.snooze_count))));
+        facts.extend(self.history.snooze_reason.clone().map(|reason| ("Snooze reason", reason)));
         if let Some((run, until)) = self.history.run.as_ref().zip(self.lease_end()) {
             facts.push(("Worker", run.worker.clone()));
             facts.push(("Started", format!("{} ago", duration(run.running_for))));
@@ -103,7 +95,7 @@ impl JobDetails<'_> {
             "max_attempts": self.max_attempts(),
             "lost_count": self.history.event.lost_count,
             "snooze_count": self.history.snooze_count,
-            "snooze_reason": snooze_reason(&self.history.event),
+            "snooze_reason": self.history.snooze_reason,
             "worker": run.map(|run| &run.worker),
             "running_seconds": run.map(|run| &run.running_for).map(Duration::as_secs_f64),
             "lease_until": self.lease_end().map(timestamp),
@@ -193,10 +185,12 @@ impl JobDetails<'_> {
         let error = job.last_error.as_deref().filter(|text| is_error(text));
         let error = error.map(|error| format!(" Last error: {}", sentence(error)));
         let snoozes = self.history.snooze_count;
-        let snoozes =
-            (snoozes > 0).then(|| format!(" It has been snoozed {}.", counted(snoozes.into(), "time")));
-        let reason =
-            snooze_reason(job).map(|reason| format!(" Reason for the last snooze: {}", sentence(reason)));
+        let snoozes = (snoozes > 0).then(|| format!(" It has been snoozed {}.", counted(snoozes, "time")));
+        let reason = self
+            .history
+            .snooze_reason
+            .as_deref()
+            .map(|reason| format!(" Reason for the last snooze: {}", sentence(reason)));
         [losses, snoozes, reason, error].into_iter().flatten().collect()
     }
 }

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use outbox_runtime::process::status::stalls::Symptom;
 use outbox_store::INVALID_CONFIGURATION;
-use outbox_store::jobs::SNOOZED;
 use outbox_store::{BlockedKey, ChangeKind, EventState, PostponedEvents, QueueStats, SINK_IS_DOWN};
 
 use super::causes::{Cause, at_least, by_error};
@@ -207,9 +206,7 @@ pub(super) fn failing_advice(queue: &str) -> String {
 /// Reports the snoozed jobs if they have stalled. Otherwise snoozing is routine.
 fn snoozed_jobs(view: &View, queue: &str) -> Option<Reason> {
     let stall = view.survey.stalls_of(queue).find(|stall| stall.symptom == Symptom::Snoozing)?;
-    let groups = view.postponed.iter().filter(|group| group.queue == queue && group.is_snoozed);
-    let causes = by_error(groups.map(|group| (group.error.as_str(), group.events)), |jobs| *jobs);
-    let cause = causes.first().and_then(|cause| cause.error.strip_prefix(SNOOZED)?.strip_prefix(": "));
+    let cause = view.snooze_reasons.get(queue);
     let title = format!("Queue {queue:?}: jobs keep being snoozed");
     let text = format!(
         "{} snoozed, and the oldest has not completed in {}.{} A snooze uses no attempt, so these jobs never become dead letters. Fix what they wait for. If such waits are normal, raise the queue's alert_after_waiting.",

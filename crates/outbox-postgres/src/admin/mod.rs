@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use outbox_store::jobs::SNOOZED;
 use outbox_store::limits::LimitedQueue;
 use outbox_store::{
     Action, ActionStore, AdminStore, BlockedKey, Change, Delivery, EventFilter, EventHistory, EventState,
@@ -27,7 +28,7 @@ use crate::error::store_error;
 use crate::limits;
 use crate::shared::Inner;
 use crate::store::PostgresStore;
-use crate::wire::{bytes_at, count, optional_time, read, time_at};
+use crate::wire::{big_count, bytes_at, count, optional_time, read, time_at};
 
 /// A row limit that no queue can reach.
 const NO_LIMIT: i64 = i64::MAX;
@@ -84,6 +85,12 @@ impl AdminStore for PostgresStore {
         history.tries = read(&inner.rows(&inner.slow, query).await?, |row| {
             Ok(EventTry { at: time_at(row, "at")?, error: row.try_get("error")? })
         })?;
+        if history.event.last_error.as_deref() == Some(SNOOZED) {
+            let query = inner.query(&inner.statements.event_snoozes).bind(history.event.seq);
+            let rows = inner.rows(&inner.slow, query).await?;
+            let mut snoozes = read(&rows, |row| Ok((big_count(row, "count")?, row.try_get("reason")?)))?;
+            (history.snooze_count, history.snooze_reason) = snoozes.pop().unwrap_or_default();
+        }
         let query = inner.query(&inner.statements.event_actions).bind(id);
         history.actions = read(&inner.rows(&inner.slow, query).await?, |row| row.try_get(0))?;
         if !history.actions.is_empty() {
@@ -297,7 +304,6 @@ fn read_history(row: &PgRow) -> Result<EventHistory, sqlx::Error> {
         (Some(relay), Some(until)) => Some((relay, until)),
         _ => None,
     };
-    history.snooze_count = row.try_get::<i32, _>("snooze_count")?.max(0).cast_unsigned();
     history.locked_by = row.try_get::<Option<i32>, _>("locked_by")?.map(i64::from);
     Ok(history)
 }

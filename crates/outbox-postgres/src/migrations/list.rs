@@ -53,6 +53,7 @@ pub(super) const TABLES: &[&str] = &[
     "outbox_changed_keys",
     "outbox_acked",
     "outbox_tries",
+    "outbox_snoozes",
     "outbox_action_events",
     "outbox_actions",
     "outbox_action_selection",
@@ -119,7 +120,7 @@ pub(super) const MIGRATIONS: &[Migration] = &[
     migration!(33, "0033_rate_burst", breaking: false, locks: &["outbox_limits"]),
     migration!(34, "0034_schedule_state", breaking: false),
     Migration { version: 35, name: "0035_functions", breaking: false, change: Change::Functions },
-    migration!(36, "0036_snooze_count", breaking: false),
+    migration!(36, "0036_snoozes", breaking: false, locks: &["outbox_tries"]),
     Migration { version: 37, name: "0037_functions", breaking: false, change: Change::Functions },
 ];
 
@@ -237,6 +238,7 @@ pub(super) const FUNCTIONS: &[&str] = functions![
     "lock_failed_v1",
     "note_action_v1",
     "note_replayed_events_v1",
+    "note_snooze_v1",
     "note_tries_v1",
     "open_action_v1",
     "register_schedule_v1",
@@ -253,6 +255,7 @@ pub(super) const FUNCTIONS: &[&str] = functions![
     "take_changed_keys_v1",
     "tell_v1",
     "tidy_v1",
+    "snoozes_v1",
     "tries_v1",
     "undo_action_v1",
     "with_header_v1",

@@ -5,7 +5,7 @@ select id, seq, /*escape*/(t.queue) as queue, /*escape*/(aggregate_type) as aggr
   retry_count, max_retries, lost_count, /*escape*/(last_error) as last_error, /*escape*/(receipt) as receipt,
   /*escape*/(payload) as payload, payload_bytes, /*escape*/(content_type) as content_type, /*escape*/(headers) as headers,
   /*escape*/(destination) as destination,
-  c.relay, c.lease_until, snooze_count,
+  c.relay, c.lease_until,
   (select l.pid from pg_catalog.pg_locks l where l.locktype = 'transactionid' and l.granted and l.transactionid = t.xmax
     limit 1) as locked_by
 from {schema}.outbox_tasks t left join {schema}.outbox_claims c on c.token = t.claim_token

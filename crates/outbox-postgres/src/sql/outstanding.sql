@@ -18,8 +18,12 @@ parked as materialized (
   where queue = /*unescape*/($1) and settled_at is null and available_at is not null
   order by aggregate_type, aggregate_id, seq limit $2),
 snoozed as materialized (
-  select id, seq, aggregate_type, aggregate_id, created_at, held_since, snooze_count from {schema}.outbox_tasks
+  select id, seq, aggregate_type, aggregate_id, created_at, held_since from {schema}.outbox_tasks
   where queue = /*unescape*/($1) and settled_at is null and held_since is not null order by held_since limit $2),
+snoozed_again as materialized (
+  select snoozed.*, first_at, last_at
+  from {schema}.outbox_snoozes_v1(array(select seq from this, snoozed where has_jobs)) s join snoozed using (seq)
+  where s.count > 1),
 -- A short attempt must not interrupt the report of a failing queue, but a long one may well succeed.
 retried as materialized (
   select * from timed
@@ -77,17 +81,11 @@ found (kind, since, id, seq, aggregate_type, aggregate_id) as (
     select true from {schema}.outbox_blocked_keys b
     where b.queue = /*unescape*/($1) and b.aggregate_type = p.aggregate_type and b.aggregate_id = p.aggregate_id limit 1) is null
   union all
-  select 'snoozed', case when has_jobs then created_at else held_since end, id, seq, aggregate_type, aggregate_id
-  from this, snoozed where not has_jobs or snooze_count > 1
+  select 'snoozed', held_since, id, seq, aggregate_type, aggregate_id from this, snoozed where not has_jobs
   union all
-  -- Older workers leave snooze_count at 0.
-  select 'snoozed_again', coalesce(now() - (s.held_since - b.since), created_at), id, seq, aggregate_type, aggregate_id
-  from this, snoozed s left join lateral (
-    select since from {schema}.outbox_blocked_keys b
-    where b.queue = name and b.aggregate_type = s.aggregate_type and b.aggregate_id = s.aggregate_id and hold_after = s.seq
-      and isfinite(b.since) and isfinite(s.held_since)
-    limit 1) b on true
-  where has_jobs and (b.since is not null and snooze_count <> 1 or snooze_count >= 100)
+  select 'snoozed', least(created_at, first_at), id, seq, aggregate_type, aggregate_id from snoozed_again
+  union all
+  select 'snoozed_again', now() - (last_at - first_at), id, seq, aggregate_type, aggregate_id from snoozed_again
   union all
   select 'retried', created_at, id, seq, aggregate_type, aggregate_id from retried
   union all

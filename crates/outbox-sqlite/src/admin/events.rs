@@ -1,5 +1,6 @@
 //! Searches for events and reads the history of an event.
 
+use outbox_store::jobs::SNOOZED;
 use outbox_store::{EventFilter, EventHistory, EventState, EventTry, FoundEvents, Payload, StoredEvent};
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, Row, params};
@@ -137,7 +138,12 @@ pub(crate) fn history(conn: &Connection, id: Uuid) -> Result<Option<EventHistory
     history.headers = rows::optional_text(row, 19)?;
     history.destination = rows::optional_text(row, 20)?;
     history.claim = rows::optional_text(row, 21)?.zip(optional_date(row, 22)?);
-    history.snooze_count = rows::count(row.get("snooze_count")?);
+    if history.event.last_error.as_deref() == Some(SNOOZED) {
+        let sql = "SELECT count, reason FROM outbox_snoozes WHERE seq = ?1";
+        let mut snoozes =
+            query_all(conn, sql, [history.event.seq], |row| Ok((row.get(0)?, rows::optional_text(row, 1)?)))?;
+        (history.snooze_count, history.snooze_reason) = snoozes.pop().unwrap_or_default();
+    }
     if history.claim.is_some() {
         history.run = job_stats::runs(conn, &history.event.queue, Some(id))?.pop().map(|(.., run)| run);
     }

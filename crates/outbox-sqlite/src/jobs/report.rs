@@ -3,8 +3,10 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use outbox_store::Verdict;
-use outbox_store::jobs::{FinishedJob, JobQueue, JobStatus, JobToken, Reply, Report};
+use outbox_store::jobs::{
+    DETAILS_SEPARATOR, FinishedJob, JobQueue, JobStatus, JobToken, Reply, Report, SNOOZED,
+};
+use outbox_store::{QueuePolicy, Verdict};
 use rusqlite::{Connection, Row, params};
 use serde_json::{Map, Value};
 
@@ -97,26 +99,46 @@ fn record_one(
             let (verdict, outcome) = report
                 .verdict(&policy, claim.job.attempt - 1, claim.max_retries)
                 .ok_or_else(|| Error::failed("unsupported kind of job report"))?;
-            let is_snooze = matches!(verdict, Verdict::Hold { .. });
-            settle(
-                conn,
-                &policy.for_queue(queue),
-                token.claim,
-                &[RowVerdict { seq: claim.seq, verdict }],
-                0,
-            )?;
-            let error = report.text().unwrap_or_default();
-            let first_line = error.split_once('\n').map(|(first, _)| first);
-            conn.prepare_cached(include_str!("../sql/job_settled.sql"))?.execute(params![
-                claim.seq,
-                first_line,
-                is_snooze,
-                report.resets_lost_count()
-            ])?;
+            settle_job(conn, &policy.for_queue(queue), token.claim, RowVerdict { seq: claim.seq, verdict })?;
+            if report.resets_lost_count() {
+                conn.prepare_cached(
+                    "UPDATE outbox_tasks SET lost_count = 0 WHERE seq = ?1 AND lost_count > 0",
+                )?
+                .execute([claim.seq])?;
+            }
             claim.job.outcome = outcome;
         }
     }
     Ok(claim.job.into())
+}
+
+/// Settles a job. The details of its error go to its history, but not to `last_error`.
+fn settle_job(conn: &Connection, policy: &QueuePolicy, claim: i64, mut job: RowVerdict) -> Result<(), Error> {
+    let mut last_error = None;
+    match &mut job.verdict {
+        Verdict::Hold { error, .. } => {
+            let (message, reason) = error.split_once(DETAILS_SEPARATOR).unzip();
+            conn.prepare_cached(include_str!("../sql/snooze_record.sql"))?.execute(params![
+                job.seq,
+                rows::now(conn)?,
+                reason,
+                SNOOZED
+            ])?;
+            error.truncate(message.map_or(error.len(), str::len));
+        }
+        Verdict::Retry { error, .. } | Verdict::Failed { error } => {
+            last_error = error.split_once(DETAILS_SEPARATOR).map(|(message, _)| message.to_owned());
+            *error = error.replace(DETAILS_SEPARATOR, "\n");
+        }
+        _ => {}
+    }
+    let seq = job.seq;
+    settle(conn, policy, claim, &[job], 0)?;
+    if let Some(message) = last_error {
+        conn.prepare_cached("UPDATE outbox_tasks SET last_error = ?2 WHERE seq = ?1")?
+            .execute(params![seq, message])?;
+    }
+    Ok(())
 }
 
 impl Ended {

@@ -12,8 +12,11 @@ parked AS MATERIALIZED (
     SELECT seq, aggregate_type, aggregate_id, status, claim_token, updated_at, available_at
     FROM outbox_tasks INDEXED BY outbox_parked WHERE queue = ?1 AND settled_at IS NULL AND available_at IS NOT NULL LIMIT ?2),
 snoozed AS MATERIALIZED (
-    SELECT seq, aggregate_type, aggregate_id, created_at, held_since, snooze_count FROM outbox_tasks INDEXED BY outbox_held
+    SELECT seq, created_at, held_since FROM outbox_tasks INDEXED BY outbox_held
     WHERE queue = ?1 AND settled_at IS NULL AND held_since IS NOT NULL ORDER BY held_since LIMIT ?2),
+snoozed_again AS MATERIALIZED (
+    SELECT seq, created_at, first_at, last_at FROM this CROSS JOIN snoozed CROSS JOIN outbox_snoozes USING (seq)
+    WHERE has_jobs AND count > 1),
 -- A short attempt must not interrupt the report of a failing queue, but a long one may well succeed.
 retried AS MATERIALIZED (
     SELECT * FROM timed WHERE failures > 0 AND held_since IS NULL AND (status = 'PENDING' OR updated_at > ?3 - 30000)),
@@ -61,14 +64,11 @@ found (kind, since, seq, key_seq) AS (
         SELECT 1 FROM outbox_blocked_keys AS b
         WHERE b.queue = ?1 AND b.aggregate_type = p.aggregate_type AND b.aggregate_id = p.aggregate_id)
     UNION ALL
-    SELECT 'snoozed', CASE WHEN has_jobs THEN created_at ELSE held_since END, seq, seq FROM this, snoozed
-    WHERE NOT has_jobs OR snooze_count > 1
+    SELECT 'snoozed', held_since, seq, seq FROM this, snoozed WHERE NOT has_jobs
     UNION ALL
-    -- Older workers leave snooze_count at 0.
-    SELECT 'snoozed_again', coalesce(?3 - (s.held_since - b.since), created_at), seq, seq
-    FROM this CROSS JOIN snoozed AS s LEFT JOIN outbox_blocked_keys AS b
-        ON b.queue = ?1 AND b.aggregate_type = s.aggregate_type AND b.aggregate_id = s.aggregate_id AND b.hold_after = s.seq
-    WHERE has_jobs AND (b.since IS NOT NULL AND snooze_count <> 1 OR snooze_count >= 100)
+    SELECT 'snoozed', min(created_at, first_at), seq, seq FROM snoozed_again
+    UNION ALL
+    SELECT 'snoozed_again', ?3 - (last_at - first_at), seq, seq FROM snoozed_again
     UNION ALL
     SELECT 'retried', created_at, seq, seq FROM retried
     UNION ALL SELECT * FROM (

@@ -27,8 +27,10 @@ pub struct EventHistory {
     pub locked_by: Option<i64>,
     /// The failed attempts that counted toward `max_retries`, oldest first.
     pub tries: Vec<EventTry>,
-    /// How often a worker has snoozed the job. This is 0 for an event that has never been a job.
-    pub snooze_count: u32,
+    /// How often in a row a worker has snoozed the job. This is 0 if the job has failed since then.
+    pub snooze_count: u64,
+    /// The reason for the latest of those snoozes, if the worker gave one.
+    pub snooze_reason: Option<String>,
     /// The audit log numbers of the operator actions that changed the event, oldest first.
     pub actions: Vec<i64>,
     /// The deliveries that the event had before it was replayed, oldest first.
@@ -69,6 +71,7 @@ impl EventHistory {
             locked_by: None,
             tries: Vec::new(),
             snooze_count: 0,
+            snooze_reason: None,
             actions: Vec::new(),
             deliveries: Vec::new(),
         }

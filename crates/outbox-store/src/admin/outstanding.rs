@@ -41,10 +41,9 @@ pub struct OutstandingWork {
     /// A PROCESSING row without a claim, or a parked row whose key is not listed, and the time since its last update.
     pub stranded: Option<OutstandingRow>,
     /// A snoozed event and the time since its first snooze, or a job that was snoozed repeatedly and the time since it
-    /// was enqueued. A job's row does not record its first snooze.
+    /// was enqueued.
     pub snoozed: Option<OutstandingRow>,
-    /// A snoozed job, and the time from its first run to its latest snooze. Only an ordered queue records that run. In
-    /// an unordered one, this is a job that was snoozed 100 times, and the time since it was enqueued.
+    /// A job that was snoozed repeatedly, and the time from its first snooze to its latest.
     pub snoozed_again: Option<OutstandingRow>,
     /// The oldest row that waits for a retry or has just started one, and the time since it was enqueued.
     pub retried: Option<OutstandingRow>,

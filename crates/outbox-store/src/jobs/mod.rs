@@ -12,7 +12,7 @@ mod report;
 mod store;
 mod token;
 
-pub use error_text::{MAX_DETAIL_BYTES, summary};
+pub use error_text::{DETAILS_SEPARATOR, MAX_DETAIL_BYTES, summary};
 pub use lease::{JobsClaimed, LeaseRequest, LeasedJob};
 pub use policy::{JobQueue, PolicyChange};
 pub use report::{FinishedJob, JobOutcome, JobStatus, Reply, Report, SNOOZED};

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use super::error_text::{MAX_LINE_BYTES, bounded, summary};
+use super::error_text::{DETAILS_SEPARATOR, MAX_LINE_BYTES, bounded, summary};
 use super::policy::JobPolicy;
 use crate::{RetryPolicy, Verdict, storable};
 
-/// The `last_error` of a job that its worker has snoozed. If the worker gave a reason, `: REASON` follows.
+/// The `last_error` of a job that its worker has snoozed.
 pub const SNOOZED: &str = "snoozed by the worker";
 
 /// A worker's report on a running job. Every report except a heartbeat ends the lease.
@@ -22,7 +22,7 @@ pub enum Report {
     },
     /// The attempt has failed. The job is retried if it has attempts left.
     Nack {
-        /// The text to store in the attempt history. Its first line is also stored in `last_error`.
+        /// The text to store in `last_error`, optionally followed by [`DETAILS_SEPARATOR`] and details.
         error: String,
         /// Makes the job a dead letter even if it has attempts left.
         permanent: bool,
@@ -44,7 +44,7 @@ pub enum Report {
     SnoozeWithReason {
         /// The same as for [`Report::Snooze`].
         delay: Option<Duration>,
-        /// One line of text to store in `last_error`, after [`SNOOZED`].
+        /// One line of text to store in the job's history.
         reason: String,
         /// Whether this is a [`Report::RequestedSnooze`] in other respects.
         is_requested: bool,
@@ -113,8 +113,10 @@ impl Report {
                 if delay == Some(Duration::ZERO) {
                     return Some((Verdict::Release, JobOutcome::Snooze));
                 }
-                let error =
-                    self.text().map_or_else(|| SNOOZED.to_owned(), |reason| format!("{SNOOZED}: {reason}"));
+                let error = self.text().map_or_else(
+                    || SNOOZED.to_owned(),
+                    |reason| format!("{SNOOZED}{DETAILS_SEPARATOR}{reason}"),
+                );
                 let after = delay.unwrap_or(policy.retry.initial).min(RetryPolicy::MAX_DELAY);
                 (Verdict::Hold { after, error }, JobOutcome::Snooze)
             }

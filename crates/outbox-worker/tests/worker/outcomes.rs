@@ -34,8 +34,8 @@ async fn each_result_is_recorded(db: Db) {
         (step("retry now").max_retries(2), "FAILED 3 attempt 3"),
         (step("retry later"), "PENDING 1 rate limited"),
         (step("snooze"), "PENDING 0 snoozed by the worker"),
-        (step("reason"), "PENDING 0 snoozed by the worker: the server is down"),
-        (step("lines"), "PENDING 1 outer: inner"),
+        (step("reason"), "PENDING 0 snoozed by the worker"),
+        (step("lines"), "PENDING 1 outer\ndetail: inner"),
         (step("panic"), "PENDING 1 the handler panicked: on purpose"),
         (
             step("ok").event_type("new"),
@@ -51,9 +51,9 @@ async fn each_result_is_recorded(db: Db) {
     db.worker().await.queue(queue().concurrency(3).handle(obey)).run_once().await.unwrap();
     assert_eq!(db.jobs().await, expected);
     let reset = db.texts("SELECT last_error FROM outbox_tasks WHERE lost_count = 0 ORDER BY seq").await;
-    assert_eq!(reset, ["snoozed by the worker", "snoozed by the worker: the server is down"]);
-    let attempts = db.texts("SELECT error FROM outbox_tries WHERE error LIKE 'outer%'").await;
-    assert!(attempts[0].starts_with("outer: inner\nouter\ndetail\nCaused by: inner"), "{attempts:?}");
+    assert_eq!(reset, ["snoozed by the worker"; 2]);
+    let reasons = db.texts("SELECT reason FROM outbox_snoozes WHERE reason IS NOT NULL").await;
+    assert_eq!(reasons, ["the server is down"]);
 }
 
 async fn a_handler_receives_the_row(db: Db) {

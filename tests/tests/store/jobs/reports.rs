@@ -54,28 +54,26 @@ async fn only_a_requested_snooze_resets_lost_count_and_it_keeps_the_attempts() {
 async fn only_the_history_keeps_a_stack_trace_and_snoozes_are_only_counted() {
     on_each_engine(async |h| {
         insert(h, &[row("A", "A1")]).await;
-        let (mut worker, trace) = (Worker::new(h).await, "mailbox is full\n  at send");
-        for (report, last_error, snoozes) in [
-            (Report::nack(trace.to_owned(), false), "mailbox is full", 0),
-            (SNOOZE, "snoozed by the worker", 1),
-            (
-                Report::snooze(None, "server is down\n  at send", false),
-                "snoozed by the worker: server is down",
-                2,
-            ),
-            (REQUEUE, "snoozed by the worker: server is down", 2),
+        let (mut worker, trace) = (Worker::new(h).await, "mailbox\nis full\u{c}  at send");
+        let (nack, snoozed) = (Report::nack(trace.to_owned(), false), "snoozed by the worker");
+        for (report, last_error, snoozes, reason) in [
+            (SNOOZE, snoozed, 1, None),
+            (nack, "mailbox\nis full", 0, None),
+            (SNOOZE, snoozed, 1, None),
+            (Report::snooze(None, "server is down\n  at send", false), snoozed, 2, Some("server is down")),
+            (REQUEUE, snoozed, 2, Some("server is down")),
         ] {
             let [token] = worker.expect(["A1"]).await;
             worker.report(token, report).await;
             let history = worker.store.operate().unwrap().story(token.id).await.unwrap().unwrap();
-            assert_eq!(
-                (history.event.last_error.as_deref(), history.snooze_count),
-                (Some(last_error), snoozes)
-            );
-            assert_eq!(history.tries.iter().map(|one| &one.error).collect::<Vec<_>>(), [trace]);
+            assert_eq!(history.event.last_error.as_deref(), Some(last_error));
+            assert_eq!((history.snooze_count, history.snooze_reason.as_deref()), (snoozes, reason));
             assert!(worker.store.alarms(Duration::ZERO).await.unwrap().is_empty());
             h.make_due(&[]).await;
         }
+        assert_eq!(h.texts("SELECT error FROM outbox_tries").await, ["mailbox\nis full\n  at send"]);
+        h.sql("DELETE FROM outbox_tasks").await;
+        assert!(h.texts("SELECT reason FROM outbox_snoozes").await.is_empty());
     })
     .await;
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join;
-use outbox_store::jobs::{MAX_DETAIL_BYTES, Report};
+use outbox_store::jobs::{DETAILS_SEPARATOR, MAX_DETAIL_BYTES, Report};
 use parking_lot::Mutex;
 use rustix::io::Errno;
 use tokio::io::AsyncWriteExt;
@@ -280,7 +280,7 @@ fn exit_report(status: ExitStatus, result: Option<String>, stderr: &str) -> Repo
     };
     let mut error = cause.as_ref().map_or_else(|| ending.clone(), |cause| format!("{ending}: {cause}"));
     if cause.unwrap_or_default() != stderr.trim() {
-        error = format!("{error}\n{}", last_lines(stderr));
+        error = format!("{error}{DETAILS_SEPARATOR}{}", last_lines(stderr));
     }
     Report::nack(error, status.code() == Some(EXIT_PERMANENT))
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outbox_store::ExponentialBackoff;
-use outbox_store::jobs::{JobStatus, JobToken, Report, summary};
+use outbox_store::jobs::{DETAILS_SEPARATOR, JobStatus, JobToken, Report, summary};
 use tokio::task::JoinError;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
@@ -64,7 +64,7 @@ pub(super) async fn supervise(
         // The output of a job that has timed out often shows where it was stuck.
         if let (Report::Nack { error, .. }, Ok(Ok(Report::Nack { error: own, .. }))) = (&mut report, &stopped)
         {
-            *error = format!("{error}\n{own}");
+            *error = format!("{error}{DETAILS_SEPARATOR}{own}");
         }
         if stopped.is_err() {
             task.abort();

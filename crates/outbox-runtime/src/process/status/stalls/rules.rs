@@ -92,7 +92,7 @@ pub(super) fn of_queue(queue: &str, progress: &QueueProgress, enabled_for: Durat
         false => stuck(Symptom::Snoozing, work.snoozed.as_ref().filter(|_| !is_throttled)),
         true => {
             let (snoozed, again) = (work.snoozed.as_ref(), work.snoozed_again.as_ref());
-            stall(Symptom::Snoozing, snoozed.or(again), unsuccessful, max_wait)
+            stall(Symptom::Snoozing, snoozed, unsuccessful, max_wait)
                 .or_else(|| stall(Symptom::Snoozing, again, enabled_for, max_wait.max(MAX_POLLING_TIME)))
         }
     };
