@@ -1,6 +1,6 @@
 //! The audit log page, which lists operator actions page by page.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use axum::extract::Query;
 use minijinja::context;
@@ -10,15 +10,21 @@ use outbox_admin::actions::runner::action_store;
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::{capitalized, counted, events, number};
 use outbox_admin::status::job_tables::policy_change;
-use outbox_store::{Action, ActionState};
+use outbox_admin::status::view::View;
+use outbox_store::{Action, ActionState, EventFilter};
 use serde::Serialize;
+use uuid::Uuid;
 
 use super::fields::invalid_value;
 use super::render::{Banner, PageError, PageResult};
 use super::request::ConsoleRequest;
+use super::vocabulary::Vocabulary;
 
 /// The number of entries per page.
 const PAGE_SIZE: u32 = 50;
+
+/// The number of an action's ids that are looked up to tell whether it changed jobs.
+const MAX_LOOKED_UP_IDS: usize = 20;
 
 pub(super) async fn page(
     console: ConsoleRequest,
@@ -37,7 +43,7 @@ pub(super) async fn page(
     let has_more = actions.len() > PAGE_SIZE as usize;
     actions.truncate(PAGE_SIZE as usize);
     let values = context! {
-        entries => actions.iter().map(Entry::of).collect::<Vec<_>>(),
+        entries => entries(&console, &view, &actions).await.map_err(error_page)?,
         newest => before.map(|_| "/audit"),
         older => actions.last().filter(|_| has_more).map(|last| format!("/audit?before={}", last.no)),
     };
@@ -52,6 +58,29 @@ pub(super) async fn find(
     limit: u32,
 ) -> Result<Vec<Action>, PageError> {
     Ok(action_store(console.admin()?)?.find_actions(newest, None, limit).await?)
+}
+
+/// Prepares audit log entries for display. The log does not record whether an action changed events or jobs, so the
+/// words follow from the queue or the ids in its filter.
+pub(super) async fn entries(
+    console: &ConsoleRequest,
+    view: &View,
+    actions: &[Action],
+) -> Result<Vec<Entry>, PageError> {
+    let filters: Vec<CommandLine> = actions.iter().map(past_command).collect();
+    let ids_of = |filter: &CommandLine| -> Vec<Uuid> {
+        filter.values("id").take(MAX_LOOKED_UP_IDS).filter_map(|id| id.parse().ok()).collect()
+    };
+    let (ids, mut queues) = (filters.iter().flat_map(ids_of).collect::<Vec<_>>(), HashMap::new());
+    if !ids.is_empty() && !view.jobs.is_empty() {
+        let found = console.admin()?.find(&EventFilter::ids(ids), 1, u32::MAX).await?;
+        queues.extend(found.events.into_iter().map(|event| (event.id, event.queue)));
+    }
+    let entry = |(action, filter): (&Action, &CommandLine)| {
+        let of_ids = ids_of(filter).into_iter().filter_map(|id| queues.get(&id)).map(String::as_str);
+        Entry::of(action, Vocabulary::of(view, filter.values("queue").chain(of_ids).collect::<Vec<_>>()))
+    };
+    Ok(actions.iter().zip(&filters).map(entry).collect())
 }
 
 fn banner(actions: &[Action]) -> Banner {
@@ -75,6 +104,8 @@ fn is_stopped(action: &Action) -> bool {
 /// An audit log entry as the templates show it.
 #[derive(Serialize)]
 pub(super) struct Entry {
+    #[serde(skip)]
+    pub(super) words: Vocabulary,
     no: i64,
     at: i64,
     who: String,
@@ -103,7 +134,7 @@ struct Button {
 }
 
 impl Entry {
-    pub(super) fn of(action: &Action) -> Self {
+    fn of(action: &Action, words: Vocabulary) -> Self {
         let (queue, policy) = policy_change(action).unzip();
         let (is_done, total) = (action.state == ActionState::Done, action.total.unwrap_or(action.events));
         let title = match (queue, undone_action(action), ActionKind::of(action)) {
@@ -113,6 +144,9 @@ impl Entry {
             (.., ActionKind::Change(change)) => proposed_change(change, total),
             _ => format!("{} {}", capitalized(&action.what), events(total)),
         };
+        // The titles of other actions contain names.
+        let is_change = matches!(ActionKind::of(action), ActionKind::Change(_));
+        let title = if is_change { words.reword(&title) } else { title };
         let (icon, cls, state) = match action.state {
             ActionState::Running => ("wait", "mid", "Running"),
             ActionState::Failed => ("bad", "bad", "Failed"),
@@ -127,6 +161,7 @@ impl Entry {
             count => format!(", {} skipped", number(count)),
         };
         Self {
+            words,
             no: action.no,
             at: action.at.unix_timestamp(),
             who: action.who.clone(),

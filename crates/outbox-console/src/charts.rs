@@ -28,12 +28,12 @@ fn floats(values: &[u64]) -> Vec<f64> {
     values.iter().map(|value| *value as f64).collect()
 }
 
-/// Renders enqueued events above the axis and delivered events below it.
-pub(super) fn throughput(into: &[u64], out: &[u64]) -> String {
+/// Renders enqueued events above the axis and finished events below it. `finished` is the word for the latter.
+pub(super) fn throughput(into: &[u64], out: &[u64], finished: &'static str) -> String {
     let (above, below) = (floats(into), floats(out));
     let top = above.iter().fold(8.0_f64, |top, value| top.max(*value)) * 1.25;
     format!(
-        "<svg class=\"tide\" viewBox=\"0 0 60 40\" preserveAspectRatio=\"none\" role=\"img\" aria-label=\"Last hour: {} enqueued, {} delivered\">\
+        "<svg class=\"tide\" viewBox=\"0 0 60 40\" preserveAspectRatio=\"none\" role=\"img\" aria-label=\"Last hour: {} enqueued, {} {finished}\">\
          <path class=\"z\" d=\"M0 19.5H60V20.5H0Z\"/><path class=\"i\" d=\"{}\"/><path class=\"o\" d=\"{}\"/></svg>",
         number(into.iter().sum()),
         number(out.iter().sum()),

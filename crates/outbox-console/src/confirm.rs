@@ -12,13 +12,17 @@ use outbox_admin::actions::bulk;
 use outbox_admin::actions::moves;
 use outbox_admin::actions::outcome::proposed_change;
 use outbox_admin::command_line::CommandLine;
-use outbox_admin::format::{events, number};
+use outbox_admin::format::number;
 use outbox_store::{Change, ChangeKind, EventFilter};
 use uuid::Uuid;
 
 use super::fields::{Fields, invalid_value};
 use super::render::{Banner, PageError, PageResult};
 use super::request::ConsoleRequest;
+use super::vocabulary::Vocabulary;
+
+/// The queues of a selection are looked up if it has at most this many events.
+const MAX_LOOKED_UP_EVENTS: u32 = 200;
 
 pub(super) type Params = BTreeMap<String, String>;
 
@@ -67,11 +71,12 @@ impl ChangeRequest {
             let title = if get("selection").is_empty() {
                 "Set at least one filter."
             } else {
-                "No events are selected."
+                "No rows are selected."
             };
             return Err(bad_request(title, "Nothing was changed."));
         }
         // Like their commands, these changes take events in two states. A move thus keeps a key together.
+        // A phase still applies.
         if change.to().is_some() || change.is_cancel() {
             filter.states.clear();
         }
@@ -102,7 +107,7 @@ impl ChangeRequest {
             return Ok(Selection { ids, warning: None });
         };
         let view = console.fresh_view().await?;
-        let rejected = |error| bad_request("Cannot move these events.", &format!("{error:#}"));
+        let rejected = |error| bad_request("Cannot move this selection.", &format!("{error:#}"));
         moves::require_known_target(&view, to).map_err(rejected)?;
         let warning = moves::check_order(admin, &view, &ids, to).await.map_err(rejected)?;
         Ok(Selection { ids, warning })
@@ -134,7 +139,7 @@ impl ChangeRequest {
     /// Returns the hidden inputs that repeat this request for `count` events.
     fn hidden_fields(&self, count: usize) -> Vec<(&'static str, String)> {
         let mut hidden = Fields::from_filter(&self.filter, self.fields.group()).non_empty();
-        hidden.retain(|(name, _)| *name != "status");
+        hidden.retain(|(name, _)| *name != "status" || self.filter.phase.is_some());
         // The form's checkbox decides between a replay and a copy.
         let what = if is_replay(&self.change) { "replay" } else { self.change.name() };
         hidden.extend([("what", what.to_owned()), ("back", self.back.clone())]);
@@ -145,26 +150,28 @@ impl ChangeRequest {
         hidden
     }
 
-    fn banner(&self, selection: &Selection, proposal: &str) -> Banner {
+    fn banner(&self, selection: &Selection, proposal: &str, words: Vocabulary) -> Banner {
         let count = selection.ids.len() as u64;
         let mut banner = match self.expected {
             Some(expected) => {
                 let title = format!(
                     "The filter now matches {} instead of {}.",
-                    events(count),
+                    words.count(count),
                     number(expected as u64)
                 );
                 Banner::new("warn", title, "Nothing was changed. Confirm again to continue.")
             }
-            None => Banner::new("warn", format!("{proposal}?"), effect(self.change.kind(), count)),
+            None => {
+                Banner::new("warn", format!("{proposal}?"), words.reword(effect(self.change.kind(), count)))
+            }
         };
         banner.lines.extend(selection.warning.clone());
         let unaffected = (self.filter.ids.len() as u64).saturating_sub(count);
         if unaffected > 0 {
             let text = format!("{} of the selected events will not change.", number(unaffected));
-            banner.lines.push(format!("{text} {}", applies_to(&self.change)));
-        } else if self.change.to().is_some() && self.filter.ids.is_empty() {
-            banner.lines.push(applies_to(&self.change).to_owned());
+            banner.lines.push(words.reword(&format!("{text} {}", applies_to(&self.change))));
+        } else if self.change.to().is_some() && self.filter.ids.is_empty() && self.filter.phase.is_none() {
+            banner.lines.push(words.reword(applies_to(&self.change)));
         }
         banner
     }
@@ -197,6 +204,13 @@ pub(super) async fn question(
     selection: &Selection,
 ) -> Result<Response, PageError> {
     let (view, count) = (console.view().await?, selection.ids.len());
+    let mut queues = Vec::from_iter(request.filter.queue.clone());
+    if queues.is_empty() && (1..=MAX_LOOKED_UP_EVENTS as usize).contains(&count) {
+        let selected = EventFilter::ids(selection.ids.clone());
+        let found = console.admin()?.find(&selected, MAX_LOOKED_UP_EVENTS, MAX_LOOKED_UP_EVENTS).await?;
+        queues.extend(found.events.into_iter().map(|event| event.queue));
+    }
+    let words = Vocabulary::of(&view, queues);
     let command = request.command().options("rate", request.rate.map(|rate| rate.to_string()));
     let failed = view.queues.iter().map(|queue| queue.failed).sum();
     let equivalent = command.clone().flag("dry-run", true);
@@ -205,15 +219,16 @@ pub(super) async fn question(
     };
     if count == 0 {
         let text = format!("Nothing was changed. {}", applies_to(&request.change));
-        return Ok(render("message.html", Banner::new("look", "No matching events.", text), context! {}));
+        let banner = Banner::new("look", words.reword("No matching events."), words.reword(&text));
+        return Ok(render("message.html", banner, context! {}));
     }
-    let mut proposal = proposed_change(request.change.kind(), count as u64);
+    let mut proposal = words.reword(&proposed_change(request.change.kind(), count as u64));
     let targets = request.needs_target().then(|| {
         let known = view.queues.iter().map(|queue| &queue.queue).chain(&view.configured.queues);
         known.filter(|name| Some(*name) != request.filter.queue.as_ref()).collect::<BTreeSet<_>>()
     });
     if targets.as_ref().is_some_and(BTreeSet::is_empty) {
-        return Err(bad_request("Cannot move these events.", "There is no other queue."));
+        return Err(bad_request("Cannot move this selection.", "There is no other queue."));
     }
     if let Some(to) = request.change.to().filter(|to| !to.is_empty()) {
         proposal = format!("{proposal} to {to}");
@@ -222,10 +237,11 @@ pub(super) async fn question(
         fields => request.hidden_fields(count),
         button => if targets.is_some() { "Continue" } else { &proposal },
         targets,
+        noun => words,
         replay => is_replay(&request.change).then(|| context! { rate => request.rate, new_ids => request.change == Change::Copy }),
         command,
     };
-    Ok(render("confirm.html", request.banner(selection, &proposal), values))
+    Ok(render("confirm.html", request.banner(selection, &proposal, words), values))
 }
 
 /// Explains which events a change can apply to.
@@ -234,7 +250,7 @@ fn applies_to(change: &Change) -> &'static str {
         ChangeKind::Retry | ChangeKind::Discard => "This action applies to failed events.",
         ChangeKind::RetryNow => "This action applies to events that are waiting for a retry.",
         ChangeKind::Cancel => "This action applies to waiting events.",
-        ChangeKind::CancelRunning => "This action applies to waiting events and running jobs.",
+        ChangeKind::CancelRunning => "This action applies to waiting and running jobs.",
         ChangeKind::Restore => "This action applies to discarded and cancelled events.",
         ChangeKind::Replay | ChangeKind::Copy => "This action applies to delivered events.",
         ChangeKind::Move => "This action applies to both waiting and failed events.",

@@ -10,7 +10,6 @@ use outbox_admin::format::{capitalized, sentence};
 use outbox_store::{Action, ActionState, ChangeKind};
 
 use super::audit::{self, Entry};
-use super::home::failed_count;
 use super::render::{Banner, PageError, PageResult};
 use super::request::ConsoleRequest;
 
@@ -21,13 +20,15 @@ pub(super) fn path(no: i64) -> String {
 
 pub(super) async fn page(console: ConsoleRequest, Path(no): Path<String>) -> PageResult {
     let no: i64 = no.parse().map_err(|_| console.not_found())?;
-    let failed = failed_count(&console).await?;
+    let view = console.unlocked_view().await?;
+    let failed = view.queues.iter().map(|queue| queue.failed).sum();
     let found = audit::find(&console, no, 1).await.map_err(|error| console.error_page(error))?;
     let Some(action) = found.first().filter(|action| action.no == no) else {
         let banner = Banner::new("look", "Action not found.", "The audit log has no entry with this ID.");
         return Err(console.error_page(PageError::Request(StatusCode::NOT_FOUND, banner)));
     };
-    let entry = Entry::of(action);
+    let entry =
+        audit::entries(&console, &view, &found).await.map_err(|error| console.error_page(error))?.remove(0);
     let banner = banner(action, &entry);
     Ok(console.page("done.html", "", &CommandLine::new("actions"), &banner, failed, context! { entry }))
 }
@@ -51,13 +52,13 @@ fn banner(action: &Action, entry: &Entry) -> Banner {
             (format!("{}: {}.", entry.state, entry.title), text)
         }
     };
-    let mut banner = Banner::new(entry.icon, title, text);
+    let mut banner = Banner::new(entry.icon, title, entry.words.reword(text));
     if let Some(skipped) = skipped(action) {
         // The usual text describes a complete success.
         if action.state == ActionState::Done && action.undone_at.is_none() {
             banner.lines.clear();
         }
-        banner.lines.push(sentence(&capitalized(&skipped)));
+        banner.lines.push(entry.words.reword(&sentence(&capitalized(&skipped))));
     }
     banner.lines.extend(action.error.as_ref().map(|error| format!("Error: {error}")));
     banner

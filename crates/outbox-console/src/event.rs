@@ -5,45 +5,63 @@ use axum::http::StatusCode;
 use minijinja::{Value, context};
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::{number, timestamp};
+use outbox_admin::input::filter::own_key;
 use outbox_admin::why::explain::EventDetails;
 use outbox_store::{ChangeKind, EventState, Payload, StoredEvent};
 use serde::Serialize;
 use time::OffsetDateTime;
 use uuid::Uuid;
 
+use super::history::steps;
 use super::json::{MAX_DISPLAY_BYTES, highlight, push_escaped};
 use super::render::{Banner, PageError, PageResult};
 use super::request::ConsoleRequest;
-use super::search::{icon, text, type_name};
+use super::rows::{Row, icon, split_error, type_name};
+use super::vocabulary::Vocabulary;
 
 pub(super) async fn page(console: ConsoleRequest, Path(id): Path<String>) -> PageResult {
     let missing = || {
-        let banner =
-            Banner::new("look", "Event not found.", "It was never committed, or it has been deleted.");
+        let banner = Banner::new(
+            "look",
+            "No event or job has this id.",
+            "It was never committed, or it has been deleted.",
+        );
         console.error_page(PageError::Request(StatusCode::NOT_FOUND, banner))
     };
     let id = Uuid::parse_str(&id).map_err(|_| missing())?;
     let view = console.unlocked_view().await?;
     let admin = console.admin().map_err(|error| console.error_page(error.into()))?;
-    let found = EventDetails::of(admin, &view, id)
+    let mut found = EventDetails::of(admin, &view, id)
         .await
         .map_err(|error| console.error_page(error.into()))?
         .ok_or_else(missing)?;
+    let (words, key) = (Vocabulary::of(&view, [&found.history.event.queue]), own_key(&found.history.event));
+    let story = steps(&found.history, words);
+    let latest_output = story.iter().rposition(|step| !step.output.is_empty()).map(|index| index + 1);
+    let story = Value::from_serialize(story);
+    // Only the history shows the output that follows an error's first line.
+    let event = &mut found.history.event;
+    event.last_error = event.last_error.as_deref().map(|error| split_error(error).0.to_owned());
+    // A job without a key has no earlier job to wait for.
+    event.is_behind &= key.is_some();
     let (why, event) = (found.why(&view), &found.history.event);
     let banner = Banner::new(icon(event.state).0, why.title.clone(), why.text.clone());
     let failed = view.queues.iter().map(|queue| queue.failed).sum();
-    let chain: Vec<Link> = found.key.iter().map(|other| Link::of(other, id)).collect();
+    let chain: Vec<Row> = found.key.iter().map(|other| Row::of(&view, other, None)).collect();
     let job = found.job(&view);
     let values = context! {
-        buttons => buttons(event, found.history.run.is_some()),
+        id => id.to_string(),
+        noun => words,
+        buttons => buttons(event, found.history.run.is_some(), words),
         command => why.command,
-        story => history_entries(&found, job.is_some()),
+        story,
+        latest_output,
         payload => payload(&found.history.payload, found.history.content_type.as_deref(), console.settings.payloads),
-        key => event.key(),
+        key,
         chain,
         chain_note => found.key_note(),
         job => job.map(|job| job.facts()),
-        facts => facts(&found),
+        facts => facts(&found, words),
         headers => headers(found.history.headers.as_deref(), console.settings.payloads),
         hides_values => !console.settings.payloads,
         audit_entries => found.history.actions,
@@ -62,7 +80,7 @@ struct Button {
     ask: Option<String>,
 }
 
-fn buttons(event: &StoredEvent, is_running_job: bool) -> Vec<Button> {
+fn buttons(event: &StoredEvent, is_running_job: bool, words: Vocabulary) -> Vec<Button> {
     let id = event.id;
     let button = |label, what: ChangeKind| Button {
         label,
@@ -89,7 +107,10 @@ fn buttons(event: &StoredEvent, is_running_job: bool) -> Vec<Button> {
             retry
                 .into_iter()
                 .chain([
-                    confirmed("Cancel event", ChangeKind::Cancel),
+                    confirmed(
+                        if words == Vocabulary::Job { "Cancel job" } else { "Cancel event" },
+                        ChangeKind::Cancel,
+                    ),
                     with_options("Move", ChangeKind::Move),
                 ])
                 .collect()
@@ -100,75 +121,6 @@ fn buttons(event: &StoredEvent, is_running_job: bool) -> Vec<Button> {
         EventState::Discarded => vec![button("Restore", ChangeKind::Restore)],
         EventState::Delivered => vec![confirmed("Replay", ChangeKind::Replay)],
         _ => Vec::new(),
-    }
-}
-
-#[derive(Serialize)]
-struct HistoryEntry {
-    at: i64,
-    icon: &'static str,
-    cls: &'static str,
-    text: String,
-}
-
-fn history_entries(found: &EventDetails, is_job: bool) -> Vec<HistoryEntry> {
-    let event = &found.history.event;
-    let mut history = vec![HistoryEntry {
-        at: event.created_at.unix_timestamp(),
-        icon: "new",
-        cls: "mid",
-        text: "Enqueued".to_owned(),
-    }];
-    for one in &found.history.tries {
-        history.push(HistoryEntry {
-            at: one.at.unix_timestamp(),
-            icon: "bad",
-            cls: "mid",
-            text: format!("{}: {}", if is_job { "Attempt failed" } else { "Delivery error" }, one.error),
-        });
-    }
-    for delivery in &found.history.deliveries {
-        let receipt = delivery.receipt.as_deref().filter(|receipt| !receipt.is_empty());
-        let text = receipt.map_or_else(|| "Delivered".to_owned(), |receipt| format!("Delivered: {receipt}"));
-        history.push(HistoryEntry { at: delivery.at.unix_timestamp(), icon: "ok", cls: "mid", text });
-    }
-    if let Some(at) = event.settled_at {
-        let (icon, cls) = icon(event.state);
-        let text = match event.state {
-            EventState::Failed => "Failed".to_owned(),
-            _ => text(event),
-        };
-        history.push(HistoryEntry { at: at.unix_timestamp(), icon, cls, text });
-    }
-    history.sort_by_key(|one| one.at);
-    history
-}
-
-/// An entry in the list of events with the same key.
-#[derive(Serialize)]
-struct Link {
-    here: bool,
-    icon: &'static str,
-    cls: &'static str,
-    state: &'static str,
-    id: String,
-    #[serde(rename = "type")]
-    event_type: String,
-    text: String,
-}
-
-impl Link {
-    fn of(event: &StoredEvent, here: Uuid) -> Self {
-        let (icon, cls) = icon(event.state);
-        Self {
-            here: event.id == here,
-            icon,
-            cls,
-            state: outbox_admin::input::filter::state_label(event),
-            id: event.id.to_string(),
-            event_type: type_name(event),
-            text: text(event),
-        }
     }
 }
 
@@ -198,19 +150,19 @@ fn payload(payload: &Payload, content_type: Option<&str>, is_shown: bool) -> Val
     context! { about => format!("{size}, {kind}{cut}"), html => Value::from_safe_string(html) }
 }
 
-fn facts(found: &EventDetails) -> Vec<(&'static str, String)> {
+fn facts(found: &EventDetails, words: Vocabulary) -> Vec<(&'static str, String)> {
     let (history, event) = (&found.history, &found.history.event);
-    let mut facts = vec![
-        ("Queue", event.queue.clone()),
-        ("Type", type_name(event)),
-        ("Key", event.key()),
+    let mut facts = vec![("Queue", event.queue.clone()), ("Type", type_name(event))];
+    facts.extend(own_key(event).map(|key| ("Key", key)));
+    facts.extend([
         ("ID", event.id.to_string()),
         ("Seq", event.seq.to_string()),
         ("Enqueued", timestamp(event.created_at)),
         ("Failed attempts", number(event.retry_count.into())),
-    ];
+    ]);
     facts.extend(history.destination.clone().map(|value| ("Destination", value)));
-    facts.extend(event.receipt.clone().map(|value| ("Receipt", value)));
+    let is_result = words == Vocabulary::Job && event.state == EventState::Delivered;
+    facts.extend(event.receipt.clone().map(|value| (if is_result { "Result" } else { "Receipt" }, value)));
     facts
 }
 

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, HashMap};
 use axum::extract::Query;
 use minijinja::{Value, context};
 use outbox_admin::command_line::CommandLine;
-use outbox_admin::format::{events, events_waiting, number};
+use outbox_admin::format::{events_waiting, number};
+use outbox_admin::input::filter::own_key;
 use outbox_admin::status::groups::{self, Group};
 use outbox_store::{ChangeKind, EventFilter};
 use serde::Serialize;
@@ -16,6 +17,7 @@ use super::confirm::effect;
 use super::fields::Fields;
 use super::render::{Banner, PageResult};
 use super::request::ConsoleRequest;
+use super::vocabulary::Vocabulary;
 
 /// Maximum number of events shown per group.
 const MAX_EVENTS_PER_GROUP: usize = 10;
@@ -43,7 +45,8 @@ pub(super) async fn page(
     groups.sort_by_key(|group| holds(group) == 0);
     let count: u64 = groups.iter().map(|group| group.count).sum();
     let holding = groups.iter().filter(|group| holds(group) > 0).count();
-    let banner = banner(count, holding, is_complete, filter == EventFilter::default());
+    let words = Vocabulary::of(&view, filter.queue.iter().chain(groups.iter().map(|group| &group.queue)));
+    let banner = banner(count, holding, is_complete, filter == EventFilter::default(), words);
     let now = OffsetDateTime::now_utc();
     let pages = groups.len().div_ceil(PAGE_SIZE).max(1);
     let page = page.clamp(1, pages);
@@ -54,7 +57,10 @@ pub(super) async fn page(
         .skip((page - 1) * PAGE_SIZE)
         .take(PAGE_SIZE)
         .enumerate()
-        .map(|(index, group)| GroupRow::of(group, &filter, holds(group), now, index == 0))
+        .map(|(index, group)| {
+            let words = Vocabulary::of(&view, [&group.queue]);
+            GroupRow::of(group, &filter, holds(group), now, index == 0, words)
+        })
         .collect();
     let names: Vec<&str> = view.queues.iter().map(|queue| queue.queue.as_str()).collect();
     let equivalent = CommandLine::new("failed groups").filter(&filter, fields.group());
@@ -63,17 +69,21 @@ pub(super) async fn page(
     Ok(console.page("failures.html", "failures", &equivalent, &banner, failed, values))
 }
 
-fn banner(count: u64, holding: usize, is_complete: bool, is_all: bool) -> Banner {
+fn banner(count: u64, holding: usize, is_complete: bool, is_all: bool, words: Vocabulary) -> Banner {
     if count == 0 {
         let title = if is_all { "No failed events." } else { "No matching failed events." };
-        return Banner::new("ok", title, "Events that cannot be delivered appear here.");
+        return Banner::new(
+            "ok",
+            words.reword(title),
+            words.reword("Events that have failed permanently appear here."),
+        );
     }
     let more = if is_complete { "" } else { "More than " };
     let others = if holding == 0 { "" } else { " Later events are blocked." };
-    let title = format!("{more}{} failed.{others}", events(count));
+    let title = format!("{more}{} failed.{others}", words.count(count));
     let text =
         "Review each group, then retry or discard it. Groups that block other events are listed first.";
-    Banner::new("warn", title, text)
+    Banner::new("warn", words.reword(&title), words.reword(text))
 }
 
 /// A Retry or Discard button for a group of dead letters, with its confirmation form.
@@ -81,7 +91,7 @@ fn banner(count: u64, holding: usize, is_complete: bool, is_all: bool) -> Banner
 struct GroupAction {
     label: String,
     question: String,
-    text: &'static str,
+    text: String,
     button: String,
     command: CommandLine,
     fields: Vec<(&'static str, String)>,
@@ -90,7 +100,7 @@ struct GroupAction {
 #[derive(Serialize)]
 struct Row {
     id: String,
-    key: String,
+    key: Option<String>,
     at: i64,
     tries: u32,
 }
@@ -98,6 +108,7 @@ struct Row {
 #[derive(Serialize)]
 struct GroupRow {
     group_id: String,
+    noun: Vocabulary,
     open: bool,
     count: u64,
     error: String,
@@ -114,11 +125,18 @@ struct GroupRow {
 }
 
 impl GroupRow {
-    fn of(group: &Group, search: &EventFilter, holds: u64, now: OffsetDateTime, open: bool) -> Self {
+    fn of(
+        group: &Group,
+        search: &EventFilter,
+        holds: u64,
+        now: OffsetDateTime,
+        open: bool,
+        words: Vocabulary,
+    ) -> Self {
         // Exclude events that fail after the page is rendered, because the operator has not seen them.
         let mut search = search.clone();
         search.until.get_or_insert(now.replace_nanosecond(0).unwrap_or(now) + time::Duration::SECOND);
-        let (these, filter) = (these(group.count), group.filter(&search));
+        let (these, filter) = (words.reword(&these(group.count)), group.filter(&search));
         let selection = Fields::from_filter(&filter, Some(&group.group_id));
         let command = |what| CommandLine::for_change(what).filter(&filter, Some(&group.group_id));
         let event_type = group.event_type.clone().unwrap_or_else(|| "(no type)".to_owned());
@@ -130,9 +148,9 @@ impl GroupRow {
         };
         let ask = |what: ChangeKind, verb: &str| GroupAction {
             label: format!("{verb} {these}"),
-            question: format!("{verb} {} of type {event_type}?", events(group.count)),
-            text: effect(what, group.count),
-            button: format!("{verb} {}", events(group.count)),
+            question: format!("{verb} {} of type {event_type}?", words.count(group.count)),
+            text: words.reword(effect(what, group.count)),
+            button: format!("{verb} {}", words.count(group.count)),
             command: command(what),
             fields: fields(what),
         };
@@ -142,11 +160,12 @@ impl GroupRow {
         });
         let row = |event: &outbox_store::StoredEvent| Row {
             id: event.id.to_string(),
-            key: event.key(),
+            key: own_key(event),
             at: event.at().unix_timestamp(),
             tries: event.retry_count,
         };
         Self {
+            noun: words,
             open,
             count: group.count,
             error: if group.error.is_empty() {
@@ -157,7 +176,7 @@ impl GroupRow {
             group_id: group.group_id.clone(),
             event_type: event_type.clone(),
             queue: group.queue.clone(),
-            holds: (holds > 0).then(|| events_waiting(holds)),
+            holds: (holds > 0).then(|| words.reword(&events_waiting(holds))),
             hours: Value::from_safe_string(spark(
                 &hours.collect::<Vec<_>>(),
                 3.0,

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use axum::http::StatusCode;
 use outbox_admin::format::{capitalized, sentence, timestamp};
 use outbox_admin::input::filter;
-use outbox_store::EventFilter;
+use outbox_admin::input::status::Status;
+use outbox_store::{EventFilter, Phase};
 use serde::Serialize;
 
 use super::render::{Banner, PageError};
@@ -63,11 +64,7 @@ impl Fields {
             key: filter.key.as_ref().map(|(kind, id)| format!("{kind}/{id}")).unwrap_or_default(),
             error: text(&filter.error),
             group: group.unwrap_or_default().to_owned(),
-            status: filter
-                .states
-                .first()
-                .map(|state| filter::state_name(*state).to_owned())
-                .unwrap_or_default(),
+            status: status_name(filter).unwrap_or_default().to_owned(),
             since: filter.since.map(timestamp).unwrap_or_default(),
             until: filter.until.map(timestamp).unwrap_or_default(),
         }
@@ -97,8 +94,11 @@ impl Fields {
         }
         found.error = text(&self.error);
         if !self.status.is_empty() {
-            found.states =
-                vec![filter::state(&self.status).map_err(|why| invalid_value("State", &self.status, &why))?];
+            let invalid = |why: &str| invalid_value("State", &self.status, why);
+            match Status::parse(&self.status).map_err(|why| invalid(&why))? {
+                Status::Cancelled => return Err(invalid("search for discarded, which includes cancelled")),
+                status => status.narrow(&mut found),
+            }
         }
         found.since = time("Since", &self.since)?;
         found.until = time("Until", &self.until)?;
@@ -129,6 +129,11 @@ impl Fields {
     pub(super) fn url(&self, page: &str, more: &[(&'static str, String)]) -> String {
         url(page, &[&self.non_empty()[..], more].concat())
     }
+}
+
+/// Returns the value of the `status` field that selects the filter's phase or state.
+pub(super) fn status_name(filter: &EventFilter) -> Option<&'static str> {
+    filter.phase.map(Phase::name).or_else(|| filter.states.first().copied().map(filter::state_name))
 }
 
 /// The unparsed search fields for jobs. As on the command line, they cannot select events for a change.

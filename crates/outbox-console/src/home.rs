@@ -1,6 +1,5 @@
 //! The overview page: current problems, their fixes and the status of each queue.
 
-use axum::response::Response;
 use minijinja::{Value, context};
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::{duration, events};
@@ -12,35 +11,32 @@ use outbox_admin::why::verdict::{QueueState, Verdict};
 use outbox_runtime::process::status::{MINUTES, WORKERS_SINK};
 use outbox_store::QueueStats;
 use serde::Serialize;
-use time::OffsetDateTime;
 
 use super::charts::{spark, throughput};
 use super::render::{Banner, PageResult};
 use super::request::ConsoleRequest;
+use super::traffic::Traffic;
+use super::vocabulary::{Vocabulary, used_queues};
 
 pub(super) async fn page(console: ConsoleRequest) -> PageResult {
     let view = console.view().await.map_err(|error| console.error_page(error.into()))?;
     let (active, rest): (Vec<_>, Vec<_>) = reasons(&view).into_iter().partition(Reason::is_delay);
-    let queues: Vec<QueueRow> = view
-        .queues
-        .iter()
-        .filter(|queue| is_used(&view, queue))
-        .map(|queue| QueueRow::of(&view, &active, queue))
-        .collect();
+    let queues: Vec<QueueRow> = used_queues(&view).map(|queue| QueueRow::of(&view, &active, queue)).collect();
     let failed = view.queues.iter().map(|queue| queue.failed).sum();
     let banner = banner(&view, &active, &queues);
     let merged = merge_repeated(&active);
     let reasons: Vec<ReasonRow<'_>> = merged.iter().map(ReasonRow::of).collect();
-    let values = context! { reasons, rest, queues };
+    let sections: Vec<Value> =
+        [false, true].into_iter().filter_map(|jobs| section(&view, &queues, jobs)).collect();
+    let values = context! { reasons, rest, sections };
     Ok(console.page("home.html", "now", &CommandLine::new("why"), &banner, failed, values))
 }
 
-/// Returns false for queues that the overview hides, such as an unused `default` queue.
-fn is_used(view: &View, queue: &QueueStats) -> bool {
-    queue.pending + queue.processing + queue.failed > 0
-        || queue.paused
-        || view.jobs.contains_key(&queue.queue)
-        || view.relays.iter().any(|relay| relay.serves(&queue.queue))
+/// Returns the table and the chart of either the job queues or the others. Returns `None` if there are none.
+fn section(view: &View, queues: &[QueueRow], are_jobs: bool) -> Option<Value> {
+    let queues: Vec<&QueueRow> = queues.iter().filter(|queue| queue.has_jobs == are_jobs).collect();
+    let chart = Traffic::of(view, queues.iter().map(|queue| queue.name.as_str())).chart(are_jobs);
+    (!queues.is_empty()).then(|| context! { queues, chart, are_jobs })
 }
 
 fn banner(view: &View, active: &[Reason], queues: &[QueueRow]) -> Banner {
@@ -55,7 +51,7 @@ fn banner(view: &View, active: &[Reason], queues: &[QueueRow]) -> Banner {
             format!("Enqueue an event, then start a relay with: {}", CommandLine::new("run")),
         );
     }
-    let out: u64 = queues.iter().map(|queue| queue.out).sum();
+    let words = Vocabulary::of_all(view);
     let failed: u64 = queues.iter().map(|queue| queue.failed).sum();
     let verdict = Verdict::of(view, active, None);
     if let Verdict::NoRelay(_) = verdict {
@@ -64,8 +60,14 @@ fn banner(view: &View, active: &[Reason], queues: &[QueueRow]) -> Banner {
         return Banner::new("warn", verdict.headline(), text);
     }
     if active.is_empty() && failed > 0 {
-        let title = format!("{} failed. No other problems found.", events(failed));
-        return Banner::new("warn", title, "Review the errors, then retry or discard the events.");
+        let words =
+            Vocabulary::of(view, queues.iter().filter(|queue| queue.failed > 0).map(|queue| &queue.name));
+        let title = format!("{} failed. No other problems found.", words.count(failed));
+        return Banner::new(
+            "warn",
+            title,
+            words.reword("Review the errors, then retry or discard the events."),
+        );
     }
     if active.is_empty() {
         let oldest = view.queues.iter().filter_map(|queue| queue.oldest_pending_age).max();
@@ -73,11 +75,15 @@ fn banner(view: &View, active: &[Reason], queues: &[QueueRow]) -> Banner {
             || "No events are due.".to_owned(),
             |age| format!("The oldest waiting event is {} old.", duration(age)),
         );
-        return Banner::new(
-            "ok",
-            verdict.headline(),
-            format!("Delivered {} in the last hour. {waits}", events(out)),
-        );
+        let total = |jobs| queues.iter().filter(|queue| queue.has_jobs == jobs).map(|queue| queue.out).sum();
+        let (delivered, completed) = (events(total(false)), Vocabulary::Job.count(total(true)));
+        let finished = match words {
+            Vocabulary::Job => format!("Completed {completed}"),
+            Vocabulary::Event if view.jobs.is_empty() => format!("Delivered {delivered}"),
+            Vocabulary::Event => format!("Delivered {delivered} and completed {completed}"),
+        };
+        let text = format!("{finished} in the last hour. {}", words.reword(&waits));
+        return Banner::new("ok", verdict.headline(), text);
     }
     let healthy: Vec<&str> =
         queues.iter().filter(|queue| queue.state == "flow").map(|queue| queue.name.as_str()).collect();
@@ -164,29 +170,23 @@ struct QueueRow {
     failed: u64,
     #[serde(skip)]
     out: u64,
+    #[serde(skip)]
+    has_jobs: bool,
 }
 
 impl QueueRow {
     fn of(view: &View, active: &[Reason], stats: &QueueStats) -> Self {
         let name = stats.queue.as_str();
-        let minute = OffsetDateTime::now_utc().unix_timestamp() / 60;
-        let (mut into, mut out, mut failed, mut waiting, mut ages) =
-            ([0; MINUTES], [0; MINUTES], [0; MINUTES], [0; MINUTES], [0; MINUTES]);
-        for report in view.relays.iter().filter_map(|relay| relay.report.queues.get(name)) {
-            for (index, seen) in report.hour(minute).iter().enumerate() {
-                out[index] += seen.0;
-                failed[index] += seen.1;
-                waiting[index] = seen.2.max(waiting[index]);
-                ages[index] = seen.3.max(ages[index]);
-            }
-        }
+        let has_jobs = view.jobs.contains_key(name);
+        let Traffic { finished: out, dead_letters: failed, waiting, ages, .. } = Traffic::of(view, [name]);
+        let mut into = [0; MINUTES];
         // Relays do not count enqueued events, so calculate the count as delivered + failed + growth of the
         // backlog.
         for index in 0..MINUTES {
             let before = if index == 0 { waiting[0] } else { waiting[index - 1] };
             into[index] = (out[index] + failed[index] + waiting[index]).saturating_sub(before);
         }
-        let served = match view.jobs.contains_key(name) {
+        let served = match has_jobs {
             true => Some(WORKERS_SINK),
             false => view.serving(name).find_map(|relay| relay.sink_of(name)).map(|(sink, _)| sink),
         };
@@ -197,14 +197,18 @@ impl QueueRow {
             name: name.to_owned(),
             sink: served.unwrap_or("no relay").to_owned(),
             state,
-            means,
+            means: if has_jobs && state != "nobody" { "is served by" } else { means },
             note,
             cls,
-            throughput: Value::from_safe_string(throughput(&into, &out)),
+            throughput: Value::from_safe_string(throughput(
+                &into,
+                &out,
+                if has_jobs { "completed" } else { "delivered" },
+            )),
             ages: Value::from_safe_string(spark(
                 &ages,
                 60.0,
-                "Age of the oldest waiting event, plotted over the last hour",
+                "Longest wait, plotted over the last hour",
                 age_class,
             )),
             fails: Value::from_safe_string(spark(&failed, 5.0, "Failures in the last hour", "bad")),
@@ -215,6 +219,7 @@ impl QueueRow {
             age: stats.oldest_pending_age.map_or_else(|| "–".to_owned(), duration),
             failed: stats.failed,
             out: out.iter().sum(),
+            has_jobs,
         }
     }
 }
@@ -233,10 +238,4 @@ fn flow(state: QueueState) -> (&'static str, &'static str, &'static str, &'stati
         | QueueState::Stalled => ("refused", "cannot deliver to", state.label(), "bad"),
         _ => ("blocked", "partly blocked, delivers to", state.label(), "warn"),
     }
-}
-
-/// Returns the number of dead letters, for the badge in the navigation bar.
-pub(super) async fn failed_count(console: &ConsoleRequest) -> Result<u64, Response> {
-    let view = console.unlocked_view().await?;
-    Ok(view.queues.iter().map(|queue| queue.failed).sum())
 }

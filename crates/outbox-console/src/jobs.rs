@@ -14,9 +14,12 @@ use outbox_admin::why::limit::limited;
 use outbox_admin::why::reason::Severity;
 use outbox_admin::why::rules::reasons;
 use outbox_admin::why::schedule::reasons_of;
+use outbox_store::StoreError;
 
+use super::phases;
 use super::render::{Banner, PageResult};
 use super::request::ConsoleRequest;
+use super::traffic::Traffic;
 
 /// The bars of the wait distribution, each with its upper bound.
 const WAIT_RANGES: [(&str, Duration); 6] = [
@@ -31,7 +34,11 @@ const WAIT_RANGES: [(&str, Duration); 6] = [
 pub(super) async fn page(console: ConsoleRequest) -> PageResult {
     let view = console.unlocked_view().await?;
     let workers: Vec<_> = view.workers().iter().map(job_tables::worker_row).collect();
-    let queues: Vec<Value> = view.jobs.values().map(|queue| queue_values(&view, queue)).collect();
+    let mut queues = Vec::new();
+    for queue in view.jobs.values() {
+        let values = queue_values(&console, &view, queue).await;
+        queues.push(values.map_err(|error| console.error_page(error.into()))?);
+    }
     let banner = banner(&view, workers.len() as u64);
     let failed = view.queues.iter().map(|queue| queue.failed).sum();
     let values = context! {
@@ -40,10 +47,19 @@ pub(super) async fn page(console: ConsoleRequest) -> PageResult {
         schedules => view.survey.schedules.iter().map(|schedule| without_last_run(schedule_list::row(schedule, schedule.next_ticks(1).pop()))).collect::<Vec<_>>(),
         schedule_headings => without_last_run(SCHEDULE_HEADINGS),
         worker_headings => WORKER_HEADINGS,
-        type_headings => TYPE_HEADINGS,
+        type_headings => TYPE_HEADINGS.map(type_heading),
         counts_note => COUNTS_NOTE,
     };
     Ok(console.page("jobs.html", "jobs", &CommandLine::new("jobs"), &banner, failed, values))
+}
+
+/// Replaces the protocol's terms, which the command line shares with its JSON keys.
+fn type_heading(heading: &str) -> &str {
+    match heading {
+        "Acks" => "Completed",
+        "Nacks" => "Errors",
+        other => other,
+    }
 }
 
 /// The page is too narrow for every column. The schedule's own page has this one.
@@ -79,20 +95,24 @@ fn banner(view: &View, workers: u64) -> Banner {
     }
 }
 
-fn queue_values(view: &View, queue: &JobQueueView) -> Value {
+async fn queue_values(
+    console: &ConsoleRequest,
+    view: &View,
+    queue: &JobQueueView,
+) -> Result<Value, StoreError> {
+    let counts = phases::links(console.admin()?, view, &queue.stats.queue).await?;
     let stats = view.queue(&queue.stats.queue).cloned().unwrap_or_default();
     let mut bars = WAIT_RANGES.map(|(label, _)| (label, 0));
     for (bound, count) in queue.report.waits.buckets() {
         bars[WAIT_RANGES.partition_point(|(_, limit)| *limit < bound)].1 += count;
     }
-    context! {
+    Ok(context! {
         name => queue.stats.queue,
         paused => stats.paused,
         limited => limited(view, &stats).is_some(),
         workers => queue.workers.len(),
-        running => queue.stats.running,
-        waiting => stats.pending,
-        failed => stats.failed,
+        counts,
+        chart => Traffic::of(view, [queue.stats.queue.as_str()]).chart(true),
         expired => queue.stats.expired_leases,
         last_attempt => queue.stats.last_attempt,
         policy => job_tables::policy(queue),
@@ -100,5 +120,5 @@ fn queue_values(view: &View, queue: &JobQueueView) -> Value {
         waits => job_tables::waits(queue),
         started => queue.report.waits.count(),
         bars,
-    }
+    })
 }

@@ -12,18 +12,24 @@ mod done;
 mod event;
 mod failures;
 mod fields;
+mod history;
 mod home;
 mod jobs;
 mod json;
 mod login;
+mod payload_search;
+mod phases;
 mod relays;
 mod render;
 mod request;
+mod rows;
 mod schedule;
 mod search;
 mod settings;
 mod state;
 mod throttle;
+mod traffic;
+mod vocabulary;
 
 use std::sync::Arc;
 

@@ -12,6 +12,7 @@ use time::OffsetDateTime;
 
 use super::render::{Banner, PageResult};
 use super::request::ConsoleRequest;
+use super::vocabulary::Vocabulary;
 
 pub(super) async fn page(console: ConsoleRequest) -> PageResult {
     let view = console.view().await.map_err(|error| console.error_page(error.into()))?;
@@ -23,7 +24,7 @@ pub(super) async fn page(console: ConsoleRequest) -> PageResult {
         .collect();
     let sinks: Vec<SinkRow> = view.relays.iter().filter(|relay| relay.is_alive()).flat_map(sinks).collect();
     let failed = view.queues.iter().map(|queue| queue.failed).sum();
-    let values = context! { relays, sinks };
+    let values = context! { relays, sinks, has_jobs => !view.jobs.is_empty(), has_events => Vocabulary::of_all(&view) == Vocabulary::Event };
     Ok(console.page("relays.html", "relays", &CommandLine::new("relays"), &banner(&view), failed, values))
 }
 
@@ -78,6 +79,7 @@ struct RelayRow {
     started: i64,
     queues: String,
     delivered: u64,
+    completed: u64,
 }
 
 impl RelayRow {
@@ -86,6 +88,10 @@ impl RelayRow {
             RelayState::Running => ("ok", "ok"),
             RelayState::Stopped => ("wait", "mid"),
             _ => ("warn", "warn"),
+        };
+        let finished = |jobs| {
+            let queues = relay.report.queues.values().filter(|queue| queue.jobs.is_some() == jobs);
+            queues.map(|queue| queue.delivered).sum()
         };
         Self {
             icon,
@@ -98,7 +104,8 @@ impl RelayRow {
             seen: (view.now - relay.heartbeat.silent_for).unix_timestamp(),
             started: relay.heartbeat.started_at.unix_timestamp(),
             queues: relay.report.queues.keys().cloned().collect::<Vec<_>>().join(", "),
-            delivered: relay.report.queues.values().map(|queue| queue.delivered).sum(),
+            delivered: finished(false),
+            completed: finished(true),
         }
     }
 }

@@ -11,6 +11,8 @@ use time::OffsetDateTime;
 use time::format_description::BorrowedFormatItem;
 use time::macros::format_description;
 
+use super::rows::split_error;
+
 const CLOCK: &[BorrowedFormatItem<'_>] = format_description!("[hour]:[minute]:[second]");
 const DAY_CLOCK: &[BorrowedFormatItem<'_>] =
     format_description!("[month repr:short] [day padding:none], [hour]:[minute]:[second]");
@@ -36,6 +38,7 @@ impl Pages {
         for (name, text) in [
             ("base.html", include_str!("pages/base.html")),
             ("parts.html", include_str!("pages/parts.html")),
+            ("chart.html", include_str!("pages/chart.html")),
             ("filter.html", include_str!("pages/filter.html")),
             ("home.html", include_str!("pages/home.html")),
             ("message.html", include_str!("pages/message.html")),
@@ -55,6 +58,7 @@ impl Pages {
             }
         }
         templates.add_filter("short", |text: &str| shorten_words(text));
+        templates.add_filter("summary", |error: &str| split_error(error).0.to_owned());
         templates.add_function("num", |count: u64| number(count));
         templates.add_function("plain_clock", |at: i64| format(from_unix(at), CLOCK));
         templates.add_function("clock", |at: i64| {

@@ -1,28 +1,35 @@
-//! The Events page: lists matching events page by page, and offers bulk actions for them.
+//! The Search page: lists matching events and jobs page by page, and offers bulk actions for them.
 
 use std::collections::BTreeMap;
 
 use axum::extract::Query;
+use axum::http::StatusCode;
+use axum::response::Response;
 use minijinja::{Value, context};
 use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::{capitalized, counted, events, number, timestamp};
-use outbox_admin::input::filter::{state_label, state_name};
+use outbox_admin::input::filter::{own_key, state_name};
 use outbox_admin::status::groups;
 use outbox_admin::status::view::{SEARCH_WINDOW, View};
-use outbox_admin::why::job_details::{hide_markers, is_snoozed};
-use outbox_store::{EventFilter, EventState, FoundEvents, QueueStats, StoredEvent};
+use outbox_admin::why::job_details::hide_markers;
+use outbox_store::{EventFilter, EventState, FoundEvents, Phase, QueueStats};
 use serde::Serialize;
 use time::OffsetDateTime;
 use uuid::Uuid;
 
-use super::fields::{Fields, JobFields, invalid_value};
+use super::fields::{Fields, JobFields, invalid_value, status_name, url};
+use super::payload_search::{self, MAX_PAYLOAD_MIB, MAX_SEARCHED_EVENTS, Progress};
+use super::phases::{self, LISTING_WINDOW, StatusLink};
 use super::render::{Banner, PageError, PageResult};
 use super::request::ConsoleRequest;
+use super::rows::{MAX_PREVIEWED_BYTES, Row};
+use super::vocabulary::Vocabulary;
 
 /// The number of events per page.
 const PAGE_SIZE: u32 = 200;
 
-/// The number of events per queue that a search by key or text scans at first. A deep search scans [`SEARCH_WINDOW`].
+/// The number of events per queue that a search by key or text scans at first. A deep search scans
+/// [`SEARCH_WINDOW`].
 const QUICK_SEARCH_WINDOW: u32 = 20_000;
 
 /// The bulk actions: their name, their label for all matches and for selected rows, and the states that they
@@ -42,6 +49,8 @@ struct Search {
     fields: Fields,
     job_fields: JobFields,
     filter: EventFilter,
+    /// The text to find in payloads.
+    payload: Option<String>,
     is_deep: bool,
 }
 
@@ -50,6 +59,7 @@ impl Search {
     fn of(words: &str, params: BTreeMap<String, String>) -> Result<Self, PageError> {
         let before = params.get("before").map(|cursor| parse_cursor(cursor)).transpose()?;
         let is_deep = params.contains_key("deep");
+        let payload = params.get("payload").filter(|text| !text.is_empty()).cloned();
         let job_fields = JobFields::from_user_input(&params);
         let mut fields = Fields::from_user_input(params);
         let is_key = words.contains('/');
@@ -59,42 +69,90 @@ impl Search {
         let mut filter = job_fields.narrow(fields.filter()?)?;
         filter.text = (!is_key && !words.is_empty()).then(|| words.to_owned());
         filter.before = before;
-        Ok(Self { fields, job_fields, filter, is_deep })
+        Ok(Self { fields, job_fields, filter, payload, is_deep })
+    }
+
+    /// Returns whether the search only selects a queue or a phase, as the links between the pages do.
+    fn is_listing(&self) -> bool {
+        let mut listing = EventFilter::default();
+        (listing.queue, listing.phase) = (self.filter.queue.clone(), self.filter.phase);
+        // Later pages of an unfiltered list need the full window to reach older ready events.
+        listing.before = self.filter.before.filter(|_| listing.phase.is_some());
+        listing == self.filter
     }
 
     fn window(&self) -> u32 {
-        let is_lookup = self.filter.text.is_some() || self.filter.key.is_some();
-        let is_quick = is_lookup && !self.is_deep && self.fields.group().is_none();
-        if is_quick { QUICK_SEARCH_WINDOW } else { SEARCH_WINDOW }
+        if self.is_deep || self.fields.group().is_some() || self.payload.is_some() {
+            SEARCH_WINDOW
+        } else if self.is_listing() {
+            LISTING_WINDOW
+        } else if self.filter.text.is_some() || self.filter.key.is_some() {
+            QUICK_SEARCH_WINDOW
+        } else {
+            SEARCH_WINDOW
+        }
+    }
+
+    /// Returns whether a scan may have reached its limit. A full page does not show whether it has.
+    fn may_exceed_window(&self, view: &View) -> bool {
+        let rows = |queue: &QueueStats| match self.is_listing() && self.payload.is_none() {
+            // The latest settled events are found through an index.
+            true => (queue.pending + queue.processing).max(queue.failed),
+            false => queue.last_seq.unsigned_abs(),
+        };
+        let is_searched =
+            |queue: &&QueueStats| self.filter.queue.as_ref().is_none_or(|name| *name == queue.queue);
+        view.queues.iter().filter(is_searched).any(|queue| rows(queue) > self.window().into())
+    }
+
+    fn window_note(&self) -> String {
+        let limit =
+            format!("A search scans at most {} events per queue and state", number(self.window().into()));
+        match self.is_listing() || self.filter.phase.is_some() {
+            true => format!("{limit}, so some matches may be missing."),
+            false => format!(
+                "{limit}, so older matches may be missing. Set Until to search older delivered events."
+            ),
+        }
     }
 
     /// Returns whether a deep search could find more than `found`.
-    fn can_deepen(&self, found: &FoundEvents) -> bool {
-        self.window() < SEARCH_WINDOW && !found.is_complete && found.events.len() < PAGE_SIZE as usize
+    fn can_deepen(&self, found: &FoundEvents, view: &View) -> bool {
+        self.window() < SEARCH_WINDOW
+            && !found.is_complete
+            && (found.events.len() < PAGE_SIZE as usize || self.is_listing() && self.may_exceed_window(view))
     }
 
-    async fn run(&self, console: &ConsoleRequest) -> Result<FoundEvents, PageError> {
+    /// Returns a page of matches, and for a search in payloads also how far it got.
+    async fn run(&self, console: &ConsoleRequest) -> Result<(FoundEvents, Option<Progress>), PageError> {
         let admin = console.admin()?;
-        Ok(match self.fields.group() {
-            None => admin.find(&self.filter, self.window(), PAGE_SIZE).await?,
-            group => groups::find(admin, &self.filter, group, PAGE_SIZE).await?,
-        })
+        let limit = if self.payload.is_some() { MAX_SEARCHED_EVENTS } else { PAGE_SIZE };
+        let found = match self.fields.group() {
+            None => admin.find(&self.filter, self.window(), limit).await?,
+            group => groups::find(admin, &self.filter, group, limit).await?,
+        };
+        let Some(text) = &self.payload else { return Ok((found, None)) };
+        let (found, progress) = payload_search::search(admin, found, text, PAGE_SIZE).await?;
+        Ok((found, Some(progress)))
     }
 
     /// Returns the URL of the page that starts after the position `before`, or of the first page.
     fn url(&self, before: Option<(OffsetDateTime, i64)>) -> String {
         let mut more = self.job_fields.non_empty();
         more.extend(self.filter.text.clone().map(|text| ("q", text)));
+        more.extend(self.payload.clone().map(|text| ("payload", text)));
         more.extend(self.is_deep.then(|| ("deep", "yes".to_owned())));
         more.extend(before.map(|(at, seq)| ("before", format!("{}_{seq}", at.unix_timestamp_nanos()))));
         self.fields.url("/events", &more)
     }
 
     /// Returns the actions that can apply to this search, whichever events are on the current page.
-    fn bulk_actions(&self) -> Vec<BulkAction> {
-        // Commands cannot select events by text or job fields. An action on all matches would ignore those
+    fn bulk_actions(&self, words: Vocabulary) -> Vec<BulkAction> {
+        // Commands cannot select events by text, payload or job fields. An action on all matches would ignore those
         // criteria, and so change more events than are listed.
-        let is_exact = self.filter.text.is_none() && !self.filter.is_for_jobs();
+        let is_exact = self.filter.text.is_none() && self.payload.is_none() && !self.filter.is_for_jobs();
+        // A move of all matches takes both waiting and failed events, so it would ignore a filter on either state.
+        let keeps_filter = |what: &str| is_exact && (what != "move" || self.filter.states.is_empty());
         let link = |what: &str| {
             let all = self.fields.non_empty().is_empty().then(|| ("all", "yes".to_owned()));
             let more: Vec<_> = all.into_iter().chain([("what", what.to_owned())]).collect();
@@ -105,14 +163,17 @@ impl Search {
             let fits_group = matches!(state, EventState::Failed | EventState::Discarded);
             self.filter.wants(*state) && (self.fields.group().is_none() || fits_group)
         };
+        let has_backoff = matches!(self.filter.phase, None | Some(Phase::Retrying | Phase::Snoozed));
+        let cancel_running = ("cancel-running", "Cancel running jobs", "Cancel", &[EventState::InFlight][..]);
         BULK_ACTIONS
             .into_iter()
-            .filter(|(.., states)| states.iter().any(applies))
+            .chain((self.filter.phase == Some(Phase::Running)).then_some(cancel_running))
+            .filter(|(what, .., states)| states.iter().any(applies) && (*what != "retry-now" || has_backoff))
             .map(|(what, label, verb, _)| BulkAction {
                 what,
-                label,
+                label: words.reword(label),
                 verb,
-                href: is_exact.then(|| link(what)),
+                href: keeps_filter(what).then(|| link(what)),
             })
             .collect()
     }
@@ -121,7 +182,7 @@ impl Search {
 #[derive(Serialize)]
 struct BulkAction {
     what: &'static str,
-    label: &'static str,
+    label: String,
     verb: &'static str,
     /// The confirmation page for all matching events.
     href: Option<String>,
@@ -138,48 +199,82 @@ pub(super) async fn page(
     console: ConsoleRequest,
     Query(mut params): Query<BTreeMap<String, String>>,
 ) -> PageResult {
-    let words = params.remove("q").map(|words| words.trim().to_owned()).unwrap_or_default();
-    let error_page = |error| console.error_page(error);
-    let mut search = Search::of(&words, params).map_err(error_page)?;
+    let query = params.remove("q").map(|query| query.trim().to_owned()).unwrap_or_default();
     let view = console.unlocked_view().await?;
-    if let Some(target) = exact_target(&console, &search).await.map_err(error_page)? {
+    list(&console, &view, query, params).await.map_err(|error| console.error_page(error))
+}
+
+async fn list(
+    console: &ConsoleRequest,
+    view: &View,
+    query: String,
+    params: BTreeMap<String, String>,
+) -> Result<Response, PageError> {
+    let (mut search, shows_payloads) = (Search::of(&query, params)?, console.settings.payloads);
+    if search.payload.is_some() && !shows_payloads {
+        let banner = Banner::new(
+            "hand",
+            "Payloads cannot be searched.",
+            "They are hidden by console.payloads = false.",
+        );
+        return Err(PageError::Request(StatusCode::FORBIDDEN, banner));
+    }
+    if let Some(target) = exact_target(console, &search).await? {
         return Ok(console.redirect(&target));
     }
-    let mut found = search.run(&console).await.map_err(error_page)?;
-    if found.events.is_empty() && search.can_deepen(&found) {
+    let (mut found, progress) = search.run(console).await?;
+    if found.events.is_empty() && search.can_deepen(&found, view) {
         search.is_deep = true;
-        found = search.run(&console).await.map_err(error_page)?;
+        (found, _) = search.run(console).await?;
     }
     found.events.iter_mut().filter(|event| view.jobs.contains_key(&event.queue)).for_each(hide_markers);
     let Search { fields, job_fields, filter, .. } = &search;
     if is_type_name(&search, &found) {
-        let exact = fields.url("/events", &[job_fields.non_empty(), vec![("type", words)]].concat());
+        let exact = fields.url("/events", &[job_fields.non_empty(), vec![("type", query)]].concat());
         return Ok(console.redirect(&exact));
     }
-    let has_more = !found.is_complete && found.events.len() == PAGE_SIZE as usize;
-    let last = found.events.last().filter(|_| has_more);
+    let listed = found.events.iter().filter(|_| found.is_complete).map(|event| &event.queue);
+    let words = Vocabulary::of(view, filter.queue.iter().chain(listed));
+    let (banner, older) = match &progress {
+        Some(progress) => (payload_banner(&search, &found, progress, view, words), progress.resume_at),
+        None => {
+            let has_more = !found.is_complete && found.events.len() == PAGE_SIZE as usize;
+            let last = found.events.last().filter(|_| has_more);
+            (banner(&search, &found, view, words), last.map(|last| (last.at(), last.seq)))
+        }
+    };
+    let previewed: Vec<Uuid> = found.events.iter().filter(|_| shows_payloads).map(|event| event.id).collect();
+    let payloads = console.admin()?.payloads(&previewed, MAX_PREVIEWED_BYTES).await?;
     let equivalent = CommandLine::new("list")
         .filter(filter, fields.group())
         .options("status", filter.states.iter().copied().map(state_name));
+    let offers_payload_search = shows_payloads && search.payload.is_none() && !query.is_empty();
     let values = context! {
-        events => found.events.iter().map(Row::of).collect::<Vec<_>>(),
-        bulk => search.bulk_actions(),
+        events => found.events.iter().map(|event| Row::of(view, event, payloads.get(&event.id))).collect::<Vec<_>>(),
+        noun => words,
+        has_keys => found.events.iter().any(|event| own_key(event).is_some()),
+        shows_payloads,
+        bulk => search.bulk_actions(words),
         of_queue => filter.queue.as_ref().and_then(|name| view.queue(name)).map(pause_button),
         fields,
         job_fields => (filter.is_for_jobs() || !view.jobs.is_empty()).then_some(job_fields),
         names => view.queues.iter().map(|queue| queue.queue.as_str()).collect::<Vec<_>>(),
-        states => EventState::ALL.map(state_name),
+        tabs => tabs(console, view, &fields.queue, words).await?,
+        status => status_name(filter).unwrap_or_default(),
+        states => status_choices(view, filter, words),
         here => "/events",
-        q => words,
+        in_payloads => offers_payload_search.then(|| url("/events", &[("payload", query.clone())])),
+        q => query,
         text => filter.text,
+        payload => search.payload,
         this_page => search.url(filter.before),
-        deeper => search.can_deepen(&found).then(|| search.url(filter.before) + "&deep=yes"),
+        deeper => search.can_deepen(&found, view).then(|| search.url(filter.before) + "&deep=yes"),
         deep_window => number(SEARCH_WINDOW.into()),
         newest => filter.before.map(|_| search.url(None)),
-        older => last.map(|last| search.url(Some((last.at(), last.seq)))),
+        older => older.map(|position| search.url(Some(position))),
     };
     let failed = view.queues.iter().map(|queue| queue.failed).sum();
-    Ok(console.page("events.html", "events", &equivalent, &banner(&search, &found, &view), failed, values))
+    Ok(console.page("events.html", "events", &equivalent, &banner, failed, values))
 }
 
 /// Returns the event's page if the search text is the id of an event. Any other UUID may be an aggregate id.
@@ -196,6 +291,7 @@ async fn exact_target(console: &ConsoleRequest, search: &Search) -> Result<Optio
 fn is_type_name(search: &Search, found: &FoundEvents) -> bool {
     let filter = &search.filter;
     filter.text.is_some()
+        && search.payload.is_none()
         && filter.event_type.is_none()
         && filter.before.is_none()
         && !found.events.is_empty()
@@ -212,94 +308,120 @@ fn pause_button(queue: &QueueStats) -> Value {
     }
 }
 
-fn banner(search: &Search, found: &FoundEvents, view: &View) -> Banner {
+/// Returns the links that switch between the states of the selected queue, or of all queues.
+async fn tabs(
+    console: &ConsoleRequest,
+    view: &View,
+    queue: &str,
+    words: Vocabulary,
+) -> Result<Vec<StatusLink>, PageError> {
+    let link = |label: &str, status| StatusLink::new(queue, label, status);
+    let mut tabs = vec![link("All", "")];
+    // Counting every queue would slow down the default page.
+    if view.queue(queue).is_some() {
+        tabs.extend(phases::links(console.admin()?, view, queue).await?);
+    } else {
+        let phases = Phase::ALL.into_iter().filter(|phase| *phase != Phase::Running || !view.jobs.is_empty());
+        tabs.extend(phases.map(|phase| link(&capitalized(phase.name()), phase.name())));
+        tabs.push(link("Failed", "failed"));
+    }
+    tabs.push(link(&words.reword("Delivered"), "delivered"));
+    Ok(tabs)
+}
+
+/// Returns the value and label of each choice for the State field.
+fn status_choices(view: &View, filter: &EventFilter, words: Vocabulary) -> Vec<(&'static str, String)> {
+    let is_offered = |name: &&str| match *name {
+        name if status_name(filter) == Some(name) => true,
+        "running" => !view.jobs.is_empty(),
+        "in-flight" => words == Vocabulary::Event,
+        _ => true,
+    };
+    let [waiting, others @ ..] = EventState::ALL.map(state_name);
+    let names = [waiting].into_iter().chain(Phase::ALL.map(Phase::name)).chain(others);
+    let label =
+        |name| if name == "discarded" { "discarded or cancelled".to_owned() } else { words.reword(name) };
+    names.filter(is_offered).map(|name| (name, label(name))).collect()
+}
+
+fn banner(search: &Search, found: &FoundEvents, view: &View, words: Vocabulary) -> Banner {
     let (count, is_first) = (found.events.len() as u64, search.filter.before.is_none());
     let is_full = !found.is_complete && count == u64::from(PAGE_SIZE);
     let window = number(search.window().into());
+    // Rows that are due later are scanned in the order of their due time.
+    let scanned = match search.filter.phase {
+        Some(Phase::Delayed | Phase::Retrying) => {
+            format!("the {window} events of each queue that are due next")
+        }
+        _ => format!("the latest {window} events of each queue"),
+    };
     let title = match (count, found.is_complete) {
         (0, _) if !is_first => "No older matches found.".to_owned(),
         _ if !is_first => format!("Showing {}.", counted(count, "older event")),
         (0, true) => "No matching events.".to_owned(),
-        (0, false) => format!("No matches among the latest {window} events of each queue."),
+        (0, false) => format!("No matches among {scanned}."),
         (_, true) => format!("{} found.", events(count)),
         _ if is_full => format!("Showing the latest {}.", events(count)),
-        _ => format!("{} found among the latest {window} events of each queue.", events(count)),
+        _ => format!("{} found among {scanned}.", events(count)),
     };
-    let text = match (&search.filter.text, count) {
-        (Some(_), _) => "The text can be an aggregate id, the start of an event id, or part of a type.",
-        (None, 0) => "The Type and Key fields must match exactly. Payloads are not searched.",
-        (None, _) => "Newest first.",
+    let text = match (&search.filter.text, search.filter.phase, count) {
+        (Some(_), ..) => "The text can be an aggregate id, the start of an event id, or part of a type.",
+        (_, Some(Phase::Ready), _) => {
+            "Ready events are due. Some may have to wait for an earlier event with the same key."
+        }
+        (_, Some(Phase::Delayed), _) => "Delayed events were enqueued for a later time.",
+        (_, Some(Phase::Retrying), _) => {
+            "Retrying events have failed, and are waiting for their backoff to end."
+        }
+        (_, Some(Phase::Snoozed), _) => "Snoozed events were postponed without using up an attempt.",
+        (_, Some(Phase::Running), _) => "A worker has claimed these jobs.",
+        (None, None, 0) => "The Type and Key fields must match exactly.",
+        (None, None, _) => "Newest first.",
     };
-    let mut banner = Banner::new("look", title, text);
-    // A full page does not show whether a scan also reached its limit, so assume that it did if it could have.
-    let is_large = view.queues.iter().any(|queue| i128::from(queue.last_seq) > search.window().into());
+    let mut banner = Banner::new("look", words.reword(&title), words.reword(text));
     let has_criteria = search.filter.text.is_some() || !search.fields.non_empty().is_empty();
-    if !found.is_complete && (!is_full || is_large && has_criteria) {
-        banner.lines.push(format!(
-            "A search scans at most {window} events per queue and state, so older matches may be missing. Set Until to search older delivered events."
-        ));
+    if !found.is_complete
+        && (!is_full || search.may_exceed_window(view) && (has_criteria || search.is_listing()))
+    {
+        banner.lines.push(words.reword(&search.window_note()));
     }
     banner
 }
 
-#[derive(Serialize)]
-struct Row {
-    icon: &'static str,
-    cls: &'static str,
-    state: &'static str,
-    id: String,
-    #[serde(rename = "type")]
-    event_type: String,
-    key: String,
-    text: String,
-    at: i64,
-}
-
-impl Row {
-    fn of(event: &StoredEvent) -> Self {
-        let (icon, cls) = icon(event.state);
-        Self {
-            icon,
-            cls,
-            state: state_label(event),
-            id: event.id.to_string(),
-            event_type: type_name(event),
-            key: event.key(),
-            text: text(event),
-            at: event.at().unix_timestamp(),
+/// Reports the result of a search in payloads, and how far the search got.
+fn payload_banner(
+    search: &Search,
+    found: &FoundEvents,
+    progress: &Progress,
+    view: &View,
+    words: Vocabulary,
+) -> Banner {
+    let searched = match (search.filter.before, progress.resume_at) {
+        (Some(_), _) => counted(progress.searched, "older event"),
+        (None, Some(_)) => format!("the latest {}", events(progress.searched)),
+        (None, None) => events(progress.searched),
+    };
+    let title = match found.events.len() as u64 {
+        0 => format!("No matches in the payloads of {searched}."),
+        1 => format!("1 match in the payloads of {searched}."),
+        count => format!("{} matches in the payloads of {searched}.", number(count)),
+    };
+    let text = match progress.resume_at {
+        Some((at, _)) => {
+            format!("The search went back to {}. To continue, select Search older.", timestamp(at))
         }
+        None if found.is_complete => "No older events remain to be searched.".to_owned(),
+        None => search.window_note(),
+    };
+    let mut banner = Banner::new("look", words.reword(&title), words.reword(&text));
+    if progress.resume_at.is_some() && search.may_exceed_window(view) {
+        banner.lines.push(words.reword(&search.window_note()));
     }
-}
-
-pub(super) fn type_name(event: &StoredEvent) -> String {
-    event.event_type.clone().unwrap_or_else(|| "(no type)".to_owned())
-}
-
-/// Returns the icon and CSS colour class for a state.
-pub(super) fn icon(state: EventState) -> (&'static str, &'static str) {
-    match state {
-        EventState::Delivered => ("ok", "ok"),
-        EventState::Failed => ("bad", "bad"),
-        EventState::Discarded => ("hand", "mid"),
-        _ => ("wait", "mid"),
+    if progress.skipped > 0 {
+        banner.lines.push(format!(
+            "Skipped {} larger than {MAX_PAYLOAD_MIB} MiB.",
+            counted(progress.skipped, "payload")
+        ));
     }
-}
-
-/// Returns a short description of an event's state.
-pub(super) fn text(event: &StoredEvent) -> String {
-    let receipt = event.receipt.as_deref().unwrap_or_default();
-    match event.state {
-        EventState::Delivered if receipt.is_empty() => "Delivered".to_owned(),
-        EventState::Delivered => format!("Delivered: {receipt}"),
-        EventState::Discarded => format!("{} by an operator", capitalized(state_label(event))),
-        EventState::InFlight => "In flight".to_owned(),
-        EventState::Failed => event.last_error.clone().unwrap_or_default(),
-        _ if event.is_behind => "Waiting behind earlier events with the same key".to_owned(),
-        _ => match (event.due_at, &event.last_error) {
-            (Some(due), _) if is_snoozed(event) => format!("Snoozed until {}", timestamp(due)),
-            (Some(due), Some(error)) => format!("Next retry at {}: {error}", timestamp(due)),
-            (Some(due), None) => format!("Delayed until {}", timestamp(due)),
-            _ => "Waiting".to_owned(),
-        },
-    }
+    banner
 }

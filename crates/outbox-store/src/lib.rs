@@ -53,6 +53,10 @@ pub use admin::job_search::{find_job_ids, find_jobs};
 pub use admin::job_stats::{BusyWorker, JobQueueStats, JobRun};
 #[doc(hidden)]
 pub use admin::outstanding::{OutstandingRow, OutstandingWork};
+#[doc(hidden)]
+pub use admin::phase::{Phase, PhaseCount};
+#[doc(hidden)]
+pub use admin::search::StoredPayload;
 pub use admin::search::{EventFilter, EventState, FoundEvents, RowKind, StoredEvent};
 #[doc(hidden)]
 pub use admin::seq_advance::SeqAdvance;

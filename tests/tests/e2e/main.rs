@@ -9,6 +9,7 @@ mod chaos;
 mod checker;
 mod cli;
 mod console;
+mod console_jobs;
 mod deploy;
 mod faults;
 mod fixture;

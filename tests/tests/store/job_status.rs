@@ -7,7 +7,7 @@ use outbox_store::contract::{NewRow, When, insert, row};
 use outbox_store::jobs::{JobStatus, JobsClaimed, LeaseRequest, LeasedJob, Report};
 use outbox_store::{
     AdminStore, EventFilter, EventState, JobPolicy, JobQueueStats, OnFailed, OutstandingRow, OutstandingWork,
-    RelayHeartbeat, Store,
+    Phase, RelayHeartbeat, Store,
 };
 use outbox_tests::harness::{SqlHarness, each_engine};
 
@@ -123,6 +123,44 @@ async fn a_job_is_not_due_while_it_waits_for_its_key() {
         assert_eq!((queue.stats().await.due_for.is_some(), queue.blocked_keys().await), (true, 0));
         queue.report(&queue.claim("one").await, nack(true)).await;
         assert_eq!((queue.stats().await.due_for, queue.blocked_keys().await), (None, 1));
+    }
+}
+
+#[tokio::test]
+async fn counts_searches_and_rows_agree_on_each_phase() {
+    for harness in each_engine().await {
+        let rows = [row("a", "running"), row("b", "retrying"), row("c", "snoozed"), row("d", "failed")];
+        let queue = Queue::new(&*harness, &rows).await;
+        queue.claim("one").await;
+        // The next claim parks this job.
+        insert(&*harness, &[row("a", "behind")]).await;
+        for report in [nack(false), Report::Snooze { delay: Some(HOUR) }, nack(true)] {
+            queue.report(&queue.claim("one").await, report).await;
+        }
+        let later = |label, when| row(label, label).when(when);
+        let rows = [row("e", "new"), later("due", When::Ago(HOUR)), later("delayed", When::In(HOUR * 2))];
+        insert(&*harness, &rows).await;
+
+        let expected =
+            [&["behind", "due", "new"][..], &["delayed"], &["retrying"], &["snoozed"], &["running"]];
+        let all = queue.admin().ids(&EventFilter::default()).await.unwrap();
+        let counts = queue.admin().phase_counts("default", 99).await.unwrap();
+        for ((phase, labels), count) in Phase::ALL.into_iter().zip(expected).zip(counts) {
+            assert_eq!((count.phase, count.events, count.is_capped), (phase, labels.len() as u64, false));
+            // With ids in the filter, the stores compare in Rust instead of SQL.
+            for ids in [Vec::new(), all.clone()] {
+                assert_eq!(
+                    queue.find(99, |filter| (filter.phase, filter.ids) = (Some(phase), ids)).await,
+                    labels
+                );
+            }
+            let of_type = queue
+                .find(99, |filter| (filter.phase, filter.event_type) = (Some(phase), Some("due".into())));
+            assert_eq!(of_type.await.len(), usize::from(phase == Phase::Ready));
+        }
+        // The retrying and the snoozed job are due first, and fill the window.
+        let delayed = queue.admin().phase_counts("default", 2).await.unwrap()[1];
+        assert_eq!((delayed.events, delayed.is_capped), (0, true));
     }
 }
 

@@ -1,6 +1,6 @@
 //! Tests text search and paging of events on both stores.
 
-use outbox_store::{AdminStore, Change, EventFilter, StoredEvent};
+use outbox_store::{AdminStore, Change, EventFilter, Phase, StoredEvent, StoredPayload};
 use outbox_tests::harness::each_engine;
 
 const WINDOW: u32 = 10_000;
@@ -37,7 +37,9 @@ async fn paging_lists_every_event_once_even_if_timestamps_are_equal() {
         harness.sql("UPDATE outbox_tasks SET last_error = 'x' WHERE seq % 3 = 0").await;
         let mut even = EventFilter::default();
         even.text = Some("eve".to_owned());
-        for (filter, count) in [(EventFilter::default(), 120), (even, 60)] {
+        let mut ready = even.clone();
+        ready.phase = Some(Phase::Ready);
+        for (filter, count) in [(EventFilter::default(), 120), (even, 60), (ready, 30)] {
             let all = admin.find(&filter, WINDOW, WINDOW).await.unwrap().events;
             assert_eq!(all.len(), count);
             assert_eq!(page_through(admin, filter, 7).await, all);
@@ -68,6 +70,7 @@ async fn text_matches_an_aggregate_id_an_id_prefix_or_part_of_a_type() {
             ("rpai", &[0]),
             ("%", &[1]),
             ("User", &[]),
+            ("1\0", &[]),
         ] {
             let expected: Vec<_> = expected.iter().map(|index: &usize| ids[*index]).collect();
             // With ids in the filter, the stores compare in Rust instead of SQL.
@@ -80,5 +83,38 @@ async fn text_matches_an_aggregate_id_an_id_prefix_or_part_of_a_type() {
         filter.text = Some("paid".to_owned());
         let bounded = admin.find(&filter, 2, 1).await.unwrap();
         assert!(bounded.events.is_empty() && !bounded.is_complete, "{bounded:?}");
+    }
+}
+
+#[tokio::test]
+async fn only_the_size_of_a_large_payload_is_read() {
+    for harness in each_engine().await {
+        let store = harness.store().await;
+        let (admin, large) = (store.operate().unwrap(), format!("\"{}\"", "x".repeat(19_998)));
+        let (column, binary) = if harness.concurrent_writers() {
+            ("payload_bytes", r"'\xff00'")
+        } else {
+            ("payload", "x'ff00'")
+        };
+        for (column, value) in [
+            ("payload", "'[\"é\"]'"),
+            (column, binary),
+            ("payload", &format!("'{large}'")),
+            ("payload", "NULL"),
+        ] {
+            let insert = format!(
+                "INSERT INTO outbox_tasks (aggregate_type, aggregate_id, {column}) VALUES ('a', 'b', {value})"
+            );
+            harness.sql(&insert).await;
+        }
+        let ids = admin.ids(&EventFilter::default()).await.unwrap();
+        let mut payloads = admin.payloads(&ids, 100).await.unwrap();
+        let expected = [
+            Some(StoredPayload::Bytes("[\"é\"]".into())),
+            Some(StoredPayload::Bytes(vec![0xff, 0])),
+            Some(StoredPayload::TooLarge(20_000)),
+            None,
+        ];
+        assert_eq!(ids.iter().map(|id| payloads.remove(id)).collect::<Vec<_>>(), expected);
     }
 }

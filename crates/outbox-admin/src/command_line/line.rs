@@ -94,6 +94,13 @@ impl CommandLine {
         }
         self
     }
+
+    /// Returns the values of each `--name VALUE` among the options.
+    pub fn values<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
+        let is_named =
+            move |pair: &&[OsString]| pair[0].to_str().and_then(|flag| flag.strip_prefix("--")) == Some(name);
+        self.options.windows(2).filter(is_named).filter_map(|pair| pair[1].to_str())
+    }
 }
 
 impl fmt::Display for CommandLine {

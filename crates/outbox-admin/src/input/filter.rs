@@ -1,6 +1,7 @@
 //! Parses event filters from user input, and formats them as command-line options.
 
-use outbox_store::{AdminStore, CANCELLED, EventFilter, EventState, StoreError, StoredEvent};
+use outbox_schema::KEYLESS_JOB_TYPE;
+use outbox_store::{AdminStore, CANCELLED, EventFilter, EventState, Phase, StoreError, StoredEvent};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
@@ -27,6 +28,11 @@ pub fn key(text: &str) -> Result<(String, String), &'static str> {
 /// Formats an ordering key as [`key`] accepts it.
 pub(crate) fn key_text((kind, id): &(String, String)) -> String {
     format!("{}/{id}", kind.replace('/', "\\/"))
+}
+
+/// Returns the event's ordering key for display, unless it was generated for a job without a key.
+pub fn own_key(event: &StoredEvent) -> Option<String> {
+    (event.aggregate_type != KEYLESS_JOB_TYPE).then(|| event.key())
 }
 
 /// Returns the filter with its key split at the first slash for which events exist. For example, `shop/Order/1`
@@ -83,20 +89,22 @@ pub fn state_label(event: &StoredEvent) -> &'static str {
 }
 
 /// Parses a state name. Values of the `status` column, such as `PENDING`, are accepted too.
-pub fn state(text: &str) -> Result<EventState, String> {
+pub(super) fn state(text: &str) -> Result<EventState, String> {
     let word = text.trim().to_lowercase().replace(['_', ' '], "-").replace("inflight", "in-flight");
     let found = EventState::ALL.into_iter().find(|state| {
         state_name(*state) == word
             || *state != EventState::Discarded && state.status().eq_ignore_ascii_case(&word)
     });
     found.ok_or_else(|| {
-        "expected waiting, in-flight, delivered, failed or discarded (which includes cancelled)".to_owned()
+        "expected waiting, ready, delayed, retrying, snoozed, running, in-flight, delivered, completed, failed, \
+         cancelled or discarded (which includes cancelled)"
+            .to_owned()
     })
 }
 
 impl CommandLine {
-    /// Adds `filter` as command-line options. `--status` is omitted, because most commands already imply
-    /// which event states they apply to.
+    /// Adds `filter` as command-line options. `--status` is added only for a phase, because most commands
+    /// already imply which event states they apply to.
     pub fn filter(self, filter: &EventFilter, group: Option<&str>) -> Self {
         let exact = |time: OffsetDateTime| time.format(&Rfc3339).unwrap_or_else(|_| time.to_string());
         self.options("id", filter.ids.iter().map(ToString::to_string))
@@ -105,6 +113,7 @@ impl CommandLine {
             .options("key", filter.key.as_ref().map(key_text))
             .options("error", &filter.error)
             .options("group", group)
+            .options("status", filter.phase.map(Phase::name))
             .options("since", filter.since.map(exact))
             .options("until", filter.until.map(exact))
             .flag("expired", filter.expired)

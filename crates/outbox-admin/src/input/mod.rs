@@ -2,4 +2,5 @@
 
 pub mod filter;
 pub mod hints;
+pub mod status;
 pub mod typed_time;

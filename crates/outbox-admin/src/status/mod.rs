@@ -4,6 +4,7 @@ pub mod groups;
 pub mod job_json;
 pub mod job_queue;
 pub mod job_tables;
+pub mod list;
 pub mod schedule_list;
 pub mod schedule_runs;
 pub mod view;

@@ -6,6 +6,7 @@ mod diagnosis;
 mod job_stats;
 mod seq_counter;
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -14,8 +15,9 @@ use outbox_store::jobs::SNOOZED;
 use outbox_store::limits::LimitedQueue;
 use outbox_store::{
     Action, ActionStore, AdminStore, BlockedKey, Change, Delivery, EventFilter, EventHistory, EventState,
-    EventTry, FoundEvents, JobQueueStats, OpenClaims, OutstandingWork, Payload, PostponedEvents,
-    RelayHeartbeat, RowLock, SeqAdvance, Session, Store, StoreError, StoredEvent, find_job_ids, find_jobs,
+    EventTry, FoundEvents, JobQueueStats, OpenClaims, OutstandingWork, Payload, PhaseCount, PostponedEvents,
+    RelayHeartbeat, RowLock, SeqAdvance, Session, Store, StoreError, StoredEvent, StoredPayload,
+    find_job_ids, find_jobs,
 };
 use sqlx::postgres::{PgArguments, PgRow};
 use sqlx::query::Query;
@@ -45,9 +47,16 @@ impl AdminStore for PostgresStore {
             events.retain(|event| filter.fits(event));
             return Ok(FoundEvents::of(events, limit, true));
         }
+        if contains_nul(filter) {
+            return Ok(FoundEvents::of(Vec::new(), limit, true));
+        }
         // Fetch one extra row to detect whether there are more results.
         let limit_plus_one = i64::from(limit) + 1;
-        let query = search(inner, &inner.statements.find_events, filter, i64::from(window), limit_plus_one);
+        let bind = |statement| search(inner, statement, filter, i64::from(window), limit_plus_one);
+        let query = match filter.phase {
+            Some(_) => bind(&inner.statements.find_in_phase).bind(false),
+            None => bind(&inner.statements.find_events),
+        };
         let rows = inner.rows(&inner.slow, query).await?;
         let found = read(&rows, |row| {
             let event = match row.try_get::<Option<Uuid>, _>("id")? {
@@ -70,8 +79,46 @@ impl AdminStore for PostgresStore {
             let events = by_id(inner, &filter.ids).await?;
             return Ok(events.into_iter().filter(|event| filter.fits(event)).map(|event| event.id).collect());
         }
+        if contains_nul(filter) {
+            return Ok(Vec::new());
+        }
+        if filter.phase.is_some() {
+            let query = search(inner, &inner.statements.find_in_phase, filter, NO_LIMIT, NO_LIMIT).bind(true);
+            let mut found: Vec<(Option<i64>, Option<Uuid>)> =
+                read(&inner.rows(&inner.slow, query).await?, |row| {
+                    Ok((row.try_get("match_seq")?, row.try_get("match_id")?))
+                })?;
+            found.sort_unstable();
+            return Ok(found.into_iter().filter_map(|(_, id)| id).collect());
+        }
         let query = search(inner, &inner.statements.find_ids, filter, NO_LIMIT, NO_LIMIT);
         read(&inner.rows(&inner.slow, query).await?, |row| row.try_get(0))
+    }
+
+    async fn phase_counts(&self, queue: &str, window: u32) -> Result<Vec<PhaseCount>, StoreError> {
+        let inner = &self.inner;
+        let query = inner.query(&inner.statements.phase_counts).bind(queue).bind(i64::from(window));
+        let mut counts = read(&inner.rows(&inner.slow, query).await?, |row| {
+            PhaseCount::read_all(|column| Ok((row.try_get(column)?, row.try_get(column + 1)?)))
+        })?;
+        Ok(counts.pop().unwrap_or_default())
+    }
+
+    async fn payloads(
+        &self,
+        ids: &[Uuid],
+        max_bytes: u32,
+    ) -> Result<HashMap<Uuid, StoredPayload>, StoreError> {
+        let inner = &self.inner;
+        let query = inner.query(&inner.statements.payloads).bind(ids).bind(i64::from(max_bytes));
+        let payloads: Vec<(Uuid, StoredPayload)> = read(&inner.rows(&inner.slow, query).await?, |row| {
+            let payload = match bytes_at(row, "payload")?.or(bytes_at(row, "payload_bytes")?) {
+                Some(bytes) => StoredPayload::Bytes(bytes.to_vec()),
+                None => StoredPayload::TooLarge(big_count(row, "size")?),
+            };
+            Ok((row.try_get("id")?, payload))
+        })?;
+        Ok(payloads.into_iter().collect())
     }
 
     async fn story(&self, id: Uuid) -> Result<Option<EventHistory>, StoreError> {
@@ -227,6 +274,12 @@ impl AdminStore for PostgresStore {
     }
 }
 
+/// Returns whether the filter has text with a NUL character. PostgreSQL rejects such text, so no row can match it.
+fn contains_nul(filter: &EventFilter) -> bool {
+    let texts = [&filter.queue, &filter.event_type, &filter.error, &filter.text].into_iter().flatten();
+    texts.chain(filter.key.iter().flat_map(|(kind, id)| [kind, id])).any(|text| text.contains('\0'))
+}
+
 /// Binds a filter and its limits to one of the search statements.
 fn search(
     inner: &Inner,
@@ -278,6 +331,7 @@ fn read_stored(row: &PgRow) -> Result<StoredEvent, sqlx::Error> {
         // Parked rows have `available_at = 'infinity'`, which PostgreSQL encodes as `i64::MAX`.
         event.is_behind = bytes_at(row, "available_at")? == Some(&i64::MAX.to_be_bytes());
         event.due_at = if event.is_behind { None } else { optional_time(row, "available_at")? };
+        event.is_snoozed = row.try_get("is_snoozed")?;
     }
     event.retry_count = count(row, "retry_count")?;
     event.max_retries =

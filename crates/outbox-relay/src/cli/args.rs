@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::error::ErrorKind;
 use clap::{ArgGroup, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use outbox_admin::command_line::decode_arguments;
+use outbox_admin::input::status::Status;
 use uuid::Uuid;
 
 use super::adopt::AdoptArgs;
@@ -15,7 +16,7 @@ use super::change_args::{ActionsArgs, CancelArgs, ChangeArgs, MoveArgs, QueueArg
 use super::init::InitArgs;
 use super::out::Format;
 use super::schedules::SchedulesArgs;
-use super::selection::{self, FILTER_HEADING, FilterArgs, Status};
+use super::selection::{self, FILTER_HEADING, FilterArgs};
 use super::work::WorkArgs;
 use crate::logging::LogFormat;
 
@@ -324,8 +325,8 @@ pub(super) struct ListArgs {
     #[command(flatten)]
     pub(super) events: FilterArgs,
 
-    /// Match this state (repeatable): waiting, in-flight, delivered, failed, discarded or cancelled. Cancelled
-    /// events also count as discarded
+    /// Match this state (repeatable): waiting, ready, delayed, retrying, snoozed, running, in-flight, delivered (or
+    /// completed), failed, discarded or cancelled. Cancelled events also count as discarded
     #[arg(long = "status", value_name = "STATE", value_parser = Status::parse, help_heading = FILTER_HEADING)]
     pub(super) states: Vec<Status>,
 

@@ -12,7 +12,7 @@ use outbox_admin::command_line::CommandLine;
 use outbox_admin::format::{events, number, timestamp};
 use outbox_admin::status::view::View;
 use outbox_store::jobs::JobQueue;
-use outbox_store::{Action, ActionState, Change, EventFilter, EventState, QueuePolicy, Store};
+use outbox_store::{Action, ActionState, Change, EventFilter, EventState, Phase, QueuePolicy, Store};
 use serde_json::json;
 use uuid::Uuid;
 
@@ -42,7 +42,11 @@ pub(super) async fn change(
     let command = format!(
         "{} {}",
         kind.name(),
-        args.events.as_typed(options.clone()).options("to", kind.to()).recorded()
+        args.events
+            .as_typed(options.clone())
+            .options("status", args.phase.map(Phase::name))
+            .options("to", kind.to())
+            .recorded()
     );
     if let Some(action) = unless_locked(admin, async { Ok(bulk::unfinished(admin, &command).await?) }).await?
     {
@@ -50,7 +54,8 @@ pub(super) async fn change(
     }
 
     announce::time_range(&args.events);
-    let (filter, group) = (args.events.filter(Vec::new()), args.events.group.as_deref());
+    let (mut filter, group) = (args.events.filter(Vec::new()), args.events.group.as_deref());
+    filter.phase = args.phase;
     let ids = unless_locked(admin, select(settings, &*store, &kind, &filter, group)).await?;
     retention::notes(&policies(settings, &*store).await?, &kind, &filter).into_iter().for_each(out::note);
     if args.dry_run {
@@ -143,7 +148,8 @@ async fn resume(
     let action = run(admin, runner.with_interval(bulk::interval(rate))).await?;
     // Events that these changes have processed no longer match the filter, so any that do are new.
     if action.state == ActionState::Done && (kind.is_cancel() || *kind == Change::Discard) {
-        let filter = args.events.filter(vec![EventState::Waiting, EventState::Failed]);
+        let mut filter = args.events.filter(vec![EventState::Waiting, EventState::Failed]);
+        filter.phase = args.phase;
         let new = bulk::select(admin, kind, &filter, args.events.group.as_deref()).await?;
         if !new.is_empty() {
             let new = events(new.len() as u64);

@@ -2,13 +2,16 @@
 
 use clap::{ArgGroup, Args, Subcommand};
 use outbox_admin::actions::bulk;
+use outbox_admin::input::status;
+use outbox_store::Phase;
 
 use super::out::Format;
 use super::selection::{FILTER_HEADING, FilterArgs};
 
 /// Commands that change events require at least one of these options, to avoid changing every event by
 /// accident.
-const SELECTORS: [&str; 9] = ["ids", "queue", "event_type", "key", "error", "group", "since", "until", "all"];
+const SELECTORS: [&str; 10] =
+    ["ids", "queue", "event_type", "key", "error", "group", "since", "until", "phase", "all"];
 
 /// Options of the commands that change events.
 #[derive(Clone, Debug, Args)]
@@ -17,8 +20,12 @@ pub(super) struct ChangeArgs {
     #[command(flatten)]
     pub(super) events: FilterArgs,
 
+    /// Match unfinished events in this state: ready, delayed, retrying, snoozed or running
+    #[arg(long = "status", value_name = "STATE", value_parser = status::phase, help_heading = FILTER_HEADING)]
+    pub(super) phase: Option<Phase>,
+
     /// Select all events
-    #[arg(long, conflicts_with_all = &SELECTORS[..8], help_heading = FILTER_HEADING)]
+    #[arg(long, conflicts_with_all = &SELECTORS[..9], help_heading = FILTER_HEADING)]
     pub(super) all: bool,
 
     /// Count the matching events without changing them

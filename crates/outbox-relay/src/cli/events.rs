@@ -4,13 +4,13 @@ use anyhow::anyhow;
 use outbox_admin::access::{admin, unless_locked};
 use outbox_admin::actions::queues::require_known_queue;
 use outbox_admin::format::{counted, number, timestamp};
-use outbox_admin::input::filter::{state_label, state_name};
-use outbox_admin::status::groups;
+use outbox_admin::input::filter::state_label;
+use outbox_admin::status::list;
 use outbox_admin::status::view::{SEARCH_WINDOW, View};
 use outbox_admin::why::event_output;
 use outbox_admin::why::explain::EventDetails;
 use outbox_admin::why::job_details::hide_markers;
-use outbox_store::{EventState, FoundEvents, Payload, Store, StoredEvent};
+use outbox_store::{EventState, Payload, Store, StoredEvent};
 use serde::Serialize;
 
 use super::args::{ListArgs, ShowArgs};
@@ -18,7 +18,7 @@ use super::change::{job_queues, note_truncated};
 use super::failure::{Failure, one_line};
 use super::out::{self, Format};
 use super::payload::PayloadFields;
-use super::selection::{FilterArgs, Status};
+use super::selection::FilterArgs;
 use super::{announce, database};
 use crate::config::ResolvedConfig;
 
@@ -26,19 +26,12 @@ use crate::config::ResolvedConfig;
 pub(super) async fn list(settings: &ResolvedConfig, args: ListArgs) -> Result<(), Failure> {
     let store = database::migrated(settings).await?;
     announce::search(&args.events);
-    let mut filter = args.events.filter(args.states.iter().copied().map(Status::state).collect());
+    let mut filter = args.events.filter(Vec::new());
     (filter.expired, filter.attempts_left) = (args.expired, args.attempts_left);
-    // The stores do not distinguish cancelled from discarded events, so read enough of both to fill the list.
-    let hides_discarded = args.states.contains(&Status::Cancelled)
-        && !args.states.contains(&Status::State(EventState::Discarded));
-    let limit = if hides_discarded { args.limit.max(SEARCH_WINDOW) } else { args.limit };
     let admin = admin(&*store)?;
     let found = unless_locked(admin, async {
-        let mut found = groups::find(admin, &filter, args.events.group.as_deref(), limit).await?;
-        if hides_discarded {
-            found.events.retain(|event| state_label(event) != state_name(EventState::Discarded));
-            found = FoundEvents::of(found.events, args.limit, found.is_complete);
-        }
+        let group = args.events.group.as_deref();
+        let mut found = list::find(admin, &filter, &args.states, group, args.limit).await?;
         if found.events.is_empty() {
             warn_about_unknown_queue(&*store, settings, &args.events).await;
         }

@@ -24,30 +24,6 @@ pub(super) fn queue_or_id(text: &str) -> Result<String, Infallible> {
     Ok(if id(text).is_ok() { text.trim() } else { text }.to_owned())
 }
 
-/// A value of `--status`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Status {
-    State(EventState),
-    /// The discarded events that were cancelled instead of being dead letters.
-    Cancelled,
-}
-
-impl Status {
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
-        match text.trim().to_lowercase().as_str() {
-            "cancelled" | "canceled" => Ok(Self::Cancelled),
-            _ => filter::state(text).map(Self::State),
-        }
-    }
-
-    pub(super) fn state(self) -> EventState {
-        match self {
-            Self::State(state) => state,
-            Self::Cancelled => EventState::Discarded,
-        }
-    }
-}
-
 /// Options that select events. An event must match all of them.
 #[derive(Clone, Debug, Default, Args)]
 pub(super) struct FilterArgs {

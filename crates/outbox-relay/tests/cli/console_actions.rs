@@ -19,11 +19,11 @@ fn with_backlog() -> Console {
     console
 }
 
-fn heading(page: &str) -> String {
+pub(crate) fn heading(page: &str) -> String {
     between(page, "<h1>", "</h1>").concat()
 }
 
-fn listed_ids(page: &str) -> Vec<String> {
+pub(crate) fn listed_ids(page: &str) -> Vec<String> {
     between(page, "name=\"id\" value=\"", "\"")
 }
 
@@ -121,7 +121,7 @@ fn only_the_selected_rows_change() {
     // An empty selection must not mean all events.
     for page in ["/ask", "/do"] {
         let (status, text) = console.submit(page, "what=cancel&selection=yes&expect=448");
-        assert!(status == 400 && text.contains("No events are selected."), "{text}");
+        assert!(status == 400 && text.contains("No rows are selected."), "{text}");
     }
 }
 

@@ -143,10 +143,13 @@ fn results_outlive_the_worker_and_a_snooze_is_no_problem() {
     let page = console.get("/jobs");
     assert_contains(
         &page,
-        &["&lt;b&gt;", "&lt;i&gt;no route", "Wait for a worker", "lag by", "status=waiting"],
+        &["&lt;b&gt;", "&lt;i&gt;no route", "Wait for a worker", "lag by", "status=snoozed"],
     );
     assert!(!page.contains("<b>") && !page.contains("<i>"), "{page}");
-    assert_contains(&console.get(&format!("/event/{broken}")), &["2 of 2", "Attempt failed: exit status 3"]);
+    assert_contains(
+        &console.get(&format!("/event/{broken}")),
+        &["2 of 2", "Attempt 1 failed: exit status 3"],
+    );
     let page = console.get("/events?attempts_left=1");
     assert!(page.contains(&broken) && !page.contains(&later) && !page.contains("Cancel waiting"), "{page}");
     assert_eq!(console.request("GET /events?attempts_left=x", &[], "").0, 400);

@@ -4,6 +4,7 @@ mod bad_input;
 mod cancel_running;
 mod console;
 mod console_actions;
+mod console_jobs;
 mod console_proxy;
 mod events;
 mod file_sink;

@@ -1,7 +1,12 @@
 //! Searches for events and reads the history of an event.
 
+use std::collections::HashMap;
+
 use outbox_store::jobs::SNOOZED;
-use outbox_store::{EventFilter, EventHistory, EventState, EventTry, FoundEvents, Payload, StoredEvent};
+use outbox_store::{
+    EventFilter, EventHistory, EventState, EventTry, FoundEvents, Payload, PhaseCount, StoredEvent,
+    StoredPayload,
+};
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, Row, params};
 use uuid::Uuid;
@@ -40,7 +45,7 @@ pub(crate) fn ids(conn: &Connection, filter: &EventFilter) -> Result<Vec<Uuid>, 
 /// Returns the latest events that match `filter`, and whether the search covered all possible matches.
 ///
 /// `window` is the maximum number of rows to scan, and `limit` is the maximum to return. Both limits apply
-/// separately to each queue and each kind of row (ready, parked, failed or settled).
+/// separately to each queue and each kind of row.
 fn search<T>(
     conn: &Connection,
     filter: &EventFilter,
@@ -64,6 +69,7 @@ fn search<T>(
     let statuses: Vec<&str> =
         EventState::ALL.into_iter().filter(|state| filter.wants(*state)).map(EventState::status).collect();
     let statuses = serde_json::json!(statuses).to_string();
+    let now = rows::now(conn)?;
     let (key_type, key_id) = filter.key.clone().unzip();
     let queues = match &filter.queue {
         Some(queue) => vec![RawText(queue.clone().into_bytes())],
@@ -88,6 +94,7 @@ fn search<T>(
                 filter.id_prefix(),
                 filter.before.map(|(at, _)| timestamp(at)),
                 filter.before.map(|(_, seq)| seq),
+                now,
             ])?;
             while let Some(row) = rows.next()? {
                 is_complete &= !row.get::<_, bool>(0)?;
@@ -114,6 +121,7 @@ fn stored_event(row: &Row<'_>) -> Result<StoredEvent, Error> {
         let available_at: Option<i64> = row.get(9)?;
         event.is_behind = available_at == Some(INFINITY);
         event.due_at = available_at.filter(|at| *at != INFINITY).map(rows::date);
+        event.is_snoozed = row.get("is_snoozed")?;
     }
     event.retry_count = rows::count(row.get(12)?);
     event.max_retries = row.get::<_, Option<i64>>(13)?.map(rows::count);
@@ -121,6 +129,34 @@ fn stored_event(row: &Row<'_>) -> Result<StoredEvent, Error> {
     event.last_error = rows::optional_text(row, 15)?;
     event.receipt = rows::optional_text(row, 16)?;
     Ok(event)
+}
+
+/// Counts a queue's events in each phase, scanning at most `window` rows for each.
+pub(crate) fn phase_counts(conn: &Connection, queue: &str, window: u32) -> Result<Vec<PhaseCount>, Error> {
+    let mut statement = conn.prepare_cached(include_str!("../sql/phase_counts.sql"))?;
+    Ok(statement.query_row(params![queue, window, rows::now(conn)?], |row| {
+        PhaseCount::read_all(|column| Ok((row.get(column)?, row.get(column + 1)?)))
+    })?)
+}
+
+/// Returns the payloads of events, but only the size of those that are larger than `max_bytes`.
+pub(crate) fn payloads(
+    conn: &Connection,
+    ids: &[Uuid],
+    max_bytes: u32,
+) -> Result<HashMap<Uuid, StoredPayload>, Error> {
+    let mut statement = conn.prepare_cached(include_str!("../sql/payload.sql"))?;
+    let mut payloads = HashMap::new();
+    for id in ids {
+        let mut found = statement.query(params![id.to_string(), max_bytes])?;
+        let Some(row) = found.next()? else { continue };
+        let payload = match row.get_ref(1)? {
+            ValueRef::Null => StoredPayload::TooLarge(row.get(0)?),
+            _ => StoredPayload::Bytes(rows::bytes(row, 1)?.to_vec()),
+        };
+        payloads.insert(*id, payload);
+    }
+    Ok(payloads)
 }
 
 /// Returns an event with its payload, claim, failed attempts and operator actions.

@@ -18,9 +18,9 @@ use outbox_store::schedules::ScheduleStore;
 use outbox_store::{
     Action, ActionLease, ActionStore, ActionUpdate, AdminStore, BlockedKey, Change, Claim, Claimer,
     EventFilter, EventHistory, FailedEvent, FoundEvents, HEADLESS_KEYS, JobPolicy, JobQueueStats, NewAction,
-    OpenClaims, OrphansFrom, OutstandingWork, PostponedEvents, PurgeBatch, PurgeCursor, QueueAlarm,
-    QueuePolicy, QueueStats, RelayHeartbeat, SchemaState, Selection, SeqAdvance, Session, Settled, Store,
-    StoreError, Swept, Verdict, WalCheckpoint, find_job_ids, find_jobs,
+    OpenClaims, OrphansFrom, OutstandingWork, PhaseCount, PostponedEvents, PurgeBatch, PurgeCursor,
+    QueueAlarm, QueuePolicy, QueueStats, RelayHeartbeat, SchemaState, Selection, SeqAdvance, Session,
+    Settled, Store, StoreError, StoredPayload, Swept, Verdict, WalCheckpoint, find_job_ids, find_jobs,
 };
 use rusqlite::{Connection, Transaction};
 use tokio::sync::Mutex;
@@ -439,6 +439,20 @@ impl AdminStore for SqliteStore {
         }
         let filter = filter.clone();
         self.read(move |conn| events::ids(conn, &filter)).await
+    }
+
+    async fn phase_counts(&self, queue: &str, window: u32) -> Result<Vec<PhaseCount>, StoreError> {
+        let queue = queue.to_owned();
+        self.read(move |conn| events::phase_counts(conn, &queue, window)).await
+    }
+
+    async fn payloads(
+        &self,
+        ids: &[Uuid],
+        max_bytes: u32,
+    ) -> Result<HashMap<Uuid, StoredPayload>, StoreError> {
+        let ids = ids.to_vec();
+        self.read(move |conn| events::payloads(conn, &ids, max_bytes)).await
     }
 
     async fn story(&self, id: Uuid) -> Result<Option<EventHistory>, StoreError> {

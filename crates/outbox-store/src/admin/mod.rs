@@ -10,6 +10,7 @@ pub(crate) mod history;
 pub(crate) mod job_search;
 pub(crate) mod job_stats;
 pub(crate) mod outstanding;
+pub(crate) mod phase;
 pub(crate) mod search;
 pub(crate) mod seq_advance;
 pub(crate) mod store;

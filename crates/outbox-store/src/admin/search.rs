@@ -4,6 +4,8 @@ use serde::Serialize;
 use time::OffsetDateTime;
 use uuid::Uuid;
 
+use crate::Phase;
+
 /// The state of an event as shown to operators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -64,6 +66,24 @@ pub enum RowKind {
     Failed,
     /// Delivered, discarded and cancelled rows. Indexed by the time they reached that state.
     Settled,
+    /// Rows whose delay, backoff or snooze has ended. Indexed by due time.
+    #[doc(hidden)]
+    Due,
+    /// Rows that wait for an earlier event with the same key. They are found through the blocked keys.
+    #[doc(hidden)]
+    Behind,
+    /// Rows in [`Phase::Delayed`]. They share the index by due time with all rows that are due later.
+    #[doc(hidden)]
+    Delayed,
+    /// Rows in [`Phase::Retrying`], which are in the same index.
+    #[doc(hidden)]
+    Retrying,
+    /// Rows in [`Phase::Snoozed`]. Indexed by the time of the snooze.
+    #[doc(hidden)]
+    Snoozed,
+    /// Running jobs. They are found through their claims.
+    #[doc(hidden)]
+    Running,
 }
 
 impl RowKind {
@@ -75,6 +95,12 @@ impl RowKind {
             Self::Parked => "parked",
             Self::Failed => "failed",
             Self::Settled => "settled",
+            Self::Due => "due",
+            Self::Behind => "behind",
+            Self::Delayed => "delayed",
+            Self::Retrying => "retrying",
+            Self::Snoozed => "snoozed",
+            Self::Running => "running",
         }
     }
 }
@@ -95,6 +121,9 @@ pub struct EventFilter {
     pub error: Option<String>,
     /// Matches events in one of these states. An empty list matches all states.
     pub states: Vec<EventState>,
+    /// Matches unfinished events in this phase.
+    #[doc(hidden)]
+    pub phase: Option<Phase>,
     /// Matches events whose timestamp ([`StoredEvent::at`]) is at or after this time.
     pub since: Option<OffsetDateTime>,
     /// Matches events whose timestamp ([`StoredEvent::at`]) is before this time.
@@ -143,12 +172,16 @@ impl EventFilter {
     /// Returns whether events in `state` can match the filter.
     #[must_use]
     pub fn wants(&self, state: EventState) -> bool {
-        self.states.is_empty() || self.states.contains(&state)
+        (self.states.is_empty() || self.states.contains(&state))
+            && self.phase.is_none_or(|phase| phase.state() == state)
     }
 
     /// Returns the categories of rows that a search with this filter must scan.
     #[must_use]
     pub fn kinds(&self) -> Vec<RowKind> {
+        if let Some(phase) = self.phase {
+            return phase.kinds().to_vec();
+        }
         let wants = |one, other| self.wants(one) || self.wants(other);
         let kinds = [
             (RowKind::Ready, wants(EventState::Waiting, EventState::InFlight)),
@@ -210,6 +243,7 @@ impl EventFilter {
                 .is_none_or(|(kind, id)| event.aggregate_type == *kind && event.aggregate_id == *id)
             && self.error.as_ref().is_none_or(has_error)
             && self.wants(event.state)
+            && self.phase.is_none_or(|phase| event.phase(OffsetDateTime::now_utc()) == Some(phase))
             && self.since.is_none_or(|since| event.at() >= since)
             && self.until.is_none_or(|until| event.at() < until)
     }
@@ -241,6 +275,10 @@ pub struct StoredEvent {
     pub due_at: Option<OffsetDateTime>,
     /// Whether the event is waiting for an earlier event with the same ordering key.
     pub is_behind: bool,
+    /// Whether the event's last run or delivery was postponed without counting an attempt.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub is_snoozed: bool,
     /// When the event was delivered, dead-lettered, discarded or cancelled.
     #[serde(with = "time::serde::rfc3339::option")]
     pub settled_at: Option<OffsetDateTime>,
@@ -272,6 +310,7 @@ impl StoredEvent {
             created_at,
             due_at: None,
             is_behind: false,
+            is_snoozed: false,
             settled_at: None,
             retry_count: 0,
             max_retries: None,
@@ -288,11 +327,35 @@ impl StoredEvent {
         self.settled_at.unwrap_or(self.created_at)
     }
 
+    /// Returns the phase of an unfinished event at the time `now`. Every event in flight counts as running.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn phase(&self, now: OffsetDateTime) -> Option<Phase> {
+        match self.state {
+            EventState::Waiting if self.due_at.is_none_or(|due| due <= now) => Some(Phase::Ready),
+            EventState::Waiting if self.is_snoozed => Some(Phase::Snoozed),
+            EventState::Waiting if self.retry_count > 0 => Some(Phase::Retrying),
+            EventState::Waiting => Some(Phase::Delayed),
+            EventState::InFlight => Some(Phase::Running),
+            EventState::Delivered | EventState::Failed | EventState::Discarded => None,
+        }
+    }
+
     /// Returns the ordering key formatted for display, such as `Order/101`.
     #[must_use]
     pub fn key(&self) -> String {
         format!("{}/{}", self.aggregate_type, self.aggregate_id)
     }
+}
+
+/// An event's payload, as [`AdminStore::payloads`](crate::AdminStore::payloads) returns it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::exhaustive_enums, reason = "this type is internal")]
+pub enum StoredPayload {
+    /// The whole payload.
+    Bytes(Vec<u8>),
+    /// The approximate size in bytes of a payload that exceeds the limit.
+    TooLarge(u64),
 }
 
 /// The result of an event search.

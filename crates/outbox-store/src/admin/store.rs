@@ -1,5 +1,6 @@
 //! The [`AdminStore`] trait, which provides the database operations behind the CLI and the web console.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -8,7 +9,8 @@ use uuid::Uuid;
 use crate::limits::LimitedQueue;
 use crate::{
     Action, ActionStore, BlockedKey, Change, EventFilter, EventHistory, FoundEvents, JobQueueStats,
-    OpenClaims, OutstandingWork, PostponedEvents, RelayHeartbeat, RowLock, SeqAdvance, Session, StoreError,
+    OpenClaims, OutstandingWork, PhaseCount, PostponedEvents, RelayHeartbeat, RowLock, SeqAdvance, Session,
+    StoreError, StoredPayload,
 };
 
 /// The administrative operations of a store. Event delivery does not depend on any of them.
@@ -22,6 +24,24 @@ pub trait AdminStore: Send + Sync {
 
     /// Returns the ids of all events that match `filter`, in `seq` order. This can be slow on a large table.
     async fn ids(&self, filter: &EventFilter) -> Result<Vec<Uuid>, StoreError>;
+
+    /// Counts a queue's events in each phase, scanning at most `window` rows for each. The default
+    /// implementation returns an empty list.
+    #[doc(hidden)]
+    async fn phase_counts(&self, _queue: &str, _window: u32) -> Result<Vec<PhaseCount>, StoreError> {
+        Ok(Vec::new())
+    }
+
+    /// Returns the payloads of those events that exist and have one. Payloads of more than about `max_bytes`
+    /// are not read. The default implementation returns no payloads.
+    #[doc(hidden)]
+    async fn payloads(
+        &self,
+        _ids: &[Uuid],
+        _max_bytes: u32,
+    ) -> Result<HashMap<Uuid, StoredPayload>, StoreError> {
+        Ok(HashMap::new())
+    }
 
     /// Returns the history of an event, or `None` if the event does not exist.
     async fn story(&self, id: Uuid) -> Result<Option<EventHistory>, StoreError>;

@@ -40,8 +40,9 @@ struct QueueActivity {
     /// The figures of the current period and of earlier ones, each with its start.
     current: (Instant, JobsReport),
     earlier: Vec<(Instant, JobsReport)>,
-    /// The numbers of acks and dead letters since the last report.
+    /// The numbers of acks, failed attempts and dead letters since the last report.
     acked: u64,
+    nacked: u64,
     failed: u64,
     last_result_at: Option<Instant>,
 }
@@ -96,6 +97,7 @@ impl Activity {
             acked += queue.acked;
             report.sink = WORKERS_SINK.to_owned();
             report.record(now.unix_timestamp() / 60, take(&mut queue.acked), take(&mut queue.failed), stats);
+            report.record_failed_attempts(now.unix_timestamp() / 60, take(&mut queue.nacked));
             report.jobs = Some(queue.report(now));
         }
         acked
@@ -110,6 +112,7 @@ impl QueueActivity {
             current: (Instant::now(), JobsReport::default()),
             earlier: Vec::new(),
             acked: 0,
+            nacked: 0,
             failed: 0,
             last_result_at: None,
         }
@@ -137,6 +140,7 @@ impl QueueActivity {
                 return;
             }
         }
+        self.nacked += u64::from(job.outcome != JobOutcome::Ack);
         runs.durations.add(job.duration);
         if let Some(error) = error {
             let now = OffsetDateTime::now_utc().unix_timestamp();

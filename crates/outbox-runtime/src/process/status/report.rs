@@ -70,6 +70,10 @@ pub struct QueueReport {
     pub minutes: Vec<Minute>,
     /// The time of the last entry in `minutes`, in minutes since the Unix epoch.
     pub until: i64,
+    /// A job queue's failed attempts in the last hour, by minute since the Unix epoch. They are not part of
+    /// [`Minute`], because earlier releases cannot read a longer one.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub failed_attempts: BTreeMap<i64, u64>,
     /// The workers and job statistics. Only a job queue has them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub jobs: Option<JobsReport>,
@@ -180,6 +184,12 @@ impl QueueReport {
             (self.delivered > 0).then(|| 60 * idle_minutes.saturating_sub(1) as u64)
         };
         self.idle_seconds.or_else(by_minute).map(Duration::from_secs)
+    }
+
+    /// Adds failed attempts to `minute`, and drops those that are more than an hour older.
+    pub(super) fn record_failed_attempts(&mut self, minute: i64, count: u64) {
+        *self.failed_attempts.entry(minute).or_default() += count;
+        self.failed_attempts.retain(|at, count| *count > 0 && minute - at < MINUTES as i64);
     }
 
     /// Returns the per-minute statistics for the hour that ends at `now`, oldest first. Minutes without data

@@ -1,0 +1,71 @@
+//! Builds the history on an event's page, with the error and output of each failed attempt.
+
+use outbox_admin::format::timestamp;
+use outbox_store::{EventHistory, EventState};
+use serde::Serialize;
+use time::OffsetDateTime;
+
+use super::rows::{describe, icon, labelled, snooze_reason, split_error};
+use super::vocabulary::Vocabulary;
+
+/// One step in an event's history.
+#[derive(Serialize)]
+pub(super) struct Step<'a> {
+    /// The time of a snooze is not known.
+    at: Option<i64>,
+    icon: &'static str,
+    cls: &'static str,
+    text: String,
+    /// The output or stack trace. Empty if there is none.
+    pub(super) output: &'a str,
+}
+
+impl<'a> Step<'a> {
+    fn new(at: OffsetDateTime, icon: &'static str, text: String, output: &'a str) -> Self {
+        Self { at: Some(at.unix_timestamp()), icon, cls: "mid", text, output }
+    }
+}
+
+/// Returns the steps, oldest first.
+pub(super) fn steps(history: &EventHistory, words: Vocabulary) -> Vec<Step<'_>> {
+    let event = &history.event;
+    let mut steps = vec![Step::new(event.created_at, "new", "Enqueued".to_owned(), "")];
+    // Count backwards, because old attempts are deleted, and an operator's retry resets the count.
+    for (attempt, later) in history.tries.iter().zip((0..history.tries.len()).rev()) {
+        let label = match (words, (event.retry_count as usize).saturating_sub(later)) {
+            (Vocabulary::Event, _) => "Delivery error".to_owned(),
+            (Vocabulary::Job, 0) => "Earlier attempt failed".to_owned(),
+            (Vocabulary::Job, number) => format!("Attempt {number} failed"),
+        };
+        let (summary, output) = split_error(&attempt.error);
+        steps.push(Step::new(attempt.at, "bad", labelled(&label, summary), output));
+    }
+    for delivery in &history.deliveries {
+        let text = labelled(&words.reword("Delivered"), delivery.receipt.as_deref().unwrap_or_default());
+        steps.push(Step::new(delivery.at, "ok", text, ""));
+    }
+    // The last error has no attempt if leases were lost, or if the attempts have been deleted.
+    let listed = history.tries.last().map(|last| split_error(&last.error).0);
+    let is_listed = |error: &&str| listed == Some(split_error(error).0);
+    let (summary, output) =
+        split_error(event.last_error.as_deref().filter(|error| !is_listed(error)).unwrap_or_default());
+    if let Some(at) = event.settled_at {
+        let (icon, cls) = icon(event.state);
+        let (text, output) = match event.state {
+            EventState::Failed => (labelled("Failed", summary), output),
+            _ => (describe(event, words), ""),
+        };
+        steps.push(Step { cls, ..Step::new(at, icon, text, output) });
+    }
+    steps.sort_by_key(|step| step.at);
+    if event.state == EventState::Waiting && event.is_snoozed {
+        let (reason, output) = snooze_reason(event);
+        let label = event
+            .due_at
+            .map_or_else(|| "Snoozed".to_owned(), |due| format!("Snoozed until {}", timestamp(due)));
+        steps.push(Step { at: None, icon: "wait", cls: "mid", text: labelled(&label, reason), output });
+    } else if event.state == EventState::Waiting && history.tries.is_empty() && !summary.is_empty() {
+        steps.push(Step { at: None, icon: "bad", cls: "mid", text: labelled("Last error", summary), output });
+    }
+    steps
+}

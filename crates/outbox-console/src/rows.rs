@@ -1,0 +1,123 @@
+//! Summarizes an event for lists: its state, the first line of its error, and the start of its payload.
+
+use outbox_admin::format::{capitalized, counted, duration, since};
+use outbox_admin::input::filter::{own_key, state_label};
+use outbox_admin::status::view::View;
+use outbox_store::jobs::SNOOZED;
+use outbox_store::{EventState, Phase, StoredEvent, StoredPayload};
+use serde::Serialize;
+use time::OffsetDateTime;
+
+use super::vocabulary::Vocabulary;
+
+/// A list shows only the size of a larger payload, because the databases cannot read just its start.
+pub(super) const MAX_PREVIEWED_BYTES: u32 = 32 * 1024;
+
+/// The length of a payload's preview.
+const PREVIEW_CHARS: usize = 64;
+
+/// An event as the lists show it.
+#[derive(Serialize)]
+pub(super) struct Row {
+    icon: &'static str,
+    cls: &'static str,
+    state: String,
+    id: String,
+    queue: String,
+    #[serde(rename = "type")]
+    event_type: String,
+    key: Option<String>,
+    payload: Option<String>,
+    text: String,
+    at: i64,
+}
+
+impl Row {
+    pub(super) fn of(view: &View, event: &StoredEvent, payload: Option<&StoredPayload>) -> Self {
+        let ((icon, cls), words) = (icon(event.state), Vocabulary::of(view, [&event.queue]));
+        let phase = event.phase(OffsetDateTime::now_utc()).filter(|phase| *phase != Phase::Running);
+        Self {
+            icon,
+            cls,
+            state: words.reword(phase.map_or(state_label(event), Phase::name)),
+            id: event.id.to_string(),
+            queue: event.queue.clone(),
+            event_type: type_name(event),
+            key: own_key(event),
+            payload: payload.map(preview),
+            text: describe(event, words),
+            at: event.at().unix_timestamp(),
+        }
+    }
+}
+
+pub(super) fn type_name(event: &StoredEvent) -> String {
+    event.event_type.clone().unwrap_or_else(|| "(no type)".to_owned())
+}
+
+/// Returns the icon and CSS colour class for a state.
+pub(super) fn icon(state: EventState) -> (&'static str, &'static str) {
+    match state {
+        EventState::Delivered => ("ok", "ok"),
+        EventState::Failed => ("bad", "bad"),
+        EventState::Discarded => ("hand", "mid"),
+        _ => ("wait", "mid"),
+    }
+}
+
+/// Splits a stored error into its summary, which is the first line, and the output or stack trace that follows.
+pub(super) fn split_error(error: &str) -> (&str, &str) {
+    let (summary, output) = error.split_once('\n').unwrap_or((error, ""));
+    (summary.trim_end(), output.trim_start_matches(['\r', '\n']).trim_end())
+}
+
+/// Returns the reason and the output of an event's last snooze. Both may be empty.
+pub(super) fn snooze_reason(event: &StoredEvent) -> (&str, &str) {
+    let (summary, output) = split_error(event.last_error.as_deref().unwrap_or_default());
+    (summary.strip_prefix(SNOOZED).map_or(summary, |reason| reason.trim_start_matches([':', ' '])), output)
+}
+
+/// Joins a label and its detail with a colon, unless the detail is empty.
+pub(super) fn labelled(label: &str, detail: &str) -> String {
+    if detail.is_empty() { label.to_owned() } else { format!("{label}: {detail}") }
+}
+
+/// Describes an event's state on one line.
+pub(super) fn describe(event: &StoredEvent, words: Vocabulary) -> String {
+    let error = split_error(event.last_error.as_deref().unwrap_or_default()).0;
+    let now = OffsetDateTime::now_utc();
+    let wait = duration(since(event.due_at.unwrap_or(now), now));
+    match (event.state, event.phase(now)) {
+        (EventState::Delivered, _) => {
+            labelled(&words.reword("Delivered"), event.receipt.as_deref().unwrap_or_default())
+        }
+        (EventState::Discarded, _) => format!("{} by an operator", capitalized(state_label(event))),
+        (_, None) => error.to_owned(),
+        (_, Some(Phase::Running)) => words.reword("In flight"),
+        (_, Some(Phase::Snoozed)) => labelled(&format!("Snoozed, due in {wait}"), snooze_reason(event).0),
+        (_, Some(Phase::Retrying)) => labelled(&format!("Next retry in {wait}"), error),
+        (_, Some(Phase::Delayed)) => format!("Due in {wait}"),
+        (_, Some(Phase::Ready)) if event.is_behind && own_key(event).is_some() => {
+            words.reword("Waiting behind earlier events with the same key")
+        }
+        (_, Some(Phase::Ready)) if event.is_snoozed => labelled("Due after a snooze", snooze_reason(event).0),
+        (_, Some(Phase::Ready)) if !error.is_empty() => labelled("Due for a retry", error),
+        (_, Some(Phase::Ready)) if words == Vocabulary::Job => "Waiting for a worker".to_owned(),
+        (_, Some(Phase::Ready)) => "Waiting".to_owned(),
+    }
+}
+
+/// Returns the start of a payload on one line, or its size if it is binary or large.
+fn preview(payload: &StoredPayload) -> String {
+    let bytes = match payload {
+        StoredPayload::Bytes(bytes) => bytes,
+        StoredPayload::TooLarge(size) => return format!("({} KiB)", size / 1024),
+    };
+    let text = std::str::from_utf8(bytes).unwrap_or("\0");
+    let mut chars = text.split_whitespace().flat_map(|word| [" ", word]).skip(1).flat_map(str::chars);
+    let start: String = chars.by_ref().take(PREVIEW_CHARS).collect();
+    if start.contains(char::is_control) {
+        return format!("(binary, {})", counted(bytes.len() as u64, "byte"));
+    }
+    if chars.next().is_some() { start + "…" } else { start }
+}
