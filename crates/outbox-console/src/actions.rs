@@ -71,15 +71,15 @@ fn action_number(params: &Params) -> Result<i64, PageError> {
     no.ok_or_else(|| bad_request("Action not found.", "Nothing was changed."))
 }
 
-fn warn_about_order(action: i64) -> impl Fn(String) {
-    move |warning| tracing::warn!(action, warning, "moving events changes the delivery order")
+fn log_warning(action: i64) -> impl Fn(String) {
+    move |warning| tracing::warn!(action, warning, "an action can change the delivery order or repeat a job")
 }
 
 async fn undo(console: &ConsoleRequest, no: i64) -> Result<Response, PageError> {
     let own = console.clone();
     let start = async move {
         let view = own.fresh_view().await?;
-        undo::start(own.admin()?, &view, no, &own.operator(), warn_about_order(no)).await
+        undo::start(own.admin()?, &view, no, &own.operator(), log_warning(no)).await
     };
     run_in_background(console, start).await
 }
@@ -88,7 +88,7 @@ async fn resume(console: &ConsoleRequest, no: i64) -> Result<Response, PageError
     let own = console.clone();
     let start = async move {
         let (admin, view) = (own.admin()?, own.fresh_view().await?);
-        let runner = bulk::resume(admin, &view, &bulk::find(admin, no).await?, warn_about_order(no)).await?;
+        let runner = bulk::resume(admin, &view, &bulk::find(admin, no).await?, log_warning(no)).await?;
         tracing::info!(action = no, user = own.operator(), "action resumed in the web console");
         Ok(runner)
     };

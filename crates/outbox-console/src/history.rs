@@ -5,7 +5,7 @@ use outbox_store::{EventHistory, EventState};
 use serde::Serialize;
 use time::OffsetDateTime;
 
-use super::rows::{describe, icon, labelled, snooze_reason, split_error};
+use super::rows::{describe, icon, labelled, snooze_cause, split_error};
 use super::vocabulary::Vocabulary;
 
 /// One step in an event's history.
@@ -59,11 +59,11 @@ pub(super) fn steps(history: &EventHistory, words: Vocabulary) -> Vec<Step<'_>> 
     }
     steps.sort_by_key(|step| step.at);
     if event.state == EventState::Waiting && event.is_snoozed {
-        let (reason, output) = snooze_reason(event);
+        let reason = history.snooze_reason.as_deref().unwrap_or_else(|| snooze_cause(event));
         let label = event
             .due_at
             .map_or_else(|| "Snoozed".to_owned(), |due| format!("Snoozed until {}", timestamp(due)));
-        steps.push(Step { at: None, icon: "wait", cls: "mid", text: labelled(&label, reason), output });
+        steps.push(Step { at: None, icon: "wait", cls: "mid", text: labelled(&label, reason), output: "" });
     } else if event.state == EventState::Waiting && history.tries.is_empty() && !summary.is_empty() {
         steps.push(Step { at: None, icon: "bad", cls: "mid", text: labelled("Last error", summary), output });
     }

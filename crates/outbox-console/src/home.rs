@@ -2,7 +2,7 @@
 
 use minijinja::{Value, context};
 use outbox_admin::command_line::CommandLine;
-use outbox_admin::format::{duration, events};
+use outbox_admin::format::{counted, duration, events};
 use outbox_admin::status::view::View;
 use outbox_admin::why::code::ReasonCode;
 use outbox_admin::why::reason::{Reason, Remedy, Severity, merge_repeated};
@@ -25,7 +25,7 @@ pub(super) async fn page(console: ConsoleRequest) -> PageResult {
     let failed = view.queues.iter().map(|queue| queue.failed).sum();
     let banner = banner(&view, &active, &queues);
     let merged = merge_repeated(&active);
-    let reasons: Vec<ReasonRow<'_>> = merged.iter().map(ReasonRow::of).collect();
+    let reasons: Vec<ReasonRow<'_>> = merged.iter().map(|reason| ReasonRow::of(&view, reason)).collect();
     let sections: Vec<Value> =
         [false, true].into_iter().filter_map(|jobs| section(&view, &queues, jobs)).collect();
     let values = context! { reasons, rest, sections };
@@ -115,7 +115,7 @@ struct ReasonRow<'r> {
 }
 
 impl<'r> ReasonRow<'r> {
-    fn of(reason: &'r Reason) -> Self {
+    fn of(view: &View, reason: &'r Reason) -> Self {
         let (icon, cls, word) = match (reason.severity, reason.code) {
             (Severity::Stopped, _) => ("bad", "bad", "Stopped"),
             (Severity::Notice, _) | (_, ReasonCode::BlockedKey | ReasonCode::Paused) => {
@@ -130,7 +130,7 @@ impl<'r> ReasonRow<'r> {
             Some(Remedy::Move { queue, to, events: count }) => {
                 let fields = [("what", "move"), ("queue", queue), ("to", to)];
                 let fields = fields.map(|(name, value)| (name, value.to_owned()));
-                (format!("Move {} to {to}", events(*count)), fields.to_vec())
+                (format!("Move {} to {to}", counted(*count, view.noun(to))), fields.to_vec())
             }
             Some(Remedy::Retry { id }) => {
                 ("Retry".to_owned(), vec![("what", "retry".to_owned()), ("id", id.to_string())])

@@ -71,10 +71,9 @@ pub(super) fn split_error(error: &str) -> (&str, &str) {
     (summary.trim_end(), output.trim_start_matches(['\r', '\n']).trim_end())
 }
 
-/// Returns the reason and the output of an event's last snooze. Both may be empty.
-pub(super) fn snooze_reason(event: &StoredEvent) -> (&str, &str) {
-    let (summary, output) = split_error(event.last_error.as_deref().unwrap_or_default());
-    (summary.strip_prefix(SNOOZED).map_or(summary, |reason| reason.trim_start_matches([':', ' '])), output)
+/// Returns why a relay snoozed an event. The reason for a job's snooze is only in its history.
+pub(super) fn snooze_cause(event: &StoredEvent) -> &str {
+    event.last_error.as_deref().filter(|error| *error != SNOOZED).map_or("", |error| split_error(error).0)
 }
 
 /// Joins a label and its detail with a colon, unless the detail is empty.
@@ -94,13 +93,13 @@ pub(super) fn describe(event: &StoredEvent, words: Vocabulary) -> String {
         (EventState::Discarded, _) => format!("{} by an operator", capitalized(state_label(event))),
         (_, None) => error.to_owned(),
         (_, Some(Phase::Running)) => words.reword("In flight"),
-        (_, Some(Phase::Snoozed)) => labelled(&format!("Snoozed, due in {wait}"), snooze_reason(event).0),
+        (_, Some(Phase::Snoozed)) => labelled(&format!("Snoozed, due in {wait}"), snooze_cause(event)),
         (_, Some(Phase::Retrying)) => labelled(&format!("Next retry in {wait}"), error),
         (_, Some(Phase::Delayed)) => format!("Due in {wait}"),
         (_, Some(Phase::Ready)) if event.is_behind && own_key(event).is_some() => {
             words.reword("Waiting behind earlier events with the same key")
         }
-        (_, Some(Phase::Ready)) if event.is_snoozed => labelled("Due after a snooze", snooze_reason(event).0),
+        (_, Some(Phase::Ready)) if event.is_snoozed => labelled("Due after a snooze", snooze_cause(event)),
         (_, Some(Phase::Ready)) if !error.is_empty() => labelled("Due for a retry", error),
         (_, Some(Phase::Ready)) if words == Vocabulary::Job => "Waiting for a worker".to_owned(),
         (_, Some(Phase::Ready)) => "Waiting".to_owned(),

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
 
 use metrics::{Counter, counter};
+use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 use tracing::warn;
 
@@ -14,12 +15,13 @@ use super::log_limit::LogLimit;
 pub struct RejectedTokens(Mutex<(Option<Rejections>, LogLimit)>);
 
 /// A summary of at least one rejected request.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[non_exhaustive]
 pub struct Rejections {
     /// The number of rejected requests.
     pub count: u64,
     /// The time of the latest one.
+    #[serde(with = "time::serde::timestamp")]
     pub last_at: OffsetDateTime,
     /// The address that sent the latest one.
     pub last_peer: IpAddr,

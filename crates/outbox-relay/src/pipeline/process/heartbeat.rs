@@ -129,6 +129,7 @@ impl Heartbeats {
         report.queues.clone_from(&self.reports);
         report.schedules.clone_from(&self.schedules);
         report.sinks = sinks.collect();
+        report.rejected_tokens = self.shared.health.rejected_tokens.summary();
         report.database_errors = self.shared.health.database_errors();
         report.stalled =
             health.loops.into_iter().filter(|(_, one)| !one.alive).map(|(name, _)| name).collect();

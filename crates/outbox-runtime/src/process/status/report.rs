@@ -11,6 +11,7 @@ use tokio::time::Instant;
 
 use super::jobs_report::JobsReport;
 use super::observations::Observations;
+use crate::process::rejected_tokens::Rejections;
 use crate::schedule::ScheduleSummary;
 
 /// The number of minutes of history in a report.
@@ -40,6 +41,9 @@ pub struct RelayReport {
     pub schedules: BTreeMap<String, ScheduleSummary>,
     /// What the process has observed about queues and adopted tables.
     pub observations: Observations,
+    /// The requests whose token the worker API has rejected.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rejected_tokens: Option<Rejections>,
 }
 
 /// A database operation that keeps failing in the reporting process.
