@@ -9,6 +9,7 @@ use crate::format::{counted, number};
 use crate::status::view::View;
 use crate::why::code::ReasonCode;
 use crate::why::reason::{Reason, Severity};
+use crate::why::schedule;
 use crate::why::verdict::QueueState;
 
 /// The result of one check.
@@ -64,7 +65,7 @@ impl Finding {
     }
 }
 
-/// Returns one finding per healthy queue and one per problem.
+/// Returns one finding per healthy queue, one per problem, and notes about schedules that cannot run.
 pub fn queues(view: &View, reasons: &[Reason]) -> Vec<Finding> {
     let is_healthy =
         |stats: &&QueueStats| reasons.iter().all(|reason| reason.queue.as_ref() != Some(&stats.queue));
@@ -90,7 +91,10 @@ pub fn queues(view: &View, reasons: &[Reason]) -> Vec<Finding> {
     });
     // `application_tables` reports these, after a more thorough inspection.
     let problems = reasons.iter().filter(|reason| reason.code != ReasonCode::BrokenAdoption);
-    passed.chain(problems.map(Finding::of)).collect()
+    let warnings = view.survey.schedules.iter().flat_map(|one| {
+        schedule::warnings(view, one).map(|warning| Finding::note(format!("schedule {}", one.name), warning))
+    });
+    passed.chain(problems.map(Finding::of)).chain(warnings).collect()
 }
 
 /// Returns one finding for each table that is adopted or looks as if it should be.

@@ -49,16 +49,21 @@ pub fn policy_problems(policy: &JobPolicy) -> Vec<String> {
     if let Some(limit) = policy.rate_limit.filter(|limit| limit.parts().0 == 0) {
         problems.push(format!("rate_limit = \"{limit}\": it must be at least 1, or `None` for no limit"));
     }
-    for (setting, time) in [
-        ("alert_after_waiting", policy.alert_after_waiting),
-        ("alert_after_running", policy.alert_after_running),
-    ] {
-        if time == Some(Duration::ZERO) {
-            problems.push(format!("{setting} is 0: it must be longer, or `None` for the default"));
-        }
-    }
+    problems.extend(alert_time_problems(policy.alert_after_waiting, policy.alert_after_running));
     problems.extend(burst_problem(policy.rate_limit.is_some(), policy.rate_burst));
     problems
+}
+
+/// Describes each of `alert_after_waiting` and `alert_after_running` that is 0.
+pub fn alert_time_problems(
+    waiting: Option<Duration>,
+    running: Option<Duration>,
+) -> impl Iterator<Item = String> {
+    let settings = [("alert_after_waiting", waiting), ("alert_after_running", running)].into_iter();
+    let invalid = settings.filter(|(_, time)| *time == Some(Duration::ZERO));
+    invalid.map(|(setting, _)| {
+        format!("{setting} is 0, which would report all work as stalled: it must be longer")
+    })
 }
 
 /// Describes a `rate_burst` that is out of range, or that has no rate limit to apply to.

@@ -173,13 +173,13 @@ impl LimitSetting for RateBurst {
 pub struct AlertTime(#[serde(with = "duration::or_forever")] pub Duration);
 
 impl LimitSetting for AlertTime {
-    const EXPECTED: &str = r#"a duration above zero, such as "15m", or "forever" or "auto""#;
+    const EXPECTED: &str = r#"a duration, such as "15m", or "forever" or "auto""#;
     const UNSET: &str = "auto";
 
     fn parse(text: &str) -> Option<Self> {
         let time =
             duration::or_forever::deserialize(de::value::StrDeserializer::<de::value::Error>::new(text));
-        time.ok().filter(|time| !time.is_zero()).map(Self)
+        time.ok().map(Self)
     }
 }
 

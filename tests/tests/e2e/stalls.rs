@@ -161,7 +161,7 @@ impl System {
             format!("UPDATE outbox_tasks SET created_at = created_at - {hours} WHERE queue <> 'failing'"),
             format!("UPDATE outbox_claims SET claimed_at = claimed_at - {hours} WHERE queue = 'long'"),
             "CREATE TABLE app (n integer PRIMARY KEY, aggregate_type text, aggregate_id text, payload text, status text)".to_owned(),
-            "INSERT INTO app VALUES (1, 'Order', '1', '{}', 'PROCESSED')".to_owned(),
+            "INSERT INTO app VALUES (1, 'Order', '1', '{}', 'PUBLISHED')".to_owned(),
         ] {
             self.fixture.execute(&statement).await?;
         }

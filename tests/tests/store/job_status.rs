@@ -214,9 +214,8 @@ async fn the_oldest_work_of_each_kind_is_found() {
         let queue = Queue::new(&*harness, &rows).await;
         let work = async || queue.admin().outstanding("default").await.unwrap();
         let key = |row: Option<OutstandingRow>| row.map(|row| row.key.1).unwrap_or_default();
-        let mut expected = OutstandingWork::default();
-        expected.ready = work().await.ready;
-        assert_eq!((key(expected.ready.clone()), work().await), ("running".to_owned(), expected));
+        let mut found = work().await;
+        assert_eq!((key(found.ready.take()), found), ("running".to_owned(), OutstandingWork::default()));
 
         let mut jobs = Vec::new();
         for _ in heads {

@@ -31,6 +31,7 @@ pub enum ReasonCode {
     OpenTransaction,
     Paused,
     PriorityIgnored,
+    RejectedTokens,
     RetriedKey,
     ScheduleAhead,
     ScheduleConflict,
@@ -38,7 +39,6 @@ pub enum ReasonCode {
     ScheduleNotStarted,
     SchedulePaused,
     ScheduleSkipping,
-    ScheduleUnserved,
     SinkDown,
     SinkPartlyDown,
     SlowDatabase,
@@ -70,9 +70,9 @@ impl ReasonCode {
             Behind | BlockedKey | DatabaseError | Destination | ExpiredClaims | HeadlessKey | Limited
             | Misconfigured | MixedConsumers | NoProgress | OpenTransaction | RetriedKey | SinkPartlyDown
             | TableLock | UnresponsiveRelay => Impact::SomeEvents,
-            WorkersIdle | WorkersBusy | LastAttempt | LongRunning | PriorityIgnored | Failed
-            | ScheduleAhead | ScheduleConflict | ScheduleLate | SchedulePaused | ScheduleSkipping
-            | ScheduleNotStarted | ScheduleUnserved | Snoozed | BrokenAdoption | UnfinishedAction => {
+            RejectedTokens | WorkersIdle | WorkersBusy | LastAttempt | LongRunning | PriorityIgnored
+            | Failed | ScheduleAhead | ScheduleConflict | ScheduleLate | SchedulePaused
+            | ScheduleSkipping | ScheduleNotStarted | Snoozed | BrokenAdoption | UnfinishedAction => {
                 Impact::Nothing
             }
         }
@@ -100,7 +100,7 @@ impl ReasonCode {
             LongRunning | NoProgress | WorkersIdle => false,
             ActionRunning | BrokenAdoption | Failed | LastAttempt | MixedConsumers | Paused
             | PriorityIgnored | ScheduleAhead | ScheduleConflict | ScheduleNotStarted | SchedulePaused
-            | ScheduleUnserved | SinkPartlyDown | UnfinishedAction => false,
+            | SinkPartlyDown | UnfinishedAction | RejectedTokens => false,
         }
     }
 
@@ -115,7 +115,7 @@ impl ReasonCode {
             | LongRunning | Misconfigured | MixedConsumers | Paused | PriorityIgnored | RetriedKey
             | SinkDown | SinkPartlyDown | SlowDatabase | TableLock | UnfinishedAction | UnknownQueue
             | Unserved | ScheduleAhead | ScheduleConflict | SchedulePaused | ScheduleSkipping
-            | ScheduleNotStarted | ScheduleUnserved | Snoozed | BrokenAdoption => false,
+            | ScheduleNotStarted | Snoozed | BrokenAdoption | RejectedTokens => false,
         }
     }
 }

@@ -9,7 +9,7 @@ use super::code::ReasonCode;
 use super::limit::mention_limits;
 use super::reason::{Reason, Severity};
 use crate::command_line::CommandLine;
-use crate::format::{counted, duration, number};
+use crate::format::{counted, duration, number, since};
 use crate::status::job_queue::JobQueueView;
 use crate::status::view::View;
 
@@ -18,6 +18,9 @@ const DUE_THRESHOLD: Duration = Duration::from_secs(30);
 
 /// By default, a job that has been running for this long gets a notice, because its handler may have hung.
 const LONG_RUN_THRESHOLD: Duration = Duration::from_hours(1);
+
+/// How long a rejected token is reported.
+const REJECTION_NOTICE_TIME: Duration = Duration::from_mins(2);
 
 /// Returns the command that starts a worker, with a placeholder for the user's program.
 pub fn work_command(queue: &str) -> String {
@@ -33,17 +36,21 @@ fn overdue(view: &View, queue: &QueueStats, jobs: &JobQueueView) -> Option<Durat
 
 /// Returns the queue's problems with workers, leases and attempts.
 pub(super) fn job_reasons(view: &View, queue: &QueueStats, jobs: &JobQueueView) -> Vec<Reason> {
+    let rejected = rejected_tokens(view, queue);
     let consumers = mixed_consumers(view, queue).or_else(|| {
         let due_for = overdue(view, queue, jobs)?;
         Some(if jobs.workers.is_empty() {
             no_worker(view, queue, due_for)
+        } else if rejected.is_some() {
+            // More workers do not help while the existing ones are locked out.
+            return None;
         } else if jobs.stats.running == 0 {
             mention_limits(view, &queue.queue, workers_idle(queue, due_for))
         } else {
             mention_limits(view, &queue.queue, workers_busy(queue, jobs, due_for))
         })
     });
-    let notices = [last_attempt(jobs), long_running(view, jobs), priority_ignored(jobs)];
+    let notices = [rejected, last_attempt(jobs), long_running(view, jobs), priority_ignored(jobs)];
     let notices = notices.into_iter().flatten().map(|notice| Reason { waiting: 0, ..notice.of(queue) });
     consumers.into_iter().chain(expired_leases(view, queue)).chain(notices).collect()
 }
@@ -127,6 +134,22 @@ fn mixed_consumers(view: &View, queue: &QueueStats) -> Option<Reason> {
     );
     let reason = Reason::new(ReasonCode::MixedConsumers, Severity::NeedsAttention, title, text);
     Some(Reason { waiting: 0, ..reason.of(queue).command(&CommandLine::new("relays")) })
+}
+
+/// This is only a notice, because anyone who can reach the worker API can send a wrong token.
+fn rejected_tokens(view: &View, queue: &QueueStats) -> Option<Reason> {
+    let (relay, rejections) = view.serving(&queue.queue).find_map(|relay| {
+        let recent =
+            relay.report.rejected_tokens.filter(|all| since(view.now, all.last_at) < REJECTION_NOTICE_TIME);
+        Some((&relay.heartbeat.relay, recent?))
+    })?;
+    let title = format!("Queue {:?}: relay {relay} is rejecting tokens", queue.queue);
+    let text = format!(
+        "Its worker API has rejected {}, most recently from {}. If that is one of your workers, compare its token with the relay's token file.",
+        counted(rejections.count, "request"),
+        rejections.last_peer
+    );
+    Some(Reason::new(ReasonCode::RejectedTokens, Severity::Notice, title, text))
 }
 
 fn expired_leases(view: &View, queue: &QueueStats) -> Option<Reason> {

@@ -438,6 +438,16 @@ fn a_sweep_is_not_suggested_for_rows_that_a_transaction_has_locked() {
 }
 
 #[test]
+fn rejected_tokens_replace_the_advice_to_add_workers() {
+    for (seconds_ago, expected) in [(5, "rejected-tokens"), (500, "workers-idle")] {
+        let (mut process, last_at) = (worker(3), OffsetDateTime::now_utc().unix_timestamp() - seconds_ago);
+        let rejections = serde_json::json!({"count": 3, "last_at": last_at, "last_peer": "127.0.0.1"});
+        process.report.rejected_tokens = serde_json::from_value(rejections).unwrap();
+        assert_eq!(codes(&job_view(vec![process], make_overdue)), [expected]);
+    }
+}
+
+#[test]
 fn one_dead_relay_is_one_paragraph() {
     let mut dead = relay(60, None);
     dead.report.queues.entry("billing".to_owned()).or_default();

@@ -11,7 +11,7 @@ use crate::command_line::CommandLine;
 use crate::format::{counted, duration, since, timestamp};
 use crate::status::view::View;
 use outbox_runtime::process::status::stalls::Symptom;
-use outbox_runtime::process::status::{ScheduleProcess, ScheduleState, ScheduleView};
+use outbox_runtime::process::status::{RelayView, ScheduleProcess, ScheduleState, ScheduleView};
 
 /// How long a step of the clock is reported after a schedule has recovered from it.
 const REWIND_NOTICE_TIME: Duration = Duration::from_mins(10);
@@ -24,8 +24,7 @@ pub fn reasons_of(view: &View, schedule: &ScheduleView) -> impl Iterator<Item = 
         conflict(schedule),
         ahead(schedule),
         paused(schedule),
-        not_started(schedule),
-        unserved(view, schedule),
+        not_started(schedule).filter(|_| view.relays.iter().any(RelayView::is_alive)),
     ];
     found.into_iter().flatten().map(|reason| reason.holding(&schedule.definition.queue, 0))
 }
@@ -142,9 +141,14 @@ fn not_started(schedule: &ScheduleView) -> Option<Reason> {
     Some(reason.command(&CommandLine::new("schedules")))
 }
 
-/// Warns before the first run gets stuck in a queue that nothing serves.
-fn unserved(view: &View, schedule: &ScheduleView) -> Option<Reason> {
-    let (queue, known) = (schedule.definition.queue.as_str(), view.known_queues());
+/// Describes what would keep the schedule's next run from completing, unless [`reasons_of`] reports it already.
+pub(crate) fn warnings(view: &View, schedule: &ScheduleView) -> impl Iterator<Item = String> {
+    let not_started = not_started(schedule).filter(|_| !view.relays.iter().any(RelayView::is_alive));
+    not_started.as_ref().map(Reason::paragraph).into_iter().chain(unserved(view, &schedule.definition.queue))
+}
+
+fn unserved(view: &View, queue: &str) -> Option<String> {
+    let known = view.known_queues();
     if known.contains(&queue) || view.has_legacy_relay() {
         return None;
     }
@@ -155,7 +159,5 @@ fn unserved(view: &View, schedule: &ScheduleView) -> Option<Reason> {
         }
         None => "Start a worker for the queue, or give it a sink.".to_owned(),
     };
-    let title = format!("Schedule {:?} writes to queue {queue:?}, which nothing serves", schedule.name);
-    let text = format!("Its runs would wait there. {advice}");
-    Some(Reason::new(ReasonCode::ScheduleUnserved, Severity::Notice, title, text))
+    Some(format!("Its runs go to queue {queue:?}, which nothing serves. {advice}"))
 }

@@ -137,7 +137,7 @@ impl QueueState {
             RetriedKey => Self::Retrying,
             Limited => Self::Limited,
             ScheduleAhead | ScheduleConflict | ScheduleLate | SchedulePaused | ScheduleSkipping
-            | ScheduleNotStarted | ScheduleUnserved | BrokenAdoption | UnfinishedAction => Self::Enabled,
+            | ScheduleNotStarted | BrokenAdoption | RejectedTokens | UnfinishedAction => Self::Enabled,
             ActionRunning | Behind | ExpiredClaims | Failed | LastAttempt | LongRunning | MixedConsumers
             | NoProgress | NoWorker | Paused | PriorityIgnored | SinkDown | SinkPartlyDown | Stalled
             | UnknownQueue | UnresponsiveRelay | Unserved | WorkersBusy | WorkersIdle | Snoozed => {

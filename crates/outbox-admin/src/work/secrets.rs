@@ -28,9 +28,9 @@ pub fn collect(
         let key = name.rsplit("__").next().unwrap_or_default().to_lowercase();
         let is_secret = is_secret_key(&key) || name.contains("__HEADERS__");
         if is_secret {
-            add_value(&mut secrets, &value)
+            add_value(&mut secrets, &value);
         } else {
-            add_url(&mut secrets, &value)
+            add_url(&mut secrets, &value);
         }
         if hides_variables && (is_secret || PRIVATE_PREFIXES.iter().any(|prefix| name.starts_with(prefix))) {
             secrets.hide_variable(variable);

@@ -12,6 +12,7 @@ mod check;
 mod console;
 mod database;
 mod dev;
+mod endpoints;
 mod enqueue;
 mod events;
 mod failed;

@@ -13,13 +13,12 @@ use tokio_util::sync::CancellationToken;
 
 use super::args::RunArgs;
 use super::failure::Failure;
-use super::{database, signals};
+use super::{database, endpoints, signals};
 use crate::config::{ConfigError, ResolvedConfig};
-use crate::health::Health;
 use crate::pipeline::DrainReport;
 use crate::settings::EnvelopeFormat;
 use crate::worker_api::{BearerTokens, WorkerApi};
-use crate::{Relay, http, metrics};
+use crate::{Relay, http};
 
 /// Runs `outbox run`.
 pub(super) async fn run(
@@ -48,7 +47,8 @@ pub(super) async fn run(
     let listening =
         listener.as_ref().map(TcpListener::local_addr).transpose().map_err(anyhow::Error::from)?;
     let relay = build_relay(&settings, store.clone(), sinks, args.once)?;
-    let server = listener.map(|listener| serve(listener, relay.health(), &shutdown)).transpose()?;
+    let server =
+        listener.map(|listener| endpoints::serve(listener, relay.health(), &shutdown)).transpose()?;
     let console = console.map(|(listener, console)| {
         let stop = shutdown.clone();
         tokio::spawn(async move { outbox_console::serve(listener, console, stop).await })
@@ -89,23 +89,6 @@ async fn bind_worker_api(
     outbox_runtime::http_server::raise_open_file_limit();
     let tokens = api.token_file.as_deref().map(BearerTokens::open).transpose()?;
     Ok(Some((http::bind_as("workers.listen", &api.listen).await?, tokens)))
-}
-
-/// Starts serving health checks and metrics. If the server fails, it cancels `shutdown`.
-pub(super) fn serve(
-    listener: TcpListener,
-    health: Arc<Health>,
-    shutdown: &CancellationToken,
-) -> anyhow::Result<tokio::task::JoinHandle<anyhow::Result<()>>> {
-    let recorder = http::install_recorder()?;
-    // Export the metrics now, so that they are visible while the relay waits for the database.
-    metrics::describe();
-    metrics::store_up(false);
-    let shutdown = shutdown.clone();
-    Ok(tokio::spawn(async move {
-        let _stop = shutdown.clone().drop_guard();
-        http::serve(listener, health, recorder, shutdown).await
-    }))
 }
 
 fn announce(settings: &ResolvedConfig, listening: Option<SocketAddr>) {

@@ -99,6 +99,11 @@ pub(crate) struct QueueOptions {
 }
 
 impl QueueOptions {
+    /// Returns `alert_after_waiting` and `alert_after_running`.
+    pub(crate) fn alert_times(&self) -> [Option<Duration>; 2] {
+        [self.alert_after_waiting, self.alert_after_running].map(|time| time.map(|time| time.0))
+    }
+
     pub(crate) fn burst(&self) -> Option<u32> {
         self.rate_burst.map(|burst| burst.0)
     }

@@ -11,7 +11,7 @@ use figment::value::{Dict, Tag, Value};
 use outbox_admin::input::hints::{closest, quoted, suggestion};
 use outbox_admin::status::view::Configured;
 use outbox_runtime::schedule::{ScheduleSummary, ValidSchedule};
-use outbox_runtime::settings::{backoff_problems, burst_problem, host_and_pid};
+use outbox_runtime::settings::{alert_time_problems, backoff_problems, burst_problem, host_and_pid};
 use outbox_sinks::SinkSpec;
 use outbox_sinks::secret::SecretUrl;
 use outbox_store::limits::QueueLimits;
@@ -386,8 +386,7 @@ fn job_policy(
     let mut policy = JobPolicy::from_parts(&policy(name, queue), queue.retry.policy());
     (policy.max_in_flight, policy.rate_limit) = (queue.max_in_flight, queue.rate_limit);
     policy.rate_burst = queue.burst();
-    policy.alert_after_waiting = queue.alert_after_waiting.map(|time| time.0);
-    policy.alert_after_running = queue.alert_after_running.map(|time| time.0);
+    [policy.alert_after_waiting, policy.alert_after_running] = queue.alert_times();
     policy
 }
 
@@ -489,9 +488,10 @@ fn check_limits(name: &str, queue: &QueueOptions, problems: &mut Vec<String>) {
     if queue.publish_timeout.is_zero() {
         problems.push(format!("queues.{name}.publish_timeout is 0: it must be longer, such as \"20s\""));
     }
-    if let Some(problem) = burst_problem(queue.rate_limit.is_some(), queue.burst()) {
-        problems.push(format!("queues.{name}.{problem}"));
-    }
+    let ([waiting, running], burst) =
+        (queue.alert_times(), burst_problem(queue.rate_limit.is_some(), queue.burst()));
+    let found = alert_time_problems(waiting, running).chain(burst);
+    problems.extend(found.map(|problem| format!("queues.{name}.{problem}")));
 }
 
 fn check_backoff(name: &str, retry: &Backoff, problems: &mut Vec<String>) {

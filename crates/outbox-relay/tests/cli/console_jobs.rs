@@ -17,7 +17,7 @@ fn with_jobs(arguments: &[&str]) -> Console {
          WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < 4), \
            kinds (name, total, due, retries, held, error) AS (VALUES ('ready', 1, NULL, 0, NULL, NULL), \
              ('delayed', 2, 1e13, 0, NULL, NULL), ('retrying', 3, 1e13, 1, NULL, 'no route' || char(10) || 'at line 7'), \
-             ('snoozed', 4, 1e13, 1, 1, 'snoozed by the worker: rate limited')) \
+             ('snoozed', 4, 1e13, 1, 1, 'snoozed by the worker')) \
          SELECT 'mail', 'outbox-job', 'generated-' || name || n, name, '{\"to\": \"ann@example.com\"}', due, retries, held, \
            error FROM kinds, numbers WHERE n <= total",
     );
@@ -104,7 +104,8 @@ fn a_job_shows_the_output_of_each_attempt_and_the_reason_for_its_snooze() {
         "INSERT INTO outbox_tries (seq, at, error) SELECT seq, created_at + n, error FROM outbox_tasks, \
            (SELECT 1 AS n, 'first' || char(10) || '  trace one' AS error \
             UNION ALL SELECT 2, 'second' || char(10) || '<b>two' || char(10) || 'three') \
-         WHERE event_type = 'snoozed'",
+         WHERE event_type = 'snoozed';
+         INSERT INTO outbox_snoozes SELECT seq, 1, 0, 0, 'rate limited' FROM outbox_tasks",
     );
     let id = listed_ids(&console.get("/events?status=snoozed")).remove(0);
     let page = console.get(&format!("/event/{id}"));

@@ -14,8 +14,8 @@ fn an_invalid_limit_is_named() {
         ("max_in_flight", &["0", "-1", "1.5", "\"ten\"", "true", "4294967296"][..], "a whole number from 1"),
         ("rate_limit", &["100", "\"0/s\"", "\"1/d\"", "\"0.5/s\"", "\"\""], "\"100/s\""),
         ("rate_burst", &["0", "1000001", "\"off\""], "a whole number from 1 to 1000000"),
-        ("alert_after_waiting", &["\"0s\"", "\"soon\"", "300"], "a duration above zero"),
-        ("alert_after_running", &["\"0s\""], "a duration above zero"),
+        ("alert_after_waiting", &["\"soon\"", "300"], "a duration"),
+        ("alert_after_running", &["\"0s\""], "must be longer"),
         ("rate_burst", &["5"], "set rate_limit, or remove rate_burst"),
     ] {
         for value in values {

@@ -94,6 +94,18 @@ fn a_drain_delivers_the_due_tick_with_the_same_id_each_time() {
 }
 
 #[test]
+fn check_notes_a_schedule_that_cannot_run() {
+    let sandbox = Sandbox::migrated();
+    let settings =
+        ["queues.reports.workers=true", "schedules.nightly.cron=@daily", "schedules.nightly.queue=Reports"];
+    let [queue, cron, target] = settings.map(|setting| format!("--set={setting}"));
+    let output = sandbox.run(&["check", "--set=workers.listen=off", &queue, &cron, &target]).success();
+    for note in ["No running process has schedule \"nightly\"", "Did you mean \"reports\"?"] {
+        assert!(output.lines().any(|line| line.starts_with("note") && line.contains(note)), "{output}");
+    }
+}
+
+#[test]
 fn a_late_schedule_is_reported_until_it_runs() {
     let sandbox = started("cron = \"0 0 29 2 *\"\nmissed = \"skip\"");
     assert_eq!(sandbox.json(&["why"]), json!([]));

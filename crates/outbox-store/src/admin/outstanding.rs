@@ -53,7 +53,7 @@ pub struct OutstandingWork {
 
 impl OutstandingWork {
     /// The maximum number of rows that a store reads from one index.
-    pub const MAX_ROWS: i64 = 2000;
+    pub const MAX_ROWS: i64 = 1000;
 
     /// Collects the rows of a store's `outstanding.sql`, each with its `kind`.
     #[must_use]

@@ -1,7 +1,5 @@
 //! The phases that divide unfinished events more finely than their state does.
 
-use crate::{EventState, RowKind};
-
 /// What an unfinished event is waiting for, or that it is a running job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(clippy::exhaustive_enums, reason = "this type is internal")]
@@ -31,26 +29,6 @@ impl Phase {
             Self::Retrying => "retrying",
             Self::Snoozed => "snoozed",
             Self::Running => "running",
-        }
-    }
-
-    /// Returns the state of the events in this phase.
-    #[must_use]
-    pub fn state(self) -> EventState {
-        match self {
-            Self::Ready | Self::Delayed | Self::Retrying | Self::Snoozed => EventState::Waiting,
-            Self::Running => EventState::InFlight,
-        }
-    }
-
-    /// Returns the categories of rows that hold the events in this phase.
-    pub(super) fn kinds(self) -> &'static [RowKind] {
-        match self {
-            Self::Ready => &[RowKind::Ready, RowKind::Due, RowKind::Behind],
-            Self::Delayed => &[RowKind::Delayed],
-            Self::Retrying => &[RowKind::Retrying],
-            Self::Snoozed => &[RowKind::Snoozed],
-            Self::Running => &[RowKind::Running],
         }
     }
 }

@@ -105,6 +105,28 @@ impl RowKind {
     }
 }
 
+impl Phase {
+    /// Returns the state of the events in this phase.
+    #[must_use]
+    pub fn state(self) -> EventState {
+        match self {
+            Self::Ready | Self::Delayed | Self::Retrying | Self::Snoozed => EventState::Waiting,
+            Self::Running => EventState::InFlight,
+        }
+    }
+
+    /// Returns the categories of rows that hold the events in this phase.
+    fn kinds(self) -> &'static [RowKind] {
+        match self {
+            Self::Ready => &[RowKind::Ready, RowKind::Due, RowKind::Behind],
+            Self::Delayed => &[RowKind::Delayed],
+            Self::Retrying => &[RowKind::Retrying],
+            Self::Snoozed => &[RowKind::Snoozed],
+            Self::Running => &[RowKind::Running],
+        }
+    }
+}
+
 /// Search criteria for events. An event must match every field that is set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]

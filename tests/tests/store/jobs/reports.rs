@@ -73,6 +73,7 @@ async fn only_the_history_keeps_a_stack_trace_and_snoozes_are_only_counted() {
         }
         assert_eq!(h.texts("SELECT error FROM outbox_tries").await, ["mailbox\nis full\n  at send"]);
         h.sql("DELETE FROM outbox_tasks").await;
+        h.sql("DELETE FROM outbox_blocked_keys").await;
         assert!(h.texts("SELECT reason FROM outbox_snoozes").await.is_empty());
     })
     .await;

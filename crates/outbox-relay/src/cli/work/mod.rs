@@ -20,7 +20,7 @@ use tracing::{info, warn};
 
 pub(super) use self::args::WorkArgs;
 use super::failure::Failure;
-use super::{database, run, signals};
+use super::{database, endpoints, signals};
 use crate::config::{ConfigError, ResolvedConfig, host_and_pid};
 use crate::health::Health;
 use crate::{http, logging};
@@ -136,7 +136,7 @@ async fn serve_health(
 ) -> anyhow::Result<AbortOnDropHandle<anyhow::Result<()>>> {
     let listener = http::bind_as("--metrics", address).await?;
     info!(address = %listener.local_addr()?, "listening: /livez /readyz /metrics");
-    run::serve(listener, health, &CancellationToken::new()).map(AbortOnDropHandle::new)
+    endpoints::serve(listener, health, &CancellationToken::new()).map(AbortOnDropHandle::new)
 }
 
 fn runner(

@@ -36,7 +36,7 @@ impl StallGauges {
         for (queue, stalled_for) in &queues {
             match (self.queues.remove(queue).unwrap_or_default().is_zero(), stalled_for.is_zero()) {
                 (true, false) => {
-                    warn!(queue, seconds = stalled_for.as_secs(), "work has stalled; run `outbox why`")
+                    warn!(queue, seconds = stalled_for.as_secs(), "work has stalled; run `outbox why`");
                 }
                 (false, true) => info!(queue, "work is no longer stalled"),
                 _ => {}

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use outbox_store::duration::FOREVER;
 use outbox_store::limits::LimitedQueue;
-use outbox_store::{JobQueueStats, OutstandingRow, OutstandingWork, Published};
+use outbox_store::{JobQueueStats, OutstandingRow, OutstandingWork, Published, RateLimit};
 use time::OffsetDateTime;
 
 use crate::process::status::observations::FirstRow;
@@ -52,6 +52,8 @@ pub struct QueueProgress {
     pub(super) unreported: Duration,
     /// The time between two claims at the queue's rate limit.
     pub(super) token_interval: Duration,
+    /// Whether a job has failed, snoozed or been requeued in the last hour.
+    pub(super) has_unsuccessful_runs: bool,
     /// How long the first ready row has been the same, and about how many rows were delivered in that time.
     pub(super) first_row_unchanged: (Duration, u64),
 }
@@ -88,9 +90,11 @@ impl QueueProgress {
                 )
             }
         };
-        let rate = limited.and_then(|limited| limited.limits.rate_limit).map(|limit| limit.rate());
+        let rate = limited.and_then(|limited| limited.limits.rate_limit).map(RateLimit::rate);
         let last_full_minute: u64 =
             live().filter_map(|(_, report)| report.minutes.iter().rev().nth(1)).map(|minute| minute.0).sum();
+        let mut job_types =
+            reports().flat_map(|(_, report)| &report.jobs).flat_map(|jobs| jobs.types.values());
         let longest_run = jobs.and_then(|jobs| jobs.longest_run).map(|(id, time)| {
             let mut job = OutstandingRow::default();
             (job.id, job.age, job.count) = (Some(id), time, 1);
@@ -108,6 +112,7 @@ impl QueueProgress {
             token_interval: rate
                 .and_then(|rate| Duration::try_from_secs_f64(1.0 / rate).ok())
                 .unwrap_or_default(),
+            has_unsuccessful_runs: job_types.any(|runs| runs.nacks + runs.snoozes > 0),
             first_row_unchanged: (Duration::ZERO, 0),
         }
     }

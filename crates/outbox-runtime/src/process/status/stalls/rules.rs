@@ -82,7 +82,11 @@ pub(super) fn of_queue(queue: &str, progress: &QueueProgress, enabled_for: Durat
 
     let oldest = [&work.ready, &work.due, &work.unblocked].into_iter().flatten().max_by_key(|row| row.age);
     let max_idle = max_wait.saturating_add(progress.token_interval);
-    let waiting = stall(Symptom::Waiting, oldest, unsuccessful, max_idle)
+    let longest_run = progress.longest_run.as_ref().map_or(Duration::MAX, |job| job.age);
+    // The first jobs after an outage get time to complete. That must not hide jobs that keep starting again.
+    let unproductive =
+        if progress.has_unsuccessful_runs { unsuccessful } else { unsuccessful.min(longest_run) };
+    let waiting = stall(Symptom::Waiting, oldest, unproductive, max_idle)
         .filter(|waiting| waiting.row.age.min(enabled_for).saturating_sub(progress.unreported) >= max_idle);
     // At the rate limit, due rows of every kind have to wait for their tokens.
     let is_throttled = progress.is_at_rate_limit && idle < max_idle;
@@ -105,7 +109,7 @@ pub(super) fn of_queue(queue: &str, progress: &QueueProgress, enabled_for: Durat
     };
     let stalls = [
         stall(Symptom::Stranded, work.stranded.as_ref(), Duration::MAX, max_wait),
-        stuck(Symptom::KeyBehindRun, work.running_blocker.as_ref()),
+        stall(Symptom::KeyBehindRun, work.running_blocker.as_ref(), longest_run.min(enabled_for), max_wait),
         stuck(Symptom::KeyBehindFailure, work.failed_blocker.as_ref()),
         stuck(Symptom::KeyBlocked, work.other_blocker.as_ref().filter(|_| !is_throttled)),
         stall(Symptom::Failing, failing, unsuccessful, MIN_FAILING_TIME),

@@ -51,6 +51,17 @@ fn work_stalls_only_if_it_is_old_and_nothing_has_completed() {
 }
 
 #[test]
+fn a_job_that_has_just_started_ends_a_stall_unless_runs_keep_ending_without_success() {
+    let restarted = |has_unsuccessful_runs| {
+        queue(9000, |queue| {
+            (queue.work.ready, queue.longest_run) = (row(9000), row(5));
+            queue.has_unsuccessful_runs = has_unsuccessful_runs;
+        })
+    };
+    assert_only_first_has(Symptom::Waiting, &restarted(true), &[restarted(false)]);
+}
+
+#[test]
 fn a_backlog_may_wait_for_its_rate_limit_but_not_for_longer() {
     let limited = |idle| {
         queue(idle, |queue| {
@@ -95,7 +106,7 @@ fn a_long_job_is_reported_once_it_holds_up_others_or_exceeds_its_limit() {
 fn a_queue_is_failing_from_its_second_failure_until_its_next_success() {
     let failing = |age, period: Option<u64>, idle| {
         queue(idle, |queue| {
-            (queue.work.retried, queue.work.two_failures_within) = (row(age), period.map(seconds))
+            (queue.work.retried, queue.work.two_failures_within) = (row(age), period.map(seconds));
         })
     };
     let healthy = [
