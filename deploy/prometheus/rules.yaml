@@ -22,6 +22,15 @@ groups:
           summary: 'Adopted tables whose rows do not reach the outbox: {{ $value }}'
           description: 'outbox why'
 
+      - alert: OutboxStallCheckFailing
+        # Every process checks the whole database, so one that succeeds is enough.
+        expr: max(outbox_stall_check_up) == 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: 'No process can check for stalled work, so stalls raise no alert'
+          description: 'outbox check'
+
       - alert: OutboxBehind
         expr: >-
           max by (queue) (outbox_oldest_pending_age_seconds) > 300

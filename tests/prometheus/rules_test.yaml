@@ -195,6 +195,8 @@ tests:
       - { series: 'outbox_stalled_seconds{queue="hung",instance="b"}', values: '0x45' }
       - { series: 'outbox_stalled_seconds{queue="brief",instance="a"}', values: '0x5 15 30 45 0x36' }
       - { series: 'outbox_stalled_tables{instance="a"}', values: '0x3 1x20 0x20' }
+      - { series: 'outbox_stall_check_up{instance="a"}', values: '0x45' }
+      - { series: 'outbox_stall_check_up{instance="b"}', values: '1x11 0x33' }
       - { series: 'outbox_oldest_pending_age_seconds{queue="limited"}', values: '9000x45' }
       - { series: 'outbox_backlog_expected{queue="limited"}', values: '1x45' }
     alert_rule_test:
@@ -212,3 +214,9 @@ tests:
             exp_annotations: { summary: 'Adopted tables whose rows do not reach the outbox: 1', description: 'outbox why' }
       - { eval_time: 8m, alertname: OutboxTableStalled, exp_alerts: [] }
       - { eval_time: 8m, alertname: OutboxBehind, exp_alerts: [] }
+      - { eval_time: 7m, alertname: OutboxStallCheckFailing, exp_alerts: [] }
+      - eval_time: 9m
+        alertname: OutboxStallCheckFailing
+        exp_alerts:
+          - exp_labels: { severity: ticket }
+            exp_annotations: { summary: 'No process can check for stalled work, so stalls raise no alert', description: 'outbox check' }

@@ -40,7 +40,7 @@ impl ActionKind {
     pub fn name(self) -> &'static str {
         match self {
             Self::Change(change) => change.recorded().name(),
-            Self::Pause => "pause",
+            Self::Pause => Survey::PAUSE_ACTION,
             Self::Resume => Survey::RESUME_ACTION,
             Self::Forget => "forget",
             Self::AdvanceSeq => "advance-seq",

@@ -149,7 +149,12 @@ impl Auth {
     /// Compares the hashes of two tokens, so that timing does not reveal the expected token's length.
     async fn is_token(&self, given: &str, token: &str) -> Result<bool, Throttled> {
         let hash = |text| sign(&self.process_key, "token", text);
-        self.throttle.check(|| constant_time_eq(&hash(given), &hash(token))).await
+        let is_valid = self.throttle.check(|| constant_time_eq(&hash(given), &hash(token))).await?;
+        // The throttle also limits the rate of this warning.
+        if !is_valid {
+            tracing::warn!("the web console rejected a token");
+        }
+        Ok(is_valid)
     }
 
     async fn is_valid_session(&self, session: &str, token: &str) -> Result<bool, Throttled> {

@@ -21,7 +21,7 @@ use super::render::{Banner, PageError, PageResult};
 use super::request::ConsoleRequest;
 use super::vocabulary::Vocabulary;
 
-/// The queues of a selection are looked up if it has at most this many events.
+/// A selection of at most this many events is small enough to look up its queues, and to list its ids in a form.
 const MAX_LOOKED_UP_EVENTS: u32 = 200;
 
 pub(super) type Params = BTreeMap<String, String>;
@@ -136,9 +136,14 @@ impl ChangeRequest {
             .options("to", if self.needs_target() { Some("QUEUE") } else { self.change.to() })
     }
 
-    /// Returns the hidden inputs that repeat this request for `count` events.
-    fn hidden_fields(&self, count: usize) -> Vec<(&'static str, String)> {
-        let mut hidden = Fields::from_filter(&self.filter, self.fields.group()).non_empty();
+    /// Returns the hidden inputs that repeat this request for the events `ids`.
+    fn hidden_fields(&self, ids: &[Uuid]) -> Vec<(&'static str, String)> {
+        let (mut filter, count) = (self.filter.clone(), ids.len());
+        // Other jobs can enter a phase in the meantime. For example, as many others may be running by then.
+        if filter.phase.is_some() && count <= MAX_LOOKED_UP_EVENTS as usize {
+            filter.ids = ids.to_vec();
+        }
+        let mut hidden = Fields::from_filter(&filter, self.fields.group()).non_empty();
         hidden.retain(|(name, _)| *name != "status" || self.filter.phase.is_some());
         // The form's checkbox decides between a replay and a copy.
         let what = if is_replay(&self.change) { "replay" } else { self.change.name() };
@@ -234,7 +239,7 @@ pub(super) async fn question(
         proposal = format!("{proposal} to {to}");
     }
     let values = context! {
-        fields => request.hidden_fields(count),
+        fields => request.hidden_fields(&selection.ids),
         button => if targets.is_some() { "Continue" } else { &proposal },
         targets,
         noun => words,

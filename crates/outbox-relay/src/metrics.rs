@@ -33,6 +33,11 @@ const METRICS: &[(Kind, &str, &str)] = &[
         "outbox_stalled_seconds",
         "Duration of the longest stall of the queue, its keys or its schedules, or 0.",
     ),
+    (
+        Kind::Gauge,
+        "outbox_stall_check_up",
+        "1 if this process's last check for stalled work succeeded, otherwise 0.",
+    ),
     (Kind::Gauge, "outbox_stalled_tables", "Adopted tables whose rows do not reach the outbox."),
     (
         Kind::Gauge,

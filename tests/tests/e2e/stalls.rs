@@ -30,7 +30,7 @@ type = "null"
 [queues]
 jobs = { workers = true, alert_after_waiting = "2s", on_failed = "block", retry.initial = "500ms" }
 events = { sink = "null", alert_after_waiting = "2s" }
-starved = { sink = "null", alert_after_waiting = "2s", ordering = "none", rate_limit = "3/s" }
+starved = { workers = true, alert_after_waiting = "2s", ordering = "none" }
 limited = { sink = "null", rate_limit = "1/s" }
 paused = { sink = "null" }
 delayed = { sink = "null" }
@@ -41,7 +41,8 @@ const HEALTHY_QUEUES: [&str; 4] = ["limited", "paused", "delayed", "long"];
 
 /// Does what the job's type says for as long as the file `$0` exists.
 const HANDLER: &str = r#"while [ -e "$0" ]; do case $JOB_TYPE in
-    hang) sleep 1 ;; snooze) echo 'the bank is closed' >&2; exit 75 ;; reject) exit 65 ;; fail) exit 1 ;; *) break ;;
+    hang) sleep 1 ;; slow) exec sleep 1 ;;
+    snooze) echo 'the bank is closed' >&2; exit 75 ;; reject) exit 65 ;; fail) exit 1 ;; *) break ;;
 esac; done"#;
 
 const STRANDED: &str = "event_type = 'stranded' AND settled_at IS NULL";
@@ -101,6 +102,7 @@ async fn soak(engine: Engine, seed: u64) -> Result<()> {
         [start_worker(&fixture, "long", "forever")?, start_worker(&fixture, "failing", "forever")?];
     let mut system = System { worker: start_worker(&fixture, "jobs", "stalled")?, fixture, engine };
     system.add_lasting_work().await?;
+    let _starved = start_worker(&system.fixture, "starved", "forever")?;
     let address = free_address()?;
     let relay = system.fixture.relay_listening("relay", &address)?;
     let has_delivered =
@@ -152,7 +154,7 @@ impl System {
             self.insert(queue, kind, None, count).await?;
         }
         self.insert("limited", "", None, 1000).await?;
-        self.insert("starved", "", None, 2000).await?;
+        self.insert("starved", "slow", None, 1000).await?;
         self.fixture.until("SELECT count(*) FROM outbox_claims WHERE queue = 'long'", 1, TIMEOUT).await?;
         let hours = if self.engine == Engine::Postgres { "interval '2 hours'" } else { "7200000" };
         for statement in [
@@ -203,8 +205,8 @@ impl System {
         let check = self.fixture.outbox_fails(&["check"])?;
         let fails = |line: &str| line.starts_with("FAIL") && line.contains(&format!("queue {queue} "));
         ensure!(check.lines().any(fails), "{check}");
-        // A snoozed job is not reported while it runs.
-        ensure!(self.is_stalled(queue)? || stall == Stall::Snoozing, "the report ended before its cause");
+        self.fixture.outbox(&["resume", queue])?;
+        ensure!(self.is_stalled(queue)?, "the report ended before its cause");
         self.repair(stall, &reason).await?;
         let unfinished =
             format!("SELECT count(*) FROM outbox_tasks WHERE queue = '{queue}' AND status <> 'PUBLISHED'");

@@ -247,5 +247,9 @@ async fn the_oldest_work_of_each_kind_is_found() {
         assert!(found.since_delivery.is_some() && found.two_failures_within.is_some(), "{found:?}");
         let kinds = [found.unblocked, found.stranded, found.snoozed, found.snoozed_again];
         assert_eq!(kinds.map(key), ["done", "running", "snoozed", "snoozed"]);
+
+        // A lease clears held_since.
+        harness.sql("update outbox_tasks set held_since = null, status = 'PROCESSING' where held_since is not null").await;
+        assert_eq!(key(work().await.snoozed), "snoozed", "a run has interrupted the report");
     }
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use outbox_store::jobs::SNOOZED;
 use outbox_store::{
     BlockedKey, EventState, OpenClaims, OutstandingRow, OutstandingWork, PostponedEvents, RowLock, Session,
     StoreError,
@@ -22,7 +23,7 @@ const HIDDEN_LOCK_DELAY: Duration = Duration::from_millis(500);
 
 pub(super) async fn outstanding(inner: &Inner, queue: &str) -> Result<OutstandingWork, StoreError> {
     let query = inner.query(&inner.statements.outstanding).bind(queue).bind(OutstandingWork::MAX_ROWS);
-    let rows = inner.rows(&inner.slow, query.bind(inner.scan_starts.of(queue))).await?;
+    let rows = inner.rows(&inner.slow, query.bind(inner.scan_starts.of(queue)).bind(SNOOZED)).await?;
     let rows = read(&rows, |row| {
         let mut found = OutstandingRow::default();
         (found.id, found.seq) = (row.try_get("id")?, row.try_get("seq")?);

@@ -1,5 +1,5 @@
 -- Returns the oldest unfinished row of each kind in queue $1. OutstandingWork in outbox-store describes the kinds. At most $2
--- rows are read per index, and the queue has no ready rows below seq $3.
+-- rows are read per index, and the queue has no ready rows below seq $3. $4 is the last_error of a snoozed job.
 --
 -- The scalar and lateral subqueries force one index lookup per row, which a join would leave to the planner.
 with this as materialized (
@@ -10,7 +10,7 @@ ready as materialized (
   where queue = /*unescape*/($1) and seq >= $3 and settled_at is null and available_at is null order by seq limit $2),
 timed as materialized (
   select id, seq, aggregate_type, aggregate_id, status, claim_token, created_at, updated_at, available_at, held_since,
-    greatest(retry_count, lost_count) as failures
+    greatest(retry_count, lost_count) as failures, last_error = $4 as was_snoozed
   from {schema}.outbox_tasks
   where queue = /*unescape*/($1) and settled_at is null and available_at < 'infinity' order by available_at, seq limit $2),
 parked as materialized (
@@ -20,14 +20,15 @@ parked as materialized (
 snoozed as materialized (
   select id, seq, aggregate_type, aggregate_id, created_at, held_since from {schema}.outbox_tasks
   where queue = /*unescape*/($1) and settled_at is null and held_since is not null order by held_since limit $2),
+-- A short run must not interrupt the report of jobs that keep snoozing or failing, but a long one may well succeed.
+recently_run as materialized (select * from timed where status = 'PENDING' or updated_at > now() - interval '2 minutes'),
+snoozed_jobs as materialized (
+  select id, seq, aggregate_type, aggregate_id, created_at from this, snoozed where has_jobs
+  union select id, seq, aggregate_type, aggregate_id, created_at from recently_run where was_snoozed),
 snoozed_again as materialized (
-  select snoozed.*, first_at, last_at
-  from {schema}.outbox_snoozes_v1(array(select seq from this, snoozed where has_jobs)) s join snoozed using (seq)
-  where s.count > 1),
--- A short attempt must not interrupt the report of a failing queue, but a long one may well succeed.
-retried as materialized (
-  select * from timed
-  where failures > 0 and held_since is null and (status = 'PENDING' or updated_at > now() - interval '30 seconds')),
+  select snoozed_jobs.*, first_at, last_at
+  from {schema}.outbox_snoozes_v1(array(select seq from snoozed_jobs)) s join snoozed_jobs using (seq) where s.count > 1),
+retried as materialized (select * from recently_run where failures > 0 and held_since is null),
 -- The keys that have a parked row, each with its first such row.
 waiting_keys as materialized (
   select b.*, follower.id as follower_id, follower.seq as follower_seq, greatest(b.since, follower.created_at) as waits_since

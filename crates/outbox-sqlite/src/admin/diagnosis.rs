@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use outbox_store::jobs::SNOOZED;
 use outbox_store::{BlockedKey, EventState, OpenClaims, OutstandingRow, OutstandingWork, PostponedEvents};
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, Row, params};
@@ -17,7 +18,7 @@ const MAX_WAITING: u64 = 100_000;
 
 /// Returns the oldest unfinished work of a queue.
 pub(crate) fn outstanding(conn: &Connection, queue: &str) -> Result<OutstandingWork, Error> {
-    let arguments = params![queue, OutstandingWork::MAX_ROWS, rows::now(conn)?];
+    let arguments = params![queue, OutstandingWork::MAX_ROWS, rows::now(conn)?, SNOOZED];
     let rows = query_all(conn, include_str!("../sql/outstanding.sql"), arguments, |row| {
         let mut found = OutstandingRow::default();
         (found.age, found.count) = (duration(row, 1)?, row.get(2)?);

@@ -1,11 +1,12 @@
 -- Returns the oldest unfinished row of each kind in queue ?1. OutstandingWork in outbox-store describes the kinds. At most ?2
--- rows are read per index, and ?3 is the current time.
+-- rows are read per index, and ?3 is the current time. ?4 is the last_error of a snoozed job.
 WITH this AS MATERIALIZED (SELECT count(job_policy) AS has_jobs FROM outbox_queues WHERE queue = ?1),
 ready AS MATERIALIZED (
     SELECT seq, status, claim_token, created_at, updated_at FROM outbox_tasks INDEXED BY outbox_ready
     WHERE queue = ?1 AND settled_at IS NULL AND available_at IS NULL ORDER BY seq LIMIT ?2),
 timed AS MATERIALIZED (
-    SELECT seq, status, claim_token, created_at, updated_at, available_at, held_since, max(retry_count, lost_count) AS failures
+    SELECT seq, status, claim_token, created_at, updated_at, available_at, held_since, max(retry_count, lost_count) AS failures,
+        last_error = ?4 AS was_snoozed
     FROM outbox_tasks INDEXED BY outbox_due
     WHERE queue = ?1 AND settled_at IS NULL AND available_at < 9223372036854775807 ORDER BY available_at LIMIT ?2),
 parked AS MATERIALIZED (
@@ -14,12 +15,13 @@ parked AS MATERIALIZED (
 snoozed AS MATERIALIZED (
     SELECT seq, created_at, held_since FROM outbox_tasks INDEXED BY outbox_held
     WHERE queue = ?1 AND settled_at IS NULL AND held_since IS NOT NULL ORDER BY held_since LIMIT ?2),
+-- A short run must not interrupt the report of jobs that keep snoozing or failing, but a long one may well succeed.
+recently_run AS MATERIALIZED (SELECT * FROM timed WHERE status = 'PENDING' OR updated_at > ?3 - 120000),
 snoozed_again AS MATERIALIZED (
-    SELECT seq, created_at, first_at, last_at FROM this CROSS JOIN snoozed CROSS JOIN outbox_snoozes USING (seq)
-    WHERE has_jobs AND count > 1),
--- A short attempt must not interrupt the report of a failing queue, but a long one may well succeed.
-retried AS MATERIALIZED (
-    SELECT * FROM timed WHERE failures > 0 AND held_since IS NULL AND (status = 'PENDING' OR updated_at > ?3 - 30000)),
+    SELECT seq, created_at, first_at, last_at
+    FROM (SELECT seq, created_at FROM this, snoozed WHERE has_jobs UNION SELECT seq, created_at FROM recently_run WHERE was_snoozed)
+    CROSS JOIN outbox_snoozes USING (seq) WHERE count > 1),
+retried AS MATERIALIZED (SELECT * FROM recently_run WHERE failures > 0 AND held_since IS NULL),
 -- The keys that have a parked row, each with its first such row.
 waiting_keys AS MATERIALIZED (
     SELECT b.released, b.hold_after, follower.seq AS follower_seq, max(b.since, follower.created_at) AS waits_since

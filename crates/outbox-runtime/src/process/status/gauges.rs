@@ -6,7 +6,6 @@ use std::time::Duration;
 use metrics::{counter, gauge};
 use outbox_store::{JobQueueStats, QueueStats, Store, StoreError};
 use tokio::time::{Instant, timeout};
-use tracing::warn;
 
 use super::observations::Observations;
 use super::queue_labels::{QueueLabels, REMOVED};
@@ -39,7 +38,6 @@ pub struct Gauges {
     reported_queues: BTreeSet<String>,
     job_queues: BTreeSet<String>,
     stalls: StallGauges,
-    is_survey_failing: bool,
 }
 
 /// The results of a poll that a heartbeat includes.
@@ -65,12 +63,7 @@ impl Gauges {
         let stats = store.stats().await.inspect_err(|_| self.advance_ages())?;
         let survey = self.survey(store, &stats).await;
         self.record(&stats);
-        match &survey {
-            Ok(survey) => self.stalls.record(survey, &self.exported),
-            Err(error) if !self.is_survey_failing => warn!(%error, "cannot check for stalled work"),
-            Err(_) => {}
-        }
-        self.is_survey_failing = survey.is_err();
+        self.stalls.record(survey.as_ref(), &self.exported);
         Ok(Polled { stats, observations: survey.unwrap_or_default().observations })
     }
 

@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use metrics::gauge;
-use outbox_store::QueueStats;
+use outbox_store::{QueueStats, StoreError};
 use tracing::{info, warn};
 
 use super::queue_labels::{OTHER, REMOVED};
 use super::stalls::Survey;
+use crate::process::log_limit::LogLimit;
 
 /// The series of the previous survey.
 #[derive(Default)]
@@ -16,12 +17,22 @@ pub(super) struct StallGauges {
     /// The longest stall of each exported queue, or zero.
     queues: BTreeMap<String, Duration>,
     stalled_tables: BTreeSet<String>,
+    failure_log: LogLimit,
 }
 
 impl StallGauges {
-    pub(super) fn record(&mut self, survey: &Survey, exported: &[QueueStats]) {
-        self.record_queues(survey, exported);
-        self.record_tables(survey);
+    /// After an error, the other gauges keep their values.
+    pub(super) fn record(&mut self, survey: Result<&Survey, &StoreError>, exported: &[QueueStats]) {
+        gauge!("outbox_stall_check_up").set(u8::from(survey.is_ok()));
+        match survey {
+            Ok(survey) => {
+                self.failure_log.reset();
+                self.record_queues(survey, exported);
+                self.record_tables(survey);
+            }
+            Err(error) if self.failure_log.is_due() => warn!(%error, "cannot check for stalled work"),
+            Err(_) => {}
+        }
     }
 
     fn record_queues(&mut self, survey: &Survey, exported: &[QueueStats]) {
@@ -41,9 +52,10 @@ impl StallGauges {
                 (false, true) => info!(queue, "work is no longer stalled"),
                 _ => {}
             }
-            let is_expected = survey.queues.get(queue).is_some_and(|progress| {
-                progress.is_at_rate_limit || progress.limits.waiting.or(progress.limits.running).is_some()
-            });
+            let is_expected = survey
+                .queues
+                .get(queue)
+                .is_some_and(|progress| progress.is_at_rate_limit || progress.limits.own_wait().is_some());
             gauge!("outbox_stalled_seconds", "queue" => queue.clone()).set(*stalled_for);
             gauge!("outbox_backlog_expected", "queue" => queue.clone()).set(u8::from(is_expected));
         }

@@ -25,10 +25,15 @@ pub struct AlertLimits {
 }
 
 impl AlertLimits {
-    /// Returns how long work may wait while nothing completes. If jobs may run for longer, so may the jobs behind them.
+    /// Returns the wait that the queue itself allows. If jobs may run for a long time, so may the jobs behind them wait.
+    pub fn own_wait(self) -> Option<Duration> {
+        self.waiting
+            .or(self.running.filter(|running| (DEFAULT_ALERT_AFTER_WAITING..FOREVER).contains(running)))
+    }
+
+    /// Returns how long work may wait while nothing completes.
     pub fn max_wait(self) -> Duration {
-        let running = self.running.filter(|running| *running < FOREVER).unwrap_or_default();
-        self.waiting.unwrap_or(DEFAULT_ALERT_AFTER_WAITING.max(running))
+        self.own_wait().unwrap_or(DEFAULT_ALERT_AFTER_WAITING)
     }
 
     pub fn max_run(self) -> Duration {
@@ -52,7 +57,7 @@ pub struct QueueProgress {
     pub(super) unreported: Duration,
     /// The time between two claims at the queue's rate limit.
     pub(super) token_interval: Duration,
-    /// Whether a job has failed, snoozed or been requeued in the last hour.
+    /// Whether a running process has seen a job fail, snooze or be requeued in the last hour.
     pub(super) has_unsuccessful_runs: bool,
     /// How long the first ready row has been the same, and about how many rows were delivered in that time.
     pub(super) first_row_unchanged: (Duration, u64),
@@ -93,8 +98,7 @@ impl QueueProgress {
         let rate = limited.and_then(|limited| limited.limits.rate_limit).map(RateLimit::rate);
         let last_full_minute: u64 =
             live().filter_map(|(_, report)| report.minutes.iter().rev().nth(1)).map(|minute| minute.0).sum();
-        let mut job_types =
-            reports().flat_map(|(_, report)| &report.jobs).flat_map(|jobs| jobs.types.values());
+        let mut job_types = live().flat_map(|(_, report)| &report.jobs).flat_map(|jobs| jobs.types.values());
         let longest_run = jobs.and_then(|jobs| jobs.longest_run).map(|(id, time)| {
             let mut job = OutstandingRow::default();
             (job.id, job.age, job.count) = (Some(id), time, 1);

@@ -81,7 +81,9 @@ pub(super) fn of_queue(queue: &str, progress: &QueueProgress, enabled_for: Durat
     let unsuccessful = idle.min(enabled_for);
 
     let oldest = [&work.ready, &work.due, &work.unblocked].into_iter().flatten().max_by_key(|row| row.age);
-    let max_idle = max_wait.saturating_add(progress.token_interval);
+    // A long `alert_after_running` is no reason to wait while no job is running.
+    let idle_limits = AlertLimits { running: progress.longest_run.as_ref().and(limits.running), ..*limits };
+    let max_idle = idle_limits.max_wait().saturating_add(progress.token_interval);
     let longest_run = progress.longest_run.as_ref().map_or(Duration::MAX, |job| job.age);
     // The first jobs after an outage get time to complete. That must not hide jobs that keep starting again.
     let unproductive =
@@ -101,11 +103,14 @@ pub(super) fn of_queue(queue: &str, progress: &QueueProgress, enabled_for: Durat
         }
     };
     let (unchanged_for, overtaken_by) = progress.first_row_unchanged;
-    let overtaken = work.ready.as_ref().filter(|_| overtaken_by >= MIN_OVERTAKING_ROWS);
+    let overtaken = work.ready.as_ref().filter(|_| overtaken_by >= MIN_OVERTAKING_ROWS && !is_throttled);
     let skipped = || stall(Symptom::Skipped, overtaken, unchanged_for.min(enabled_for), max_idle);
     let behind = || {
         let is_moving = |row: &&OutstandingRow| idle < row.age && idle < max_idle;
-        stuck(Symptom::Behind, oldest.filter(is_moving).filter(|_| limits.waiting.is_some() && !is_throttled))
+        stuck(
+            Symptom::Behind,
+            oldest.filter(is_moving).filter(|_| limits.own_wait().is_some() && !is_throttled),
+        )
     };
     let stalls = [
         stall(Symptom::Stranded, work.stranded.as_ref(), Duration::MAX, max_wait),
@@ -123,8 +128,8 @@ pub(super) fn of_queue(queue: &str, progress: &QueueProgress, enabled_for: Durat
 
 /// Returns the stalls of a schedule whose queue could have been delivering for the last `enabled_for`.
 pub(super) fn of_schedule(schedule: &ScheduleView, limits: AlertLimits, enabled_for: Duration) -> Vec<Stall> {
-    let is_too_long = |time: &Duration| match limits.waiting.or(limits.running) {
-        Some(_) => *time >= limits.max_wait(),
+    let is_too_long = |time: &Duration| match limits.own_wait() {
+        Some(limit) => *time >= limit,
         None => {
             *time >= MAX_SKIPPING_TIME
                 || schedule.skipped_ticks() >= MAX_SKIPPED_TICKS && *time >= LATE_THRESHOLD

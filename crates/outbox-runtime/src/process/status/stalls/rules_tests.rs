@@ -177,11 +177,20 @@ fn a_row_is_skipped_if_it_stays_first_while_others_are_delivered() {
             queue.watch_first_row("mail", &[process(1, report)], OffsetDateTime::UNIX_EPOCH + seconds(300));
         })
     };
-    assert_only_first_has(Symptom::Skipped, &watched(7, 10), &[watched(6, 10), watched(7, 9)]);
+    let limited = QueueProgress { is_at_rate_limit: true, ..watched(7, 10) };
+    assert_only_first_has(Symptom::Skipped, &watched(7, 10), &[watched(6, 10), watched(7, 9), limited]);
 }
 
 #[test]
 fn a_longer_run_limit_also_extends_the_default_wait() {
+    assert_eq!(AlertLimits { waiting: None, running: Some(FOREVER) }.own_wait(), None);
+    let waiting = |longest_run| {
+        queue(600, |queue| {
+            (queue.work.ready, queue.longest_run, queue.limits.running) =
+                (row(600), longest_run, Some(seconds(900)));
+        })
+    };
+    assert_only_first_has(Symptom::Waiting, &waiting(None), &[waiting(row(600))]);
     let max_wait = |waiting: Option<u64>, running| {
         AlertLimits { waiting: waiting.map(seconds), running: Some(seconds(running)) }.max_wait()
     };

@@ -41,7 +41,8 @@ pub struct Survey {
 }
 
 impl Survey {
-    /// The name that the audit log uses for the end of a pause.
+    /// The names that the audit log uses for the start and the end of a pause.
+    pub const PAUSE_ACTION: &str = "pause";
     pub const RESUME_ACTION: &str = "resume";
 
     /// Reads the evidence, and finds the stalls.
@@ -116,10 +117,14 @@ async fn add_operator_delays(
     enabled_for: &mut BTreeMap<String, Duration>,
 ) -> Result<(), StoreError> {
     enabled_for.extend(admin.held_queues().await?.into_iter().map(|queue| (queue, Duration::ZERO)));
+    // The log starts with the newest entry. Resuming a queue that is not paused must not hide its stall.
+    let mut resumed_at = BTreeMap::new();
     for action in admin.actions(MAX_SEARCHED_ACTIONS).await? {
-        // An entry from a clock that was ahead must not hide stalls until the clock has caught up.
-        if let Ok(since) = Duration::try_from(now - action.at)
-            && action.what == Survey::RESUME_ACTION
+        if action.what == Survey::RESUME_ACTION {
+            resumed_at.insert(action.filter, action.at);
+        } else if action.what == Survey::PAUSE_ACTION
+            // An entry from a clock that was ahead must not hide stalls until the clock has caught up.
+            && let Some(Ok(since)) = resumed_at.get(&action.filter).map(|at| Duration::try_from(now - *at))
         {
             enabled_for.entry(action.filter).or_insert(since);
         }

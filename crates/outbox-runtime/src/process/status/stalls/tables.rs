@@ -7,7 +7,7 @@ use outbox_store::StoreError;
 use outbox_store::adoption::{Adoption, AdoptionStore};
 use time::OffsetDateTime;
 use tokio::time::{Instant, timeout};
-use tracing::debug;
+use tracing::warn;
 
 use crate::process::status::observations::PendingRows;
 use crate::process::status::relay_view::RelayView;
@@ -80,12 +80,14 @@ async fn count(
     now: OffsetDateTime,
 ) -> PendingRows {
     let started = Instant::now();
-    let (count, interval) = match timeout(COUNT_TIMEOUT, store.count_rows(table, pending)).await {
-        Ok(Ok(count)) => (count, MIN_COUNT_INTERVAL.max(started.elapsed() * COUNT_INTERVAL_FACTOR)),
-        failure => {
-            debug!(table, ?failure, "cannot count the pending rows of an adopted table");
-            (previous.map_or(0, |rows| rows.count), FAILED_COUNT_INTERVAL)
-        }
-    };
+    let counted = timeout(COUNT_TIMEOUT, store.count_rows(table, pending)).await;
+    let (count, interval) =
+        match counted.unwrap_or_else(|elapsed| Err(StoreError::Unavailable(elapsed.into()))) {
+            Ok(count) => (count, MIN_COUNT_INTERVAL.max(started.elapsed() * COUNT_INTERVAL_FACTOR)),
+            Err(error) => {
+                warn!(table, %error, "cannot count the pending rows of an adopted table");
+                (previous.map_or(0, |rows| rows.count), FAILED_COUNT_INTERVAL)
+            }
+        };
     PendingRows { count, valid_until: now + interval }
 }
