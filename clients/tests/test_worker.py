@@ -36,7 +36,8 @@ def test_each_way_to_end_a_handler_has_its_outcome(outbox, start_worker):
     assert wait_for_error(worker, outbox, jobs["permanent"]) == "no such user"
     assert outbox.row(jobs["permanent"], "status") == ("FAILED",)
     wait_for_error(worker, outbox, jobs["snooze"])
-    assert [reason for (reason,) in outbox.query("SELECT reason FROM outbox_snoozes")] == ["the mail server is down"]
+    reasons = [reason for (reason,) in outbox.query("SELECT reason FROM outbox_snoozes")]
+    assert reasons == ["the mail server is down"]
     traces = [error for (error,) in outbox.query("SELECT error FROM outbox_tries") if "no handler" in error]
     assert "execution." in traces[0]
     assert "\n" not in wait_for_error(worker, outbox, jobs["unknown"])

@@ -37,7 +37,9 @@ impl<T> Cause<'_, T> {
         let text: String = common(self.error).chars().take(MAX_FILTER_CHARS).collect();
         let text =
             text.split(|c: char| !is_copyable(c.encode_utf8(&mut [0; 4]))).max_by_key(|part| part.len());
-        let text = text.map(str::trim).filter(|text| !text.is_empty() && self.errors == 1);
+        let text = text
+            .map(|text| text.trim_start_matches([':', ' ']).trim())
+            .filter(|text| !text.is_empty() && self.errors == 1);
         command.option("queue", queue).options("error", text)
     }
 }

@@ -85,11 +85,13 @@ impl ReasonCode {
         let is_postponed = matches!(symptom, Symptom::KeyBlocked | Symptom::Snoozing);
         match self {
             UnknownQueue | Unserved | NoRelay | NoWorker | SinkDown | Stalled | SlowDatabase | TableLock
-            | DatabaseError | Destination | Misconfigured => is_unclaimed || is_postponed,
+            | Destination | Misconfigured => is_unclaimed || is_postponed,
             ExpiredClaims | OpenTransaction | UnresponsiveRelay => {
                 is_unclaimed || matches!(symptom, Symptom::KeyBlocked | Symptom::KeyBehindRun)
             }
+            DatabaseError => is_unclaimed || is_postponed || symptom == Symptom::KeyBehindRun,
             Snoozed => is_postponed,
+            Failed => symptom == Symptom::DeadLetters,
             RetriedKey => matches!(symptom, Symptom::KeyBlocked | Symptom::Failing),
             BlockedKey => symptom == Symptom::KeyBehindFailure,
             HeadlessKey => symptom == Symptom::KeyBlocked,
@@ -98,9 +100,9 @@ impl ReasonCode {
             Behind | Limited | WorkersBusy => symptom == Symptom::Behind,
             // These describe a stall without giving its cause.
             LongRunning | NoProgress | WorkersIdle => false,
-            ActionRunning | BrokenAdoption | Failed | LastAttempt | MixedConsumers | Paused
-            | PriorityIgnored | ScheduleAhead | ScheduleConflict | ScheduleNotStarted | SchedulePaused
-            | SinkPartlyDown | UnfinishedAction | RejectedTokens => false,
+            ActionRunning | BrokenAdoption | LastAttempt | MixedConsumers | Paused | PriorityIgnored
+            | ScheduleAhead | ScheduleConflict | ScheduleNotStarted | SchedulePaused | SinkPartlyDown
+            | UnfinishedAction | RejectedTokens => false,
         }
     }
 

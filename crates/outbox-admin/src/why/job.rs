@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use outbox_runtime::process::status::RelayView;
 use outbox_store::QueueStats;
 use uuid::Uuid;
 
@@ -182,15 +183,30 @@ fn long_running(view: &View, JobQueueView { stats, .. }: &JobQueueView) -> Optio
     let threshold = view.survey.alert_limits(&stats.queue).running.unwrap_or(LONG_RUN_THRESHOLD);
     let (id, time) = stats.longest_run.filter(|(_, time)| *time >= threshold)?;
     let title = format!("Queue {:?}: a job has been running for {}", stats.queue, duration(time));
-    let text = format!("Its lease has not expired. {}", long_run_advice(id));
+    let text = format!("Its lease has not expired. {}", long_run_advice(view, &stats.queue, id));
     let reason = Reason::new(ReasonCode::LongRunning, Severity::Notice, title, text);
     Some(reason.command(&CommandLine::new("show").operand(id)))
 }
 
-pub(super) fn long_run_advice(job: Uuid) -> String {
+pub(super) fn long_run_advice(view: &View, queue: &str, job: Uuid) -> String {
+    let workers = view.jobs.get(queue).into_iter().flat_map(|jobs| &jobs.stats.workers);
+    let process = workers.max_by_key(|worker| worker.longest_run).map(|worker| &worker.relay);
+    let silent =
+        view.relays.iter().find(|relay| Some(&relay.heartbeat.relay) == process && !relay.is_alive());
+    if let Some(RelayView { heartbeat, .. }) = silent {
+        return format!(
+            "Process {} claimed the job, and has sent no heartbeat for {}. The job runs again once its lease has expired.",
+            heartbeat.relay,
+            duration(heartbeat.silent_for)
+        );
+    }
+    let setting = match view.survey.alert_limits(queue).waiting {
+        Some(_) => "alert_after_waiting and alert_after_running",
+        None => "alert_after_running",
+    };
     let cancel = CommandLine::new("cancel").flag("running", true).option("id", job);
     format!(
-        "If the job should not take this long, stop it with `{cancel}` and set a timeout. Otherwise raise the queue's alert_after_running."
+        "If the job should not take this long, stop it with `{cancel}` and set a timeout. Otherwise raise the queue's {setting}."
     )
 }
 

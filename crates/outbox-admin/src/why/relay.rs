@@ -192,19 +192,28 @@ pub(super) fn database_errors(view: &View) -> Vec<Reason> {
     }
     let reason = |((queue, operation), relays): ((Option<&str>, &str), RelayErrors<'_>)| {
         let (relay, error) = relays[0];
+        let has_jobs = queue.is_some_and(|queue| view.jobs.contains_key(queue));
+        let (noun, process) = if has_jobs { ("job", "process") } else { ("event", "relay") };
         let problem = match operation {
-            CLAIMING => "cannot claim events".to_owned(),
+            CLAIMING => format!("cannot claim {noun}s"),
+            SETTLING if has_jobs => "cannot record the outcomes of jobs".to_owned(),
             SETTLING => "cannot record delivery results".to_owned(),
             _ => format!("gets a database error while {operation}"),
         };
         let others = match relays.len() as u64 - 1 {
             0 => String::new(),
-            count => format!(" The same operation fails on {}.", counted(count, "other relay")),
+            count => format!(
+                " The same operation fails on {}.",
+                counted(count, if has_jobs { "other worker" } else { "other relay" })
+            ),
         };
-        let repeats =
-            if operation == SETTLING { " Events whose results are lost are delivered again." } else { "" };
+        let repeats = match operation {
+            SETTLING if has_jobs => " Jobs whose outcomes are lost run again.",
+            SETTLING => " Events whose results are lost are delivered again.",
+            _ => "",
+        };
         let text = format!(
-            "Failing for {}: {}{others}{repeats} The relay keeps retrying. Fix the error in the database.",
+            "Failing for {}: {}{others}{repeats} The {process} keeps retrying. Fix the error in the database.",
             duration(Duration::from_secs(error.failing_for.max(1))),
             sentence(&error.error)
         );
@@ -218,7 +227,7 @@ pub(super) fn database_errors(view: &View) -> Vec<Reason> {
             None => Severity::Notice,
         };
         let title = match queue {
-            Some(queue) => format!("Queue {:?}: relay {relay} {problem}", queue.queue),
+            Some(queue) => format!("Queue {:?}: {process} {relay} {problem}", queue.queue),
             None => format!("Relay {relay} {problem}"),
         };
         let reason = Reason::new(ReasonCode::DatabaseError, severity, title, text);

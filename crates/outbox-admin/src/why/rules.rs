@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use anyhow::anyhow;
+use outbox_runtime::process::status::stalls::Symptom;
 use outbox_store::QueueStats;
 
 use super::action::{running_cancel, unfinished_actions};
@@ -19,7 +20,7 @@ use super::relay::{CLAIM_THRESHOLD, database_errors, missing_relay, misspelt, st
 use super::retry::retry_reasons;
 use super::schedule;
 use super::sink::sink_down;
-use super::stall::report_stalls;
+use super::stall::{dead_letter_advice, report_stalls};
 use super::table::broken_adoptions;
 use crate::command_line::CommandLine;
 use crate::format::{counted, counted_waiting, duration, events, events_waiting, since};
@@ -43,7 +44,6 @@ pub fn reasons(view: &View) -> Vec<Reason> {
             reasons
                 .extend(early_warning(view, queue).map(|reason| mention_limits(view, &queue.queue, reason)));
         }
-        reasons.extend(failed(view, queue));
     }
     advise_move_before_resume(&mut reasons);
     reasons.extend(broken_adoptions(view));
@@ -122,6 +122,7 @@ fn queue_reasons(view: &View, queue: &QueueStats) -> Vec<Reason> {
     reasons.extend(locks);
     reasons.extend(key_reasons(view, queue));
     reasons.extend(retry_reasons(view, queue));
+    reasons.extend(failed(view, queue));
     reasons
 }
 
@@ -199,7 +200,10 @@ fn failed(view: &View, queue: &QueueStats) -> Option<Reason> {
     (queue.failed > 0).then(|| {
         let (name, noun) = (queue.queue.as_str(), view.noun(&queue.queue));
         let title = format!("{} in queue {name:?}", counted(queue.failed, &format!("failed {noun}")));
-        let text = format!("Review the errors, then retry or discard the {noun}s.");
+        let mut text = format!("Review the errors, then retry or discard the {noun}s.");
+        if let Some(stall) = view.survey.stalls_of(name).find(|stall| stall.symptom == Symptom::DeadLetters) {
+            text += &format!(" {}", dead_letter_advice(stall));
+        }
         let command = CommandLine::new("failed groups").option("queue", name);
         Reason::new(ReasonCode::Failed, Severity::Notice, title, text).holding(name, 0).command(&command)
     })

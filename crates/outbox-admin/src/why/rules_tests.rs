@@ -371,6 +371,7 @@ fn every_stall_needs_attention_whatever_else_is_found() {
         KeyBehindFailure,
         KeyBlocked,
         Failing,
+        DeadLetters,
         Snoozing,
         Waiting,
         Skipped,

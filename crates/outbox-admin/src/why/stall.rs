@@ -56,6 +56,14 @@ fn hung_job<'v>(view: &'v View, stall: &Stall) -> Option<&'v OutstandingRow> {
     progress.longest_run.as_ref().filter(|job| job.age >= progress.limits.max_wait() / 2)
 }
 
+pub(super) fn dead_letter_advice(stall: &Stall) -> String {
+    let pause = CommandLine::new("pause").operand(&stall.queue);
+    format!(
+        "Everything in this queue has failed for {}. To stop that, run `{pause}`.",
+        duration(stall.duration)
+    )
+}
+
 fn describe(view: &View, stall: &Stall) -> Reason {
     let Stall { queue, symptom, row, .. } = stall;
     let (noun, time) = (view.noun(queue), duration(stall.duration));
@@ -75,7 +83,7 @@ fn describe(view: &View, stall: &Stall) -> Reason {
         ..=1 => String::new(),
         count => format!(" {} in all wait in this way, although some for less time.", counted(count, "key")),
     };
-    let advice = |job: &OutstandingRow| job.id.map(long_run_advice).unwrap_or_default();
+    let advice = |job: &OutstandingRow| job.id.map(|id| long_run_advice(view, queue, id)).unwrap_or_default();
     let unknown = format!(
         "No known cause was found. Check the {process}s' logs, and any triggers or row security policies on outbox_tasks."
     );
@@ -144,6 +152,11 @@ fn describe(view: &View, stall: &Stall) -> Reason {
             let title = format!("Queue {queue:?}: attempts have been failing for {time}");
             reason(ReasonCode::RetriedKey, title, failing_advice(queue)).command(&about("show", row))
         }
+        Symptom::DeadLetters => reason(
+            ReasonCode::Failed,
+            format!("Queue {queue:?} keeps making dead letters"),
+            dead_letter_advice(stall),
+        ),
         Symptom::Snoozing => {
             let title = format!("Queue {queue:?}: {noun}s have been snoozed for {time}");
             let text = format!(

@@ -1,6 +1,6 @@
 //! Tests what `outbox work` stores and logs about failures, and how `outbox show` displays them.
 
-use crate::sandbox::Sandbox;
+use crate::sandbox::{Sandbox, wait_until};
 
 fn once<'a>(options: &[&'a str], script: &'a str) -> Vec<&'a str> {
     [&["work", "mail", "--once"], options, &["--", "sh", "-c", script]].concat()
@@ -87,4 +87,21 @@ fn a_worker_warns_about_a_paused_or_misspelled_queue() {
     assert!(!log("mail").contains("WARN") && !log("thumbnails").contains("WARN"));
     sandbox.run(&["pause", "mail"]).success();
     assert!(log("mail").contains("outbox resume mail"));
+}
+
+#[test]
+fn why_shows_the_error_if_the_database_rejects_an_outcome() {
+    let sandbox = Sandbox::migrated();
+    sandbox.enqueue_job("mail", "welcome", &[]);
+    sandbox.sql(
+        "CREATE TRIGGER audit BEFORE UPDATE ON outbox_tasks WHEN NEW.status = 'PUBLISHED'
+         BEGIN SELECT RAISE(ABORT, 'the audit table is full'); END",
+    );
+    let _worker = sandbox.start(&["work", "mail", "--", "true"]);
+    wait_until("the error to be reported", || {
+        let reason = sandbox.json(&["why"])[0].take();
+        reason["severity"] == "needs-you" && reason["text"].to_string().contains("the audit table is full")
+    });
+    sandbox.sql("DROP TRIGGER audit");
+    wait_until("the report to end", || sandbox.json(&["why"])[0].is_null());
 }

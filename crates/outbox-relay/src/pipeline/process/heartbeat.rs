@@ -131,6 +131,9 @@ impl Heartbeats {
         report.sinks = sinks.collect();
         report.rejected_tokens = self.shared.health.rejected_tokens.summary();
         report.database_errors = self.shared.health.database_errors();
+        report
+            .database_errors
+            .extend(self.shared.dispatcher.get().into_iter().flat_map(|jobs| jobs.database_errors()));
         report.stalled =
             health.loops.into_iter().filter(|(_, one)| !one.alive).map(|(name, _)| name).collect();
         report

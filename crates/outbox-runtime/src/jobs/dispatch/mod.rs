@@ -25,7 +25,7 @@ use self::claims::{ClaimLoop, Waiter};
 use self::reports::Reporter;
 use self::state::State;
 use super::policy::Policies;
-use crate::process::status::Activity;
+use crate::process::status::{Activity, DatabaseErrorReport};
 pub use claims::ClaimRequest;
 pub(super) use job::HEARTBEATS_PER_LEASE;
 pub use job::{ClaimedJob, unset_empty};
@@ -133,6 +133,17 @@ impl Dispatcher {
     /// Takes note of a write that the process has made without the dispatcher, which can show that an outage has ended.
     pub(super) fn write_succeeded(&self) {
         self.state.write_succeeded();
+    }
+
+    /// Returns the claims and reports that keep failing. Reports are written together, so they fail for every queue.
+    pub fn database_errors(&self) -> Vec<DatabaseErrorReport> {
+        let errors = self.state.errors.lock().report();
+        let of_queue = |queue: &str, error: &DatabaseErrorReport| {
+            let is_affected = error.queue.as_ref().is_none_or(|own| own == queue);
+            is_affected.then(|| DatabaseErrorReport { queue: Some(queue.to_owned()), ..error.clone() })
+        };
+        let queues = self.activity().queues();
+        queues.flat_map(|queue| errors.iter().filter_map(move |error| of_queue(queue, error))).collect()
     }
 
     /// Describes a claim or report that keeps failing, if there is one.

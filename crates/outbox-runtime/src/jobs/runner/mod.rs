@@ -147,8 +147,16 @@ impl Runner {
             (self.on_heartbeat)(allowance, error.map(str::to_owned).or_else(|| dispatcher.database_error()));
         };
         let (activity, schedules) = (dispatcher.activity(), &self.schedules);
-        let status =
-            status::publish(store.as_ref(), &self.name, activity, schedules, on_heartbeat, &tasks_ended);
+        let errors = || dispatcher.database_errors();
+        let status = status::publish(
+            store.as_ref(),
+            &self.name,
+            activity,
+            schedules,
+            errors,
+            on_heartbeat,
+            &tasks_ended,
+        );
         let result = tokio::select! {
             (result, (), ()) = async { tokio::join!(jobs, tasks, status) } => result,
             () = enforce_shutdown(&context, store.as_ref(), self.grace) => Err(RunError::OutcomesNotRecorded),

@@ -53,7 +53,7 @@ impl Activity {
         Self { queues, changed: Notify::new() }
     }
 
-    pub(super) fn queues(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn queues(&self) -> impl Iterator<Item = &str> {
         self.queues.keys().map(String::as_str)
     }
 

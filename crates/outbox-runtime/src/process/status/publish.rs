@@ -11,7 +11,7 @@ use tracing::debug;
 use super::activity::Activity;
 use super::gauges::{Gauges, POLL_INTERVAL, Polled, store_up};
 use super::heartbeat::{HEARTBEAT_INTERVAL, HeartbeatWriter};
-use super::report::RelayReport;
+use super::report::{DatabaseErrorReport, RelayReport};
 use crate::schedule::{ScheduleSummary, ValidSchedule};
 
 /// How long a heartbeat may delay shutdown. The final one holds all the statistics of a short run.
@@ -30,6 +30,7 @@ pub(crate) async fn publish(
     name: &str,
     activity: &Activity,
     schedules: &[ValidSchedule],
+    database_errors: impl Fn() -> Vec<DatabaseErrorReport>,
     on_heartbeat: impl Fn(Option<&str>),
     stop: &CancellationToken,
 ) {
@@ -42,6 +43,7 @@ pub(crate) async fn publish(
     let update = |report: &mut RelayReport| {
         let polled = polled.lock();
         activity.report(&mut report.queues, &polled.stats);
+        report.database_errors = database_errors();
         report.observations.clone_from(&polled.observations);
     };
     let heartbeats = async {

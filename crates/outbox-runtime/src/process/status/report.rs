@@ -90,8 +90,13 @@ pub struct QueueReport {
     /// The seconds since the first report of the latest delivery. Older processes omit it.
     #[serde(skip_serializing_if = "Option::is_none")]
     idle_seconds: Option<u64>,
+    /// The seconds since the first and the latest report of a dead letter, counting only those after the latest delivery.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) dead_letter_seconds: Option<(u64, u64)>,
     #[serde(skip)]
     delivered_at: Option<Instant>,
+    #[serde(skip)]
+    dead_letters_at: Option<(Instant, Instant)>,
 }
 
 /// A queue's statistics for one minute. The fields are the delivered count, the failed count, the backlog at
@@ -156,10 +161,7 @@ impl QueueReport {
     /// Adds the delivered and failed counts to `minute`, and updates its backlog from `stats`.
     pub fn record(&mut self, minute: i64, delivered: u64, failed: u64, stats: Option<&QueueStats>) {
         self.delivered += delivered;
-        if delivered > 0 {
-            self.delivered_at = Some(Instant::now());
-        }
-        self.idle_seconds = self.delivered_at.map(|at| at.elapsed().as_secs());
+        self.record_times(delivered, failed);
         let passed = usize::try_from(minute - self.until).unwrap_or(0);
         if self.minutes.is_empty() {
             self.minutes.push(Minute::default());
@@ -179,6 +181,18 @@ impl QueueReport {
                 *age = stats.oldest_pending_age.map_or(0, |age| age.as_secs());
             }
         }
+    }
+
+    fn record_times(&mut self, delivered: u64, failed: u64) {
+        let now = Instant::now();
+        if delivered > 0 {
+            (self.delivered_at, self.dead_letters_at) = (Some(now), None);
+        } else if failed > 0 {
+            self.dead_letters_at = Some((self.dead_letters_at.map_or(now, |(first, _)| first), now));
+        }
+        let seconds = |time: Instant| (now - time).as_secs();
+        self.idle_seconds = self.delivered_at.map(seconds);
+        self.dead_letter_seconds = self.dead_letters_at.map(|(first, last)| (seconds(first), seconds(last)));
     }
 
     /// Returns the least time that can have passed between the latest delivery and this report.
@@ -237,6 +251,18 @@ mod tests {
         assert_eq!(queue.hour(102)[59], Minute(0, 0, 7, 0), "an earlier minute");
         queue.record(1000, 1, 0, None);
         assert_eq!((queue.minutes.len(), queue.until), (MINUTES, 1000));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_delivery_ends_a_series_of_dead_letters() {
+        let mut queue = QueueReport::default();
+        for (delivered, failed, expected) in
+            [(0, 1, Some((0, 0))), (0, 2, Some((9, 0))), (0, 0, Some((18, 9))), (1, 1, None)]
+        {
+            queue.record(100, delivered, failed, None);
+            assert_eq!(queue.dead_letter_seconds, expected);
+            tokio::time::advance(Duration::from_secs(9)).await;
+        }
     }
 
     #[test]

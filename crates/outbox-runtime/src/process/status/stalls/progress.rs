@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use outbox_store::duration::FOREVER;
 use outbox_store::limits::LimitedQueue;
-use outbox_store::{JobQueueStats, OutstandingRow, OutstandingWork, Published, RateLimit};
+use outbox_store::{JobQueueStats, OutstandingRow, OutstandingWork, Published, QueueStats, RateLimit};
 use time::OffsetDateTime;
 
 use crate::process::status::observations::FirstRow;
@@ -57,20 +57,24 @@ pub struct QueueProgress {
     pub(super) unreported: Duration,
     /// The time between two claims at the queue's rate limit.
     pub(super) token_interval: Duration,
-    /// Whether a running process has seen a job fail, snooze or be requeued in the last hour.
-    pub(super) has_unsuccessful_runs: bool,
+    /// The time since the newest running process of the queue started.
+    pub(super) since_start: Duration,
+    /// The times since the first and the latest dead letter of each running process that has made only dead letters lately.
+    pub(super) dead_letters: Vec<(Duration, Duration)>,
     /// How long the first ready row has been the same, and about how many rows were delivered in that time.
     pub(super) first_row_unchanged: (Duration, u64),
 }
 
 impl QueueProgress {
     pub(super) fn new(
-        queue: &str,
+        stats: &QueueStats,
         work: OutstandingWork,
         jobs: Option<&JobQueueStats>,
         limited: Option<&LimitedQueue>,
         processes: &[RelayView],
+        now: OffsetDateTime,
     ) -> Self {
+        let queue = stats.queue.as_str();
         let reports = || reports(processes, queue);
         let live = || reports().filter(|(process, _)| process.is_alive());
         // During a deployment, the newest process has the settings that will remain.
@@ -98,7 +102,9 @@ impl QueueProgress {
         let rate = limited.and_then(|limited| limited.limits.rate_limit).map(RateLimit::rate);
         let last_full_minute: u64 =
             live().filter_map(|(_, report)| report.minutes.iter().rev().nth(1)).map(|minute| minute.0).sum();
-        let mut job_types = live().flat_map(|(_, report)| &report.jobs).flat_map(|jobs| jobs.types.values());
+        let started_at = live().map(|(process, _)| process.heartbeat.started_at).max();
+        let dead_letters =
+            live().filter_map(|(_, report)| report.dead_letter_seconds).filter(|_| stats.failed > 0);
         let longest_run = jobs.and_then(|jobs| jobs.longest_run).map(|(id, time)| {
             let mut job = OutstandingRow::default();
             (job.id, job.age, job.count) = (Some(id), time, 1);
@@ -116,7 +122,10 @@ impl QueueProgress {
             token_interval: rate
                 .and_then(|rate| Duration::try_from_secs_f64(1.0 / rate).ok())
                 .unwrap_or_default(),
-            has_unsuccessful_runs: job_types.any(|runs| runs.nacks + runs.snoozes > 0),
+            since_start: started_at.map_or(Duration::MAX, |at| (now - at).try_into().unwrap_or_default()),
+            dead_letters: dead_letters
+                .map(|(first, last)| (Duration::from_secs(first), Duration::from_secs(last)))
+                .collect(),
             first_row_unchanged: (Duration::ZERO, 0),
         }
     }

@@ -35,6 +35,8 @@ pub enum Symptom {
     KeyBlocked,
     /// Attempts have failed, and none has succeeded since.
     Failing,
+    /// Work keeps ending as dead letters, and nothing succeeds.
+    DeadLetters,
     /// Work keeps being snoozed.
     Snoozing,
     /// Work is due, and nothing has completed.
@@ -56,7 +58,7 @@ pub struct Stall {
     pub symptom: Symptom,
     /// How long the work has not moved.
     pub duration: Duration,
-    /// The row that shows the symptom. It is empty for a schedule.
+    /// The row that shows the symptom. It has no id for a schedule or for dead letters.
     pub row: OutstandingRow,
     pub schedule: Option<String>,
 }
@@ -86,14 +88,21 @@ pub(super) fn of_queue(queue: &str, progress: &QueueProgress, enabled_for: Durat
     let max_idle = idle_limits.max_wait().saturating_add(progress.token_interval);
     let longest_run = progress.longest_run.as_ref().map_or(Duration::MAX, |job| job.age);
     // The first jobs after an outage get time to complete. That must not hide jobs that keep starting again.
-    let unproductive =
-        if progress.has_unsuccessful_runs { unsuccessful } else { unsuccessful.min(longest_run) };
+    let unproductive = unsuccessful.min(longest_run.max(progress.since_start));
     let waiting = stall(Symptom::Waiting, oldest, unproductive, max_idle)
         .filter(|waiting| waiting.row.age.min(enabled_for).saturating_sub(progress.unreported) >= max_idle);
     // At the rate limit, due rows of every kind have to wait for their tokens.
     let is_throttled = progress.is_at_rate_limit && idle < max_idle;
     let has_failed_twice = work.two_failures_within.is_some_and(|period| period < idle);
     let failing = work.retried.as_ref().filter(|_| has_failed_twice && idle >= MIN_TIME_WITHOUT_SUCCESS);
+    let series = progress.dead_letters.iter().filter(|(first, last)| {
+        first.saturating_sub(*last) >= MIN_FAILING_TIME && *last < idle && idle >= MIN_TIME_WITHOUT_SUCCESS
+    });
+    let dead_letters = series.map(|(first, _)| *first).max().map(|age| {
+        let mut row = OutstandingRow::default();
+        row.age = age;
+        row
+    });
     let snoozing = match progress.has_jobs {
         false => stuck(Symptom::Snoozing, work.snoozed.as_ref().filter(|_| !is_throttled)),
         true => {
@@ -118,6 +127,7 @@ pub(super) fn of_queue(queue: &str, progress: &QueueProgress, enabled_for: Durat
         stuck(Symptom::KeyBehindFailure, work.failed_blocker.as_ref()),
         stuck(Symptom::KeyBlocked, work.other_blocker.as_ref().filter(|_| !is_throttled)),
         stall(Symptom::Failing, failing, unsuccessful, MIN_FAILING_TIME),
+        stall(Symptom::DeadLetters, dead_letters.as_ref(), unsuccessful, MIN_FAILING_TIME),
         snoozing,
         waiting.or_else(skipped).or_else(behind),
     ];

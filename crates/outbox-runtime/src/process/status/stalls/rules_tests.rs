@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use outbox_store::duration::FOREVER;
-use outbox_store::{JobPolicy, JobQueueStats, OutstandingRow, OutstandingWork, Published, RelayHeartbeat};
+use outbox_store::{
+    JobPolicy, JobQueueStats, OutstandingRow, OutstandingWork, Published, QueueStats, RelayHeartbeat,
+};
 use time::OffsetDateTime;
 
 use super::progress::{AlertLimits, QueueProgress};
@@ -51,14 +53,25 @@ fn work_stalls_only_if_it_is_old_and_nothing_has_completed() {
 }
 
 #[test]
-fn a_job_that_has_just_started_ends_a_stall_unless_runs_keep_ending_without_success() {
-    let restarted = |has_unsuccessful_runs| {
+fn a_job_that_has_just_started_ends_a_stall_only_if_its_worker_is_new() {
+    let running = |since_start| {
         queue(9000, |queue| {
-            (queue.work.ready, queue.longest_run) = (row(9000), row(5));
-            queue.has_unsuccessful_runs = has_unsuccessful_runs;
+            (queue.work.ready, queue.longest_run, queue.since_start) =
+                (row(9000), row(5), seconds(since_start));
         })
     };
-    assert_only_first_has(Symptom::Waiting, &restarted(true), &[restarted(false)]);
+    assert_only_first_has(Symptom::Waiting, &running(300), &[running(299)]);
+}
+
+#[test]
+fn a_series_of_dead_letters_is_a_stall_but_a_burst_is_not() {
+    let failed =
+        |first, last, idle| queue(idle, |queue| queue.dead_letters = vec![(seconds(first), seconds(last))]);
+    assert_only_first_has(
+        Symptom::DeadLetters,
+        &failed(20, 5, 30),
+        &[failed(20, 6, 30), failed(20, 5, 29), failed(90, 60, 40)],
+    );
 }
 
 #[test]
@@ -154,7 +167,9 @@ fn heartbeats_show_successes_whose_rows_were_deleted() {
         (work.since_delivery, policy.published) = (Some(seconds(9000)), published);
         let jobs = JobQueueStats::new("mail".to_owned(), Some(policy), Vec::new());
         let processes = [process(silent_for, serde_json::json!({"queues": {"mail": report}}))];
-        let progress = QueueProgress::new("mail", work, Some(&jobs), None, &processes);
+        let stats = QueueStats { queue: "mail".to_owned(), ..QueueStats::default() };
+        let progress =
+            QueueProgress::new(&stats, work, Some(&jobs), None, &processes, OffsetDateTime::UNIX_EPOCH);
         progress.since_success.unwrap().as_secs()
     };
     let current = serde_json::json!({"idle_seconds": 20});

@@ -56,12 +56,12 @@ impl Survey {
             (now, survey.schedules) = (snapshot.now, ScheduleView::all(schedules, processes, &snapshot));
             survey.schedules.retain(ScheduleView::is_in_use);
         }
-        for QueueStats { queue, pending, processing, paused, .. } in queues {
+        for stats @ QueueStats { queue, pending, processing, paused, .. } in queues {
             let has_work = pending + processing > 0 && !paused;
             let work = if has_work { admin.outstanding(queue).await? } else { OutstandingWork::default() };
             let jobs = jobs.iter().find(|jobs| jobs.queue == *queue);
             let limited = survey.limits.iter().find(|limited| limited.queue == *queue);
-            let mut progress = QueueProgress::new(queue, work, jobs, limited, processes);
+            let mut progress = QueueProgress::new(stats, work, jobs, limited, processes, now);
             let first_row = progress.watch_first_row(queue, processes, now);
             survey.observations.first_rows.extend(first_row.map(|row| (queue.clone(), row)));
             survey.queues.insert(queue.clone(), progress);
