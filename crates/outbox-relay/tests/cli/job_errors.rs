@@ -99,7 +99,7 @@ fn why_shows_the_error_if_the_database_rejects_an_outcome() {
     );
     let _worker = sandbox.start(&["work", "mail", "--", "true"]);
     wait_until("the error to be reported", || {
-        let reason = sandbox.json(&["why"])[0].take();
+        let reason = sandbox.json(&["why"])[0].clone();
         reason["severity"] == "needs-you" && reason["text"].to_string().contains("the audit table is full")
     });
     sandbox.sql("DROP TRIGGER audit");
