@@ -65,75 +65,148 @@ pub struct Stall {
 
 /// Returns the stalls of a queue that could have been delivering for the last `enabled_for`.
 pub(super) fn of_queue(queue: &str, progress: &QueueProgress, enabled_for: Duration) -> Vec<Stall> {
-    let QueueProgress { limits, work, .. } = progress;
-    let (max_wait, idle) = (limits.max_wait(), progress.since_success.unwrap_or(Duration::MAX));
-    // Reports a row if its age, but at most `cap`, has reached the limit.
-    let stall = |symptom, row: Option<&OutstandingRow>, cap: Duration, limit: Duration| {
-        let row = row?;
-        let duration = row.age.min(cap);
-        (duration >= limit).then(|| Stall {
-            queue: queue.to_owned(),
-            symptom,
-            duration,
-            row: row.clone(),
-            schedule: None,
-        })
-    };
-    let stuck = |symptom, row| stall(symptom, row, enabled_for, max_wait);
-    let unsuccessful = idle.min(enabled_for);
-
-    let oldest = [&work.ready, &work.due, &work.unblocked].into_iter().flatten().max_by_key(|row| row.age);
-    // A long `alert_after_running` is no reason to wait while no job is running.
-    let idle_limits = AlertLimits { running: progress.longest_run.as_ref().and(limits.running), ..*limits };
-    let max_idle = idle_limits.max_wait().saturating_add(progress.token_interval);
-    let longest_run = progress.longest_run.as_ref().map_or(Duration::MAX, |job| job.age);
-    // The first jobs after an outage get time to complete. That must not hide jobs that keep starting again.
-    let unproductive = unsuccessful.min(longest_run.max(progress.since_start));
-    let waiting = stall(Symptom::Waiting, oldest, unproductive, max_idle)
-        .filter(|waiting| waiting.row.age.min(enabled_for).saturating_sub(progress.unreported) >= max_idle);
-    // At the rate limit, due rows of every kind have to wait for their tokens.
-    let is_throttled = progress.is_at_rate_limit && idle < max_idle;
-    let has_failed_twice = work.two_failures_within.is_some_and(|period| period < idle);
-    let failing = work.retried.as_ref().filter(|_| has_failed_twice && idle >= MIN_TIME_WITHOUT_SUCCESS);
-    let series = progress.dead_letters.iter().filter(|(first, last)| {
-        first.saturating_sub(*last) >= MIN_FAILING_TIME && *last < idle && idle >= MIN_TIME_WITHOUT_SUCCESS
-    });
-    let dead_letters = series.map(|(first, _)| *first).max().map(|age| {
-        let mut row = OutstandingRow::default();
-        row.age = age;
-        row
-    });
-    let snoozing = match progress.has_jobs {
-        false => stuck(Symptom::Snoozing, work.snoozed.as_ref().filter(|_| !is_throttled)),
-        true => {
-            let (snoozed, again) = (work.snoozed.as_ref(), work.snoozed_again.as_ref());
-            stall(Symptom::Snoozing, snoozed, unsuccessful, max_wait)
-                .or_else(|| stall(Symptom::Snoozing, again, enabled_for, max_wait.max(MAX_POLLING_TIME)))
-        }
-    };
-    let (unchanged_for, overtaken_by) = progress.first_row_unchanged;
-    let overtaken = work.ready.as_ref().filter(|_| overtaken_by >= MIN_OVERTAKING_ROWS && !is_throttled);
-    let skipped = || stall(Symptom::Skipped, overtaken, unchanged_for.min(enabled_for), max_idle);
-    let behind = || {
-        let is_moving = |row: &&OutstandingRow| idle < row.age && idle < max_idle;
-        stuck(
-            Symptom::Behind,
-            oldest.filter(is_moving).filter(|_| limits.own_wait().is_some() && !is_throttled),
-        )
-    };
-    let stalls = [
-        stall(Symptom::Stranded, work.stranded.as_ref(), Duration::MAX, max_wait),
-        stall(Symptom::KeyBehindRun, work.running_blocker.as_ref(), longest_run.min(enabled_for), max_wait),
-        stuck(Symptom::KeyBehindFailure, work.failed_blocker.as_ref()),
-        stuck(Symptom::KeyBlocked, work.other_blocker.as_ref().filter(|_| !is_throttled)),
-        stall(Symptom::Failing, failing, unsuccessful, MIN_FAILING_TIME),
-        stall(Symptom::DeadLetters, dead_letters.as_ref(), unsuccessful, MIN_FAILING_TIME),
-        snoozing,
-        waiting.or_else(skipped).or_else(behind),
-    ];
-    let running = stall(Symptom::Running, progress.longest_run.as_ref(), Duration::MAX, limits.max_run());
+    let QueueProgress { limits, work, longest_run, since_success, .. } = progress;
+    let (idle, max_wait) = (since_success.unwrap_or(Duration::MAX), limits.max_wait());
+    let rules = Rules { queue, progress, enabled_for, idle, max_wait };
+    let running = rules.stall(Symptom::Running, longest_run.as_ref(), Duration::MAX, limits.max_run());
     // A paused queue holds back everything except its running jobs.
-    stalls.into_iter().filter(|_| !enabled_for.is_zero()).chain([running]).flatten().collect()
+    if enabled_for.is_zero() {
+        return Vec::from_iter(running);
+    }
+    let stalls = [
+        rules.stall(Symptom::Stranded, work.stranded.as_ref(), Duration::MAX, max_wait),
+        rules.held_up(Symptom::KeyBehindRun, work.running_blocker.as_ref(), rules.longest_run()),
+        rules.held_up(Symptom::KeyBehindFailure, work.failed_blocker.as_ref(), Duration::MAX),
+        rules.held_up(
+            Symptom::KeyBlocked,
+            rules.unless_throttled(work.other_blocker.as_ref()),
+            Duration::MAX,
+        ),
+        rules.failing(),
+        rules.dead_letters(),
+        rules.snoozing(),
+        rules.waiting().or_else(|| rules.skipped()).or_else(|| rules.behind()),
+        running,
+    ];
+    stalls.into_iter().flatten().collect()
+}
+
+/// The rules for one queue.
+struct Rules<'a> {
+    queue: &'a str,
+    progress: &'a QueueProgress,
+    enabled_for: Duration,
+    /// The time since the latest success.
+    idle: Duration,
+    max_wait: Duration,
+}
+
+impl Rules<'_> {
+    /// Reports a row if its age, but at most `cap`, has reached `limit`.
+    fn stall(
+        &self,
+        symptom: Symptom,
+        row: Option<&OutstandingRow>,
+        cap: Duration,
+        limit: Duration,
+    ) -> Option<Stall> {
+        let (row, queue) = (row?.clone(), self.queue.to_owned());
+        let duration = row.age.min(cap);
+        (duration >= limit).then_some(Stall { queue, symptom, duration, row, schedule: None })
+    }
+
+    /// Reports a row that has waited too long, counting at most `cap` and only the time since the queue was enabled.
+    fn held_up(&self, symptom: Symptom, row: Option<&OutstandingRow>, cap: Duration) -> Option<Stall> {
+        self.stall(symptom, row, cap.min(self.enabled_for), self.max_wait)
+    }
+
+    /// Returns the time for which the queue has been enabled without a success.
+    fn unsuccessful_for(&self) -> Duration {
+        self.idle.min(self.enabled_for)
+    }
+
+    fn longest_run(&self) -> Duration {
+        self.progress.longest_run.as_ref().map_or(Duration::MAX, |job| job.age)
+    }
+
+    fn oldest_due(&self) -> Option<&OutstandingRow> {
+        let work = &self.progress.work;
+        [&work.ready, &work.due, &work.unblocked].into_iter().flatten().max_by_key(|row| row.age)
+    }
+
+    /// Returns how long the queue may go without a success while work is due.
+    fn max_idle(&self) -> Duration {
+        let QueueProgress { limits, longest_run, token_interval, .. } = self.progress;
+        // A long `alert_after_running` is no reason to wait while no job is running.
+        let limits = AlertLimits { running: longest_run.as_ref().and(limits.running), ..*limits };
+        limits.max_wait().saturating_add(*token_interval)
+    }
+
+    /// Ignores a row while the queue drains at its rate limit, because due rows of every kind then wait for their tokens.
+    fn unless_throttled<'r>(&self, row: Option<&'r OutstandingRow>) -> Option<&'r OutstandingRow> {
+        row.filter(|_| !self.progress.is_at_rate_limit || self.idle >= self.max_idle())
+    }
+
+    fn waiting(&self) -> Option<Stall> {
+        let oldest = self.oldest_due().filter(|row| {
+            row.age.min(self.enabled_for).saturating_sub(self.progress.unreported) >= self.max_idle()
+        });
+        // The first jobs after an outage get time to complete. That must not hide jobs that keep starting again.
+        let working_for = self.longest_run().max(self.progress.since_start);
+        self.stall(Symptom::Waiting, oldest, self.unsuccessful_for().min(working_for), self.max_idle())
+    }
+
+    fn skipped(&self) -> Option<Stall> {
+        let (unchanged_for, overtaken_by) = self.progress.first_row_unchanged;
+        let first = self.progress.work.ready.as_ref().filter(|_| overtaken_by >= MIN_OVERTAKING_ROWS);
+        self.stall(
+            Symptom::Skipped,
+            self.unless_throttled(first),
+            unchanged_for.min(self.enabled_for),
+            self.max_idle(),
+        )
+    }
+
+    fn behind(&self) -> Option<Stall> {
+        self.progress.limits.own_wait()?;
+        let oldest = self.oldest_due().filter(|row| self.idle < row.age.min(self.max_idle()));
+        self.held_up(Symptom::Behind, self.unless_throttled(oldest), Duration::MAX)
+    }
+
+    /// Returns whether nothing has succeeded for a while, and not since the failure that was `time` ago.
+    fn has_only_failed_for(&self, time: Duration) -> bool {
+        time < self.idle && self.idle >= MIN_TIME_WITHOUT_SUCCESS
+    }
+
+    fn failing(&self) -> Option<Stall> {
+        let work = &self.progress.work;
+        work.two_failures_within.filter(|period| self.has_only_failed_for(*period))?;
+        self.stall(Symptom::Failing, work.retried.as_ref(), self.unsuccessful_for(), MIN_FAILING_TIME)
+    }
+
+    fn dead_letters(&self) -> Option<Stall> {
+        let series = self.progress.dead_letters.iter().filter(|(first, last)| {
+            first.saturating_sub(*last) >= MIN_FAILING_TIME && self.has_only_failed_for(*last)
+        });
+        let mut first = OutstandingRow::default();
+        first.age = series.map(|(first, _)| *first).max()?;
+        self.stall(Symptom::DeadLetters, Some(&first), self.unsuccessful_for(), MIN_FAILING_TIME)
+    }
+
+    fn snoozing(&self) -> Option<Stall> {
+        let QueueProgress { work, has_jobs, .. } = self.progress;
+        if !has_jobs {
+            return self.held_up(
+                Symptom::Snoozing,
+                self.unless_throttled(work.snoozed.as_ref()),
+                Duration::MAX,
+            );
+        }
+        self.held_up(Symptom::Snoozing, work.snoozed.as_ref(), self.idle).or_else(|| {
+            let limit = self.max_wait.max(MAX_POLLING_TIME);
+            self.stall(Symptom::Snoozing, work.snoozed_again.as_ref(), self.enabled_for, limit)
+        })
+    }
 }
 
 /// Returns the stalls of a schedule whose queue could have been delivering for the last `enabled_for`.
