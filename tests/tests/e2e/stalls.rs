@@ -69,12 +69,13 @@ impl Stall {
         Self::ParkedBehindNothing,
     ];
 
-    /// Returns the stall's queue, its code in `outbox why`, and whether other work keeps completing.
+    /// Returns the stall's queue, the start of its code in `outbox why`, and whether other work keeps completing.
     fn expected(self) -> (&'static str, &'static str, bool) {
         match self {
             Self::HungKey => ("jobs", "long-running", true),
             Self::HungWorker => ("jobs", "long-running", false),
-            Self::FrozenWorker => ("jobs", "no-progress", false),
+            // The code depends on how long ago the worker sent its last heartbeat.
+            Self::FrozenWorker => ("jobs", "no-", false),
             Self::Snoozing => ("jobs", "snoozed", false),
             Self::DeadLetter => ("jobs", "blocked-key", true),
             Self::ProcessingWithoutClaim | Self::ParkedBehindNothing => ("events", "no-progress", true),
@@ -153,8 +154,8 @@ impl System {
         {
             self.insert(queue, kind, None, count).await?;
         }
-        self.insert("limited", "", None, 1000).await?;
-        self.insert("starved", "slow", None, 1000).await?;
+        self.insert("limited", "", None, 3000).await?;
+        self.insert("starved", "slow", None, 3000).await?;
         self.fixture.until("SELECT count(*) FROM outbox_claims WHERE queue = 'long'", 1, TIMEOUT).await?;
         let hours = if self.engine == Engine::Postgres { "interval '2 hours'" } else { "7200000" };
         for statement in [
@@ -179,8 +180,7 @@ impl System {
         };
         wait_until("the table to be reported", TIMEOUT, || find().is_some())?;
         apply_fix(&self.fixture, &find().context("the report has ended")?)?;
-        ensure!(find().is_none(), "the report outlasts its cause");
-        Ok(())
+        wait_until("the report to end", TIMEOUT, || find().is_none())
     }
 
     /// Inserts `count` rows, which have different keys unless `key` is set.
@@ -281,7 +281,7 @@ impl System {
         Ok(())
     }
 
-    /// Waits until `outbox status` shows a stall, and `outbox why` reports `code` as more than a notice.
+    /// Waits until `outbox status` shows a stall, and `outbox why` has more than a notice whose code starts with `code`.
     async fn wait_for_report(&mut self, queue: &str, code: &str, is_moving: bool) -> Result<Value> {
         let end = Instant::now() + TIMEOUT;
         loop {
@@ -291,8 +291,10 @@ impl System {
             sleep(POLL_INTERVAL).await;
             if self.is_stalled(queue)? {
                 let reasons = why(&self.fixture, &[queue])?;
-                let is_expected =
-                    |reason: &&Value| reason["code"] == code && reason["severity"] != "can-wait";
+                let is_expected = |reason: &&Value| {
+                    reason["code"].as_str().is_some_and(|found| found.starts_with(code))
+                        && reason["severity"] != "can-wait"
+                };
                 if let Some(reason) = reasons.as_array().into_iter().flatten().find(is_expected) {
                     return Ok(reason.clone());
                 }

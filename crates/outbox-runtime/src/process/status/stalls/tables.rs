@@ -17,7 +17,7 @@ use crate::process::status::relay_view::RelayView;
 const COUNT_INTERVAL_FACTOR: u32 = 100;
 const MIN_COUNT_INTERVAL: Duration = Duration::from_mins(1);
 
-/// The interval after a count has failed, for example because the role may not read the table.
+/// The interval after any count but the first has failed, for example because the role may not read the table.
 const FAILED_COUNT_INTERVAL: Duration = Duration::from_mins(15);
 
 /// The time limit for the counts of one survey. The other tables are counted in the next one.
@@ -86,7 +86,7 @@ async fn count(
             Ok(count) => (count, MIN_COUNT_INTERVAL.max(started.elapsed() * COUNT_INTERVAL_FACTOR)),
             Err(error) => {
                 warn!(table, %error, "cannot count the pending rows of an adopted table");
-                (previous.map_or(0, |rows| rows.count), FAILED_COUNT_INTERVAL)
+                previous.map_or((0, MIN_COUNT_INTERVAL), |rows| (rows.count, FAILED_COUNT_INTERVAL))
             }
         };
     PendingRows { count, valid_until: now + interval }
